@@ -218,7 +218,7 @@ func (x LockRequest_OnFullDisk) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockRequest_OnFullDisk.Descriptor instead.
 func (LockRequest_OnFullDisk) EnumDescriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{24, 0}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{27, 0}
 }
 
 type BatchRequest struct {
@@ -1265,8 +1265,9 @@ func (*Response_Reservation) isResponse_Result() {}
 
 type GetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`         // global key
-	Reserve       *Reserve               `protobuf:"bytes,2,opt,name=reserve,proto3" json:"reserve,omitempty"` // for the reads of a transaction; older nodes ignore it
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`            // global key
+	Reserve       *Reserve               `protobuf:"bytes,2,opt,name=reserve,proto3" json:"reserve,omitempty"`    // for the reads of a transaction; older nodes ignore it
+	Validity      bool                   `protobuf:"varint,3,opt,name=validity,proto3" json:"validity,omitempty"` // a linearizable get also reports valid_until; older nodes ignore it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1315,12 +1316,22 @@ func (x *GetRequest) GetReserve() *Reserve {
 	return nil
 }
 
+func (x *GetRequest) GetValidity() bool {
+	if x != nil {
+		return x.Validity
+	}
+	return false
+}
+
 type GetResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Found     bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
 	Value     []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	Timestamp uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // when the value was written
 	Expires   uint64                 `protobuf:"varint,4,opt,name=expires,proto3" json:"expires,omitempty"`     // when the record expires; 0: never
+	// valid_until answers GetRequest.validity. Unless the record expires, every snapshot from Response.timestamp to
+	// valid_until has the same result.
+	ValidUntil uint64 `protobuf:"varint,15,opt,name=valid_until,json=validUntil,proto3" json:"valid_until,omitempty"`
 	// The other fields answer GetRequest.reserve.
 	Reserved bool  `protobuf:"varint,5,opt,name=reserved,proto3" json:"reserved,omitempty"`                 // the run has a reservation, which it has to renew and release
 	Queued   bool  `protobuf:"varint,6,opt,name=queued,proto3" json:"queued,omitempty"`                     // the key was not read, because it is not the run's turn yet; the client asks again
@@ -1385,6 +1396,13 @@ func (x *GetResponse) GetTimestamp() uint64 {
 func (x *GetResponse) GetExpires() uint64 {
 	if x != nil {
 		return x.Expires
+	}
+	return 0
+}
+
+func (x *GetResponse) GetValidUntil() uint64 {
+	if x != nil {
+		return x.ValidUntil
 	}
 	return 0
 }
@@ -2097,7 +2115,8 @@ func (x *CallResponse) GetConflicts() uint32 {
 // it answers, and waits for the transactions that may have committed a write to the span (rule T11).
 type ClockRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Span          *Span                  `protobuf:"bytes,1,opt,name=span,proto3" json:"span,omitempty"` // unset: the whole range
+	Span          *Span                  `protobuf:"bytes,1,opt,name=span,proto3" json:"span,omitempty"`                          // unset: the whole range
+	WillRead      bool                   `protobuf:"varint,2,opt,name=will_read,json=willRead,proto3" json:"will_read,omitempty"` // a hint that a read at the fresh timestamp follows, so that the range can prepare to close it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2137,6 +2156,13 @@ func (x *ClockRequest) GetSpan() *Span {
 		return x.Span
 	}
 	return nil
+}
+
+func (x *ClockRequest) GetWillRead() bool {
+	if x != nil {
+		return x.WillRead
+	}
+	return false
 }
 
 type ClockResponse struct {
@@ -2183,6 +2209,172 @@ func (x *ClockResponse) GetClock() uint64 {
 	return 0
 }
 
+type StoreClockRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Known         []byte                 `protobuf:"bytes,1,opt,name=known,proto3" json:"known,omitempty"` // the digest of the coverage that the caller has from this store
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoreClockRequest) Reset() {
+	*x = StoreClockRequest{}
+	mi := &file_locus_v1_locus_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoreClockRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoreClockRequest) ProtoMessage() {}
+
+func (x *StoreClockRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoreClockRequest.ProtoReflect.Descriptor instead.
+func (*StoreClockRequest) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *StoreClockRequest) GetKnown() []byte {
+	if x != nil {
+		return x.Known
+	}
+	return nil
+}
+
+// StoreClockResponse has a timestamp at or above every entry that the store has logged for the covered spans.
+type StoreClockResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StoreId       uint64                 `protobuf:"varint,1,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
+	Clock         uint64                 `protobuf:"varint,2,opt,name=clock,proto3" json:"clock,omitempty"`
+	Digest        []byte                 `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`     // of the coverage
+	Coverage      []*Coverage            `protobuf:"bytes,4,rep,name=coverage,proto3" json:"coverage,omitempty"` // omitted if the digest is the known one
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoreClockResponse) Reset() {
+	*x = StoreClockResponse{}
+	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoreClockResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoreClockResponse) ProtoMessage() {}
+
+func (x *StoreClockResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoreClockResponse.ProtoReflect.Descriptor instead.
+func (*StoreClockResponse) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *StoreClockResponse) GetStoreId() uint64 {
+	if x != nil {
+		return x.StoreId
+	}
+	return 0
+}
+
+func (x *StoreClockResponse) GetClock() uint64 {
+	if x != nil {
+		return x.Clock
+	}
+	return 0
+}
+
+func (x *StoreClockResponse) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *StoreClockResponse) GetCoverage() []*Coverage {
+	if x != nil {
+		return x.Coverage
+	}
+	return nil
+}
+
+// Coverage lists the spans of a store's settled replicas that have the same voters.
+type Coverage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Voters        []uint64               `protobuf:"varint,1,rep,packed,name=voters,proto3" json:"voters,omitempty"` // store IDs, in ascending order
+	Spans         []*Span                `protobuf:"bytes,2,rep,name=spans,proto3" json:"spans,omitempty"`           // in key order; adjacent ones are joined
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Coverage) Reset() {
+	*x = Coverage{}
+	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Coverage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Coverage) ProtoMessage() {}
+
+func (x *Coverage) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Coverage.ProtoReflect.Descriptor instead.
+func (*Coverage) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Coverage) GetVoters() []uint64 {
+	if x != nil {
+		return x.Voters
+	}
+	return nil
+}
+
+func (x *Coverage) GetSpans() []*Span {
+	if x != nil {
+		return x.Spans
+	}
+	return nil
+}
+
 // TransactRequest commits writes to any keys, all or none, if what was read is unchanged and every condition holds. It goes to
 // the range of its first mutation or of its call, the anchor. The result is a WriteResponse, or the CallResponse of the call.
 type TransactRequest struct {
@@ -2202,7 +2394,7 @@ type TransactRequest struct {
 
 func (x *TransactRequest) Reset() {
 	*x = TransactRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[20]
+	mi := &file_locus_v1_locus_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2214,7 +2406,7 @@ func (x *TransactRequest) String() string {
 func (*TransactRequest) ProtoMessage() {}
 
 func (x *TransactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[20]
+	mi := &file_locus_v1_locus_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2227,7 +2419,7 @@ func (x *TransactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
 func (*TransactRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{20}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TransactRequest) GetMutations() []*Mutation {
@@ -2297,7 +2489,7 @@ type Add struct {
 
 func (x *Add) Reset() {
 	*x = Add{}
-	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	mi := &file_locus_v1_locus_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2309,7 +2501,7 @@ func (x *Add) String() string {
 func (*Add) ProtoMessage() {}
 
 func (x *Add) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	mi := &file_locus_v1_locus_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2322,7 +2514,7 @@ func (x *Add) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Add.ProtoReflect.Descriptor instead.
 func (*Add) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{21}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Add) GetKey() []byte {
@@ -2350,7 +2542,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	mi := &file_locus_v1_locus_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2362,7 +2554,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	mi := &file_locus_v1_locus_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2375,7 +2567,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{22}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Outcome) GetResult() *CallResponse {
@@ -2408,7 +2600,7 @@ type Read struct {
 
 func (x *Read) Reset() {
 	*x = Read{}
-	mi := &file_locus_v1_locus_proto_msgTypes[23]
+	mi := &file_locus_v1_locus_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2420,7 +2612,7 @@ func (x *Read) String() string {
 func (*Read) ProtoMessage() {}
 
 func (x *Read) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[23]
+	mi := &file_locus_v1_locus_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2433,7 +2625,7 @@ func (x *Read) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Read.ProtoReflect.Descriptor instead.
 func (*Read) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{23}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Read) GetKey() []byte {
@@ -2487,7 +2679,7 @@ type LockRequest struct {
 
 func (x *LockRequest) Reset() {
 	*x = LockRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[24]
+	mi := &file_locus_v1_locus_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2499,7 +2691,7 @@ func (x *LockRequest) String() string {
 func (*LockRequest) ProtoMessage() {}
 
 func (x *LockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[24]
+	mi := &file_locus_v1_locus_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2512,7 +2704,7 @@ func (x *LockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
 func (*LockRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{24}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LockRequest) GetKey() []byte {
@@ -2630,7 +2822,7 @@ type LockResponse struct {
 
 func (x *LockResponse) Reset() {
 	*x = LockResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[25]
+	mi := &file_locus_v1_locus_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2642,7 +2834,7 @@ func (x *LockResponse) String() string {
 func (*LockResponse) ProtoMessage() {}
 
 func (x *LockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[25]
+	mi := &file_locus_v1_locus_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2655,7 +2847,7 @@ func (x *LockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResponse.ProtoReflect.Descriptor instead.
 func (*LockResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{25}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LockResponse) GetGranted() uint64 {
@@ -2732,7 +2924,7 @@ type AdvanceRequest struct {
 
 func (x *AdvanceRequest) Reset() {
 	*x = AdvanceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[26]
+	mi := &file_locus_v1_locus_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2744,7 +2936,7 @@ func (x *AdvanceRequest) String() string {
 func (*AdvanceRequest) ProtoMessage() {}
 
 func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[26]
+	mi := &file_locus_v1_locus_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2757,7 +2949,7 @@ func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{26}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AdvanceRequest) GetKey() []byte {
@@ -2783,7 +2975,7 @@ type AdvanceResponse struct {
 
 func (x *AdvanceResponse) Reset() {
 	*x = AdvanceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[27]
+	mi := &file_locus_v1_locus_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2795,7 +2987,7 @@ func (x *AdvanceResponse) String() string {
 func (*AdvanceResponse) ProtoMessage() {}
 
 func (x *AdvanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[27]
+	mi := &file_locus_v1_locus_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2808,7 +3000,7 @@ func (x *AdvanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{27}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AdvanceResponse) GetStore() uint64 {
@@ -2845,7 +3037,7 @@ type RunRequest struct {
 
 func (x *RunRequest) Reset() {
 	*x = RunRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[28]
+	mi := &file_locus_v1_locus_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2857,7 +3049,7 @@ func (x *RunRequest) String() string {
 func (*RunRequest) ProtoMessage() {}
 
 func (x *RunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[28]
+	mi := &file_locus_v1_locus_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2870,7 +3062,7 @@ func (x *RunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRequest.ProtoReflect.Descriptor instead.
 func (*RunRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{28}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RunRequest) GetFunction() string {
@@ -2995,7 +3187,7 @@ type RunResponse struct {
 
 func (x *RunResponse) Reset() {
 	*x = RunResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[29]
+	mi := &file_locus_v1_locus_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3007,7 +3199,7 @@ func (x *RunResponse) String() string {
 func (*RunResponse) ProtoMessage() {}
 
 func (x *RunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[29]
+	mi := &file_locus_v1_locus_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3020,7 +3212,7 @@ func (x *RunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunResponse.ProtoReflect.Descriptor instead.
 func (*RunResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{29}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RunResponse) GetClock() uint64 {
@@ -3137,7 +3329,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_locus_v1_locus_proto_msgTypes[30]
+	mi := &file_locus_v1_locus_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3149,7 +3341,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[30]
+	mi := &file_locus_v1_locus_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3162,7 +3354,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{30}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Plan) GetTimestamp() uint64 {
@@ -3221,7 +3413,7 @@ type PlannedRange struct {
 
 func (x *PlannedRange) Reset() {
 	*x = PlannedRange{}
-	mi := &file_locus_v1_locus_proto_msgTypes[31]
+	mi := &file_locus_v1_locus_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3233,7 +3425,7 @@ func (x *PlannedRange) String() string {
 func (*PlannedRange) ProtoMessage() {}
 
 func (x *PlannedRange) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[31]
+	mi := &file_locus_v1_locus_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3246,7 +3438,7 @@ func (x *PlannedRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedRange.ProtoReflect.Descriptor instead.
 func (*PlannedRange) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{31}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PlannedRange) GetRangeId() uint64 {
@@ -3311,7 +3503,7 @@ type RangeAccount struct {
 
 func (x *RangeAccount) Reset() {
 	*x = RangeAccount{}
-	mi := &file_locus_v1_locus_proto_msgTypes[32]
+	mi := &file_locus_v1_locus_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3323,7 +3515,7 @@ func (x *RangeAccount) String() string {
 func (*RangeAccount) ProtoMessage() {}
 
 func (x *RangeAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[32]
+	mi := &file_locus_v1_locus_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3336,7 +3528,7 @@ func (x *RangeAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeAccount.ProtoReflect.Descriptor instead.
 func (*RangeAccount) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{32}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RangeAccount) GetRangeId() uint64 {
@@ -3429,7 +3621,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_locus_v1_locus_proto_msgTypes[33]
+	mi := &file_locus_v1_locus_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3441,7 +3633,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[33]
+	mi := &file_locus_v1_locus_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3454,7 +3646,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{33}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Progress) GetRangesDone() uint64 {
@@ -3504,7 +3696,7 @@ type RoutesRequest struct {
 
 func (x *RoutesRequest) Reset() {
 	*x = RoutesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[34]
+	mi := &file_locus_v1_locus_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3516,7 +3708,7 @@ func (x *RoutesRequest) String() string {
 func (*RoutesRequest) ProtoMessage() {}
 
 func (x *RoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[34]
+	mi := &file_locus_v1_locus_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3529,7 +3721,7 @@ func (x *RoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesRequest.ProtoReflect.Descriptor instead.
 func (*RoutesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{34}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RoutesRequest) GetSpan() *Span {
@@ -3572,7 +3764,7 @@ type RoutesResponse struct {
 
 func (x *RoutesResponse) Reset() {
 	*x = RoutesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[35]
+	mi := &file_locus_v1_locus_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3584,7 +3776,7 @@ func (x *RoutesResponse) String() string {
 func (*RoutesResponse) ProtoMessage() {}
 
 func (x *RoutesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[35]
+	mi := &file_locus_v1_locus_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3597,7 +3789,7 @@ func (x *RoutesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesResponse.ProtoReflect.Descriptor instead.
 func (*RoutesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{35}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RoutesResponse) GetRoutes() []*Route {
@@ -3637,7 +3829,7 @@ type LookupKeyspaceRequest struct {
 
 func (x *LookupKeyspaceRequest) Reset() {
 	*x = LookupKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[36]
+	mi := &file_locus_v1_locus_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3649,7 +3841,7 @@ func (x *LookupKeyspaceRequest) String() string {
 func (*LookupKeyspaceRequest) ProtoMessage() {}
 
 func (x *LookupKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[36]
+	mi := &file_locus_v1_locus_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3662,7 +3854,7 @@ func (x *LookupKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*LookupKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{36}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *LookupKeyspaceRequest) GetName() string {
@@ -3682,7 +3874,7 @@ type LookupKeyspaceResponse struct {
 
 func (x *LookupKeyspaceResponse) Reset() {
 	*x = LookupKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[37]
+	mi := &file_locus_v1_locus_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3694,7 +3886,7 @@ func (x *LookupKeyspaceResponse) String() string {
 func (*LookupKeyspaceResponse) ProtoMessage() {}
 
 func (x *LookupKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[37]
+	mi := &file_locus_v1_locus_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3707,7 +3899,7 @@ func (x *LookupKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*LookupKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{37}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LookupKeyspaceResponse) GetKeyspace() *Keyspace {
@@ -3742,7 +3934,7 @@ type CreateKeyspaceRequest struct {
 
 func (x *CreateKeyspaceRequest) Reset() {
 	*x = CreateKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[38]
+	mi := &file_locus_v1_locus_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3754,7 +3946,7 @@ func (x *CreateKeyspaceRequest) String() string {
 func (*CreateKeyspaceRequest) ProtoMessage() {}
 
 func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[38]
+	mi := &file_locus_v1_locus_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3767,7 +3959,7 @@ func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*CreateKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{38}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CreateKeyspaceRequest) GetName() string {
@@ -3835,7 +4027,7 @@ type CreateKeyspaceResponse struct {
 
 func (x *CreateKeyspaceResponse) Reset() {
 	*x = CreateKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[39]
+	mi := &file_locus_v1_locus_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3847,7 +4039,7 @@ func (x *CreateKeyspaceResponse) String() string {
 func (*CreateKeyspaceResponse) ProtoMessage() {}
 
 func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[39]
+	mi := &file_locus_v1_locus_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3860,7 +4052,7 @@ func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*CreateKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{39}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CreateKeyspaceResponse) GetKeyspace() *Keyspace {
@@ -3880,7 +4072,7 @@ type ListKeyspacesRequest struct {
 
 func (x *ListKeyspacesRequest) Reset() {
 	*x = ListKeyspacesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[40]
+	mi := &file_locus_v1_locus_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3892,7 +4084,7 @@ func (x *ListKeyspacesRequest) String() string {
 func (*ListKeyspacesRequest) ProtoMessage() {}
 
 func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[40]
+	mi := &file_locus_v1_locus_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3905,7 +4097,7 @@ func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesRequest.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{40}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListKeyspacesRequest) GetLocalViewWillDo() bool {
@@ -3933,7 +4125,7 @@ type ListKeyspacesResponse struct {
 
 func (x *ListKeyspacesResponse) Reset() {
 	*x = ListKeyspacesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[41]
+	mi := &file_locus_v1_locus_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3945,7 +4137,7 @@ func (x *ListKeyspacesResponse) String() string {
 func (*ListKeyspacesResponse) ProtoMessage() {}
 
 func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[41]
+	mi := &file_locus_v1_locus_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3958,7 +4150,7 @@ func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesResponse.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{41}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListKeyspacesResponse) GetKeyspaces() []*Keyspace {
@@ -3995,7 +4187,7 @@ type DropKeyspaceRequest struct {
 
 func (x *DropKeyspaceRequest) Reset() {
 	*x = DropKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[42]
+	mi := &file_locus_v1_locus_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4007,7 +4199,7 @@ func (x *DropKeyspaceRequest) String() string {
 func (*DropKeyspaceRequest) ProtoMessage() {}
 
 func (x *DropKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[42]
+	mi := &file_locus_v1_locus_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4020,7 +4212,7 @@ func (x *DropKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*DropKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{42}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DropKeyspaceRequest) GetName() string {
@@ -4045,7 +4237,7 @@ type DropKeyspaceResponse struct {
 
 func (x *DropKeyspaceResponse) Reset() {
 	*x = DropKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[43]
+	mi := &file_locus_v1_locus_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4057,7 +4249,7 @@ func (x *DropKeyspaceResponse) String() string {
 func (*DropKeyspaceResponse) ProtoMessage() {}
 
 func (x *DropKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[43]
+	mi := &file_locus_v1_locus_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4070,7 +4262,7 @@ func (x *DropKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*DropKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{43}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{46}
 }
 
 // RenameKeyspace names a restored keyspace, and can drop the one that has the name in the same step. It succeeds if the
@@ -4091,7 +4283,7 @@ type RenameKeyspaceRequest struct {
 
 func (x *RenameKeyspaceRequest) Reset() {
 	*x = RenameKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[44]
+	mi := &file_locus_v1_locus_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4103,7 +4295,7 @@ func (x *RenameKeyspaceRequest) String() string {
 func (*RenameKeyspaceRequest) ProtoMessage() {}
 
 func (x *RenameKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[44]
+	mi := &file_locus_v1_locus_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4116,7 +4308,7 @@ func (x *RenameKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*RenameKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{44}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RenameKeyspaceRequest) GetFrom() string {
@@ -4163,7 +4355,7 @@ type RenameKeyspaceResponse struct {
 
 func (x *RenameKeyspaceResponse) Reset() {
 	*x = RenameKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[45]
+	mi := &file_locus_v1_locus_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4175,7 +4367,7 @@ func (x *RenameKeyspaceResponse) String() string {
 func (*RenameKeyspaceResponse) ProtoMessage() {}
 
 func (x *RenameKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[45]
+	mi := &file_locus_v1_locus_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4188,7 +4380,7 @@ func (x *RenameKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*RenameKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{45}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RenameKeyspaceResponse) GetTogether() bool {
@@ -4213,7 +4405,7 @@ type HoldRequest struct {
 
 func (x *HoldRequest) Reset() {
 	*x = HoldRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[46]
+	mi := &file_locus_v1_locus_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4225,7 +4417,7 @@ func (x *HoldRequest) String() string {
 func (*HoldRequest) ProtoMessage() {}
 
 func (x *HoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[46]
+	mi := &file_locus_v1_locus_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4238,7 +4430,7 @@ func (x *HoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
 func (*HoldRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{46}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *HoldRequest) GetId() []byte {
@@ -4289,7 +4481,7 @@ type HoldResponse struct {
 
 func (x *HoldResponse) Reset() {
 	*x = HoldResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[47]
+	mi := &file_locus_v1_locus_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4301,7 +4493,7 @@ func (x *HoldResponse) String() string {
 func (*HoldResponse) ProtoMessage() {}
 
 func (x *HoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[47]
+	mi := &file_locus_v1_locus_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4314,7 +4506,7 @@ func (x *HoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldResponse.ProtoReflect.Descriptor instead.
 func (*HoldResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{47}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *HoldResponse) GetDeadline() uint64 {
@@ -4348,7 +4540,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[48]
+	mi := &file_locus_v1_locus_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4360,7 +4552,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[48]
+	mi := &file_locus_v1_locus_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4373,7 +4565,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{48}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ReleaseRequest) GetId() []byte {
@@ -4391,7 +4583,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[49]
+	mi := &file_locus_v1_locus_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4403,7 +4595,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[49]
+	mi := &file_locus_v1_locus_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4416,7 +4608,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{49}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{52}
 }
 
 // Hold keeps a timestamp readable beyond the retention window.
@@ -4433,7 +4625,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_locus_v1_locus_proto_msgTypes[50]
+	mi := &file_locus_v1_locus_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4445,7 +4637,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[50]
+	mi := &file_locus_v1_locus_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4458,7 +4650,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{50}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Hold) GetId() []byte {
@@ -4507,7 +4699,7 @@ type SplitRangeRequest struct {
 
 func (x *SplitRangeRequest) Reset() {
 	*x = SplitRangeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	mi := &file_locus_v1_locus_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4519,7 +4711,7 @@ func (x *SplitRangeRequest) String() string {
 func (*SplitRangeRequest) ProtoMessage() {}
 
 func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	mi := &file_locus_v1_locus_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4532,7 +4724,7 @@ func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeRequest.ProtoReflect.Descriptor instead.
 func (*SplitRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{51}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SplitRangeRequest) GetRangeId() uint64 {
@@ -4567,7 +4759,7 @@ type SplitRangeResponse struct {
 
 func (x *SplitRangeResponse) Reset() {
 	*x = SplitRangeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[52]
+	mi := &file_locus_v1_locus_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4579,7 +4771,7 @@ func (x *SplitRangeResponse) String() string {
 func (*SplitRangeResponse) ProtoMessage() {}
 
 func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[52]
+	mi := &file_locus_v1_locus_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4592,7 +4784,7 @@ func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeResponse.ProtoReflect.Descriptor instead.
 func (*SplitRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{52}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SplitRangeResponse) GetLeft() uint64 {
@@ -4626,7 +4818,7 @@ type TransferRangeRequest struct {
 
 func (x *TransferRangeRequest) Reset() {
 	*x = TransferRangeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[53]
+	mi := &file_locus_v1_locus_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4638,7 +4830,7 @@ func (x *TransferRangeRequest) String() string {
 func (*TransferRangeRequest) ProtoMessage() {}
 
 func (x *TransferRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[53]
+	mi := &file_locus_v1_locus_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4651,7 +4843,7 @@ func (x *TransferRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRangeRequest.ProtoReflect.Descriptor instead.
 func (*TransferRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{53}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TransferRangeRequest) GetRangeId() uint64 {
@@ -4676,7 +4868,7 @@ type TransferRangeResponse struct {
 
 func (x *TransferRangeResponse) Reset() {
 	*x = TransferRangeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[54]
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4688,7 +4880,7 @@ func (x *TransferRangeResponse) String() string {
 func (*TransferRangeResponse) ProtoMessage() {}
 
 func (x *TransferRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[54]
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4701,7 +4893,7 @@ func (x *TransferRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRangeResponse.ProtoReflect.Descriptor instead.
 func (*TransferRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{54}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
 }
 
 type ListNodesRequest struct {
@@ -4712,7 +4904,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[55]
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4724,7 +4916,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[55]
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4737,7 +4929,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{55}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
 }
 
 type ListNodesResponse struct {
@@ -4750,7 +4942,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[56]
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4762,7 +4954,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[56]
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4775,7 +4967,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{56}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -4800,7 +4992,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4812,7 +5004,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4825,7 +5017,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
 }
 
 type StatusResponse struct {
@@ -4867,7 +5059,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4879,7 +5071,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4892,7 +5084,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -5102,7 +5294,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5114,7 +5306,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5127,7 +5319,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Damage) GetRangeId() uint64 {
@@ -5159,7 +5351,7 @@ type FinishUpgradeRequest struct {
 
 func (x *FinishUpgradeRequest) Reset() {
 	*x = FinishUpgradeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5171,7 +5363,7 @@ func (x *FinishUpgradeRequest) String() string {
 func (*FinishUpgradeRequest) ProtoMessage() {}
 
 func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5184,7 +5376,7 @@ func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
 }
 
 type FinishUpgradeResponse struct {
@@ -5196,7 +5388,7 @@ type FinishUpgradeResponse struct {
 
 func (x *FinishUpgradeResponse) Reset() {
 	*x = FinishUpgradeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5208,7 +5400,7 @@ func (x *FinishUpgradeResponse) String() string {
 func (*FinishUpgradeResponse) ProtoMessage() {}
 
 func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5221,7 +5413,7 @@ func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *FinishUpgradeResponse) GetClusterVersion() *ClusterVersion {
@@ -5246,7 +5438,7 @@ type FullStore struct {
 
 func (x *FullStore) Reset() {
 	*x = FullStore{}
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5258,7 +5450,7 @@ func (x *FullStore) String() string {
 func (*FullStore) ProtoMessage() {}
 
 func (x *FullStore) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5271,7 +5463,7 @@ func (x *FullStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullStore.ProtoReflect.Descriptor instead.
 func (*FullStore) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *FullStore) GetStoreId() uint64 {
@@ -5328,7 +5520,7 @@ type RegisterFunctionRequest struct {
 
 func (x *RegisterFunctionRequest) Reset() {
 	*x = RegisterFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5340,7 +5532,7 @@ func (x *RegisterFunctionRequest) String() string {
 func (*RegisterFunctionRequest) ProtoMessage() {}
 
 func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5353,7 +5545,7 @@ func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RegisterFunctionRequest) GetName() string {
@@ -5393,7 +5585,7 @@ type RegisterFunctionResponse struct {
 
 func (x *RegisterFunctionResponse) Reset() {
 	*x = RegisterFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5405,7 +5597,7 @@ func (x *RegisterFunctionResponse) String() string {
 func (*RegisterFunctionResponse) ProtoMessage() {}
 
 func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5418,7 +5610,7 @@ func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RegisterFunctionResponse) GetFunction() *FunctionInfo {
@@ -5446,7 +5638,7 @@ type FunctionInfo struct {
 
 func (x *FunctionInfo) Reset() {
 	*x = FunctionInfo{}
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5458,7 +5650,7 @@ func (x *FunctionInfo) String() string {
 func (*FunctionInfo) ProtoMessage() {}
 
 func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5471,7 +5663,7 @@ func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionInfo.ProtoReflect.Descriptor instead.
 func (*FunctionInfo) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *FunctionInfo) GetName() string {
@@ -5552,7 +5744,7 @@ type ListFunctionsRequest struct {
 
 func (x *ListFunctionsRequest) Reset() {
 	*x = ListFunctionsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5564,7 +5756,7 @@ func (x *ListFunctionsRequest) String() string {
 func (*ListFunctionsRequest) ProtoMessage() {}
 
 func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5577,7 +5769,7 @@ func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsRequest.ProtoReflect.Descriptor instead.
 func (*ListFunctionsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
 }
 
 type ListFunctionsResponse struct {
@@ -5589,7 +5781,7 @@ type ListFunctionsResponse struct {
 
 func (x *ListFunctionsResponse) Reset() {
 	*x = ListFunctionsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5601,7 +5793,7 @@ func (x *ListFunctionsResponse) String() string {
 func (*ListFunctionsResponse) ProtoMessage() {}
 
 func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5614,7 +5806,7 @@ func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsResponse.ProtoReflect.Descriptor instead.
 func (*ListFunctionsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ListFunctionsResponse) GetFunctions() []*FunctionInfo {
@@ -5633,7 +5825,7 @@ type FetchModuleRequest struct {
 
 func (x *FetchModuleRequest) Reset() {
 	*x = FetchModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5645,7 +5837,7 @@ func (x *FetchModuleRequest) String() string {
 func (*FetchModuleRequest) ProtoMessage() {}
 
 func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5658,7 +5850,7 @@ func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleRequest.ProtoReflect.Descriptor instead.
 func (*FetchModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *FetchModuleRequest) GetHash() []byte {
@@ -5677,7 +5869,7 @@ type FetchModuleResponse struct {
 
 func (x *FetchModuleResponse) Reset() {
 	*x = FetchModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5689,7 +5881,7 @@ func (x *FetchModuleResponse) String() string {
 func (*FetchModuleResponse) ProtoMessage() {}
 
 func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5702,7 +5894,7 @@ func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleResponse.ProtoReflect.Descriptor instead.
 func (*FetchModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *FetchModuleResponse) GetModule() []byte {
@@ -5723,7 +5915,7 @@ type ActivateFunctionRequest struct {
 
 func (x *ActivateFunctionRequest) Reset() {
 	*x = ActivateFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5735,7 +5927,7 @@ func (x *ActivateFunctionRequest) String() string {
 func (*ActivateFunctionRequest) ProtoMessage() {}
 
 func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5748,7 +5940,7 @@ func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionRequest.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ActivateFunctionRequest) GetName() string {
@@ -5782,7 +5974,7 @@ type ActivateFunctionResponse struct {
 
 func (x *ActivateFunctionResponse) Reset() {
 	*x = ActivateFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5794,7 +5986,7 @@ func (x *ActivateFunctionResponse) String() string {
 func (*ActivateFunctionResponse) ProtoMessage() {}
 
 func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5807,7 +5999,7 @@ func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionResponse.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ActivateFunctionResponse) GetFunction() *FunctionInfo {
@@ -5834,7 +6026,7 @@ type RemoveFunctionRequest struct {
 
 func (x *RemoveFunctionRequest) Reset() {
 	*x = RemoveFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5846,7 +6038,7 @@ func (x *RemoveFunctionRequest) String() string {
 func (*RemoveFunctionRequest) ProtoMessage() {}
 
 func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5859,7 +6051,7 @@ func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RemoveFunctionRequest) GetName() string {
@@ -5885,7 +6077,7 @@ type RemoveFunctionResponse struct {
 
 func (x *RemoveFunctionResponse) Reset() {
 	*x = RemoveFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5897,7 +6089,7 @@ func (x *RemoveFunctionResponse) String() string {
 func (*RemoveFunctionResponse) ProtoMessage() {}
 
 func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5910,7 +6102,7 @@ func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RemoveFunctionResponse) GetRemoved() []*FunctionInfo {
@@ -5929,7 +6121,7 @@ type DescribeFunctionRequest struct {
 
 func (x *DescribeFunctionRequest) Reset() {
 	*x = DescribeFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5941,7 +6133,7 @@ func (x *DescribeFunctionRequest) String() string {
 func (*DescribeFunctionRequest) ProtoMessage() {}
 
 func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5954,7 +6146,7 @@ func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionRequest.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *DescribeFunctionRequest) GetName() string {
@@ -5974,7 +6166,7 @@ type DescribeFunctionResponse struct {
 
 func (x *DescribeFunctionResponse) Reset() {
 	*x = DescribeFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5986,7 +6178,7 @@ func (x *DescribeFunctionResponse) String() string {
 func (*DescribeFunctionResponse) ProtoMessage() {}
 
 func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5999,7 +6191,7 @@ func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionResponse.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DescribeFunctionResponse) GetVersions() []*FunctionInfo {
@@ -6029,7 +6221,7 @@ type FunctionOnNode struct {
 
 func (x *FunctionOnNode) Reset() {
 	*x = FunctionOnNode{}
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6041,7 +6233,7 @@ func (x *FunctionOnNode) String() string {
 func (*FunctionOnNode) ProtoMessage() {}
 
 func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6054,7 +6246,7 @@ func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionOnNode.ProtoReflect.Descriptor instead.
 func (*FunctionOnNode) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *FunctionOnNode) GetStoreId() uint64 {
@@ -6095,7 +6287,7 @@ type FunctionStatsRequest struct {
 
 func (x *FunctionStatsRequest) Reset() {
 	*x = FunctionStatsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6107,7 +6299,7 @@ func (x *FunctionStatsRequest) String() string {
 func (*FunctionStatsRequest) ProtoMessage() {}
 
 func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6120,7 +6312,7 @@ func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStatsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *FunctionStatsRequest) GetName() string {
@@ -6147,7 +6339,7 @@ type FunctionStatsResponse struct {
 
 func (x *FunctionStatsResponse) Reset() {
 	*x = FunctionStatsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6159,7 +6351,7 @@ func (x *FunctionStatsResponse) String() string {
 func (*FunctionStatsResponse) ProtoMessage() {}
 
 func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6172,7 +6364,7 @@ func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStatsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *FunctionStatsResponse) GetFunctions() []*FunctionStats {
@@ -6212,7 +6404,7 @@ type FunctionStats struct {
 
 func (x *FunctionStats) Reset() {
 	*x = FunctionStats{}
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6224,7 +6416,7 @@ func (x *FunctionStats) String() string {
 func (*FunctionStats) ProtoMessage() {}
 
 func (x *FunctionStats) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6237,7 +6429,7 @@ func (x *FunctionStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStats.ProtoReflect.Descriptor instead.
 func (*FunctionStats) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *FunctionStats) GetName() string {
@@ -6400,16 +6592,19 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\aadvance\x18\x16 \x01(\v2\x19.locus.v1.AdvanceResponseH\x00R\aadvance\x122\n" +
 	"\x06unlock\x18\x17 \x01(\v2\x18.locus.v1.UnlockResponseH\x00R\x06unlock\x12A\n" +
 	"\vreservation\x18\x18 \x01(\v2\x1d.locus.v1.ReservationResponseH\x00R\vreservationB\b\n" +
-	"\x06result\"K\n" +
+	"\x06result\"g\n" +
 	"\n" +
 	"GetRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12+\n" +
-	"\areserve\x18\x02 \x01(\v2\x11.locus.v1.ReserveR\areserve\"\xda\x01\n" +
+	"\areserve\x18\x02 \x01(\v2\x11.locus.v1.ReserveR\areserve\x12\x1a\n" +
+	"\bvalidity\x18\x03 \x01(\bR\bvalidity\"\xfb\x01\n" +
 	"\vGetResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1c\n" +
 	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\x12\x18\n" +
-	"\aexpires\x18\x04 \x01(\x04R\aexpires\x12\x1a\n" +
+	"\aexpires\x18\x04 \x01(\x04R\aexpires\x12\x1f\n" +
+	"\vvalid_until\x18\x0f \x01(\x04R\n" +
+	"validUntil\x12\x1a\n" +
 	"\breserved\x18\x05 \x01(\bR\breserved\x12\x16\n" +
 	"\x06queued\x18\x06 \x01(\bR\x06queued\x12\x1b\n" +
 	"\twaited_us\x18\a \x01(\x03R\bwaitedUs\x12\x16\n" +
@@ -6482,11 +6677,22 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x04fuel\x18\x02 \x01(\x04R\x04fuel\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\rR\aversion\x12*\n" +
 	"\x06writes\x18\x04 \x03(\v2\x12.locus.v1.MutationR\x06writes\x12\x1c\n" +
-	"\tconflicts\x18\x05 \x01(\rR\tconflicts\"2\n" +
+	"\tconflicts\x18\x05 \x01(\rR\tconflicts\"O\n" +
 	"\fClockRequest\x12\"\n" +
-	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\"%\n" +
+	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x1b\n" +
+	"\twill_read\x18\x02 \x01(\bR\bwillRead\"%\n" +
 	"\rClockResponse\x12\x14\n" +
-	"\x05clock\x18\x01 \x01(\x04R\x05clock\"\xd2\x02\n" +
+	"\x05clock\x18\x01 \x01(\x04R\x05clock\")\n" +
+	"\x11StoreClockRequest\x12\x14\n" +
+	"\x05known\x18\x01 \x01(\fR\x05known\"\x8d\x01\n" +
+	"\x12StoreClockResponse\x12\x19\n" +
+	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x14\n" +
+	"\x05clock\x18\x02 \x01(\x04R\x05clock\x12\x16\n" +
+	"\x06digest\x18\x03 \x01(\fR\x06digest\x12.\n" +
+	"\bcoverage\x18\x04 \x03(\v2\x12.locus.v1.CoverageR\bcoverage\"H\n" +
+	"\bCoverage\x12\x16\n" +
+	"\x06voters\x18\x01 \x03(\x04R\x06voters\x12$\n" +
+	"\x05spans\x18\x02 \x03(\v2\x0e.locus.v1.SpanR\x05spans\"\xd2\x02\n" +
 	"\x0fTransactRequest\x120\n" +
 	"\tmutations\x18\x01 \x03(\v2\x12.locus.v1.MutationR\tmutations\x123\n" +
 	"\n" +
@@ -6844,12 +7050,14 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05Codec\x12\a\n" +
 	"\x03RAW\x10\x00\x12\b\n" +
 	"\x04JSON\x10\x01\x12\t\n" +
-	"\x05PROTO\x10\x022\xa0\x18\n" +
+	"\x05PROTO\x10\x022\xe9\x18\n" +
 	"\x05Locus\x12<\n" +
 	"\x05Batch\x12\x16.locus.v1.BatchRequest\x1a\x17.locus.v1.BatchResponse(\x010\x01\x124\n" +
 	"\x03Run\x12\x14.locus.v1.RunRequest\x1a\x15.locus.v1.RunResponse0\x01\x12F\n" +
 	"\tQueryRows\x12\x1a.locus.v1.QueryRowsRequest\x1a\x1b.locus.v1.QueryRowsResponse0\x01\x12;\n" +
-	"\x06Routes\x12\x17.locus.v1.RoutesRequest\x1a\x18.locus.v1.RoutesResponse\x12S\n" +
+	"\x06Routes\x12\x17.locus.v1.RoutesRequest\x1a\x18.locus.v1.RoutesResponse\x12G\n" +
+	"\n" +
+	"StoreClock\x12\x1b.locus.v1.StoreClockRequest\x1a\x1c.locus.v1.StoreClockResponse\x12S\n" +
 	"\x0eLookupKeyspace\x12\x1f.locus.v1.LookupKeyspaceRequest\x1a .locus.v1.LookupKeyspaceResponse\x12S\n" +
 	"\x0eCreateKeyspace\x12\x1f.locus.v1.CreateKeyspaceRequest\x1a .locus.v1.CreateKeyspaceResponse\x12P\n" +
 	"\rListKeyspaces\x12\x1e.locus.v1.ListKeyspacesRequest\x1a\x1f.locus.v1.ListKeyspacesResponse\x12M\n" +
@@ -6906,7 +7114,7 @@ func file_locus_v1_locus_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_locus_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
+var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
 var file_locus_v1_locus_proto_goTypes = []any{
 	(ConsistencyLevel)(0),            // 0: locus.v1.ConsistencyLevel
 	(Codec)(0),                       // 1: locus.v1.Codec
@@ -6932,128 +7140,131 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*CallResponse)(nil),             // 21: locus.v1.CallResponse
 	(*ClockRequest)(nil),             // 22: locus.v1.ClockRequest
 	(*ClockResponse)(nil),            // 23: locus.v1.ClockResponse
-	(*TransactRequest)(nil),          // 24: locus.v1.TransactRequest
-	(*Add)(nil),                      // 25: locus.v1.Add
-	(*Outcome)(nil),                  // 26: locus.v1.Outcome
-	(*Read)(nil),                     // 27: locus.v1.Read
-	(*LockRequest)(nil),              // 28: locus.v1.LockRequest
-	(*LockResponse)(nil),             // 29: locus.v1.LockResponse
-	(*AdvanceRequest)(nil),           // 30: locus.v1.AdvanceRequest
-	(*AdvanceResponse)(nil),          // 31: locus.v1.AdvanceResponse
-	(*RunRequest)(nil),               // 32: locus.v1.RunRequest
-	(*RunResponse)(nil),              // 33: locus.v1.RunResponse
-	(*Plan)(nil),                     // 34: locus.v1.Plan
-	(*PlannedRange)(nil),             // 35: locus.v1.PlannedRange
-	(*RangeAccount)(nil),             // 36: locus.v1.RangeAccount
-	(*Progress)(nil),                 // 37: locus.v1.Progress
-	(*RoutesRequest)(nil),            // 38: locus.v1.RoutesRequest
-	(*RoutesResponse)(nil),           // 39: locus.v1.RoutesResponse
-	(*LookupKeyspaceRequest)(nil),    // 40: locus.v1.LookupKeyspaceRequest
-	(*LookupKeyspaceResponse)(nil),   // 41: locus.v1.LookupKeyspaceResponse
-	(*CreateKeyspaceRequest)(nil),    // 42: locus.v1.CreateKeyspaceRequest
-	(*CreateKeyspaceResponse)(nil),   // 43: locus.v1.CreateKeyspaceResponse
-	(*ListKeyspacesRequest)(nil),     // 44: locus.v1.ListKeyspacesRequest
-	(*ListKeyspacesResponse)(nil),    // 45: locus.v1.ListKeyspacesResponse
-	(*DropKeyspaceRequest)(nil),      // 46: locus.v1.DropKeyspaceRequest
-	(*DropKeyspaceResponse)(nil),     // 47: locus.v1.DropKeyspaceResponse
-	(*RenameKeyspaceRequest)(nil),    // 48: locus.v1.RenameKeyspaceRequest
-	(*RenameKeyspaceResponse)(nil),   // 49: locus.v1.RenameKeyspaceResponse
-	(*HoldRequest)(nil),              // 50: locus.v1.HoldRequest
-	(*HoldResponse)(nil),             // 51: locus.v1.HoldResponse
-	(*ReleaseRequest)(nil),           // 52: locus.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),          // 53: locus.v1.ReleaseResponse
-	(*Hold)(nil),                     // 54: locus.v1.Hold
-	(*SplitRangeRequest)(nil),        // 55: locus.v1.SplitRangeRequest
-	(*SplitRangeResponse)(nil),       // 56: locus.v1.SplitRangeResponse
-	(*TransferRangeRequest)(nil),     // 57: locus.v1.TransferRangeRequest
-	(*TransferRangeResponse)(nil),    // 58: locus.v1.TransferRangeResponse
-	(*ListNodesRequest)(nil),         // 59: locus.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 60: locus.v1.ListNodesResponse
-	(*StatusRequest)(nil),            // 61: locus.v1.StatusRequest
-	(*StatusResponse)(nil),           // 62: locus.v1.StatusResponse
-	(*Damage)(nil),                   // 63: locus.v1.Damage
-	(*FinishUpgradeRequest)(nil),     // 64: locus.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),    // 65: locus.v1.FinishUpgradeResponse
-	(*FullStore)(nil),                // 66: locus.v1.FullStore
-	(*RegisterFunctionRequest)(nil),  // 67: locus.v1.RegisterFunctionRequest
-	(*RegisterFunctionResponse)(nil), // 68: locus.v1.RegisterFunctionResponse
-	(*FunctionInfo)(nil),             // 69: locus.v1.FunctionInfo
-	(*ListFunctionsRequest)(nil),     // 70: locus.v1.ListFunctionsRequest
-	(*ListFunctionsResponse)(nil),    // 71: locus.v1.ListFunctionsResponse
-	(*FetchModuleRequest)(nil),       // 72: locus.v1.FetchModuleRequest
-	(*FetchModuleResponse)(nil),      // 73: locus.v1.FetchModuleResponse
-	(*ActivateFunctionRequest)(nil),  // 74: locus.v1.ActivateFunctionRequest
-	(*ActivateFunctionResponse)(nil), // 75: locus.v1.ActivateFunctionResponse
-	(*RemoveFunctionRequest)(nil),    // 76: locus.v1.RemoveFunctionRequest
-	(*RemoveFunctionResponse)(nil),   // 77: locus.v1.RemoveFunctionResponse
-	(*DescribeFunctionRequest)(nil),  // 78: locus.v1.DescribeFunctionRequest
-	(*DescribeFunctionResponse)(nil), // 79: locus.v1.DescribeFunctionResponse
-	(*FunctionOnNode)(nil),           // 80: locus.v1.FunctionOnNode
-	(*FunctionStatsRequest)(nil),     // 81: locus.v1.FunctionStatsRequest
-	(*FunctionStatsResponse)(nil),    // 82: locus.v1.FunctionStatsResponse
-	(*FunctionStats)(nil),            // 83: locus.v1.FunctionStats
-	nil,                              // 84: locus.v1.FunctionStats.ErrorsEntry
-	(*TaskRequest)(nil),              // 85: locus.v1.TaskRequest
-	(*DeliverRequest)(nil),           // 86: locus.v1.DeliverRequest
-	(*SettleRequest)(nil),            // 87: locus.v1.SettleRequest
-	(*ChangesRequest)(nil),           // 88: locus.v1.ChangesRequest
-	(*Unlock)(nil),                   // 89: locus.v1.Unlock
-	(*ReservationRequest)(nil),       // 90: locus.v1.ReservationRequest
-	(*Error)(nil),                    // 91: locus.v1.Error
-	(*TaskResponse)(nil),             // 92: locus.v1.TaskResponse
-	(*DeliverResponse)(nil),          // 93: locus.v1.DeliverResponse
-	(*SettleResponse)(nil),           // 94: locus.v1.SettleResponse
-	(*ChangesResponse)(nil),          // 95: locus.v1.ChangesResponse
-	(*UnlockResponse)(nil),           // 96: locus.v1.UnlockResponse
-	(*ReservationResponse)(nil),      // 97: locus.v1.ReservationResponse
-	(*Reserve)(nil),                  // 98: locus.v1.Reserve
-	(*Span)(nil),                     // 99: locus.v1.Span
-	(*Txn)(nil),                      // 100: locus.v1.Txn
-	(*Route)(nil),                    // 101: locus.v1.Route
-	(*NodeInfo)(nil),                 // 102: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 103: locus.v1.Keyspace
-	(*GroupRule)(nil),                // 104: locus.v1.GroupRule
-	(*LocalView)(nil),                // 105: locus.v1.LocalView
-	(*ClusterVersion)(nil),           // 106: locus.v1.ClusterVersion
-	(*FaultTolerance)(nil),           // 107: locus.v1.FaultTolerance
-	(*QueryRowsRequest)(nil),         // 108: locus.v1.QueryRowsRequest
-	(*AlterKeyspaceRequest)(nil),     // 109: locus.v1.AlterKeyspaceRequest
-	(*MergeRangeRequest)(nil),        // 110: locus.v1.MergeRangeRequest
-	(*DrainNodeRequest)(nil),         // 111: locus.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 112: locus.v1.DecommissionNodeRequest
-	(*NodeStatusRequest)(nil),        // 113: locus.v1.NodeStatusRequest
-	(*ExplainRangeRequest)(nil),      // 114: locus.v1.ExplainRangeRequest
-	(*HotKeysRequest)(nil),           // 115: locus.v1.HotKeysRequest
-	(*PlacementLogRequest)(nil),      // 116: locus.v1.PlacementLogRequest
-	(*CheckRangeRequest)(nil),        // 117: locus.v1.CheckRangeRequest
-	(*RepairRangeRequest)(nil),       // 118: locus.v1.RepairRangeRequest
-	(*FunctionLogRequest)(nil),       // 119: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 120: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 121: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 122: locus.v1.ChangeJobRequest
-	(*ClaimSinkRequest)(nil),         // 123: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 124: locus.v1.ReportSinkRequest
-	(*PlanRecoveryRequest)(nil),      // 125: locus.v1.PlanRecoveryRequest
-	(*ApplyRecoveryRequest)(nil),     // 126: locus.v1.ApplyRecoveryRequest
-	(*QueryRowsResponse)(nil),        // 127: locus.v1.QueryRowsResponse
-	(*AlterKeyspaceResponse)(nil),    // 128: locus.v1.AlterKeyspaceResponse
-	(*MergeRangeResponse)(nil),       // 129: locus.v1.MergeRangeResponse
-	(*DrainNodeResponse)(nil),        // 130: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 131: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 132: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 133: locus.v1.ExplainRangeResponse
-	(*HotKeysResponse)(nil),          // 134: locus.v1.HotKeysResponse
-	(*PlacementLogResponse)(nil),     // 135: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 136: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 137: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 138: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 139: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 140: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 141: locus.v1.ChangeJobResponse
-	(*ClaimSinkResponse)(nil),        // 142: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 143: locus.v1.ReportSinkResponse
-	(*PlanRecoveryResponse)(nil),     // 144: locus.v1.PlanRecoveryResponse
-	(*ApplyRecoveryResponse)(nil),    // 145: locus.v1.ApplyRecoveryResponse
+	(*StoreClockRequest)(nil),        // 24: locus.v1.StoreClockRequest
+	(*StoreClockResponse)(nil),       // 25: locus.v1.StoreClockResponse
+	(*Coverage)(nil),                 // 26: locus.v1.Coverage
+	(*TransactRequest)(nil),          // 27: locus.v1.TransactRequest
+	(*Add)(nil),                      // 28: locus.v1.Add
+	(*Outcome)(nil),                  // 29: locus.v1.Outcome
+	(*Read)(nil),                     // 30: locus.v1.Read
+	(*LockRequest)(nil),              // 31: locus.v1.LockRequest
+	(*LockResponse)(nil),             // 32: locus.v1.LockResponse
+	(*AdvanceRequest)(nil),           // 33: locus.v1.AdvanceRequest
+	(*AdvanceResponse)(nil),          // 34: locus.v1.AdvanceResponse
+	(*RunRequest)(nil),               // 35: locus.v1.RunRequest
+	(*RunResponse)(nil),              // 36: locus.v1.RunResponse
+	(*Plan)(nil),                     // 37: locus.v1.Plan
+	(*PlannedRange)(nil),             // 38: locus.v1.PlannedRange
+	(*RangeAccount)(nil),             // 39: locus.v1.RangeAccount
+	(*Progress)(nil),                 // 40: locus.v1.Progress
+	(*RoutesRequest)(nil),            // 41: locus.v1.RoutesRequest
+	(*RoutesResponse)(nil),           // 42: locus.v1.RoutesResponse
+	(*LookupKeyspaceRequest)(nil),    // 43: locus.v1.LookupKeyspaceRequest
+	(*LookupKeyspaceResponse)(nil),   // 44: locus.v1.LookupKeyspaceResponse
+	(*CreateKeyspaceRequest)(nil),    // 45: locus.v1.CreateKeyspaceRequest
+	(*CreateKeyspaceResponse)(nil),   // 46: locus.v1.CreateKeyspaceResponse
+	(*ListKeyspacesRequest)(nil),     // 47: locus.v1.ListKeyspacesRequest
+	(*ListKeyspacesResponse)(nil),    // 48: locus.v1.ListKeyspacesResponse
+	(*DropKeyspaceRequest)(nil),      // 49: locus.v1.DropKeyspaceRequest
+	(*DropKeyspaceResponse)(nil),     // 50: locus.v1.DropKeyspaceResponse
+	(*RenameKeyspaceRequest)(nil),    // 51: locus.v1.RenameKeyspaceRequest
+	(*RenameKeyspaceResponse)(nil),   // 52: locus.v1.RenameKeyspaceResponse
+	(*HoldRequest)(nil),              // 53: locus.v1.HoldRequest
+	(*HoldResponse)(nil),             // 54: locus.v1.HoldResponse
+	(*ReleaseRequest)(nil),           // 55: locus.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),          // 56: locus.v1.ReleaseResponse
+	(*Hold)(nil),                     // 57: locus.v1.Hold
+	(*SplitRangeRequest)(nil),        // 58: locus.v1.SplitRangeRequest
+	(*SplitRangeResponse)(nil),       // 59: locus.v1.SplitRangeResponse
+	(*TransferRangeRequest)(nil),     // 60: locus.v1.TransferRangeRequest
+	(*TransferRangeResponse)(nil),    // 61: locus.v1.TransferRangeResponse
+	(*ListNodesRequest)(nil),         // 62: locus.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 63: locus.v1.ListNodesResponse
+	(*StatusRequest)(nil),            // 64: locus.v1.StatusRequest
+	(*StatusResponse)(nil),           // 65: locus.v1.StatusResponse
+	(*Damage)(nil),                   // 66: locus.v1.Damage
+	(*FinishUpgradeRequest)(nil),     // 67: locus.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),    // 68: locus.v1.FinishUpgradeResponse
+	(*FullStore)(nil),                // 69: locus.v1.FullStore
+	(*RegisterFunctionRequest)(nil),  // 70: locus.v1.RegisterFunctionRequest
+	(*RegisterFunctionResponse)(nil), // 71: locus.v1.RegisterFunctionResponse
+	(*FunctionInfo)(nil),             // 72: locus.v1.FunctionInfo
+	(*ListFunctionsRequest)(nil),     // 73: locus.v1.ListFunctionsRequest
+	(*ListFunctionsResponse)(nil),    // 74: locus.v1.ListFunctionsResponse
+	(*FetchModuleRequest)(nil),       // 75: locus.v1.FetchModuleRequest
+	(*FetchModuleResponse)(nil),      // 76: locus.v1.FetchModuleResponse
+	(*ActivateFunctionRequest)(nil),  // 77: locus.v1.ActivateFunctionRequest
+	(*ActivateFunctionResponse)(nil), // 78: locus.v1.ActivateFunctionResponse
+	(*RemoveFunctionRequest)(nil),    // 79: locus.v1.RemoveFunctionRequest
+	(*RemoveFunctionResponse)(nil),   // 80: locus.v1.RemoveFunctionResponse
+	(*DescribeFunctionRequest)(nil),  // 81: locus.v1.DescribeFunctionRequest
+	(*DescribeFunctionResponse)(nil), // 82: locus.v1.DescribeFunctionResponse
+	(*FunctionOnNode)(nil),           // 83: locus.v1.FunctionOnNode
+	(*FunctionStatsRequest)(nil),     // 84: locus.v1.FunctionStatsRequest
+	(*FunctionStatsResponse)(nil),    // 85: locus.v1.FunctionStatsResponse
+	(*FunctionStats)(nil),            // 86: locus.v1.FunctionStats
+	nil,                              // 87: locus.v1.FunctionStats.ErrorsEntry
+	(*TaskRequest)(nil),              // 88: locus.v1.TaskRequest
+	(*DeliverRequest)(nil),           // 89: locus.v1.DeliverRequest
+	(*SettleRequest)(nil),            // 90: locus.v1.SettleRequest
+	(*ChangesRequest)(nil),           // 91: locus.v1.ChangesRequest
+	(*Unlock)(nil),                   // 92: locus.v1.Unlock
+	(*ReservationRequest)(nil),       // 93: locus.v1.ReservationRequest
+	(*Error)(nil),                    // 94: locus.v1.Error
+	(*TaskResponse)(nil),             // 95: locus.v1.TaskResponse
+	(*DeliverResponse)(nil),          // 96: locus.v1.DeliverResponse
+	(*SettleResponse)(nil),           // 97: locus.v1.SettleResponse
+	(*ChangesResponse)(nil),          // 98: locus.v1.ChangesResponse
+	(*UnlockResponse)(nil),           // 99: locus.v1.UnlockResponse
+	(*ReservationResponse)(nil),      // 100: locus.v1.ReservationResponse
+	(*Reserve)(nil),                  // 101: locus.v1.Reserve
+	(*Span)(nil),                     // 102: locus.v1.Span
+	(*Txn)(nil),                      // 103: locus.v1.Txn
+	(*Route)(nil),                    // 104: locus.v1.Route
+	(*NodeInfo)(nil),                 // 105: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 106: locus.v1.Keyspace
+	(*GroupRule)(nil),                // 107: locus.v1.GroupRule
+	(*LocalView)(nil),                // 108: locus.v1.LocalView
+	(*ClusterVersion)(nil),           // 109: locus.v1.ClusterVersion
+	(*FaultTolerance)(nil),           // 110: locus.v1.FaultTolerance
+	(*QueryRowsRequest)(nil),         // 111: locus.v1.QueryRowsRequest
+	(*AlterKeyspaceRequest)(nil),     // 112: locus.v1.AlterKeyspaceRequest
+	(*MergeRangeRequest)(nil),        // 113: locus.v1.MergeRangeRequest
+	(*DrainNodeRequest)(nil),         // 114: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 115: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 116: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 117: locus.v1.ExplainRangeRequest
+	(*HotKeysRequest)(nil),           // 118: locus.v1.HotKeysRequest
+	(*PlacementLogRequest)(nil),      // 119: locus.v1.PlacementLogRequest
+	(*CheckRangeRequest)(nil),        // 120: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 121: locus.v1.RepairRangeRequest
+	(*FunctionLogRequest)(nil),       // 122: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 123: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 124: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 125: locus.v1.ChangeJobRequest
+	(*ClaimSinkRequest)(nil),         // 126: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 127: locus.v1.ReportSinkRequest
+	(*PlanRecoveryRequest)(nil),      // 128: locus.v1.PlanRecoveryRequest
+	(*ApplyRecoveryRequest)(nil),     // 129: locus.v1.ApplyRecoveryRequest
+	(*QueryRowsResponse)(nil),        // 130: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 131: locus.v1.AlterKeyspaceResponse
+	(*MergeRangeResponse)(nil),       // 132: locus.v1.MergeRangeResponse
+	(*DrainNodeResponse)(nil),        // 133: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 134: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 135: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 136: locus.v1.ExplainRangeResponse
+	(*HotKeysResponse)(nil),          // 137: locus.v1.HotKeysResponse
+	(*PlacementLogResponse)(nil),     // 138: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 139: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 140: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 141: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 142: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 143: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 144: locus.v1.ChangeJobResponse
+	(*ClaimSinkResponse)(nil),        // 145: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 146: locus.v1.ReportSinkResponse
+	(*PlanRecoveryResponse)(nil),     // 147: locus.v1.PlanRecoveryResponse
+	(*ApplyRecoveryResponse)(nil),    // 148: locus.v1.ApplyRecoveryResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	8,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -7067,182 +7278,186 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	20,  // 8: locus.v1.Request.call:type_name -> locus.v1.CallRequest
 	22,  // 9: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
 	9,   // 10: locus.v1.Request.release_sessions:type_name -> locus.v1.ReleaseSessionsRequest
-	85,  // 11: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
-	86,  // 12: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
-	87,  // 13: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
-	88,  // 14: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
-	24,  // 15: locus.v1.Request.transact:type_name -> locus.v1.TransactRequest
-	28,  // 16: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
-	30,  // 17: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
-	89,  // 18: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
-	90,  // 19: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
-	24,  // 20: locus.v1.Request.transact_adds:type_name -> locus.v1.TransactRequest
+	88,  // 11: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
+	89,  // 12: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
+	90,  // 13: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
+	91,  // 14: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
+	27,  // 15: locus.v1.Request.transact:type_name -> locus.v1.TransactRequest
+	31,  // 16: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
+	33,  // 17: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
+	92,  // 18: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
+	93,  // 19: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
+	27,  // 20: locus.v1.Request.transact_adds:type_name -> locus.v1.TransactRequest
 	20,  // 21: locus.v1.Request.procedure:type_name -> locus.v1.CallRequest
 	10,  // 22: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
-	91,  // 23: locus.v1.Response.error:type_name -> locus.v1.Error
+	94,  // 23: locus.v1.Response.error:type_name -> locus.v1.Error
 	13,  // 24: locus.v1.Response.get:type_name -> locus.v1.GetResponse
 	15,  // 25: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
 	19,  // 26: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
 	21,  // 27: locus.v1.Response.call:type_name -> locus.v1.CallResponse
 	23,  // 28: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
-	92,  // 29: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
-	93,  // 30: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
-	94,  // 31: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
-	95,  // 32: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
-	29,  // 33: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
-	31,  // 34: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
-	96,  // 35: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
-	97,  // 36: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
-	98,  // 37: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
-	99,  // 38: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
+	95,  // 29: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
+	96,  // 30: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
+	97,  // 31: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
+	98,  // 32: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
+	32,  // 33: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
+	34,  // 34: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
+	99,  // 35: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
+	100, // 36: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
+	101, // 37: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
+	102, // 38: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
 	2,   // 39: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
 	16,  // 40: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
 	17,  // 41: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
-	99,  // 42: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
+	102, // 42: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
 	16,  // 43: locus.v1.WriteRequest.extra:type_name -> locus.v1.Mutation
 	1,   // 44: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
 	16,  // 45: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
-	99,  // 46: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
-	16,  // 47: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
-	17,  // 48: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
-	27,  // 49: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
-	20,  // 50: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
-	100, // 51: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
-	25,  // 52: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
-	26,  // 53: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
-	21,  // 54: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
-	91,  // 55: locus.v1.Outcome.error:type_name -> locus.v1.Error
-	17,  // 56: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
-	27,  // 57: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
-	100, // 58: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
-	3,   // 59: locus.v1.LockRequest.on_full_disk:type_name -> locus.v1.LockRequest.OnFullDisk
-	13,  // 60: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
-	13,  // 61: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
-	91,  // 62: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
-	1,   // 63: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
-	99,  // 64: locus.v1.RunRequest.span:type_name -> locus.v1.Span
-	37,  // 65: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
-	91,  // 66: locus.v1.RunResponse.error:type_name -> locus.v1.Error
-	99,  // 67: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
-	99,  // 68: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
-	34,  // 69: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
-	36,  // 70: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
-	35,  // 71: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
-	99,  // 72: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
-	99,  // 73: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
-	101, // 74: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
-	102, // 75: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
-	103, // 76: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	104, // 77: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
-	103, // 78: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	103, // 79: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
-	105, // 80: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
-	48,  // 81: locus.v1.RenameKeyspaceRequest.together:type_name -> locus.v1.RenameKeyspaceRequest
-	102, // 82: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
-	105, // 83: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
-	66,  // 84: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	105, // 85: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
-	66,  // 86: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	106, // 87: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	63,  // 88: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
-	107, // 89: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
-	106, // 90: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	69,  // 91: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
-	69,  // 92: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	69,  // 93: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	69,  // 94: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	69,  // 95: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	69,  // 96: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	80,  // 97: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	83,  // 98: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	84,  // 99: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	4,   // 100: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	32,  // 101: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	108, // 102: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
-	38,  // 103: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	40,  // 104: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	42,  // 105: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	44,  // 106: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	46,  // 107: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	48,  // 108: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	109, // 109: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
-	50,  // 110: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	52,  // 111: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	55,  // 112: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	110, // 113: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
-	57,  // 114: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	59,  // 115: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	61,  // 116: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	111, // 117: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	112, // 118: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	113, // 119: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	114, // 120: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	115, // 121: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
-	116, // 122: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	117, // 123: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	118, // 124: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	64,  // 125: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	67,  // 126: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	70,  // 127: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	74,  // 128: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	76,  // 129: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	78,  // 130: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	81,  // 131: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	119, // 132: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	72,  // 133: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	120, // 134: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	121, // 135: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	122, // 136: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	123, // 137: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	124, // 138: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	125, // 139: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
-	126, // 140: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
-	5,   // 141: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	33,  // 142: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	127, // 143: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	39,  // 144: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	41,  // 145: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	43,  // 146: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	45,  // 147: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	47,  // 148: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	49,  // 149: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	128, // 150: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	51,  // 151: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	53,  // 152: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	56,  // 153: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	129, // 154: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
-	58,  // 155: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	60,  // 156: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	62,  // 157: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	130, // 158: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	131, // 159: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	132, // 160: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	133, // 161: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	134, // 162: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
-	135, // 163: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	136, // 164: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	137, // 165: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	65,  // 166: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	68,  // 167: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	71,  // 168: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	75,  // 169: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	77,  // 170: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	79,  // 171: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	82,  // 172: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	138, // 173: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	73,  // 174: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	139, // 175: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	140, // 176: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	141, // 177: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	142, // 178: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	143, // 179: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	144, // 180: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
-	145, // 181: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
-	141, // [141:182] is the sub-list for method output_type
-	100, // [100:141] is the sub-list for method input_type
-	100, // [100:100] is the sub-list for extension type_name
-	100, // [100:100] is the sub-list for extension extendee
-	0,   // [0:100] is the sub-list for field type_name
+	102, // 46: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
+	26,  // 47: locus.v1.StoreClockResponse.coverage:type_name -> locus.v1.Coverage
+	102, // 48: locus.v1.Coverage.spans:type_name -> locus.v1.Span
+	16,  // 49: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
+	17,  // 50: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
+	30,  // 51: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
+	20,  // 52: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
+	103, // 53: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
+	28,  // 54: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
+	29,  // 55: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
+	21,  // 56: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
+	94,  // 57: locus.v1.Outcome.error:type_name -> locus.v1.Error
+	17,  // 58: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
+	30,  // 59: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
+	103, // 60: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
+	3,   // 61: locus.v1.LockRequest.on_full_disk:type_name -> locus.v1.LockRequest.OnFullDisk
+	13,  // 62: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
+	13,  // 63: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
+	94,  // 64: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
+	1,   // 65: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
+	102, // 66: locus.v1.RunRequest.span:type_name -> locus.v1.Span
+	40,  // 67: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
+	94,  // 68: locus.v1.RunResponse.error:type_name -> locus.v1.Error
+	102, // 69: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
+	102, // 70: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
+	37,  // 71: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
+	39,  // 72: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
+	38,  // 73: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
+	102, // 74: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
+	102, // 75: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
+	104, // 76: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
+	105, // 77: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
+	106, // 78: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	107, // 79: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
+	106, // 80: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	106, // 81: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
+	108, // 82: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
+	51,  // 83: locus.v1.RenameKeyspaceRequest.together:type_name -> locus.v1.RenameKeyspaceRequest
+	105, // 84: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
+	108, // 85: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
+	69,  // 86: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
+	108, // 87: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	69,  // 88: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
+	109, // 89: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	66,  // 90: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
+	110, // 91: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
+	109, // 92: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	72,  // 93: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	72,  // 94: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	72,  // 95: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	72,  // 96: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	72,  // 97: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	72,  // 98: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	83,  // 99: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	86,  // 100: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	87,  // 101: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	4,   // 102: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	35,  // 103: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	111, // 104: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	41,  // 105: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	24,  // 106: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
+	43,  // 107: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	45,  // 108: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	47,  // 109: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	49,  // 110: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	51,  // 111: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	112, // 112: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	53,  // 113: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	55,  // 114: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	58,  // 115: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	113, // 116: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
+	60,  // 117: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	62,  // 118: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	64,  // 119: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	114, // 120: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	115, // 121: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	116, // 122: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	117, // 123: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	118, // 124: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
+	119, // 125: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	120, // 126: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	121, // 127: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	67,  // 128: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	70,  // 129: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	73,  // 130: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	77,  // 131: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	79,  // 132: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	81,  // 133: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	84,  // 134: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	122, // 135: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	75,  // 136: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	123, // 137: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	124, // 138: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	125, // 139: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	126, // 140: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	127, // 141: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	128, // 142: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
+	129, // 143: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
+	5,   // 144: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	36,  // 145: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	130, // 146: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	42,  // 147: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	25,  // 148: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
+	44,  // 149: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	46,  // 150: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	48,  // 151: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	50,  // 152: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	52,  // 153: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	131, // 154: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	54,  // 155: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	56,  // 156: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	59,  // 157: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	132, // 158: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
+	61,  // 159: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	63,  // 160: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	65,  // 161: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	133, // 162: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	134, // 163: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	135, // 164: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	136, // 165: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	137, // 166: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
+	138, // 167: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	139, // 168: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	140, // 169: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	68,  // 170: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	71,  // 171: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	74,  // 172: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	78,  // 173: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	80,  // 174: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	82,  // 175: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	85,  // 176: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	141, // 177: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	76,  // 178: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	142, // 179: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	143, // 180: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	144, // 181: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	145, // 182: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	146, // 183: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	147, // 184: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
+	148, // 185: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
+	144, // [144:186] is the sub-list for method output_type
+	102, // [102:144] is the sub-list for method input_type
+	102, // [102:102] is the sub-list for extension type_name
+	102, // [102:102] is the sub-list for extension extendee
+	0,   // [0:102] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }
@@ -7297,14 +7512,14 @@ func file_locus_v1_locus_proto_init() {
 		(*Response_Reservation)(nil),
 	}
 	file_locus_v1_locus_proto_msgTypes[15].OneofWrappers = []any{}
-	file_locus_v1_locus_proto_msgTypes[42].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[45].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_locus_proto_rawDesc), len(file_locus_v1_locus_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   81,
+			NumMessages:   84,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

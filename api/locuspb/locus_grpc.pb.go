@@ -23,6 +23,7 @@ const (
 	Locus_Run_FullMethodName              = "/locus.v1.Locus/Run"
 	Locus_QueryRows_FullMethodName        = "/locus.v1.Locus/QueryRows"
 	Locus_Routes_FullMethodName           = "/locus.v1.Locus/Routes"
+	Locus_StoreClock_FullMethodName       = "/locus.v1.Locus/StoreClock"
 	Locus_LookupKeyspace_FullMethodName   = "/locus.v1.Locus/LookupKeyspace"
 	Locus_CreateKeyspace_FullMethodName   = "/locus.v1.Locus/CreateKeyspace"
 	Locus_ListKeyspaces_FullMethodName    = "/locus.v1.Locus/ListKeyspaces"
@@ -75,6 +76,8 @@ type LocusClient interface {
 	// QueryRows runs a pipeline at one timestamp, and sends its rows. This node coordinates it.
 	QueryRows(ctx context.Context, in *QueryRowsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[QueryRowsResponse], error)
 	Routes(ctx context.Context, in *RoutesRequest, opts ...grpc.CallOption) (*RoutesResponse, error)
+	// StoreClock is this store's part of a fresh timestamp of the whole cluster.
+	StoreClock(ctx context.Context, in *StoreClockRequest, opts ...grpc.CallOption) (*StoreClockResponse, error)
 	LookupKeyspace(ctx context.Context, in *LookupKeyspaceRequest, opts ...grpc.CallOption) (*LookupKeyspaceResponse, error)
 	CreateKeyspace(ctx context.Context, in *CreateKeyspaceRequest, opts ...grpc.CallOption) (*CreateKeyspaceResponse, error)
 	ListKeyspaces(ctx context.Context, in *ListKeyspacesRequest, opts ...grpc.CallOption) (*ListKeyspacesResponse, error)
@@ -188,6 +191,16 @@ func (c *locusClient) Routes(ctx context.Context, in *RoutesRequest, opts ...grp
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RoutesResponse)
 	err := c.cc.Invoke(ctx, Locus_Routes_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *locusClient) StoreClock(ctx context.Context, in *StoreClockRequest, opts ...grpc.CallOption) (*StoreClockResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StoreClockResponse)
+	err := c.cc.Invoke(ctx, Locus_StoreClock_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -577,6 +590,8 @@ type LocusServer interface {
 	// QueryRows runs a pipeline at one timestamp, and sends its rows. This node coordinates it.
 	QueryRows(*QueryRowsRequest, grpc.ServerStreamingServer[QueryRowsResponse]) error
 	Routes(context.Context, *RoutesRequest) (*RoutesResponse, error)
+	// StoreClock is this store's part of a fresh timestamp of the whole cluster.
+	StoreClock(context.Context, *StoreClockRequest) (*StoreClockResponse, error)
 	LookupKeyspace(context.Context, *LookupKeyspaceRequest) (*LookupKeyspaceResponse, error)
 	CreateKeyspace(context.Context, *CreateKeyspaceRequest) (*CreateKeyspaceResponse, error)
 	ListKeyspaces(context.Context, *ListKeyspacesRequest) (*ListKeyspacesResponse, error)
@@ -646,6 +661,9 @@ func (UnimplementedLocusServer) QueryRows(*QueryRowsRequest, grpc.ServerStreamin
 }
 func (UnimplementedLocusServer) Routes(context.Context, *RoutesRequest) (*RoutesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Routes not implemented")
+}
+func (UnimplementedLocusServer) StoreClock(context.Context, *StoreClockRequest) (*StoreClockResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method StoreClock not implemented")
 }
 func (UnimplementedLocusServer) LookupKeyspace(context.Context, *LookupKeyspaceRequest) (*LookupKeyspaceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method LookupKeyspace not implemented")
@@ -822,6 +840,24 @@ func _Locus_Routes_Handler(srv interface{}, ctx context.Context, dec func(interf
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(LocusServer).Routes(ctx, req.(*RoutesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Locus_StoreClock_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StoreClockRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).StoreClock(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_StoreClock_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).StoreClock(ctx, req.(*StoreClockRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1502,6 +1538,10 @@ var Locus_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Routes",
 			Handler:    _Locus_Routes_Handler,
+		},
+		{
+			MethodName: "StoreClock",
+			Handler:    _Locus_StoreClock_Handler,
 		},
 		{
 			MethodName: "LookupKeyspace",

@@ -46,6 +46,7 @@ var methods = map[string]rule{
 	locuspb.Locus_QueryRows_FullMethodName: {check: on(func(s *scope, r *locuspb.QueryRowsRequest) { s.pipeline(r.Pipeline) }), functions: true},
 
 	locuspb.Locus_Routes_FullMethodName:           {filter: filterRoutes, free: true},
+	locuspb.Locus_StoreClock_FullMethodName:       plumbing, // it shows no more than routes do
 	locuspb.Locus_LookupKeyspace_FullMethodName:   plumbing,
 	locuspb.Locus_Release_FullMethodName:          plumbing, // only whoever has made a hold knows its id
 	locuspb.Locus_Hold_FullMethodName:             anyUser,
