@@ -69,6 +69,10 @@ var components = []component{
 		because: "the table of features and events is only a test, and uses the features as programs do",
 	},
 	{
+		path: "internal/roundtrips", knows: nil, tests: with("backup", "client", "examples", "locustest", "server", "udf"),
+		because: "the table of round trips is only a test, and uses the operations as programs do",
+	},
+	{
 		path: "txn", knows: nil, never: []string{"net", "os", "fmt", "reflect"},
 		because: "the interface of transactions is compiled into clients, nodes and WebAssembly modules",
 	},

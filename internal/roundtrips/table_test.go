@@ -1,0 +1,198 @@
+package roundtrips
+
+import (
+	"context"
+	"fmt"
+	"os"
+
+	"github.com/locuskv/locus/backup"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/examples/functions"
+	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/udf"
+)
+
+// operation is a row of the table of single operations.
+type operation struct {
+	name string
+	// steady is the count for ranges in steady use: the operation is repeated without a pause. idle is the count after
+	// all ranges have quiesced.
+	steady, idle float64
+	do           func(w *world) error
+}
+
+// The rows are separated by empty lines, so that changes to neighbouring rows merge.
+var operations = []operation{
+	{"get", 1, 2, func(w *world) error { return errorOf(w.ks.Get(w.ctx, key(1, 0))) }},
+
+	{"put", 2, 2, func(w *world) error { return errorOf(w.ks.Put(w.ctx, key(1, 0), one)) }},
+
+	{"call on a key", 2, 2, func(w *world) error { return errorOf(counter.Call(w.ctx, w.key(1, 0), 1)) }},
+
+	{"GetMany in three ranges", 3, 4, func(w *world) error {
+		return errorOf(w.ks.GetMany(w.ctx, [][]byte{key(0, 0), key(1, 0), key(2, 0)}))
+	}},
+
+	{"view with one get", 3, 4, func(w *world) error {
+		return errorOf(w.db.View(w.ctx, func(tx *client.ReadTx) error { return errorOf(tx.Get(w.key(1, 0))) }))
+	}},
+
+	{"read-only transaction in two ranges", 4, 5, func(w *world) error {
+		return w.transact(func(tx *client.Tx) error { return errorOf(tx.GetMany(w.key(1, 0), w.key(2, 0))) })
+	}},
+
+	{"two puts in two ranges", 4, 4, func(w *world) error {
+		return w.transact(func(tx *client.Tx) error {
+			tx.Put(w.key(1, w.next()), one)
+			tx.Put(w.key(2, w.next()), one)
+			return nil
+		})
+	}},
+
+	{"transfer in one range", 3, 4, func(w *world) error { return w.transfer(w.key(1, w.next()), w.key(1, w.next())) }},
+
+	{"transfer in two ranges", 5, 6, func(w *world) error { return w.transfer(w.key(1, w.next()), w.key(2, w.next())) }},
+
+	{"transfer in two ranges, always the same keys", 5.5, 6, func(w *world) error { return w.transfer(w.key(1, 0), w.key(2, 0)) }},
+
+	{"procedure in its home range", 2, 3, func(w *world) error { return w.move(key(1, w.next()), key(1, w.next())) }},
+
+	{"scan of one range", 1, 2, func(w *world) error {
+		return yields(perRange, w.ks.Scan(w.ctx, w.ks.Span(key(1, 0), key(2, 0))))
+	}},
+
+	{"scan of 20 records", 1, 2, func(w *world) error { return yields(20, w.ks.Scan(w.ctx, w.ks.All(), client.Limit(20))) }},
+
+	{"scan of 20 records in two ranges", 6, 8, func(w *world) error {
+		return yields(20, w.ks.Scan(w.ctx, w.ks.Span(key(1, perRange-10), nil), client.Limit(20)))
+	}},
+
+	{"scan of 12 ranges", 21, 26, func(w *world) error { return yields(12*perRange, w.ks.Scan(w.ctx, w.ks.All())) }},
+
+	{"count() of 12 ranges", 5, 6, func(w *world) error { return w.count(w.ks, 12) }},
+
+	{"range function on 12 ranges", 5, 6, func(w *world) error { return w.tally(w.ks, 12) }},
+
+	{"map function on 12 ranges", 5, 6, func(w *world) error { return w.find(w.ks, 12) }},
+}
+
+// contention is a row of the table of many callers on one key.
+type contention struct {
+	name    string
+	callers int
+	// floor is the least number of commits per round trip. It is a little below what the test measures.
+	floor float64
+	do    func(w *world, caller int) error
+}
+
+var contentions = []contention{
+	{"puts of one key", 32, 15, func(w *world, _ int) error { return errorOf(w.ks.Put(w.ctx, key(3, 0), one)) }},
+
+	{"calls on one key", 32, 15, func(w *world, _ int) error { return errorOf(counter.Call(w.ctx, w.key(4, 0), 1)) }},
+
+	{"transfers that share a key, in one range", 16, 0.3, func(w *world, caller int) error {
+		return w.transfer(w.key(5, 1+caller), w.key(5, 0))
+	}},
+
+	{"transfers that share a key, in two ranges", 16, 0.16, func(w *world, caller int) error {
+		return w.transfer(w.key(6, caller), w.key(7, 0))
+	}},
+
+	{"puts with an Add to one key in another range", 16, 0.26, func(w *world, caller int) error {
+		return w.transact(func(tx *client.Tx) error {
+			tx.Put(w.key(8, caller), one)
+			tx.Add(w.key(9, 0), 1)
+			return nil
+		})
+	}},
+
+	{"procedures that share a key in their home range", 32, 0.95, func(w *world, caller int) error {
+		return w.move(key(10, 0), key(10, 1+caller))
+	}},
+}
+
+// registered are the native functions of the nodes.
+var registered = append(functions.All(),
+	udf.Procedure("move", func(_ context.Context, tx txn.Tx, keys [2][]byte) (bool, error) {
+		values, err := tx.GetMany(txn.Key{Keyspace: ordered, Key: keys[0]}, txn.Key{Keyspace: ordered, Key: keys[1]})
+		if err != nil {
+			return false, err
+		}
+		if err := tx.Put(ordered, keys[0], plus(values[0], -1)); err != nil {
+			return false, err
+		}
+		return true, tx.Put(ordered, keys[1], plus(values[1], 1))
+	}, udf.Keyspaces(ordered)),
+	udf.Range("tally", udf.Aggregate[bool, int, int]{
+		Init:   func(bool) (int, error) { return 0, nil },
+		Add:    func(_ context.Context, n int, b udf.Batch) (int, error) { return n + b.Len(), nil },
+		Merge:  func(a, b int) (int, error) { return a + b, nil },
+		Result: func(n int) (int, error) { return n, nil },
+	}),
+)
+
+var counter = client.NewFunc[int64, int64]("counter")
+
+func (w *world) transact(f func(*client.Tx) error) error { return errorOf(w.db.Transact(w.ctx, f)) }
+
+func (w *world) transfer(from, to client.Key) error {
+	return w.transact(func(tx *client.Tx) error {
+		items, err := tx.GetMany(from, to)
+		if err != nil {
+			return err
+		}
+		tx.Put(from, plus(items[0].Value, -1))
+		tx.Put(to, plus(items[1].Value, 1))
+		return nil
+	})
+}
+
+// move is a transfer as a procedure, whose home is the first key.
+func (w *world) move(from, to []byte) error {
+	return errorOf(client.NewFunc[[2][]byte, bool]("move").Call(w.ctx, w.ks.Home(from), [2][]byte{from, to}))
+}
+
+func (w *world) count(ks *client.Keyspace, ranges int) error {
+	result, err := w.db.Query(w.ctx, ks.All(), client.Query{})
+	if err != nil {
+		return err
+	}
+	return equal(fmt.Sprint([][]int{{ranges * perRange}}), fmt.Sprint(result.Rows))
+}
+
+func (w *world) tally(ks *client.Keyspace, ranges int) error {
+	n, err := client.NewRangeFunc[bool, int]("tally").Run(w.ctx, ks.All(), true)
+	if err != nil {
+		return err
+	}
+	return equal(ranges*perRange, n)
+}
+
+func (w *world) find(ks *client.Keyspace, ranges int) error {
+	return yields(ranges*perRange, client.NewRangeFunc[string, string]("find").Stream(w.ctx, ks.All(), "", client.KeyOrder()))
+}
+
+func (w *world) pipeline(ks *client.Keyspace, ranges int) error {
+	return yields(ranges*perRange, w.db.QueryRows(w.ctx, ks.All(), client.Query{GroupBy: []string{"key"}}))
+}
+
+// export makes the requests of "locus export", whose package is internal to the command.
+func (w *world) export(ks *client.Keyspace, ranges int) error {
+	at, err := ks.Fresh(w.ctx, ks.All())
+	if err != nil {
+		return err
+	}
+	return yields(ranges*perRange, ks.Scan(w.ctx, ks.All(), client.AtTimestamp(at)))
+}
+
+func (w *world) backup(ks *client.Keyspace) error {
+	dir, err := os.MkdirTemp(w.dir, "")
+	if err != nil {
+		return err
+	}
+	repository, err := backup.Open(dir, backup.Options{})
+	if err != nil {
+		return err
+	}
+	return errorOf(backup.Create(w.ctx, w.db, repository, backup.CreateOptions{Init: true, Keyspaces: []string{ks.Name()}}))
+}
