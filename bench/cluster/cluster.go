@@ -7,8 +7,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/locuskv/locus/internal/child"
 	"github.com/locuskv/locus/internal/parallel"
@@ -28,6 +30,9 @@ type Options struct {
 	// Links puts proxies between the nodes (see Cluster.Links). It requires all addresses of 127.0.0.0/8 to be local,
 	// as on Linux.
 	Links bool
+	// RTT is added to each round trip between nodes, and between clients and nodes. On Linux it implies Links. Other systems
+	// lack the addresses for that, so there gossip, for which no request waits, is not delayed.
+	RTT time.Duration
 	// Name appears in the name of the cluster's directory. Default: "cluster".
 	Name string
 	// Detached lets the nodes keep running if this process ends without calling Close.
@@ -61,10 +66,11 @@ func Make(o Options) (*Cluster, error) {
 		return nil, fmt.Errorf("cluster: making a directory: %w", err)
 	}
 	o.Data = cmp.Or(o.Data, dir)
+	o.Links = o.Links || o.RTT > 0 && runtime.GOOS == "linux"
 	c := &Cluster{o: o, dir: dir}
 	c.mu.args = o.Args
-	if o.Links {
-		c.links = newLinks()
+	if o.Links || o.RTT > 0 {
+		c.links = NewLinks(o.RTT)
 	}
 	return c, nil
 }
@@ -73,7 +79,7 @@ func Make(o Options) (*Cluster, error) {
 func (c *Cluster) Close() error {
 	err := KillAll(c.Nodes()...)
 	if c.links != nil {
-		c.links.close()
+		c.links.Close()
 	}
 	return err
 }
@@ -105,7 +111,7 @@ func (c *Cluster) Add() (*Node, error) {
 // place assigns addresses to a node. With links, these are behind the node's proxy.
 func (c *Cluster) place(n *Node, index int) error {
 	host := loopback
-	if c.links != nil {
+	if c.o.Links {
 		host = hostOf(index)
 	}
 	var err error
@@ -117,9 +123,12 @@ func (c *Cluster) place(n *Node, index int) error {
 			return err
 		}
 	}
-	if c.links != nil {
+	if c.o.Links {
 		n.from = host
 		n.advertise, err = c.links.add(index, n.listen, n.gossip)
+	} else if c.links != nil {
+		n.from = host
+		n.advertise, err = c.links.Front(n.listen)
 	}
 	return err
 }
@@ -183,7 +192,7 @@ func (c *Cluster) Addrs() []string {
 	return out
 }
 
-// Links returns the proxies between the nodes; nil without Options.Links.
+// Links returns the proxies between the nodes; nil without Options.Links and Options.RTT.
 func (c *Cluster) Links() *Links { return c.links }
 
 // Dir returns the directory with the logs, and by default the data, of all nodes.

@@ -18,17 +18,20 @@ import (
 // of the receiver, which identifies the sender by its address. Network namespaces would need root.
 //
 //	node i  127.0.0.(10+i) ──▶ 127.0.1.(10+j), advertised ──▶ 127.0.0.(10+j)  node j
-//	client  127.0.0.1      ──▶ 127.0.1.(10+j)             ──▶ 127.0.0.(10+j), never held up
+//	client  127.0.0.1      ──▶ 127.0.1.(10+j)             ──▶ 127.0.0.(10+j), never cut
 //
 // Each direction of each pair of nodes is a separate link. Nothing passes a link that is cut. TCP data is held back
 // until the link is healed, as TCP does if packets are lost, and is then delivered, however late. UDP packets of
 // memberlist are lost. The end of a connection is held back too.
+//
+// The links can also delay all traffic, that of clients included: each direction then takes half of a round trip.
 //
 // NB: memberlist dials from any address, so gossip by TCP (exchanges of the whole list, and probes that had no answer
 // by UDP) is held back if any link to the dialled node, or from it for the answers, is cut.
 //
 // Its methods are safe for concurrent use.
 type Links struct {
+	rtt    time.Duration
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -45,7 +48,7 @@ type Links struct {
 // Link is the state of one direction between two nodes. The zero value is a good link.
 type Link struct {
 	Cut   bool
-	Delay time.Duration // delay of each packet, and of each read from a connection
+	Delay time.Duration // in addition to the delay of all links
 	Loss  float64       // share of the gossip packets that are lost, from 0 to 1; TCP resends lost packets
 }
 
@@ -76,8 +79,9 @@ func indexOf(a net.Addr) int {
 	return int(ip[3]) - firstHost
 }
 
-func newLinks() *Links {
-	l := &Links{}
+// NewLinks returns links that add rtt to each round trip. The caller must call Close.
+func NewLinks(rtt time.Duration) *Links {
+	l := &Links{rtt: rtt}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.mu.links = make(map[pair]Link)
 	l.mu.changed = make(chan struct{})
@@ -124,7 +128,8 @@ func (p *proxy) close() {
 	}
 }
 
-func (l *Links) close() {
+// Close ends all proxies and their connections.
+func (l *Links) Close() {
 	l.cancel()
 	l.mu.Lock()
 	proxies := l.mu.proxies
@@ -143,7 +148,7 @@ func (l *Links) Set(from, to int, link Link) {
 	l.change()
 }
 
-// Heal makes all links good.
+// Heal undoes all calls of Set.
 func (l *Links) Heal() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -190,12 +195,12 @@ func (l *Links) state(d direction) (link Link, changed <-chan struct{}) {
 	return link, l.mu.changed
 }
 
-// pass waits until data may pass in a direction. It returns false if the links are closed.
+// pass waits until a direction is not cut. It returns false if the links are closed.
 func (l *Links) pass(d direction) bool {
 	for {
 		link, changed := l.state(d)
 		if !link.Cut {
-			return link.Delay == 0 || retry.Sleep(l.ctx, link.Delay) == nil
+			return true
 		}
 		select {
 		case <-changed:
@@ -221,7 +226,8 @@ func (l *Links) accept(p *proxy, at net.Listener, to string) {
 func (l *Links) connect(a net.Conn, to string, out direction) {
 	defer a.Close()
 	back := direction{pair{out.to, out.from}, out.gossip}
-	if !l.pass(out) || !l.pass(back) { // a TCP handshake needs both directions
+	// A TCP handshake needs both directions.
+	if !l.pass(out) || !l.pass(back) || retry.Sleep(l.ctx, l.delay(out.pair)+l.delay(back.pair)) != nil {
 		return
 	}
 	b, err := (&net.Dialer{}).DialContext(l.ctx, "tcp", to)
@@ -235,32 +241,6 @@ func (l *Links) connect(a net.Conn, to string, out direction) {
 	wg.Go(func() { l.pump(a, b, out) })
 	wg.Go(func() { l.pump(b, a, back) })
 	wg.Wait()
-}
-
-// pumpBytes is the size of one read from a connection.
-const pumpBytes = 64 << 10
-
-// pump copies data in one direction, and then closes the other side.
-func (l *Links) pump(from, to net.Conn, d direction) {
-	defer to.Close()
-	buf := make([]byte, pumpBytes)
-	for {
-		n, err := from.Read(buf)
-		if !l.pass(d) {
-			return
-		}
-		if n > 0 {
-			if _, err := to.Write(buf[:n]); err != nil {
-				break
-			}
-		}
-		if err != nil {
-			return
-		}
-	}
-	if l.pass(direction{pair{d.to, d.from}, d.gossip}) { // the receiver's close passes only if the way back is good
-		_ = from.Close()
-	}
 }
 
 // maxPacket is larger than any packet of memberlist.
@@ -288,11 +268,11 @@ func (l *Links) packets(p *proxy) {
 			continue
 		}
 		link, _ := l.state(direction{pair: pair{index, p.index}})
-		switch {
+		switch delay := l.delay(pair{index, p.index}); {
 		case link.Cut || rand.Float64() < link.Loss:
-		case link.Delay > 0:
+		case delay > 0:
 			packet := append([]byte(nil), buf[:n]...)
-			time.AfterFunc(link.Delay, func() { _, _ = sender.udp.WriteTo(packet, p.udpTo) })
+			time.AfterFunc(delay, func() { _, _ = sender.udp.WriteTo(packet, p.udpTo) })
 		default:
 			_, _ = sender.udp.WriteTo(buf[:n], p.udpTo)
 		}

@@ -5,6 +5,7 @@ import (
 	"net"
 	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -27,8 +28,8 @@ func newLinked(t *testing.T) *linked {
 	if runtime.GOOS != "linux" {
 		t.Skip("needs addresses of 127.0.0.0/8")
 	}
-	l := &linked{Links: newLinks()}
-	t.Cleanup(l.close)
+	l := &linked{Links: NewLinks(0)}
+	t.Cleanup(l.Close)
 	for i := range 2 {
 		grpc, err := net.Listen("tcp", hostOf(i)+":0")
 		require.NoError(t, err)
@@ -149,4 +150,56 @@ func TestLinksCarryGossip(t *testing.T) {
 	say(0, 1, "late")
 	text, _ = receive(1)
 	require.Equal(t, "late", text)
+}
+
+// TestDelaysOverlap: each write arrives half a round trip after it was made, however many others are under way, and so does
+// the end of the connection. A proxy that sleeps between its reads would allow one write per delay.
+func TestDelaysOverlap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const writes, gap, delay = 50, time.Millisecond, 20 * time.Millisecond
+		l := NewLinks(2 * delay)
+		defer l.Close()
+		sender, from := net.Pipe()
+		to, receiver := net.Pipe()
+		go l.pump(from, to, direction{pair: pair{external, 0}})
+		begun := time.Now()
+		go func() {
+			defer sender.Close()
+			for i := range byte(writes) {
+				_, _ = sender.Write([]byte{i})
+				time.Sleep(gap)
+			}
+		}()
+		b := make([]byte, 1)
+		for i := range writes {
+			_, err := receiver.Read(b)
+			require.NoError(t, err)
+			require.EqualValues(t, i, b[0])
+			require.Equal(t, time.Duration(i)*gap+delay, time.Since(begun))
+		}
+		_, err := receiver.Read(b)
+		require.ErrorIs(t, err, io.EOF)
+		require.Equal(t, writes*gap+delay, time.Since(begun))
+	})
+}
+
+// TestDelayOfEachLink: faults add to the delay of all links and do not remove it, and only a node's link to itself has none.
+func TestDelayOfEachLink(t *testing.T) {
+	l := NewLinks(10)
+	defer l.Close()
+	l.Set(0, 1, Link{Delay: 100})
+	for p, want := range map[pair]time.Duration{{0, 1}: 105, {1, 0}: 5, {external, 1}: 5, {1, external}: 5, {external, external}: 5, {1, 1}: 0} {
+		require.Equal(t, want, l.delay(p), "%v", p)
+	}
+	l.Heal()
+	require.EqualValues(t, 5, l.delay(pair{0, 1}))
+}
+
+// TestMeasureRTT: data passes a front in both directions, and Close ends its goroutines.
+func TestMeasureRTT(t *testing.T) {
+	l := NewLinks(time.Microsecond)
+	defer l.Close()
+	rtt, err := l.MeasureRTT()
+	require.NoError(t, err)
+	require.NotZero(t, rtt)
 }
