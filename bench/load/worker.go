@@ -109,8 +109,7 @@ func (w *worker) operate(ctx context.Context) outcome {
 		o.err = w.put(ctx, n)
 		w.run.inserts.end(n)
 	case Scan:
-		w.key = AppendKey(w.key[:0], w.choose())
-		o.records, o.err = w.run.target.Scan(ctx, w.key, 1+w.rng.IntN(maxScan))
+		o.records, o.err = w.scan(ctx)
 	case ReadModifyWrite:
 		n := w.choose()
 		if o.err = w.get(ctx, n); o.err == nil {
@@ -146,6 +145,18 @@ func (w *worker) get(ctx context.Context, n uint64) error {
 		err = ErrNotFound
 	}
 	return err
+}
+
+func (w *worker) scan(ctx context.Context) (records int, err error) {
+	w.key = AppendKey(w.key[:0], w.choose())
+	n := shortScan
+	if w.run.workload.name != "scan" {
+		n = 1 + w.rng.IntN(maxScan)
+	}
+	if records, err = w.run.target.Scan(ctx, w.key, n); err == nil && records == 0 {
+		err = ErrNotFound // the scan begins at a loaded key
+	}
+	return records, err
 }
 
 func (w *worker) put(ctx context.Context, n uint64) error {

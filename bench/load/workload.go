@@ -13,7 +13,7 @@ const (
 	Get    Kind = "get"    // linearizable read of one loaded key
 	Put    Kind = "put"    // overwrite one loaded key
 	Insert Kind = "insert" // write a new key
-	Scan   Kind = "scan"   // read 1 to maxScan records in key order
+	Scan   Kind = "scan"   // read records in key order
 	// ReadModifyWrite reads a key and then writes it. It is not atomic, as in YCSB.
 	ReadModifyWrite Kind = "read-modify-write"
 	// Increment atomically adds one to a key, which is the same for all clients.
@@ -37,6 +37,9 @@ const (
 // workload E.
 const maxScan = 100
 
+// shortScan is the number of records that each scan of the workload scan asks for.
+const shortScan = 20
+
 // workload is a mix of operations.
 type workload struct {
 	name   string
@@ -55,6 +58,7 @@ type part struct {
 var workloads = []workload{
 	{"put", Uniform, []part{{Put, 100}}},
 	{"get", Uniform, []part{{Get, 100}}},
+	{"scan", Uniform, []part{{Scan, 100}}},
 	{"mix", Uniform, []part{{Get, 95}, {Put, 5}}},
 	{"counter", Uniform, []part{{Increment, 100}}},
 	{"transfer", Uniform, []part{{Transfer, 100}}},

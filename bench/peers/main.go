@@ -71,8 +71,35 @@ func (c *connection) open(ctx context.Context) (*target, error) {
 	return openTarget(addrs, c.conns, c.timeout)
 }
 
+// peer is a store that the commands load and run work on.
+type peer interface {
+	load.Transactor
+	fill(ctx context.Context, o load.Options, wrote func(int)) error
+	describe() (name, acknowledged string)
+	close() error
+}
+
+// peerConnection configures the connections to etcd or, if it has a URL, to PostgreSQL.
+type peerConnection struct {
+	connection
+	postgres string
+}
+
+func (c *peerConnection) flags(f *flag.FlagSet) {
+	c.connection.flags(f)
+	f.StringVar(&c.postgres, "postgres", "", "URL of PostgreSQL's primary, which is then used instead of etcd")
+}
+
+func (c *peerConnection) open(ctx context.Context) (peer, error) {
+	if c.postgres == "" {
+		return c.connection.open(ctx)
+	}
+	pool, err := openPool(ctx, c.postgres, c.conns)
+	return &postgresTarget{pool, c.timeout}, err
+}
+
 func run(ctx context.Context, args []string) (err error) {
-	var c connection
+	var c peerConnection
 	o := load.Defaults()
 	f := flag.NewFlagSet("peers run", flag.ContinueOnError)
 	o.Flags(f)
@@ -94,13 +121,13 @@ func run(ctx context.Context, args []string) (err error) {
 	if err != nil {
 		return err
 	}
-	report.Target, report.Durability = "etcd", durability
+	report.Target, report.Durability = t.describe()
 	return json.NewEncoder(os.Stdout).Encode(report)
 }
 
 // fill writes the keys and prints the report as one line of JSON.
 func fill(ctx context.Context, args []string) (err error) {
-	var c connection
+	var c peerConnection
 	o := load.Defaults()
 	f := flag.NewFlagSet("peers load", flag.ContinueOnError)
 	o.DataFlags(f)

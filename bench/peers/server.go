@@ -66,6 +66,11 @@ func config(name, data, client, peer, cluster string) (*embed.Config, error) {
 	c.AdvertiseClientUrls = c.ListenClientUrls
 	c.ListenPeerUrls = []url.URL{{Scheme: "http", Host: peer}}
 	c.AdvertisePeerUrls = c.ListenPeerUrls
+	for member := range strings.SplitSeq(cluster, ",") {
+		if addr, ok := strings.CutPrefix(member, name+"="); ok { // it may be that of a proxy
+			c.AdvertisePeerUrls = []url.URL{{Scheme: "http", Host: addr}}
+		}
+	}
 	c.InitialCluster = withScheme(name, peer, cluster)
 	c.QuotaBackendBytes = quota
 	c.MaxTxnOps = maxTxnOps

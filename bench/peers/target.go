@@ -77,6 +77,8 @@ func (t *target) close() error {
 	return errors.Join(errs...)
 }
 
+func (t *target) describe() (name, acknowledged string) { return "etcd", durability }
+
 func (t *target) client() *clientv3.Client {
 	return t.clients[t.turn.Add(1)%uint64(len(t.clients))]
 }

@@ -82,7 +82,7 @@ func startPeers(t *testing.T, args ...string) (p *exec.Cmd, out, errs io.Reader,
 	require.NoError(t, err)
 	p = exec.Command(bin, append([]string{
 		"bench", "peers", "--peers-bin", helper, "--rounds", "2", "--duration", "100ms", "--warmup", "0s", "--keys", "500", "--ranges", "1,3",
-		"--rows", "put/4,counter/4",
+		"--rows", "put/4,counter/4", "--postgres", "none",
 	}, args...)...)
 	p.Env = append(os.Environ(), asLocus+"=1", "TMPDIR="+tmp)
 	o, err := p.StdoutPipe()

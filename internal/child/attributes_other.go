@@ -5,4 +5,4 @@ package child
 import "syscall"
 
 // attributes are nil: a child is started with the system's defaults.
-func attributes(bool) *syscall.SysProcAttr { return nil }
+func attributes(Spec) *syscall.SysProcAttr { return nil }

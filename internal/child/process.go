@@ -23,7 +23,15 @@ type Spec struct {
 	Env  []string // its environment; nil: this process's own
 	// Outlives lets the process go on when this one has ended.
 	Outlives bool
+	// User, if not nil, is the user that the process runs as. Only root can set it, and only on Unix.
+	User *User
 }
+
+// User identifies a user and its group.
+type User struct{ UID, GID uint32 }
+
+// Nobody returns the conventional IDs of the user without privileges.
+func Nobody() *User { return &User{65534, 65534} }
 
 // Process is a child process. Its methods are safe for concurrent use. A nil Process is one that does not run.
 type Process struct {
@@ -66,9 +74,9 @@ func (s Spec) start(stdout *os.File) (*Process, error) {
 	return s.Start(cmd)
 }
 
-// Start starts a command that the caller has made; of the Spec it uses Name, Log and Outlives.
+// Start starts a command that the caller has made; of the Spec it uses Name, Log, Outlives and User.
 func (s Spec) Start(cmd *exec.Cmd) (*Process, error) {
-	cmd.SysProcAttr = attributes(s.Outlives)
+	cmd.SysProcAttr = attributes(s)
 	if err := fromLastingThread(cmd.Start); err != nil {
 		return nil, fmt.Errorf("starting %s: %w", s.Name, err)
 	}

@@ -3,6 +3,8 @@ package child
 import (
 	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -43,6 +45,27 @@ func UsageOf(pids ...int) (total Usage, ok bool) {
 	return total, true
 }
 
+// FamilyCPU returns the CPU time of some processes and of their children, running or ended, for servers that fork. It returns
+// 0 if the system does not report it.
+func FamilyCPU(pids ...int) (total time.Duration) {
+	files, _ := filepath.Glob("/proc/[0-9]*/stat") // the pattern is valid
+	for _, file := range files {
+		stat, _ := os.ReadFile(file) // a process that has just ended has no fields
+		f := statFields(string(stat))
+		if len(f) < 15 {
+			continue
+		}
+		pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(file)))
+		if parent, _ := strconv.Atoi(f[1]); slices.Contains(pids, pid) || slices.Contains(pids, parent) {
+			for _, field := range f[11:15] { // utime, stime, cutime and cstime
+				ticks, _ := strconv.ParseInt(field, 10, 64)
+				total += time.Duration(ticks) * tick
+			}
+		}
+	}
+	return total
+}
+
 // Counters returns the named numbers of a file in /proc whose lines look like "RssAnon:    1234 kB".
 func Counters(file string, names ...string) ([]int64, error) {
 	text, err := os.ReadFile(file)
@@ -70,10 +93,14 @@ func LoadAverage() string {
 // tick is the unit of the times in /proc/PID/stat: USER_HZ is 100 on every Linux system that Go supports.
 const tick = 10 * time.Millisecond
 
-// cpuTime adds the fields utime and stime, which are 14 and 15 in proc_pid_stat(5). The name in field 2 may contain
-// spaces and brackets, so the fields are counted after its closing bracket.
+// statFields returns the fields of proc_pid_stat(5) from the third on. The name in field 2 may contain spaces and brackets.
+func statFields(stat string) []string {
+	return strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
+}
+
+// cpuTime adds the fields utime and stime, which are 14 and 15.
 func cpuTime(stat string) (time.Duration, bool) {
-	f := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
+	f := statFields(stat)
 	if len(f) < 13 {
 		return 0, false
 	}

@@ -321,8 +321,8 @@ var components = []component{
 		because: "a child process is one process, whatever it serves",
 	},
 	{
-		path: "bench/load/sidebyside", knows: with("client", "bench/cluster", "bench/load", "bench/tpcc", "internal/health", "lock"),
-		because: "both stores are driven as processes, in the same way",
+		path: "bench/load/sidebyside", knows: with("client", "bench/cluster", "bench/internal", "bench/load", "bench/tpcc", "internal/health", "lock"),
+		because: "all stores are driven as processes, in the same way",
 	},
 	{
 		path: "bench/tpcc/app", knows: []string{"txn"}, never: []string{"net", "os"},

@@ -21,7 +21,9 @@ type Spec struct {
 	Name string // used in errors, and for the log's file name
 	Path string
 	Args []string
-	Dir  string // working directory; empty: the group's
+	Dir  string      // working directory; empty: the group's
+	Env  []string    // nil: that of this process
+	User *child.User // nil: that of this process
 }
 
 // Group owns processes and a directory. Its methods are safe for concurrent use.
@@ -80,7 +82,9 @@ func (g *Group) launch(s Spec, start func(child.Spec) (*child.Process, error)) (
 		return nil, errors.New("the group is closed")
 	}
 	s.Dir = cmp.Or(s.Dir, g.dir)
-	p, err := start(child.Spec{Name: s.Name, Path: s.Path, Args: s.Args, Dir: s.Dir, Log: filepath.Join(g.dir, s.Name+".log")})
+	p, err := start(child.Spec{
+		Name: s.Name, Path: s.Path, Args: s.Args, Dir: s.Dir, Env: s.Env, User: s.User, Log: filepath.Join(g.dir, s.Name+".log"),
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +121,7 @@ func (g *Group) Attach(s Spec, in, out *os.File) (*child.Process, error) {
 		}
 		defer log.Close()
 		cmd := exec.Command(s.Path, s.Args...)
-		cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.Dir = in, out, log, s.Dir
+		cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.Dir, cmd.Env = in, out, log, s.Dir, s.Env
 		return s.Start(cmd)
 	})
 }
@@ -134,7 +138,7 @@ func (g *Group) Run(ctx context.Context, s Spec, errs io.Writer) ([]byte, error)
 	var out, said bytes.Buffer
 	p, err := g.launch(s, func(s child.Spec) (*child.Process, error) {
 		cmd := exec.Command(s.Path, s.Args...)
-		cmd.Stdout, cmd.Stderr, cmd.Dir = &out, io.MultiWriter(&said, errs), s.Dir
+		cmd.Stdout, cmd.Stderr, cmd.Dir, cmd.Env = &out, io.MultiWriter(&said, errs), s.Dir, s.Env
 		return s.Start(cmd)
 	})
 	if err != nil {

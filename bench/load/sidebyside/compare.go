@@ -6,10 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/locuskv/locus/bench/cluster"
+	"github.com/locuskv/locus/bench/internal/postgres"
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/children"
 	"github.com/locuskv/locus/bench/load/locusload"
@@ -28,8 +31,12 @@ func Run(ctx context.Context, o Options) (c *Comparison, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, g.Close()) }() // also after a panic
-	m := &measurement{o: o, group: g}
+	m := &measurement{o: o, group: g, links: cluster.NewLinks(o.RTT)}
+	defer m.links.Close()
 	defer func() {
+		if m.primary != nil {
+			m.primary.Stop()
+		}
 		if m.cluster != nil {
 			err = errors.Join(err, m.cluster.Remove())
 		}
@@ -42,9 +49,10 @@ type measurement struct {
 	o           Options
 	group       *children.Group
 	cluster     *cluster.Connected
-	servers     *Etcd
-	locus, etcd *store
-	contestants []*contestant
+	links       *cluster.Links    // of the peers; the cluster has its own
+	primary     *postgres.Servers // nil if PostgreSQL is left out
+	stores      []*store
+	contestants []*contestant // Locus with each number of ranges, etcd, and PostgreSQL unless it is left out
 	turns       map[turn][]*turnResult
 	result      Comparison
 }
@@ -58,7 +66,7 @@ type turn struct {
 // turnResult is the measurement of one turn.
 type turnResult struct {
 	report     *load.Report
-	bystanders float64 // CPUs that the idle store used
+	bystanders float64 // CPUs that the idle stores used
 	servers    float64 // CPUs that the measured store used
 }
 
@@ -87,26 +95,77 @@ func (m *measurement) start(ctx context.Context) (err error) {
 	}
 	helper := m.o.Helper
 	if helper == "" {
-		m.log("building the helper for etcd")
+		m.log("building the helper for the peers")
 		if helper, err = BuildHelper(ctx, m.group, io.Discard); err != nil {
 			return err
 		}
 	}
+	if m.result.Delay, err = measureDelay(m.links, m.o.RTT); err != nil {
+		return err
+	}
 	m.log("starting three nodes of each, data in %s", m.group.Dir())
-	o := cluster.Options{Binary: m.o.Locus, In: m.group.Dir(), Args: cluster.NoSplits()}
+	o := cluster.Options{Binary: m.o.Locus, In: m.group.Dir(), Args: cluster.NoSplits(), RTT: m.o.RTT}
 	if m.cluster, err = cluster.Launch(ctx, o, nodes, startWithin); err != nil {
 		return err
 	}
-	if m.servers, err = StartEtcd(ctx, m.group, helper); err != nil {
+	m.enter(newStore("locus", m.cluster.Addrs(), m.cluster.PIDs(), m.cluster.Err, &m.result.Locus), m.o.Locus, m.o.Ranges...)
+	etcd, err := startEtcd(ctx, m.group, helper, m.links)
+	if err != nil {
 		return err
 	}
-	m.locus, m.etcd = &store{"locus", m.cluster.PIDs(), m.cluster.Addrs()}, &store{"etcd", m.servers.pids, m.servers.Addrs}
-	for _, n := range m.o.Ranges {
-		m.contestants = append(m.contestants, &contestant{m.locus, m.o.Locus, n})
+	m.enter(newStore("etcd", etcd.Addrs, etcd.pids, etcd.running, &m.result.Etcd), helper, 0)
+	m.result.Locus.Version, m.result.Etcd.Version = m.cluster.Version, etcd.Version
+	if m.o.Postgres != "" {
+		if err := m.startPostgres(ctx, helper); err != nil {
+			return err
+		}
 	}
-	m.contestants = append(m.contestants, &contestant{m.etcd, helper, 0})
-	m.result.Locus.Version, m.result.Etcd.Version = m.cluster.Version, m.servers.Version
 	return m.idle(ctx)
+}
+
+func (m *measurement) startPostgres(ctx context.Context, helper string) (err error) {
+	if m.primary, err = postgres.Start(ctx, m.group, m.o.Postgres, m.links.Front); err != nil {
+		return err
+	}
+	p := &Postgres{Store: Store{Version: m.primary.Version}, Settings: postgres.Settings, Connections: m.o.Connections}
+	m.result.Postgres = p
+	// Memory is not reported: most of it is shared between the processes of a server.
+	usage := func() (child.Usage, bool) {
+		cpu := child.FamilyCPU(m.primary.PIDs...)
+		return child.Usage{CPU: cpu}, cpu > 0
+	}
+	flags := []string{"--postgres=" + m.primary.URL, fmt.Sprint("--conns=", m.o.Connections)}
+	m.enter(&store{"postgres", flags, usage, m.primary.Running, &p.Store}, helper, 0)
+	return nil
+}
+
+// enter adds a store, and a contestant for each number of ranges.
+func (m *measurement) enter(s *store, binary string, ranges ...int) {
+	m.stores = append(m.stores, s)
+	for _, n := range ranges {
+		m.contestants = append(m.contestants, &contestant{s, binary, n})
+	}
+}
+
+// watchCPUs returns a function that returns how many CPUs each store has used since this call; none if the system does not
+// report it.
+func (m *measurement) watchCPUs() func() map[*store]float64 {
+	before := make(map[*store]time.Duration)
+	for _, s := range m.stores {
+		if u, ok := s.usage(); ok {
+			before[s] = u.CPU
+		}
+	}
+	begun := time.Now()
+	return func() map[*store]float64 {
+		took, used := time.Since(begun), make(map[*store]float64)
+		for s, cpu := range before {
+			if u, ok := s.usage(); ok {
+				used[s] = (u.CPU - cpu).Seconds() / took.Seconds()
+			}
+		}
+		return used
+	}
 }
 
 // idleTime is how long the resource usage of the idle nodes is measured.
@@ -115,23 +174,19 @@ const idleTime = 3 * time.Second
 // idle measures the resource usage of the nodes before there is any data.
 func (m *measurement) idle(ctx context.Context) error {
 	m.awaitQuiet(ctx)
-	before1, ok1 := m.locus.usage()
-	before2, ok2 := m.etcd.usage()
+	used := m.watchCPUs()
 	if err := retry.Sleep(ctx, idleTime); err != nil {
 		return err
 	}
-	after1, ok3 := m.locus.usage()
-	after2, ok4 := m.etcd.usage()
-	if ok1 && ok2 && ok3 && ok4 {
-		m.result.Locus.IdleCPUs = cpus(before1, after1, idleTime)
-		m.result.Etcd.IdleCPUs = cpus(before2, after2, idleTime)
-		m.result.Locus.Idle, m.result.Etcd.Idle = after1.Anon, after2.Anon
+	for s, cpus := range used() {
+		u, _ := s.usage()
+		s.result.IdleCPUs, s.result.Idle = cpus, u.Anon
 	}
 	return nil
 }
 
 // phases loads the data for each size of values, and measures the rows that use it. etcd has a single key space, so
-// each phase overwrites keys of the previous one, in both stores.
+// each phase overwrites keys of the previous one, in all stores.
 func (m *measurement) phases(ctx context.Context) error {
 	m.turns = make(map[turn][]*turnResult)
 	for i, rows := range m.o.phases() {
@@ -171,9 +226,12 @@ func (m *measurement) fill(ctx context.Context, o load.Options) error {
 // loaded measures the memory after the first load.
 func (m *measurement) loaded(ctx context.Context) {
 	m.awaitQuiet(ctx)
-	locus, _ := m.locus.usage()
-	etcd, _ := m.etcd.usage()
-	m.result.Locus.Loaded, m.result.Etcd.Loaded, m.result.Etcd.LoadedMapped = locus.Anon, etcd.Anon, etcd.Mapped
+	for _, s := range m.stores {
+		u, _ := s.usage()
+		if s.result.Loaded = u.Anon; s.name == "etcd" {
+			s.result.LoadedMapped = u.Mapped
+		}
+	}
 }
 
 // rounds measures the rows of a phase. Each round begins with another contestant.
@@ -199,26 +257,23 @@ func (m *measurement) rounds(ctx context.Context, rows []Row) error {
 // turn measures one contestant once.
 func (m *measurement) turn(ctx context.Context, row Row, c *contestant) (*turnResult, error) {
 	m.awaitQuiet(ctx)
-	other := m.etcd
-	if c.store == m.etcd {
-		other = m.locus
-	}
 	o := m.o.load(row)
-	before, ok1 := c.store.usage()
-	idle1, ok2 := other.usage()
-	begun := time.Now()
+	watched := m.watchCPUs()
 	out, err := m.group.Run(ctx, c.command("run", o.Args()), io.Discard)
-	took := time.Since(begun)
-	if err = errors.Join(err, m.cluster.Err(), m.servers.running()); err != nil {
+	used := watched()
+	p := &turnResult{servers: used[c.store]}
+	for _, s := range m.stores {
+		if err = errors.Join(err, s.running()); s != c.store {
+			p.bystanders += used[s]
+		}
+	}
+	if err != nil {
 		return nil, err
 	}
-	after, ok3 := c.store.usage()
-	idle2, ok4 := other.usage()
-	p := new(turnResult)
-	if ok1 && ok2 && ok3 && ok4 {
-		p.servers, p.bystanders = cpus(before, after, took), cpus(idle1, idle2, took)
+	if err = json.Unmarshal(out, &p.report); err == nil {
+		err = checkDelayed(p.report, m.o.RTT)
 	}
-	if err := json.Unmarshal(out, &p.report); err != nil {
+	if err != nil {
 		return nil, fmt.Errorf("the report of %s: %w", c.name(), err)
 	}
 	return p, nil
@@ -233,7 +288,7 @@ func (p *turnResult) line() string {
 	return text
 }
 
-// A turn begins when both stores use less than quiet of a CPU over settleLook, or after settleWithin. An idle store
+// A turn begins when each store uses less than quiet of a CPU over settleLook, or after settleWithin. An idle store
 // uses less than a tenth, and a compaction uses more than half.
 const (
 	quiet        = 0.3
@@ -244,29 +299,20 @@ const (
 // awaitQuiet waits until background work, such as compaction, has ended, within a limit.
 func (m *measurement) awaitQuiet(ctx context.Context) {
 	for begun := time.Now(); time.Since(begun) < settleWithin; {
-		before1, ok1 := m.locus.usage()
-		before2, ok2 := m.etcd.usage()
-		if !ok1 || !ok2 || retry.Sleep(ctx, settleLook) != nil {
-			return
-		}
-		after1, _ := m.locus.usage()
-		after2, _ := m.etcd.usage()
-		if cpus(before1, after1, settleLook) < quiet && cpus(before2, after2, settleLook) < quiet {
+		used := m.watchCPUs()
+		if retry.Sleep(ctx, settleLook) != nil || slices.Max(slices.AppendSeq([]float64{0}, maps.Values(used()))) < quiet {
 			return
 		}
 	}
 }
 
-func cpus(before, after child.Usage, took time.Duration) float64 {
-	return (after.CPU - before.CPU).Seconds() / took.Seconds()
-}
-
 // finish measures the memory after all rounds, and computes the rows.
 func (m *measurement) finish(ctx context.Context) error {
 	m.awaitQuiet(ctx)
-	locus, _ := m.locus.usage()
-	etcd, _ := m.etcd.usage()
-	m.result.Locus.End, m.result.Etcd.End = locus.Anon, etcd.Anon
+	for _, s := range m.stores {
+		u, _ := s.usage()
+		s.result.End = u.Anon
+	}
 	for _, c := range m.contestants {
 		if c.ranges == 0 {
 			continue
@@ -278,6 +324,9 @@ func (m *measurement) finish(ctx context.Context) error {
 		m.result.Leases = append(m.result.Leases, Leases{Ranges: c.ranges, ByStore: []int{leases[1], leases[2], leases[3]}})
 	}
 	m.result.Rows = m.rows()
-	m.result.Summary = summarize(m.result.Rows)
+	m.result.Summary = summarize(m.result.Rows, Result.OfEtcd)
+	if p := m.result.Postgres; p != nil {
+		p.Summary = summarize(m.result.Rows, Result.OfPostgres)
+	}
 	return nil
 }

@@ -1,7 +1,6 @@
 package sidebyside
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -25,7 +24,18 @@ type Comparison struct {
 	Loads     []Load    `json:"loads"`
 	Leases    []Leases  `json:"leases"`
 	Rows      []Result  `json:"rows"`
-	Summary   []Summary `json:"summary"`
+	Summary   []Summary `json:"summary"` // of the ratios to etcd
+	// Postgres is nil if PostgreSQL was left out, and Delay if the links were not delayed.
+	Postgres *Postgres `json:"postgres,omitempty"`
+	Delay    *Delay    `json:"delay,omitempty"`
+}
+
+// Postgres has what concerns PostgreSQL in a comparison, except for its rows.
+type Postgres struct {
+	Store
+	Settings    []string  `json:"settings"`
+	Connections int       `json:"connections"`
+	Summary     []Summary `json:"summary"`
 }
 
 // Store has the measurements of a store that don't depend on the row. All numbers are sums over its three nodes. Memory
@@ -57,8 +67,8 @@ type Leases struct {
 	ByStore []int `json:"by_store"`
 }
 
-// Result is a row of the table: a workload on Locus with a given number of ranges, and on etcd. Rows that differ only
-// in the number of ranges share the measurement of etcd.
+// Result is a row of the table: a workload on Locus with a given number of ranges, and on the peers. Rows that differ
+// only in the number of ranges share the measurements of the peers.
 type Result struct {
 	Row
 	Name   string `json:"name"`
@@ -67,7 +77,16 @@ type Result struct {
 	Etcd   Side   `json:"etcd"`
 	// Ratio is the ratio of the median rates, Locus to etcd; 0 if etcd's is 0.
 	Ratio float64 `json:"ratio"`
+	// Postgres and PostgresRatio are like Etcd and Ratio. They are zero if PostgreSQL was left out.
+	Postgres      Side    `json:"postgres,omitzero"`
+	PostgresRatio float64 `json:"postgres_ratio,omitzero"`
 }
+
+// OfEtcd returns etcd's side of the row, and the ratio to it.
+func (r Result) OfEtcd() (Side, float64) { return r.Etcd, r.Ratio }
+
+// OfPostgres returns PostgreSQL's side of the row, and the ratio to it.
+func (r Result) OfPostgres() (Side, float64) { return r.Postgres, r.PostgresRatio }
 
 // Side is the result of a store in a row. Each number is the median over the rounds, unless its name says otherwise.
 type Side struct {
@@ -79,7 +98,7 @@ type Side struct {
 	P99     load.Micros `json:"p99_us"`
 	P999    load.Micros `json:"p99_9_us"`
 	Max     load.Micros `json:"max_us"` // the highest of all rounds
-	// CPUs is the CPU use of the nodes. Bystanders is the maximum CPU use of the other store, which was idle.
+	// CPUs is the CPU use of the nodes. Bystanders is the maximum CPU use of the other stores, which were idle.
 	CPUs       float64 `json:"cpus"`
 	Bystanders float64 `json:"bystander_cpus_max"`
 	// Attempts is the number of attempts per increment, for the workload counter.
@@ -92,20 +111,25 @@ type Side struct {
 
 // rows computes the rows from the turns.
 func (m *measurement) rows() []Result {
-	peer := m.contestants[len(m.contestants)-1]
+	locus, peers := m.contestants[:len(m.o.Ranges)], m.contestants[len(m.o.Ranges):]
 	var out []Result
-	for _, c := range m.contestants[:len(m.contestants)-1] {
+	for _, c := range locus {
 		for _, row := range m.o.Rows {
-			r := Result{
-				Row: row, Name: row.Name(), Ranges: c.ranges, Locus: side(m.turns[turn{row, c}]), Etcd: side(m.turns[turn{row, peer}]),
+			r := Result{Row: row, Name: row.Name(), Ranges: c.ranges, Locus: side(m.turns[turn{row, c}])}
+			against := func(peer *contestant) (s Side, ratio float64) {
+				if s = side(m.turns[turn{row, peer}]); s.Rate > 0 {
+					ratio = r.Locus.Rate / s.Rate
+				}
+				return s, ratio
 			}
-			if r.Etcd.Rate > 0 {
-				r.Ratio = r.Locus.Rate / r.Etcd.Rate
+			if r.Etcd, r.Ratio = against(peers[0]); len(peers) > 1 {
+				r.Postgres, r.PostgresRatio = against(peers[1])
 			}
-			m.result.Locus.Durability = cmp.Or(m.result.Locus.Durability, m.turns[turn{row, c}][0].report.Durability)
-			m.result.Etcd.Durability = cmp.Or(m.result.Etcd.Durability, m.turns[turn{row, peer}][0].report.Durability)
 			out = append(out, r)
 		}
+	}
+	for _, c := range m.contestants {
+		c.store.result.Durability = m.turns[turn{m.o.Rows[0], c}][0].report.Durability
 	}
 	return out
 }

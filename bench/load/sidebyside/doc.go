@@ -1,9 +1,9 @@
-// Package sidebyside measures Locus and etcd on one machine, in turns: three nodes of each as processes, the same keys,
-// the same workloads, the same clients.
+// Package sidebyside measures Locus, etcd and PostgreSQL on one machine, in turns: three nodes of each as processes, the
+// same keys, the same workloads, the same clients.
 //
-//	Run ── start      three Locus nodes, three etcd servers; loopback, data in one temporary directory
-//	    ├─ fill       the keys: once into etcd, and into one keyspace of Locus for each number of ranges
-//	    ├─ rounds     for each round and row: Locus, etcd, in an order that turns from round to round
+//	Run ── start      three nodes of each store; loopback, with or without a delay; data in one temporary directory
+//	    ├─ fill       the keys: once into each peer, and into one keyspace of Locus for each number of ranges
+//	    ├─ rounds     for each round and row: each store, in an order that turns from round to round
 //	    └─ Comparison medians, spreads, latencies, errors; memory and CPU of the nodes
 //
 // The steps fill and rounds are repeated for each size of values.
@@ -12,13 +12,15 @@
 //
 //   - A row's turns follow each other within seconds, so that changes in the machine's speed affect all of them, and no
 //     store is always first.
-//   - The store that is not under test stays up, idle. Suspending it (SIGSTOP) would save the small cost of its
+//   - A store that is not under test stays up, idle. Suspending it (SIGSTOP) would save the small cost of its
 //     heartbeats, but would disturb its leases and elections when it continues. Instead, each turn waits until all
-//     nodes are quiet (awaitQuiet), so that one store's compaction does not slow the other one down. The result has the
-//     CPU use of the idle store.
+//     nodes are quiet (awaitQuiet), so that one store's compaction does not slow another one down. The result has the
+//     CPU use of the idle stores.
 //   - Each store has its own load generator, which is a new process for each turn, with the same flags.
 //   - etcd runs with its defaults, in particular with fsync. Its client uses the number of connections that was fastest
 //     (bench/peers).
+//   - PostgreSQL is tuned for the workloads, with the same durability (bench/internal/postgres).
+//   - The same proxies delay the links of all stores (cluster.Links).
 //
 // What it guarantees: however Run ends, none of its processes and files remain (see bench/load/children). No turn is
 // left out of a result: errors of operations are reported, and a turn that can't be run ends the comparison.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/load/children"
 	"github.com/locuskv/locus/internal/child"
 	"github.com/locuskv/locus/internal/parallel"
@@ -26,18 +27,31 @@ type Etcd struct {
 // StartEtcd starts the servers from a built helper (BuildHelper), and waits until they serve. They wait for each
 // other, so all are started at once.
 func StartEtcd(ctx context.Context, g *children.Group, helper string) (*Etcd, error) {
+	direct := cluster.NewLinks(0)
+	defer direct.Close()
+	return startEtcd(ctx, g, helper, direct)
+}
+
+// startEtcd is StartEtcd for servers that clients and other servers reach through links.
+func startEtcd(ctx context.Context, g *children.Group, helper string, links *cluster.Links) (*Etcd, error) {
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
 	addrs, err := child.FreeAddresses(2 * nodes)
 	if err != nil {
 		return nil, err
 	}
+	fronts := make([]string, len(addrs))
+	for i, addr := range addrs {
+		if fronts[i], err = links.Front(addr); err != nil {
+			return nil, err
+		}
+	}
 	var members []string
 	for i := range nodes {
-		members = append(members, fmt.Sprintf("etcd%d=%s", i+1, addrs[nodes+i]))
+		members = append(members, fmt.Sprintf("etcd%d=%s", i+1, fronts[nodes+i]))
 	}
 	var procs [nodes]*child.Process
-	var ready [nodes]struct{ Version, Address string }
+	var ready [nodes]struct{ Version string }
 	err = parallel.All(nodes, func(i int) (err error) {
 		name := fmt.Sprintf("etcd%d", i+1)
 		spec := children.Spec{Name: name, Path: helper, Args: []string{
@@ -50,9 +64,9 @@ func StartEtcd(ctx context.Context, g *children.Group, helper string) (*Etcd, er
 	if err != nil {
 		return nil, err
 	}
-	e := &Etcd{Version: ready[0].Version, procs: procs[:]}
-	for i, p := range procs {
-		e.Addrs, e.pids = append(e.Addrs, ready[i].Address), append(e.pids, p.PID())
+	e := &Etcd{Version: ready[0].Version, Addrs: fronts[:nodes], procs: procs[:]}
+	for _, p := range procs {
+		e.pids = append(e.pids, p.PID())
 	}
 	return e, nil
 }

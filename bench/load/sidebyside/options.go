@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/locuskv/locus/bench/cluster"
+	"github.com/locuskv/locus/bench/internal/postgres"
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/locusload"
 )
@@ -26,9 +28,18 @@ type Options struct {
 	// Ranges lists the numbers of ranges that Locus is measured with. Each has separate rows in the table.
 	Ranges []int
 	Rows   []Row
+	// Postgres is the directory with PostgreSQL's programs (FindPostgres); empty: PostgreSQL is left out. Connections is the
+	// size of the pool that the clients of PostgreSQL share.
+	Postgres    string
+	Connections int
+	// RTT is added to each round trip between the nodes of a store, and between them and its clients.
+	RTT time.Duration
 	// Log, if not nil, is called with lines about the progress, from one goroutine at a time.
 	Log func(string)
 }
+
+// FindPostgres returns the directory with the programs of the installed PostgreSQL, or "" if there is none.
+func FindPostgres() string { return postgres.Find() }
 
 // Row is a workload and a number of clients.
 type Row struct {
@@ -42,7 +53,7 @@ type Row struct {
 
 // Name describes the row.
 func (r Row) Name() string {
-	what := map[string]string{"put": "puts", "get": "gets", "mix": "mix 95/5", "transfer": "transfers"}[r.Workload]
+	what := map[string]string{"put": "puts", "get": "gets", "scan": "scans of 20", "mix": "mix 95/5", "transfer": "transfers"}[r.Workload]
 	plural := "s"
 	if r.Clients == 1 {
 		plural = ""
@@ -67,6 +78,7 @@ func DefaultRows(clients int) []Row {
 		{Workload: "put", Clients: 1},
 		{Workload: "get", Clients: clients},
 		{Workload: "get", Clients: 1},
+		{Workload: "scan", Clients: clients},
 		{Workload: "mix", Clients: max(1, clients/4)},
 		{Workload: "counter", Clients: clients},
 		{Workload: "transfer", Clients: clients},
@@ -118,6 +130,9 @@ func (o *Options) Validate() error {
 	if len(o.Ranges) == 0 || len(o.Rows) == 0 {
 		return fmt.Errorf("there is nothing to compare: %d numbers of ranges, %d rows", len(o.Ranges), len(o.Rows))
 	}
+	if o.Postgres != "" && (o.Connections < 1 || o.Connections > postgres.MaxConnections) {
+		return fmt.Errorf("--postgres-connections %d is not between 1 and %d", o.Connections, postgres.MaxConnections)
+	}
 	for _, n := range o.Ranges {
 		if n < 1 || n > locusload.MaxRanges {
 			return fmt.Errorf("--ranges %d is not between 1 and %d", n, locusload.MaxRanges)
@@ -129,7 +144,7 @@ func (o *Options) Validate() error {
 			return err
 		}
 	}
-	return nil
+	return cluster.ValidateRTT(o.RTT)
 }
 
 // load returns the options of a turn for the load generator.
@@ -161,4 +176,10 @@ func (o *Options) phases() [][]Row {
 }
 
 // Turns returns the total number of turns.
-func (o *Options) Turns() int { return o.Rounds * len(o.Rows) * (len(o.Ranges) + 1) }
+func (o *Options) Turns() int {
+	contestants := len(o.Ranges) + 1
+	if o.Postgres != "" {
+		contestants++
+	}
+	return o.Rounds * len(o.Rows) * contestants
+}

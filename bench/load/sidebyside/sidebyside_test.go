@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -20,14 +21,16 @@ func turnOf(rate float64, p99 load.Micros, bystanders float64) *turnResult {
 // TestRows: medians, spreads and ratios are computed from the rounds, and rows that differ only in the number of ranges
 // have the same measurement of etcd.
 func TestRows(t *testing.T) {
-	locus, etcd := &store{name: "locus"}, &store{name: "etcd"}
+	locus, etcd := &store{name: "locus", result: new(Store)}, &store{name: "etcd", result: new(Store)}
+	second := &contestant{&store{name: "postgres", result: new(Store)}, "", 0}
 	one, twelve, peer := &contestant{locus, "", 1}, &contestant{locus, "", 12}, &contestant{etcd, "", 0}
 	row := Row{Workload: "put", Clients: 256}
 	m := &measurement{
-		o: Options{Rows: []Row{row}}, contestants: []*contestant{one, twelve, peer},
+		o: Options{Rows: []Row{row}, Ranges: []int{1, 12}}, contestants: []*contestant{one, twelve, peer, second},
 		turns: map[turn][]*turnResult{
 			{row, one}:    {turnOf(300, 10, 0.1), turnOf(100, 30, 0.3), turnOf(200, 20, 0)},
 			{row, twelve}: {turnOf(50, 10, 0), turnOf(70, 10, 0), turnOf(60, 10, 0)},
+			{row, second}: {turnOf(40, 5, 0), turnOf(30, 5, 0), turnOf(50, 5, 0)},
 			{row, peer}:   {turnOf(100, 5, 0), turnOf(90, 5, 0), turnOf(500, 5, 0)},
 		},
 	}
@@ -53,7 +56,8 @@ func TestRows(t *testing.T) {
 	require.Equal(t, 12, rows[1].Ranges)
 	require.Equal(t, first.Etcd, rows[1].Etcd)
 	require.InEpsilon(t, 0.6, rows[1].Ratio, 1e-9)
-	require.Equal(t, "fsync", m.result.Locus.Durability)
+	require.Equal(t, "fsync", locus.result.Durability)
+	require.Equal(t, []float64{5, 1.5}, []float64{first.PostgresRatio, rows[1].PostgresRatio})
 }
 
 func TestOptions(t *testing.T) {
@@ -62,17 +66,19 @@ func TestOptions(t *testing.T) {
 	}
 	o := good()
 	require.NoError(t, o.Validate())
-	require.Equal(t, 3*10*3, o.Turns())
+	require.Equal(t, 3*11*3, o.Turns())
 	for want, change := range map[string]func(*Options){
-		"--rounds 0":             func(o *Options) { o.Rounds = 0 },
-		"--ranges 0":             func(o *Options) { o.Ranges = []int{1, 0} },
-		"--duration":             func(o *Options) { o.Duration = 0 },
-		"--keys 0":               func(o *Options) { o.Keys = 0 },
-		"--clients 0":            func(o *Options) { o.Rows = DefaultRows(0) },
-		`--workload "x"`:         func(o *Options) { o.Rows = []Row{{Workload: "x", Clients: 1}} },
-		`--choice "x"`:           func(o *Options) { o.Rows[0].Choice = "x" },
-		"nothing to compare":     func(o *Options) { o.Ranges = nil },
-		"nothing to compare: 2 ": func(o *Options) { o.Rows = nil },
+		"--rtt -1ns":               func(o *Options) { o.RTT = -1 },
+		"--postgres-connections 0": func(o *Options) { o.Postgres = "bin" },
+		"--rounds 0":               func(o *Options) { o.Rounds = 0 },
+		"--ranges 0":               func(o *Options) { o.Ranges = []int{1, 0} },
+		"--duration":               func(o *Options) { o.Duration = 0 },
+		"--keys 0":                 func(o *Options) { o.Keys = 0 },
+		"--clients 0":              func(o *Options) { o.Rows = DefaultRows(0) },
+		`--workload "x"`:           func(o *Options) { o.Rows = []Row{{Workload: "x", Clients: 1}} },
+		`--choice "x"`:             func(o *Options) { o.Rows[0].Choice = "x" },
+		"nothing to compare":       func(o *Options) { o.Ranges = nil },
+		"nothing to compare: 2 ":   func(o *Options) { o.Rows = nil },
 	} {
 		o := good()
 		change(&o)
@@ -99,7 +105,7 @@ func TestRowsAreParsed(t *testing.T) {
 func TestPhases(t *testing.T) {
 	o := Options{Keys: 200_000, ValueSize: 128, Rows: DefaultRows(256)}
 	phases := o.phases()
-	require.Equal(t, [][]Row{o.Rows[:8], o.Rows[8:]}, phases)
+	require.Equal(t, [][]Row{o.Rows[:9], o.Rows[9:]}, phases)
 	small, large := o.load(phases[0][0]), o.load(phases[1][0])
 	for _, c := range []*contestant{{&store{}, "", 64}, {&store{}, "", 0}} {
 		require.Subset(t, c.command("run", small.Args()).Args, []string{"--keys=200000", "--value-size=128", "--choice="})
@@ -114,7 +120,7 @@ func TestSummary(t *testing.T) {
 	result := func(row, ranges int, ratio float64) Result {
 		return Result{Row: rows[row], Ranges: ranges, Ratio: ratio, Etcd: Side{Rate: 1}}
 	}
-	got := summarize([]Result{result(0, 1, 8), result(1, 1, 0), result(0, 64, 2), result(8, 64, 0.5), {Row: rows[2]}})
+	got := summarize([]Result{result(0, 1, 8), result(1, 1, 0), result(0, 64, 2), result(9, 64, 0.5), {Row: rows[2]}}, Result.OfEtcd)
 	require.InEpsilon(t, 2, got[0].Mean, 1e-9)
 	require.Equal(t, []Summary{
 		{Name: "puts, 256 clients", Rows: 3, Min: 0.5, Mean: got[0].Mean, Max: 8}, {Name: "puts, 1 client", Rows: 1},
@@ -143,4 +149,15 @@ func TestCheckout(t *testing.T) {
 		_, err := checkout(none)
 		require.ErrorIs(t, err, errNoCheckout)
 	}
+}
+
+// TestEscapedDelay: a read needs one delayed round trip, and a write two.
+func TestEscapedDelay(t *testing.T) {
+	check := func(kind load.Kind, p50 load.Micros) error {
+		return checkDelayed(&load.Report{Kinds: []load.Operations{{Kind: kind, Ops: 1, P50: p50}}}, 2*time.Millisecond)
+	}
+	require.NoError(t, check(load.Get, 2000))
+	require.NoError(t, check(load.Put, 4000))
+	require.ErrorContains(t, check(load.Get, 1999), "escapes the delay")
+	require.ErrorContains(t, check(load.Put, 3999), "escapes the delay")
 }

@@ -13,21 +13,29 @@ import (
 // nodes is the number of nodes of each store: the fewest that tolerate the failure of one.
 const nodes = 3
 
-// store is the processes of one store.
+// store is one of the stores that are compared.
 type store struct {
-	name  string
-	pids  []int
-	addrs []string
+	name string
+	// flags connect the store's load generator to it.
+	flags []string
+	// usage returns the resource usage of all nodes together, or false if the system does not report it.
+	usage func() (child.Usage, bool)
+	// running returns an error if a node has ended.
+	running func() error
+	result  *Store
 }
 
-// usage returns the resource usage of all nodes together. It returns false if the system does not report it.
-func (s *store) usage() (child.Usage, bool) { return child.UsageOf(s.pids...) }
+// newStore returns a store with one process for each node.
+func newStore(name string, addrs []string, pids []int, running func() error, result *Store) *store {
+	usage := func() (child.Usage, bool) { return child.UsageOf(pids...) }
+	return &store{name, []string{"--addr=" + strings.Join(addrs, ",")}, usage, running, result}
+}
 
-// contestant is a store with a set of keys: etcd, or Locus with a given number of ranges.
+// contestant is a store with a set of keys: a peer, or Locus with a given number of ranges.
 type contestant struct {
 	store  *store
 	binary string
-	ranges int // number of ranges of Locus; 0: etcd
+	ranges int // number of ranges of Locus; 0: a peer
 }
 
 func (c *contestant) name() string {
@@ -46,12 +54,11 @@ func (c *contestant) keyspace() string { return "bench-" + strconv.Itoa(c.ranges
 // command returns a command line of the store's own load generator.
 func (c *contestant) command(verb string, args []string) children.Spec {
 	s := children.Spec{Name: c.name() + " " + verb, Path: c.binary}
-	addr := "--addr=" + strings.Join(c.store.addrs, ",")
 	if c.ranges == 0 {
-		s.Args = slices.Concat([]string{verb, addr}, args)
+		s.Args = slices.Concat([]string{verb}, c.store.flags, args)
 		return s
 	}
-	s.Args = slices.Concat([]string{"bench", verb, addr, "--keyspace=" + c.keyspace(), "--output=json"}, args)
+	s.Args = slices.Concat([]string{"bench", verb, "--keyspace=" + c.keyspace(), "--output=json"}, c.store.flags, args)
 	if verb == "load" {
 		s.Args = append(s.Args, "--ranges="+strconv.Itoa(c.ranges))
 	}

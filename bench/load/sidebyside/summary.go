@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Summary has the ratios of Locus to etcd for a workload and a number of clients, over all numbers of ranges, value
+// Summary has the ratios of Locus to a peer for a workload and a number of clients, over all numbers of ranges, value
 // sizes and key distributions that were measured.
 type Summary struct {
 	Name string  `json:"name"`
@@ -15,19 +15,20 @@ type Summary struct {
 	Max  float64 `json:"ratio_max"`
 }
 
-// summarize skips rows in which etcd completed nothing, because they have no ratio. A rate of zero for Locus counts.
-func summarize(rows []Result) []Summary {
+// summarize skips rows in which the peer completed nothing, because they have no ratio. A rate of zero for Locus counts.
+func summarize(rows []Result, peer func(Result) (Side, float64)) []Summary {
 	var names []string
 	ratios := make(map[string][]float64)
 	for _, r := range rows {
-		if r.Etcd.Rate == 0 {
+		side, ratio := peer(r)
+		if side.Rate == 0 {
 			continue
 		}
 		name := Row{Workload: r.Workload, Clients: r.Clients}.Name()
 		if ratios[name] == nil {
 			names = append(names, name)
 		}
-		ratios[name] = append(ratios[name], r.Ratio)
+		ratios[name] = append(ratios[name], ratio)
 	}
 	out := []Summary{}
 	for _, name := range names {

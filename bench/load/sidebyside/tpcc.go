@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"runtime"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/load/children"
@@ -23,6 +25,8 @@ type TPCC struct {
 	Locus, Helper, Parent string
 	// Etcd also runs the closest rows on etcd.
 	Etcd bool
+	// RTT is as in Options.
+	RTT time.Duration
 }
 
 // TPCCResult is the result of the TPC-C benchmark, also in JSON.
@@ -36,6 +40,7 @@ type TPCCResult struct {
 	Seconds    float64      `json:"seconds"` // of each row
 	Locus      *tpcc.Report `json:"locus"`
 	Etcd       *tpcc.Report `json:"etcd,omitempty"`
+	Delay      *Delay       `json:"delay,omitempty"`
 }
 
 // NewTPCCResult returns a result without reports.
@@ -61,15 +66,21 @@ func (o TPCC) Run(ctx context.Context) (r *TPCCResult, err error) {
 	}
 	r = NewTPCCResult(o.Options)
 	r.InMemory = children.InMemory(g.Dir())
+	links := cluster.NewLinks(o.RTT) // of the peers
+	defer links.Close()
+	if r.Delay, err = measureDelay(links, o.RTT); err != nil {
+		return nil, err
+	}
 	if r.Locus, err = o.onLocus(ctx, g); err == nil && o.Etcd {
-		r.Etcd, err = o.onEtcd(ctx, g)
+		r.Etcd, err = o.onEtcd(ctx, g, links)
 	}
 	return r, err
 }
 
 func (o TPCC) onLocus(ctx context.Context, g *children.Group) (_ *tpcc.Report, err error) {
 	o.Logf("starting three nodes of Locus, data in %s", g.Dir())
-	c, err := cluster.Launch(ctx, cluster.Options{Binary: o.Locus, In: g.Dir(), Args: cluster.NoSplits("--bench-functions")}, nodes, startWithin)
+	options := cluster.Options{Binary: o.Locus, In: g.Dir(), Args: cluster.NoSplits("--bench-functions"), RTT: o.RTT}
+	c, err := cluster.Launch(ctx, options, nodes, startWithin)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +89,7 @@ func (o TPCC) onLocus(ctx context.Context, g *children.Group) (_ *tpcc.Report, e
 	return locustpcc.Run(ctx, c.DB, o.Options)
 }
 
-func (o TPCC) onEtcd(ctx context.Context, g *children.Group) (*tpcc.Report, error) {
+func (o TPCC) onEtcd(ctx context.Context, g *children.Group, links *cluster.Links) (*tpcc.Report, error) {
 	var rows tpcc.Rows
 	for _, row := range o.Rows {
 		if row == row.Basic() || !slices.Contains(slices.Concat(o.Rows, rows), row.Basic()) {
@@ -86,11 +97,11 @@ func (o TPCC) onEtcd(ctx context.Context, g *children.Group) (*tpcc.Report, erro
 		}
 	}
 	o.Logf("starting three nodes of etcd, loading them, and measuring %s", &rows)
-	servers, err := StartEtcd(ctx, g, o.Helper)
+	servers, err := startEtcd(ctx, g, o.Helper, links)
 	if err != nil {
 		return nil, err
 	}
-	o.Rows, o.PIDs = rows, servers.pids
+	o.Rows, o.PIDs = rows, append(servers.pids, os.Getpid()) // this process has the proxies, which count for Locus too
 	options, err := json.Marshal(o.Options)
 	if err != nil {
 		return nil, err

@@ -3,6 +3,8 @@ package benchcmd
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -23,19 +25,20 @@ func benchPeers(env *cli.Env) *cobra.Command {
 		}
 	)
 	c := &cobra.Command{
-		Use: "peers", Short: "Compare Locus with etcd on this machine",
-		Long: `Compare Locus with etcd on this machine. The command starts three nodes of each on loopback with their data in one
-temporary directory, and loads the same keys into both. Then it measures them alternately, each row --rounds times, so
-that changes of the machine's speed affect both. With the defaults this takes about 30 minutes.
+		Use: "peers", Short: "Compare Locus with etcd and PostgreSQL on this machine",
+		Long: `Compare Locus with etcd and PostgreSQL on this machine. The command starts three nodes of each on loopback with their data
+in one temporary directory, and loads the same keys into all. Then it measures them in turns, each row --rounds times, so
+that changes of the machine's speed affect all. With the defaults this takes about 45 minutes.
 
 The standard rows choose keys uniformly and use values of --value-size. Puts and gets are also measured with values of
 1,000 bytes and a zipfian choice of keys. Rows with larger values use proportionally fewer keys. The summary gives each
-workload's ratios to etcd over all of these rows and all --ranges.
+workload's ratios to each peer over all of these rows and all --ranges.
 
-Each number is the median of the rounds; rates also have the lowest and the highest. The store that is not measured keeps
+Each number is the median of the rounds; rates also have the lowest and the highest. The stores that are not measured keep
 running, idle. Each measurement begins when all nodes are quiet. See docs/internals/benchmarks.md.
 
-This binary does not contain etcd's server. A helper with the server is built from the source of Locus, if the working
+PostgreSQL runs as a primary with two standbys, one of which must confirm each commit. It is left out if it is not
+installed. A helper with etcd's server and PostgreSQL's driver is built from the source of Locus, if the working
 directory is in a checkout, or is given with --peers-bin. At the end, all processes and files are removed.`,
 		Example: "  locus bench peers\n  locus bench peers --rounds 1 --duration 3s --warmup 1s --keys 20000\n" +
 			"  locus bench peers --ranges 64 --rows put/256/1000/zipfian,ycsb-a/64 --output json",
@@ -53,7 +56,13 @@ directory is in a checkout, or is given with --peers-bin. At the end, all proces
 	f.StringVar(&rows, "rows", "", "rows to measure instead of the defaults: WORKLOAD/CLIENTS[/VALUE_SIZE[/CHOICE]],...")
 	f.StringVar(&o.Parent, "dir", "", "parent of the temporary directory; its disk is measured (default: the system's)")
 	f.StringVar(&o.Helper, "peers-bin", "", "path of the etcd helper binary; default: built from the Locus checkout in the working directory")
+	f.IntVar(&o.Connections, "postgres-connections", 64, "size of the pool of connections that the clients of PostgreSQL share")
+	findPostgres := postgresFlag(env, c)
+	rttFlag(c, &o.RTT)
 	c.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		if o.Postgres, err = findPostgres(); err != nil {
+			return err
+		}
 		o.Rows = sidebyside.DefaultRows(clients)
 		if rows != "" {
 			if o.Rows, err = sidebyside.ParseRows(rows); err != nil {
@@ -66,6 +75,30 @@ directory is in a checkout, or is given with --peers-bin. At the end, all proces
 		return comparePeers(cmd.Context(), env, o)
 	}
 	return c
+}
+
+func rttFlag(c *cobra.Command, rtt *time.Duration) {
+	c.Flags().DurationVar(rtt, "rtt", 0, "delay to add to each round trip, between the nodes and from the clients; at most 200ms")
+}
+
+// postgresFlag defines --postgres. The returned function gives the directory with the programs, or "" to leave PostgreSQL out.
+func postgresFlag(env *cli.Env, c *cobra.Command) func() (string, error) {
+	dir := c.Flags().String("postgres", "", "directory with PostgreSQL's programs, or none (default: from PATH or /usr/lib/postgresql)")
+	return func() (string, error) {
+		switch *dir {
+		case "none":
+			return "", nil
+		case "":
+			if *dir = sidebyside.FindPostgres(); *dir == "" {
+				_, err := fmt.Fprintln(env.Err, "PostgreSQL is left out, because it was not found; install it, or give --postgres")
+				return "", err
+			}
+		}
+		if _, err := os.Stat(filepath.Join(*dir, "postgres")); err != nil {
+			return "", fmt.Errorf("--postgres must be the directory with PostgreSQL's programs: %w", err)
+		}
+		return filepath.Abs(*dir)
+	}
 }
 
 func comparePeers(ctx context.Context, env *cli.Env, o sidebyside.Options) (err error) {
@@ -91,9 +124,37 @@ func comparePeers(ctx context.Context, env *cli.Env, o sidebyside.Options) (err 
 // starting a process.
 const turnTime = 700 * time.Millisecond
 
+// peer is the part of a comparison that concerns one of the other stores.
+type peer struct {
+	name    string
+	store   sidebyside.Store
+	of      func(sidebyside.Result) (side sidebyside.Side, ratio float64)
+	summary []sidebyside.Summary
+}
+
+func peersOf(c *sidebyside.Comparison) []peer {
+	peers := []peer{{"etcd", c.Etcd, sidebyside.Result.OfEtcd, c.Summary}}
+	if p := c.Postgres; p != nil {
+		peers = append(peers, peer{"postgres", p.Store, sidebyside.Result.OfPostgres, p.Summary})
+	}
+	return peers
+}
+
 func PrintComparison(env *cli.Env, c *sidebyside.Comparison) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "locus %s: %s\netcd %s: %s\n", c.Locus.Version, c.Locus.Durability, c.Etcd.Version, c.Etcd.Durability)
+	fmt.Fprintf(&b, "locus %s: %s\n", c.Locus.Version, c.Locus.Durability)
+	var tables []*output.Table
+	for _, p := range peersOf(c) {
+		fmt.Fprintf(&b, "%s %s: %s\n", p.name, p.store.Version, p.store.Durability)
+		tables = append(tables, rateTable(c, p), summaryTable(p))
+	}
+	if p := c.Postgres; p != nil {
+		fmt.Fprintf(&b, "postgres has a pool of %s, prepared statements, and %s\n", output.Quantity(p.Connections, "connection"),
+			strings.Join(p.Settings, ", "))
+	}
+	if c.Delay != nil {
+		fmt.Fprintln(&b, c.Delay)
+	}
 	if c.InMemory {
 		fmt.Fprintln(&b, "NB: the data was in memory, where fsync costs nothing; set --dir to a directory on a disk")
 	}
@@ -101,7 +162,7 @@ func PrintComparison(env *cli.Env, c *sidebyside.Comparison) error {
 		c.Begun.Format(time.RFC3339), seconds(c.Took))
 	fmt.Fprintf(&b, "%s of %s in turns, each after %s of warm-up; %s keys, values of %s\n\n", output.Quantity(c.Rounds, "round"), seconds(c.Duration),
 		seconds(c.Warmup), output.Count(c.Keys), output.Bytes(c.ValueSize))
-	for _, t := range []*output.Table{rateTable(c), summaryTable(c), loadTable(c), nodeTable(c)} {
+	for _, t := range append(tables, loadTable(c), nodeTable(c)) {
 		if err := t.Write(&b, ""); err != nil {
 			return err
 		}
@@ -120,26 +181,27 @@ func PrintComparison(env *cli.Env, c *sidebyside.Comparison) error {
 	return err
 }
 
-func rateTable(c *sidebyside.Comparison) *output.Table {
-	t := output.NewTable("", ">ranges", ">locus ops/s", ">(min–max)", ">etcd ops/s", ">(min–max)", ">ratio",
-		">p50 locus", ">etcd", ">p99 locus", ">etcd")
+func rateTable(c *sidebyside.Comparison, p peer) *output.Table {
+	t := output.NewTable("", ">ranges", ">locus ops/s", ">(min–max)", ">"+p.name+" ops/s", ">(min–max)", ">ratio",
+		">p50 locus", ">"+p.name, ">p99 locus", ">"+p.name)
 	count := func(rate float64) string { return output.Count(int64(rate + 0.5)) }
 	spread := func(x sidebyside.Side) string { return fmt.Sprintf("(%s–%s)", count(x.RateMin), count(x.RateMax)) }
 	d := func(m loadgen.Micros) string { return output.Duration(m.Duration()) }
 	for _, r := range c.Rows {
+		other, times := p.of(r)
 		ratio := "-"
-		if r.Ratio > 0 {
-			ratio = fmt.Sprintf("%.2f", r.Ratio)
+		if times > 0 {
+			ratio = fmt.Sprintf("%.2f", times)
 		}
-		t.Row(r.Name, fmt.Sprint(r.Ranges), count(r.Locus.Rate), spread(r.Locus), count(r.Etcd.Rate), spread(r.Etcd), ratio,
-			d(r.Locus.P50), d(r.Etcd.P50), d(r.Locus.P99), d(r.Etcd.P99))
+		t.Row(r.Name, fmt.Sprint(r.Ranges), count(r.Locus.Rate), spread(r.Locus), count(other.Rate), spread(other), ratio,
+			d(r.Locus.P50), d(other.P50), d(r.Locus.P99), d(other.P99))
 	}
 	return t
 }
 
-func summaryTable(c *sidebyside.Comparison) *output.Table {
-	t := output.NewTable("ratio to etcd over all rows", ">rows", ">lowest", ">geometric mean", ">highest")
-	for _, s := range c.Summary {
+func summaryTable(p peer) *output.Table {
+	t := output.NewTable("ratio to "+p.name+" over all rows", ">rows", ">lowest", ">geometric mean", ">highest")
+	for _, s := range p.summary {
 		t.Row(s.Name, fmt.Sprint(s.Rows), figure(s.Min, "x"), figure(s.Mean, "x"), figure(s.Max, "x"))
 	}
 	return t
@@ -186,12 +248,14 @@ func cacheLines(c *sidebyside.Comparison) []string {
 // comparisonErrors lists the errors of all turns, warm-up included, or says that there were none.
 func comparisonErrors(c *sidebyside.Comparison) []string {
 	var out []string
-	seen := make(map[string]bool) // rows that differ only in the number of ranges share etcd's result
+	seen := make(map[string]bool) // rows that differ only in the number of ranges share the peers' results
 	for _, r := range c.Rows {
 		name := fmt.Sprintf(" of locus, %s, %s", r.Name, output.Quantity(r.Ranges, "range"))
 		out = append(out, failedLines(name, r.Locus.Failed)...)
-		if !seen[r.Name] {
-			out = append(out, failedLines(" of etcd, "+r.Name, r.Etcd.Failed)...)
+		for _, p := range peersOf(c) {
+			if other, _ := p.of(r); !seen[r.Name] {
+				out = append(out, failedLines(" of "+p.name+", "+r.Name, other.Failed)...)
+			}
 		}
 		seen[r.Name] = true
 	}

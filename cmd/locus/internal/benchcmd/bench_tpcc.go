@@ -1,6 +1,7 @@
 package benchcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/locuskv/locus/bench/cluster"
 	loadgen "github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/sidebyside"
 	"github.com/locuskv/locus/bench/tpcc"
@@ -53,6 +55,7 @@ plain and split as optimistic transactions. Each row of Locus is compared with t
 		Example: "  locus bench peers tpcc\n  locus bench peers tpcc --scale 0.1 --duration 3s --output json",
 	})
 	c.Flags().StringVar(&o.Helper, "peers-bin", "", "path of the etcd helper binary; default: built from the Locus checkout in the working directory")
+	rttFlag(c, &o.RTT)
 	return c
 }
 
@@ -62,7 +65,7 @@ func tpccCommand(env *cli.Env, o *sidebyside.TPCC, c *cobra.Command) *cobra.Comm
 	goFlags(c, o.Flags)
 	c.Flags().StringVar(&o.Parent, "dir", "", "parent of the temporary directory; its disk is measured (default: the system's)")
 	c.RunE = func(cmd *cobra.Command, _ []string) (err error) {
-		if err := o.Validate(); err != nil {
+		if err := cmp.Or(o.Validate(), cluster.ValidateRTT(o.RTT)); err != nil {
 			return err
 		}
 		if o.Locus, err = childBinary(&o.Helper, &o.Parent); err != nil {
@@ -117,6 +120,9 @@ func printTPCC(w io.Writer, r *sidebyside.TPCCResult) error {
 		output.Quantity(int(r.Warehouses), "warehouse"), r.Scale, seconds(r.Seconds))
 	if r.InMemory {
 		b.WriteString("NB: the data was in memory, where fsync costs nothing; set --dir to a directory on a disk\n")
+	}
+	if r.Delay != nil {
+		fmt.Fprintln(&b, r.Delay)
 	}
 	for _, t := range []*output.Table{tpccKindTable(r), tpccRowTable(r)} {
 		b.WriteByte('\n')
