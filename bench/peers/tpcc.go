@@ -22,7 +22,7 @@ import (
 
 // runTPCC runs the TPC-C benchmark and prints the report as JSON.
 func runTPCC(ctx context.Context, args []string) (err error) {
-	var c connection
+	var c peerConnection
 	f := flag.NewFlagSet("peers tpcc", flag.ContinueOnError)
 	c.flags(f)
 	o := tpcc.Defaults()
@@ -30,13 +30,24 @@ func runTPCC(ctx context.Context, args []string) (err error) {
 	if err := f.Parse(args); err != nil {
 		return err
 	}
-	c.timeout = max(c.timeout, o.Deadline)
-	t, err := c.open(ctx)
-	if err != nil {
-		return err
+	var s tpcc.Store
+	if c.postgres != "" {
+		p, err := openPostgresTPCC(ctx, c.postgres, c.conns)
+		if err != nil {
+			return err
+		}
+		defer p.pool.Close()
+		s = p
+	} else {
+		c.timeout = max(c.timeout, o.Deadline)
+		var t *target
+		if t, err = c.connection.open(ctx); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, t.close()) }()
+		s = &tpccStore{target: t}
 	}
-	defer func() { err = errors.Join(err, t.close()) }()
-	report, err := tpcc.Run(ctx, &tpccStore{target: t}, o)
+	report, err := tpcc.Run(ctx, s, o)
 	if err != nil {
 		return err
 	}
@@ -46,7 +57,7 @@ func runTPCC(ctx context.Context, args []string) (err error) {
 // tpccBackoff bounds the pause after the first conflict. With 32 terminals, etcd commits less with shorter pauses.
 const tpccBackoff = 50 * time.Millisecond
 
-// tpccStore implements tpcc.Store for the forms Plain and Split.
+// tpccStore implements tpcc.Store on etcd, for the forms Plain and Split.
 type tpccStore struct {
 	target  *target
 	retries atomic.Uint64

@@ -16,5 +16,5 @@
 //
 //	app        has the tables and the five transactions, written once against txn.Tx
 //	guest      compiles them to WebAssembly
-//	locustpcc  is the Store for Locus; that for etcd is in bench/peers
+//	locustpcc  is the Store for Locus; those for etcd and PostgreSQL are in bench/peers
 package tpcc

@@ -87,7 +87,8 @@ type Options struct {
 	// Deadline limits a transaction, including its retries.
 	Deadline time.Duration
 	Seed     uint64
-	// PIDs are the store's processes. If there are any, their CPU time and that of this process is reported.
+	// PIDs are the store's processes. If there are any, the CPU time of them, of this process and of the children of all
+	// these is reported.
 	PIDs []int
 	// Log, if not nil, is called with lines about the progress, from the goroutine that calls Run.
 	Log func(string) `json:"-"`

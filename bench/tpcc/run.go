@@ -143,8 +143,7 @@ func (r *run) cpu() time.Duration {
 	if len(r.o.PIDs) == 0 {
 		return 0
 	}
-	usage, _ := child.UsageOf(append([]int{os.Getpid()}, r.o.PIDs...)...)
-	return usage.CPU
+	return child.FamilyCPU(append([]int{os.Getpid()}, r.o.PIDs...)...)
 }
 
 // awaitQuiet waits for a limited time until background work, such as the compactions after loading, has ended.

@@ -130,8 +130,8 @@ func (o *Options) Validate() error {
 	if len(o.Ranges) == 0 || len(o.Rows) == 0 {
 		return fmt.Errorf("there is nothing to compare: %d numbers of ranges, %d rows", len(o.Ranges), len(o.Rows))
 	}
-	if o.Postgres != "" && (o.Connections < 1 || o.Connections > postgres.MaxConnections) {
-		return fmt.Errorf("--postgres-connections %d is not between 1 and %d", o.Connections, postgres.MaxConnections)
+	if err := validateConnections(o.Postgres, o.Connections); err != nil {
+		return err
 	}
 	for _, n := range o.Ranges {
 		if n < 1 || n > locusload.MaxRanges {
@@ -145,6 +145,13 @@ func (o *Options) Validate() error {
 		}
 	}
 	return cluster.ValidateRTT(o.RTT)
+}
+
+func validateConnections(programs string, n int) error {
+	if programs != "" && (n < 1 || n > postgres.MaxConnections) {
+		return fmt.Errorf("--postgres-connections %d is not between 1 and %d", n, postgres.MaxConnections)
+	}
+	return nil
 }
 
 // load returns the options of a turn for the load generator.

@@ -1,7 +1,6 @@
 package benchcmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/locuskv/locus/bench/cluster"
 	loadgen "github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/sidebyside"
 	"github.com/locuskv/locus/bench/tpcc"
@@ -47,14 +45,23 @@ run. The forms native and grouped then need nodes that were started with --bench
 func benchPeersTPCC(env *cli.Env) *cobra.Command {
 	o := &sidebyside.TPCC{Options: tpcc.Defaults(), Etcd: true}
 	c := tpccCommand(env, o, &cobra.Command{
-		Short: "Compare Locus with etcd, with a workload derived from TPC-C",
-		Long: `Run "locus bench tpcc" on three temporary nodes of Locus, and then the same code on three of etcd. etcd runs the forms
-plain and split as optimistic transactions. Each row of Locus is compared with the faster of those two.
+		Short: "Compare Locus with PostgreSQL and etcd, with a workload derived from TPC-C",
+		Long: `Run "locus bench tpcc" on three temporary nodes of Locus, and then on three of PostgreSQL, if it is installed, and three
+of etcd. PostgreSQL runs each transaction as one call of a stored function, in rows named native. etcd runs the forms
+plain and split as optimistic transactions, and each row of Locus is compared with the faster of those two.
 
 ` + tpcc.Disclaimer,
-		Example: "  locus bench peers tpcc\n  locus bench peers tpcc --scale 0.1 --duration 3s --output json",
+		Example: "  locus bench peers tpcc\n  locus bench peers tpcc --etcd=false --warehouses 8 --rows native/32,grouped/32\n" +
+			"  locus bench peers tpcc --scale 0.1 --duration 3s --output json",
 	})
-	c.Flags().StringVar(&o.Helper, "peers-bin", "", "path of the etcd helper binary; default: built from the Locus checkout in the working directory")
+	c.Flags().StringVar(&o.Helper, "peers-bin", "", "path of the helper binary; default: built from the Locus checkout in the working directory")
+	c.Flags().BoolVar(&o.Etcd, "etcd", o.Etcd, "also measure etcd")
+	c.Flags().IntVar(&o.Connections, "postgres-connections", 64, "size of the pool of connections that the terminals of PostgreSQL share")
+	findPostgres := postgresFlag(env, c)
+	c.PreRunE = func(*cobra.Command, []string) (err error) {
+		o.Postgres, err = findPostgres()
+		return err
+	}
 	rttFlag(c, &o.RTT)
 	return c
 }
@@ -62,10 +69,11 @@ plain and split as optimistic transactions. Each row of Locus is compared with t
 // tpccCommand completes a command that has only its help.
 func tpccCommand(env *cli.Env, o *sidebyside.TPCC, c *cobra.Command) *cobra.Command {
 	c.Use, c.Args = "tpcc", cli.ExactArgs(0)
+	withPeers := o.Etcd // before the flags can change it
 	goFlags(c, o.Flags)
 	c.Flags().StringVar(&o.Parent, "dir", "", "parent of the temporary directory; its disk is measured (default: the system's)")
 	c.RunE = func(cmd *cobra.Command, _ []string) (err error) {
-		if err := cmp.Or(o.Validate(), cluster.ValidateRTT(o.RTT)); err != nil {
+		if err := o.Validate(); err != nil {
 			return err
 		}
 		if o.Locus, err = childBinary(&o.Helper, &o.Parent); err != nil {
@@ -74,7 +82,7 @@ func tpccCommand(env *cli.Env, o *sidebyside.TPCC, c *cobra.Command) *cobra.Comm
 		return withProgress(cmd.Context(), env, func(ctx context.Context, report func(string)) (err error) {
 			o.Log = report
 			r := sidebyside.NewTPCCResult(o.Options)
-			if cmd.Flags().Changed("addr") && !o.Etcd {
+			if cmd.Flags().Changed("addr") && !withPeers {
 				err = env.WithClient(ctx, func(ctx context.Context, db *client.DB) (err error) {
 					r.Locus, err = locustpcc.Run(ctx, db, o.Options)
 					return err
@@ -101,7 +109,11 @@ type tpccStore struct {
 }
 
 func tpccStores(r *sidebyside.TPCCResult) []tpccStore {
-	return slices.DeleteFunc([]tpccStore{{targetLocus, r.Locus}, {targetEtcd, r.Etcd}}, func(s tpccStore) bool { return s.Report == nil })
+	stores := []tpccStore{{targetLocus, r.Locus}, {targetEtcd, r.Etcd}}
+	if r.Postgres != nil {
+		stores = append(stores, tpccStore{"postgres", r.Postgres.Report})
+	}
+	return slices.DeleteFunc(stores, func(s tpccStore) bool { return s.Report == nil })
 }
 
 func tpccViolations(r *sidebyside.TPCCResult) (err error) {
@@ -120,6 +132,10 @@ func printTPCC(w io.Writer, r *sidebyside.TPCCResult) error {
 		output.Quantity(int(r.Warehouses), "warehouse"), r.Scale, seconds(r.Seconds))
 	if r.InMemory {
 		b.WriteString("NB: the data was in memory, where fsync costs nothing; set --dir to a directory on a disk\n")
+	}
+	if p := r.Postgres; p != nil {
+		fmt.Fprintf(&b, "postgres runs stored functions at %s, and has a pool of %s, prepared statements, and %s\n", p.Isolation,
+			output.Quantity(p.Connections, "connection"), strings.Join(p.Settings, ", "))
 	}
 	if r.Delay != nil {
 		fmt.Fprintln(&b, r.Delay)
@@ -159,23 +175,48 @@ func tpccKindTable(r *sidebyside.TPCCResult) *output.Table {
 	return t
 }
 
-// tpccRowTable compares each row with the same form on one terminal, and with the form plain and etcd on as many.
+// tpccBase is a column of ratios: to the fastest of some forms of a store, with as many terminals.
+type tpccBase struct {
+	name   string
+	report *tpcc.Report
+	forms  []tpcc.Form
+}
+
+func tpccBases(r *sidebyside.TPCCResult) (bases []tpccBase) {
+	if slices.ContainsFunc(r.Locus.Results, func(row tpcc.Result) bool { return row.Form.InGroups() }) {
+		bases = append(bases, tpccBase{"locus native", r.Locus, []tpcc.Form{tpcc.Native}})
+	}
+	if r.Etcd != nil {
+		bases = append(bases, tpccBase{targetEtcd, r.Etcd, []tpcc.Form{tpcc.Plain, tpcc.Split}})
+	}
+	if r.Postgres != nil {
+		bases = append(bases, tpccBase{"postgres", r.Postgres.Report, []tpcc.Form{tpcc.Native}})
+	}
+	return bases
+}
+
+// tpccRowTable compares each row with the same form on one terminal, and with the form plain and tpccBases on as many.
 func tpccRowTable(r *sidebyside.TPCCResult) *output.Table {
 	head := []string{"", ">commits/s", ">retries/commit", ">failed", ">p50", ">p99", ">CPU/commit", ">× 1 terminal", ">× plain"}
-	if r.Etcd != nil {
-		head = append(head, ">× etcd")
+	bases := tpccBases(r)
+	for _, base := range bases {
+		head = append(head, ">× "+base.name)
 	}
 	t := output.NewTable(head...)
 	for _, s := range tpccStores(r) {
 		for _, row := range s.Results {
-			all, plain, split := row.All, tpcc.Row{Form: tpcc.Plain, Terminals: row.Terminals}, tpcc.Row{Form: tpcc.Split, Terminals: row.Terminals}
+			all, plain := row.All, tpcc.Row{Form: tpcc.Plain, Terminals: row.Terminals}
 			cells := []string{
 				s.name + " " + row.Row.String(), figure(all.Rate, ""), fmt.Sprintf("%.2f", row.Retries), output.Count(all.Failed),
 				microsOrDash(all.P50), microsOrDash(all.P99), microsOrDash(row.CPU),
 				ratioOrDash(all.Rate, s.Rate(tpcc.Row{Form: row.Form, Terminals: 1})), ratioOrDash(all.Rate, s.Rate(plain)),
 			}
-			if r.Etcd != nil {
-				cells = append(cells, ratioOrDash(all.Rate, max(r.Etcd.Rate(plain), r.Etcd.Rate(split))))
+			for _, base := range bases {
+				var fastest float64
+				for _, form := range base.forms {
+					fastest = max(fastest, base.report.Rate(tpcc.Row{Form: form, Terminals: row.Terminals}))
+				}
+				cells = append(cells, ratioOrDash(all.Rate, fastest))
 			}
 			t.Row(cells...)
 		}

@@ -32,4 +32,15 @@ func TestPrintTPCC(t *testing.T) {
 		require.Regexp(t, want, b.String())
 	}
 	require.ErrorContains(t, tpccViolations(r), "etcd violates consistency condition 4")
+
+	r.Etcd, r.Locus.Results = nil, append(r.Locus.Results, result(tpcc.Grouped, 8, 300))
+	r.Postgres = &sidebyside.TPCCPostgres{Isolation: "READ COMMITTED", Report: &tpcc.Report{
+		Results: []tpcc.Result{result(tpcc.Native, 8, 120)}, Violations: []tpcc.Violation{{Condition: 2, Count: 1}},
+	}}
+	b.Reset()
+	require.NoError(t, printTPCC(&b, r))
+	for _, want := range []string{`at READ COMMITTED`, `× locus native +× postgres\n`, `locus grouped/8 +300 .* 5.00 +2.50\n`, `postgres native/8 +120 `} {
+		require.Regexp(t, want, b.String())
+	}
+	require.ErrorContains(t, tpccViolations(r), "postgres violates consistency condition 2")
 }
