@@ -32,11 +32,13 @@ import (
 // clientsOf has the rows, and how many operations of each are in progress at a time.
 var clientsOf = map[string]int{
 	"get": 64, "put": 256, "put-alone": 1, "mix": 64, "increment": 256, "read-call": 64, "write-call": 256, "first-query": 1, "large-query": 1,
+	"get-alone": 1, "transfer": 256, "transfer-alone": 1,
 }
 
 func main() {
 	old := flag.String("old", "7b1e193", "the commit to compare with")
-	rows := flag.String("rows", "get,put,increment,read-call,write-call", "what is measured; there are also put-alone, mix, first-query and large-query")
+	rows := flag.String("rows", "get,put,increment,read-call,write-call",
+		"what is measured; there are also get-alone, put-alone, transfer, transfer-alone, mix, first-query and large-query")
 	ranges := flag.Int("ranges", 3, "the number of ranges that have the keys")
 	duration := flag.Duration("duration", time.Minute, "how long each row is measured, both versions together")
 	flag.Parse()
@@ -115,7 +117,13 @@ func extract(ctx context.Context, repository, commit, to string) error {
 	if err := os.RemoveAll(filepath.Join(to, generator)); err != nil {
 		return err
 	}
-	return os.CopyFS(filepath.Join(to, generator), os.DirFS(filepath.Join(repository, generator)))
+	if err := os.CopyFS(filepath.Join(to, generator), os.DirFS(filepath.Join(repository, generator))); err != nil {
+		return err
+	}
+	if target, _ := os.ReadFile(filepath.Join(to, "bench/load/locusload/target.go")); !bytes.Contains(target, []byte("func NewTransactor")) {
+		return os.Remove(filepath.Join(to, generator, "transfer.go"))
+	}
+	return nil
 }
 
 // start builds a version and starts three nodes. The caller must remove the returned version, even after an error.

@@ -36,6 +36,9 @@ var (
 	writeCall = client.NewFunc[[]byte, []byte]("bench-store", client.Raw)
 )
 
+// transfer exchanges the value of a key with that of another. It is nil in a version without transactions.
+var transfer func(ctx context.Context, db *client.DB, key []byte) error
+
 func main() {
 	addrs := flag.String("addrs", "", "the nodes, HOST:PORT,...")
 	module := flag.String("prepare", "", "write the keys, and register the functions of this WebAssembly module")
@@ -97,7 +100,7 @@ func operationOf(row string, db *client.DB) (func(ctx context.Context, key []byt
 		return err
 	}
 	switch t := locusload.NewTarget(ks); row {
-	case "get":
+	case "get", "get-alone":
 		return func(ctx context.Context, key []byte) error {
 			_, _, err := t.Get(ctx, key)
 			return err
@@ -117,6 +120,10 @@ func operationOf(row string, db *client.DB) (func(ctx context.Context, key []byt
 			_, err := t.Increment(ctx, []byte("counter"))
 			return err
 		}, nil
+	case "transfer", "transfer-alone":
+		if transfer != nil {
+			return func(ctx context.Context, key []byte) error { return transfer(ctx, db, key) }, nil
+		}
 	case "read-call":
 		return func(ctx context.Context, key []byte) error {
 			_, err := readCall.Call(ctx, ks.Key(key), nil)
@@ -136,7 +143,7 @@ func operationOf(row string, db *client.DB) (func(ctx context.Context, key []byt
 			return query(ctx, client.Query{GroupBy: []string{"x % 4096"}, Top: 1})
 		}, nil
 	}
-	return nil, fmt.Errorf("there is no row %q", row)
+	return nil, fmt.Errorf("this version has no row %q", row)
 }
 
 // measure returns the number of operations of each slot, by the slot's number since 1970. It has its own worker loop,
