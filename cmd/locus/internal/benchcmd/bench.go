@@ -26,7 +26,7 @@ import (
 
 // BenchCommand returns "locus bench".
 func BenchCommand(env *cli.Env) *cobra.Command {
-	return cli.CommandGroup("bench", "Measure a cluster, compare it with etcd, and measure functions, watchers and idle ranges",
+	return cli.CommandGroup("bench", "Measure a cluster, compare it with etcd and PostgreSQL, and measure functions, watchers and idle ranges",
 		"  locus bench load --keys 100000\n  locus bench run --workload mix --clients 64\n  locus bench peers",
 		benchLoad(env), benchRun(env), benchPeers(env), benchFunctions(env), benchIdle(env), benchCost(env), benchWatch(env), benchSoak(env),
 		benchTPCC(env))
