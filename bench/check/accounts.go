@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -107,16 +106,27 @@ func (w *worker) useAccounts(ctx context.Context, id, _ int, rng *rand.Rand) {
 // transfer moves an amount from one account to each of one or two others. It gives up if the first has too little.
 func (w *worker) transfer(ctx context.Context, b bank, rng *rand.Rand) {
 	accounts := b.accounts()
+	atHome := w.load.transactions.atHome && rng.IntN(4) == 0
+	if atHome { // two neighbours, which share a range unless it has been split between them
+		accounts = accounts[2*rng.IntN(len(accounts)/2):][:2]
+	} else if rng.IntN(3) == 0 { // the busy account, so that transfers queue for it, and any other
+		accounts = []place{accounts[0], accounts[1+rng.IntN(len(accounts)-1)]}
+	}
 	rng.Shuffle(len(accounts), func(i, j int) { accounts[i], accounts[j] = accounts[j], accounts[i] })
-	accounts = accounts[:2+rng.IntN(4)/3]
+	accounts = accounts[:min(len(accounts), 2+rng.IntN(4)/3)]
 	amount := 1 + rng.IntN(openingBalance/5)
 	call := w.load.clock.Now()
 	var at client.Timestamp
 	var done bool
-	if w.load.transactions.procedures && rng.IntN(2) == 0 {
-		at, done = w.transferByAdds(ctx, accounts, amount, rng)
-	} else {
-		at, done = w.transferByPuts(ctx, accounts, amount)
+	switch {
+	case atHome:
+		at, done = w.transferByProcedure(ctx, native.TransferProcedure+native.AtHome, accounts, amount, rng)
+	case !w.load.transactions.procedures || rng.IntN(2) == 0:
+		at, done = w.transferByPuts(ctx, accounts, amount, rng)
+	case rng.IntN(2) == 0:
+		at, done = w.transferByProcedure(ctx, native.TransferProcedure, accounts, amount, rng)
+	default:
+		at, done = w.transferByAdds(ctx, accounts, amount)
 	}
 	if !done {
 		return
@@ -126,31 +136,37 @@ func (w *worker) transfer(ctx context.Context, b bank, rng *rand.Rand) {
 	w.load.transactions.count(func(c *TransactionCounts) { c.Transfers++ })
 }
 
-// transferByAdds reserves the first account and adds to the others, in the client or in a procedure.
-func (w *worker) transferByAdds(ctx context.Context, accounts []place, amount int, rng *rand.Rand) (at client.Timestamp, done bool) {
+// transferOf returns a transfer that reserves the first account and adds to the others.
+func transferOf(accounts []place, amount int) native.Transfer {
 	t := native.Transfer{From: accounts[0].portable(), Amount: int64(amount)}
 	for _, p := range accounts[1:] {
 		t.To = append(t.To, p.portable())
 	}
-	if rng.IntN(2) == 0 {
-		r, o := callProcedure[bool](ctx, w, native.TransferProcedure, accounts[rng.IntN(len(accounts))], t)
-		return r.Timestamp, o == acknowledged && r.Value
-	}
+	return t
+}
+
+func (w *worker) transferByProcedure(ctx context.Context, name string, accounts []place, amount int, rng *rand.Rand) (client.Timestamp, bool) {
+	r, o := callProcedure[bool](ctx, w, name, accounts[rng.IntN(len(accounts))], transferOf(accounts, amount))
+	return r.Timestamp, o == acknowledged && r.Value
+}
+
+func (w *worker) transferByAdds(ctx context.Context, accounts []place, amount int) (at client.Timestamp, done bool) {
 	at, o, _ := w.transact(ctx, "transfer by adds", func(tx *client.Tx) (err error) {
-		done, err = t.Run(tx.Portable())
+		done, err = transferOf(accounts, amount).Run(tx.Portable())
 		return err
 	})
 	return at, o == acknowledged && done
 }
 
-func (w *worker) transferByPuts(ctx context.Context, accounts []place, amount int) (at client.Timestamp, done bool) {
+func (w *worker) transferByPuts(ctx context.Context, accounts []place, amount int, rng *rand.Rand) (at client.Timestamp, done bool) {
+	read := []func(reader, []place, map[place]string) error{reader.byGets, reader.byGetMany}[rng.IntN(2)]
 	at, o, _ := w.transact(ctx, "transfer", func(tx *client.Tx) error {
+		found := make(map[place]string)
+		if err := read(readerIn(w.db, tx), accounts, found); err != nil {
+			return err
+		}
 		for i, p := range accounts {
-			value, err := valueOf(tx.Get(p.in(w.db)))
-			if err != nil {
-				return err
-			}
-			n, err := balance(p, value)
+			n, err := balance(p, found[p])
 			if err != nil {
 				return err
 			}
@@ -177,29 +193,32 @@ func valueOf(item client.Item, err error) (string, error) {
 
 // readBank reads all accounts of a bank into found, in one of the ways that must show a single moment, and says which.
 func (w *worker) readBank(ctx context.Context, b bank, found map[place]string, rng *rand.Rand) (how string, err error) {
-	if b.keyspaces == 1 && rng.IntN(2) == 0 {
-		return "a scan", readerWith(ctx, w.db, client.Linearizable()).byScans(b, found)
+	how, read := "scans", func(r reader) error { return r.byScans(b, found) }
+	switch rng.IntN(3) {
+	case 0:
+		how, read = "gets", func(r reader) error { return r.byGets(b.accounts(), found) }
+	case 1:
+		how, read = "GetMany", func(r reader) error { return r.byGetMany(b.accounts(), found) }
 	}
-	how, read := "gets", reader.byGets
-	if rng.IntN(2) == 0 {
-		how, read = "scans", reader.byScans
+	if b.keyspaces == 1 && how != "gets" && rng.IntN(3) > 0 { // it is a single request
+		return "linearizable " + how, read(readerWith(ctx, w.db, client.Linearizable()))
 	}
 	if rng.IntN(3) == 0 {
 		at, err := w.db.Transact(ctx, func(tx *client.Tx) error {
 			clear(found)
-			return read(readerIn(w.db, tx), b, found)
+			return read(readerIn(w.db, tx))
 		})
 		return fmt.Sprintf("%s in a read-only transaction at %d", how, at), err
 	}
-	if rng.IntN(5) == 0 {
-		at, err := w.db.View(ctx, func(tx *client.ReadTx) error { return read(readerIn(w.db, tx), b, found) })
+	if rng.IntN(3) == 0 {
+		at, err := w.db.View(ctx, func(tx *client.ReadTx) error { return read(readerIn(w.db, tx)) })
 		return fmt.Sprintf("%s in a view at %d", how, at), err
 	}
 	at, which, err := w.someTimestamp(ctx, rng)
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%s at %d (%s)", how, at, which), read(readerWith(ctx, w.db, client.AtTimestamp(at)), b, found)
+	return fmt.Sprintf("%s at %d (%s)", how, at, which), read(readerWith(ctx, w.db, client.AtTimestamp(at)))
 }
 
 // someTimestamp returns a timestamp at which the accounts exist. At and just below that of a transfer, a reader is most
@@ -219,58 +238,6 @@ func (w *worker) someTimestamp(ctx context.Context, rng *rand.Rand) (at client.T
 		return 0, "", err
 	}
 	return s.Timestamp(), "a fresh snapshot", nil
-}
-
-// reader reads in a transaction, at a timestamp, or the newest data.
-type reader struct {
-	db   *client.DB
-	get  func(place) (client.Item, error)
-	scan func(*client.Keyspace, client.Span) iter.Seq2[client.Item, error]
-}
-
-// readingTx is a *client.Tx or a *client.ReadTx.
-type readingTx interface {
-	Get(client.Key) (client.Item, error)
-	Scan(client.Span, ...client.ReadOption) iter.Seq2[client.Item, error]
-}
-
-func readerIn(db *client.DB, tx readingTx) reader {
-	return reader{
-		db:   db,
-		get:  func(p place) (client.Item, error) { return tx.Get(p.in(db)) },
-		scan: func(_ *client.Keyspace, s client.Span) iter.Seq2[client.Item, error] { return tx.Scan(s) },
-	}
-}
-
-func readerWith(ctx context.Context, db *client.DB, o client.ReadOption) reader {
-	return reader{
-		db:   db,
-		get:  func(p place) (client.Item, error) { return p.keyspaceIn(db).Get(ctx, []byte(p.key), o) },
-		scan: func(ks *client.Keyspace, s client.Span) iter.Seq2[client.Item, error] { return ks.Scan(ctx, s, o) },
-	}
-}
-
-func (r reader) byGets(b bank, found map[place]string) (err error) {
-	for _, p := range b.accounts() {
-		if found[p], err = valueOf(r.get(p)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (r reader) byScans(b bank, found map[place]string) error {
-	for i, name := range txnKeyspaces[:b.keyspaces] {
-		ks := r.db.Keyspace(name)
-		for item, err := range r.scan(ks, ks.Prefix([]byte(b.prefix))) {
-			if err != nil {
-				return err
-			}
-			p := place{i, string(item.Key)}
-			found[p] += string(item.Value) // a record that comes twice spoils the sum
-		}
-	}
-	return nil
 }
 
 // awaitAccounts waits until each account has answered a read and a write. Both wait for the account's lock.

@@ -48,6 +48,8 @@ type Options struct {
 	Nodes int
 	// Seed determines the choice of faults. What the processes do between two faults does not depend on it.
 	Seed uint64
+	// RTT is added to each round trip between nodes, and between clients and nodes.
+	RTT time.Duration
 	// NoEvents leaves out the workloads for watchers, triggers, schedules and windows.
 	NoEvents bool
 	// NoTransactions leaves out the workloads for transactions.
@@ -87,7 +89,7 @@ func (o Options) Validate() error {
 			return fmt.Errorf("--nemesis %q is none of %v", f, Faults())
 		}
 	}
-	return nil
+	return cluster.ValidateRTT(o.RTT)
 }
 
 // Summary describes a run.
@@ -104,6 +106,9 @@ type Summary struct {
 	LongestPauseMS int64             `json:"longest_pause_ms"`
 	Verdict        Verdict           `json:"verdict"`
 	Transactions   TransactionCounts `json:"transactions"`
+	// RTTMS is Options.RTT, and MeasuredRTTMS a round trip through a proxy before the nodes have started.
+	RTTMS         float64 `json:"rtt_ms,omitempty"`
+	MeasuredRTTMS float64 `json:"measured_rtt_ms,omitempty"`
 	// Errors lists the errors that clients got, with their frequencies.
 	Errors string `json:"-"`
 	// Dir is the directory with logs and data; empty if it was removed.
@@ -126,7 +131,7 @@ func Run(ctx context.Context, o Options) (s Summary, err error) {
 	if slices.Contains(o.Faults, Merge) {
 		o.Args = append(slices.Clone(o.Args), "--retention", o.retention().String())
 	}
-	c, err := cluster.Make(cluster.Options{Binary: o.Binary, Args: o.Args, Links: slices.Contains(o.Faults, Partition)})
+	c, err := cluster.Make(cluster.Options{Binary: o.Binary, Args: o.Args, Links: slices.Contains(o.Faults, Partition), RTT: o.RTT})
 	if err != nil {
 		return s, err
 	}
@@ -137,6 +142,13 @@ func Run(ctx context.Context, o Options) (s Summary, err error) {
 			s.Dir = c.Dir()
 		}
 	}()
+	if o.RTT > 0 {
+		measured, err := c.Links().MeasureRTT()
+		if err != nil {
+			return s, err
+		}
+		s.RTTMS, s.MeasuredRTTMS = 1000*o.RTT.Seconds(), 1000*measured.Seconds()
+	}
 	if err := c.Start(ctx, o.Nodes); err != nil {
 		return s, err
 	}

@@ -25,6 +25,7 @@ func TestOptions(t *testing.T) {
 	for want, o := range map[string]Options{
 		"--time":    {Time: -1},
 		"--clients": {Clients: MaxClients + 1},
+		"--rtt":     {RTT: time.Second},
 		"--nodes":   {Nodes: 2},
 		"--nemesis": {Faults: []Fault{"flood"}},
 	} {

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/locuskv/locus/bench/functions/native"
 	"github.com/locuskv/locus/bench/history"
 	"github.com/locuskv/locus/client"
 )
@@ -63,32 +64,75 @@ func (t *transactions) recorded() []history.Transaction {
 	return slices.Clip(t.mu.history)
 }
 
-// useLists does one random operation on lists: a get, a snapshot of all, or a transaction of up to four steps.
+// useLists does one random operation on lists: a get, a snapshot of all, a read of several, or a transaction of up to
+// four steps.
 func (w *worker) useLists(ctx context.Context, id, _ int, rng *rand.Rand) {
 	defer w.load.sleep(leastBetweenTransactions)
 	lists := listsOf(int(w.load.transactions.begun.Add(1) / opsOfListGeneration))
 	x := history.Transaction{Client: id + 1, Call: w.load.clock.Now()}
 	switch p := rng.IntN(100); {
-	case p < 15:
+	case p < 10:
 		i := rng.IntN(len(lists))
 		w.readLists(x, readerWith(ctx, w.db, client.Linearizable()), lists[i:i+1])
-	case p < 25:
+	case p < 17:
 		s, err := w.db.Snapshot(ctx)
 		if err != nil {
 			w.load.errors.add("snapshot of lists", err)
 			return
 		}
 		w.readLists(x, readerWith(ctx, w.db, client.AtTimestamp(s.Timestamp())), lists)
+	case p < 35:
+		w.readSeveralLists(ctx, x, lists, rng)
+	case p < 45 && w.load.transactions.atHome:
+		lists = lists[2*rng.IntN(len(lists)/2):][:1+rng.IntN(2)] // neighbours share a range unless it has been split between them
+		w.callOnLists(ctx, x, native.ListsProcedure+native.AtHome, lists[0], planSteps(lists, rng))
 	default:
-		plan := listPlan{givesUp: p >= 95, reserves: rng.IntN(3) == 0}
-		for range 1 + rng.IntN(4) {
-			plan.steps = append(plan.steps, plannedStep{lists[rng.IntN(len(lists))], rng.IntN(2) == 0})
-		}
-		if p < 45 && w.load.transactions.procedures {
-			w.callOnLists(ctx, x, lists[rng.IntN(len(lists))], plan.steps)
+		plan := listPlan{givesUp: p >= 95, reserves: rng.IntN(3) == 0, steps: planSteps(lists, rng)}
+		if p < 58 && w.load.transactions.procedures {
+			w.callOnLists(ctx, x, native.ListsProcedure, lists[rng.IntN(len(lists))], plan.steps)
 			return
 		}
 		w.transactLists(ctx, x, plan)
+	}
+}
+
+func planSteps(lists []place, rng *rand.Rand) (steps []plannedStep) {
+	for range 1 + rng.IntN(4) {
+		steps = append(steps, plannedStep{lists[rng.IntN(len(lists))], rng.IntN(2) == 0})
+	}
+	return steps
+}
+
+// readSeveralLists reads lists of several ranges with one call. Only a transaction promises to order concurrent writes by
+// real time. So the other reads are recorded list by list, which checks that they are fresh. The sums of the accounts check
+// that they show one moment.
+func (w *worker) readSeveralLists(ctx context.Context, x history.Transaction, lists []place, rng *rand.Rand) {
+	found, newest := make(map[place]string), readerWith(ctx, w.db, client.Linearizable())
+	first := rng.IntN(len(txnKeyspaces)) * listsPerKeyspace
+	together := 1
+	var err error
+	switch rng.IntN(4) {
+	case 0:
+		lists = lists[first:][:listsPerKeyspace]
+		err = newest.byGetMany(lists, found)
+	case 1:
+		lists = lists[first+1:][:2] // a range begins between these
+		err = newest.byScan(lists[0].keyspace, lists[0].keyspaceIn(w.db).Span([]byte(lists[0].key), []byte(lists[1].key+"\x00")), found)
+	case 2:
+		lists = lists[rng.IntN(len(lists)):]
+		_, err = w.db.View(ctx, func(tx *client.ReadTx) error { return readerIn(w.db, tx).byGetMany(lists, found) })
+	default:
+		lists = lists[rng.IntN(len(lists)-2):][:3]
+		together = len(lists)
+		_, err = w.db.Transact(ctx, func(tx *client.Tx) error { return readerIn(w.db, tx).byGetMany(lists, found) })
+	}
+	if err != nil {
+		w.load.errors.add("reading several lists", err)
+		return
+	}
+	known := reader{get: func(p place) (client.Item, error) { return client.Item{Value: []byte(found[p])}, nil }}
+	for some := range slices.Chunk(lists, together) {
+		w.readLists(x, known, some)
 	}
 }
 

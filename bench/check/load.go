@@ -124,7 +124,7 @@ func (l *Load) connect(ctx context.Context, clients int) error {
 		l.writers = append(l.writers, &ledger{})
 	}
 	for i := range clients {
-		db, err := l.open(ctx, time.Duration(i%2)*shortAttempt)
+		db, err := l.open(ctx, time.Duration(i%2)*(shortAttempt+3*l.cluster.RTT())) // a commit takes up to three round trips
 		if err != nil {
 			return err
 		}

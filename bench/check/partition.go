@@ -164,7 +164,7 @@ func (n *Nemesis) during(ctx context.Context, p partition, i *Incident, stale *s
 	}
 	// The clients read answers that the cut-off nodes sent before the partition. They are in the sockets for at most
 	// this long.
-	Sleep(ctx, pollEvery)
+	Sleep(ctx, pollEvery+n.Cluster.RTT())
 	if err := n.AwaitWrites(ctx, time.Now()); err != nil {
 		return errors.Join(err, errors.New("while the network was broken, "+p.what))
 	}

@@ -2,6 +2,7 @@ package check
 
 import (
 	"context"
+	"strings"
 
 	"github.com/locuskv/locus/bench/functions/native"
 	"github.com/locuskv/locus/bench/history"
@@ -20,7 +21,9 @@ func callProcedure[Out any](ctx context.Context, w *worker, name string, home pl
 	w.load.transactions.count(func(c *TransactionCounts) {
 		switch o {
 		case acknowledged:
-			c.Procedures++
+			if c.Procedures++; strings.HasSuffix(name, native.AtHome) {
+				c.HomeProcedures++
+			}
 		case ambiguous:
 			c.Ambiguous++
 		default:
@@ -30,9 +33,9 @@ func callProcedure[Out any](ctx context.Context, w *worker, name string, home pl
 	return r, o
 }
 
-// callOnLists runs steps as a procedure, and records them with the client and call of x. All runs append the same
+// callOnLists runs steps as the named procedure, and records them with the client and call of x. All runs append the same
 // numbers, so a second commit shows as a duplicate.
-func (w *worker) callOnLists(ctx context.Context, x history.Transaction, home place, plan []plannedStep) {
+func (w *worker) callOnLists(ctx context.Context, x history.Transaction, name string, home place, plan []plannedStep) {
 	t := w.load.transactions
 	steps := make([]native.ListStep, len(plan))
 	for i, s := range plan {
@@ -40,7 +43,7 @@ func (w *worker) callOnLists(ctx context.Context, x history.Transaction, home pl
 			steps[i].Append = t.number.Add(1)
 		}
 	}
-	r, o := callProcedure[[]string](ctx, w, native.ListsProcedure, home, steps)
+	r, o := callProcedure[[]string](ctx, w, name, home, steps)
 	switch x.Return = w.load.clock.Now(); {
 	case o == ambiguous:
 		x.Outcome = history.Indeterminate

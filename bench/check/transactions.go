@@ -47,6 +47,7 @@ type transactions struct {
 	begun  atomic.Int64     // operations on lists, which determine the generation
 	// procedures is set if the cluster supports procedures, and with them Tx.Add on the nodes.
 	procedures bool
+	atHome     bool       // the nodes have the procedures with native.AtHome
 	queue      *queueLoad // nil if the nodes may lack the function of queues
 	table      bool       // whether the workload for tables runs
 
@@ -71,6 +72,8 @@ type TransactionCounts struct {
 	// Procedures counts acknowledged calls, and LeaseViews the checks of all leases. Both need cluster version 8.
 	Procedures int64 `json:"procedures"`
 	LeaseViews int64 `json:"lease_views"`
+	// HomeProcedures counts those of Procedures whose keys are neighbours of their home, and mostly in its range.
+	HomeProcedures int64 `json:"home_procedures"`
 	// FencedWrites counts the writes of the holders of a lock, and FencedOff the rejected ones of former holders.
 	FencedWrites int64 `json:"fenced_writes"`
 	FencedOff    int64 `json:"fenced_off"`
@@ -110,6 +113,7 @@ func (l *Load) StartTransactions(ctx context.Context) error {
 		}
 	}
 	t := &transactions{load: l, procedures: version.Number(s.Upgrade.Version) >= version.Procedures}
+	t.atHome = version.Number(s.Upgrade.Version) >= version.Ceilings
 	if t.procedures {
 		o := client.KeyspaceOptions{SplitAt: [][]byte{[]byte(leasePrefix), []byte(receiptPrefix)}}
 		if err := l.admin.CreateKeyspace(ctx, leaseKeyspace, o); err != nil {

@@ -195,6 +195,9 @@ func (c *Cluster) Addrs() []string {
 // Links returns the proxies between the nodes; nil without Options.Links and Options.RTT.
 func (c *Cluster) Links() *Links { return c.links }
 
+// RTT returns Options.RTT.
+func (c *Cluster) RTT() time.Duration { return c.o.RTT }
+
 // Dir returns the directory with the logs, and by default the data, of all nodes.
 func (c *Cluster) Dir() string { return c.dir }
 

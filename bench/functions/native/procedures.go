@@ -14,15 +14,22 @@ const (
 	TransferProcedure = "check-transfer" // takes a Transfer
 	ListsProcedure    = "check-lists"    // takes []ListStep, returns the value that each step has read
 	ReleaseProcedure  = "check-release"  // takes a Lease
+	// AtHome ends a second name of TransferProcedure and ListsProcedure, for calls whose keys are likely to be in the home
+	// range. Nodes stop running a procedure in the sequencer if it often leaves that range.
+	AtHome = "-at-home"
 )
 
 func procedures() []udf.Function {
 	in := udf.Keyspaces("check-txn-*")
-	return []udf.Function{
-		udf.Procedure(TransferProcedure, func(_ context.Context, tx txn.Tx, t Transfer) (bool, error) { return t.Run(tx) }, in),
-		udf.Procedure(ListsProcedure, useLists, in),
+	all := []udf.Function{
 		udf.Procedure(ReleaseProcedure, func(_ context.Context, tx txn.Tx, l Lease) (bool, error) { return l.Release(tx) }, in),
 	}
+	transfer := func(_ context.Context, tx txn.Tx, t Transfer) (bool, error) { return t.Run(tx) }
+	for _, suffix := range []string{"", AtHome} {
+		all = append(all, udf.Inline(udf.Procedure(TransferProcedure+suffix, transfer, in)),
+			udf.Inline(udf.Procedure(ListsProcedure+suffix, useLists, in)))
+	}
+	return all
 }
 
 // Transfer moves an amount from one account to each of some others.

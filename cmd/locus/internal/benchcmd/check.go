@@ -55,7 +55,7 @@ five minutes or more fails if no ranges have merged.
 
 Partitions need every address of 127.0.0.0/8 to belong to this machine, as on Linux. On other systems, leave them out of
 --nemesis.`,
-		Example: "  locus check\n  locus check --time 10m --nemesis partition,kill --verbose\n  locus check --nodes 5 --clients 16 --seed 42 --output json",
+		Example: "  locus check\n  locus check --rtt 20ms\n  locus check --time 10m --nemesis partition,kill --verbose\n  locus check --nodes 5 --clients 16 --seed 42 --output json",
 		Args:    cli.ExactArgs(0),
 	}
 	var all []string
@@ -69,6 +69,7 @@ Partitions need every address of 127.0.0.0/8 to belong to this machine, as on Li
 	f.IntVar(&o.Clients, "clients", d.Clients, "number of clients; each runs six concurrent operations, one or two for events and two for transactions")
 	f.IntVar(&o.Nodes, "nodes", d.Nodes, "nodes to start")
 	f.Uint64Var(&o.Seed, "seed", 0, "random seed for choosing faults; 0 picks one")
+	rttFlag(c, &o.RTT)
 	f.BoolVar(&o.NoEvents, "no-events", false, "leave out watchers, triggers, schedules, windows and the webhook")
 	f.BoolVar(&o.NoTransactions, "no-transactions", false, "leave out the transactions on accounts and lists")
 	f.BoolVar(&o.Keep, "keep", false, "keep logs and data, and print their directory, even without a violation")
@@ -181,6 +182,9 @@ func printCheck(w io.Writer, s check.Summary, ok bool) {
 		faults = []string{"none"}
 	}
 	fmt.Fprintf(w, "%d nodes, %d clients, %s, seed %d\n", s.Nodes, s.Clients, s.Took.Round(100*time.Millisecond), s.Seed)
+	if s.RTTMS > 0 {
+		fmt.Fprintf(w, "links          delayed by %.3g ms per round trip; measured: %.3g ms\n", s.RTTMS, s.MeasuredRTTMS)
+	}
 	fmt.Fprintf(w, "acknowledged   %s unique keys, %s counter calls (%s optimistic), %s writes of registers, %s reads\n",
 		output.Count(int64(o.Keys)), output.Count(int64(o.Calls)), output.Count(int64(o.Optimistic)), output.Count(int64(o.Writes)), output.Count(o.Reads))
 	fmt.Fprintf(w, "snapshots      %s fresh ones of all ranges, and %s read again\n", output.Count(int64(o.Snapshots)), output.Count(int64(o.Again)))
@@ -207,6 +211,7 @@ func printTransactions(w io.Writer, c check.TransactionCounts) {
 	}
 	fmt.Fprintf(w, "accounts       %s transfers, %s sums checked\n", output.Count(c.Transfers), output.Count(c.Sums))
 	fmt.Fprintf(w, "lists          %s transactions that appended, %s reads\n", output.Count(c.Appends), output.Count(c.ListReads))
+	fmt.Fprintf(w, "procedures     %s calls, %s of them on keys beside their home\n", output.Count(c.Procedures), output.Count(c.HomeProcedures))
 	fmt.Fprintf(w, "locks          %s fenced writes, %s of former holders rejected\n", output.Count(c.FencedWrites), output.Count(c.FencedOff))
 	fmt.Fprintf(w, "queue          %s jobs enqueued, %s completed\n", output.Count(c.Jobs), output.Count(c.JobsDone))
 	fmt.Fprintf(w, "table          %s writes, %s duplicates and %s outdated writers refused, %s indexes built, %s snapshots checked\n",
