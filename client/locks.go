@@ -25,7 +25,7 @@ type RangeLocks struct {
 type TransactionPart struct {
 	Transaction string        // the id of the transaction
 	Age         time.Duration // since the lock was granted, or since the commit
-	// Anchor is the first key that the transaction writes. Its range decides whether the transaction commits.
+	// Anchor is the key whose range decides whether the transaction commits.
 	Anchor             TransactionKey
 	AnchorRange, Range RangeID          // 0: not known
 	Keys               []TransactionKey // the first 5 of KeyCount

@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/onnode"
 	"github.com/locuskv/locus/internal/retry"
 )
@@ -36,10 +37,10 @@ const (
 // moment between the call and the return. Snapshots, watches and range functions show all of a transaction or nothing.
 //
 // Nothing is locked while f runs. If data that f read changes before the commit, f is retried, so it must have no side
-// effects outside tx and must reset what it collects. An attempt that will be retried may see inconsistent data, but
-// its outcome is discarded. If f returns an error, nothing is written, and Transact returns the error only if the reads
-// were consistent (for failed reads see Tx). Transact gives up after three attempts that exceed a limit, and does not
-// recover panics.
+// effects outside tx and must reset what it collects. An attempt that will be retried may see inconsistent data, or a
+// write of a busy key that is never committed, but its outcome is discarded. If f returns an error, nothing is written,
+// and Transact returns the error only if the reads were consistent (for failed reads see Tx). Transact gives up after
+// three attempts that exceed a limit, and does not recover panics.
 //
 // Transactions take turns on busy keys. A read of a key that has had conflicts waits in a queue, oldest transaction first,
 // and reserves the key as Tx.GetForUpdate does. A read-only transaction reserves up to 1,024 keys after its first
@@ -52,8 +53,7 @@ const (
 // The other errors are those of Put. After an *AmbiguousError the transaction may have committed. To be able to repeat
 // it safely, even after a restart of the program, let it put a key of your own with IfAbsent.
 //
-// The range of the first key that f writes commits the transaction, and needs no lock for it. So write the busiest key first. For
-// keys that many transactions read and write, Tx.Add or a procedure (see Keyspace.Home) is faster.
+// For keys that many transactions read and write, Tx.Add or a procedure (see Keyspace.Home) is faster.
 func (db *DB) Transact(ctx context.Context, f func(tx *Tx) error) (_ Timestamp, err error) {
 	if f == nil {
 		return 0, &InvalidArgumentError{Reason: "the transaction has no function"}
@@ -181,7 +181,9 @@ func (t *transaction) run(ctx context.Context, f func(*Tx) error) (Timestamp, er
 		changed []byte
 	)
 	if tx.dropped == 0 { // otherwise the run is repeated, so it must not commit, even if the function has ignored the error
-		at, changed, err = tx.conclude(err)
+		if at, changed, err = tx.conclude(err); changed == nil && len(tx.proposed) > 0 {
+			changed, err = tx.confirmRefusal(err)
+		}
 	}
 	if tx.overLimit {
 		t.overLimit++
@@ -324,9 +326,10 @@ func (tx *Tx) commit() (Timestamp, error) {
 	if tx.t.contended() && budget(tx.ctx, unlimited) < tx.t.commitTime {
 		return 0, tx.t.expire(tooLateToCommit)
 	}
+	tx.chooseAnchor()
 	tx.separateAdds()
 	for _, key := range slices.Sorted(maps.Keys(tx.got)) {
-		tx.request.Reads = append(tx.request.Reads, &locuspb.Read{Key: []byte(key), Timestamp: uint64(tx.got[key].Timestamp)})
+		tx.request.Reads = append(tx.request.Reads, message.ReadOf([]byte(key), uint64(tx.got[key].Timestamp), tx.proposed[key]))
 	}
 	for _, s := range tx.scans {
 		tx.request.Reads = append(tx.request.Reads, s.reads()...)
@@ -378,6 +381,9 @@ func (tx *Tx) send() (*locuspb.Response, error) {
 // Tests: TestTransactIgnoresReadsThatWereNeverTrueTogether, TestTransactChecksAScanOfSeveralRanges,
 // TestTransactRepeatsAMistakeOfATornRun in client.
 func (tx *Tx) check(refused bool) (at Timestamp, changed []byte, err error) {
+	if changed, err = tx.confirm(); changed != nil || err != nil { // afterwards all reads are of committed records
+		return 0, changed, err
+	}
 	reads := len(tx.got) + len(tx.scans)
 	if reads == 0 || reads == 1 && !refused && !tx.severalRanges {
 		return tx.readAt, nil, nil

@@ -41,6 +41,11 @@ type Tx struct {
 	// client, so it counts as more than one read.
 	severalRanges bool
 
+	// proposed has the digests of the records in got that are not known to be committed (rule T31).
+	proposed map[string][]byte
+	// waited says for each key of got that is contended how many microseconds the run has waited for it.
+	waited map[string]int64
+
 	reserved reservations
 	sites    []siteRead
 	learns   bool // the DB had met contention before the run; until then hints are not worth their cost
@@ -159,6 +164,14 @@ func itemOf(m *locuspb.Mutation) Item {
 	return item
 }
 
+// itemRead returns what a get has found, without the key.
+func itemRead(g *locuspb.GetResponse) Item {
+	if !g.GetFound() {
+		return Item{}
+	}
+	return Item{Value: nonNil(g.Value), Timestamp: Timestamp(g.Timestamp), Expires: Timestamp(g.Expires)}
+}
+
 // fetch reads the global keys whose values the run does not know yet. It modifies the list.
 func (tx *Tx) fetch(global [][]byte, p purpose) error {
 	sortForQueues(global)
@@ -186,6 +199,7 @@ func (tx *Tx) fetch(global [][]byte, p purpose) error {
 			}
 		}
 	}
+	tx.acceptProposed(claims)
 	answers, err := tx.acquire(claims)
 	if err != nil {
 		return err
@@ -194,10 +208,10 @@ func (tx *Tx) fetch(global [][]byte, p purpose) error {
 		key := claims[i].key
 		item, read := tx.got[string(key)]
 		if !read { // otherwise the function has seen the first value, which is the one to validate
-			if g := resp.GetGet(); g.GetFound() {
-				item = Item{Value: nonNil(g.Value), Timestamp: Timestamp(g.Timestamp), Expires: Timestamp(g.Expires)}
-			}
+			item = itemRead(resp.GetGet())
 			tx.got[string(key)], tx.readAt = item, Timestamp(resp.Timestamp)
+			tx.noteProposed(key, resp.GetGet())
+			tx.noteTurn(claims[i], resp.GetGet())
 		}
 		if err := tx.resolveAdd(key, item.Value); err != nil {
 			return err

@@ -31,6 +31,7 @@ const (
 type claim struct {
 	key            []byte
 	always, shared bool
+	proposed       locuspb.Reserve_Proposed
 }
 
 // claimOf chooses the reservation for a plain read at a call site.
@@ -65,30 +66,32 @@ func sortForQueues(global [][]byte) {
 
 // acquire reads keys, each when it is the run's turn. The claims are in the order of sortForQueues.
 //
-// It tries all keys at once. If one is taken, it gives back those that follow it and waits for that key alone, so two
-// calls with the same order never deadlock each other, and no value becomes stale during the wait.
-func (tx *Tx) acquire(claims []claim) ([]*locuspb.Response, error) {
+// It tries all keys at once. If one is taken, it gives back the reservations that follow it and waits for that key alone,
+// so two calls with the same order never deadlock each other. It keeps the values that needed no reservation: they rarely
+// change during the wait, and the whole queue would wait while the run reads them again.
+func (tx *Tx) acquire(claims []claim) (answers []*locuspb.Response, err error) {
 	if tx.t.readOnly && len(claims) > 1 && !slices.ContainsFunc(claims, func(c claim) bool { return !c.shared }) {
 		return tx.acquireUnordered(claims)
 	}
-	answers := make([]*locuspb.Response, 0, len(claims))
-	for window := getsAtOnce; len(answers) < len(claims); {
-		if next := claims[len(answers):min(len(answers)+window, len(claims))]; len(next) > 1 {
-			got, err := tx.tryAll(next)
-			if err != nil {
+	answers = make([]*locuspb.Response, len(claims))
+	for i, window := 0, getsAtOnce; i < len(claims); i++ {
+		if answers[i] != nil {
+			continue
+		}
+		end := min(i+window, len(claims))
+		if window = min(2*window, getsAtOnce); slices.Contains(answers[i+1:end], nil) {
+			if err := tx.tryAll(claims[i:end], answers[i:end]); err != nil {
 				return nil, err
 			}
-			if answers = append(answers, got...); len(got) == len(next) {
-				window = min(2*window, getsAtOnce)
+			taken := slices.Index(answers[i:end], nil)
+			if taken < 0 {
 				continue
 			}
-			window = max(window/2, 2) // keeps the number of discarded reads linear
+			i, window = i+taken, max((end-i)/2, 2) // keeps the number of discarded reads linear
 		}
-		resp, err := tx.await(claims[len(answers)])
-		if err != nil {
+		if answers[i], err = tx.await(claims[i]); err != nil {
 			return nil, err
 		}
-		answers = append(answers, resp)
 	}
 	return answers, nil
 }
@@ -116,26 +119,40 @@ func (tx *Tx) acquireUnordered(claims []claim) ([]*locuspb.Response, error) {
 	return answers, nil
 }
 
-// tryAll reads keys without waiting, and returns the responses before the first key that is taken.
-func (tx *Tx) tryAll(claims []claim) ([]*locuspb.Response, error) {
-	answers, err := tx.ask(claims, 0)
-	if err != nil {
-		return nil, err
-	}
-	n := len(answers)
-	var surplus [][]byte
-	for i, resp := range answers {
-		switch g := resp.GetGet(); {
-		case g.GetQueued():
-			n = min(n, i)
-		case g.GetReserved() && i > n:
-			surplus = append(surplus, claims[i].key)
-		case g.GetReserved():
-			tx.hold(claims[i].key)
+// tryAll reads the keys that have no answer yet, without waiting. It leaves those without one that are taken, and those
+// behind the first of them that need a reservation.
+func (tx *Tx) tryAll(claims []claim, answers []*locuspb.Response) error {
+	open := make([]claim, 0, len(claims))
+	for i, c := range claims {
+		if answers[i] == nil {
+			open = append(open, c)
 		}
 	}
+	got, err := tx.ask(open, 0)
+	if err != nil {
+		return err
+	}
+	var surplus [][]byte
+	taken := false
+	for i, c := range claims {
+		if answers[i] != nil {
+			continue
+		}
+		switch g := got[0].GetGet(); {
+		case g.GetQueued():
+			taken = true
+		case g.GetReserved() && taken:
+			surplus = append(surplus, c.key)
+		case g.GetReserved():
+			tx.hold(c.key)
+			fallthrough
+		default:
+			answers[i] = got[0]
+		}
+		got = got[1:]
+	}
 	tx.reserved.send(locuspb.ReservationRequest_RELEASE, surplus)
-	return answers[:n], nil
+	return nil
 }
 
 // await reads one key, and waits for it as long as the transaction may.
@@ -183,6 +200,8 @@ func (tx *Tx) ask(claims []claim, wait time.Duration) (answers []*locuspb.Respon
 	for i, c := range claims {
 		ops[i].Request.GetGet().Reserve = &locuspb.Reserve{
 			Txn: tx.reserved.txn, Always: c.always, Shared: c.shared, WaitMs: wait.Milliseconds(), Held: held,
+			// A run that has read one proposed write must not miss the other writes of that commit.
+			Proposed: c.proposed, IfWritten: len(tx.proposed) > 0,
 		}
 	}
 	err = tx.db.doMany(tx.ctx, ops, func(d *clientcore.Done) { answers = append(answers, d.Response) })

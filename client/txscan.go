@@ -73,6 +73,11 @@ func (tx *Tx) scan(span Span, o readOptions, yield func(Item) bool) error {
 	if err := tx.resolveAddsIn(whole); err != nil {
 		return err
 	}
+	// A scan sees only applied writes, so it would miss those of the predecessor whose proposed write the run has read.
+	// If that write is lost, the end of the run finds out again.
+	if _, err := tx.confirm(); err != nil {
+		return err
+	}
 	s := &txScan{txKeyspace: k, o: o, whole: whole, span: keys.Span{Start: whole.Start, End: whole.Start}, left: o.limit, yield: yield}
 	for _, m := range tx.request.Mutations {
 		if whole.Contains(m.Key) {

@@ -87,7 +87,7 @@
 //
 // # Transactions
 //
-// The anchor is the range of a transaction's first write. One entry in its log commits the transaction. The keys in
+// The client chooses one range as a transaction's anchor. One entry in its log commits the transaction. The keys in
 // other ranges, the participants, are divided into parts. Each part is locked by an entry, and is written by the
 // message that releases its lock. This transaction transfers 5 from a to b, which both start at 10 ([ ] is one entry):
 //

@@ -229,7 +229,7 @@ func (b *batch) checkPart(p *footprint.Part) (expires hlc.Timestamp, err error) 
 func (b *batch) changed(reads []*locuspb.Read, saw func(record)) (key []byte, err error) {
 	if first := reads[0]; len(first.End) == 0 {
 		r, _, err := b.view.get(first.Key)
-		if saw(r); r.TS != hlc.Timestamp(first.Timestamp) {
+		if saw(r); !r.is(first) {
 			key = first.Key
 		}
 		return key, err

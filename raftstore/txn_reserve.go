@@ -40,7 +40,8 @@ func txnOf(t *locuspb.Txn) (reserve.Txn, bool) {
 // Tests: TestT17AReservationIsAdvice, TestT17ContendedKeysAreReserved.
 func (r *Replica) readInTurn(req *locuspb.Request, o RequestOptions, done func(*locuspb.Response)) {
 	s, q, key, ask := r.store, r.seq, req.GetGet().Key, req.GetGet().Reserve
-	if !ask.Always && !s.contended.Has(key) || req.Consistency.GetLevel() != locuspb.ConsistencyLevel_LINEARIZABLE {
+	busy := ask.Always || s.contended.Has(key)
+	if !busy && !ask.IfWritten || req.Consistency.GetLevel() != locuspb.ConsistencyLevel_LINEARIZABLE {
 		r.read(req, o.Arrived, o.Timeline, done)
 		return
 	}
@@ -51,17 +52,26 @@ func (r *Replica) readInTurn(req *locuspb.Request, o RequestOptions, done func(*
 	}
 	want := &reserve.Request{
 		Txn: txn, Shared: ask.Shared, Holding: len(ask.Held) > 0, Bytes: req.SizeVT(), Gone: o.Gone,
-		Wait: time.Duration(min(max(ask.WaitMs, 0), maxReserveWait.Milliseconds())) * time.Millisecond,
-		Done: func(turn reserve.Outcome, waited time.Duration) { r.answerTurn(req, turn, waited, o.Timeline, done) },
+		Early: ask.Proposed == locuspb.Reserve_READ,
+		Wait:  time.Duration(min(max(ask.WaitMs, 0), maxReserveWait.Milliseconds())) * time.Millisecond,
+		Done:  func(turn reserve.Outcome, waited time.Duration) { r.answerTurn(req, turn, waited, o.Timeline, done) },
 	}
 	q.queue.Post(func() {
 		if st := r.snapshot(); q.term == 0 || r.checkCommand(&st, req.BoundsEpoch) != nil || !st.desc.Span.Contains(key) {
 			want.Done(reserve.Declined, 0) // the read returns the routing error
 			return
 		}
+		if !busy && q.settled(string(key), false) {
+			want.Done(reserve.Declined, 0)
+			return
+		}
 		now := s.opts.Monotonic()
 		o.Timeline.Enter(timeline.LockWait)
-		q.reserved.Acquire(key, want, now)
+		if ask.Proposed == locuspb.Reserve_CONFIRM {
+			q.reserved.Confirm(key, want, now)
+		} else {
+			q.reserved.Acquire(key, want, now)
+		}
 		if len(q.leaving) > 0 {
 			q.schedule() // only a step removes applied writes from the overlay
 		}
@@ -79,13 +89,20 @@ func (r *Replica) answerTurn(req *locuspb.Request, o reserve.Outcome, waited tim
 		done(&locuspb.Response{Result: &locuspb.Response_Get{Get: &locuspb.GetResponse{Queued: true, WaitedUs: waited.Microseconds()}}})
 		return
 	}
-	tl.Enter(timeline.Queue)
-	r.read(req, 0, tl, func(resp *locuspb.Response) {
+	answer := func(resp *locuspb.Response) {
 		if get := resp.GetGet(); get != nil {
 			get.Reserved, get.WaitedUs = o == reserve.Granted, waited.Microseconds()
 		}
 		done(resp)
-	})
+	}
+	if o == reserve.Granted && req.GetGet().Reserve.Proposed == locuspb.Reserve_READ {
+		if get := r.seq.readProposed(req.GetGet().Key); get != nil {
+			answer(&locuspb.Response{Result: &locuspb.Response_Get{Get: get}})
+			return
+		}
+	}
+	tl.Enter(timeline.Queue)
+	r.read(req, 0, tl, answer)
 }
 
 // changeReservations executes a ReservationRequest.
@@ -141,17 +158,19 @@ func (q *sequencer) advanceReservations(now time.Duration) {
 	})
 }
 
-// settled reports whether no write of a key is under way, so that a read returns a value that will last.
+// settled reports whether no write of a key is under way, so that a read returns a value that will last. With early, a
+// proposed write does not count.
 //
 // Rule T19: A holder reads only when earlier writes are applied.
-// The get is answered once its key has no proposed write, no exclusive lock and no postponed command.
+// The get is answered once its key has no proposed write, no exclusive lock and no postponed command. A get that
+// asks for it reads a proposed write instead of waiting (rule T30).
 //
 // Without it: reads do not see the overlay, so each holder reads the value that its predecessor is replacing.
 //
 // Tests: TestT19TheNextHolderReadsTheWrite.
-func (q *sequencer) settled(key string) bool {
+func (q *sequencer) settled(key string, early bool) bool {
 	_, proposed := q.overlay.Get(key)
-	return !proposed && q.locks.Exclusive([]byte(key)) == nil && !q.postponed.Has([]byte(key))
+	return (early || !proposed) && q.locks.Exclusive([]byte(key)) == nil && !q.postponed.Has([]byte(key))
 }
 
 // DropReservations makes the store lose all its reservations, which is safe at any time (rule T17). It is for fault

@@ -233,8 +233,12 @@ func (c *Core) confirm(o *op) {
 	}
 }
 
-// shown is the highest timestamp that a response shows to the client.
+// shown is the highest timestamp that a response shows to the client. That of a proposed record may never be in a
+// log (rule T30).
 func shown(m *locuspb.Response) hlc.Timestamp {
+	if len(m.GetGet().GetDigest()) > 0 {
+		return 0
+	}
 	return hlc.Timestamp(max(m.Timestamp, m.GetGet().GetTimestamp(), m.GetScan().GetReadTimestamp()))
 }
 

@@ -1,6 +1,7 @@
 package message
 
 import (
+	"math"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -70,6 +71,15 @@ func Anchor(t *locuspb.TransactRequest) []byte {
 		return t.Adds[0].GetKey()
 	}
 	return t.GetCall().GetKey()
+}
+
+// ReadOf returns what a commit says of a get that has found a record with a timestamp. digest is that of the response.
+// The timestamp of a proposed record proves nothing, so it is replaced by one that no node accepts (rule T30).
+func ReadOf(key []byte, timestamp uint64, digest []byte) *locuspb.Read {
+	if len(digest) > 0 {
+		timestamp = math.MaxUint64
+	}
+	return &locuspb.Read{Key: key, Timestamp: timestamp, Digest: digest}
 }
 
 // Call returns the call of a function that a request has, on one group or on the keys of a transaction; nil if it has none.

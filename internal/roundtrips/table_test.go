@@ -90,15 +90,15 @@ var contentions = []contention{
 
 	{"calls on one key", 32, 15, func(w *world, _ int) error { return errorOf(counter.Call(w.ctx, w.key(4, 0), 1)) }},
 
-	{"transfers that share a key, in one range", 16, 0.3, func(w *world, caller int) error {
+	{"transfers that share a key, in one range", 16, 0.95, func(w *world, caller int) error {
 		return w.transfer(w.key(5, 1+caller), w.key(5, 0))
 	}},
 
-	{"transfers that share a key, in two ranges", 16, 0.16, func(w *world, caller int) error {
+	{"transfers that share a key, in two ranges", 16, 0.3, func(w *world, caller int) error {
 		return w.transfer(w.key(6, caller), w.key(7, 0))
 	}},
 
-	{"puts with an Add to one key in another range", 16, 0.26, func(w *world, caller int) error {
+	{"puts with an Add to one key in another range", 16, 3.6, func(w *world, caller int) error {
 		return w.transact(func(tx *client.Tx) error {
 			tx.Put(w.key(8, caller), one)
 			tx.Add(w.key(9, 0), 1)

@@ -63,6 +63,8 @@ type Stats struct {
 	Reservations      uint64 `must:"happen"`
 	ReservationWaits  uint64 `must:"happen"`
 	LostReservations  uint64 `must:"happen"`
+	ProposedReads     uint64 `must:"happen"` // gets that found a write which was not applied yet (reservations.go)
+	ConfirmedReads    uint64 `must:"happen"`
 	Adds              uint64 `must:"happen"`
 	Views             uint64 `must:"happen"`
 	Procedures        uint64 `must:"happen"`

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/ophistory"
 	"github.com/locuskv/locus/raftstore"
 )
@@ -56,6 +57,8 @@ func (t *teller) next() {
 		t.transferByFunction()
 	case x < 65:
 		t.appendAndRead()
+	case x < 72:
+		t.handOver()
 	case x < 85:
 		t.useOneList()
 	case x < 89:
@@ -110,7 +113,7 @@ func (t *teller) read(wanted [][]byte, ts hlc.Timestamp, f func(map[string]*locu
 // readsOf returns what gets have found, as a request says it.
 func readsOf(got map[string]*locuspb.GetResponse) (reads []*locuspb.Read) {
 	for _, key := range slices.Sorted(maps.Keys(got)) {
-		reads = append(reads, &locuspb.Read{Key: []byte(key), Timestamp: got[key].GetTimestamp()})
+		reads = append(reads, message.ReadOf([]byte(key), got[key].GetTimestamp(), got[key].GetDigest()))
 	}
 	return reads
 }
@@ -298,7 +301,7 @@ func (t *teller) appendAndRead() {
 	t.readToWrite(lists, func(got map[string]*locuspb.GetResponse) {
 		tx := &locuspb.TransactRequest{Reads: readsOf(got)}
 		for _, r := range tx.Reads {
-			if w.Chance(0.3) {
+			if w.Chance(0.3) && r.Digest == nil {
 				r.End = keys.PrefixEnd(r.Key)
 			}
 		}
@@ -316,11 +319,13 @@ func (t *teller) appendAndRead() {
 			t.commit(tx, written, func(o ophistory.Outcome) { t.record(began, steps, o) })
 			return
 		}
-		t.readFresh(lists, func(again map[string]*locuspb.GetResponse) { // rule T14
-			if maps.EqualFunc(got, again, func(a, b *locuspb.GetResponse) bool { return a.Timestamp == b.Timestamp }) {
-				t.record(began, steps, ophistory.Committed)
-			}
-			t.rest()
+		t.confirm(lists, got, func() {
+			t.readFresh(lists, func(again map[string]*locuspb.GetResponse) { // rule T14
+				if maps.EqualFunc(got, again, func(a, b *locuspb.GetResponse) bool { return a.Timestamp == b.Timestamp }) {
+					t.record(began, steps, ophistory.Committed)
+				}
+				t.rest()
+			})
 		})
 	})
 }

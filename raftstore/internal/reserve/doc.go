@@ -5,6 +5,8 @@
 //
 //	waiting --its turn--> granted --earlier writes are applied--> read --commit, release, expiry--> ended
 //
+// An early request reads once those writes are proposed. Table.Confirm takes it back from read to granted.
+//
 // Table has the reservations of one range, and Contended tells on which keys to use them without being asked. The
 // package has no clock, goroutine or I/O, and its behavior depends only on the order of calls. Start with Table.Advance.
 package reserve

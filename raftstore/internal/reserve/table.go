@@ -55,6 +55,8 @@ type Request struct {
 	Shared bool
 	// Holding is set if the run has other reservations, so that it can be part of a deadlock.
 	Holding bool
+	// Early is set if the run accepts a write that is only proposed (rule T30).
+	Early bool
 	// Wait is how long the request may wait.
 	Wait time.Duration
 	// Bytes is the memory that Done refers to.
@@ -69,7 +71,8 @@ type Request struct {
 	arrived, granted uint64
 	// since is the time of the arrival, and then that of the read.
 	since, renewed time.Duration
-	read           bool
+	// confirming: the run has read the key early, and has asked again.
+	read, confirming bool
 	// yielding: the run is waiting for another key.
 	yielding bool
 }
@@ -158,20 +161,39 @@ func (t *Table) Acquire(key []byte, r *Request, now time.Duration) {
 		q = &queue{key: string(key)}
 		ordered.AsMap(&t.queues).Set(q.key, q)
 	}
-	if !q.active {
-		q.active, t.active = true, append(t.active, q)
-	}
 	if t.byTxn == nil {
 		t.byTxn = make(map[ID][]*Request)
 	}
 	r.queue, q.waiting, t.byTxn[r.ID] = q, append(q.waiting, r), append(t.byTxn[r.ID], r)
-	t.waiters++
+	t.await(q)
 }
 
-// Advance ends expired reservations, grants the next ones and answers requests. settled reports whether all writes of a
-// key that are under way have been applied. Unless the table is empty, Advance has to be called again by the time that it
-// returns.
-func (t *Table) Advance(now time.Duration, settled func(key string) bool) (next time.Duration) {
+// Confirm lets a run that has read a key early wait until earlier writes are applied, without losing its turn. It
+// declines any other request.
+func (t *Table) Confirm(key []byte, r *Request, now time.Duration) {
+	old := t.find(key, r.ID)
+	if t.now = now; old == nil || old.Run != r.Run || !old.read || !old.Early {
+		r.Done(Declined, 0)
+		return
+	}
+	old.Early, old.read, old.confirming = false, false, true
+	old.since, old.Wait, old.Gone, old.Done = now, r.Wait, r.Gone, r.Done
+	t.await(old.queue)
+}
+
+// await counts a request of a queue that has to be answered.
+func (t *Table) await(q *queue) {
+	if t.waiters++; !q.active {
+		q.active, t.active = true, append(t.active, q)
+	}
+}
+
+// Settled reports whether all writes of a key that are under way have been applied or, with early, proposed.
+type Settled func(key string, early bool) bool
+
+// Advance ends expired reservations, grants the next ones and answers requests. Unless the table is empty, Advance has to
+// be called again by the time that it returns.
+func (t *Table) Advance(now time.Duration, settled Settled) (next time.Duration) {
 	if t.now = now; now >= t.nextExpiry {
 		t.nextExpiry = now + expiryPeriod
 		t.loseIf(func(r *Request) bool { return r.expired(now) })
@@ -193,7 +215,7 @@ func (t *Table) Advance(now time.Duration, settled func(key string) bool) (next 
 }
 
 // serve grants a key to the requests whose turn it is, and answers the holders that can read it.
-func (t *Table) serve(q *queue, settled func(key string) bool) {
+func (t *Table) serve(q *queue, settled Settled) {
 	for {
 		r := q.next(t.tickets)
 		if r == nil {
@@ -210,8 +232,10 @@ func (t *Table) serve(q *queue, settled func(key string) bool) {
 		}
 	}
 	for _, r := range q.holders {
-		if !r.read && settled(q.key) && !q.writersBefore(r, t.now) {
-			t.account.Granted.Add(1)
+		if !r.read && settled(q.key, r.Early) && !q.writersBefore(r, t.now) {
+			if !r.confirming {
+				t.account.Granted.Add(1)
+			}
 			t.answer(r, Granted)
 			r.read, r.since, r.renewed = true, t.now, t.now
 		}

@@ -13,7 +13,7 @@ import (
 
 func aged(age int) Txn { return Txn{ID: ID{byte(age), byte(age >> 8)}, Age: uint64(age), Run: 1} }
 
-func settled(string) bool { return true }
+func settled(string, bool) bool { return true }
 
 func TestRounds(t *testing.T) {
 	table := NewTable(&Account{MaxBytes: 1 << 20})
