@@ -69,7 +69,8 @@
 //
 // The timestamps of a range rise with its log and stay above what it has closed (rules I4 and I5), also under a new
 // leader and after a split (rule C1); these rules are in eval_sequencer.go. An idle range closes the current time (rule
-// C5, raft_ready.go). A store's clock starts above its log (rule C3, store_recover.go), and the store leads only while
+// C5, raft_ready.go). A leaseholder also closes timestamps in memory, below a ceiling that its successors respect (rules
+// C11 and C12, read_ceiling.go). A store's clock starts above its log (rule C3, store_recover.go), and the store leads only while
 // others confirm that clock (rule C4, store_clocks.go), so the clocks of leaseholders give a fresh timestamp (rule C2,
 // store_requests.go). The log decides when a record has expired (rule C7, eval_view.go), and sweeps delete it (rule
 // C10, gc_expiry.go). Package internal/retention says how long old versions stay readable (rules C6, C8 and C9).

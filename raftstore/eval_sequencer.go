@@ -84,6 +84,9 @@ type inflight struct {
 	entry    *entry.Batch
 	proposed time.Duration // Options.Stopwatch when its entry was proposed
 	answers  []answer
+	// ceiling is the one that its entry sets, or 0. readers wait for that entry to close a timestamp (read_ceiling.go).
+	ceiling hlc.Timestamp
+	readers []answer
 	// postponed: it is a batch of postponed commands (eval_postpone.go). bytes is the approximate size of its entry.
 	postponed bool
 	bytes     int
@@ -137,6 +140,7 @@ type sequencer struct {
 		open bool
 		// released has the sessions of clients that have closed, until an entry deletes them (see eval_sessions.go).
 		released releases
+		ceiling  ceiling
 	}
 	// held is about how many bytes of tasks and messages the range has (see job_limits.go).
 	held atomic.Int64
@@ -455,7 +459,8 @@ func (q *sequencer) evaluate(cmds []*command, v *view, desc *topology.Descriptor
 		}
 		q.sessions = t
 	}
-	ts := max(s.clock.Now(), q.lastTS.Next())
+	ts := q.beginEvaluation()
+	defer q.endEvaluation()
 	v.at, v.logged = ts, q.lastTS
 	b := &batch{q: q, view: v, desc: desc, pending: q.sessions.Pending(), entry: &entry.Batch{
 		Kind: entry.KindBatch, Term: q.term, Base: q.base, Bounds: desc.Epoch.Bounds, TS: ts,
@@ -504,6 +509,20 @@ func (q *sequencer) evaluate(cmds []*command, v *view, desc *topology.Descriptor
 	q.propose(b)
 }
 
+// beginEvaluation chooses the timestamp of an evaluation. Until endEvaluation, it cannot be closed in memory (rule C11).
+func (q *sequencer) beginEvaluation() hlc.Timestamp {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.mu.ceiling.evaluating = max(q.r.store.clock.Now(), q.lastTS.Next())
+	return q.mu.ceiling.evaluating
+}
+
+func (q *sequencer) endEvaluation() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.mu.ceiling.evaluating = 0
+}
+
 // propose hands a batch's entry to the Raft side.
 //
 // Rule I5: Closed timestamps are final.
@@ -534,6 +553,7 @@ func (q *sequencer) propose(b *batch) {
 		assertWrites(b.desc, e)
 	}
 	f := &inflight{base: e.Base, entry: e, proposed: q.r.store.opts.Stopwatch(), answers: b.answers, postponed: q.postponed.served, bytes: b.bytes}
+	f.ceiling = q.r.store.ceilingOf(e, b.desc)
 	f.enter(timeline.Replication, f.proposed)
 	q.base, q.lastTS, q.closed = e.Base+1, e.TS, e.Closed
 	if len(e.Data) > 0 {
@@ -549,6 +569,7 @@ func (q *sequencer) propose(b *batch) {
 			q.r.id, len(q.mu.inflight)+1)
 	}
 	q.mu.inflight = append(q.mu.inflight, f)
+	q.mu.ceiling.evaluating, q.mu.ceiling.renewAt = 0, f.ceiling.Add(-ceilingLead/2)
 	more := len(q.mu.waiting) > 0
 	q.mu.Unlock()
 	q.r.store.yield()
@@ -594,7 +615,7 @@ func (q *sequencer) answerUnwritten(b *batch) {
 func (q *sequencer) popLocked() []answer {
 	var out []answer
 	for len(q.mu.inflight) > 0 && q.mu.inflight[0].complete() {
-		out = append(out, q.mu.inflight[0].answers...)
+		out = append(append(out, q.mu.inflight[0].answers...), q.mu.inflight[0].readers...)
 		q.mu.inflight[0] = nil
 		q.mu.inflight = q.mu.inflight[1:]
 	}
@@ -627,7 +648,7 @@ func (q *sequencer) onAccepted(term ids.Term, base uint64, committed time.Durati
 				q.r.id, base, f.base, f.applied)
 		}
 		if f.entry != nil && f.entry.Term == term && f.base == base {
-			f.applied = true
+			f.applied, q.mu.ceiling.at = true, f.ceiling
 			q.r.store.metrics.committing.Observe(committed - f.proposed)
 			q.queue.Post(func() {
 				if q.leaving = append(q.leaving, f); !q.reserved.Empty() {
@@ -725,14 +746,14 @@ func (q *sequencer) giveUp(err error) {
 	q.r.post(raftInput{generation: q.generation})
 	q.mu.Lock()
 	pending := q.mu.inflight
-	q.mu.inflight = nil
+	q.mu.inflight, q.mu.ceiling = nil, ceiling{} // the entries may still be committed
 	q.mu.Unlock()
 	q.overlay, q.sessions, q.leaving = &overlay.Overlay{}, nil, nil
 	if x := q.expiring.Swap(nil); x != nil {
 		x.Close()
 	}
 	for _, f := range pending {
-		for _, a := range f.answers {
+		for _, a := range slices.Concat(f.answers, f.readers) {
 			if f.entry != nil && a.cmd.req != nil && a.cmd.req.Session == nil {
 				// The command has no session. Its entry may still be committed, and a second run would not be
 				// recognized as a duplicate.

@@ -69,6 +69,7 @@ func (r *Replica) openRaft() error {
 		return err
 	}
 	r.raft.lastAppended = ids.Index(last)
+	r.settledAt.Store(last)
 	hs := node.BasicStatus().HardState
 	r.raft.logged.term, r.raft.logged.vote = hs.GetTerm(), hs.GetVote()
 	if hs.GetTerm() > 0 {
@@ -175,6 +176,7 @@ func (r *Replica) step(m *raftpb.Message) {
 		}
 		if m.GetTerm() == r.raft.node.BasicStatus().GetTerm() {
 			r.store.metrics.transfers.Add(1)
+			r.takeOver(m)
 		}
 	}
 	if r.overrules(m) {
@@ -418,6 +420,7 @@ func (r *Replica) roleChanged() {
 	}
 	if began {
 		r.store.metrics.elections.Add(1)
+		r.raft.succession.ledSince = r.store.opts.Monotonic()
 		r.maybeBecomeLeaseholder()
 	}
 }
@@ -433,12 +436,13 @@ func (r *Replica) stopServing(term ids.Term) {
 	r.closeFeed()
 }
 
-// maybeBecomeLeaseholder makes a leader the leaseholder once it has applied an entry of its own term.
+// maybeBecomeLeaseholder makes a leader the leaseholder once it has applied an entry of its own term, and has passed
+// the ceiling (rule C12).
 func (r *Replica) maybeBecomeLeaseholder() {
 	became := false
 	var term ids.Term
 	r.update(func(s *replicaState) {
-		if s.isLeader && !s.leaseholder && !s.gone && s.applied.Term == s.term && !r.unfit(s) {
+		if s.isLeader && !s.leaseholder && !s.gone && s.applied.Term == s.term && !r.unfit(s) && r.passCeiling(s) {
 			invariant.Check(s.leaseUntil == 0, "range %s: term %d begins with an earlier lease (D3)", r.id, s.term)
 			invariant.Check(r.store.clock.Last() >= s.applied.TS,
 				"range %s: the clock is below the log at %s (C3)", r.id, s.applied.TS)
@@ -460,6 +464,9 @@ func (r *Replica) send(msgs []*raftpb.Message) {
 	applied := r.snapshot().applied.Index
 	out := msgs[:0]
 	for _, m := range msgs {
+		if m.GetType() == raftpb.MsgTimeoutNow {
+			r.handOver(m)
+		}
 		if m = r.withholdCommit(m, applied); m != nil {
 			out = append(out, m)
 		}
@@ -558,6 +565,7 @@ func (r *Replica) tick() {
 		r.seq.schedule()
 	}
 	r.leaveJoint()
+	r.renewCeiling()
 	r.closeWhenIdle()
 	r.countQuiesceTicks(progress)
 }
@@ -670,6 +678,7 @@ func (r *Replica) logCommit() {
 func (r *Replica) appendNow(m *raftpb.Message) {
 	t := &appendTask{r: r, responses: m.GetResponses(), snapshot: m.GetSnapshot()}
 	t.write = raftlog.Write{Group: r.id, Entries: m.GetEntries()}
+	r.noteAppend(m.GetEntries(), t.snapshot)
 	if m.GetTerm() != 0 || m.GetVote() != 0 || m.GetCommit() != 0 {
 		t.write.HardState = &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
 	}

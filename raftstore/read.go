@@ -92,7 +92,7 @@ func (r *Replica) viewLocked(s *replicaState, span keys.Span, published ids.Seq,
 	}
 	v := r.newView(s)
 	if ts == 0 || ts >= s.applied.TS {
-		if ts > s.applied.Closed {
+		if ts > s.applied.Closed && ts > s.closed {
 			return nil, &api.TimestampUnavailableError{Timestamp: ts, Oldest: r.history.Oldest(), Reason: "it is above this replica's closed timestamp"}
 		}
 		v.at = max(v.at, ts)
@@ -218,7 +218,7 @@ func (r *Replica) read(req *locuspb.Request, arrived time.Duration, tl *timeline
 			fail(&api.InvalidArgumentError{Reason: "a snapshot read needs a timestamp"})
 			return
 		}
-		r.whenClosedFor(tl, hlc.Timestamp(c.Timestamp), func(err error) {
+		r.whenReadable(tl, hlc.Timestamp(c.Timestamp), func(err error) {
 			if err != nil {
 				fail(err)
 				return
@@ -252,7 +252,8 @@ func (r *Replica) read(req *locuspb.Request, arrived time.Duration, tl *timeline
 	}
 }
 
-// whenClosed calls f once ts is closed here. If it is not, the leaseholder proposes an entry that closes it (rule C1).
+// whenClosed calls f once ts is closed in this replica's log. If it is not, the leaseholder proposes an entry that closes
+// it (rule C1).
 func (r *Replica) whenClosed(ts hlc.Timestamp, f func(error)) { r.whenClosedFor(nil, ts, f) }
 
 // whenClosedFor is whenClosed for a request with a timeline, which passes through the stages of that entry.

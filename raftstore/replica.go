@@ -70,6 +70,9 @@ type Replica struct {
 
 	// leaseWanted: a read has used the lease since it was last renewed.
 	leaseWanted atomic.Bool
+	// settledAt is an index after which the log has only ordinary entries that were appended since the store started; 0:
+	// not known (store_coverage.go).
+	settledAt atomic.Uint64
 
 	quiescent quiescent
 }
@@ -83,6 +86,8 @@ type replicaState struct {
 	applied        storefmt.AppliedState
 	measured       measured
 	visible        ids.Seq // the effects of applied.Index and of all entries before it are visible at this sequence
+	// closed is the highest timestamp that this replica has closed in memory (rule C11).
+	closed hlc.Timestamp
 	// lastWrite is a timestamp above which no entry has changed data or locks (rule M6). It is not replicated, but
 	// checkpoints and snapshots carry it.
 	lastWrite hlc.Timestamp
@@ -306,6 +311,7 @@ type raftState struct {
 	late            map[uint64]*raftpb.Message
 	promptTicks     int
 	pendingTransfer pendingTransfer
+	succession      succession
 	merge           mergeDriver
 	// transferAttempts counts the leadership transfers that this replica began by itself in this term.
 	transferAttempts int

@@ -50,6 +50,7 @@ type Store struct {
 	liveness    storeLiveness
 	excluded    exclusions
 	clocks      clockWatch
+	logged      logged
 	reclaim     reclaimer
 	flow        flowControl
 	restart     restart

@@ -51,9 +51,12 @@ func (s *Store) DoWith(req *locuspb.Request, o RequestOptions, done func(*locusp
 	}
 	switch op := req.Op.(type) {
 	case *locuspb.Request_Get, *locuspb.Request_Scan:
-		if req.GetGet().GetReserve() != nil {
+		switch get := req.GetGet(); {
+		case get.GetReserve() != nil:
 			r.readInTurn(req, o, reply)
-		} else {
+		case get.GetValidity() && req.Consistency.GetLevel() == locuspb.ConsistencyLevel_LINEARIZABLE:
+			r.readWithValidity(req, o, reply)
+		default:
 			r.read(req, o.Arrived, tl, reply)
 		}
 	case *locuspb.Request_Reservation:
@@ -261,6 +264,9 @@ func (r *Replica) clockAt(req *locuspb.Request, tl *timeline.Timeline, reply fun
 		now := uint64(r.store.clock.Now())
 		reply(&locuspb.Response{Timestamp: now, Result: &locuspb.Response_ClockAt{ClockAt: &locuspb.ClockResponse{Clock: now}}})
 	}
+	if req.GetClockAt().GetWillRead() {
+		r.useCeiling() // the entry is replicated while the clock travels to the reader and the read comes back
+	}
 	tl.Rename(timeline.ReadIndex)
 	r.confirmLeadership(hlc.Timestamp(req.Token), func(err error) {
 		if held := r.snapshot().locks.ExclusiveIn(api.SpanFromProto(req.GetClockAt().GetSpan())); err == nil && len(held) > 0 {
@@ -297,7 +303,7 @@ func (s *Store) OpenView(id ids.RangeID, boundsEpoch uint64, span keys.Span, ts 
 		r.confirmLeadership(s.clock.Last(), q.resume)
 		return
 	}
-	r.whenClosed(ts, q.resume)
+	r.whenReadable(nil, ts, q.resume)
 }
 
 // acknowledge completes commands whose entries are applied.

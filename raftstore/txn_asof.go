@@ -121,7 +121,7 @@ func (q *lockedRead) read() {
 		// There may never be a moment without a lock. The clock is above the commits of the locks that the read met when it began,
 		// so its time will do (rule T10).
 		q.ts = r.store.clock.Now()
-		r.whenClosedFor(q.timeline, q.ts, q.resume)
+		r.whenReadable(q.timeline, q.ts, q.resume)
 	}
 }
 

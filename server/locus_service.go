@@ -113,6 +113,10 @@ func (s *locusService) Routes(ctx context.Context, req *locuspb.RoutesRequest) (
 	}, nil
 }
 
+func (s *locusService) StoreClock(_ context.Context, req *locuspb.StoreClockRequest) (*locuspb.StoreClockResponse, error) {
+	return s.n.store.StoreClock(req)
+}
+
 func (s *locusService) LookupKeyspace(ctx context.Context, req *locuspb.LookupKeyspaceRequest) (*locuspb.LookupKeyspaceResponse, error) {
 	if placement.IsOwn(req.Name) {
 		return nil, &api.KeyspaceNotFoundError{Name: req.Name}

@@ -36,6 +36,10 @@ var components = []component{
 		because: "the client's core is driven by simulations: it knows api and leaf packages, and does no I/O",
 	},
 	{
+		path: "internal/coverage", knows: with("api"), never: []string{"net", "os"},
+		because: "stores, clients and the simulation judge coverage in one way: it knows api and leaf packages",
+	},
+	{
 		path: "internal/frontier", knows: with("api"), never: []string{"net", "os"},
 		because: "how far changes are read is counted in one way by clients and triggers: it knows api and leaf packages",
 	},
@@ -93,11 +97,11 @@ var components = []component{
 		because: "the cluster's version is asked where something begins, and answers with an error of api",
 	},
 	{
-		path: "raftstore", knows: with("api", "internal/recovery", "internal/frontier", "internal/message", "internal/version"), tests: []string{"internal/clientcore"}, never: []string{"net"},
+		path: "raftstore", knows: with("api", "internal/coverage", "internal/recovery", "internal/frontier", "internal/message", "internal/version"), tests: []string{"internal/clientcore"}, never: []string{"net"},
 		because: "the store knows api and leaf packages; network, functions and placement reach it through its interfaces",
 	},
 	{
-		path: "raftstore/storesim", knows: with("api", "internal/recovery", "raftstore", "raftstore/engine", "raftstore/raftlog", "internal/clientcore", "internal/frontier", "internal/message", "internal/version", "internal/ophistory", "internal/replicacheck"), never: []string{"net", "os"},
+		path: "raftstore/storesim", knows: with("api", "internal/coverage", "internal/recovery", "raftstore", "raftstore/engine", "raftstore/raftlog", "internal/clientcore", "internal/frontier", "internal/message", "internal/version", "internal/ophistory", "internal/replicacheck"), never: []string{"net", "os"},
 		because: "the simulation puts stores and clients into one goroutine: no network, no disk",
 	},
 	{
@@ -200,7 +204,7 @@ var components = []component{
 		because: "the guest SDK is compiled into WebAssembly modules and must stay small",
 	},
 	{
-		path: "client", knows: with("api", "internal/clientcore", "internal/frontier", "internal/message", "internal/onnode", "internal/version"), tests: []string{"locustest", "server", "udf", "examples"},
+		path: "client", knows: with("api", "internal/clientcore", "internal/coverage", "internal/frontier", "internal/message", "internal/onnode", "internal/version"), tests: []string{"locustest", "server", "udf", "examples"},
 		because: "programs that call a cluster must not link a node",
 	},
 	{

@@ -77,7 +77,7 @@ const (
 	// Queries adds expressions over aggregates, having and offset, the exact aggregates and corr, and joins through the
 	// shuffle, in pipelines and in the jobs that store them.
 	Queries Number = 11
-	// Ceilings adds the timestamp ceiling of a range, in entries and in the applied state.
+	// Ceilings lets leaseholders close timestamps in memory, because every new leader waits for the ceiling.
 	Ceilings Number = 12
 )
 

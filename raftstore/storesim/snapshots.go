@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/clientcore"
+	"github.com/locuskv/locus/internal/coverage"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/packed"
@@ -102,8 +103,8 @@ func (cl *Client) snapshot() {
 		cl.freshKey()
 		return
 	}
-	span, floor := everything(), l.newest
-	cl.submit(clientcore.Op{Fresh: &span}, func(d clientcore.Done) {
+	floor := l.newest
+	cl.freshOfAll(func(d clientcore.Done) {
 		if d.Err != nil {
 			cl.rest()
 			return
@@ -117,13 +118,46 @@ func (cl *Client) snapshot() {
 	})
 }
 
+// freshOfAll gets a fresh timestamp of all ranges. It first asks some of the stores, each at a time of its own (rule C13).
+func (cl *Client) freshOfAll(done func(clientcore.Done)) {
+	w, all := cl.c.W, everything()
+	round, left := &coverage.Round{Index: &coverage.Index{}}, 0
+	finish := func() {
+		if len(round.Gaps([]keys.Span{all})) > 0 {
+			cl.submit(clientcore.Op{Fresh: &all, WillRead: w.Chance(0.5)}, done)
+			return
+		}
+		cl.c.Stats.CoveredByStores++
+		cl.core.Observe(round.Clock)
+		done(clientcore.Done{Timestamp: cl.core.Token()})
+	}
+	for _, n := range cl.c.Nodes {
+		if !w.Chance(0.7) {
+			continue
+		}
+		left++
+		w.After(w.Between(0, 5*time.Millisecond), "store clock", func() {
+			if n.Up() {
+				resp, _ := n.Store.StoreClock(&locuspb.StoreClockRequest{})
+				round.Add(n.ID, resp)
+			}
+			if left--; left == 0 {
+				finish()
+			}
+		})
+	}
+	if left == 0 {
+		finish()
+	}
+}
+
 // freshKey reads one key at a timestamp that is fresh for its range alone, so that the clocks of other ranges have no
 // influence.
 func (cl *Client) freshKey() {
 	all := append(append([][]byte(nil), cl.keys...), cl.ttlKeys...)
 	key := all[cl.c.W.Rand.IntN(len(all))]
 	span, floor := keys.Span{Start: key, End: keys.Next(key)}, cl.c.ledger.newestOf[string(key)]
-	cl.submit(clientcore.Op{Fresh: &span}, func(d clientcore.Done) {
+	cl.submit(clientcore.Op{Fresh: &span, WillRead: cl.c.W.Chance(0.5)}, func(d clientcore.Done) {
 		if d.Err != nil {
 			cl.rest()
 			return

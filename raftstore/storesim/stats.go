@@ -67,6 +67,8 @@ type Stats struct {
 	ConfirmedReads    uint64 `must:"happen"`
 	Adds              uint64 `must:"happen"`
 	Views             uint64 `must:"happen"`
+	CoveredByStores   uint64 `must:"happen"` // fresh timestamps that needed no leaseholder
+	ValidAhead        uint64 `must:"happen"` // gets that were valid beyond their range's last entry
 	Procedures        uint64 `must:"happen"`
 	AbandonedLocks    uint64 `must:"happen"` // locks that ended because their coordinator was gone
 	WatchedChanges    uint64 `must:"happen"` // changes that watchers got, and that were compared with the versions (watchers.go)

@@ -93,13 +93,17 @@ func (t *teller) read(wanted [][]byte, ts hlc.Timestamp, f func(map[string]*locu
 	got, left, failed := make(map[string]*locuspb.GetResponse), len(wanted), false
 	for _, key := range wanted {
 		req := &locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}}}
-		if ts != 0 {
+		if req.GetGet().Validity = ts == 0 && t.r.c.W.Chance(0.3); ts != 0 {
 			req.Consistency = at(ts)
 		}
 		t.cl.submit(clientcore.Op{Request: req}, func(d clientcore.Done) {
 			if failed = failed || d.Err != nil; d.Err == nil {
 				got[string(key)] = d.Response.GetGet()
 				t.saw(key, hlc.Timestamp(d.Response.Timestamp), hlc.Timestamp(d.Response.GetGet().GetTimestamp()), "a get")
+				if _, until := message.Validity(d.Response); until > hlc.Timestamp(d.Response.Timestamp) {
+					t.r.c.Stats.ValidAhead++
+					t.saw(key, until, hlc.Timestamp(d.Response.GetGet().GetTimestamp()), "a get with its validity")
+				}
 			}
 			if left--; left == 0 && failed {
 				t.rest()
@@ -221,8 +225,8 @@ func (t *teller) transferByAdds() {
 
 // view reads accounts and lists as DB.View does. bank.check compares the reads with the applied versions.
 func (t *teller) view() {
-	span, acknowledged := everything(), t.commits
-	t.cl.submit(clientcore.Op{Fresh: &span}, func(d clientcore.Done) {
+	acknowledged := t.commits
+	t.cl.freshOfAll(func(d clientcore.Done) {
 		if d.Err != nil {
 			t.rest()
 			return

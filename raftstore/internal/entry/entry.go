@@ -77,6 +77,11 @@ func (e *Batch) Timestamp(w *DataWrite) hlc.Timestamp {
 	return e.TS
 }
 
+// ChangesRecords reports whether a read at the entry's timestamp may differ from one just before it.
+func (e *Batch) ChangesRecords() bool {
+	return e.Kind != KindBatch || len(e.Data) > 0 || len(e.Records) > 0
+}
+
 // RecordWrite sets a record that belongs to a key, or deletes it if Value is nil. Key is the record's key in the engine
 // without the prefix that all of them have.
 type RecordWrite struct {
@@ -140,6 +145,21 @@ func Identify(data []byte) (term ids.Term, base uint64) {
 	d.Byte() // format
 	d.Byte() // kind
 	return ids.Term(d.Uvarint()), d.Uvarint()
+}
+
+// TimestampOf returns the timestamp of an encoded entry, without decoding or validating the rest. It is 0 for an entry
+// without data.
+func TimestampOf(data []byte) hlc.Timestamp {
+	if len(data) == 0 {
+		return 0
+	}
+	d := NewDecoder(data)
+	d.Byte()    // format
+	d.Byte()    // kind
+	d.Uvarint() // term
+	d.Uvarint() // base
+	d.Uvarint() // bounds
+	return hlc.Timestamp(d.Uint64())
 }
 
 func appendLocal(dst []byte, writes []LocalWrite) []byte {

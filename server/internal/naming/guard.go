@@ -87,7 +87,8 @@ func (g Guard) Admit(req *locuspb.Request, key []byte) (first *locuspb.Request, 
 	return g.closing(req, key, named), nil
 }
 
-// closing returns a read that makes the range of a request close ts; nil if it has.
+// closing returns a read that makes the range of a request close ts in its log; nil if it has. A snapshot read would
+// not do, because the leaseholder may close its timestamp in memory.
 func (g Guard) closing(req *locuspb.Request, key []byte, ts hlc.Timestamp) *locuspb.Request {
 	r, ok := g.Ranges.Range(ids.RangeID(req.RangeId))
 	if !ok || r.Closed >= ts {
@@ -97,8 +98,8 @@ func (g Guard) closing(req *locuspb.Request, key []byte, ts hlc.Timestamp) *locu
 		key = start
 	}
 	return &locuspb.Request{
-		RangeId: req.RangeId, BoundsEpoch: req.BoundsEpoch, TimeoutMs: req.TimeoutMs,
-		Consistency: &locuspb.Consistency{Level: locuspb.ConsistencyLevel_SNAPSHOT, Timestamp: uint64(ts)},
+		RangeId: req.RangeId, BoundsEpoch: req.BoundsEpoch, TimeoutMs: req.TimeoutMs, Token: uint64(ts),
+		Consistency: &locuspb.Consistency{Level: locuspb.ConsistencyLevel_BOUNDED_STALENESS},
 		Op:          &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}},
 	}
 }

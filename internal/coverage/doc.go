@@ -1,0 +1,22 @@
+// Package coverage makes a fresh timestamp of the whole cluster from one answer of each store, whatever the number of
+// ranges. It does no I/O.
+//
+// A store answers with a clock and a [Report] of the spans for which that clock counts. A [Round] collects the answers,
+// and says which spans they leave uncovered. The caller asks the leaseholders of those (rule C2). Reports change rarely,
+// so a caller keeps them in an [Index], and a store sends its report only if the caller has another one.
+//
+// Rule C13: The clocks of a majority cover a range.
+// A store's answer is at or above every entry in its logs, applied or not. It counts for a range only if the store's
+// replica is a settled voter: it is not frozen or in a joint configuration, and it has applied each descriptor change
+// and snapshot in its log, and all that the log had when the store started. A span is covered once a majority of one set
+// of voters has reported it with that set. One of them has logged each committed write of the span, and would not
+// report it if the set had been replaced.
+//
+// Without it: a range moves from the stores 1, 2 and 3 to 3, 4 and 5, and acknowledges a write there. Store 1 has not
+// heard of the change, and store 2 has logged it but not applied it. Both answer with slow clocks, and a view misses the
+// write.
+//
+// Also enforced in raftstore/store_coverage.go.
+//
+// Tests: TestC13… here and in raftstore; the simulation (ledger.go: fresh).
+package coverage
