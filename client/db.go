@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/clientcore"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/onnode"
 )
@@ -30,9 +31,8 @@ type DB struct {
 	bulkWriters atomic.Int64
 	parked      atomic.Int64 // questions about tasks that may be parked at the moment
 	// polling counts the other requests for tasks.
-	polling atomic.Int64
-	// undropped are the spans of all keyspaces, present and future, but for those that freshOfAll has found dropped; nil: all.
-	undropped atomic.Pointer[[]keys.Span]
+	polling   atomic.Int64
+	freshness freshness
 
 	hints      txHints
 	contention struct { // see Stats
@@ -215,7 +215,8 @@ func (b BalanceOptions) weight(n *locuspb.NodeInfo) int {
 type directory struct {
 	mu        sync.Mutex
 	seeds     []string
-	addrs     []string // of the nodes, except those that are known to be dead
+	addrs     []string      // of the nodes, except those that are known to be dead
+	ids       []ids.StoreID // of the same nodes
 	turn      int
 	first     string               // the address that answered Open
 	firstLeft int                  // how many more calls begin with it
@@ -233,17 +234,35 @@ func (d *directory) set(nodes []*locuspb.NodeInfo) map[string]bool {
 	for _, a := range d.seeds {
 		keep[a] = true
 	}
-	d.addrs = d.addrs[:0]
+	d.addrs, d.ids = d.addrs[:0], d.ids[:0]
 	for _, n := range nodes {
 		if n.GetAddress() == "" || n.State == "left" {
 			continue
 		}
 		keep[n.Address] = true
 		if n.State != "dead" {
-			d.addrs = append(d.addrs, n.Address)
+			d.addrs, d.ids = append(d.addrs, n.Address), append(d.ids, ids.StoreID(n.StoreId))
 		}
 	}
 	return keep
+}
+
+// storeAddress says how to reach a store, and whether it has failed to answer lately.
+type storeAddress struct {
+	id     ids.StoreID
+	addr   string
+	silent bool
+}
+
+// stores lists the stores that are not known to be dead.
+func (d *directory) stores() []storeAddress {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	list := make([]storeAddress, len(d.addrs))
+	for i, addr := range d.addrs {
+		list[i] = storeAddress{d.ids[i], addr, time.Since(d.silent[addr]) < silentFor}
+	}
+	return list
 }
 
 // firstCalls is how many calls after Open go to the node that has answered it: enough to look up a keyspace and its routes.

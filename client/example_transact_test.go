@@ -136,3 +136,18 @@ func ExampleTx_GetForUpdate() {
 	// stock 0
 	// revenue 50
 }
+
+func ExampleDB_ViewAvailable() {
+	db, shop := newKeyspace("tx-available", client.KeyspaceOptions{})
+	must(shop.Put(ctx, []byte("stock"), []byte("2")))
+	// The view succeeds even if a range that it does not read has lost its majority.
+	err := db.ViewAvailable(ctx, func(tx *client.ReadTx) error {
+		item, err := tx.Get(shop.Key([]byte("stock")))
+		fmt.Printf("%s\n", item.Value)
+		return err
+	})
+	fmt.Println(err)
+	// Output:
+	// 2
+	// <nil>
+}

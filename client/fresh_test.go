@@ -1,47 +1,122 @@
-package client
+package client_test
 
 import (
 	"context"
+	"slices"
+	"strconv"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/locustest"
 )
 
-// TestFreshNeedsItsRangesOnly: a fresh timestamp of one keyspace can be had while a range of another one has no
-// leaseholder. Data must be readable then, for example to save it. That of a whole snapshot can't.
-func TestFreshNeedsItsRangesOnly(t *testing.T) {
+// Transfers keep the sum of four keys in four ranges. The links differ, so the gets of one GetMany arrive at different
+// times, and so do the clocks.
+func TestC15GetManyShowsWholeTransactions(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f := newFake(t, 3)
-		f.createKeyspace(&locuspb.Keyspace{Name: "lost"})
-		f.mu.Lock()
-		for _, r := range f.ranges[len(f.ranges)-2:] {
-			r.leader = 0
+		c := locustest.New(t, locustest.Nodes(3))
+		ks, names := c.Keyspace(t, "b", "c", "d"), keysOf("a", "b", "c", "d")
+		for i, r := range must(ks.Ranges(ctx)) {
+			require.NoError(t, c.DB.TransferRange(ctx, r.ID, client.StoreID(c.Nodes[i%3].StoreID())))
 		}
-		f.mu.Unlock()
-		db := f.open()
-		ks := db.Keyspace("default")
-		written, err := ks.Put(ctx, []byte("a"), []byte("1"))
-		require.NoError(t, err)
+		for i, n := range c.Nodes {
+			c.ClientLink(n).Delay(time.Duration(1+20*i) * time.Millisecond)
+			n.SetClockOffset(time.Duration(i) * 30 * time.Millisecond)
+		}
+		sum := func(items []client.Item) (sum int) {
+			for _, item := range items {
+				n, _ := strconv.Atoi(string(item.Value))
+				sum += n
+			}
+			return sum
+		}
+		var wg sync.WaitGroup
+		until := time.Now().Add(5 * time.Second)
+		wg.Go(func() {
+			for i := 0; time.Now().Before(until); i++ {
+				assert.NoError(t, second(c.DB.Transact(ctx, func(tx *client.Tx) error {
+					tx.Add(ks.Key(names[i%4]), 1)
+					tx.Add(ks.Key(names[(i+1+i/4%3)%4]), -1)
+					return nil
+				})))
+			}
+		})
+		for reader := range 4 {
+			wg.Go(func() {
+				for time.Sleep(time.Duration(7*reader) * time.Millisecond); time.Now().Before(until); {
+					items, err := ks.GetMany(ctx, names)
+					if !assert.NoError(t, err) || !assert.Zero(t, sum(items), "%v", items) {
+						return
+					}
+				}
+			})
+		}
+		wg.Wait()
+	})
+}
 
-		for _, span := range []Span{ks.All(), ks.Prefix([]byte("x")), ks.Span([]byte("b"), []byte("a"))} {
-			at, err := ks.Fresh(ctx, span)
-			require.NoError(t, err)
-			require.Greater(t, at, written)
+// The timestamp of a read-only transaction can be used for other reads, although its own ranges were idle for long.
+func TestAReadOnlyTransactionHasARecentTimestamp(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := startTxNode(t)
+		ks := n.create("a", "m")
+		must(putAll(n.DB, ks, "1", "a", "x"))
+		time.Sleep(20 * time.Second)
+		at := must(n.Transact(ctx, func(tx *client.Tx) error { return second(tx.GetMany(keyIn(ks, "a"), keyIn(ks, "x"))) }))
+		require.WithinDuration(t, time.Now(), at.Time(), 2*time.Second)
+	})
+}
+
+func TestC14AViewOutwaitsLostAnchors(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := locustest.New(t, locustest.Nodes(3))
+		near, far := c.Keyspace(t), c.DB.Keyspace("far")
+		require.NoError(t, c.DB.CreateKeyspace(ctx, far.Name(), client.KeyspaceOptions{Replicas: 1}))
+		must(near.Put(ctx, []byte("k"), []byte("1")))
+		must(far.Put(ctx, []byte("k"), []byte("1")))
+		require.NoError(t, c.WaitHealthy(ctx))
+		for tries := 0; len(must(far.Ranges(ctx))[0].Replicas) > 1; tries++ {
+			require.Less(t, tries, 60, "the range keeps its other replicas")
+			time.Sleep(time.Second)
 		}
-		short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+		home := slices.IndexFunc(c.Nodes, func(n *locustest.Node) bool {
+			return client.StoreID(n.StoreID()) == must(far.Ranges(ctx))[0].Replicas[0].Store
+		})
+		read := func(ks *client.Keyspace) func(*client.ReadTx) error {
+			return func(tx *client.ReadTx) error { return second(tx.Get(keyIn(ks, "k"))) }
+		}
+
+		other := c.Nodes[(home+1)%3]
+		other.Crash()
+		began := time.Now()
+		must(c.DB.View(ctx, read(far)))
+		require.Less(t, time.Since(began), 100*time.Millisecond, "a view waits for no election in ranges that it does not read")
+		require.NoError(t, c.DB.ViewAvailable(ctx, read(far)))
+		require.NoError(t, other.Restart(ctx))
+		require.NoError(t, c.WaitHealthy(ctx))
+
+		c.Nodes[home].Crash()
+		began = time.Now()
+		require.NoError(t, c.DB.ViewAvailable(ctx, func(*client.ReadTx) error { return nil }))
+		require.False(t, client.Timestamp(c.DB.Token()).Time().Before(began.Add(time.Second).Truncate(time.Millisecond)))
+		require.NoError(t, c.DB.ViewAvailable(ctx, read(near)))
+		errorAs[*client.UnavailableError](t, c.DB.ViewAvailable(ctx, read(far)))
+		errorAs[*client.UnavailableError](t, c.DB.ViewAvailable(ctx, func(tx *client.ReadTx) error {
+			for range tx.Scan(far.All()) {
+			}
+			return nil
+		}))
+		short, cancel := context.WithTimeout(ctx, 3*time.Second)
 		defer cancel()
-		_, err = db.Snapshot(short)
-		require.Error(t, err)
-
-		_, err = ks.Fresh(ctx, db.Keyspace("lost").All())
-		require.Error(t, err, "the span of another keyspace")
-		var missing *KeyspaceNotFoundError
-		none := db.Keyspace("none")
-		_, err = none.Fresh(ctx, none.All())
-		require.ErrorAs(t, err, &missing)
+		require.Error(t, second(c.DB.View(short, read(near))), "its timestamp would not be fresh everywhere")
 	})
 }

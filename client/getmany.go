@@ -4,14 +4,21 @@ import (
 	"bytes"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/clientcore"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
 )
 
-// getsAtOnce is how many keys of a GetMany are requested at a time.
-const getsAtOnce = 1024
+const (
+	// getsAtOnce is how many keys of a GetMany are requested at a time.
+	getsAtOnce = 1024
+	// fewKeys is how many keys are read before their timestamp is chosen, at the risk of reading them again (rule C15).
+	fewKeys = 128
+)
 
 // GetMany reads several keys as of one timestamp. It sees every write that was acknowledged before it began; of
 // concurrent writes it sees those below the timestamp, for all keys alike. AtTimestamp sets the timestamp. With
@@ -21,12 +28,10 @@ const getsAtOnce = 1024
 // expired, its item has a nil Value. The value of a record that exists is never nil. If any key can't be read,
 // GetMany returns only an error.
 //
-// GetMany takes two rounds of requests, whatever the number of ranges: one to get the timestamp from the leaseholders
-// of the ranges concerned, and one for the keys. Requests to the same node are sent together, up to 512 in a message. A
-// range has to write to its log before it can be read at a new timestamp. So GetMany with two keys takes longer than
-// two calls of Get, but those may see different moments. A single key takes one round, like Get. More than 1,024 keys
-// are requested 1,024 at a time. All items are in memory at once, so use several calls if values are large. If ctx has
-// no deadline, each round may take Options.Timeout.
+// GetMany takes one round of requests, whatever the number of ranges, and a second one if a key was written just then, a
+// range was idle, or there are more than 128 keys. Requests to the same node are sent together, up to 512 in a message.
+// More than 1,024 keys are requested 1,024 at a time. All items are in memory at once, so use several calls if values are
+// large. If ctx has no deadline, each round may take Options.Timeout.
 func (k *Keyspace) GetMany(ctx context.Context, wanted [][]byte, opts ...ReadOption) ([]Item, error) {
 	for _, key := range wanted {
 		if err := checkKey(key); err != nil {
@@ -56,22 +61,107 @@ func (g *getter) run(ctx context.Context, l *keys.Layout) error {
 	for i, key := range g.keys {
 		global[i] = l.Encode(key)
 	}
-	consistency := g.consistency
-	if consistency == nil && len(global) > 1 { // a single key needs no common timestamp
-		at, err := g.ks.freshKeys(ctx, global)
-		if err != nil {
-			return err
+	var (
+		answers []*locuspb.Response
+		err     error
+	)
+	switch {
+	case g.consistency != nil || len(global) <= 1: // a single key needs no common timestamp
+		answers, err = db.answersTo(ctx, gets(ctx, global, g.consistency))
+	case len(global) > fewKeys:
+		var at Timestamp
+		if at, err = db.freshForReads(ctx, slices.SortedFunc(slices.Values(global), bytes.Compare), nil); err == nil {
+			answers, err = db.answersTo(ctx, gets(ctx, global, snapshotAt(at)))
 		}
-		consistency = snapshotAt(at)
+	default:
+		if answers, err = db.getLatest(ctx, global); err == nil && !validTogether(answers) {
+			_, err = db.align(ctx, global, answers, 0)
+		}
 	}
-	g.items = make([]Item, 0, len(g.keys))
-	return g.failed(db.doMany(ctx, gets(ctx, global, consistency), func(d *clientcore.Done) {
-		item := Item{Key: bytes.Clone(g.keys[len(g.items)])}
-		if x := d.Response.GetGet(); x.GetFound() {
+	if err != nil {
+		return g.failed(err)
+	}
+	g.items = make([]Item, len(answers))
+	for i, resp := range answers {
+		item := &g.items[i]
+		if item.Key = bytes.Clone(g.keys[i]); resp.GetGet().GetFound() {
+			x := resp.GetGet()
 			item.Value, item.Timestamp, item.Expires = nonNil(x.Value), Timestamp(x.Timestamp), Timestamp(x.Expires)
 		}
-		g.items = append(g.items, item)
-	}))
+	}
+	return nil
+}
+
+// freshForReads returns a fresh timestamp of sorted global keys and of spans, all of which are about to be read.
+func (db *DB) freshForReads(ctx context.Context, global [][]byte, spans []keys.Span) (at Timestamp, err error) {
+	var ops []clientcore.Op
+	if len(global) > 0 {
+		ops = append(ops, clientcore.Op{FreshKeys: global, WillRead: true, Token: tokenOf(ctx)})
+	}
+	for _, span := range spans {
+		ops = append(ops, clientcore.Op{Fresh: &span, WillRead: true, Token: tokenOf(ctx)})
+	}
+	err = db.doMany(ctx, ops, func(d *clientcore.Done) { at = max(at, Timestamp(d.Timestamp)) })
+	return at, err
+}
+
+// getLatest reads global keys linearizably. Each answer says at which timestamps it is valid.
+func (db *DB) getLatest(ctx context.Context, global [][]byte) ([]*locuspb.Response, error) {
+	ops := gets(ctx, global, nil)
+	for i := range ops {
+		ops[i].Request.GetGet().Validity = true
+	}
+	return db.answersTo(ctx, ops)
+}
+
+// validTogether reports whether some answers of getLatest are those of one snapshot.
+//
+// Rule C15: Gets whose intervals intersect are a snapshot.
+// A linearizable get is valid from its record's timestamp until the highest timestamp that its range had closed before
+// the read. If the intervals of all gets share a timestamp, they are the snapshot at that timestamp, which has every
+// acknowledged write of their keys. Otherwise the client takes a timestamp at or above all answers, and reads the keys
+// that are not valid there again.
+//
+// Without it: the get of a runs before a transfer and that of b after it, and GetMany shows half of the transfer.
+//
+// Also enforced in raftstore/read_ceiling.go (readWithValidity).
+//
+// Tests: TestC15…; the simulation (ledger.go: checkRead).
+func validTogether(answers []*locuspb.Response) bool {
+	from, until := hlc.Timestamp(0), hlc.Max
+	for _, resp := range answers {
+		first, last := message.Validity(resp)
+		from, until = max(from, first), min(until, last)
+	}
+	return from <= until
+}
+
+// align replaces answers of getLatest so that all are those of one snapshot, and returns its timestamp, which is recent
+// and not below least.
+func (db *DB) align(ctx context.Context, global [][]byte, answers []*locuspb.Response, least hlc.Timestamp) (Timestamp, error) {
+	const recent = time.Second
+	at := max(least, db.driver.Clock().Add(-recent))
+	for _, resp := range answers {
+		at = max(at, hlc.Timestamp(resp.Timestamp))
+	}
+	var places []int
+	for i, resp := range answers {
+		if _, until := message.Validity(resp); until < at {
+			places = append(places, i)
+		}
+	}
+	again, err := db.answersTo(ctx, gets(ctx, convert(places, func(i int) []byte { return global[i] }), snapshotAt(Timestamp(at))))
+	for i, resp := range again {
+		answers[places[i]] = resp
+	}
+	return Timestamp(at), err
+}
+
+// answersTo runs operations as doMany does, and returns their responses.
+func (db *DB) answersTo(ctx context.Context, ops []clientcore.Op) ([]*locuspb.Response, error) {
+	answers := make([]*locuspb.Response, 0, len(ops))
+	err := db.doMany(ctx, ops, func(d *clientcore.Done) { answers = append(answers, d.Response) })
+	return answers, err
 }
 
 // gets returns the operations that read some global keys.

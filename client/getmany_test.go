@@ -105,25 +105,23 @@ func TestGetManyIsOfOneTimestamp(t *testing.T) {
 			}
 		}
 		write("old")
-		other := f.open().Keyspace("default")
-		global := ks.mustLayout(t).Encode(b)
+		first, global := ks.mustLayout(t).Encode(a), ks.mustLayout(t).Encode(b)
 		written := false
 		f.mu.Lock()
 		f.intercept = func(_ ids.StoreID, r *locuspb.Request) (*locuspb.Response, bool) {
 			if g := r.GetGet(); g != nil && !written && string(g.Key) == string(global) {
 				written = true
-				f.put(global, fakeVersion{ts: f.now(), value: []byte("new")})
+				version := fakeVersion{ts: f.now(), value: []byte("new")}
+				f.put(first, version)
+				f.put(global, version)
 			}
 			return nil, true
 		}
 		f.mu.Unlock()
-		items, err := ks.GetMany(ctx, [][]byte{b, a})
+		items, err := ks.GetMany(ctx, [][]byte{a, b})
 		require.NoError(t, err)
 		require.True(t, written)
-		require.Equal(t, []string{"old", "old"}, values(items))
-		item, err := other.Get(ctx, b)
-		require.NoError(t, err)
-		require.Equal(t, "new", string(item.Value))
+		require.Equal(t, []string{"new", "new"}, values(items))
 	})
 }
 

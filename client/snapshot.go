@@ -2,17 +2,13 @@ package client
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"iter"
-	"slices"
 	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/clientcore"
-	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/machine"
 )
@@ -38,100 +34,28 @@ type Snapshot struct {
 // With both AtTimestamp and Hold a program can continue the work of one that has died: the old hold keeps the timestamp
 // readable until it expires.
 //
-// A fresh timestamp needs an answer from the leaseholder of every range of every keyspace, so Snapshot can't succeed
-// while any of them has no leaseholder. AtTimestamp(Timestamp(db.Token())) needs no request: that snapshot has everything
+// A fresh timestamp costs one request to each node. It needs answers from a majority of every range's replicas, so
+// Snapshot can't succeed while any range has lost its majority. AtTimestamp(Timestamp(db.Token())) needs no request: that snapshot has everything
 // that this DB has read or written, but perhaps not the latest writes of others.
 func (db *DB) Snapshot(ctx context.Context, opts ...ReadOption) (*Snapshot, error) {
 	o := readOptionsOf(opts)
 	s := &Snapshot{db: db}
-	all := keys.Span{Start: keys.KeyspaceSpan(1).Start}
 	var err error
 	switch o.consistency.GetLevel() {
 	case locuspb.ConsistencyLevel_SNAPSHOT:
 		s.at = Timestamp(o.consistency.Timestamp)
 	case locuspb.ConsistencyLevel_LINEARIZABLE:
-		s.at, err = db.freshOfAll(ctx, all)
+		s.at, err = db.freshOfAll(ctx)
 	default:
 		err = &InvalidArgumentError{Reason: "a snapshot must be fresh or at a timestamp"}
 	}
 	if err == nil {
-		_, s.hold, err = db.hold(ctx, s.at, all, o.hold, snapshotOwner)
+		_, s.hold, err = db.hold(ctx, s.at, allKeyspaces(), o.hold, snapshotOwner)
 	}
 	if err != nil {
 		return nil, public(err, nil)
 	}
 	return s, nil
-}
-
-// freshOfAll returns a fresh timestamp of all keyspaces. The ranges of a dropped one may be lost for good, so if any range is slow
-// to answer, it finds out which keyspaces there are, and leaves the others out from then on. While the placement driver does not
-// answer, it has to wait for all ranges.
-func (db *DB) freshOfAll(ctx context.Context, all keys.Span) (Timestamp, error) {
-	const least, most = 100 * time.Millisecond, time.Second
-	spans := []keys.Span{all}
-	if known := db.undropped.Load(); known != nil {
-		spans = *known
-	}
-	patience := min(budget(ctx, db.o.Timeout)/3, most)
-	if patience < least {
-		at, err := db.freshOfSpans(ctx, spans)
-		if err != nil {
-			db.spawn(func(life context.Context) { db.livingSpans(life, most) }) // for the next call
-		}
-		return at, err
-	}
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	for first := true; first || 3*patience < budget(ctx, 0) && ctx.Err() == nil; first, patience = false, 2*patience {
-		attempt, cancel := context.WithTimeout(ctx, patience)
-		at, err := db.freshOfSpans(attempt, spans)
-		if cancel(); err == nil {
-			return at, nil
-		}
-		if living := db.livingSpans(ctx, patience); living != nil {
-			spans = living
-			break
-		}
-	}
-	return db.freshOfSpans(ctx, spans)
-}
-
-// livingSpans returns the spans of the keyspaces that there are, and sets db.undropped. It returns nil if the placement driver has
-// not answered in time.
-func (db *DB) livingSpans(ctx context.Context, within time.Duration) []keys.Span {
-	ctx, cancel := context.WithTimeout(ctx, within)
-	defer cancel()
-	list, err := db.listKeyspaces(ctx)
-	if err != nil {
-		return nil
-	}
-	spans := spansOfKeyspaces(list.Keyspaces)
-	if list.NextId != 0 {
-		db.undropped.Store(new(append(spans, keys.Span{Start: keys.KeyspacePrefix(ids.KeyspaceID(list.NextId))})))
-	}
-	return spans
-}
-
-// spansOfKeyspaces returns the spans of some keyspaces, and joins those of neighbours.
-func spansOfKeyspaces(list []*locuspb.Keyspace) (spans []keys.Span) {
-	slices.SortFunc(list, func(a, b *locuspb.Keyspace) int { return cmp.Compare(a.GetId(), b.GetId()) })
-	for i, k := range list {
-		if span := keys.KeyspaceSpan(ids.KeyspaceID(k.GetId())); i > 0 && list[i-1].GetId()+1 == k.GetId() {
-			spans[len(spans)-1].End = span.End
-		} else {
-			spans = append(spans, span)
-		}
-	}
-	return spans
-}
-
-func (db *DB) freshOfSpans(ctx context.Context, spans []keys.Span) (at Timestamp, err error) {
-	ops := make([]clientcore.Op, len(spans))
-	for i, span := range spans {
-		ops[i] = clientcore.Op{Fresh: &span, Token: tokenOf(ctx)}
-	}
-	err = db.doMany(ctx, ops, func(d *clientcore.Done) { at = max(at, Timestamp(d.Timestamp)) })
-	return at, err
 }
 
 // Timestamp returns the timestamp of the snapshot.

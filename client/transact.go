@@ -14,8 +14,8 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client/internal/transport"
-	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/onnode"
 	"github.com/locuskv/locus/internal/retry"
@@ -392,22 +392,9 @@ func (tx *Tx) check(refused bool) (at Timestamp, changed []byte, err error) {
 	for _, key := range slices.Sorted(maps.Keys(tx.got)) {
 		got = append(got, []byte(key))
 	}
-	var fresh []clientcore.Op
-	if len(got) > 0 {
-		fresh = append(fresh, clientcore.Op{FreshKeys: got})
-	}
-	for _, s := range tx.scans {
-		if !s.span.Empty() {
-			fresh = append(fresh, clientcore.Op{Fresh: &s.span})
-		}
-	}
-	if at, err = tx.fresh(fresh); err != nil {
-		return 0, nil, err
-	}
-	tx.reserved.release() // writes above the timestamp do not affect the check
-	now, err := tx.getAll(got, at)
+	now, at, err := tx.readAgain(got)
 	if err != nil {
-		return 0, nil, err
+		return 0, nil, tx.public(err)
 	}
 	for i, resp := range now {
 		if Timestamp(resp.GetGet().GetTimestamp()) != tx.got[string(got[i])].Timestamp {
@@ -425,11 +412,29 @@ func (tx *Tx) check(refused bool) (at Timestamp, changed []byte, err error) {
 	return at, nil, nil
 }
 
-// fresh returns the highest of some fresh timestamps.
-func (tx *Tx) fresh(ops []clientcore.Op) (at Timestamp, err error) {
-	for i := range ops {
-		ops[i].Token = tokenOf(tx.ctx)
+// readAgain gets global keys at a timestamp that is fresh for them and for the run's scans, and ends the run's
+// reservations. For a few keys, that usually takes one round (rule C15).
+func (tx *Tx) readAgain(global [][]byte) (answers []*locuspb.Response, at Timestamp, err error) {
+	ctx, db := tx.ctx, tx.db
+	var spans []keys.Span
+	for _, s := range tx.scans {
+		if !s.span.Empty() {
+			spans = append(spans, s.span)
+		}
 	}
-	err = tx.db.doMany(tx.ctx, ops, func(d *clientcore.Done) { at = max(at, Timestamp(d.Timestamp)) })
-	return at, tx.public(err)
+	if len(spans) == 0 && len(global) <= fewKeys {
+		seen := max(db.driver.Token(), tokenOf(ctx))
+		if answers, err = db.getLatest(ctx, global); err != nil {
+			return nil, 0, err
+		}
+		tx.reserved.release()
+		at, err = db.align(ctx, global, answers, seen)
+		return answers, at, err
+	}
+	if at, err = db.freshForReads(ctx, global, spans); err != nil {
+		return nil, 0, err
+	}
+	tx.reserved.release() // writes above the timestamp do not affect the check
+	answers, err = db.answersTo(ctx, gets(ctx, global, snapshotAt(at)))
+	return answers, at, err
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
@@ -218,13 +217,6 @@ func (tx *Tx) fetch(global [][]byte, p purpose) error {
 		}
 	}
 	return nil
-}
-
-// getAll gets global keys at a timestamp.
-func (tx *Tx) getAll(global [][]byte, at Timestamp) (answers []*locuspb.Response, err error) {
-	ops := gets(tx.ctx, global, snapshotAt(at))
-	err = tx.db.doMany(tx.ctx, ops, func(d *clientcore.Done) { answers = append(answers, d.Response) })
-	return answers, tx.public(err)
 }
 
 // public converts the error of a request, and notes a keyspace that was dropped.

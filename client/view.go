@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"iter"
 	"slices"
 	"sync"
@@ -15,19 +16,41 @@ import (
 //
 // It has the guarantees of DB.Snapshot: f sees every write that was acknowledged before the call, and all or nothing of
 // each transaction. Unlike Transact, it is not strictly serializable. Of two unrelated writes that different clients
-// make during the call, it may see only the later one. It also needs the leaseholders of all ranges, not only of those
-// that f reads. Reads of a keyspace that has been replaced since the snapshot fail with *TimestampUnavailableError.
-func (db *DB) View(ctx context.Context, f func(tx *ReadTx) error) (_ Timestamp, err error) {
+// make during the call, it may see only the later one. Reads of a keyspace that has been replaced since the snapshot fail
+// with *TimestampUnavailableError.
+//
+// The timestamp is fresh for the whole cluster, so View fails while any range has lost its majority. ViewAvailable
+// does not.
+func (db *DB) View(ctx context.Context, f func(tx *ReadTx) error) (Timestamp, error) {
+	return db.view(ctx, f, func(tx *ReadTx) (err error) {
+		tx.at, err = db.freshOfAll(tx.ctx)
+		return err
+	})
+}
+
+// ViewAvailable is View for a cluster in which some ranges may be unavailable. It waits a second for those, and then
+// runs f without them: a get of one of their keys, or a scan of a span that includes one, fails with *UnavailableError.
+// All other reads have the guarantees of View. It returns no timestamp, because a read of those ranges at the snapshot's
+// timestamp could miss acknowledged writes.
+func (db *DB) ViewAvailable(ctx context.Context, f func(tx *ReadTx) error) error {
+	_, err := db.view(ctx, f, func(tx *ReadTx) (err error) {
+		tx.at, tx.unavailable, err = db.freshOfAvailable(tx.ctx)
+		return err
+	})
+	return err
+}
+
+// view runs f on the snapshot that begin chooses.
+func (db *DB) view(ctx context.Context, f, begin func(*ReadTx) error) (_ Timestamp, err error) {
 	if f == nil {
 		return 0, &InvalidArgumentError{Reason: "the transaction has no function"}
 	}
 	ctx, trace := db.startTrace(ctx, "view", nil, "")
 	defer func() { trace.end(err) }()
-	s, err := db.Snapshot(ctx)
-	if err != nil {
-		return 0, err
+	tx := &ReadTx{ctx: ctx, db: db}
+	if err := begin(tx); err != nil {
+		return 0, public(err, nil)
 	}
-	tx := &ReadTx{ctx: ctx, db: db, at: s.at}
 	err = f(tx)
 	if failed := tx.fail(nil); failed != nil {
 		err = afterFailure(failed, err)
@@ -35,7 +58,7 @@ func (db *DB) View(ctx context.Context, f func(tx *ReadTx) error) (_ Timestamp, 
 	if err != nil {
 		return 0, err
 	}
-	return s.at, nil
+	return tx.at, nil
 }
 
 // ReadTx is the read-only transaction of DB.View. It is safe for concurrent use. As with Tx, a read that fails other
@@ -44,6 +67,8 @@ type ReadTx struct {
 	ctx context.Context
 	db  *DB
 	at  Timestamp
+	// unavailable has the spans for which at is not fresh.
+	unavailable []keys.Span
 
 	mu     sync.Mutex
 	failed error
@@ -67,7 +92,14 @@ func (tx *ReadTx) GetMany(wanted ...Key) ([]Item, error) {
 	for ks, at := range places {
 		wg.Go(func() {
 			g := getter{ks: ks, keys: convert(at, func(i int) []byte { return wanted[i].key }), consistency: snapshotAt(tx.at)}
-			err := ks.withLayout(tx.ctx, func(l *keys.Layout) error { return g.run(tx.ctx, l) })
+			err := ks.withLayout(tx.ctx, func(l *keys.Layout) error {
+				for _, gap := range tx.unavailable {
+					if slices.ContainsFunc(g.keys, func(key []byte) bool { return gap.Contains(l.Encode(key)) }) {
+						return unavailableInView(ks)
+					}
+				}
+				return g.run(tx.ctx, l)
+			})
 			if tx.fail(err) == nil {
 				for i, item := range g.items {
 					items[at[i]] = item
@@ -98,12 +130,28 @@ func (tx *ReadTx) scan(span Span, opts []ReadOption, yield func(Item, error) boo
 	if err := tx.db.checkKeyspace("span", span.ks); err != nil {
 		return err
 	}
+	if len(tx.unavailable) > 0 {
+		err := span.ks.withLayout(tx.ctx, func(l *keys.Layout) error {
+			whole, err := span.in(l)
+			if err == nil && slices.ContainsFunc(tx.unavailable, whole.Overlaps) {
+				return unavailableInView(span.ks)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
 	for item, err := range span.ks.Scan(tx.ctx, span, append(slices.Clip(opts), AtTimestamp(tx.at))...) {
 		if err != nil || !yield(item, nil) {
 			return err
 		}
 	}
 	return nil
+}
+
+func unavailableInView(ks *Keyspace) error {
+	return &UnavailableError{Reason: fmt.Sprintf("the read needs a range of keyspace %q that was unavailable when the view began", ks.name)}
 }
 
 // fail records the error of a read, which may be nil, and returns the first one.

@@ -279,6 +279,9 @@ func (c *Core) Take(e *Effects) {
 // Token is the highest timestamp that an answer has shown to this client.
 func (c *Core) Token() hlc.Timestamp { return c.token }
 
+// Observe raises the token to a timestamp that the caller has seen outside the Core.
+func (c *Core) Observe(ts hlc.Timestamp) { c.token = max(c.token, ts) }
+
 // Clock estimates the cluster's clock, so that the ages of transactions do not depend on the clocks of their clients.
 func (c *Core) Clock(now Instant) hlc.Timestamp { return c.clock.Add(now - c.clockAt) }
 

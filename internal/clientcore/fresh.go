@@ -44,7 +44,9 @@ func (c *Core) addChild(parent *op, tile keys.Span) {
 	child := &op{
 		slot: -1, kind: kindRead, key: tile.Start, span: tile, deadline: parent.deadline, parent: parent,
 		token: parent.token, trace: parent.trace,
-		tmpl: &locuspb.Request{Op: &locuspb.Request_ClockAt{ClockAt: &locuspb.ClockRequest{Span: api.SpanToProto(tile)}}},
+		tmpl: &locuspb.Request{Op: &locuspb.Request_ClockAt{ClockAt: &locuspb.ClockRequest{
+			Span: api.SpanToProto(tile), WillRead: parent.willRead,
+		}}},
 	}
 	c.add(child)
 	c.dispatch(child)

@@ -30,6 +30,8 @@ type Op struct {
 	Fresh *keys.Span
 	// FreshKeys asks for the same on the ranges that contain these keys. They are sorted.
 	FreshKeys [][]byte
+	// WillRead tells the ranges of a fresh timestamp that all of them are about to be read at it.
+	WillRead bool
 	// Locate asks for the parts into which range boundaries cut the span, by the cached routes. Done.Tiles returns
 	// them.
 	Locate *keys.Span
@@ -127,6 +129,7 @@ type op struct {
 	key      []byte
 	span     keys.Span // of scan, fresh and locate; for a child of fresh, the part of the span that it covers
 	reverse  bool
+	willRead bool // Op.WillRead
 	stale    bool // a read that any replica may answer: it allows staleness, or is of an old snapshot
 	deadline Instant
 	token    hlc.Timestamp // Op.Token
@@ -180,6 +183,7 @@ type op struct {
 
 // classify reads the kind and the routing key of an operation; false if the operation is not valid.
 func classify(o *op, in *Op) bool {
+	o.willRead = in.WillRead
 	switch {
 	case in.Fresh != nil:
 		o.kind, o.span, o.key = kindFresh, *in.Fresh, in.Fresh.Start

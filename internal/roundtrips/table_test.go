@@ -29,15 +29,15 @@ var operations = []operation{
 
 	{"call on a key", 2, 2, func(w *world) error { return errorOf(counter.Call(w.ctx, w.key(1, 0), 1)) }},
 
-	{"GetMany in three ranges", 3, 4, func(w *world) error {
+	{"GetMany in three ranges", 1, 2, func(w *world) error {
 		return errorOf(w.ks.GetMany(w.ctx, [][]byte{key(0, 0), key(1, 0), key(2, 0)}))
 	}},
 
-	{"view with one get", 3, 4, func(w *world) error {
+	{"view with one get", 2, 3, func(w *world) error {
 		return errorOf(w.db.View(w.ctx, func(tx *client.ReadTx) error { return errorOf(tx.Get(w.key(1, 0))) }))
 	}},
 
-	{"read-only transaction in two ranges", 4, 5, func(w *world) error {
+	{"read-only transaction in two ranges", 2, 4, func(w *world) error {
 		return w.transact(func(tx *client.Tx) error { return errorOf(tx.GetMany(w.key(1, 0), w.key(2, 0))) })
 	}},
 
@@ -63,17 +63,17 @@ var operations = []operation{
 
 	{"scan of 20 records", 1, 2, func(w *world) error { return yields(20, w.ks.Scan(w.ctx, w.ks.All(), client.Limit(20))) }},
 
-	{"scan of 20 records in two ranges", 6, 8, func(w *world) error {
+	{"scan of 20 records in two ranges", 4, 8, func(w *world) error {
 		return yields(20, w.ks.Scan(w.ctx, w.ks.Span(key(1, perRange-10), nil), client.Limit(20)))
 	}},
 
-	{"scan of 12 ranges", 21, 26, func(w *world) error { return yields(12*perRange, w.ks.Scan(w.ctx, w.ks.All())) }},
+	{"scan of 12 ranges", 18, 26, func(w *world) error { return yields(12*perRange, w.ks.Scan(w.ctx, w.ks.All())) }},
 
-	{"count() of 12 ranges", 5, 6, func(w *world) error { return w.count(w.ks, 12) }},
+	{"count() of 12 ranges", 3, 6, func(w *world) error { return w.count(w.ks, 12) }},
 
-	{"range function on 12 ranges", 5, 6, func(w *world) error { return w.tally(w.ks, 12) }},
+	{"range function on 12 ranges", 3, 6, func(w *world) error { return w.tally(w.ks, 12) }},
 
-	{"map function on 12 ranges", 5, 6, func(w *world) error { return w.find(w.ks, 12) }},
+	{"map function on 12 ranges", 3, 6, func(w *world) error { return w.find(w.ks, 12) }},
 }
 
 // contention is a row of the table of many callers on one key.

@@ -101,6 +101,13 @@ func (d *Driver) Token() hlc.Timestamp {
 	return d.core.Token()
 }
 
+// Observe is clientcore.Core.Observe.
+func (d *Driver) Observe(ts hlc.Timestamp) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.core.Observe(ts)
+}
+
 // Stats returns the core's counters, and the number of operations that have not ended.
 func (d *Driver) Stats() (s clientcore.Stats, live int) {
 	d.mu.Lock()
