@@ -151,6 +151,10 @@ func (b *batch) command(c *command) {
 		b.block(c)
 		return
 	}
+	if err == ErrLeftHome {
+		c.leave()
+		return
+	}
 	if err == nil && len(b.sent) > 0 && c.try == nil { // a commit looks before it writes its messages
 		err = b.q.r.roomFor(c.task != nil)
 	}
@@ -177,7 +181,7 @@ func (b *batch) command(c *command) {
 		if len(writes) > 0 || sess.GetRetry() || b.recordWrites > recorded || isProcedure(c.req) {
 			b.assertUnlocked(writes)
 			b.add(writes)
-			if resp.GetWrite() != nil || isProcedure(c.req) {
+			if resp.GetWrite() != nil || isProcedure(c.req) && c.home == nil {
 				for i := range writes {
 					b.seal(writes[i].Key)
 				}
@@ -482,6 +486,8 @@ func (b *batch) run(c *command) (*locuspb.Response, []entry.DataWrite, error) {
 			return b.finishAttempt(c.attempt, op.Call.DryRun)
 		}
 		return b.call(c, op.Call)
+	case *locuspb.Request_Procedure:
+		return b.runAtHome(c.home)
 	case *locuspb.Request_Task:
 		resp, err := b.jobs().changeTask(op.Task, c.req.Session)
 		return resp, nil, err

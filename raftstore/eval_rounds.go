@@ -66,7 +66,7 @@ func (q *sequencer) evaluateTimed(b *batch, c *command, began time.Duration) (no
 			c.timeline.EnterAt(timeline.Batch, now)
 		}
 	}()
-	if message.Call(c.req) == nil || c.attempt != nil {
+	if message.Call(c.req) == nil && c.home == nil || c.attempt != nil {
 		c.timeline.EnterAt(timeline.Evaluate, began)
 		b.command(c)
 		return q.timer.Elapsed()
@@ -76,11 +76,15 @@ func (q *sequencer) evaluateTimed(b *batch, c *command, began time.Duration) (no
 	c.timeline.EnterAt(timeline.Function, began)
 	b.command(c)
 	now = q.timer.Elapsed()
-	if len(b.answers) == answered {
+	if len(b.answers) == answered && c.home == nil {
 		return now // the call was refused before it ran
 	}
 	// While the whole process stands still, a call takes long through no fault of its own. The store doesn't tick then.
 	ran := min(now-began, time.Duration(s.ticks.Load()-ticks+2)*s.opts.TickInterval)
+	if c.home != nil { // a dropped run counts too, but is not throttled: its limits are those of the transaction loop
+		q.slow.Evaluated(c.req, now, ran, false)
+		return now
+	}
 	limited := false
 	var fuel *api.FuelError
 	if e := b.answers[answered].resp.GetError(); e != nil {

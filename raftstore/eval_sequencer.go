@@ -42,6 +42,8 @@ type command struct {
 	attempt *attempt
 	// try is the attempt of a transaction that req commits; nil for all other commands.
 	try *try
+	// home runs the procedure that req calls; nil for all other commands.
+	home *homeCall
 	// wait says why the command was last blocked; nil: it never was (txn_waitqueue.go).
 	wait *lockWait
 	// writer is set once the command has been compared with reservations (txn_reserve_write.go).

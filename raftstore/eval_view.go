@@ -84,19 +84,31 @@ func (v *view) pending(w overlay.Write) (record, bool) {
 
 // scan calls f with every living record of span in key order until it returns false. Key and Value are
 // valid during the call only.
-func (v *view) scan(span keys.Span, f func(record) bool) error {
+func (v *view) scan(span keys.Span, f func(record) bool) error { return v.scanOrdered(span, false, f) }
+
+// scanOrdered is scan in either direction.
+func (v *view) scanOrdered(span keys.Span, reverse bool, f func(record) bool) error {
 	// NB: the iterator may skip records that have expired at v.logged, because every replica agrees on them. Records
 	// that expire between v.logged and v.at must be visited, so that expired notes them.
-	it := engine.NewLiveIterator(v.store.engine, engine.IterOptions{Span: storefmt.DataSpan(span), Seq: v.seq}, v.logged, v.store.gaps)
+	it := engine.NewLiveIterator(v.store.engine, engine.IterOptions{Span: storefmt.DataSpan(span), Seq: v.seq, Reverse: reverse}, v.logged, v.store.gaps)
 	defer it.Close()
 	ov := overlay.Writes(v.overlay)
-	ovOK := ov.Seek(string(span.Start)) && span.Contains([]byte(ov.Key()))
+	var ovOK bool
+	step, direction := ov.Next, 1
+	if !reverse {
+		ovOK = ov.Seek(string(span.Start))
+	} else if step, direction = ov.Prev, -1; span.End != nil && ov.Seek(string(span.End)) {
+		ovOK = ov.Prev()
+	} else {
+		ovOK = ov.Last()
+	}
+	ovOK = ovOK && span.Contains([]byte(ov.Key()))
 	for it.Valid() || ovOK && it.Err() == nil {
 		order := -1 // engine first
 		if !it.Valid() {
 			order = 1
 		} else if ovOK {
-			order = bytes.Compare(it.Key()[1:], []byte(ov.Key()))
+			order = direction * bytes.Compare(it.Key()[1:], []byte(ov.Key()))
 		}
 		if order < 0 {
 			val, err := engine.ParseValue(it.Value())
@@ -122,7 +134,7 @@ func (v *view) scan(span keys.Span, f func(record) bool) error {
 		if order == 0 {
 			it.Next()
 		}
-		ovOK = ov.Next() && span.Contains([]byte(ov.Key()))
+		ovOK = step() && span.Contains([]byte(ov.Key()))
 	}
 	return it.Err()
 }

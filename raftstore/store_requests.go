@@ -34,6 +34,8 @@ type RequestOptions struct {
 	// Timeline records the stages of the request until it is answered. It must be in the stage Queue. Its clock must be
 	// both Options.Stopwatch and the Executor's Timer, whose readings the commands of an entry share.
 	Timeline *timeline.Timeline
+	// Procedure runs the procedure that the request calls. Such a request needs it.
+	Procedure Procedure
 }
 
 // DoWith is Do with options.
@@ -71,6 +73,8 @@ func (s *Store) DoWith(req *locuspb.Request, o RequestOptions, done func(*locusp
 		}
 	case *locuspb.Request_Write:
 		s.command(r, req, tl, reply)
+	case *locuspb.Request_Procedure:
+		r.admitAtHome(req, o.Procedure, tl, reply)
 	case *locuspb.Request_Task:
 		if message.Wait(req) > 0 {
 			r.awaitTask(req, reply)
@@ -138,15 +142,19 @@ func (s *Store) command(r *Replica, req *locuspb.Request, tl *timeline.Timeline,
 		fail(err)
 		return
 	}
-	r.admit(st.desc, req, size, tl, reply)
+	r.admit(st.desc, req, nil, size, tl, reply)
 }
 
-// startCommand starts a command that was admitted.
-func (r *Replica) startCommand(req *locuspb.Request, size int, tl *timeline.Timeline, reply func(*locuspb.Response)) {
+// startCommand starts a command that was admitted. p is nil unless it runs a procedure at home.
+func (r *Replica) startCommand(req *locuspb.Request, p Procedure, size int, tl *timeline.Timeline, reply func(*locuspb.Response)) {
 	s := r.store
 	tl.Enter(timeline.Queue)
 	if req.GetTransact() != nil {
 		r.transact(req, size, tl, reply)
+		return
+	}
+	if p != nil {
+		r.submitAtHome(req, p, size, tl, reply)
 		return
 	}
 	if req.GetCall().GetOptimistic() {

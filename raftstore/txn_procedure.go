@@ -2,8 +2,9 @@ package raftstore
 
 import "github.com/locuskv/locus/api/locuspb"
 
-// A procedure runs outside the store, which sees only its commits: transactions that are anchored at the procedure's
-// home, and carry its result or error. All commits of one call have the caller's session and number (rule T24).
+// A procedure that leaves its home range (eval_home.go) runs outside the store, which sees only its commits: transactions
+// that are anchored at the procedure's home, and carry its result or error. All commits of one call have the caller's
+// session and number (rule T24).
 
 // CheckHome returns a routing error unless this store holds the lease for the home of a procedure. It only saves a
 // useless run, because the commit is checked again.
@@ -16,8 +17,10 @@ func (s *Store) CheckHome(req *locuspb.Request) error {
 	return r.checkAnchor(&st, req)
 }
 
-// isProcedure reports whether a request is the commit of a procedure.
-func isProcedure(req *locuspb.Request) bool { return req.GetTransact().GetOutcome() != nil }
+// isProcedure reports whether a request is the commit of a procedure, or runs one at home.
+func isProcedure(req *locuspb.Request) bool {
+	return req.GetTransact().GetOutcome() != nil || req.GetProcedure() != nil
+}
 
 // keepsRefusal reports whether the error of a command is stored under its session.
 //
@@ -31,7 +34,7 @@ func isProcedure(req *locuspb.Request) bool { return req.GetTransact().GetOutcom
 // Tests: TestT25AConflictIsNotAnOutcome, TestProcedureOutcomes, TestAnInterruptedRunIsNotAnOutcome.
 func keepsRefusal(req *locuspb.Request, sess *locuspb.Session) bool {
 	if isProcedure(req) {
-		return req.GetTransact().Outcome.Error != nil
+		return req.GetProcedure() != nil || req.GetTransact().Outcome.Error != nil
 	}
 	return sess.GetRetry()
 }

@@ -165,6 +165,12 @@ func patience(req *locuspb.Request) time.Duration {
 	if ms := req.GetLock().GetWaitMs(); ms > 0 {
 		return time.Duration(min(ms, maxLockWait.Milliseconds())) * time.Millisecond
 	}
+	if req.GetProcedure() != nil { // most of the time is for the transaction loop
+		if ms := req.TimeoutMs / 4; ms > 0 && ms < maxHomeWait.Milliseconds() {
+			return time.Duration(ms) * time.Millisecond
+		}
+		return maxHomeWait
+	}
 	if ms := req.GetTimeoutMs(); req.GetTransact().GetTxn() != nil && ms > 0 && ms < 2*maxLockWait.Milliseconds() {
 		return time.Duration(ms) * time.Millisecond / 2
 	}

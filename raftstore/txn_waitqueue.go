@@ -239,6 +239,10 @@ func (q *sequencer) refuseBusy(c *command, key []byte) {
 		c.done(&locuspb.Response{Result: &locuspb.Response_Lock{Lock: &locuspb.LockResponse{BusyKey: key}}})
 		return
 	}
+	if c.home != nil {
+		c.leave()
+		return
+	}
 	c.fail(q.r.lockedTooLong(key))
 }
 

@@ -9,9 +9,24 @@ import (
 // vcall returns it, vread returns it for a key, vrange returns it once for each batch, and vmap emits it once for
 // each batch.
 func versionGuest(v byte) []byte {
+	const manifest = "locus 1\nfunction vcall pure raw\nfunction vread read-only raw\nfunction vrange range raw\nfunction vmap map raw\n"
+	return guestOf(manifest, nil, v)
+}
+
+// spinningGuest returns a module with the procedure spin, which returns "s" after ten million turns of a loop for each
+// byte of its argument.
+func spinningGuest() []byte {
+	const get, set, tee, length, i32 = 0x20, 0x21, 0x22, 2, 0x41
+	return guestOf("locus 1\nfunction spin procedure raw\nkeyspace default\n", slices.Concat(
+		[]byte{get, length, i32}, sleb(10_000_000), []byte{0x6c, set, length}, // i32.mul
+		[]byte{0x03, 0x40, get, length, i32, 1, 0x6b, tee, length, i32, 0, 0x4a, 0x0d, 0, 0x0b}, // loop: i32.sub, i32.gt_s, br_if
+	), 's')
+}
+
+// guestOf returns a module like that of versionGuest, whose calls first execute prelude.
+func guestOf(manifest string, prelude []byte, v byte) []byte {
 	const (
 		manifestAt, outputAt, accumulatorAt, bufferAt = 16, 1024, 4096, 0x10000
-		manifest                                      = "locus 1\nfunction vcall pure raw\nfunction vread read-only raw\nfunction vrange range raw\nfunction vmap map raw\n"
 		i, l                                          = 0x7f, 0x7e
 	)
 	i32 := func(n int64) []byte { return append([]byte{0x41}, sleb(n)...) }
@@ -32,7 +47,7 @@ func versionGuest(v byte) []byte {
 		{"locus_abi_version", nil, []byte{i}, i32(1)},
 		{"locus_describe", nil, []byte{l}, at(manifestAt, int64(len(manifest)))},
 		{"locus_alloc", []byte{i}, []byte{i}, i32(bufferAt)},
-		{"locus_call", []byte{i, i, i}, []byte{l}, code(i32(outputAt), i32(int64(v)), store8, at(outputAt, 1))},
+		{"locus_call", []byte{i, i, i}, []byte{l}, code(prelude, i32(outputAt), i32(int64(v)), store8, at(outputAt, 1))},
 		{"locus_range_init", []byte{i, i, i}, nil, code(i32(0), i32(0), store)},
 		{"locus_range_add", []byte{i, i}, nil, code(end, i32(int64(v)), store8, grow(i32(1)))},
 		{"locus_range_merge", []byte{i, i}, nil, code(end, get(0), get(1), []byte{0xfc, 10, 0, 0}, grow(get(1)))},

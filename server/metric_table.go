@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/internal/datadir"
 	"github.com/locuskv/locus/server/internal/jobhost"
+	"github.com/locuskv/locus/server/internal/procedure"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/internal/split"
 	"github.com/locuskv/locus/server/jobs"
@@ -40,6 +41,7 @@ type sample struct {
 	requests      uint64
 	runs          gateway.Stats
 	shuffle       shuffle.Stats
+	procedures    procedure.Stats
 	working       int // parts of ranges that functions are running on here
 	engineBytes   int64
 	logBytes      int64
@@ -103,7 +105,7 @@ func takeSample(n *Node) *sample {
 		jobs:         n.jobs.Counts(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
 		lag: n.jobs.Lag(), consumers: n.jobs.Consumers(), checks: n.checks.info(),
 		old: n.oldTransactions.Load(), flow: n.store.FlowStats(), tree: n.engine.CompactionStats(), scrub: n.engine.ScrubStats(), memory: n.o.Memory,
-		auth: n.authority.Stats(),
+		auth: n.authority.Stats(), procedures: n.procedures.Stats(),
 	}
 	for _, r := range n.store.Ranges() {
 		s.replicas++
@@ -170,6 +172,9 @@ var metricTable = []struct {
 	{"locus_read_requests_total", "Reads served.", counter, func(s *sample) float64 { return float64(s.store.Reads) }},
 	{"locus_transactions_total", "Transactions whose commit this node has evaluated.", counter, func(s *sample) float64 { return float64(s.store.Transactions) }},
 	{"locus_transaction_repeats_total", "Transaction attempts that had to release their locks and restart.", counter, func(s *sample) float64 { return float64(s.store.TransactionsRepeated) }},
+	{"locus_procedures_at_home_total", "Calls of procedures that ran as one command in their home range.", counter, func(s *sample) float64 { return float64(s.procedures.AtHome) }},
+	{"locus_procedures_left_home_total", "Calls of procedures that began in their home range's sequencer, and had to run again as a transaction.", counter, func(s *sample) float64 { return float64(s.procedures.Left) }},
+	{"locus_procedures_in_loop_total", "Calls of procedures that ran as a transaction, including those that had left their home range.", counter, func(s *sample) float64 { return float64(s.procedures.InLoop) }},
 	{"locus_lock_waits_total", "Times that a command or a read waited for the lock of a transaction.", counter, func(s *sample) float64 { return float64(s.store.LockWaits) }},
 	{"locus_transaction_conflicts_total", "Times that a transaction was rejected because a key that it had read had changed (locus range hot --by-key).", counter, func(s *sample) float64 { return float64(s.store.Conflicts) }},
 	{"locus_reservations_total", "Reservations of keys granted to transactions.", counter, func(s *sample) float64 { return float64(s.store.Reservations) }},

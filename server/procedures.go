@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/doors"
 	"github.com/locuskv/locus/server/internal/dispatch"
+	"github.com/locuskv/locus/server/internal/naming"
 	"github.com/locuskv/locus/server/internal/procedure"
 )
 
@@ -29,5 +30,6 @@ func (n *Node) newProcedureRunner(s *raftstore.Store) *procedure.Runner {
 		},
 		Layout:    func(ctx context.Context, key []byte) (keys.Layout, error) { return n.dispatcher.Layout(ctx, key) },
 		CheckHome: s.CheckHome, Functions: n.functions, Bytes: n.o.memoryPlan().Procedures,
+		Store: s, Names: naming.Guard{Map: n.cmap, Clock: n.clock, Ranges: s}, Loads: n.loads,
 	})
 }

@@ -10,7 +10,8 @@ import (
 
 // Procedure declares a function that is a whole transaction over the keyspaces named by the options Keyspaces and
 // ReadKeyspaces. A call is strictly serializable and takes effect exactly once. The node runs f again after a conflict,
-// so f must have no side effects outside tx. If f returns an error, nothing is written.
+// so f must have no side effects outside tx. If f returns an error, nothing is written. Inline makes calls that stay in
+// one range much cheaper.
 func Procedure[In, Out any](name string, f func(context.Context, txn.Tx, In) (Out, error), options ...Option) Function {
 	n := declare(name, KindProcedure, options)
 	n.refuseNil(f == nil)

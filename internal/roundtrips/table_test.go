@@ -55,7 +55,7 @@ var operations = []operation{
 
 	{"transfer in two ranges, always the same keys", 5.5, 6, func(w *world) error { return w.transfer(w.key(1, 0), w.key(2, 0)) }},
 
-	{"procedure in its home range", 2, 3, func(w *world) error { return w.move(key(1, w.next()), key(1, w.next())) }},
+	{"procedure in its home range", 2, 2, func(w *world) error { return w.move(key(1, w.next()), key(1, w.next())) }},
 
 	{"scan of one range", 1, 2, func(w *world) error {
 		return yields(perRange, w.ks.Scan(w.ctx, w.ks.Span(key(1, 0), key(2, 0))))
@@ -106,14 +106,14 @@ var contentions = []contention{
 		})
 	}},
 
-	{"procedures that share a key in their home range", 32, 0.95, func(w *world, caller int) error {
+	{"procedures that share a key in their home range", 32, 15, func(w *world, caller int) error {
 		return w.move(key(10, 0), key(10, 1+caller))
 	}},
 }
 
 // registered are the native functions of the nodes.
 var registered = append(functions.All(),
-	udf.Procedure("move", func(_ context.Context, tx txn.Tx, keys [2][]byte) (bool, error) {
+	udf.Inline(udf.Procedure("move", func(_ context.Context, tx txn.Tx, keys [2][]byte) (bool, error) {
 		values, err := tx.GetMany(txn.Key{Keyspace: ordered, Key: keys[0]}, txn.Key{Keyspace: ordered, Key: keys[1]})
 		if err != nil {
 			return false, err
@@ -122,7 +122,7 @@ var registered = append(functions.All(),
 			return false, err
 		}
 		return true, tx.Put(ordered, keys[1], plus(values[1], 1))
-	}, udf.Keyspaces(ordered)),
+	}, udf.Keyspaces(ordered))),
 	udf.Range("tally", udf.Aggregate[bool, int, int]{
 		Init:   func(bool) (int, error) { return 0, nil },
 		Add:    func(_ context.Context, n int, b udf.Batch) (int, error) { return n + b.Len(), nil },

@@ -16,22 +16,24 @@ import (
 	"github.com/locuskv/locus/udf"
 )
 
-// procedureRow is a program that keeps calling a procedure, which appends the call's number to logs in two ranges. It
-// promises that a call takes effect atomically and at most once, exactly once if it succeeds, and not if it is refused.
+// procedureRow is a program that keeps calling a procedure, which appends the call's number to two logs in its home
+// range. An odd number also goes to a log in another range, so the calls alternate between the sequencer and the
+// transaction loop. It promises that a call takes effect atomically and at most once, exactly once if it succeeds, and
+// not if it is refused.
 var procedureRow = &row{
 	name: "procedure",
-	functions: []udf.Function{udf.Procedure("append-twice", func(_ context.Context, tx txn.Tx, n int) (int, error) {
-		for _, key := range [][]byte{[]byte("a"), []byte("z")} {
-			log, _, err := tx.Get("procedure", key)
+	functions: []udf.Function{udf.Inline(udf.Procedure("append-twice", func(ctx context.Context, tx txn.Tx, n int) (appended, error) {
+		for _, key := range []string{"a", "b", "z"}[:2+n%2] {
+			log, _, err := tx.Get("procedure", []byte(key))
 			if err == nil {
-				err = tx.Put("procedure", key, fmt.Appendf(nil, "%s%d ", log, n))
+				err = tx.Put("procedure", []byte(key), fmt.Appendf(nil, "%s%d ", log, n))
 			}
 			if err != nil {
-				return 0, err
+				return appended{}, err
 			}
 		}
-		return n, nil
-	}, udf.Keyspaces("procedure"))},
+		return appended{n, uint64(udf.CallInfo(ctx).Timestamp)}, nil
+	}, udf.Keyspaces("procedure")))},
 	grants: []client.Grant{{Permission: client.PermissionExecute, Keyspace: "procedure", Function: "append-twice"}},
 	run:    runProcedure,
 	expect: expectations{
@@ -50,25 +52,38 @@ var procedureRow = &row{
 	},
 }
 
+// appended is the result of the procedure. A run at home begins one tick before its commit.
+type appended struct {
+	Number int
+	Began  uint64
+}
+
 func runProcedure(c *cell) error {
-	appendTwice := client.NewFunc[int, int]("append-twice")
+	appendTwice := client.NewFunc[int, appended]("append-twice")
 	var outcomes []error // by number
+	atHome := 0
 	call := func() error {
 		n := len(outcomes)
-		got, err := appendTwice.Call(c.ctx, c.ks.Home([]byte("a")), n)
-		if outcomes = append(outcomes, err); err == nil && got != n {
-			c.Errorf("call %d got the result of call %d", n, got)
+		got, err := appendTwice.Do(c.ctx, c.ks.Home([]byte("a")), n)
+		if outcomes = append(outcomes, err); err == nil && got.Value.Number != n {
+			c.Errorf("call %d got the result of call %d", n, got.Value.Number)
+		}
+		if err == nil && got.Value.Began+1 == uint64(got.Timestamp) {
+			atHome++
 		}
 		return err
 	}
 	require.NoError(c, call())
+	require.Equal(c, 1, atHome)
 	var caller <-chan error
 	c.event(func() { caller = c.keepDoing(call) })
 	ended := <-caller
 
 	log := c.get("a")
-	require.Equal(c, log, c.get("z"))
+	require.Equal(c, log, c.get("b"))
 	logged := strings.Fields(log)
+	odd := slices.DeleteFunc(slices.Clone(logged), func(n string) bool { return n[len(n)-1]%2 == 0 })
+	require.Equal(c, odd, strings.Fields(c.get("z")))
 	require.Len(c, slices.Compact(slices.Sorted(slices.Values(logged))), len(logged), "a call took effect twice: %s", log)
 	// The event may have taken back calls, but none that followed one that it has left.
 	mayBeLost := c.column.empties

@@ -38,6 +38,18 @@ var mutations = []mutant{
 	{name: "writes of one key share a timestamp (A5)", seeds: 10, edits: []edit{
 		{"eval_postpone.go", "\t\tb.sealed[i] = true\n", "\t\tb.sealed[i], ok = false, false\n"},
 	}},
+	{name: "a run at home ignores locks (T28)", byHand: ". TestT28RunsWaitForLocks", edits: []edit{
+		{"eval_home.go", " || h.stop(h.batch.mayScan(span)) != nil", ""},
+	}},
+	{name: "an error at home is not stored (T28)", byHand: ". TestT28BothPathsShareTheOutcome", edits: []edit{
+		{"txn_procedure.go", "req.GetProcedure() != nil || req.GetTransact().Outcome.Error != nil", "req.GetTransact().GetOutcome().GetError() != nil"},
+	}},
+	{name: "a retry at home does not wait for the delivery (T28)", byHand: ". TestT28ARetryAtHomeWaitsForTheDelivery", edits: []edit{
+		{"eval_home.go", "if call.decided {", "if true {"},
+	}},
+	{name: "the fuel of a call on a key limits a procedure (T29)", byHand: "../server TestT29AGuestThatNeedsMoreFuelRunsInTheLoop", edits: []edit{
+		{"../server/internal/procedure/home.go", " || api.CodeOf(err) == api.CodeFuelExhausted", ""},
+	}},
 	{name: "answer before the sync (I9)", seeds: 20, edits: []edit{{
 		"raft_logwriter.go",
 		"\tw.queue.Post(func() { w.sync(tasks, sync) })\n",

@@ -70,6 +70,8 @@ type Stats struct {
 	CoveredByStores   uint64 `must:"happen"` // fresh timestamps that needed no leaseholder
 	ValidAhead        uint64 `must:"happen"` // gets that were valid beyond their range's last entry
 	Procedures        uint64 `must:"happen"`
+	ProceduresAtHome  uint64 `must:"happen"`
+	ProceduresLeft    uint64 `must:"happen"`
 	AbandonedLocks    uint64 `must:"happen"` // locks that ended because their coordinator was gone
 	WatchedChanges    uint64 `must:"happen"` // changes that watchers got, and that were compared with the versions (watchers.go)
 	WatchResumes      uint64 `must:"happen"` // of these watchers, at a saved position

@@ -55,7 +55,9 @@ func (t *teller) next() {
 		t.transferByAdds()
 	case x < 42:
 		t.transferByFunction()
-	case x < 65:
+	case x < 50:
+		t.callProcedure()
+	case x < 68:
 		t.appendAndRead()
 	case x < 72:
 		t.handOver()

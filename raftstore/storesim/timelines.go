@@ -24,7 +24,11 @@ type answeredRequest struct {
 func (n *Node) do(req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
 	tl := new(timeline.Timeline)
 	tl.Start(func() time.Duration { return 0 }, 0)
-	n.Store.DoWith(req, raftstore.RequestOptions{Arrived: arrived, Timeline: tl}, func(resp *locuspb.Response) {
+	o := raftstore.RequestOptions{Arrived: arrived, Timeline: tl}
+	if call := req.GetProcedure(); call != nil {
+		o.Procedure, done = listProcedure{call}, n.storingDeparture(req, done)
+	}
+	n.Store.DoWith(req, o, func(resp *locuspb.Response) {
 		tl.Enter(timeline.Client)
 		if n.answered = append(n.answered, answeredRequest{req, tl}); len(n.answered) > keptTimelines {
 			oldest := n.answered[0]

@@ -4,11 +4,14 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/internal/sequenced"
 	"github.com/locuskv/locus/udf/internal/shape"
+	"github.com/locuskv/locus/udf/internal/timelimit"
 )
 
 // Procedure is one run of a procedure.
@@ -17,6 +20,9 @@ type Procedure struct {
 	Info     udf.Info // Key is the home, as a user key
 	Codec    udf.Codec
 	Argument []byte
+	// Sequenced says that the run holds up the sequencer of a range. It then has the limits of a call on a key, and
+	// fails with context.DeadlineExceeded if it takes longer than one may.
+	Sequenced bool
 
 	// Used counts what the run has read and written. Log holds the lines that it has logged.
 	Used Usage
@@ -24,7 +30,8 @@ type Procedure struct {
 }
 
 // Run runs the procedure once on a transaction, which must enforce the limits of transactions. It returns or wraps the
-// first error of tx. Only ctx bounds the time that the run waits, and the running time of a native procedure.
+// first error of tx. Unless Sequenced is set, only ctx bounds the time that the run waits, and the running time of a
+// native procedure.
 //
 // REQUIRES: tx holds no reservation yet. Run may wait for an instance, whose user could be waiting for that reservation.
 func (p *Procedure) Run(ctx context.Context, tx txn.Tx) (udf.Outcome, error) {
@@ -35,8 +42,17 @@ func (p *Procedure) Run(ctx context.Context, tx txn.Tx) (udf.Outcome, error) {
 	if err := ctx.Err(); err != nil {
 		return udf.Outcome{}, err
 	}
+	if p.Sequenced {
+		limited := timelimit.With(sequenced.With(ctx), time.Now().Add(callLimit))
+		defer limited.Stop()
+		ctx = limited
+	}
 	p.Log.Context = ctx
-	return f.CallProcedure(&p.Log, countingTx{tx, &p.Used}, p.Info, p.Codec, p.Argument)
+	out, err := f.CallProcedure(&p.Log, countingTx{tx, &p.Used}, p.Info, p.Codec, p.Argument)
+	if p.Sequenced && ctx.Err() != nil {
+		err = ctx.Err()
+	}
+	return out, err
 }
 
 // countingTx records the usage of a transaction.

@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/meter"
+	"github.com/locuskv/locus/udf/internal/sequenced"
 )
 
 // bound is the fuel and the time that one entry into a guest may use.
@@ -27,7 +28,7 @@ func (f *Function) bounds(ctx context.Context, as udf.Kind) bound {
 	switch {
 	case udf.IsOptimistic(ctx):
 		b = bound{o.OptimisticFuel, o.OptimisticTimeout}
-	case as == udf.KindReadWrite:
+	case as == udf.KindReadWrite, as == udf.KindProcedure && sequenced.Is(ctx):
 		b = bound{o.WriteFuel, o.WriteTimeout}
 	}
 	if own := f.entry.Limits.Fuel; own > 0 && own < uint64(b.fuel) {

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/internal/sequenced"
 )
 
 var errClosed = errors.New("the function is closed")
@@ -21,6 +22,9 @@ type pool struct {
 	// optimistic holds a token for each call in optimistic mode that uses an instance or waits for one. Such calls run for
 	// long, and the writes of a range wait for all other calls. So they take at most half of the instances, or the only one.
 	optimistic chan struct{}
+	// sequenced takes the place of slots for procedures that run in a sequencer. The holder of an ordinary slot may be
+	// waiting for that sequencer.
+	sequenced chan struct{}
 
 	// budget.mu guards these.
 	idle   []*instance
@@ -46,7 +50,10 @@ type memoryBudget struct {
 }
 
 func newPool(f *Function, budget *memoryBudget, size int) *pool {
-	return &pool{f: f, budget: budget, slots: make(chan struct{}, size), optimistic: make(chan struct{}, max(1, size/2))}
+	return &pool{
+		f: f, budget: budget, slots: make(chan struct{}, size), optimistic: make(chan struct{}, max(1, size/2)),
+		sequenced: make(chan struct{}, size),
+	}
 }
 
 // get waits for a slot, and returns an idle instance or a new one. The caller must put it back.
@@ -74,6 +81,9 @@ func (p *pool) get(ctx context.Context) (*instance, error) {
 // acquireSlot waits for a slot, and returns the channel that holds its token. A procedure keeps its instance while it waits
 // for reads, so it can also use the runtime's spare slots.
 func (p *pool) acquireSlot(ctx context.Context) (chan struct{}, error) {
+	if p.f.Kind() == udf.KindProcedure && sequenced.Is(ctx) {
+		return p.sequenced, enter(ctx, p.sequenced)
+	}
 	select {
 	case p.slots <- struct{}{}:
 		return p.slots, nil

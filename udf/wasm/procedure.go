@@ -10,6 +10,7 @@ import (
 
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/internal/sequenced"
 )
 
 // HasProcedures reports whether the module declares a procedure or has an import for one. Older nodes refuse such a module.
@@ -19,6 +20,9 @@ func (f *Function) HasProcedures() bool {
 		return module == moduleLocus && strings.HasPrefix(name, "tx_")
 	})
 }
+
+// IsInline reports that a procedure may run in the sequencer of its home range (see udf.Inline): fuel bounds every guest.
+func (f *Function) IsInline() bool { return true }
 
 // CallProcedure implements udf.ProcedureCaller. The run occupies an instance throughout, but a worker only while the guest
 // computes.
@@ -34,7 +38,7 @@ func (f *Function) CallProcedure(ctx context.Context, tx txn.Tx, info udf.Info, 
 	o := &f.runtime.options
 	p := &procedureRun{
 		tx:       udf.NewProcedureGuard(f.name, &f.entry.Capabilities, tx, uint64(o.MaxReadBytes), uint64(o.MaxWriteBytes)),
-		instance: i,
+		instance: i, sequenced: sequenced.Is(ctx),
 	}
 	out, err := i.run(ctx, env{procedure: p, info: info}, udf.KindProcedure, arg)
 	for handle := range uint32(maxOpenScans) {
@@ -51,10 +55,15 @@ type procedureRun struct {
 	tx       *udf.ProcedureGuard
 	instance *instance
 	scans    [maxOpenScans]*procedureScan
+	// sequenced: the run is in a sequencer, where its transaction never waits.
+	sequenced bool
 }
 
 // wait calls f, which may block, without the guest's worker and with the guest's clock stopped.
 func (p *procedureRun) wait(f func() error) error {
+	if p.sequenced {
+		return f()
+	}
 	i, began := p.instance, time.Now()
 	workers := i.f.runtime.procedureWorkers
 	<-workers

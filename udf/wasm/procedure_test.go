@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/memstore"
+	"github.com/locuskv/locus/udf/internal/sequenced"
 )
 
 // watchedTx reports what a procedure does with its transaction.
@@ -202,4 +203,24 @@ func BenchmarkCheckout(b *testing.B) {
 			}
 		})
 	}
+}
+
+// TestT29ASequencedRunHasTheBudgetOfACall: it also must not wait for the instances of other runs, which may be waiting for
+// its sequencer.
+func TestT29ASequencedRunHasTheBudgetOfACall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		module, inSequencer := moduleFile(t, guests+"c/checkout.wasm"), sequenced.With(ctx)
+		f := compile(t, newRuntime(t, Options{Workers: 1, MaxInstances: 1, PoolBytes: 1}), "checkout", module)
+		usual, err := checkout(ctx, f, &watchedTx{Txn: shopData().Begin(), forUpdate: func(string) error {
+			_, err := checkout(inSequencer, f, shopData().Begin(), "ann")
+			return err
+		}}, "ann")
+		require.NoError(t, err)
+
+		f = compile(t, newRuntime(t, Options{WriteFuel: int64(usual.Fuel) / 2}), "checkout", module)
+		_, err = checkout(inSequencer, f, shopData().Begin(), "ann")
+		require.ErrorAs(t, err, new(*api.FuelError))
+		_, err = checkout(ctx, f, shopData().Begin(), "ann")
+		require.NoError(t, err)
+	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/colbatch"
 	"github.com/locuskv/locus/udf/internal/meter"
+	"github.com/locuskv/locus/udf/internal/sequenced"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
 
@@ -89,7 +90,7 @@ func (r *Runtime) acquireWorker(ctx context.Context, kind udf.Kind) (release fun
 		return nil, err
 	}
 	workers := r.workers
-	if kind == udf.KindProcedure {
+	if kind == udf.KindProcedure && !sequenced.Is(ctx) {
 		workers = r.procedureWorkers
 	} else if udf.IsOptimistic(ctx) {
 		workers = r.optimisticWorkers

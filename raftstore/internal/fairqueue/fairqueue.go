@@ -66,6 +66,11 @@ func callerOf(req *locuspb.Request) (id session.ClientID) {
 	return id
 }
 
+// callOf returns the call of a function or a procedure that a request has, or nil.
+func callOf(req *locuspb.Request) *locuspb.CallRequest {
+	return cmp.Or(message.Call(req), req.GetProcedure())
+}
+
 // Queue holds the slow calls of a sequencer; T is the sequencer's handle for a call. Only Len is safe for concurrent
 // use. The caller supplies all times, from one monotonic clock.
 //
@@ -149,7 +154,7 @@ func (q *Queue[T]) Idle() bool { return len(q.functions) == 0 }
 
 // IsSlow reports whether a request is a call that has to wait in the queue.
 func (q *Queue[T]) IsSlow(req *locuspb.Request, now time.Duration) bool {
-	call := message.Call(req)
+	call := callOf(req)
 	if call == nil {
 		return false
 	}
@@ -159,7 +164,7 @@ func (q *Queue[T]) IsSlow(req *locuspb.Request, now time.Duration) bool {
 
 // Add queues a call for which IsSlow has returned true.
 func (q *Queue[T]) Add(item T, req *locuspb.Request, bytes int, now time.Duration) {
-	f := q.function(message.Call(req).Function)
+	f := q.function(callOf(req).Function)
 	invariant.Check(f != nil, "a call is queued for a function that is not tracked")
 	f.calls = append(f.calls, call[T]{item, callerOf(req), bytes, now})
 	q.bytes += bytes
@@ -230,12 +235,12 @@ func (f *functionQueue[T]) pick() int {
 // is slowed down from this call on, and was not before.
 func (q *Queue[T]) Evaluated(req *locuspb.Request, now, took time.Duration, limited bool) (slowed bool) {
 	limited = limited || took >= endlessCall
-	f := q.function(message.Call(req).GetFunction())
+	f := q.function(callOf(req).GetFunction())
 	if f == nil {
 		if took < SlowCall && !limited {
 			return false
 		}
-		f = &functionQueue[T]{name: message.Call(req).GetFunction(), callers: make(map[session.ClientID]*load), load: load{used: q.served}}
+		f = &functionQueue[T]{name: callOf(req).GetFunction(), callers: make(map[session.ClientID]*load), load: load{used: q.served}}
 		q.functions = append(q.functions, f)
 	}
 	l, before := f.caller(callerOf(req), now, took), f.slowed

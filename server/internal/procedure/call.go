@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/redact"
+	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host"
 )
@@ -42,8 +43,11 @@ type call struct {
 	gone     <-chan struct{} // closed when the caller has disconnected, or the node stops
 	deadline time.Time
 	memory   account
+	habit    *habit // nil unless the call may run at home
+	// asked is set if the home has just found that the call has no outcome.
+	asked bool
 
-	runs uint32
+	runs uint32 // in the transaction loop
 	// last is the latest run, with its usage and its result; nil before the first.
 	last   *host.Procedure
 	usage  functions.Usage
@@ -70,8 +74,6 @@ type call struct {
 // TestAProcedureIsAnsweredAboveItsReads.
 func (c *call) execute(ctx context.Context) *locuspb.Response {
 	defer c.memory.release()
-	timeout := kvclient.TimeoutOf(min(c.req.TimeoutMs, maxDuration.Milliseconds()))
-	c.deadline = time.Now().Add(timeout - min(timeout/4, answerTime))
 	if resp := c.earlierOutcome(ctx); resp != nil {
 		return resp
 	}
@@ -90,17 +92,28 @@ func (c *call) execute(ctx context.Context) *locuspb.Response {
 			Reason: fmt.Sprintf("procedure %q did not finish: %s", c.req.GetProcedure().Function, strings.TrimPrefix(err.Error(), "locus: ")),
 		})
 	}
-	if err := api.FromProto(c.answer.Error); c.committed(c.answer) || isRejection(c.answer) {
-		c.usage.Discarded, c.usage.Err = false, err
+	c.conclude(c.answer)
+	return c.answer
+}
+
+// deadlineOf returns the time by which a request that has just arrived must have its outcome.
+func deadlineOf(req *locuspb.Request) time.Time {
+	timeout := kvclient.TimeoutOf(min(req.TimeoutMs, maxDuration.Milliseconds()))
+	return time.Now().Add(timeout - min(timeout/4, answerTime))
+}
+
+// conclude accounts for the last run, which counts as the call if the caller gets its outcome.
+func (c *call) conclude(answer *locuspb.Response) {
+	if c.committed(answer) || isRejection(answer) {
+		c.usage.Discarded, c.usage.Err = false, api.FromProto(answer.Error)
 	}
 	c.account()
-	return c.answer
 }
 
 // earlierOutcome returns the response to a retry that needs no run, or nil. It asks the home by committing a RetryError,
 // which a session never stores.
 func (c *call) earlierOutcome(ctx context.Context) *locuspb.Response {
-	if !c.req.Session.Retry {
+	if !c.req.Session.Retry || c.asked {
 		return nil
 	}
 	none := api.ToProto(&api.RetryError{Reason: "the call has no outcome yet"})
@@ -141,25 +154,37 @@ func (c *call) transact(ctx context.Context) error {
 	return err
 }
 
-// run runs the function once. It gets copies of its inputs, because a native function may modify them.
+// run runs the function once in the transaction loop.
 func (c *call) run(ctx context.Context, tx *client.Tx, home []byte) error {
-	c.account()
 	c.memory.release()
 	timeline.From(ctx).Enter(timeline.Function)
-	q := c.req.GetProcedure()
-	info := udf.Info{Key: bytes.Clone(home), Timestamp: udf.Timestamp(c.r.Local.Clock())}
-	copy(info.ID[:16], c.req.Session.Id)
-	binary.BigEndian.PutUint64(info.ID[16:], c.req.Session.Number)
-	c.last = &host.Procedure{Function: c.function, Info: info, Codec: udf.Codec(q.Codec), Argument: bytes.Clone(q.Argument)}
-	began := time.Now()
-	out, err := c.last.Run(ctx, meteredTx{tx.Portable(), &c.memory})
-	fuel.Charge(ctx, out.Fuel)
-	c.usage = functions.Usage{RangeID: ids.RangeID(c.req.RangeId), Discarded: true, Fuel: out.Fuel, Time: time.Since(began)}
-	c.result, _ = redact.Outcome(q, &locuspb.CallResponse{Result: out.Result, Fuel: out.Fuel, Version: q.Version, Conflicts: c.runs}, nil)
+	c.prepare(home, udf.Timestamp(c.r.Local.Clock()))
+	err := c.runOn(ctx, meteredTx{tx.Portable(), &c.memory})
 	c.runs++
 	if err != nil && ctx.Err() != nil {
 		return ctx.Err() // the interruption may have caused the error (rule T25)
 	}
+	return err
+}
+
+// prepare discards the last run, and makes the next. That gets copies of its inputs, because a native function may
+// modify them.
+func (c *call) prepare(home []byte, now udf.Timestamp) {
+	c.account()
+	q := c.req.GetProcedure()
+	info := udf.Info{Key: bytes.Clone(home), Timestamp: now}
+	copy(info.ID[:16], c.req.Session.Id)
+	binary.BigEndian.PutUint64(info.ID[16:], c.req.Session.Number)
+	c.last = &host.Procedure{Function: c.function, Info: info, Codec: udf.Codec(q.Codec), Argument: bytes.Clone(q.Argument)}
+}
+
+// runOn executes the prepared run, and notes its usage and its result.
+func (c *call) runOn(ctx context.Context, tx txn.Tx) error {
+	q, began := c.req.GetProcedure(), time.Now()
+	out, err := c.last.Run(ctx, tx)
+	fuel.Charge(ctx, out.Fuel)
+	c.usage = functions.Usage{RangeID: ids.RangeID(c.req.RangeId), Discarded: true, Fuel: out.Fuel, Time: time.Since(began)}
+	c.result, _ = redact.Outcome(q, &locuspb.CallResponse{Result: out.Result, Fuel: out.Fuel, Version: q.Version, Conflicts: c.runs}, nil)
 	return err
 }
 

@@ -3,6 +3,7 @@ package procedure
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sync/semaphore"
 
@@ -10,8 +11,11 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/onnode"
+	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/load"
+	"github.com/locuskv/locus/server/internal/naming"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -26,6 +30,11 @@ type Client interface {
 	Close()
 }
 
+// Store is the part of *raftstore.Store that runs procedures at home.
+type Store interface {
+	DoWith(req *locuspb.Request, o raftstore.RequestOptions, done func(*locuspb.Response))
+}
+
 // Config holds the dependencies of a Runner.
 type Config struct {
 	Client Client // the runner closes it
@@ -36,6 +45,10 @@ type Config struct {
 	Commit    func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response))
 	Layout    kvclient.LayoutFunc
 	Functions *functions.Manager
+	// Store, Names and Loads are for runs at home, which do not pass through the dispatcher again.
+	Store Store
+	Names naming.Guard
+	Loads *load.Tracker
 	// Bytes bounds the memory of all calls. A quarter is for their stacks and arguments, and the rest for their reads
 	// and writes, so that calls that wait for a key cannot starve the one that has reserved it.
 	Bytes int64
@@ -46,6 +59,8 @@ type Runner struct {
 	Config
 	calls, data *semaphore.Weighted
 	running     sync.WaitGroup
+	habits      habits
+	stats       struct{ atHome, left, inLoop atomic.Uint64 }
 	mu          struct {
 		sync.Mutex
 		cancels map[*call]context.CancelFunc // nil once the runner is closed
@@ -64,21 +79,31 @@ func (r *Runner) Start(ctx context.Context, req *locuspb.Request, f functions.Fu
 	if err := r.CheckHome(req); err != nil {
 		return err
 	}
+	c := &call{r: r, req: req, function: f.Runnable, deadline: deadlineOf(req), memory: account{pool: r.data, limit: r.Bytes * 3 / 4}}
+	if !c.triesHome() {
+		return r.startLoop(ctx, c, done)
+	}
+	c.startAtHome(ctx, done)
+	return nil
+}
+
+// startLoop is Start for a call that runs in the transaction loop.
+func (r *Runner) startLoop(ctx context.Context, c *call, done func(*locuspb.Response)) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.mu.cancels == nil {
 		return errStopping
 	}
-	size := min(callBytes+int64(len(req.GetProcedure().Argument)), r.Bytes/4)
+	size := min(callBytes+int64(len(c.req.GetProcedure().Argument)), r.Bytes/4)
 	if !r.calls.TryAcquire(size) {
 		return errNoMemory
 	}
-	if isReadOnly(f.Runnable) {
+	if isReadOnly(c.function) {
 		ctx = onnode.WithReadOnly(ctx)
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	c := &call{r: r, req: req, function: f.Runnable, gone: ctx.Done(), memory: account{pool: r.data, limit: r.Bytes * 3 / 4}}
-	r.mu.cancels[c] = cancel
+	c.gone, r.mu.cancels[c] = ctx.Done(), cancel
+	r.stats.inLoop.Add(1)
 	r.running.Go(func() {
 		resp := c.execute(ctx)
 		cancel()
@@ -105,7 +130,7 @@ func isReadOnly(f udf.Runnable) bool {
 	return true
 }
 
-// Close cancels all calls, and waits for them.
+// Close cancels all calls in the transaction loop, and waits for them. Those in a sequencer end with the store.
 func (r *Runner) Close() {
 	r.mu.Lock()
 	for _, cancel := range r.mu.cancels {
