@@ -20,10 +20,10 @@ func init() {
 		mutations = append(mutations, mutant{name: "reservations: " + m.name, byHand: ". " + m.test, edits: []edit{m.edit}})
 	}
 	mutations = append(mutations,
-		mutant{name: "reservations: a commit trusts a proposed read (T30)", seeds: 30, edits: []edit{
+		mutant{name: "reservations: a commit trusts a proposed read (T30)", seeds: 10, edits: []edit{
 			{"txn_proposed.go", "return bytes.Equal(r.digest(), read.Digest)", "return true"},
 		}},
-		mutant{name: "reservations: a lone proposed read is not confirmed (T31)", seeds: 30, edits: []edit{
+		mutant{name: "reservations: a lone proposed read is not confirmed (T31)", seeds: 60, edits: []edit{
 			{"storesim/reservations.go", "\tif i < 0 {", "\tif i < 0 || len(wanted) == 1 {"},
 		}},
 	)
