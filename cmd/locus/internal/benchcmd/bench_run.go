@@ -29,7 +29,7 @@ func benchRun(env *cli.Env) *cobra.Command {
 		Use: "run --workload NAME", Short: "Put a cluster under load, and measure rates and latencies",
 		Long: `Put a cluster under load, and measure rates and latencies. "bench load" must have written the keys.
 
-Workloads: put and get (one kind of operation, keys chosen uniformly), mix (95% get, 5% put), counter (all clients
+Workloads: put, get and scan (of 20 records; keys are chosen uniformly), mix (95% get, 5% put), counter (all clients
 increment one key: a function on Locus, compare and swap on etcd), transfer (a transaction reads two keys and writes both;
 with an even number of ranges the keys are in different ranges), and YCSB's core workloads ycsb-a to ycsb-f.
 
