@@ -36,7 +36,7 @@ type Options struct {
 	Binary string // the locus to run
 	Parent string // where the temporary directory is made; empty: the system's place
 	// Operations is the number of operations of a column. The column with one client has a fiftieth of it, and those
-	// with large values a quarter.
+	// with large values or transfers a quarter.
 	Operations int
 	// Keys is the number of keys in each keyspace.
 	Keys int
@@ -73,6 +73,8 @@ type column struct {
 	gets    int // in percent; the rest are puts
 	share   int // the column has one in so many of Options.Operations
 	bulk    int // if not 0, a bulk writer takes the place of the clients, and writes values of this size
+	// transfers: each operation is a transaction that exchanges the values of two keys.
+	transfers bool
 }
 
 var columns = []column{
@@ -81,6 +83,7 @@ var columns = []column{
 	{name: "put, 1 range, 256 clients", ranges: 1, clients: 256, share: 1},
 	{name: "put, 1 range, 1 client", ranges: 1, clients: 1, share: 50},
 	{name: "95% get, 12 ranges, 64 clients", ranges: 12, clients: 64, gets: 95, share: 1},
+	{name: "transfer, 64 ranges, 256 clients", ranges: 64, clients: 256, transfers: true, share: 4},
 	{name: "bulk, 64 ranges", ranges: 64, bulk: valueSize, share: 1},
 	{name: "bulk, 1 range", ranges: 1, bulk: valueSize, share: 1},
 	{name: "bulk 1 kB, 64 ranges", ranges: 64, bulk: 1000, share: 4},
@@ -140,14 +143,14 @@ func (k column) count(ctx context.Context, o Options, on []*cluster.Node, db *cl
 	if k.bulk != 0 {
 		work = k.writeBulk
 	}
-	if err := work(ctx, ks, operations/warmUp, o.Keys); err != nil {
+	if err := work(ctx, db, ks, operations/warmUp, o.Keys); err != nil {
 		return nil, err
 	}
 	_, before, err := countersAtRest(ctx, on)
 	if err != nil {
 		return nil, err
 	}
-	if err := work(ctx, ks, operations, o.Keys); err != nil {
+	if err := work(ctx, db, ks, operations, o.Keys); err != nil {
 		return nil, err
 	}
 	after, _, err := countersAtRest(ctx, on)
@@ -163,8 +166,8 @@ func (k column) count(ctx context.Context, o Options, on []*cluster.Node, db *cl
 
 // work does a number of operations on random keys. Each client begins the next one when the last one has ended. It
 // returns the first error: a repeated operation would be counted twice.
-func (k column) work(ctx context.Context, ks *client.Keyspace, operations, keys int) error {
-	target := locusload.NewTarget(ks)
+func (k column) work(ctx context.Context, db *client.DB, ks *client.Keyspace, operations, keys int) error {
+	target := locusload.NewTransactor(db, ks)
 	var begun atomic.Int64
 	return parallel.Loop(ctx, k.clients, func(i int) parallel.Step {
 		rng, values := rand.New(rand.NewPCG(1, uint64(i))), load.NewValues(uint64(i), valueSize)
@@ -173,7 +176,12 @@ func (k column) work(ctx context.Context, ks *client.Keyspace, operations, keys 
 			if begun.Add(1) > int64(operations) {
 				return false, nil
 			}
-			key = load.AppendKey(key[:0], rng.Uint64N(uint64(keys)))
+			n := rng.Uint64N(uint64(keys))
+			key = load.AppendKey(key[:0], n)
+			if k.transfers {
+				other := (n + 1 + rng.Uint64N(uint64(max(1, keys-1)))) % uint64(keys)
+				return true, target.Transfer(ctx, key, load.AppendKey(nil, other))
+			}
 			if rng.IntN(100) < k.gets {
 				_, _, err := target.Get(ctx, key)
 				return true, err
@@ -185,7 +193,7 @@ func (k column) work(ctx context.Context, ks *client.Keyspace, operations, keys 
 
 // writeBulk writes records with a bulk writer, in random key order. It cycles through the keys, because the writer
 // would combine writes to one key that are close together.
-func (k column) writeBulk(ctx context.Context, ks *client.Keyspace, operations, keys int) error {
+func (k column) writeBulk(ctx context.Context, _ *client.DB, ks *client.Keyspace, operations, keys int) error {
 	w := ks.BulkWriter(ctx, client.BulkOptions{})
 	order, values := rand.New(rand.NewPCG(1, 0)).Perm(keys), load.NewValues(0, k.bulk)
 	var key []byte
