@@ -1,8 +1,6 @@
 package server
 
 import (
-	"context"
-
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/message"
@@ -29,19 +27,11 @@ func (n *Node) carry(req *locuspb.Request, done func(*locuspb.Response)) {
 		done(kvclient.ErrorResponse(errStarting))
 		return
 	}
-	go func() {
-		if resp := n.answerForLost(req); resp != nil {
-			done(resp)
-			return
-		}
-		ctx, cancel := context.WithTimeout(n.background, kvclient.WriteTimeout)
-		defer cancel()
-		resp, err := n.system.Do(ctx, message.RoutingKey(req), req)
-		if err != nil {
-			resp = kvclient.ErrorResponse(err)
-		}
+	if resp := n.answerForLost(req); resp != nil {
 		done(resp)
-	}()
+		return
+	}
+	n.system.Carry(req, done)
 }
 
 // answerForLost answers in the place of a range that is lost for good, so that transactions with it end in the other ranges (rule

@@ -5,8 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
@@ -198,6 +196,6 @@ func (p *peer) sendFrame(stream frameSender, envelopes []*locuspb.RaftEnvelope) 
 	}
 	p.t.count.frames.Add(1)
 	p.t.count.sent.Add(uint64(len(envelopes)))
-	p.t.count.bytes.Add(uint64(proto.Size(frame)))
+	p.t.count.bytes.Add(uint64(frame.SizeVT()))
 	return nil
 }

@@ -245,7 +245,7 @@ func weightOf(req *locuspb.Request) int64 {
 }
 
 // requestSize estimates the size of a request in bytes. The kinds that arrive by the hundred thousand a second are
-// added up by hand, which costs a tenth of what proto.Size costs.
+// added up by hand, which is cheaper.
 func requestSize(req *locuspb.Request) int {
 	switch op := req.Op.(type) {
 	case *locuspb.Request_Get:
@@ -266,7 +266,7 @@ func requestSize(req *locuspb.Request) int {
 			return n
 		}
 	}
-	return proto.Size(req)
+	return req.SizeVT()
 }
 
 // checkSize refuses a request that is too large to be sent on to another node.
@@ -302,7 +302,7 @@ func responseSize(resp *locuspb.Response) int {
 			return responseOverhead + resp.GetWrite().SizeVT()
 		}
 	}
-	return proto.Size(resp)
+	return resp.SizeVT()
 }
 
 // answer queues an answer, which occupies its slot and its weight until it is sent.

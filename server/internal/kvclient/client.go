@@ -54,9 +54,52 @@ func (s *Client) Wait() { s.batcher.wait() }
 // Do sends a request to the leaseholder of the range that holds key. It repeats the request after routing errors and
 // others that a retry may fix, until ctx ends. It sets the range and its epoch in the request.
 func (s *Client) Do(ctx context.Context, key []byte, req *locuspb.Request) (*locuspb.Response, error) {
+	resp, err := s.attempt(ctx, key, 0, req)
+	return s.repeat(ctx, key, req, resp, err)
+}
+
+// Carry is Do for a caller that must not wait. It calls done once, with the response or an error, and gives up after
+// WriteTimeout. A request about a lock needs no goroutine unless its first attempt fails.
+func (s *Client) Carry(req *locuspb.Request, done func(*locuspb.Response)) {
+	key := message.RoutingKey(req)
+	await := func(do func(context.Context) (*locuspb.Response, error)) {
+		ctx, cancel := context.WithTimeout(s.batcher.life, WriteTimeout)
+		defer cancel()
+		resp, err := do(ctx)
+		if err != nil {
+			resp = ErrorResponse(err)
+		}
+		done(resp)
+	}
+	p, ok := s.cmap.Locate(key)
+	if !ok || p.Route.Leaseholder == 0 || !aboutLock(req) {
+		go await(func(ctx context.Context) (*locuspb.Response, error) { return s.Do(ctx, key, req) })
+		return
+	}
+	s.batcher.send(p.Route.Leaseholder, addressed(req, p.Route), func(resp *locuspb.Response) {
+		if resp.Error == nil {
+			done(resp)
+			return
+		}
+		go await(func(ctx context.Context) (*locuspb.Response, error) { return s.repeat(ctx, key, req, resp, nil) })
+	})
+}
+
+// aboutLock reports whether a request is part of the protocol of transactions.
+func aboutLock(req *locuspb.Request) bool {
+	return req.GetLock() != nil || req.GetAdvance() != nil || req.GetUnlock() != nil || req.GetSettle().GetDeadline() != 0
+}
+
+// addressed returns a copy of a request about a lock, for the range of a route.
+func addressed(req *locuspb.Request, to api.Route) *locuspb.Request {
+	d := to.Descriptor
+	return &locuspb.Request{RangeId: uint64(d.ID), BoundsEpoch: d.Epoch.Bounds, Traceparent: req.Traceparent, Op: req.Op}
+}
+
+// repeat continues Do after the first attempt, whose outcome is resp or err.
+func (s *Client) repeat(ctx context.Context, key []byte, req *locuspb.Request, resp *locuspb.Response, err error) (*locuspb.Response, error) {
 	backoff := NewBackoff()
-	for attempt := 0; ; attempt++ {
-		resp, err := s.attempt(ctx, key, attempt, req)
+	for attempt := 1; ; attempt++ {
 		if err == nil && resp.Error != nil {
 			err = api.FromProto(resp.Error)
 			s.cmap.Learn(clustermap.ErrorRoutes(err))
@@ -75,15 +118,15 @@ func (s *Client) Do(ctx context.Context, key []byte, req *locuspb.Request) (*loc
 			// Commands carry a session, but it is unknown here whether this one took effect.
 			return nil, &api.AmbiguousError{Cause: errors.Join(ended, err)}
 		}
+		resp, err = s.attempt(ctx, key, attempt, req)
 	}
 }
 
 // attempt sends the request once.
 func (s *Client) attempt(ctx context.Context, key []byte, attempt int, req *locuspb.Request) (*locuspb.Response, error) {
-	aboutLock := req.GetLock() != nil || req.GetAdvance() != nil || req.GetUnlock() != nil || req.GetSettle().GetDeadline() != 0
 	p, ok := s.cmap.Locate(key) // usually right, and quicker than a search of the replicas
 	route := p.Route
-	if !aboutLock || attempt > 0 || !ok {
+	if !aboutLock(req) || attempt > 0 || !ok {
 		route, ok = s.route(key)
 	}
 	if !ok {
@@ -96,10 +139,10 @@ func (s *Client) attempt(ctx context.Context, key []byte, attempt int, req *locu
 		}
 		to = voters[attempt/2%len(voters)].Store
 	}
-	req.RangeId, req.BoundsEpoch = uint64(route.Descriptor.ID), route.Descriptor.Epoch.Bounds
-	if aboutLock {
-		return s.batcher.do(ctx, to, &locuspb.Request{RangeId: req.RangeId, BoundsEpoch: req.BoundsEpoch, Traceparent: req.Traceparent, Op: req.Op})
+	if aboutLock(req) {
+		return s.batcher.do(ctx, to, addressed(req, route))
 	}
+	req.RangeId, req.BoundsEpoch = uint64(route.Descriptor.ID), route.Descriptor.Epoch.Bounds
 	responses, err := s.peers.Do(ctx, to, []*locuspb.Request{proto.CloneOf(req)})
 	if err != nil {
 		return nil, err

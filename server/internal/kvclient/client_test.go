@@ -3,11 +3,15 @@ package kvclient
 import (
 	"context"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
 )
@@ -26,4 +30,49 @@ func TestOwnReadsAreNeverAmbiguous(t *testing.T) {
 	require.Equal(t, api.CodeUnavailable, api.CodeOf(err))
 	_, err = s.Do(ctx, []byte("k"), &locuspb.Request{Op: &locuspb.Request_Write{Write: &locuspb.WriteRequest{}}})
 	require.Equal(t, api.CodeAmbiguous, api.CodeOf(err))
+}
+
+// scriptedNode answers each request with the next of its responses, or not at all if that is nil.
+type scriptedNode struct {
+	LocalNode
+	responses chan *locuspb.Response
+}
+
+func (n scriptedNode) Do(_ context.Context, _ *locuspb.Request, done func(*locuspb.Response)) {
+	if resp := <-n.responses; resp != nil {
+		done(resp)
+	}
+}
+
+// Carry answers once. It repeats a request about a lock as Do does.
+func TestCarry(t *testing.T) {
+	ok := &locuspb.Response{Timestamp: 7}
+	conflict := ErrorResponse(&api.ConflictError{Key: []byte("k")})
+	for name, script := range map[string][]*locuspb.Response{
+		"answered":    {ok},
+		"refused":     {conflict},
+		"misdirected": {ErrorResponse(&api.NotLeaseholderError{Range: 1}), ok},
+		"unanswered":  {nil, nil, ok},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				node := scriptedNode{responses: make(chan *locuspb.Response, len(script))}
+				for _, resp := range script {
+					node.responses <- resp
+				}
+				p := &Peers{Self: 1, Clock: hlc.NewClock(time.Now, 0), Map: &clustermap.Map{}, Local: node}
+				replicas := []topology.Replica{{ID: 1, Store: 1, Role: topology.Voter}}
+				p.Map.Learn([]api.Route{{Leaseholder: 1, Descriptor: &topology.Descriptor{ID: 1, Replicas: replicas}}})
+				answers := make(chan *locuspb.Response, 2)
+				req := &locuspb.Request{Op: &locuspb.Request_Lock{Lock: &locuspb.LockRequest{Key: []byte("k")}}}
+				New(t.Context(), p, noRanges{}, func() {}).Carry(req, func(resp *locuspb.Response) { answers <- resp })
+				time.Sleep(2 * WriteTimeout)
+				require.Len(t, answers, 1)
+				require.Empty(t, node.responses)
+				got, want := <-answers, script[len(script)-1]
+				require.Equal(t, want.Timestamp, got.Timestamp)
+				require.Equal(t, want.GetError().GetCode(), got.GetError().GetCode())
+			})
+		})
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -49,7 +50,7 @@ type txnStream struct {
 	wake    chan struct{}
 	unsent  []*locuspb.Request
 	last    uint64 // id of the last request
-	waiting map[uint64]chan<- *locuspb.Response
+	waiting map[uint64]*call
 }
 
 // wait returns when life has ended, and all streams with it.
@@ -63,70 +64,93 @@ func (c *txnBatcher) wait() {
 	}
 }
 
-// do takes ownership of a request, sends it, and returns the response, or an *api.RetryError if none arrives.
+// call is a request that waits for its answer.
+type call struct {
+	done     func(*locuspb.Response)
+	answered atomic.Bool
+	patience *time.Timer
+}
+
+// answer ends the call, unless it has ended.
+func (k *call) answer(resp *locuspb.Response) {
+	k.patience.Stop()
+	if k.answered.CompareAndSwap(false, true) {
+		k.done(resp)
+	}
+}
+
+// send takes ownership of a request and sends it. It calls done once, on any goroutine, with the response, or with an
+// *api.RetryError if none arrives. Neither send nor done may wait.
+func (c *txnBatcher) send(to ids.StoreID, req *locuspb.Request, done func(*locuspb.Response)) {
+	id, k := streamID{to, req.GetLock() != nil}, &call{done: done}
+	k.patience = time.AfterFunc(txnTimeout, func() {
+		if k.answered.CompareAndSwap(false, true) {
+			c.forget(id, req, k)
+			done(ErrorResponse(&api.RetryError{Reason: fmt.Sprintf("store %s has not answered within %s", to, txnTimeout)}))
+		}
+	})
+	if to == c.peers.Self {
+		c.peers.Local.Do(c.life, req, k.answer)
+	} else if err := c.queue(id, req, k); err != nil {
+		k.answer(ErrorResponse(err))
+	}
+}
+
+// do is send for a caller that waits. It returns an error only if ctx ends.
 func (c *txnBatcher) do(ctx context.Context, to ids.StoreID, req *locuspb.Request) (*locuspb.Response, error) {
 	answer := make(chan *locuspb.Response, 1)
-	if to == c.peers.Self {
-		c.peers.Local.Do(ctx, req, func(resp *locuspb.Response) { answer <- resp })
-	} else {
-		forget, err := c.queue(streamID{to, req.GetLock() != nil}, req, answer)
-		if err != nil {
-			return nil, err
-		}
-		defer forget()
-	}
-	patience := time.NewTimer(txnTimeout)
-	defer patience.Stop()
+	c.send(to, req, func(resp *locuspb.Response) { answer <- resp })
 	select {
 	case resp := <-answer:
 		return resp, nil
-	case <-patience.C:
-		return nil, &api.RetryError{Reason: fmt.Sprintf("store %s has not answered within %s", to, txnTimeout)}
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// queue adds a request to a stream, which it opens if necessary. The caller must call forget in the end.
-func (c *txnBatcher) queue(id streamID, req *locuspb.Request, answer chan<- *locuspb.Response) (forget func(), err error) {
+// queue adds a request to a stream, which it opens if necessary.
+func (c *txnBatcher) queue(id streamID, req *locuspb.Request, k *call) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l := c.streams[id]
 	if l == nil {
 		if c.life.Err() != nil {
-			return nil, &api.RetryError{Reason: "the node is stopping"}
+			return &api.RetryError{Reason: "the node is stopping"}
 		}
-		l = &txnStream{wake: make(chan struct{}, 1), waiting: make(map[uint64]chan<- *locuspb.Response)}
+		l = &txnStream{wake: make(chan struct{}, 1), waiting: make(map[uint64]*call)}
 		c.streams[id] = l
 		c.running.Go(func() { c.run(id, l) })
 	}
 	if len(l.unsent) >= maxUnsent {
-		return nil, &api.OverloadedError{What: "the connection to store " + id.store.String()}
+		return &api.OverloadedError{What: "the connection to store " + id.store.String()}
 	}
 	l.last++
-	number := l.last
-	req.Id, l.unsent, l.waiting[number] = number, append(l.unsent, req), answer
+	req.Id, l.unsent, l.waiting[l.last] = l.last, append(l.unsent, req), k
 	select {
 	case l.wake <- struct{}{}:
 	default:
 	}
-	return func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		delete(l.waiting, number)
-	}, nil
+	return nil
+}
+
+// forget abandons a request. If it is still queued, it is not sent.
+func (c *txnBatcher) forget(id streamID, req *locuspb.Request, k *call) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if l := c.streams[id]; l != nil && l.waiting[req.Id] == k {
+		delete(l.waiting, req.Id)
+	}
 }
 
 // run runs a stream until it breaks or the node stops, and then fails what has not been answered.
 func (c *txnBatcher) run(id streamID, l *txnStream) {
 	err := c.stream(id.store, l)
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	delete(c.streams, id)
-	for _, answer := range l.waiting {
-		answer <- ErrorResponse(&api.RetryError{Reason: fmt.Sprintf("the stream to store %s has ended: %v", id.store, err)})
+	c.mu.Unlock() // nobody else can reach the stream any more
+	for _, k := range l.waiting {
+		k.answer(ErrorResponse(&api.RetryError{Reason: fmt.Sprintf("the stream to store %s has ended: %v", id.store, err)}))
 	}
-	clear(l.waiting)
 }
 
 type batchClient = grpc.BidiStreamingClient[locuspb.BatchRequest, locuspb.BatchResponse]
@@ -184,13 +208,14 @@ func (c *txnBatcher) receive(stream batchClient, l *txnStream) error {
 			return err
 		}
 		_ = c.peers.Clock.Update(hlc.Timestamp(frame.Clock)) // one that is too far ahead is ignored, and the answers are still used
-		c.mu.Lock()
 		for _, resp := range frame.Responses {
-			if answer := l.waiting[resp.Id]; answer != nil {
-				delete(l.waiting, resp.Id)
-				answer <- resp
+			c.mu.Lock()
+			k := l.waiting[resp.Id]
+			delete(l.waiting, resp.Id)
+			c.mu.Unlock()
+			if k != nil {
+				k.answer(resp)
 			}
 		}
-		c.mu.Unlock()
 	}
 }

@@ -154,18 +154,17 @@ func TestCourierWithSilentStore(t *testing.T) {
 
 // A stream that takes no more frames has a bounded queue, and what its senders have given up is never sent.
 func TestCourierQueueIsBounded(t *testing.T) {
-	id, l := streamID{store: 2}, &txnStream{waiting: make(map[uint64]chan<- *locuspb.Response)}
+	id, l := streamID{store: 2}, &txnStream{waiting: make(map[uint64]*call)}
 	c := &txnBatcher{streams: map[streamID]*txnStream{id: l}}
 	large := &locuspb.Request_Lock{Lock: &locuspb.LockRequest{Key: make([]byte, maxFrameBytes)}}
 	for i := range maxUnsent {
-		forget, err := c.queue(id, &locuspb.Request{Op: large}, make(chan *locuspb.Response, 1))
-		require.NoError(t, err)
+		req, k := &locuspb.Request{Op: large}, &call{}
+		require.NoError(t, c.queue(id, req, k))
 		if i != 5 && i != 7 {
-			forget()
+			c.forget(id, req, k)
 		}
 	}
-	_, err := c.queue(id, &locuspb.Request{}, nil)
-	require.ErrorAs(t, err, new(*api.OverloadedError))
+	require.ErrorAs(t, c.queue(id, &locuspb.Request{}, nil), new(*api.OverloadedError))
 	require.Len(t, c.take(l), 1)
 	require.Len(t, c.take(l), 1)
 	require.Empty(t, c.take(l))
