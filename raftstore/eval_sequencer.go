@@ -194,6 +194,8 @@ type sequencer struct {
 	timer Timer
 	// alarm is the time at which the timer schedules the next round of slow calls, or the next step of a job.
 	alarm time.Duration
+	// pacedUntil is the time of Options.Stopwatch at which the timer ends a gap between entries (eval_pacing.go).
+	pacedUntil time.Duration
 }
 
 func newSequencer(r *Replica) *sequencer {
@@ -419,13 +421,13 @@ func (q *sequencer) worthAnEntryLocked() bool {
 	if q.mu.bytes >= q.r.store.opts.MaxEntryBytes || q.reserved.Waiters() > 0 {
 		return true
 	}
-	n := 0
+	n, last := 0, time.Duration(0)
 	for _, f := range q.mu.inflight {
 		if f.entry != nil && !f.postponed {
-			n += len(f.answers)
+			n, last = n+len(f.answers), f.proposed
 		}
 	}
-	return len(q.mu.waiting) >= n
+	return n == 0 || len(q.mu.waiting) >= n && !q.pacedLocked(last)
 }
 
 // putBack returns commands that did not fit into an entry to the head of the queue.

@@ -42,11 +42,13 @@ type logWriter struct {
 	writing func() // write, as a value that is allocated once
 	// began is Options.Stopwatch at the beginning of the frame that is being written.
 	began time.Duration
+	gap   entryGap
 
 	mu struct {
 		sync.Mutex
 		pending   []*appendTask
 		scheduled bool
+		since     time.Duration // Options.Stopwatch when the first pending task came
 	}
 }
 
@@ -58,7 +60,9 @@ func newLogWriter(s *Store) *logWriter {
 
 func (w *logWriter) append(t *appendTask) {
 	w.mu.Lock()
-	w.mu.pending = append(w.mu.pending, t)
+	if w.mu.pending = append(w.mu.pending, t); len(w.mu.pending) == 1 {
+		w.mu.since = w.s.opts.Stopwatch()
+	}
 	if !w.mu.scheduled {
 		w.mu.scheduled = true
 		w.queue.Post(w.writing)
@@ -70,13 +74,13 @@ func (w *logWriter) append(t *appendTask) {
 func (w *logWriter) write() {
 	w.mu.Lock()
 	invariant.Check(w.mu.scheduled && len(w.mu.pending) > 0, "two frames of the log are written at a time (I9)")
-	tasks := w.mu.pending
+	tasks, since := w.mu.pending, w.mu.since
 	w.mu.pending = nil
 	w.mu.Unlock()
 	if w.s.stopped() {
 		return
 	}
-	var b raftlog.Batch
+	b := raftlog.Batch{Groups: make([]raftlog.Write, 0, len(tasks))}
 	sync := false
 	for _, t := range tasks {
 		if t.r != nil {
@@ -92,12 +96,12 @@ func (w *logWriter) write() {
 		return
 	}
 	w.s.metrics.append(len(tasks))
-	w.queue.Post(func() { w.sync(tasks, sync) })
+	w.queue.Post(func() { w.sync(tasks, since, sync) })
 }
 
 // sync makes the frame durable and delivers the responses of its tasks. Crash: a frame that is not synced may be lost
 // as a whole. No other replica and no client has been told of it.
-func (w *logWriter) sync(tasks []*appendTask, needed bool) {
+func (w *logWriter) sync(tasks []*appendTask, since time.Duration, needed bool) {
 	if w.s.stopped() {
 		return
 	}
@@ -106,7 +110,9 @@ func (w *logWriter) sync(tasks []*appendTask, needed bool) {
 			w.s.fatal(err)
 			return
 		}
-		w.s.metrics.appending.Observe(w.s.opts.Stopwatch() - w.began)
+		now := w.s.opts.Stopwatch()
+		w.s.metrics.appending.Observe(now - w.began)
+		w.gap.observe(len(tasks), now-since)
 	}
 	for _, t := range tasks {
 		invariant.Check(needed || t.durable == nil && len(t.responses) == 0,

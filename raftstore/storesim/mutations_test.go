@@ -52,8 +52,8 @@ var mutations = []mutant{
 	}},
 	{name: "answer before the sync (I9)", seeds: 20, edits: []edit{{
 		"raft_logwriter.go",
-		"\tw.queue.Post(func() { w.sync(tasks, sync) })\n",
-		"\tfor _, t := range tasks {\n\t\tif t.r != nil {\n\t\t\tt.r.deliver(t.responses, false)\n\t\t\tt.responses = nil\n\t\t}\n\t}\n\tw.queue.Post(func() { w.sync(tasks, sync) })\n",
+		"\tw.queue.Post(func() { w.sync(tasks, since, sync) })\n",
+		"\tfor _, t := range tasks {\n\t\tif t.r != nil {\n\t\t\tt.r.deliver(t.responses, false)\n\t\t\tt.responses = nil\n\t\t}\n\t}\n\tw.queue.Post(func() { w.sync(tasks, since, sync) })\n",
 	}}},
 	// None of the three has an effect alone. A range that is frozen for a split, or that has any change of its
 	// descriptor under way, evaluates nothing until that is applied, so no entry is too late for its bounds. An entry
