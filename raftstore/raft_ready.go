@@ -113,6 +113,10 @@ func (r *Replica) drive() {
 			r.ready()
 		}
 	}
+	if r.raft.ticked && !r.raft.stopped { // after the tick's heartbeats, which may make these messages unnecessary
+		r.raft.ticked = false
+		r.sendDeferredCommits()
+	}
 	r.finishReset()
 	r.dropUnusedSnapshots()
 	r.quiesceLeader()
@@ -317,8 +321,8 @@ func (r *Replica) ready() {
 // return a write that a later read on the leaseholder, under its lease, does not show yet.
 //
 // A new commit index gets no message of its own. The next MsgApp with entries carries it, or, if there is none, a
-// message at the next tick. This saves a busy range half of its messages, and its followers half of their frames in the
-// log.
+// heartbeat, or else a message at the next tick. This saves a busy range half of its messages, and its followers half of
+// their frames in the log.
 
 // withholdCommit limits the commit index in a message to a follower to applied, the index up to which entries are
 // visible here. The follower learns of the rest later (deferCommit). A message without entries only announces a commit,
@@ -342,6 +346,9 @@ func (r *Replica) withholdCommit(m *raftpb.Message, applied ids.Index) *raftpb.M
 		if n == 0 && r.raft.promptTicks == 0 {
 			return nil
 		}
+	} else if l := r.raft.late[m.GetTo()]; l != nil && l.GetIndex() <= min(m.GetCommit(), uint64(applied)) {
+		// The follower has all entries up to the heartbeat's commit index, so the deferred message would tell it nothing.
+		delete(r.raft.late, m.GetTo())
 	}
 	if !early {
 		return m
@@ -544,7 +551,7 @@ func (r *Replica) tick() {
 	r.tickRetired()
 	r.advanceMerge()
 	r.raft.promptTicks = max(0, r.raft.promptTicks-1)
-	r.sendDeferredCommits()
+	r.raft.ticked = true
 	r.logCommit()
 	r.raft.reads.tick(r)
 	r.renewLease()

@@ -310,6 +310,7 @@ type raftState struct {
 	// While promptTicks is above 0, such messages are sent at once; it is decremented on each tick.
 	late            map[uint64]*raftpb.Message
 	promptTicks     int
+	ticked          bool // the current step has handled a tick
 	pendingTransfer pendingTransfer
 	succession      succession
 	merge           mergeDriver
