@@ -172,10 +172,7 @@ func (a *applier) step() {
 		a.finish()
 		return
 	}
-	var (
-		batches  []engine.Batch
-		outcomes []outcome
-	)
+	batches, outcomes := make([]engine.Batch, 0, len(items)), make([]outcome, 0, len(items))
 	for i := range items {
 		it := &items[i]
 		if it.r.snapshot().gone {
@@ -392,7 +389,9 @@ func (a *applier) effects(r *Replica, be *entry.Batch, st *storefmt.AppliedState
 		} else {
 			st.Bytes += size
 		}
-		ops = append(ops, engine.Op{Key: storefmt.RecordKey(w.Key), Value: w.Value, Delete: w.Value == nil})
+		start := len(buf)
+		buf = append(append(buf, storefmt.PrefixRecord), w.Key...)
+		ops = append(ops, engine.Op{Key: slices.Clip(buf[start:]), Value: w.Value, Delete: w.Value == nil})
 	}
 	if be.Kind == entry.KindBatch {
 		return ops, nil
@@ -534,6 +533,8 @@ func (r *Replica) applied(o *outcome, refused bool) {
 		r.mergeApplied(o)
 	}
 	r.maybeBecomeLeaseholder()
-	r.seq.schedule()
+	if r.snapshot().isLeader {
+		r.seq.schedule()
+	}
 	r.raft.reads.release(r, o.applied.Index)
 }

@@ -104,7 +104,7 @@ const (
 	flagTS      = 4 // in format 2 only
 )
 
-// sizeBound is an upper bound of the bytes that Append appends in format 1.
+// sizeBound is an upper bound of the bytes that Append appends, unless the entry is a sweep.
 func (e *Batch) sizeBound() int {
 	const lengths = 3 * binary.MaxVarintLen64 // of a key, a value and an expiry
 	n := 128 + len(e.Payload)
@@ -114,15 +114,18 @@ func (e *Batch) sizeBound() int {
 	for i := range e.Data {
 		n += len(e.Data[i].Key) + len(e.Data[i].Value) + lengths
 	}
+	for i := range e.Records {
+		n += len(e.Records[i].Key) + len(e.Records[i].Value) + lengths
+	}
 	return n
 }
 
-// Append appends the encoding of e to dst. It allocates at most once, unless the entry needs format 2.
+// Append appends the encoding of e to dst. It allocates at most once, unless the entry is a sweep.
 func Append(dst []byte, e *Batch) []byte {
+	dst = slices.Grow(dst, e.sizeBound())
 	if e.needsFormat2() {
 		return appendSections(appendHeader(dst, format2, e), e)
 	}
-	dst = slices.Grow(dst, e.sizeBound())
 	dst = appendHeader(dst, format1, e)
 	dst = appendLocal(dst, e.Local)
 	dst = appendData(dst, e.Data)

@@ -3,6 +3,7 @@ package entry
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 )
 
 // Sections of format 2. Each follows its tag and its length, so that a later format can add more.
@@ -56,28 +57,29 @@ func (e *Batch) needsFormat2() bool {
 
 // appendSections appends the sections that are not empty, in the order of their tags.
 func appendSections(dst []byte, e *Batch) []byte {
-	var sections [][]byte
-	add := func(tag uint64, content []byte) {
-		sections = append(sections, AppendBytes(binary.AppendUvarint(nil, tag), content))
+	count := len(dst)
+	dst = append(dst, 0) // one byte is enough for the number of sections
+	add := func(tag byte, appendContent func([]byte) []byte) {
+		dst[count]++
+		start := len(dst) + 1
+		dst = appendContent(append(dst, tag))
+		var length [binary.MaxVarintLen64]byte
+		dst = slices.Insert(dst, start, binary.AppendUvarint(length[:0], uint64(len(dst)-start))...)
 	}
 	if len(e.Local) > 0 {
-		add(sectionLocal, appendLocal(nil, e.Local))
+		add(sectionLocal, func(b []byte) []byte { return appendLocal(b, e.Local) })
 	}
 	if len(e.Data) > 0 {
-		add(sectionData, appendData(nil, e.Data))
+		add(sectionData, func(b []byte) []byte { return appendData(b, e.Data) })
 	}
 	if len(e.Records) > 0 {
-		add(sectionRecords, appendRecords(nil, e.Records))
+		add(sectionRecords, func(b []byte) []byte { return appendRecords(b, e.Records) })
 	}
 	if len(e.Payload) > 0 {
-		add(sectionDescriptors, e.Payload)
+		add(sectionDescriptors, func(b []byte) []byte { return append(b, e.Payload...) })
 	}
 	if s := e.Sweep; s != nil {
-		add(sectionSweep, s.Left.Append(binary.AppendUvarint(nil, s.Bytes)))
-	}
-	dst = binary.AppendUvarint(dst, uint64(len(sections)))
-	for _, s := range sections {
-		dst = append(dst, s...)
+		add(sectionSweep, func(b []byte) []byte { return s.Left.Append(binary.AppendUvarint(b, s.Bytes)) })
 	}
 	return dst
 }
@@ -124,8 +126,10 @@ func (d *Decoder) sections(e *Batch) {
 	}
 }
 
-func (d *Decoder) records() (writes []RecordWrite) {
-	for n := d.Count(2); n > 0 && !d.Failed(); n-- {
+func (d *Decoder) records() []RecordWrite {
+	n := d.Count(2)
+	writes := slices.Grow([]RecordWrite(nil), min(n, maxPresized))
+	for ; n > 0 && !d.Failed(); n-- {
 		w := RecordWrite{Key: d.Bytes(), Value: d.Bytes()}
 		if len(w.Value) == 0 {
 			w.Value = nil

@@ -1,5 +1,7 @@
 package keyrecord
 
+import "slices"
+
 // group is the number of key bytes between two markers.
 const group = 8
 
@@ -24,7 +26,7 @@ func appendOrdered(dst, key []byte) []byte {
 // decodeOrdered decodes what appendOrdered has appended, and returns the bytes behind it. It refuses what appendOrdered
 // never writes.
 func decodeOrdered(b []byte) (key, rest []byte, ok bool) {
-	key = []byte{}
+	key = make([]byte, 0, len(b)/(group+1)*group)
 	for {
 		if len(b) < group+1 || b[group] < 0xff-group {
 			return nil, nil, false
@@ -38,7 +40,7 @@ func decodeOrdered(b []byte) (key, rest []byte, ok bool) {
 		key = append(key, b[:group-filled]...)
 		b = b[group+1:]
 		if filled > 0 {
-			return key, b, true
+			return slices.Clip(key), b, true
 		}
 	}
 }

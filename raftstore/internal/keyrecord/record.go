@@ -63,7 +63,11 @@ func EncodeKey(kind Kind, key, id []byte) []byte {
 
 // EncodeValue returns the record's value in the engine. It is never empty.
 func (r *Record) EncodeValue() []byte {
-	out := append(make([]byte, 0, 32+len(r.Body)), format)
+	size := 32 + len(r.Body)
+	for _, p := range r.Pieces {
+		size += 8 + len(p.Span.Start) + len(p.Span.End) + len(p.Data)
+	}
+	out := append(make([]byte, 0, size), format)
 	out = binary.BigEndian.AppendUint64(out, uint64(r.Due))
 	out = binary.AppendUvarint(out, r.Revision)
 	out = binary.AppendUvarint(out, uint64(len(r.Pieces)))

@@ -73,7 +73,9 @@ func DataSpan(s keys.Span) keys.Span {
 }
 
 // RecordKey returns the engine key of a key record.
-func RecordKey(key []byte) []byte { return append([]byte{PrefixRecord}, key...) }
+func RecordKey(key []byte) []byte {
+	return append(append(make([]byte, 0, 1+len(key)), PrefixRecord), key...)
+}
 
 // RecordSpan returns an engine span from one of package keyrecord.
 func RecordSpan(s keys.Span) keys.Span {
