@@ -97,14 +97,14 @@
 //	[ a = 5; outbox: b = 15 ] at 1000                                                    (txn_commit.go)
 //	Advance to 1000 ---------------------------> yes; the client is answered             (txn_coordinator.go)
 //	Unlock: b = 15 at 1000 --------------------> [ b = 15 at 1000; no lock ]    at 1004  (txn_unlock.go)
-//	[ outbox removed ]
+//	[ any later entry; outbox removed ]
 //
 // The rules divide the work as follows:
 //
 //   - Atomicity needs no coordinator: a commit is within a second of its locks (rule T1, txn_commit.go), so the
 //     anchor's log decides the outcome (rule T2), and each lock is released once (rules T3 and T6, all in
 //     txn_unlock.go). Committed writes can always be delivered (rule T15, txn_commit.go), unless their range is lost
-//     (rule T16, package placement).
+//     (rule T16, package placement). A delivered message needs no entry of its own (rule T32, txn_unlock.go).
 //   - Conflicts are settled by age (rule T4, txn_lock.go), and the loser waits outside the sequencer (rule T5,
 //     txn_waitqueue.go) or is rejected through the anchor's sessions (rule T7, txn_coordinator.go). Adds do not
 //     conflict, because the commit evaluates them (rule T23, txn_commit.go).

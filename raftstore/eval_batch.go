@@ -447,6 +447,7 @@ func (b *batch) pruneSessions(commands int) {
 // finish adds the causes of its writes and the changes of sessions to the entry.
 func (b *batch) finish(commands int) {
 	b.recordCauses()
+	b.removeSpent()
 	if !b.pruned && (len(b.entry.Data) > 0 || len(b.order) > 0) {
 		b.pruneSessions(commands)
 	}

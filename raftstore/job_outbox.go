@@ -35,6 +35,10 @@ type outbox struct {
 		partsBytes map[string]int
 		// delivered has the keys of the records that were deleted while the older messages are being read.
 		delivered map[string]bool
+		// spent has the keys of the messages of commits that were delivered and whose records still exist (rule T32).
+		// They are not in messages. toRemove lists those that no entry has taken yet.
+		spent    map[string]bool
+		toRemove []dueRecord
 	}
 }
 
@@ -63,7 +67,7 @@ func (o *outbox) reset(open bool) {
 	o.mu.leads++
 	o.mu.open, o.mu.filling, o.mu.span, o.mu.delivered = open, false, nil, nil
 	ordered.AsMap(&o.mu.messages).Clear()
-	o.mu.partsBytes = nil
+	o.mu.partsBytes, o.mu.spent, o.mu.toRemove = nil, nil, nil
 }
 
 func (o *outbox) addLocked(key string, m waitingMessage) {
@@ -87,6 +91,40 @@ func (o *outbox) removeLocked(key string) {
 	}
 }
 
+// spend takes a delivered message of a commit out of the index, ahead of its record. It reports false if the index does not
+// have the message.
+func (o *outbox) spend(d dueRecord) bool {
+	key := d.engineKey()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if _, known := ordered.AsMap(&o.mu.messages).Get(key); !known {
+		return false
+	}
+	if o.mu.spent == nil {
+		o.mu.spent = make(map[string]bool)
+	}
+	o.removeLocked(key)
+	o.mu.spent[key], o.mu.toRemove = true, append(o.mu.toRemove, d)
+	return true
+}
+
+func (o *outbox) isSpent(d dueRecord) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.mu.spent[d.engineKey()]
+}
+
+// nextSpent returns each spent message once.
+func (o *outbox) nextSpent() (d dueRecord, ok bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if ok = len(o.mu.toRemove) > 0; ok {
+		d, o.mu.toRemove[0] = o.mu.toRemove[0], dueRecord{}
+		o.mu.toRemove = o.mu.toRemove[1:]
+	}
+	return d, ok
+}
+
 // applying tells the index of the key records of an entry. REQUIRES: the engine has the entry, and no view can see it yet.
 func (o *outbox) applying(writes []entry.RecordWrite) error {
 	if len(writes) == 0 {
@@ -99,6 +137,7 @@ func (o *outbox) applying(writes []entry.RecordWrite) error {
 		case !o.mu.open || keyrecord.Kind(w.Key[0]) != keyrecord.Outbox:
 		case w.Value == nil:
 			o.removeLocked(string(w.Key))
+			delete(o.mu.spent, string(w.Key))
 		default:
 			rec, err := keyrecord.Decode(w.Key, w.Value)
 			if err != nil {

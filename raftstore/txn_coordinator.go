@@ -325,7 +325,8 @@ func (a *try) advance() {
 	if a.answer != nil || a.waiting != 0 {
 		invariant.Fail("range %s: the commit at %s is answered before clocks are advanced (T9)", a.r.id, a.commit)
 	}
-	var asked []uint64 // the ranges of a store share its clock
+	// The ranges of a store share its clock. That of this store passes the commit when it applies the entry.
+	asked := []uint64{uint64(a.r.store.opts.StoreID)}
 	for _, p := range a.parts {
 		if len(p.Writes) == 0 || slices.Contains(asked, p.grant.Store) {
 			continue

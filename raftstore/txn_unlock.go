@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -37,35 +38,62 @@ func (s *Store) sendUnlock(m *locuspb.Unlock, done func(ok bool)) {
 }
 
 // detach is for a dueHandler that has to ask another range. It gives up the record's place in the due queue at once: a range that
-// does not answer would take all places, and keep the keys of other ranges locked. The record stays due until it is gone. detach
-// returns nil if the last call for it has not ended yet; otherwise the caller ends this one with the result.
-func (r *Replica) detach(d dueRecord, done func(again hlc.Timestamp)) (end func()) {
+// does not answer would take all places, and keep the keys of other ranges locked. The record is due again after pause, until it
+// is gone. detach returns nil if the last call for it has not ended yet; otherwise the caller ends this one with the result.
+func (r *Replica) detach(d dueRecord, pause time.Duration, done func(again hlc.Timestamp)) (end func()) {
 	key, now := d.engineKey(), r.store.clock.Now()
 	if !r.outgoing.claim(key) {
 		done(now.Add(undeliveredPause))
 		return nil
 	}
-	done(now.Add(busyPause))
+	done(now.Add(pause))
 	return func() { r.outgoing.free(key) }
 }
 
-// deliverUnlock delivers a message of a commit, and removes it. It is called as a dueHandler is.
+// deliverUnlock delivers a message of a commit. It is called as a dueHandler is.
+//
+// Rule T32: A delivered message of a commit leaves the outbox with a later entry.
+// Once its lock has ended, nobody waits for the message, and it does not count towards the limit of rule T15. The next
+// entry that the anchor writes anyway removes it. It gets an entry of its own only if it becomes due again, after half a
+// second. Until then a new leaseholder may deliver it again, which has no effect (rule T3).
+//
+// Without it: a transaction over two ranges writes four entries instead of three. Or an idle range keeps its last
+// messages for ever.
+//
+// Tests: TestT32….
 func (s *Store) deliverUnlock(r *Replica, d dueRecord, m *locuspb.Unlock, done func(again hlc.Timestamp)) {
 	if err := r.fillOutbox(); err != nil { // the messages of earlier leaders count towards maxUnlockBytes
 		s.fatal(err)
 		return
 	}
-	end := r.detach(d, done)
+	if r.outbox.isSpent(d) {
+		s.forgetWhenDue(r, d, done)
+		return
+	}
+	end := r.detach(d, undeliveredPause, done)
 	if end == nil {
 		return
 	}
 	s.sendUnlock(m, func(ok bool) {
-		if !ok {
+		if !ok || r.outbox.spend(d) {
 			end()
 			return
 		}
 		s.forgetWhenDue(r, d, func(hlc.Timestamp) { end() })
 	})
+}
+
+// removeSpent removes delivered messages of commits, as far as the batch has an entry with room for that.
+func (b *batch) removeSpent() {
+	for !b.empty() && !b.full() && b.failed == nil {
+		d, ok := b.q.r.outbox.nextSpent()
+		if !ok {
+			return
+		}
+		if rec := b.jobs().dueNow(&d); rec != nil {
+			b.dropRecord(rec)
+		}
+	}
 }
 
 // unlocksOf reports whether a message of the commit at a timestamp is still undelivered.
@@ -173,7 +201,7 @@ func (s *Store) settleLock(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 		done(0)
 		return
 	}
-	end := r.detach(d, done)
+	end := r.detach(d, busyPause, done)
 	if end == nil {
 		return
 	}

@@ -156,6 +156,12 @@ var transactionMutations = []mutant{
 	{name: "a range with locks quiesces (T15)", byHand: ". TestT15Limits", edits: []edit{
 		{"raft_quiesce.go", " || s.locks != nil", ""},
 	}},
+	{name: "a delivered message has an entry of its own (T32)", byHand: ". TestT32ATransactionWritesThreeEntries", edits: []edit{
+		{"txn_unlock.go", "if !ok || r.outbox.spend(d) {", "if !ok {"},
+	}},
+	{name: "a delivered message waits for an entry for ever (T32)", byHand: ". TestT32AnIdleRangeRemovesItsMessages", edits: []edit{
+		{"txn_unlock.go", "\t\ts.forgetWhenDue(r, d, done)\n", "\t\tdone(0)\n"},
+	}},
 	{name: "a split gives the child no locks (R7)", byHand: ". TestSplitDividesALock", edits: []edit{
 		{"replica_split.go", "r.apply.locks, r.history = c.state, c.desc, c.locks, c.history", "r.history = c.state, c.desc, c.history"},
 	}},
