@@ -318,6 +318,19 @@ func (m testTransport) SendSnapshot(to ids.StoreID, h *locuspb.SnapshotHeader, r
 	m.n.c.messages = append(m.n.c.messages, testMessage{from: m.n.id, to: to, env: h.Envelope, snap: &sentSnapshot{h, r, done}})
 }
 
+// addNode starts another store, which has no replicas.
+func (c *testCluster) addNode() *testNode {
+	n := &testNode{c: c, id: ids.StoreID(len(c.nodes) + 1), files: vfs.NewMemory(), eng: engine.NewMemory(engine.Limits{})}
+	n.wall, n.tune = c.node(1).wall, c.node(1).tune
+	l := n.openLog()
+	c.must(WriteIdent(l, n.ident()))
+	c.must(l.Close())
+	c.nodes = append(c.nodes, n)
+	n.start()
+	c.settle()
+	return n
+}
+
 func (c *testCluster) node(id ids.StoreID) *testNode { return c.nodes[id-1] }
 
 // deliver hands one message to its receiver, unless it is lost.

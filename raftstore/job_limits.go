@@ -15,7 +15,7 @@ func holds(k keyrecord.Kind) bool { return k == keyrecord.Task || k == keyrecord
 // messages.
 //
 // Rule Q4: Internal calls have more queue space than clients.
-// A range accepts up to Options.MaxHeldBytes (256 MiB) of tasks and messages from clients, and up to twice that from
+// A range accepts up to Options.MaxHeldBytes (1 GiB) of tasks and messages from clients, and up to twice that from
 // calls that it runs itself. A job counts as a client, and waits for space.
 //
 // Without it: two full ranges send messages to each other and deadlock, because neither can accept the message that

@@ -120,7 +120,7 @@ type Options struct {
 	// never evicted (rule B3). Default 2 MiB.
 	MaxSessionBytes int
 	// MaxHeldBytes bounds a range's tasks and messages. Above it, clients can't create any; calls that the range runs by
-	// itself can, up to twice as much (rule Q4). Default 256 MiB.
+	// itself can, up to twice as much (rule Q4). Default 1 GiB, which is above the size at which a range splits.
 	MaxHeldBytes int64
 	// MaxInflightEntries bounds the entries of a range that are proposed and not yet applied. Default 4.
 	// Commands that wait for a busy key have four times as many entries of their own.
@@ -165,12 +165,13 @@ type Options struct {
 	CheckpointTicks int
 	// LogBytes bounds the entries that the log keeps for replicas that lag or are away, for all ranges together. Above it
 	// the largest logs are shortened, and their followers get snapshots. Entries above the checkpoint are always kept.
-	// Default 256 MiB, which covers an absence of 25 s at 10 MB/s.
+	// Default 256 MiB, which covers an absence of 25 s at 10 MB/s. Leaders keep up to four times as much again for followers
+	// that are catching up (rule L29).
 	LogBytes int64
 	// RetainedEntries, if not 0, makes each range keep this many entries below the checkpoint, instead of those that absent
 	// replicas lack. A leader still keeps what its active followers lack. LogBytes and MaxLagBytes apply in either case.
 	RetainedEntries uint64
-	// MaxLagBytes bounds what a single range keeps for other replicas, to twice this size. Default 32 MiB.
+	// MaxLagBytes bounds what a single range keeps for replicas that are away, to twice this size. Default 32 MiB.
 	MaxLagBytes int64
 	// DiskNearlyFull says whether the disk is nearly full. Then logs keep no entries for followers that are away. Default:
 	// it never is.
@@ -210,7 +211,7 @@ func (o *Options) setDefaults() {
 	setDefault(&o.MaxEntryCommands, 1024)
 	setDefault(&o.MaxEntryBytes, 1<<20)
 	setDefault(&o.MaxSessionBytes, 2<<20)
-	setDefault(&o.MaxHeldBytes, 256<<20)
+	setDefault(&o.MaxHeldBytes, 1<<30)
 	setDefault(&o.MaxInflightEntries, 4)
 	setDefault(&o.MaxMessageBytes, 512<<10)
 	setDefault(&o.MaxApplyBytes, 16<<20)

@@ -87,15 +87,24 @@ func (k *logKeeper) trim() {
 		return c.durable <= first || c.r.snapshot().gone
 	})
 	unneeded := make([]ids.Index, len(k.covered))
-	var sizes []int64
+	awaited := make([]int64, len(k.covered)) // the most that each keeps for followers that are catching up
+	var sizes, awaitedSizes []int64
 	for i, c := range k.covered {
 		if unneeded[i] = k.unneededLocked(c, full); unneeded[i] < c.durable {
-			sizes = append(sizes, log.GroupSize(c.r.id))
+			size := log.GroupSize(c.r.id)
+			sizes = append(sizes, size)
+			if awaited[i] = c.catchUpBytes(); awaited[i] > 0 {
+				awaitedSizes = append(awaitedSizes, min(size, awaited[i]))
+			}
 		}
 	}
 	share := min(fairShare(sizes, o.LogBytes), retainedLags*o.MaxLagBytes)
+	awaitedShare := fairShare(awaitedSizes, catchUpLogs*o.LogBytes)
+	if full {
+		awaitedShare = 0
+	}
 	for i, c := range k.covered {
-		to := min(c.durable, max(unneeded[i], log.Newest(c.r.id, share)))
+		to := min(c.durable, max(unneeded[i], log.Newest(c.r.id, max(share, min(awaited[i], awaitedShare)))))
 		if c.r.snapshot().damaged && !full {
 			// It sends no snapshots, so it also keeps the entries of followers that its leader has given up (rule O12).
 			to = min(c.durable, log.Newest(c.r.id, retainedLags*o.MaxLagBytes))
@@ -106,9 +115,33 @@ func (k *logKeeper) trim() {
 	}
 }
 
-// retainedLags times Options.MaxLagBytes bounds the log of one range. By default that is about the size of a range,
-// beyond which a snapshot is cheaper than the entries.
-const retainedLags = 2
+const (
+	// retainedLags times Options.MaxLagBytes bounds the log that one range keeps for replicas that are away.
+	retainedLags = 2
+	// catchUpLogs times Options.LogBytes bounds the logs that all ranges keep for followers that are catching up.
+	catchUpLogs = 4
+)
+
+// catchUpBytes returns the size of the range if the replica leads it and a follower that responds lacks covered entries.
+// Otherwise it returns 0.
+//
+// Rule L29: A leader keeps up to the size of its range in entries for a follower that is catching up.
+// The time for sending and ingesting a snapshot grows with the range, and so do the entries that the follower needs
+// afterwards. Beyond the size of the range, another snapshot is cheaper. A nearly full disk keeps no more than usual.
+//
+// Without it: a range of 768 MiB takes 20 s to copy, and gets 5 MiB of writes a second. The entries behind each snapshot
+// are gone when it has been ingested, so the range is copied for ever and is never repaired.
+//
+// Tests: TestL29….
+func (c coveredLog) catchUpBytes() int64 {
+	st := c.r.snapshot()
+	lacks := func(p ReplicaProgress) bool { return p.Active && p.Match < c.durable }
+	if !st.isLeader || !slices.ContainsFunc(st.progress, lacks) {
+		return 0
+	}
+	bytes, _ := st.size()
+	return int64(bytes)
+}
 
 // unneededLocked returns the index up to which a replica would drop its entries if there were no budget. full says
 // whether the disk is nearly full.

@@ -7,8 +7,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/raftstore/engine"
 )
 
 // putKilobytes overwrites a key n times with 10 kB.
@@ -73,6 +75,68 @@ func TestLogBudgetIsShared(t *testing.T) {
 	c.tick(50)
 	require.Equal(t, map[ids.RangeID]bool{testRange: true, second: true}, snapshots)
 	c.equal(calm)
+}
+
+// TestL29ALargeRangeIsCopiedOnce: a learner takes long to ingest its snapshot. Meanwhile the range of 1 MB gets more writes
+// than it keeps for absent replicas. The learner needs another snapshot only if they exceed the store's bound.
+func TestL29ALargeRangeIsCopiedOnce(t *testing.T) {
+	for logBytes, want := range map[int64]uint64{100_000: 1, 50_000: 2} {
+		c := newTestCluster(t, 1, func(o *Options) { o.CheckpointTicks, o.MaxLagBytes, o.LogBytes = 10, 10_000, logBytes })
+		c.putMany(1000, 1000)
+		c.tick(30)
+		learner := c.addNode()
+		ingest := learner.applier.queue.(*stepQueue)
+		ingest.held = true
+		n, op := c.operator(testRange)
+		op.Step = &locuspb.Operator_AddLearner{AddLearner: &locuspb.AddLearner{StoreId: 2}}
+		c.must(c.operate(n, op))
+		c.tick(10)
+		c.putKilobytes(testRange, "k", 30)
+		c.tick(50)
+		ingest.held = false
+		c.tick(50)
+		c.equal(testRange)
+		require.Equal(t, want, learner.metrics.restored.Load(), "LogBytes %d", logBytes)
+		require.Zero(t, n.wal.GroupSize(testRange))
+	}
+}
+
+// TestLargeSnapshot: the sender reads it with several iterators, and the receiver syncs its file more than once.
+func TestLargeSnapshot(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.putMany(3000, 3000)
+	syncs := 0
+	c.addNode().files.SetHook(func(op vfs.Op, name string) error {
+		if op == vfs.OpSync && strings.HasSuffix(name, snapshotSuffix) {
+			syncs++
+		}
+		return nil
+	})
+	c.addLearner(testRange, 2)
+	c.equal(testRange)
+	require.Equal(t, 2, syncs)
+}
+
+// behindEngine is an engine whose compactions are far behind.
+type behindEngine struct{ engine.Engine }
+
+func (behindEngine) Pressure() float64 { return 1 }
+
+// TestAnIngestWaitsForCompactions: without pauses a large snapshot would make the engine block the applier.
+func TestAnIngestWaitsForCompactions(t *testing.T) {
+	c := newTestCluster(t, 1, func(o *Options) {
+		if o.StoreID == 2 {
+			o.Engine = behindEngine{o.Engine}
+		}
+	})
+	c.putMany(1000, 1000)
+	learner := c.addNode()
+	n, op := c.operator(testRange)
+	op.Step = &locuspb.Operator_AddLearner{AddLearner: &locuspb.AddLearner{StoreId: 2}}
+	c.must(c.operate(n, op))
+	c.tickUntil("the ingest is under way", func() bool { return learner.applier.ingest != nil })
+	c.tickUntil("the ingest has ended", func() bool { return learner.metrics.restored.Load() == 1 })
+	c.equal(testRange)
 }
 
 func TestFairShare(t *testing.T) {

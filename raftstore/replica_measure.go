@@ -29,8 +29,9 @@ type Measure struct {
 }
 
 const (
-	// measureStep is the number of records that one step reads.
-	measureStep = 4096
+	// One step reads at most measureStep records, deleted ones included, or measureStepBytes.
+	measureStep      = 4096
+	measureStepBytes = 4 << 20
 	// measureGrain is the distance in bytes between the keys that are sampled to find the middle. It doubles each time
 	// there are measureKeys of them.
 	measureGrain = 16 << 10
@@ -164,9 +165,14 @@ func (m *measuring) step() {
 		m.done(Measure{}, errStopped)
 		return
 	}
-	it := s.engine.NewIterator(engine.IterOptions{Span: m.spans[0], Seq: m.v.seq})
+	it := s.engine.NewIterator(engine.IterOptions{Span: m.spans[0], Seq: m.v.seq, Tombstones: true})
 	var err error
-	for n := 0; it.Valid() && n < measureStep && err == nil; n++ {
+	until := m.found.Bytes + measureStepBytes
+	for n := 0; it.Valid() && n < measureStep && m.found.Bytes < until && err == nil; n++ {
+		if it.Deleted() {
+			it.Next()
+			continue
+		}
 		if it.Key()[0] == storefmt.PrefixRecord {
 			m.found.Bytes += uint64(len(it.Key()) - 1 + len(it.Value()))
 			it.Next()

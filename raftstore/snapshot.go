@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -37,7 +38,12 @@ const (
 	snapshotRecords = 2
 )
 
-const chunkBytes = 256 << 10
+const (
+	chunkBytes = 256 << 10
+	// iteratorBytes is how much of a snapshot one iterator reads. An iterator keeps the engine's memtables in memory and
+	// its replaced files on disk, and a large snapshot may be under way for minutes.
+	iteratorBytes = 4 << 20
+)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -120,6 +126,7 @@ type snapshotReader struct {
 	p     *pinnedSnapshot
 	spans []keys.Span // engine spans that are not read yet
 	it    engine.Iterator
+	read  int // bytes that it has returned
 	count uint64
 	stage int
 }
@@ -179,9 +186,14 @@ func (sr *snapshotReader) records() ([]byte, error) {
 			}
 			// Nothing has expired at time 0, so the snapshot includes expired records.
 			sr.it = engine.NewLiveIterator(sr.s.engine, engine.IterOptions{Span: sr.spans[0], Seq: sr.p.seq}, 0, sr.s.gaps)
-			sr.spans = sr.spans[1:]
+			sr.read = 0
 		}
-		if !sr.it.Valid() {
+		if more := sr.it.Valid(); !more || sr.read >= iteratorBytes {
+			if more {
+				sr.spans[0].Start = bytes.Clone(sr.it.Key())
+			} else {
+				sr.spans = sr.spans[1:]
+			}
 			err := sr.it.Err()
 			sr.it.Close()
 			sr.it = nil
@@ -194,6 +206,7 @@ func (sr *snapshotReader) records() ([]byte, error) {
 		chunk = entry.AppendBytes(chunk, sr.it.Key())
 		chunk = entry.AppendBytes(chunk, sr.it.Value())
 		sr.count++
+		sr.read += len(sr.it.Key()) + len(sr.it.Value())
 		sr.it.Next()
 	}
 	return chunk, nil

@@ -26,6 +26,9 @@ import (
 
 const snapshotSuffix = ".snap"
 
+// syncBytes is the most that a snapshot's file has unsynced. A sync of the log may have to wait for those bytes.
+const syncBytes = 8 << 20
+
 // CorruptSnapshotError reports a damaged snapshot file.
 type CorruptSnapshotError struct {
 	File   string
@@ -55,6 +58,7 @@ type snapshotSink struct {
 	file    vfs.File
 	path    string
 	offset  int64
+	synced  int64 // the offset at the last sync
 	head    *locuspb.SnapshotHead
 	count   uint64
 	ended   bool
@@ -153,8 +157,19 @@ func (k *snapshotSink) Write(chunk []byte) error {
 	if _, err := k.file.WriteAt(frame, k.offset); err != nil {
 		return fmt.Errorf("raftstore: snapshot file: %w", err)
 	}
-	k.offset += int64(len(frame))
-	return nil
+	if k.offset += int64(len(frame)); k.offset-k.synced < syncBytes {
+		return nil
+	}
+	k.synced = k.offset
+	return k.sync()
+}
+
+func (k *snapshotSink) sync() error {
+	err := k.file.Sync()
+	if err != nil {
+		k.r.store.fatal(err)
+	}
+	return err
 }
 
 // Finish implements SnapshotSink. The file is durable before the snapshot is passed to Raft (rule E4).
@@ -163,8 +178,7 @@ func (k *snapshotSink) Finish() error {
 		k.Abort() // otherwise the file would remain, and remain open
 		return &api.InvalidArgumentError{Reason: "snapshot stream ended early"}
 	}
-	if err := k.file.Sync(); err != nil {
-		k.r.store.fatal(err)
+	if err := k.sync(); err != nil {
 		return err
 	}
 	if err := k.file.Close(); err != nil {
@@ -183,7 +197,7 @@ func (k *snapshotSink) Finish() error {
 		// to another range.
 		span := api.SpanFromProto(in.head.Descriptor_.GetSpan())
 		if r.raft.stopped || r.store.Excluded(ids.StoreID(k.header.Envelope.GetFromStore())) || r.store.reserveSpan(r, span) != nil {
-			r.store.removeFile(in.path)
+			r.store.discardFile(in.path)
 			return
 		}
 		id := string(in.head.Id)
@@ -195,7 +209,7 @@ func (k *snapshotSink) Finish() error {
 		// Raft ignores a snapshot that it does not need. Then no ingest has taken the file.
 		if r.raft.incoming[id] != nil {
 			delete(r.raft.incoming, id)
-			r.store.removeFile(in.path)
+			r.store.discardFile(in.path)
 		}
 	}})
 	return nil
@@ -217,6 +231,9 @@ func (s *Store) removeFile(path string) {
 		s.logger.Warn("remove snapshot file", "file", path, "error", err)
 	}
 }
+
+// discardFile is removeFile for queues on which requests wait. Deleting a large file takes long.
+func (s *Store) discardFile(path string) { s.exec.Go(QueueDisk, func() { s.removeFile(path) }) }
 
 // removeLeftovers deletes the snapshot files of earlier processes: recovery has taken the engine back to before their
 // ingest.

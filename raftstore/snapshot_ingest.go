@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
@@ -82,7 +83,7 @@ func (a *applier) beginIngest(r *Replica, t *appendTask, in *incomingSnapshot) {
 	r.outbox.reset(false)
 	if r.snapshot().gone {
 		// The replica was removed meanwhile, and its data is being wiped. New data might be left behind.
-		a.s.removeFile(in.path)
+		a.s.discardFile(in.path)
 		return
 	}
 	chunk, err := func() ([]byte, error) {
@@ -133,8 +134,16 @@ func (g *ingest) next(step func()) {
 	if !g.flush() {
 		return
 	}
+	if e, ok := g.a.s.engine.(engine.Pressured); ok && e.Pressure() > 0 {
+		g.a.s.after(time.Duration(e.Pressure()*float64(longestIngestPause)), func() { g.a.run(step) })
+		return
+	}
 	g.a.run(step)
 }
+
+// longestIngestPause follows each step while compactions are furthest behind, which leaves 5 MiB a second. At full speed a
+// large snapshot would make the engine block the applier, and with it all ranges of the store.
+const longestIngestPause = 50 * time.Millisecond
 
 func (g *ingest) put(op engine.Op) {
 	g.batch.Ops = append(g.batch.Ops, op)
@@ -269,7 +278,7 @@ func (g *ingest) finish() {
 		}
 		a.s.clocks.stale.Store(true)
 		a.s.metrics.restored.Add(1)
-		a.s.removeFile(g.in.path)
+		a.s.discardFile(g.in.path)
 		r.deliver(g.task.responses, false)
 		r.post(raftInput{run: r.ingestDone})
 	})

@@ -28,9 +28,9 @@ import (
 )
 
 const (
-	// digestTimeout bounds a request that reads a range. A range of the default size takes some seconds, and it may share
+	// digestTimeout bounds a request that reads a range. A large range of small records takes a minute, and it may share
 	// the store's tenth of a core with those of all other nodes.
-	digestTimeout = 5 * time.Minute
+	digestTimeout = 30 * time.Minute
 	// verdictTimeout bounds a request that reads nothing, or one page.
 	verdictTimeout = 10 * time.Second
 	// leaseholderSearch is how long CheckRange looks for the leaseholder of a range: longer than an election takes.
