@@ -138,22 +138,22 @@ func TestPartsWithoutRememberedResults(t *testing.T) {
 	})
 }
 
-// TestPartsOfRememberedResults: remembered results make an answer quicker, not larger. Otherwise an accumulator could
-// exceed a limit in the second run that it met in the first.
+// TestPartsOfRememberedResults: small remembered results share one answer, however many records they stand for. Large
+// ones don't. Otherwise an accumulator could exceed a limit in the second run that it met in the first.
 func TestPartsOfRememberedResults(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		z := newSleepers(t, 5000, map[string]sleeper{"f": {}})
+		z := newSleepers(t, 20_000, map[string]sleeper{"small": {}, "large": {size: 56 << 10}})
 		n := z.node
 		k, ok := n.cmap.Keyspace("s")
 		require.True(t, ok)
 		l, ok := n.cmap.Layout(ids.KeyspaceID(k.Id))
 		require.True(t, ok)
 		piece := n.cmap.Tile(l.All())[0]
-		answers := func() (parts int, remembered uint64) {
+		answers := func(function string) (parts int, remembered uint64) {
 			for span := piece.Span; ; parts++ {
 				part := n.runner.Run(t.Context(), &locuspb.RunRangeRequest{
-					Function: "f", Argument: []byte(`""`), Codec: locuspb.Codec_JSON, RangeId: uint64(piece.Route.Descriptor.ID),
+					Function: function, Argument: []byte(`""`), Codec: locuspb.Codec_JSON, RangeId: uint64(piece.Route.Descriptor.ID),
 					BoundsEpoch: piece.Route.Descriptor.Epoch.Bounds, Span: api.SpanToProto(span), Timestamp: uint64(n.clock.Now()), WorkBytes: rangerun.MinRemembered,
 				})
 				require.Nil(t, part.Error)
@@ -164,11 +164,13 @@ func TestPartsOfRememberedResults(t *testing.T) {
 				span.Start = part.Resume
 			}
 		}
-		first, _ := answers()
-		require.Greater(t, first, 3)
-		again, remembered := answers()
-		require.Equal(t, first, again)
-		require.Equal(t, uint64(5000), remembered)
+		for function, want := range map[string]int{"small": 1, "large": 2} { // 20 cells
+			first, _ := answers(function)
+			require.Greater(t, first, 15)
+			again, remembered := answers(function)
+			require.Equal(t, want, again, function)
+			require.Greater(t, remembered, uint64(19_000), "%s: all but the last cell", function)
+		}
 	})
 }
 

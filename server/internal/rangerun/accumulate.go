@@ -22,6 +22,8 @@ const (
 	MinRemembered = 1 << 20
 	// maxAccumulators bounds the accumulators that wait to be merged at the end of an answer.
 	maxAccumulators = 8 << 20
+	// smallAnswer is a size of accumulators that merge to far less than the limit of a WebAssembly function.
+	smallAnswer = 1 << 20
 	// An accumulator above smallAccumulator is cached only if it is at most 1/accumulatorShare the size of its input
 	// records. Merging a larger one would cost about as much as rereading them.
 	smallAccumulator, accumulatorShare = 4 << 10, 16
@@ -171,12 +173,13 @@ func (a *accumulation) take(known raftstore.Result) error {
 	return nil
 }
 
-// enoughAfter is enough for a cached result.
+// enoughAfter is enough for a cached result. Cached results extend an answer beyond its bytes of records while it is
+// small, so an unchanged range takes one answer whatever its size.
 func (a *accumulation) enoughAfter(known raftstore.Result) bool {
 	if a.newest { // which has to be done in one answer
 		return a.enough(0)
 	}
-	return a.enough(known.Bytes)
+	return a.enough(known.Bytes) && (a.size+len(known.Value) > smallAnswer || !time.Now().Before(a.until))
 }
 
 // begin opens an accumulator, unless one is open.
