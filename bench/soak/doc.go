@@ -5,7 +5,7 @@
 //	load       the first tenth of the records: JSON of 1 kB under random keys, through a BulkWriter
 //	restart    each node in turn
 //	load       the other records
-//	function   a query over all records, whose answer is checked
+//	function   a query over all records, whose answer is checked; it is repeated five times
 //	overwrite  a share of the records
 //	expire     new records with a time to live, at a fixed rate
 //	delete     another share of the records

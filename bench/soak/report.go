@@ -24,6 +24,8 @@ type Report struct {
 	Restarts       []Restart `json:"restarts"`
 	FailedRequests int       `json:"failed_requests"` // of both clients
 	Elections      Elections `json:"elections"`       // outside of the restarts
+	// Queries has, for each function phase, the seconds that the query over all records and its repetitions took.
+	Queries [][]float64 `json:"query_seconds"`
 	// TransfersKnown is false if the nodes are of a release that does not count transfers of leases.
 	TransfersKnown bool           `json:"transfers_known"`
 	Warnings       map[string]int `json:"warnings"` // warnings and errors in the nodes' logs, by kind

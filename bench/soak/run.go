@@ -111,6 +111,7 @@ func measure(ctx context.Context, o Options, c *cluster.Cluster) (r *Report, err
 
 	failures, failure := p.failures()
 	r.Restarts, r.Dumps, r.FailedRequests = w.restarts, d.files, failures+w.failures
+	r.Queries = w.queries
 	err = errors.Join(err, failure, r.readLogs(c.Nodes()), c.Err())
 	r.DuringLoad = latencyOf(m.duringLoad)
 	r.summarize(o, err)

@@ -125,6 +125,7 @@ func TestRun(t *testing.T) {
 	require.Equal(t, []uint64{2000, 40, 40}, []uint64{records[phaseLoad], records["overwrite"], records["delete"]})
 	require.Positive(t, records[phaseExpire])
 	require.Len(t, r.Restarts, 2)
+	require.Len(t, r.Queries, 2)
 	last := r.Samples[len(r.Samples)-1]
 	require.Positive(t, min(last.Memory, last.EngineBytes, last.LogBytes, int64(last.OpenFiles)))
 }

@@ -19,6 +19,9 @@ const (
 	phaseRestart = "restart"
 )
 
+// repeatedQueries is how often a query is run again, on the results that the nodes have cached.
+const repeatedQueries = 5
+
 type phase struct {
 	name string
 	run  func(context.Context) error
@@ -35,6 +38,7 @@ type workload struct {
 	want     totals    // of recordsKeyspace
 	expired  time.Time // when all records of expiringKeyspace have expired
 	restarts []Restart
+	queries  [][]float64
 	failures int // requests that failed
 }
 
@@ -127,9 +131,15 @@ func (w *workload) expire(ctx context.Context) error {
 }
 
 func (w *workload) check(ctx context.Context) error {
-	if err := w.want.check(ctx, w.db, recordsKeyspace); err != nil {
-		return w.counted(ctx, err)
+	var seconds []float64
+	for range 1 + repeatedQueries {
+		begun := time.Now()
+		if err := w.want.check(ctx, w.db, recordsKeyspace); err != nil {
+			return w.counted(ctx, err)
+		}
+		seconds = append(seconds, time.Since(begun).Seconds())
 	}
+	w.queries = append(w.queries, seconds)
 	if err := retry.Sleep(ctx, time.Until(w.expired)); err != nil {
 		return err
 	}

@@ -115,6 +115,9 @@ func printSoak(env *cli.Env, r *soak.Report) error {
 	for _, x := range r.Restarts {
 		fmt.Fprintf(&b, "restarts at %s: serving after %.2f s, healthy after %.2f s\n", output.Bytes(x.Bytes), x.Serving, x.Healthy)
 	}
+	for _, seconds := range r.Queries {
+		fmt.Fprintf(&b, "query over all records: %.3f s, repeated %.3f s\n", seconds[0], seconds[1:])
+	}
 	for _, text := range slices.Sorted(maps.Keys(r.Warnings)) {
 		fmt.Fprintf(&b, "logged %d times: %s\n", r.Warnings[text], text)
 	}
