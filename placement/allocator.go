@@ -6,6 +6,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/rangesize"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -77,6 +78,8 @@ type storeLoad struct {
 	weight   int    // of its leases
 	filling  int    // cost of the learners that are catching up
 	incoming uint64 // bytes of the learners that are catching up
+	// ingesting says that a replica of a large range has not caught up (rule M12).
+	ingesting bool
 	// balancing says that the store has given or got a lease in this plan, or got one a moment ago.
 	balancing bool
 }
@@ -195,6 +198,7 @@ func (p *planner) member(view *RangeView, rep topology.Replica) member {
 	m.damaged = slices.Contains(view.Damaged, rep.ID)
 	m.going = m.state == Dead || s.Leaving || slices.Contains(view.ToRepair, rep.ID)
 	m.votes = m.state == Up && (m.leader || p.caughtUp(view, rep.ID))
+	s.ingesting = s.ingesting || !m.votes && view.Leader != 0 && view.Bytes > rangesize.Small
 	m.ready = m.votes && !m.damaged
 	m.kept = m.state != Dead && !m.damaged && slices.Contains(view.Kept, rep.ID)
 	m.mayLead = m.ready && s.takesLeases()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/datadriven"
+	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
@@ -319,6 +320,24 @@ func ledByTheFirst(stores ...StoreView) *View {
 		v.Ranges = append(v.Ranges, r)
 	}
 	return v
+}
+
+// TestANewStoreGetsLargeRanges: by count and cost alone it would get only the empty ranges, and none of the data.
+func TestANewStoreGetsLargeRanges(t *testing.T) {
+	v := evenView(40, 3)
+	for i := range v.Ranges {
+		if v.Ranges[i].Bytes = 0; i >= 38 {
+			v.Ranges[i].Bytes = 600 << 20
+		}
+	}
+	v.Stores = append(v.Stores, StoreView{ID: 4})
+	var moved []uint64
+	for _, op := range Plan(v, Limits{}) {
+		if op.GetAddLearner() != nil {
+			moved = append(moved, v.Ranges[op.RangeId-1].Bytes)
+		}
+	}
+	require.Equal(t, []uint64{600 << 20, 0, 0, 0}, moved, "the second large range would only turn the difference around")
 }
 
 // TestLeasesLeaveAStoreThatNobodyCanConnectTo: the certificate of a store has expired, and new clients could not reach

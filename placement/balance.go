@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/locuskv/locus/internal/rangesize"
 )
 
 // Replicas are balanced by number. A move begins only if the fuller store still has at least as many afterwards as the
@@ -18,6 +20,8 @@ type replicaBalance struct {
 	// on has the ranges that may leave each store. spent has the stores from which none can move in this plan.
 	on    [][]*plannedRange
 	spent []bool
+	// bytes is the size of the replicas on each store, with all moves under way counted as done.
+	bytes []int64
 }
 
 // balanceReplicas begins moves from the stores with the most replicas to those with the fewest.
@@ -48,7 +52,7 @@ func (b *replicaBalance) beginMove() bool {
 		}
 		if b.on == nil {
 			b.on = b.rangesByStore(func(r *plannedRange) bool { return r.movable() })
-			b.spent = make([]bool, len(b.stores))
+			b.spent, b.bytes = make([]bool, len(b.stores)), b.bytesByStore()
 		}
 		if !b.spent[src] && b.moveFrom(src) {
 			return true
@@ -72,7 +76,9 @@ func (b *replicaBalance) moveFrom(src int) bool {
 		if candidates[d.zone] == nil {
 			candidates[d.zone] = b.candidates(src, d.zone)
 		}
-		if r := b.pickMove(src, dst, candidates[d.zone]); r != nil {
+		if r := b.pickMove(src, dst, candidates[d.zone], b.bytes[src]-b.bytes[dst]); r != nil {
+			b.bytes[src] -= int64(r.Bytes)
+			b.bytes[dst] += int64(r.Bytes)
 			b.beginMoveOf(r, src, dst, fmt.Sprintf("balance: %d replicas on store %s, %d on store %s", s.replicas, s.ID, d.replicas, d.ID))
 			return true
 		}
@@ -95,10 +101,31 @@ func (b *replicaBalance) candidates(src, zone int) []*plannedRange {
 	return out
 }
 
-// pickMove chooses the range that is cheapest to move from src to dst.
-func (p *planner) pickMove(src, dst int, candidates []*plannedRange) (best *plannedRange) {
+// bytesByStore returns the initial value of replicaBalance.bytes.
+func (p *planner) bytesByStore() []int64 {
+	out := make([]int64, len(p.stores))
+	for i := range p.ranges {
+		r := &p.ranges[i]
+		add := func(at int, replicas int64) {
+			if at != none {
+				out[at] += replicas * int64(r.Bytes)
+			}
+		}
+		for _, m := range r.voters {
+			add(m.at, 1)
+		}
+		add(r.target(), 1)
+		add(r.victimAt(), -1)
+	}
+	return out
+}
+
+// pickMove chooses the range that is cheapest to move from src to dst. Large ranges come first while src has so many more
+// bytes that the move evens them out. Otherwise a new store would get its share of the count from small ranges alone.
+func (p *planner) pickMove(src, dst int, candidates []*plannedRange, moreBytes int64) (best *plannedRange) {
+	evens := func(r *plannedRange) bool { return r.Bytes > rangesize.Small && 2*int64(r.Bytes) <= moreBytes }
 	for _, r := range candidates {
-		if (best == nil || cheaper(r, best, src) < 0) && p.canHost(r, dst, balanceMargin) &&
+		if (best == nil || cmp.Or(first(evens(r), evens(best)), cheaper(r, best, src)) < 0) && p.canHost(r, dst, balanceMargin) &&
 			(r.leader != src || p.successor(r) != none || p.couldLead(r, dst)) {
 			best = r
 		}

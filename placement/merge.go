@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/rangesize"
 )
 
 // Two neighbours can merge once they have their replicas on the same stores. The planner arranges the candidates in
@@ -20,6 +21,9 @@ type Neighbour struct {
 	Requested bool
 	// Refusal is why an attempt failed a moment ago. No other is planned while it is set.
 	Refusal string
+	// Below is the size below which the two must be together, unless the merge is requested. Default: a quarter of
+	// Limits.MaxRangeBytes.
+	Below uint64
 }
 
 // mergePair is two neighbours that should merge.
@@ -83,13 +87,10 @@ func (p *planner) mergeCandidates() (out []mergePair) {
 	return out
 }
 
-// mergeShare is the ratio of the size at which a range splits to the largest result of an automatic merge. The halves of
-// a split are far above that, so splits and merges don't undo each other.
-const mergeShare = 4
-
 func (p *planner) smallAndIdle(c mergePair) bool {
 	idle := func(r *plannedRange) bool { return r.Cold && r.weight == 1 && r.Split == nil }
-	return idle(c.left) && idle(c.right) && c.left.Bytes+c.right.Bytes < p.lim.MaxRangeBytes/mergeShare
+	below := cmp.Or(c.left.Right.Below, p.lim.sizes().MergeBelow(rangesize.Keyspace{}))
+	return idle(c.left) && idle(c.right) && c.left.Bytes+c.right.Bytes < below
 }
 
 // isOn says whether the range has a replica on the store of m, or is about to get one.
@@ -108,6 +109,8 @@ func (p *planner) mergeRanges() {
 		case c.missing > 0 || len(l.voters) != len(r.voters):
 			c.note((*plannedRange).waits, "the replicas of range %d have to move to the same stores", r.Desc.ID)
 			p.colocate(c)
+		case p.ingesting(l) != 0:
+			c.note((*plannedRange).queues, "%s is receiving a large range", p.ingesting(l))
 		case p.merges >= p.lim.Merges:
 			c.note((*plannedRange).queues, "%d other pairs of ranges are being merged", p.merges)
 		default:
@@ -124,6 +127,25 @@ func (p *planner) mergeRanges() {
 		}
 	}
 	p.explainDeferred()
+}
+
+// ingesting returns a store of the range that may be ingesting a large snapshot; 0 if there is none.
+//
+// Rule M12: No merge begins on a store that receives a large range.
+// A frozen range waits for a checkpoint of each of its stores (rule M3), and a store takes none while it ingests a snapshot
+// (rule E4). So a merge waits while a replica of a large range on one of its stores has not caught up.
+//
+// Without it: the ingest outlasts the merge's time limit, and requests to the right range wait for three seconds at each
+// attempt.
+//
+// Tests: TestM12….
+func (p *planner) ingesting(r *plannedRange) ids.StoreID {
+	for _, m := range r.voters {
+		if m.at != none && p.stores[m.at].ingesting {
+			return m.Store
+		}
+	}
+	return 0
 }
 
 // obstacle says why the pair can't merge at present; empty if it can.

@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/rangesize"
 	"github.com/locuskv/locus/internal/version"
 )
 
@@ -51,6 +53,48 @@ func TestWhichRangesMerge(t *testing.T) {
 		b.core.cat.version.at = version.Merges
 		require.Len(t, Plan(b.core.view(0), Limits{}), c.merges, name)
 	}
+}
+
+// Ranges merge to more than a quarter of the small size only in a keyspace with many, and only once all nodes agree.
+func TestL28LargeMergesNeedManyRanges(t *testing.T) {
+	for name, c := range map[string]struct {
+		ranges int
+		at     version.Number
+		large  uint64
+		merges int
+	}{
+		"many":           {7, version.LargeRanges, rangesize.Large, 3},
+		"few":            {6, version.LargeRanges, rangesize.Large, 0},
+		"released nodes": {7, version.LargeRanges - 1, rangesize.Large, 0},
+		"explicit size":  {7, version.LargeRanges, 0, 0},
+	} {
+		b := started(t, newTable())
+		all := slices.Delete(bootstrapped(1), 1, 2)
+		for i, start := 0, defaultSpan.Start; i < c.ranges; i++ {
+			end := append(keys.KeyspacePrefix(1), byte('a'+i))
+			if i == c.ranges-1 {
+				end = defaultSpan.End
+			}
+			r := report(ids.RangeID(10+i), keys.Span{Start: start, End: end}, 1, 2, 5, 1)
+			r.Cold, r.ApproxBytes = true, 75<<20
+			all, start = append(all, r), end
+		}
+		b.beat(1, 1, all...)
+		b.core.cat.byID[1].Merge, b.core.cat.version.at, b.core.o.Limits.LargeRangeBytes = uint32(api.MergeOn), c.at, c.large
+		require.Len(t, Plan(b.core.view(0), b.core.o.Limits), c.merges, name)
+	}
+}
+
+func TestM12NoMergeWhileALargeRangeIsCopied(t *testing.T) {
+	v := ledByTheFirst(StoreView{ID: 1}, StoreView{ID: 2}, StoreView{ID: 3})
+	v.Settled = false
+	v.Ranges[0].Cold, v.Ranges[1].Cold, v.Ranges[0].Right.Range = true, true, v.Ranges[1].Desc.ID
+	copied := &v.Ranges[2]
+	copied.Progress[2].Match, copied.Bytes = 0, rangesize.Small
+	require.Len(t, Plan(v, Limits{}), 1)
+	copied.Bytes = rangesize.Large
+	require.Empty(t, Plan(v, Limits{}))
+	require.Equal(t, "s3 is receiving a large range", Explain(v, Limits{}, func(*RangeView) bool { return true })[0].Waits)
 }
 
 // An ended range would otherwise count as unavailable, and keep its stores from being decommissioned.

@@ -65,7 +65,7 @@ func (d *core) explainUnpaired(r *rangeState) (step, why string) {
 
 func (d *core) whyUnpaired(left, right *rangeState) string {
 	policy, forbidden := d.mergePolicy(left, right)
-	if forbidden != "" || !removesBoundary(policy, right) || left.bytes+right.bytes >= d.o.Limits.MaxRangeBytes/mergeShare {
+	if forbidden != "" || !removesBoundary(policy, right) || left.bytes+right.bytes >= d.mergeBelow(left) {
 		return ""
 	}
 	for _, r := range []*rangeState{left, right} {

@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/rangesize"
 	"github.com/locuskv/locus/internal/version"
 )
 
@@ -60,7 +61,7 @@ func (d *core) neighbourOf(now time.Duration, r *rangeState) (n Neighbour) {
 	policy, forbidden := d.mergePolicy(r, right)
 	n.Requested = requested && r.merge.requested == right.id
 	if forbidden == "" && (n.Requested || removesBoundary(policy, right)) {
-		n.Range = right.id
+		n.Range, n.Below = right.id, d.mergeBelow(r)
 	}
 	if now < r.merge.retryAt {
 		pause := max((r.merge.retryAt - now).Round(time.Second), time.Second)
@@ -68,6 +69,17 @@ func (d *core) neighbourOf(now time.Duration, r *rangeState) (n Neighbour) {
 	}
 	return n
 }
+
+// spreadOf returns what the sizes of a range depend on (rule L28).
+func (d *core) spreadOf(r *rangeState) rangesize.Keyspace {
+	k := rangesize.Keyspace{Nodes: len(d.cl.nodes), Upgraded: d.cat.version.at >= version.LargeRanges}
+	if ks := d.keyspaceOf(r); ks != nil {
+		k.Ranges = len(d.cl.tile().in(keys.KeyspaceSpan(ids.KeyspaceID(ks.Id))))
+	}
+	return k
+}
+
+func (d *core) mergeBelow(r *rangeState) uint64 { return d.o.Limits.sizes().MergeBelow(d.spreadOf(r)) }
 
 // removesBoundary reports whether a policy lets a range merge into its left neighbour automatically.
 func removesBoundary(policy api.MergePolicy, right *rangeState) bool {

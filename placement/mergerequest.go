@@ -98,9 +98,11 @@ func (d *core) mergeable(id ids.RangeID) (left, right *rangeState, err error) {
 	if _, forbidden := d.mergePolicy(left, right); forbidden != "" {
 		return nil, nil, invalid("range %d can't be merged: %s", id, forbidden)
 	}
-	if size := left.bytes + right.bytes; size > d.o.Limits.MaxRangeBytes {
+	after := d.spreadOf(left)
+	after.Ranges--
+	if size, limit := left.bytes+right.bytes, d.o.Limits.sizes().SplitAbove(after); size > limit {
 		return nil, nil, invalid("ranges %d and %d have %s together, and a range is split above %s",
-			id, right.id, humanize.IBytes(size), humanize.IBytes(d.o.Limits.MaxRangeBytes))
+			id, right.id, humanize.IBytes(size), humanize.IBytes(limit))
 	}
 	return left, right, nil
 }

@@ -40,11 +40,8 @@ func (t *tiling) in(span keys.Span) []*rangeState {
 		end := t.list[i].desc.Span.End
 		return end == nil || bytes.Compare(end, span.Start) > 0
 	})
-	hi := lo
-	for hi < len(t.list) && t.list[hi].desc.Span.Overlaps(span) {
-		hi++
-	}
-	return t.list[lo:hi]
+	rest := t.list[lo:]
+	return rest[:sort.Search(len(rest), func(i int) bool { return !rest[i].desc.Span.Overlaps(span) })]
 }
 
 // holesIn lists the parts of a span that no range covers.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/rangesize"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -146,6 +147,8 @@ type Limits struct {
 	Merges int
 	// MaxRangeBytes is the size above which leaseholders propose a split. It limits merges. Default 96 MiB.
 	MaxRangeBytes uint64
+	// LargeRangeBytes replaces MaxRangeBytes in keyspaces that have enough ranges for all nodes. Default: nothing does.
+	LargeRangeBytes uint64
 }
 
 // fillSmall and fillLarge are the costs of filling a learner: Limits.FillsPerStore counts large ones.
@@ -162,9 +165,13 @@ func (l Limits) withDefaults() Limits {
 	def(&l.BusyPercent, 10)
 	def(&l.Splits, 16)
 	def(&l.Merges, 4)
-	def(&l.MaxRangeBytes, 96<<20)
+	def(&l.MaxRangeBytes, rangesize.Small)
 	def(&l.TolerancePercent, 5)
 	return l
+}
+
+func (l Limits) sizes() rangesize.Policy {
+	return rangesize.Policy{Small: l.MaxRangeBytes, Large: l.LargeRangeBytes}
 }
 
 // forStores sets the defaults that depend on the size of the cluster.

@@ -144,11 +144,12 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	n.keeper = auth.NewKeeper(auth.KeeperConfig{
 		Records: n.system, Local: n.authority, Now: n.clock.Now, AskForHeartbeats: func() { n.driverHost.AskForHeartbeats() },
 	})
+	sizes := n.o.rangeSizes
 	n.driverHost = &heartbeat.DriverHost{
 		OnHeartbeat: n.keeper.Heartbeat,
 		Store:       s, KV: n.system, Catalog: n.catalog, Self: n.self, Finder: n.finder, Log: n.log,
 		KnownRanges: n.knownRanges, AskForRanges: n.askForRanges, Awaited: make(chan struct{}, 1),
-		Options: placement.Options{ClusterID: n.ident.ClusterID, DeadAfter: n.o.DeadAfter, Limits: placement.Limits{MaxRangeBytes: n.o.MaxRangeBytes}},
+		Options: placement.Options{ClusterID: n.ident.ClusterID, DeadAfter: n.o.DeadAfter, Limits: placement.Limits{MaxRangeBytes: sizes.Small, LargeRangeBytes: sizes.Large}},
 		Announce: func(term ids.Term) {
 			if err := n.gossip.SetDriver(term); err != nil {
 				n.log.Debug("gossiping the placement driver's location failed", "error", err)
@@ -156,7 +157,7 @@ func (n *Node) connectStore(s *raftstore.Store) {
 			n.reporter.Refresh()
 		},
 	}
-	n.splitter = split.New(s, n.cmap.Layout, n.o.MaxRangeBytes, n.loads, n.refreshMap, n.log)
+	n.splitter = split.New(s, n.cmap.Layout, split.LimitOf(sizes, n.cmap, &n.gate), n.loads, n.refreshMap, n.log)
 	n.reporter = heartbeat.NewReporter(n.ident.StoreID, heartbeat.Config{
 		Store: s, Changes: s.Changes, Clock: n.clock, Map: n.cmap, Splitter: n.splitter, Loads: n.loads,
 		Finder: n.finder, DriverHost: n.driverHost, Self: n.self, Log: n.log,

@@ -19,6 +19,7 @@ import (
 
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/machine"
+	"github.com/locuskv/locus/internal/rangesize"
 	"github.com/locuskv/locus/internal/tlsfiles"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
@@ -43,8 +44,8 @@ const (
 	DefaultDeadFor = 30 * time.Second
 	// DefaultCheckPeriod is the default of Options.CheckPeriod.
 	DefaultCheckPeriod = checker.DefaultPeriod
-	// DefaultMaxRangeBytes is the default of Options.MaxRangeBytes.
-	DefaultMaxRangeBytes = 96 << 20
+	// DefaultMaxRangeBytes is the size at which the first ranges of a keyspace split if Options.MaxRangeBytes is 0.
+	DefaultMaxRangeBytes = rangesize.Small
 	// DefaultMergeAfter is the default of Options.MergeAfter.
 	DefaultMergeAfter = time.Hour
 	// DefaultMaxRangeRequests is the default of Options.MaxRangeRequests.
@@ -165,7 +166,8 @@ type Options struct {
 	// SnapshotRate bounds the bytes per second of all outgoing snapshots. Default 64 MiB/s.
 	SnapshotRate int64
 	// MaxRangeBytes is the size, in bytes of user keys and values, above which a range is split. A smaller limit makes
-	// more ranges: more parallel work and smaller snapshots, but more memory and a larger map per node. Default 96 MiB.
+	// more ranges: more parallel work and smaller snapshots, but more memory and a larger map per node. By default it is
+	// 96 MiB until a keyspace has two ranges for each node, and 768 MiB from then on.
 	MaxRangeBytes uint64
 	// MaxRangeRequests is the rate of requests per second above which a range is split, if it lasts for 10 s and the
 	// node has more requests than the average of all. So is one that needs a quarter of a core, or more in proportion if
@@ -183,6 +185,8 @@ type Options struct {
 	// unreadKept and checkpointTicks stand in for the store's defaults in tests.
 	unreadKept      time.Duration
 	checkpointTicks int
+	// rangeSizes follows from MaxRangeBytes. Tests scale the default down.
+	rangeSizes rangesize.Policy
 	// workBytes stands in for the gateway's default in tests.
 	workBytes int
 	// broadcastBytes stands in for pipeline.MaxJoined in tests.
@@ -292,8 +296,10 @@ func (o Options) withDefaults() Options {
 	if o.MergeAfter == 0 {
 		o.MergeAfter = DefaultMergeAfter
 	}
-	if o.MaxRangeBytes == 0 {
-		o.MaxRangeBytes = DefaultMaxRangeBytes
+	if o.MaxRangeBytes != 0 {
+		o.rangeSizes = rangesize.Policy{Small: o.MaxRangeBytes}
+	} else if o.rangeSizes.Small == 0 {
+		o.rangeSizes = rangesize.Policy{Small: rangesize.Small, Large: rangesize.Large}
 	}
 	if o.MaxRangeRequests == 0 {
 		o.MaxRangeRequests = DefaultMaxRangeRequests

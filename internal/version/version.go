@@ -79,6 +79,8 @@ const (
 	Queries Number = 11
 	// Ceilings lets leaseholders close timestamps in memory, because every new leader waits for the ceiling.
 	Ceilings Number = 12
+	// LargeRanges lets the default size at which ranges split and merge grow with their keyspace (rule L28).
+	LargeRanges = Ceilings
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster

@@ -27,7 +27,7 @@ type Splitter struct {
 	store Store
 	// layout returns the layout of a keyspace; false if it does not exist.
 	layout func(ids.KeyspaceID) (keys.Layout, bool)
-	limit  uint64 // bytes of user keys and values
+	limit  Limit
 	loads  *load.Tracker
 	// onProposal is called when there is a new proposal.
 	onProposal func()
@@ -36,7 +36,7 @@ type Splitter struct {
 	mu struct {
 		sync.Mutex
 		ranges    map[ids.RangeID]*oversizedRange // those above the limit that are led here
-		measuring bool
+		measuring *oversizedRange                 // nil: none
 		measures  uint64
 	}
 }
@@ -51,6 +51,7 @@ type Store interface {
 // oversizedRange is a range whose counted size is above the limit.
 type oversizedRange struct {
 	bounds   uint64             // the bounds epoch that the fields below belong to
+	limit    uint64             // the limit that they belong to
 	next     uint64             // the counted size at which it is measured again
 	after    time.Time          // not measured before this time
 	proposal *locuspb.SplitWish // nil: none
@@ -58,7 +59,7 @@ type oversizedRange struct {
 	indivisible bool
 }
 
-func New(s Store, layout func(ids.KeyspaceID) (keys.Layout, bool), limit uint64, l *load.Tracker, onProposal func(), log *slog.Logger) *Splitter {
+func New(s Store, layout func(ids.KeyspaceID) (keys.Layout, bool), limit Limit, l *load.Tracker, onProposal func(), log *slog.Logger) *Splitter {
 	out := &Splitter{store: s, layout: layout, limit: limit, loads: l, onProposal: onProposal, log: log}
 	out.mu.ranges = make(map[ids.RangeID]*oversizedRange)
 	return out
@@ -68,37 +69,43 @@ func New(s Store, layout func(ids.KeyspaceID) (keys.Layout, bool), limit uint64,
 func (s *Splitter) measureNext() { s.MeasureNextOf(s.store.Ranges()) }
 
 func (s *Splitter) MeasureNextOf(ranges []raftstore.RangeInfo) {
-	if i, ok := s.due(ranges); ok {
+	if i, w := s.due(ranges); w != nil {
 		s.store.MeasureRange(i.Descriptor.ID, i.Descriptor.Epoch.Bounds, func(m raftstore.Measure, err error) {
-			s.measured(i, m, err)
+			s.measured(i, w.limit, m, err)
 		})
 	}
 }
 
 // due drops the ranges that are no longer too large or no longer led here, and picks one to measure.
-func (s *Splitter) due(ranges []raftstore.RangeInfo) (pick raftstore.RangeInfo, found bool) {
+func (s *Splitter) due(ranges []raftstore.RangeInfo) (pick raftstore.RangeInfo, found *oversizedRange) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	kept := make(map[ids.RangeID]*oversizedRange)
+	limits := make(map[ids.KeyspaceID]uint64)
 	for _, i := range ranges {
-		if !i.Leaseholder || i.Bytes <= s.limit {
+		if !i.Leaseholder || i.Bytes <= s.limit.Least {
 			continue
 		}
-		if _, ok := s.divisible(i); !ok {
+		l, ok := s.divisible(i)
+		if ok && limits[l.ID] == 0 {
+			limits[l.ID] = s.limit.Of(l.ID)
+		}
+		limit := limits[l.ID]
+		if !ok || i.Bytes <= limit {
 			continue
 		}
 		w := s.mu.ranges[i.Descriptor.ID]
-		if w == nil || w.bounds != i.Descriptor.Epoch.Bounds {
-			w = &oversizedRange{bounds: i.Descriptor.Epoch.Bounds}
+		if w == nil || w.bounds != i.Descriptor.Epoch.Bounds || w.limit != limit {
+			w = &oversizedRange{bounds: i.Descriptor.Epoch.Bounds, limit: limit}
 		}
 		kept[i.Descriptor.ID] = w
-		if !found && !s.mu.measuring && w.proposal == nil && i.Bytes >= w.next && !time.Now().Before(w.after) {
-			pick, found = i, true
+		if found == nil && s.mu.measuring == nil && w.proposal == nil && i.Bytes >= w.next && !time.Now().Before(w.after) {
+			pick, found = i, w
 		}
 	}
 	s.mu.ranges = kept
-	if found {
-		s.mu.measuring = true
+	if found != nil {
+		s.mu.measuring = found
 		s.mu.measures++
 	}
 	return pick, found
@@ -115,12 +122,12 @@ func (s *Splitter) divisible(i raftstore.RangeInfo) (keys.Layout, bool) {
 }
 
 // measured handles a measurement, and looks for a group boundary if the range really is too large.
-func (s *Splitter) measured(i raftstore.RangeInfo, m raftstore.Measure, err error) {
+func (s *Splitter) measured(i raftstore.RangeInfo, limit uint64, m raftstore.Measure, err error) {
 	l, ok := s.divisible(i)
 	switch {
 	case err == nil && !ok:
 		s.finishMeasure(i, m, nil, errNotDivisible)
-	case err != nil || m.Bytes <= s.limit || m.Middle == nil:
+	case err != nil || m.Bytes <= limit || m.Middle == nil:
 		s.finishMeasure(i, m, nil, err)
 	default:
 		// The range is split before or after the group in the middle. One of these sides may be empty.
@@ -173,21 +180,20 @@ func (s *Splitter) finishMeasure(i raftstore.RangeInfo, m raftstore.Measure, key
 	defer s.measureNext()
 	id := i.Descriptor.ID
 	s.mu.Lock()
-	s.mu.measuring = false
-	w := s.mu.ranges[id]
-	if w == nil || w.bounds != i.Descriptor.Epoch.Bounds {
+	w := s.mu.measuring
+	if s.mu.measuring = nil; w != s.mu.ranges[id] {
 		s.mu.Unlock()
 		return
 	}
-	news := false
+	news, limit := false, w.limit
 	switch {
 	case err != nil:
 		w.after = time.Now().Add(measurePause)
 	case key != nil:
-		w.proposal = &locuspb.SplitWish{Key: key, Reason: "larger than " + strconv.FormatUint(s.limit, 10) + " bytes"}
+		w.proposal = &locuspb.SplitWish{Key: key, Reason: "larger than " + strconv.FormatUint(limit, 10) + " bytes"}
 	default:
 		w.next = m.Bytes + m.Bytes/10
-		one := m.Bytes > s.limit
+		one := m.Bytes > limit
 		news, w.indivisible = one && !w.indivisible, one
 	}
 	s.mu.Unlock()
@@ -195,10 +201,10 @@ func (s *Splitter) finishMeasure(i raftstore.RangeInfo, m raftstore.Measure, key
 	case err != nil:
 		s.log.Debug("range could not be measured", "range", id, "error", err)
 	case key != nil:
-		s.log.Debug("range is too large", "range", id, "bytes", m.Bytes, "limit", s.limit)
+		s.log.Debug("range is too large", "range", id, "bytes", m.Bytes, "limit", limit)
 		s.onProposal()
 	case news:
-		s.log.Warn("range is too large and holds a single group, which is never split", "range", id, "bytes", m.Bytes, "limit", s.limit)
+		s.log.Warn("range is too large and holds a single group, which is never split", "range", id, "bytes", m.Bytes, "limit", limit)
 	}
 }
 

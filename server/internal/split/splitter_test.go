@@ -14,8 +14,11 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/rangesize"
 	"github.com/locuskv/locus/internal/topology"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/load"
 )
@@ -62,6 +65,10 @@ func ledRange(id ids.RangeID, span keys.Span, counted uint64) raftstore.RangeInf
 	}
 }
 
+func fixed(limit uint64) Limit {
+	return Limit{Least: limit, Of: func(ids.KeyspaceID) uint64 { return limit }}
+}
+
 // TestSplitter: where a range is split, and when it is measured at all.
 func TestSplitter(t *testing.T) {
 	plain := keys.Layout{ID: 1}
@@ -99,7 +106,7 @@ func TestSplitter(t *testing.T) {
 		{"the tail", keys.Span{Start: plain.All().Start}, 1000, rows{}, nil, 0},
 		{"of no keyspace that lives", keys.KeyspaceSpan(9), 1000, rows{}, nil, 0},
 	} {
-		s := New(&tc.rows, layouts, 500, load.NewTracker(1, 1, time.Second, time.Now), func() {}, slog.New(slog.DiscardHandler))
+		s := New(&tc.rows, layouts, fixed(500), load.NewTracker(1, 1, time.Second, time.Now), func() {}, slog.New(slog.DiscardHandler))
 		i := ledRange(7, tc.span, tc.counted)
 		tc.rows.ranges = []raftstore.RangeInfo{i}
 		for range 3 {
@@ -111,7 +118,7 @@ func TestSplitter(t *testing.T) {
 		require.Nil(t, s.Proposal(i), "%s: a proposal is for the bounds that it was made for", tc.name)
 	}
 	system := &rows{bytes: 900, ranges: []raftstore.RangeInfo{ledRange(ids.SystemRange, keys.KeyspaceSpan(0), 1000)}}
-	s := New(system, func(ids.KeyspaceID) (keys.Layout, bool) { return keys.Layout{}, true }, 500, load.NewTracker(1, 1, time.Second, time.Now), func() {}, slog.Default())
+	s := New(system, func(ids.KeyspaceID) (keys.Layout, bool) { return keys.Layout{}, true }, fixed(500), load.NewTracker(1, 1, time.Second, time.Now), func() {}, slog.Default())
 	s.measureNext()
 	require.Zero(t, system.measured)
 }
@@ -122,7 +129,7 @@ func TestSplitterMeasuresRarely(t *testing.T) {
 	l := keys.Layout{ID: 2, Group: keys.GroupRule{Length: 1}}
 	r := &rows{bytes: 1000, middle: l.Encode([]byte("mm")), keys: [][]byte{l.Encode([]byte("mm"))}}
 	var log bytes.Buffer
-	s := New(r, func(ids.KeyspaceID) (keys.Layout, bool) { return l, true }, 500, load.NewTracker(1, 1, time.Second, time.Now), func() {}, slog.New(slog.NewTextHandler(&log, nil)))
+	s := New(r, func(ids.KeyspaceID) (keys.Layout, bool) { return l, true }, fixed(500), load.NewTracker(1, 1, time.Second, time.Now), func() {}, slog.New(slog.NewTextHandler(&log, nil)))
 	look := func(counted uint64, want int) {
 		t.Helper()
 		r.ranges = []raftstore.RangeInfo{ledRange(7, l.All(), counted)}
@@ -157,7 +164,7 @@ func TestSplitterMeasuresOneAtATime(t *testing.T) {
 	r := &rows{keys: [][]byte{l.Encode([]byte("a"))}}
 	var done []func(raftstore.Measure, error)
 	slow := slowRows{r, &done}
-	s := New(slow, func(ids.KeyspaceID) (keys.Layout, bool) { return l, true }, 500, load.NewTracker(1, 1, time.Second, time.Now), func() {}, slog.New(slog.DiscardHandler))
+	s := New(slow, func(ids.KeyspaceID) (keys.Layout, bool) { return l, true }, fixed(500), load.NewTracker(1, 1, time.Second, time.Now), func() {}, slog.New(slog.DiscardHandler))
 	a := ledRange(7, keys.Span{Start: l.All().Start, End: l.Encode([]byte("m"))}, 1000)
 	b := ledRange(8, keys.Span{Start: l.Encode([]byte("m")), End: l.All().End}, 1000)
 	both := []raftstore.RangeInfo{a, b}
@@ -182,4 +189,28 @@ type slowRows struct {
 
 func (r slowRows) MeasureRange(_ ids.RangeID, _ uint64, done func(raftstore.Measure, error)) {
 	*r.done = append(*r.done, done)
+}
+
+// The limit follows the node's map. A proposal for the small size ends when the keyspace has enough ranges.
+func TestL28TheLimitFollowsTheMap(t *testing.T) {
+	l := keys.Layout{ID: 1}
+	middle := l.Encode([]byte("m"))
+	left, right := ledRange(2, keys.Span{Start: l.All().Start, End: middle}, 900), ledRange(3, keys.Span{Start: middle, End: l.All().End}, 0)
+	r := &rows{ranges: []raftstore.RangeInfo{left}, bytes: 900, middle: l.Encode([]byte("c")), keys: [][]byte{l.Encode([]byte("a"))}}
+	var m clustermap.Map
+	var gate version.Gate
+	gate.Raise(version.LargeRanges)
+	s := New(r, func(ids.KeyspaceID) (keys.Layout, bool) { return l, true }, LimitOf(rangesize.Policy{Small: 500, Large: 4000}, &m, &gate),
+		load.NewTracker(1, 1, time.Second, time.Now), func() {}, slog.New(slog.DiscardHandler))
+	proposes := func() bool {
+		s.measureNext()
+		return s.Proposal(left) != nil
+	}
+	m.AddNodes([]*locuspb.NodeInfo{{StoreId: 1}, {StoreId: 2}})
+	m.Learn([]api.Route{{Descriptor: left.Descriptor}})
+	require.False(t, proposes(), "the map has a hole")
+	m.Learn([]api.Route{{Descriptor: right.Descriptor}})
+	require.True(t, proposes(), "two ranges on two nodes")
+	m.Apply(&locuspb.HeartbeatResponse{Nodes: []*locuspb.NodeInfo{{StoreId: 1}}})
+	require.False(t, proposes(), "two ranges on one node")
 }
