@@ -43,6 +43,10 @@ func LeftHome(resp *locuspb.Response) bool { return resp.Error == leftHome }
 // reservation (rule T18).
 const maxHomeWait = 500 * time.Millisecond
 
+// callsPerProcedure is how many times as long as a function call a run may take before it counts as slow. A whole
+// transaction with a few hundred reads takes about a millisecond, and each slow run needs an entry of its own.
+const callsPerProcedure = 4
+
 // homeCall is the state of a command that runs a Procedure.
 type homeCall struct {
 	Procedure

@@ -3,11 +3,13 @@ package raftstore
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -62,6 +64,26 @@ func TestT28RunsShareEntries(t *testing.T) {
 	b.returned(third, "vx")
 	require.Equal(t, first.ts(), second.ts())
 	require.Less(t, token.ts(), third.ts())
+}
+
+// TestOnlyLongRunsAtHomeAreSlow: slow runs wait in the fair queue, and get an entry each.
+func TestOnlyLongRunsAtHomeAreSlow(t *testing.T) {
+	for took, shared := range map[time.Duration]bool{2 * time.Millisecond: true, 16 * time.Millisecond: false} {
+		c := newCrowd(t)
+		b := &bank{testCluster: c.testCluster, sessions: newTestSession('t', hlc.FromTime(testEpoch))}
+		b.node(1).exec.hold(true, QueueEval)
+		var runs []*pending
+		for number := range uint64(40) {
+			runs = append(runs, b.atHome(1+number, "h", func(h *Home) (string, error) {
+				b.elapse(took)
+				return "", h.Write(key("a"), nil)
+			}))
+		}
+		b.node(1).exec.hold(false, QueueEval)
+		c.live(2 * time.Second)
+		b.returned(runs[39], "")
+		require.Equal(t, shared, runs[38].ts() == runs[39].ts(), took)
+	}
 }
 
 // Rule T28: whichever path stores an outcome first decides, also after a split and an election.

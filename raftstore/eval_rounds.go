@@ -82,7 +82,7 @@ func (q *sequencer) evaluateTimed(b *batch, c *command, began time.Duration) (no
 	// While the whole process stands still, a call takes long through no fault of its own. The store doesn't tick then.
 	ran := min(now-began, time.Duration(s.ticks.Load()-ticks+2)*s.opts.TickInterval)
 	if c.home != nil { // a dropped run counts too, but is not throttled: its limits are those of the transaction loop
-		q.slow.Evaluated(c.req, now, ran, false)
+		q.slow.Evaluated(c.req, now, ran/callsPerProcedure, false)
 		return now
 	}
 	limited := false

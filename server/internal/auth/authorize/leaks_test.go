@@ -71,6 +71,19 @@ func TestU15ProceduresHideWhatTheyReadElsewhere(t *testing.T) {
 		require.ErrorAs(t, err, new(*client.FunctionError))
 		require.NotContains(t, everything(err), secret)
 
+		// A run that stays at home stores its error, which a retry gets even after the user may read the data.
+		other := unique("app")
+		db := c.User(t, other, execute("vault", "", "peek")...)
+		id, err := db.NewRequestID(t.Context())
+		require.NoError(t, err)
+		for range 2 {
+			_, err = client.NewFunc[int, int]("peek").Call(t.Context(), db.Keyspace("vault").Home([]byte("k")), 0, client.WithRequestID(id))
+			require.ErrorAs(t, err, new(*client.FunctionError))
+			require.NotContains(t, everything(err), secret)
+			_, err = c.DB.Auth().Grant(t.Context(), other, grant("read", "vault", ""))
+			require.NoError(t, err)
+		}
+
 		_, err = c.DB.Auth().Grant(t.Context(), name, grant("read", "vault", ""))
 		require.NoError(t, err)
 		_, err = client.NewFunc[int, int]("peek").Call(t.Context(), home, 0)

@@ -67,10 +67,10 @@ var testFunctions = []udf.Function{
 		}
 		return nil
 	}),
-	udf.Procedure("peek", func(_ context.Context, tx txn.Tx, _ int) (int, error) {
+	udf.Inline(udf.Procedure("peek", func(_ context.Context, tx txn.Tx, _ int) (int, error) {
 		v, _, err := tx.Get("vault", []byte("k"))
 		return 0, errors.Join(err, udf.Error(7, "the value is "+string(v)))
-	}, udf.ReadKeyspaces("vault")),
+	}, udf.ReadKeyspaces("vault"))),
 }
 
 func cluster(t testing.TB) *locustest.Cluster {
