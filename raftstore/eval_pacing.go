@@ -15,11 +15,12 @@ import (
 const (
 	// pacedCommands is the number of commands from which an entry is not held back.
 	pacedCommands = 16
-	// The gap is the time of an append for every appendsPerGap appends that share a frame, up to maxGapFactor times.
-	appendsPerGap = 4
-	maxGapFactor  = 4
+	// The gap is the time of an append for every append that a frame has beyond fewAppends, up to maxGapFactor times.
+	// On a saturated store, that is about the time that an entry takes to commit.
+	fewAppends   = 3
+	maxGapFactor = 8
 	// maxGap bounds the gap, also after the disk has stalled.
-	maxGap = 50 * time.Millisecond
+	maxGap = 250 * time.Millisecond
 	// gapFrames is about the number of frames over which the gap is averaged.
 	gapFrames = 8
 )
@@ -31,7 +32,7 @@ func (g *entryGap) get() time.Duration { return time.Duration(g.average.Load()) 
 
 // observe records a frame of the log: the number of its appends, and how long the first of them has waited.
 func (g *entryGap) observe(appends int, took time.Duration) {
-	gap := min(took*time.Duration(min(appends/appendsPerGap, maxGapFactor)), maxGap)
+	gap := min(took*time.Duration(min(max(0, appends-fewAppends), maxGapFactor)), maxGap)
 	g.average.Store(int64((g.get()*(gapFrames-1) + gap) / gapFrames))
 }
 

@@ -13,8 +13,8 @@ func TestEntryGap(t *testing.T) {
 		took, want time.Duration
 	}{
 		"few ranges":     {3, 10 * time.Millisecond, 0},
-		"some ranges":    {8, time.Millisecond, 2 * time.Millisecond},
-		"many ranges":    {100, time.Millisecond, 4 * time.Millisecond},
+		"some ranges":    {5, time.Millisecond, 2 * time.Millisecond},
+		"many ranges":    {100, time.Millisecond, 8 * time.Millisecond},
 		"a stalled disk": {100, time.Minute, maxGap},
 	} {
 		var g entryGap
