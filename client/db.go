@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/onnode"
+	"github.com/locuskv/locus/internal/readahead"
 )
 
 // DB is a client of one cluster. It is safe for concurrent use, and a process needs only one. Open makes it.
@@ -34,6 +35,7 @@ type DB struct {
 	polling   atomic.Int64
 	freshness freshness
 
+	ahead      readahead.Pool // of scans and lists of tasks
 	hints      txHints
 	contention struct { // see Stats
 		conflicts, waits atomic.Uint64
@@ -68,6 +70,10 @@ func Open(ctx context.Context, o Options) (*DB, error) {
 		scanHoldAfter: scanHoldAfter, dropHeardAfter: dropHeardAfter, watchHoldEvery: watchHoldEvery,
 	}
 	db.life.ctx, db.life.cancel = context.WithCancel(context.Background())
+	db.ahead.MaxRequests, db.ahead.MaxBytes = requestsAhead, bytesAhead
+	if o.MaxInFlight > 0 {
+		db.ahead.MaxRequests = min(requestsAhead, int64(o.MaxInFlight/4))
+	}
 	db.nodes.seeds = o.Addrs
 	db.nodes.keyspaces = make(map[string]*Keyspace)
 	core := clientcore.Options{

@@ -73,7 +73,8 @@ func Reverse() ReadOption { return readOptionFunc(func(o *readOptions) { o.rever
 func KeysOnly() ReadOption { return readOptionFunc(func(o *readOptions) { o.keysOnly = true }) }
 
 // PageBytes sets the approximate size of the pages in which a scan fetches records, in bytes, up to 8 MiB. 0 and
-// below stand for the default, 1 MiB. A scan holds two pages in memory.
+// below stand for the default, 1 MiB. A scan holds two pages in memory, and up to four more of the ranges ahead. Each
+// range may exceed its share by one record.
 func PageBytes(n int) ReadOption {
 	return readOptionFunc(func(o *readOptions) { o.pageBytes = uint64(max(n, 0)) })
 }

@@ -1,8 +1,9 @@
 package client
 
 import (
-	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 
@@ -11,10 +12,18 @@ import (
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/readahead"
 )
 
-// smallScan is the limit up to which a scan over several ranges first tries to get all its records from one range.
-const smallScan = 256
+const (
+	// smallScan is the limit up to which a scan over several ranges first tries to get all its records from a few of them.
+	smallScan = 256
+	// The default and the maximum of PageBytes.
+	defaultPage, largestPage = 1 << 20, 8 << 20
+	// All scans of a DB together have at most so many requests ahead in flight, and so many bytes buffered ahead. The requests
+	// take at most half of what a node accepts on a stream.
+	requestsAhead, bytesAhead = 512, 64 << 20
+)
 
 // Scan yields the records of a span in key order, all of them as of one timestamp. In a hash-partitioned keyspace a
 // scan of the whole keyspace returns one bucket after another. By default the timestamp is a fresh one, so the scan
@@ -22,7 +31,10 @@ const smallScan = 256
 // read separately, as of its own time. Further options are AtTimestamp, Limit, Reverse, KeysOnly and PageBytes.
 //
 // The caller owns the items. If an error occurs, it is the last thing that is yielded. The scan ends before the next
-// item when ctx ends. If ctx has no deadline, each page may take Options.Timeout.
+// item when ctx ends. If ctx has no deadline, each page may take Options.Timeout, or twice that if it was
+// requested ahead.
+//
+// A scan reads many ranges at once, so it may request records that the loop never reaches. Set a Limit if you need few.
 //
 // The loop may be slow: a scan that lasts more than half a minute holds its timestamp (see Hold) until it ends, for
 // up to an hour. If the cluster grants no hold, the scan has to end within the retention window, 10 minutes by
@@ -39,7 +51,7 @@ func (k *Keyspace) Scan(ctx context.Context, span Span, opts ...ReadOption) iter
 		err = k.withLayout(ctx, func(l *keys.Layout) error {
 			s := scanner{ks: k, o: readOptionsOf(opts), layout: l}
 			err := s.run(ctx, span, yield)
-			if s.begun {
+			if s.items > 0 {
 				failed = k.explainGone(ctx, l, err) // items were yielded, so the scan can't start over
 				return nil
 			}
@@ -59,19 +71,16 @@ type scanner struct {
 	ks     *Keyspace
 	o      readOptions
 	layout *keys.Layout
-	rest   keys.Span // the part of the span that was not requested yet
-	left   uint64    // how many more records the limit allows; 0 if there is no limit
-	done   bool      // there is nothing left to request
-	begun  bool      // at least one item was yielded
-	fresh  bool      // it has taken a fresh timestamp, because it needs several ranges
+	read   []*locuspb.ScanResponse // the first pages, which begin has read
+	rest   *keys.Span              // the part of the span behind them; nil if the scan needs no more
+	items  uint64                  // that were yielded
+	fresh  bool                    // it has taken a fresh timestamp, because it needs several ranges
 }
 
-// page is one response of a scan, and the part of the span that it covers.
-type page struct {
-	resp    *locuspb.ScanResponse
-	covered keys.Span
-	err     error
-}
+type (
+	scanRequest = readahead.Request[*locuspb.ScanResponse]
+	scanPage    = readahead.Page[*locuspb.ScanResponse]
+)
 
 func (s *scanner) run(ctx context.Context, span Span, yield func(Item, error) bool) error {
 	whole, err := span.in(s.layout)
@@ -86,66 +95,163 @@ func (s *scanner) runIn(ctx context.Context, whole keys.Span, yield func(Item, e
 	if whole.Empty() {
 		return nil
 	}
-	s.rest, s.left = whole, s.o.limit
-	first, err := s.begin(ctx)
-	if err != nil {
-		return err
+	if err := s.begin(ctx, whole); err != nil {
+		return s.failed(err)
 	}
-	var held *scanHold
-	defer func() { held.end() }()
-	for p := first; ; {
-		if p.err != nil {
-			s.ks.invalidateLayout(p.err)
-			return public(p.err, s.ks)
+	var w *readahead.Window[*locuspb.ScanResponse]
+	if s.rest != nil {
+		width := readahead.Wide
+		if s.o.limit > 0 {
+			width = readahead.Narrow
 		}
-		if err := s.advance(p); err != nil {
+		w = s.window(ctx, *s.rest, width)
+		if s.o.consistency.GetLevel() == locuspb.ConsistencyLevel_SNAPSHOT {
+			defer s.ks.db.holdLater(ctx, Timestamp(s.o.consistency.Timestamp)).end()
+		}
+		defer w.Close()
+	}
+	for i, page := range s.read {
+		s.read[i] = nil
+		if more, err := s.emit(ctx, page, yield); err != nil || !more {
 			return err
 		}
-		// Request the next page before this one is consumed.
-		next := s.ask(ctx)
-		if next != nil && held == nil && s.o.consistency.GetLevel() == locuspb.ConsistencyLevel_SNAPSHOT {
-			held = s.ks.db.holdLater(ctx, Timestamp(s.o.consistency.Timestamp))
+	}
+	for w != nil && w.More() {
+		page, err := w.Next(ctx)
+		if err != nil {
+			return s.failed(err)
 		}
-		if more, err := s.emit(ctx, p.resp, yield); err != nil || !more {
-			next.drop()
+		if more, err := s.emit(ctx, page, yield); err != nil || !more {
 			return err
 		}
-		if next == nil {
-			return nil
-		}
-		p = next.wait(ctx)
 	}
+	return nil
 }
 
-// begin chooses the scan's timestamp and returns its first page. If one range answers everything, the first page is a
-// linearizable read, and the following pages use its timestamp. If there are several ranges, a fresh timestamp is
-// needed first: the timestamp of a read from one range can be below writes that another range has acknowledged.
-func (s *scanner) begin(ctx context.Context) (page, error) {
-	if s.o.consistency != nil {
-		return s.ask(ctx).wait(ctx), nil
-	}
-	whole := s.rest
-	tiles := s.ks.db.driver.Do(ctx, clientcore.Op{Locate: &whole, Deadline: budget(ctx, s.ks.db.o.Timeout)})
-	if tiles.Err != nil {
-		s.ks.invalidateLayout(tiles.Err)
-		return page{}, public(tiles.Err, s.ks)
-	}
-	if small := s.o.limit > 0 && s.o.limit <= smallScan; small || len(tiles.Tiles) == 1 {
-		p := s.ask(ctx).wait(ctx)
-		enough := p.err == nil && s.o.limit > 0 && p.resp.GetRecords() >= s.o.limit
-		if p.err != nil || enough || p.covered.ContainsSpan(whole) {
-			if p.err == nil {
-				s.o.consistency = snapshotAt(Timestamp(p.resp.GetReadTimestamp()))
-			}
-			return p, nil
+// window begins to read a span that follows the pages in s.read.
+func (s *scanner) window(ctx context.Context, span keys.Span, width int) *readahead.Window[*locuspb.ScanResponse] {
+	limit := s.o.limit
+	if limit > 0 {
+		for _, page := range s.read {
+			limit -= page.GetRecords()
 		}
 	}
-	at, err := s.ks.db.fresh(ctx, whole)
-	if err != nil {
-		return page{}, public(err, s.ks)
+	return readahead.Open(ctx, span, readahead.Options[*locuspb.ScanResponse]{
+		Reverse: s.o.reverse, Limit: limit, PageBytes: s.o.page(), Width: width,
+		Pool: &s.ks.db.ahead, Range: s.ks.db.driver.FirstRange, Fetch: fetcher{s.ks.db, s.o}.fetch,
+	})
+}
+
+func (o *readOptions) page() int { return int(min(cmp.Or(o.pageBytes, defaultPage), largestPage)) }
+
+func (s *scanner) failed(err error) error {
+	if errors.Is(err, readahead.ErrNoProgress) {
+		return badPage(err.Error())
 	}
-	s.o.consistency, s.fresh = snapshotAt(at), true
-	return s.ask(ctx).wait(ctx), nil
+	s.ks.invalidateLayout(err)
+	return public(err, s.ks)
+}
+
+// begin chooses the scan's timestamp, and sets s.read and s.rest.
+//
+// Rule L27: A scan's timestamp is fresh in every range that it yields records of, or passes.
+// If one range answers everything, the first page is a linearizable read, and the following pages use its timestamp. A scan
+// with a small limit then tries a fresh timestamp of the nearest ranges, and of ever more, so that it does not wake the
+// others. It yields nothing before it knows that these ranges have enough records. All other scans take a fresh timestamp
+// of the whole span.
+//
+// Without it: the scan continues into a range that has acknowledged a write above the timestamp, and misses the write.
+//
+// Tests: TestSplitBeforeTheFirstPage, TestL27SmallScansAreFresh.
+func (s *scanner) begin(ctx context.Context, whole keys.Span) error {
+	db, small := s.ks.db, s.o.limit > 0 && s.o.limit <= smallScan
+	if s.o.consistency != nil {
+		if first, known := db.driver.FirstRange(whole, s.o.reverse); small || known && first.ContainsSpan(whole) {
+			_, err := s.readFirst(ctx, whole)
+			return err
+		}
+		s.rest = &whole
+		return nil
+	}
+	located := db.driver.Do(ctx, clientcore.Op{Locate: &whole, Deadline: budget(ctx, db.o.Timeout)})
+	if located.Err != nil {
+		return located.Err
+	}
+	if tiles := located.Tiles; small || len(tiles) == 1 {
+		oneRange, err := s.readFirst(ctx, whole)
+		if err != nil {
+			return err
+		}
+		if oneRange || s.rest == nil {
+			s.o.consistency = snapshotAt(Timestamp(s.read[0].GetReadTimestamp()))
+			return nil
+		}
+		if len(s.read[0].GetResume()) == 0 {
+			if enough, err := s.readNearest(ctx, tiles); enough || err != nil {
+				return err
+			}
+		}
+	}
+	s.read, s.rest = nil, &whole
+	return s.takeFresh(ctx, whole, len(located.Tiles))
+}
+
+// takeFresh chooses a fresh timestamp of a span. If its ranges are few, they prepare for the read meanwhile, which costs each idle
+// one an entry. Of many ranges, the loop may never reach most.
+func (s *scanner) takeFresh(ctx context.Context, span keys.Span, ranges int) (err error) {
+	var at Timestamp
+	if ranges <= readahead.Wide {
+		at, err = s.ks.db.freshForReads(ctx, nil, []keys.Span{span})
+	} else {
+		at, err = s.ks.db.fresh(ctx, span)
+	}
+	if err == nil {
+		s.o.consistency, s.fresh = snapshotAt(at), true
+	}
+	return err
+}
+
+// readFirst reads the first page of a span, and reports whether its range has the whole span.
+func (s *scanner) readFirst(ctx context.Context, span keys.Span) (oneRange bool, _ error) {
+	resp, covered, err := fetcher{s.ks.db, s.o}.ask(ctx, scanRequest{Span: span, Bytes: s.o.page(), Limit: s.o.limit})
+	if err != nil {
+		return false, err
+	}
+	s.read = append(s.read, resp)
+	if next := nextKey(resp, span, covered, s.o.limit, s.o.reverse); len(next) > 0 {
+		_, rest, ok := readahead.Cut(span, next, s.o.reverse)
+		if !ok {
+			return false, readahead.ErrNoProgress
+		}
+		s.rest = &rest
+	}
+	return covered.ContainsSpan(span), nil
+}
+
+// readNearest tries to read as many records as the limit allows from a few of the tiles, but no more than a page of them.
+func (s *scanner) readNearest(ctx context.Context, tiles []keys.Span) (enough bool, _ error) {
+	const widening = 8
+	for n, size := readahead.Narrow, 0; n < len(tiles) && size <= s.o.page(); n *= widening {
+		near := keys.Span{Start: tiles[0].Start, End: tiles[n-1].End}
+		if s.o.reverse {
+			near = keys.Span{Start: tiles[len(tiles)-n].Start, End: tiles[len(tiles)-1].End}
+		}
+		s.read, s.rest, size = nil, nil, 0
+		err := s.takeFresh(ctx, near, n)
+		if err != nil {
+			return false, err
+		}
+		w, records := s.window(ctx, near, n), uint64(0)
+		for err == nil && w.More() && size <= s.o.page() {
+			var page *locuspb.ScanResponse
+			page, err = w.Next(ctx)
+			s.read, records, size = append(s.read, page), records+page.GetRecords(), size+sizeOfPage(page)
+		}
+		if w.Close(); err != nil || records >= s.o.limit {
+			return err == nil, err
+		}
+	}
+	return false, nil
 }
 
 // fresh returns a timestamp at or above every write to the span that was acknowledged before (rule C2).
@@ -156,106 +262,66 @@ func (db *DB) fresh(ctx context.Context, span keys.Span) (Timestamp, error) {
 	return Timestamp(done.Timestamp), done.Err
 }
 
-// pending is a page that was requested.
-type pending struct {
+// fetcher requests the pages of a scan. It is safe for concurrent use.
+type fetcher struct {
 	db *DB
-	op transport.Pending
-	// err, if not nil, says that the request was not sent.
-	err error
+	o  readOptions
 }
 
-// ask requests the next page; nil if there is none.
-func (s *scanner) ask(ctx context.Context) *pending {
-	if s.done {
-		return nil
+// ask requests a page, and returns it with the part of the span that its range has.
+func (f fetcher) ask(ctx context.Context, r scanRequest) (_ *locuspb.ScanResponse, covered keys.Span, _ error) {
+	if ctx.Err() != nil {
+		return nil, covered, transport.ContextError(ctx)
 	}
-	db := s.ks.db
-	if err := ctx.Err(); err != nil {
-		return &pending{err: transport.ContextError(ctx)}
-	}
-	op, err := db.driver.Start(ctx, clientcore.Op{
+	d := f.db.driver.Do(ctx, clientcore.Op{
 		Request: &locuspb.Request{
-			Consistency: s.o.consistency,
+			Consistency: f.o.consistency,
 			Op: &locuspb.Request_Scan{Scan: &locuspb.ScanRequest{
-				Span:    &locuspb.Span{Start: s.rest.Start, End: s.rest.End},
-				Reverse: s.o.reverse, Limit: s.left, MaxBytes: s.o.pageBytes, KeysOnly: s.o.keysOnly,
+				Span:    &locuspb.Span{Start: r.Span.Start, End: r.Span.End},
+				Reverse: f.o.reverse, Limit: r.Limit, MaxBytes: uint64(r.Bytes), KeysOnly: f.o.keysOnly,
 			}},
 		},
-		Deadline: budget(ctx, db.o.Timeout), Token: tokenOf(ctx),
+		Deadline: budget(ctx, f.db.o.Timeout), Token: tokenOf(ctx),
 	})
-	if err != nil {
-		return &pending{err: err}
+	if d.Err == nil && r.Limit > 0 && d.Response.GetScan().GetRecords() > r.Limit {
+		d.Err = badPage("more records than asked for")
 	}
-	return &pending{db: db, op: op}
+	return d.Response.GetScan(), d.Covered, d.Err
 }
 
-func (p *pending) wait(ctx context.Context) page {
-	if p.err != nil {
-		return page{err: p.err}
-	}
-	d := p.db.driver.Await(ctx, p.op)
-	return page{resp: d.Response.GetScan(), covered: d.Covered, err: d.Err}
+func (f fetcher) fetch(ctx context.Context, r scanRequest) (scanPage, error) {
+	resp, covered, err := f.ask(ctx, r)
+	next := nextKey(resp, r.Span, covered, r.Limit, f.o.reverse)
+	return scanPage{Data: resp, Bytes: sizeOfPage(resp), Records: resp.GetRecords(), Next: next}, err
 }
 
-// drop cancels the request for a page that is not needed any more.
-func (p *pending) drop() {
-	if p == nil || p.err != nil {
-		return
+// nextKey returns readahead.Page.Next for the response to a request for a span.
+func nextKey(resp *locuspb.ScanResponse, span, covered keys.Span, limit uint64, reverse bool) []byte {
+	switch {
+	case limit > 0 && resp.GetRecords() == limit:
+		return nil
+	case len(resp.GetResume()) > 0:
+		return resp.Resume
+	case covered.ContainsSpan(span):
+		return nil
+	case reverse:
+		return covered.Start
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	p.wait(ctx)
+	return covered.End
 }
 
-// advance moves past a page. It returns an error if the page makes no progress, because the scan would then never
-// end.
-func (s *scanner) advance(p page) error {
-	r := p.resp
-	if s.left > 0 {
-		if r.GetRecords() > s.left {
-			return badPage("more records than asked for")
-		}
-		if s.left -= r.GetRecords(); s.left == 0 {
-			s.done = true
-			return nil
-		}
+func sizeOfPage(resp *locuspb.ScanResponse) (bytes int) {
+	for _, batch := range resp.GetBatches() {
+		bytes += len(batch)
 	}
-	at := r.GetResume()
-	if len(at) == 0 {
-		at = p.covered.End
-		if s.o.reverse {
-			at = p.covered.Start
-		}
-		if s.atEnd(at) {
-			s.done = true
-			return nil
-		}
-	}
-	before := s.rest
-	if s.o.reverse {
-		s.rest.End = bytes.Clone(at)
-	} else {
-		s.rest.Start = bytes.Clone(at)
-	}
-	if s.rest.Empty() || !before.ContainsSpan(s.rest) || before.Equal(s.rest) {
-		return badPage("a continuation outside what was asked for")
-	}
-	return nil
-}
-
-// atEnd says whether a range boundary is the end of the scan. A nil boundary is the end of all keys.
-func (s *scanner) atEnd(border []byte) bool {
-	if s.o.reverse {
-		return bytes.Equal(border, s.rest.Start)
-	}
-	return border == nil || s.rest.End != nil && bytes.Equal(border, s.rest.End)
+	return bytes
 }
 
 func badPage(what string) error {
 	return &InternalError{Reason: "a node answered a scan with " + what}
 }
 
-// emit yields the records of a page; false if the caller has left the loop.
+// emit yields the records of a page; false if the caller has left the loop, or the limit is reached.
 func (s *scanner) emit(ctx context.Context, m *locuspb.ScanResponse, yield func(Item, error) bool) (bool, error) {
 	records := uint64(0)
 	for _, batch := range m.GetBatches() {
@@ -272,8 +338,7 @@ func (s *scanner) emit(ctx context.Context, m *locuspb.ScanResponse, yield func(
 			if err := s.ks.db.interrupted(ctx); err != nil {
 				return false, err
 			}
-			s.begun = true
-			if !yield(item, nil) {
+			if s.items++; !yield(item, nil) || s.items == s.o.limit {
 				return false, nil
 			}
 		}

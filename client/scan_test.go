@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/readahead"
 )
 
 func scanAll(t *testing.T, ks *Keyspace, span Span, opts ...ReadOption) (out []string) {
@@ -271,14 +272,11 @@ func FuzzScanAnswer(f *testing.F) {
 		ks := &Keyspace{db: &DB{}}
 		ks.db.life.ctx = ctx
 		layout := &keys.Layout{ID: 1}
-		s := scanner{ks: ks, layout: layout, rest: layout.All(), o: readOptions{reverse: reverse}}
+		s := scanner{ks: ks, layout: layout, o: readOptions{reverse: reverse}}
 		answer := &locuspb.ScanResponse{Batches: [][]byte{batch, nil}, Resume: resume, Records: records}
-		for range 10 {
-			before := s.rest
-			if err := s.advance(page{resp: answer, covered: s.rest}); err != nil || s.done {
-				break
-			}
-			require.True(t, before.ContainsSpan(s.rest) && !before.Equal(s.rest), "no headway")
+		all := layout.All()
+		if _, rest, ok := readahead.Cut(all, nextKey(answer, all, all, 0, reverse), reverse); ok {
+			require.True(t, all.ContainsSpan(rest) && !all.Equal(rest) && !rest.Empty(), "no headway")
 		}
 		_, err := s.emit(ctx, answer, func(i Item, err error) bool {
 			require.LessOrEqual(t, len(i.Key)+len(i.Value), len(batch))

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/readahead"
 	"github.com/locuskv/locus/internal/retry"
 )
 
@@ -277,14 +278,16 @@ func (k *Keyspace) TasksIn(ctx context.Context, in Span, onlyDead bool) iter.Seq
 			if err != nil || span.Empty() {
 				return err
 			}
-			req := &locuspb.TaskRequest{Action: locuspb.TaskRequest_LIST, Key: span.Start, Span: api.SpanToProto(span), Dead: onlyDead, Limit: 1000}
-			for len(req.Key) > 0 && !stopped {
-				resp, err := k.db.run(ctx, k, taskRequest(req), nil)
+			w := readahead.Open(ctx, span, readahead.Options[*locuspb.TaskResponse]{
+				PageBytes: defaultPage, Width: readahead.Wide, Pool: &k.db.ahead, Range: k.db.driver.FirstRange, Fetch: k.taskPages(onlyDead),
+			})
+			defer w.Close()
+			for w.More() {
+				answer, err := w.Next(ctx)
 				if err != nil {
 					return err
 				}
-				answer := resp.GetTask()
-				for _, t := range answer.Tasks {
+				for _, t := range answer.GetTasks() {
 					info, err := taskInfo(l, t)
 					if err != nil {
 						return err
@@ -293,13 +296,27 @@ func (k *Keyspace) TasksIn(ctx context.Context, in Span, onlyDead bool) iter.Seq
 						return nil
 					}
 				}
-				req = &locuspb.TaskRequest{Action: req.Action, Key: answer.NextKey, Id: answer.NextId, Span: req.Span, Dead: onlyDead, Limit: req.Limit}
 			}
 			return nil
 		})
 		if err != nil && !stopped {
 			yield(TaskInfo{}, err)
 		}
+	}
+}
+
+type taskPage = readahead.Page[*locuspb.TaskResponse]
+
+// taskPages returns the function that requests a page of tasks.
+func (k *Keyspace) taskPages(onlyDead bool) func(context.Context, readahead.Request[*locuspb.TaskResponse]) (taskPage, error) {
+	const taskBytes = 1 << 10 // an estimate: nodes take the size of a page in tasks
+	return func(ctx context.Context, r readahead.Request[*locuspb.TaskResponse]) (taskPage, error) {
+		resp, err := k.db.run(ctx, k, taskRequest(&locuspb.TaskRequest{
+			Action: locuspb.TaskRequest_LIST, Key: r.Span.Start, Id: r.Before.GetNextId(), Span: api.SpanToProto(r.Span),
+			Dead: onlyDead, Limit: uint64(r.Bytes / taskBytes),
+		}), nil)
+		answer := resp.GetTask()
+		return taskPage{Data: answer, Bytes: answer.SizeVT(), Next: answer.GetNextKey(), SameKey: len(answer.GetNextId()) > 0}, err
 	}
 }
 

@@ -94,6 +94,13 @@ func (d *Driver) RangeOf(key []byte) (keys.Span, bool) {
 	return d.core.RangeOf(key)
 }
 
+// FirstRange is clientcore.Core.FirstRange.
+func (d *Driver) FirstRange(span keys.Span, reverse bool) (keys.Span, bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.core.FirstRange(span, reverse)
+}
+
 // Token is clientcore.Core.Token.
 func (d *Driver) Token() hlc.Timestamp {
 	d.mu.Lock()
