@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
@@ -159,6 +160,39 @@ func TestWaitingForASlot(t *testing.T) {
 			<-n.runner.Slots
 		}
 		<-answers // it succeeds or fails, depending on its timeout of 1 ms
+	})
+}
+
+// TestRunsTakeTurns: the many requests of one run delay another run by one part, and not by all of them.
+func TestRunsTakeTurns(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const part = time.Second
+		r, err := udf.NewRegistry(keysOf, udf.MapOf("slow", func([]byte) (udf.MapBatch, error) {
+			time.Sleep(part)
+			return func(context.Context, []byte, func([]byte) error) error { return nil }, nil
+		}))
+		require.NoError(t, err)
+		o := testOptions(t, t.TempDir())
+		o.Functions = r
+		n := startNode(t, o)
+		eventually(t, "a range", func() bool { return n.cmap.Tile(defaultLayout.All())[0].Route.Leaseholder != 0 })
+		piece, at := n.cmap.Tile(defaultLayout.All())[0], n.clock.Now()
+		run := func(function string, pageBytes uint64) {
+			assert.NoError(t, api.FromProto(n.runner.Run(t.Context(), &locuspb.RunRangeRequest{
+				Function: function, Argument: []byte("null"), Codec: locuspb.Codec_JSON, RangeId: uint64(piece.Route.Descriptor.ID),
+				BoundsEpoch: piece.Route.Descriptor.Epoch.Bounds, Span: api.SpanToProto(piece.Span), Timestamp: uint64(at), PageBytes: pageBytes,
+			}).Error))
+		}
+		var slow sync.WaitGroup
+		defer slow.Wait()
+		for range 5 * cap(n.runner.Slots) {
+			slow.Go(func() { run("slow", 1) })
+		}
+		time.Sleep(part / 2)
+		began := time.Now()
+		run("keys", 0)
+		require.Less(t, time.Since(began), part)
 	})
 }
 

@@ -144,12 +144,10 @@ func TestLeavingAStreamEndsIt(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var running atomic.Int64
-		hang := udf.Map("hang", func(ctx context.Context, _ any, b udf.Batch, emit func(string) error) error {
-			for key := range b.All() {
-				if string(key) == "k00000" {
-					return emit("first")
-				}
-				break
+		var answered atomic.Bool // by the range that gets a slot first: the node may have only two
+		hang := udf.Map("hang", func(ctx context.Context, _ any, _ udf.Batch, emit func(string) error) error {
+			if !answered.Swap(true) {
+				return emit("first")
 			}
 			running.Add(1)
 			defer running.Add(-1)
@@ -161,6 +159,7 @@ func TestLeavingAStreamEndsIt(t *testing.T) {
 		for _, byContext := range []bool{false, true} {
 			ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 			defer cancel()
+			answered.Store(false)
 			var last error
 			for _, err := range client.NewRangeFunc[any, string]("hang").Stream(ctx, ks.All(), nil) {
 				last = err

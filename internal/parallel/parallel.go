@@ -1,4 +1,5 @@
-// Package parallel runs numbered calls concurrently and waits for them. It has the worker loop of the load generators.
+// Package parallel runs numbered calls concurrently and waits for them. It has the worker loop of the load generators,
+// and quotas of concurrent calls.
 // No goroutine outlives the function that started it.
 package parallel
 

@@ -3,8 +3,8 @@
 //
 //	span ─▶ timestamp: the caller's, or a fresh one: the highest of the token and the clocks of the span's leaseholders
 //	     ─▶ segments: the span, tiled by the cluster map, in key order (segment.go)
-//	     ─▶ RunRange on each segment's leaseholder, a bounded number at a time; each answer covers a part of the
-//	        segment. If the leaseholder's replica does not reach back to the timestamp, another replica is asked
+//	     ─▶ RunRange on each segment's leaseholder, a bounded amount of work at a time; each answer covers a part of
+//	        the segment. If the leaseholder's replica does not reach back to the timestamp, another replica is asked
 //	     ─▶ accumulators, merged in key order as soon as neighbours are done
 //	     ─▶ progress reports, with a continuation (checkpoint.go, token.go); at the end the result
 //

@@ -101,7 +101,7 @@ func (g *Gateway) clocksOf(ctx context.Context, store ids.StoreID, pieces []clus
 		reqs[i] = &locuspb.Request{
 			Id: uint64(i + 1), RangeId: uint64(p.Route.Descriptor.ID), BoundsEpoch: p.Route.Descriptor.Epoch.Bounds,
 			Traceparent: traceparent.From(ctx),
-			Op:          &locuspb.Request_ClockAt{ClockAt: &locuspb.ClockRequest{Span: api.SpanToProto(p.Span)}},
+			Op:          &locuspb.Request_ClockAt{ClockAt: &locuspb.ClockRequest{Span: api.SpanToProto(p.Span), WillRead: true}},
 		}
 	}
 	responses, err := g.o.Cluster.Do(ctx, store, reqs)

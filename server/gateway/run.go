@@ -17,6 +17,15 @@ import (
 	"github.com/locuskv/locus/server/clustermap"
 )
 
+// While ranges turn out to be small, a run has widening times as many requests in flight as Options.Parallel and PerStore say,
+// because round trips would otherwise take longer than the work. The extra requests ask for little, in case their ranges are
+// large: 1/smallWork of WorkBytes, and 1/smallPage of PageBytes. A range is small if it needs no more than that.
+const (
+	widening  = 16
+	smallWork = 64
+	smallPage = 16
+)
+
 // outcome is what a segment's goroutine reports.
 type outcome struct {
 	segment *segment
@@ -39,8 +48,9 @@ type run struct {
 	outcomes chan outcome
 	running  map[ids.StoreID]int
 	inFlight int
-	pending  int // bytes of accumulators in segments
-	largest  int // bytes of the largest accumulator in an answer so far
+	pending  int  // bytes of accumulators in segments
+	largest  int  // bytes of the largest accumulator in an answer so far
+	widened  bool // the latest answer was all of a small range
 
 	total    uint64 // ranges
 	usage    usage  // of all segments that are done
@@ -55,7 +65,7 @@ type run struct {
 func newRun(g *Gateway, req *locuspb.RunRequest, ts hlc.Timestamp, reducer Reducer, finished []*segment, emit func(*locuspb.RunResponse) error) *run {
 	r := &run{
 		g: g, req: req, span: api.SpanFromProto(req.Span), ts: ts, reducer: reducer, emit: emit,
-		outcomes: make(chan outcome, g.o.Parallel), running: make(map[ids.StoreID]int), dirty: true,
+		outcomes: make(chan outcome, widening*g.o.Parallel), running: make(map[ids.StoreID]int), dirty: true,
 	}
 	left := r.span
 	tile := func(end []byte) {
@@ -173,10 +183,23 @@ func (r *run) frontier() *segment {
 }
 
 // saturated reports whether no further segment may start: as many requests are in flight, or pages buffered, as
-// Parallel allows, or the accumulators would exceed PendingBytes if each one in flight becomes as large as the
+// the width of the run allows, or the accumulators would exceed PendingBytes if each one in flight becomes as large as the
 // largest so far.
 func (r *run) saturated() bool {
-	return r.inFlight+len(r.pages) >= r.g.o.Parallel || r.pending+r.inFlight*r.largest > r.g.o.PendingBytes
+	most := r.g.o.Parallel
+	if r.widened {
+		most *= widening
+	}
+	return r.inFlight+len(r.pages) >= most || r.pending+r.inFlight*r.largest > r.g.o.PendingBytes
+}
+
+// small reports whether an answer would have fit an extra request.
+func (r *run) small(answer *locuspb.RunRangeResponse) bool {
+	size := 0
+	for _, output := range answer.Outputs {
+		size += len(output)
+	}
+	return answer.Bytes <= uint64(r.g.o.WorkBytes/smallWork) && size <= r.g.o.PageBytes/smallPage
 }
 
 // start sends segment i to a store. If the map has other bounds than those that the segment was made from, the
@@ -206,7 +229,8 @@ func (r *run) start(ctx context.Context, i int) error {
 		}
 		store = left[s.attempt/2%len(left)]
 	}
-	if r.running[store] >= r.g.o.PerStore {
+	extra := r.running[store] >= r.g.o.PerStore || r.widened && r.inFlight+len(r.pages) >= r.g.o.Parallel && s != r.frontier()
+	if extra && (!r.widened || s.begun || r.running[store] >= widening*r.g.o.PerStore) {
 		return nil
 	}
 	s.running, s.store, s.rangeID, s.began = true, store, p.Route.Descriptor.ID, time.Now()
@@ -216,6 +240,9 @@ func (r *run) start(ctx context.Context, i int) error {
 	req := r.request(ctx, p, s.span)
 	if r.req.Stream {
 		req.PageBytes = uint64(r.g.o.PageBytes)
+	}
+	if extra { // rounded up, because 0 has another meaning
+		req.WorkBytes, req.PageBytes = (req.WorkBytes+smallWork-1)/smallWork, (req.PageBytes+smallPage-1)/smallPage
 	}
 	go func() {
 		answer, err := r.g.runRange(ctx, store, req)
@@ -282,7 +309,9 @@ func (r *run) handle(ctx context.Context, o outcome) error {
 	}
 	if part != s {
 		r.undone++
+		s.begun = true
 	}
+	r.widened = !s.begun && r.small(o.answer)
 	if r.req.Stream {
 		r.buffer(part)
 		return nil

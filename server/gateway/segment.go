@@ -41,6 +41,7 @@ type segment struct {
 	backoff  *backoff  // nil until it failed once
 	resume   time.Time // no attempt before this time
 	running  bool
+	begun    bool        // an answer has covered only a part of it
 	store    ids.StoreID // the store and the range that are asked, while running is set
 	rangeID  ids.RangeID
 	began    time.Time

@@ -14,7 +14,7 @@ import (
 // or to this gateway in between.
 //
 // The leaseholder keeps nothing between two pages. A client that reads slowly blocks emit. No further pages are
-// requested then, and at most Parallel+1 pages are buffered, those in flight included.
+// requested then, and at most Parallel+1 pages of full size are buffered, those in flight included.
 
 // ahead returns how many pages of an open segment may be buffered while another one is requested. Without key order
 // it is one for every segment. In key order it is one for the frontier, so that its next page is made while this one

@@ -49,6 +49,7 @@ type fake struct {
 	t               testing.TB
 	records         []record // in order
 	partBytes       int
+	fetchBytes      uint64 // bounds the rows of one ReadOutput; 0: no bound
 	version         version.Number
 	broadcastBytes  uint64
 	nodes           Nodes // through which runs reach the fake
@@ -182,6 +183,9 @@ func (f *fake) RunPart(ctx context.Context, store ids.StoreID, req *locuspb.RunP
 }
 
 func (f *fake) ReadOutput(_ context.Context, store ids.StoreID, req *locuspb.ReadOutputRequest) (*locuspb.ReadOutputResponse, error) {
+	if f.fetchBytes > 0 {
+		req.MaxBytes = min(req.MaxBytes, f.fetchBytes)
+	}
 	if w, answered := f.reach(store); answered {
 		return w.ReadOutput(req), nil
 	}

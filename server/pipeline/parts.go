@@ -34,8 +34,9 @@ type reading struct {
 	bytes    int // of records in a part
 	keyOrder bool
 	to       Sink // is told of the progress; may be nil
-	// use, if not nil, is called with each output before it is listed. No further parts begin meanwhile.
-	use func(*locuspb.Output) error
+	// use, if not nil, is called with each output before it is listed. No further parts begin meanwhile. rows has all rows
+	// of a small output, which its node has then deleted. For other outputs it is nil.
+	use func(o *locuspb.Output, rows []byte) error
 }
 
 // newPart describes the work of a stage on a piece of its inputs. piece is nil for a stage that reads records.
@@ -61,13 +62,13 @@ func (r *Run) newPart(s *stage, piece *keys.Span) *locuspb.Part {
 func (r *Run) read(ctx context.Context, s *stage, how reading) error {
 	part := r.newPart(s, nil)
 	g := gateway.New(gateway.Options{
-		Cluster: scanner{r.o.Ranges, r.o.Nodes, part}, Clock: r.o.Clock, WorkBytes: how.bytes,
+		Cluster: scanner{r.o.Ranges, r.o.Nodes, part, how.use != nil}, Clock: r.o.Clock, WorkBytes: how.bytes,
 		PerStore: perStore, Parallel: perStore * max(1, len(r.o.Nodes.Stores())),
 	})
 	var before locuspb.Progress // of this span
 	take := func(m *locuspb.RunResponse) error {
-		for _, page := range m.Outputs {
-			if err := r.addRead(s, page, how.use); err != nil {
+		if len(m.Outputs) > 0 {
+			if err := r.addRead(s, m.Outputs[0], m.Outputs[1], how.use); err != nil {
 				return err
 			}
 		}
@@ -89,7 +90,7 @@ func (r *Run) read(ctx context.Context, s *stage, how reading) error {
 }
 
 // addRead lists the output that a page of the gateway describes.
-func (r *Run) addRead(s *stage, page []byte, use func(*locuspb.Output) error) error {
+func (r *Run) addRead(s *stage, page, rows []byte, use func(*locuspb.Output, []byte) error) error {
 	o := new(locuspb.Output)
 	if err := proto.Unmarshal(page, o); err != nil {
 		return err
@@ -101,7 +102,7 @@ func (r *Run) addRead(s *stage, page []byte, use func(*locuspb.Output) error) er
 		}
 	}
 	if use != nil {
-		if err := use(o); err != nil {
+		if err := use(o, rows); err != nil {
 			return err
 		}
 	}
@@ -109,11 +110,14 @@ func (r *Run) addRead(s *stage, page []byte, use func(*locuspb.Output) error) er
 	return nil
 }
 
-// scanner lets the gateway ask for parts instead of pages of a map function.
+// scanner lets the gateway ask for parts instead of pages of a map function. A page has two elements: the description of the
+// part's output, and what reading.use gets as rows.
 type scanner struct {
 	gateway.Cluster
 	nodes Nodes
 	part  *locuspb.Part
+	// collect says that the rows of small outputs are fetched here, for many parts at once.
+	collect bool
 }
 
 func (s scanner) RunRange(ctx context.Context, store ids.StoreID, req *locuspb.RunRangeRequest) (*locuspb.RunRangeResponse, error) {
@@ -122,8 +126,28 @@ func (s scanner) RunRange(ctx context.Context, store ids.StoreID, req *locuspb.R
 		return nil, err
 	}
 	page, err := proto.Marshal(resp.Output)
-	resp.Read.Outputs = [][]byte{page}
-	return resp.Read, err
+	if err != nil {
+		return nil, err
+	}
+	resp.Read.Outputs = [][]byte{page, nil}
+	if o := resp.Output; s.collect && o != nil && o.Bytes <= req.PageBytes {
+		if o.Rows > 0 {
+			all, err := s.nodes.ReadOutput(ctx, store, &locuspb.ReadOutputRequest{Run: s.part.Run, Id: o.Id, Span: &locuspb.Span{}, MaxBytes: o.Bytes})
+			if err != nil || uint64(len(all.Rows)) != o.Bytes {
+				return resp.Read, nil // the reader of the output finds out what is wrong
+			}
+			resp.Read.Outputs[1] = all.Rows
+		}
+		drop(ctx, s.nodes, s.part.Run, o)
+	}
+	return resp.Read, nil
+}
+
+// drop deletes an output. If that fails, End does it.
+func drop(ctx context.Context, nodes Nodes, run string, o *locuspb.Output) {
+	ctx, cancel := context.WithTimeout(ctx, keepTimeout)
+	defer cancel()
+	_, _ = nodes.KeepOutputs(ctx, ids.StoreID(o.Store), &locuspb.KeepOutputsRequest{Run: run, Drop: []uint64{o.Id}})
 }
 
 // noFunction is the gateway's function for such a stream, which has nothing to merge.

@@ -314,6 +314,9 @@ func TestRowsThatArrivedAreNotRepeated(t *testing.T) {
 	s := newShop(3, 1500)
 	for _, q := range queries[:5] {
 		f, want := newFake(t, 1, s.records), q.want(s)
+		if q.name == "groups" {
+			f.fetchBytes = 256 // or else all rows are fetched before the first one is passed on
+		}
 		r := f.newRun(q.def)
 		to := &lines{columns: r.compiled.Columns()}
 		to.onRow = func() {

@@ -33,8 +33,8 @@ var errEnough = errors.New("pipeline: enough rows")
 func (r *Run) Each(ctx context.Context, keyOrder bool, to Sink) error {
 	var passed uint64
 	// pass passes the rows of some outputs. Once it has begun it can't be repeated: an order by a float may differ the second time.
-	pass := func(outputs []*locuspb.Output) error {
-		rows, before := shuffle.NewReader(ctx, shuffle.Inputs{Run: r.name, Outputs: outputs, Fetch: r.o.Nodes.ReadOutput}, keys.Span{}), passed
+	pass := func(outputs []*locuspb.Output, fetch shuffle.Fetch) error {
+		rows, before := shuffle.NewReader(ctx, shuffle.Inputs{Run: r.name, Outputs: outputs, Fetch: fetch}, keys.Span{}), passed
 		for rows.Next() {
 			if passed++; passed <= r.def.Offset {
 				continue
@@ -62,7 +62,7 @@ func (r *Run) Each(ctx context.Context, keyOrder bool, to Sink) error {
 		if err != nil {
 			return err
 		}
-		return pass(rows)
+		return pass(rows, r.o.Nodes.ReadOutput)
 	})
 	if errors.Is(err, errEnough) {
 		return nil
@@ -71,14 +71,20 @@ func (r *Run) Each(ctx context.Context, keyOrder bool, to Sink) error {
 }
 
 // stream passes the rows of each part as soon as it is done, and then deletes them.
-func (r *Run) stream(ctx context.Context, keyOrder bool, to Sink, pass func([]*locuspb.Output) error) error {
+func (r *Run) stream(ctx context.Context, keyOrder bool, to Sink, pass func([]*locuspb.Output, shuffle.Fetch) error) error {
 	for _, s := range r.joined {
 		if err := r.complete(ctx, s, to); err != nil {
 			return err
 		}
 	}
-	return r.read(ctx, r.scan, reading{bytes: r.o.PartBytes / streamShare, keyOrder: keyOrder, to: to, use: func(o *locuspb.Output) error {
-		err := pass([]*locuspb.Output{o})
+	return r.read(ctx, r.scan, reading{bytes: r.o.PartBytes / streamShare, keyOrder: keyOrder, to: to, use: func(o *locuspb.Output, rows []byte) error {
+		fetch, onNode := r.o.Nodes.ReadOutput, rows == nil && o.Rows > 0
+		if !onNode {
+			fetch = func(context.Context, ids.StoreID, *locuspb.ReadOutputRequest) (*locuspb.ReadOutputResponse, error) {
+				return &locuspb.ReadOutputResponse{Rows: rows}, nil
+			}
+		}
+		err := pass([]*locuspb.Output{o}, fetch)
 		if errors.Is(err, errEnough) {
 			r.scan.add(o) // for the summary
 		}
@@ -86,9 +92,9 @@ func (r *Run) stream(ctx context.Context, keyOrder bool, to Sink, pass func([]*l
 			return err
 		}
 		o.Rows, o.Samples = 0, nil // they have arrived, so they must never count as lost
-		ctx, cancel := context.WithTimeout(ctx, keepTimeout)
-		defer cancel()
-		_, _ = r.o.Nodes.KeepOutputs(ctx, ids.StoreID(o.Store), &locuspb.KeepOutputsRequest{Run: r.name, Drop: []uint64{o.Id}}) // or else by End
+		if onNode {
+			drop(ctx, r.o.Nodes, r.name, o)
+		}
 		return nil
 	}})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/parallel"
 	"github.com/locuskv/locus/server/shuffle"
 	"github.com/locuskv/locus/udf/operators"
 )
@@ -37,6 +38,8 @@ type Worker struct {
 	node    Node
 	outputs *shuffle.Store
 	tables  *tables
+	// runs has the parts under way by run, so that a run with many small ranges does not fill the queue for memory.
+	runs parallel.Quota[string]
 	// groupBytes is the memory of the groups that a scan keeps before it passes them on.
 	groupBytes int
 }
@@ -102,6 +105,11 @@ func (w *Worker) run(ctx context.Context, req *locuspb.RunPartRequest) (*locuspb
 	if err != nil {
 		return nil, err
 	}
+	leave, err := w.runs.Enter(ctx, part.Run, perStore)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
 	p := &work{Worker: w, part: part, compiled: compiled, output: &locuspb.Output{Store: uint64(w.self), Stage: part.Stage, Join: part.Join, Input: part.Span, Shuffled: part.Shuffled}}
 	segment := operators.Segment{Next: part.Kinds}
 	if p.joins() && len(part.Pipeline.Joins) > 0 {

@@ -2,6 +2,7 @@ package shuffle
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 const (
@@ -198,21 +200,48 @@ type Reader struct {
 
 func newReader(ctx context.Context, lanes []*lane, span keys.Span, memory int) *Reader {
 	most := min(mostFetched, memory/max(1, len(lanes)))
-	return &Reader{waiting: lanes, fetch: func(l *lane) (err error) {
+	return &Reader{waiting: lanes, fetch: func(l *lane) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
+		return l.fetch(ctx, span, most)
+	}}
+}
+
+// fetch reads about most bytes of the next rows. If they are in several small outputs, it asks for these at once.
+func (l *lane) fetch(ctx context.Context, span keys.Span, most int) (err error) {
+	n := 0
+	for size := uint64(0); l.position == 0 && n < min(len(l.sources), mostLanes); n++ {
+		if size += l.sources[n].info.Bytes; size > uint64(most) {
+			break
+		}
+	}
+	if n < 2 {
 		if l.rows, l.position, err = l.sources[0].read(ctx, span, l.position, most); l.position == 0 {
 			l.sources = l.sources[1:]
 		}
 		return err
-	}}
+	}
+	rows, next, errs := make([][]byte, n), make([]uint64, n), make([]error, n)
+	_ = parallel.All(n, func(i int) error {
+		rows[i], next[i], errs[i] = l.sources[i].read(ctx, span, 0, most)
+		return nil
+	})
+	// A later output that has failed is requested again if the reader gets that far.
+	l.rows = nil
+	for i := 0; i < n && errs[i] == nil && l.position == 0; i++ {
+		if l.rows, l.position = append(l.rows, rows[i]...), next[i]; l.position == 0 {
+			l.sources = l.sources[1:]
+		}
+	}
+	return errs[0]
 }
 
 // Next goes to the next row. It returns false at the end, and after an error.
 func (r *Reader) Next() bool {
 	switch {
 	case r.waiting != nil:
+		r.fetchFirst()
 		r.heap, r.waiting = slices.DeleteFunc(slices.Clone(r.waiting), func(l *lane) bool { return !r.advance(l) }), nil
 		slices.SortFunc(r.heap, compareLanes)
 	case len(r.heap) > 0:
@@ -222,6 +251,18 @@ func (r *Reader) Next() bool {
 		r.sink()
 	}
 	return r.err == nil && len(r.heap) > 0
+}
+
+// fetchFirst fetches the first rows of all lanes at once.
+func (r *Reader) fetchFirst() {
+	errs := make([]error, len(r.waiting))
+	_ = parallel.All(len(r.waiting), func(i int) error {
+		if l := r.waiting[i]; len(l.sources) > 0 {
+			errs[i] = r.fetch(l)
+		}
+		return nil
+	})
+	r.err = cmp.Or(errs...)
 }
 
 // Key returns the key of the current row. Like the value it stays valid, and keeps up to 1 MiB of memory.

@@ -42,8 +42,8 @@ type Options struct {
 
 // Rule H4: Memory and disk use are bounded.
 // A part waits until it can reserve 32 MiB, and spills sorted runs to disk. Files use at most a quarter of the free
-// space, and never the node's minimum free space. A reader has at most 64 outputs open, and prefetches at most 1 MiB
-// from each. A shuffled join keeps at most 4 MiB of the matches of one key, and reads larger sets again for each
+// space, and never the node's minimum free space. A reader has at most 64 lanes of outputs open, and prefetches at most
+// 1 MiB in each. A shuffled join keeps at most 4 MiB of the matches of one key, and reads larger sets again for each
 // record.
 //
 // Without it: one query crashes the node or blocks writes to all its ranges.

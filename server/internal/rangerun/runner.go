@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/parallel"
 	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/fuel"
@@ -42,6 +43,7 @@ type Runner struct {
 	// Slots bound how many goroutines run functions at a time, because everything else on the node needs CPU too. A
 	// request waits for one slot, and borrows others that are free.
 	Slots chan struct{}
+	runs  parallel.Quota[runKey]
 	// unsuitable functions make results that can't be cached.
 	unsuitable unsuitable
 	poller     poller
@@ -109,6 +111,13 @@ func (r *Runner) try(ctx context.Context, req *locuspb.RunRangeRequest) (*locusp
 		return nil, err
 	}
 	defer f.Release()
+	if req.Timestamp != 0 { // otherwise the run has only this request
+		leave, err := r.takeTurn(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		defer leave()
+	}
 	// Waiting for a slot does not count against the request's timeout. It ends with ctx, which ends when the gateway
 	// gives up.
 	timeline.From(ctx).Enter(timeline.Queue)
@@ -159,6 +168,28 @@ func (r *Runner) try(ctx context.Context, req *locuspb.RunRangeRequest) (*locusp
 	}
 	w.view, w.newest, w.minExpiry, w.maxBytes = again, false, 0, req.WorkBytes
 	return r.part(ctx, f, w)
+}
+
+// runKey identifies the requests of a run, as far as a leaseholder can tell.
+type runKey struct {
+	function  string
+	timestamp uint64
+}
+
+// takeTurn waits until a request may queue for a slot. A gateway may send many requests of a run at once. They all wait for
+// their ranges at the same time, which can take an entry in each log. Then no more of them queue than there are slots, so
+// that they delay other runs by one part at most.
+func (r *Runner) takeTurn(ctx context.Context, req *locuspb.RunRangeRequest) (leave func(), _ error) {
+	timeline.From(ctx).Enter(timeline.ReadIndex)
+	limited, cancel := context.WithTimeout(ctx, kvclient.TimeoutOf(req.TimeoutMs))
+	defer cancel()
+	view, err := openView(limited, r.store, req, hlc.Timestamp(req.Timestamp))
+	if err != nil {
+		return nil, err
+	}
+	view.Close()
+	timeline.From(ctx).Enter(timeline.Queue)
+	return r.runs.Enter(ctx, runKey{req.Function, req.Timestamp}, cap(r.Slots))
 }
 
 // newestBytes bounds the work that is tried on the newest data. To read at a timestamp again later, the range has to
