@@ -45,8 +45,14 @@ type CreateOptions struct {
 	Note func(text string)
 }
 
-// atOnce is how many ranges are read, or files written, at a time.
-const atOnce = 4
+const (
+	// atOnce is how many ranges are read, or files written, at a time.
+	atOnce = 4
+	// smallAtOnce is the same for ranges of at most a page, which take round trips but little memory or work.
+	smallAtOnce = 64
+	// keyspacesAtOnce is how many keyspaces are examined at a time.
+	keyspacesAtOnce = 8
+)
 
 // pace says how long and how often a backup does what it does all the time.
 type pace struct {
@@ -210,18 +216,20 @@ func (c *creator) write(ctx context.Context) error {
 // divide makes a part of each range. A split that happens meanwhile changes nothing: each part ends where the next
 // begins, whatever ranges its records are in when they are read.
 func (c *creator) divide(ctx context.Context) error {
-	for _, k := range c.plan.Keyspaces {
+	parts := make([][]part, len(c.plan.Keyspaces))
+	err := parallel.Limited(ctx, len(parts), keyspacesAtOnce, func(ctx context.Context, i int) error {
+		k := c.plan.Keyspaces[i]
 		ranges, err := c.db.Keyspace(k.Name).Ranges(ctx)
 		if dropped := (*client.KeyspaceNotFoundError)(nil); errors.As(err, &dropped) {
-			ranges = make([]client.RangeInfo, 1) // complete decides what that means for the backup
-		} else if err != nil {
-			return err
+			ranges, err = make([]client.RangeInfo, 1), nil // complete decides what that means for the backup
 		}
 		for _, r := range ranges {
-			c.plan.Parts = append(c.plan.Parts, part{Keyspace: k.ID, Start: r.Start, Bytes: r.Bytes})
+			parts[i] = append(parts[i], part{Keyspace: k.ID, Start: r.Start, Bytes: r.Bytes})
 		}
-	}
-	return nil
+		return err
+	})
+	c.plan.Parts = slices.Concat(parts...)
+	return err
 }
 
 // run reads all parts and completes the backup.
@@ -239,30 +247,44 @@ func (c *creator) run(ctx context.Context) (*manifest, error) {
 }
 
 func (c *creator) save(ctx context.Context) (*manifest, error) {
-	next := make(chan int, len(c.plan.Parts))
+	small, large := make(chan int, len(c.plan.Parts)), make(chan int, len(c.plan.Parts))
 	for i, p := range c.plan.Parts {
-		if c.files[i] != nil {
+		switch {
+		case c.files[i] != nil:
 			c.advance(int64(p.Bytes))
-		} else {
-			next <- i
+		case p.Bytes <= pageBytes && c.limit.Limit() == rate.Inf:
+			small <- i
+		default:
+			large <- i
 		}
 	}
-	close(next)
-	err := parallel.Each(ctx, atOnce, func(ctx context.Context, _ int) error {
-		w := &partWriter{creator: c, records: make([]byte, 0, fullFile)} // its buffers serve one part after another
-		for i := range next {
-			files, err := w.save(ctx, i)
-			if err != nil {
-				return err
-			}
-			c.files[i] = files
-		}
-		return nil
+	close(small)
+	close(large)
+	grown := make(chan struct{}, atOnce)
+	err := parallel.Each(ctx, min(len(small), smallAtOnce), func(ctx context.Context, _ int) error {
+		return c.saveParts(ctx, small, func() *partWriter { return &partWriter{creator: c, room: grown} })
 	})
+	if err == nil {
+		err = parallel.Each(ctx, min(len(large), atOnce), func(ctx context.Context, _ int) error {
+			w := &partWriter{creator: c, records: make([]byte, 0, fullFile)} // its buffers serve one part after another
+			return c.saveParts(ctx, large, func() *partWriter { return w })
+		})
+	}
 	if err != nil {
 		return nil, err
 	}
 	return c.complete(ctx)
+}
+
+func (c *creator) saveParts(ctx context.Context, next <-chan int, writer func() *partWriter) error {
+	for i := range next {
+		files, err := writer().save(ctx, i)
+		if err != nil {
+			return err
+		}
+		c.files[i] = files
+	}
+	return nil
 }
 
 // complete writes the manifest.

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/time/rate"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/server"
@@ -248,4 +250,54 @@ func TestKeyspaceCreatedBeforeTheTimestamp(t *testing.T) {
 		require.NoError(t, err)
 		require.Zero(t, s.Holds)
 	})
+}
+
+// TestPartsThatSeemSmall: more parts than are read at a time are large, although the cluster has reported no sizes.
+func TestPartsThatSeemSmall(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		db, r := startCluster(t, 1), openDir(t)
+		ks, value := db.Keyspace("default"), make([]byte, pageBytes)
+		for part := range atOnce + 2 {
+			for i := range 4 {
+				_, err := ks.Put(t.Context(), fmt.Append(nil, part, i), value)
+				require.NoError(t, err)
+			}
+			_, err := ks.Split(t.Context(), fmt.Append(nil, part+1))
+			require.NoError(t, err)
+		}
+		// Each writer is held when it stores its data, so those that get that far have large buffers at the same time.
+		held := &heldData{storage: r.files, release: make(chan struct{})}
+		c := &creator{db: db, repo: &Repository{name: r.name, files: held, codec: r.codec}, process: "p", pace: usual, limit: rate.NewLimiter(rate.Inf, 0)}
+		require.NoError(t, c.begin(t.Context(), CreateOptions{}))
+		defer c.release()
+		c.counter = newCounter(nil, 0)
+		for i := range c.plan.Parts {
+			c.plan.Parts[i].Bytes = 0
+		}
+		var large atomic.Int64
+		time.AfterFunc(5*time.Second, func() {
+			large.Store(held.arrived.Load())
+			close(held.release)
+		})
+		_, err := c.run(t.Context())
+		require.NoError(t, err)
+		require.EqualValues(t, atOnce, large.Load())
+		require.True(t, scanned(t, ks, c.snapshot.Timestamp()) == saved(t, r, c.place.id, "default"))
+	})
+}
+
+// heldData is a storage whose data files wait for release.
+type heldData struct {
+	storage
+	arrived atomic.Int64
+	release chan struct{}
+}
+
+func (h *heldData) Put(ctx context.Context, name string, data []byte) error {
+	if strings.Contains(name, "/"+dataFolder+"/") {
+		h.arrived.Add(1)
+		<-h.release
+	}
+	return h.storage.Put(ctx, name, data)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // Omission names something that a backup does not have, or that a restore has not brought back.
@@ -102,10 +103,19 @@ func (c *creator) jobs(ctx context.Context) (*savedJobs, error) {
 			saved.add(d, cluster)
 		}
 	}
-	for _, k := range c.plan.Keyspaces {
-		if has, err := hasTasks(ctx, c.db.Keyspace(k.Name)); err != nil {
-			return nil, fmt.Errorf("keyspace %q: %w", k.Name, err)
-		} else if has {
+	has := make([]bool, len(c.plan.Keyspaces))
+	err = parallel.Limited(ctx, len(has), keyspacesAtOnce, func(ctx context.Context, i int) (err error) {
+		name := c.plan.Keyspaces[i].Name
+		if has[i], err = hasTasks(ctx, c.db.Keyspace(name)); err != nil {
+			return fmt.Errorf("keyspace %q: %w", name, err)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	for i, k := range c.plan.Keyspaces {
+		if has[i] {
 			saved.Omitted = append(saved.Omitted, Omission{Kind: "tasks", Keyspace: k.Name, Reason: "waiting and dead tasks are not backed up"})
 		}
 	}

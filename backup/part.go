@@ -31,6 +31,11 @@ type partWriter struct {
 	done    []file // that were written; not nil
 	unpaid  int    // bytes that were read since the last wait for limit
 
+	// room, if not nil, says that the part is expected to be small. Sizes are estimates, so a writer whose part is large after
+	// all waits for a place in room before its buffers grow.
+	room    chan struct{}
+	hasRoom bool
+
 	// While records are read, the file before is packed and written. It has a buffer of its own.
 	before  []byte
 	packed  []byte
@@ -47,6 +52,11 @@ type written struct {
 func (w *partWriter) save(ctx context.Context, part int) ([]file, error) {
 	k := w.plan.keyspace(part)
 	w.part, w.layout, w.records, w.next, w.done = part, k.layout(), w.records[:0], file{}, []file{}
+	defer func() {
+		if w.hasRoom {
+			<-w.room
+		}
+	}()
 	err := w.copy(ctx, w.db.Keyspace(k.Name))
 	if err == nil {
 		err = w.flush(ctx)
@@ -79,6 +89,14 @@ func (w *partWriter) copy(ctx context.Context, ks *client.Keyspace) error {
 			if len(w.records)+packed.Size(len(item.Key), len(item.Value), hlc.Timestamp(item.Expires)) > fullFile {
 				if err := w.flush(ctx); err != nil {
 					return advanced, err
+				}
+			}
+			if w.room != nil && !w.hasRoom && len(w.records) > 2*pageBytes {
+				select {
+				case w.room <- struct{}{}:
+					w.hasRoom = true
+				case <-ctx.Done():
+					return advanced, ctx.Err()
 				}
 			}
 			w.add(item)
