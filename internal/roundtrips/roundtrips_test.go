@@ -62,6 +62,19 @@ func TestRoundTrips(t *testing.T) {
 	})
 }
 
+// TestReadsDoNotGrowWithRanges: four times as many ranges cost a read at most one more round trip.
+func TestReadsDoNotGrowWithRanges(t *testing.T) {
+	for _, wide := range operations {
+		if !strings.Contains(wide.name, " 48 ") {
+			continue
+		}
+		i := slices.IndexFunc(operations, func(o operation) bool { return o.name == strings.Replace(wide.name, " 48 ", " 12 ", 1) })
+		require.GreaterOrEqual(t, i, 0, "%s has no row with 12 ranges", wide.name)
+		assert.LessOrEqual(t, wide.steady, operations[i].steady+1, wide.name)
+		assert.LessOrEqual(t, wide.idle, operations[i].idle+1, wide.name)
+	}
+}
+
 // measure returns the round trips of an operation on idle ranges, and of the repetitions that follow.
 func (w *world) measure(t *testing.T, o operation) (steady []float64, idle float64) {
 	once := func() float64 {

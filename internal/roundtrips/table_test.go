@@ -63,17 +63,61 @@ var operations = []operation{
 
 	{"scan of 20 records", 1, 2, func(w *world) error { return yields(20, w.ks.Scan(w.ctx, w.ks.All(), client.Limit(20))) }},
 
-	{"scan of 20 records in two ranges", 4, 8, func(w *world) error {
+	{"scan of 20 records in two ranges", 3, 5, func(w *world) error {
 		return yields(20, w.ks.Scan(w.ctx, w.ks.Span(key(1, perRange-10), nil), client.Limit(20)))
 	}},
 
-	{"scan of 12 ranges", 18, 26, func(w *world) error { return yields(12*perRange, w.ks.Scan(w.ctx, w.ks.All())) }},
+	{"scan of 12 ranges", 2, 3, func(w *world) error { return yields(12*perRange, w.ks.Scan(w.ctx, w.ks.All())) }},
 
-	{"count() of 12 ranges", 3, 6, func(w *world) error { return w.count(w.ks, 12) }},
+	{"scan of 48 ranges", 2, 3, func(w *world) error { return yields(48*perRange, w.wide.Scan(w.ctx, w.wide.All())) }},
 
-	{"range function on 12 ranges", 3, 6, func(w *world) error { return w.tally(w.ks, 12) }},
+	{"scan of 12 ranges in reverse", 2, 3, func(w *world) error {
+		return yields(12*perRange, w.ks.Scan(w.ctx, w.ks.All(), client.Reverse()))
+	}},
 
-	{"map function on 12 ranges", 3, 6, func(w *world) error { return w.find(w.ks, 12) }},
+	{"scan of 12 hashed ranges", 2, 3, func(w *world) error {
+		return yields(12*perRange, w.hashed.Scan(w.ctx, w.hashed.All()))
+	}},
+
+	{"scan of 12 ranges in a view", 2, 3, func(w *world) error {
+		return errorOf(w.db.View(w.ctx, func(tx *client.ReadTx) error { return yields(12*perRange, tx.Scan(w.ks.All())) }))
+	}},
+
+	{"scan of 6 ranges in a transaction", 5, 6, func(w *world) error {
+		return w.transact(func(tx *client.Tx) error { return yields(6*perRange, tx.Scan(w.ks.Span(nil, key(6, 0)))) })
+	}},
+
+	{"scan of 12 ranges by a new client", 7, 8, func(w *world) error { return w.firstScan(w.ks, 12) }},
+
+	{"scan of 48 ranges by a new client", 8, 9, func(w *world) error { return w.firstScan(w.wide, 48) }},
+
+	{"count() of 12 ranges", 3, 4, func(w *world) error { return w.count(w.ks, 12) }},
+
+	{"count() of 48 ranges", 3, 4, func(w *world) error { return w.count(w.wide, 48) }},
+
+	{"range function on 12 ranges", 3, 4, func(w *world) error { return w.tally(w.ks, 12) }},
+
+	{"range function on 48 ranges", 3, 4, func(w *world) error { return w.tally(w.wide, 48) }},
+
+	{"map function on 12 ranges", 3, 4, func(w *world) error { return w.find(w.ks, 12) }},
+
+	{"map function on 48 ranges", 3, 4, func(w *world) error { return w.find(w.wide, 48) }},
+
+	{"pipeline on 12 ranges by a new client", 7, 8, func(w *world) error { return w.pipeline(w.ks, 12) }},
+
+	{"pipeline on 48 ranges by a new client", 7, 8, func(w *world) error { return w.pipeline(w.wide, 48) }},
+
+	{"unordered pipeline on 12 ranges", 6, 7, func(w *world) error { return w.selectRows(w.ks, 12) }},
+
+	{"unordered pipeline on 48 ranges", 6, 7, func(w *world) error { return w.selectRows(w.wide, 48) }},
+
+	{"export of 12 ranges", 2, 4, func(w *world) error { return w.export(w.ks, 12) }},
+
+	{"export of 48 ranges", 2, 4, func(w *world) error { return w.export(w.wide, 48) }},
+
+	{"backup of 12 ranges by a new client", 41, 42, func(w *world) error { return w.backup(w.ks) }},
+
+	{"backup of 48 ranges by a new client", 41, 42, func(w *world) error { return w.backup(w.wide) }},
 }
 
 // contention is a row of the table of many callers on one key.
@@ -152,6 +196,13 @@ func (w *world) move(from, to []byte) error {
 	return errorOf(client.NewFunc[[2][]byte, bool]("move").Call(w.ctx, w.ks.Home(from), [2][]byte{from, to}))
 }
 
+func (w *world) firstScan(ks *client.Keyspace, ranges int) error {
+	return w.asNewClient(func(db *client.DB) error {
+		ks := db.Keyspace(ks.Name())
+		return yields(ranges*perRange, ks.Scan(w.ctx, ks.All()))
+	})
+}
+
 func (w *world) count(ks *client.Keyspace, ranges int) error {
 	result, err := w.db.Query(w.ctx, ks.All(), client.Query{})
 	if err != nil {
@@ -173,7 +224,13 @@ func (w *world) find(ks *client.Keyspace, ranges int) error {
 }
 
 func (w *world) pipeline(ks *client.Keyspace, ranges int) error {
-	return yields(ranges*perRange, w.db.QueryRows(w.ctx, ks.All(), client.Query{GroupBy: []string{"key"}}))
+	return w.asNewClient(func(db *client.DB) error {
+		return yields(ranges*perRange, db.QueryRows(w.ctx, db.Keyspace(ks.Name()).All(), client.Query{GroupBy: []string{"key"}}))
+	})
+}
+
+func (w *world) selectRows(ks *client.Keyspace, ranges int) error {
+	return yields(ranges*perRange, w.db.QueryRows(w.ctx, ks.All(), client.Query{Select: []string{"key"}}))
 }
 
 // export makes the requests of "locus export", whose package is internal to the command.
@@ -194,5 +251,7 @@ func (w *world) backup(ks *client.Keyspace) error {
 	if err != nil {
 		return err
 	}
-	return errorOf(backup.Create(w.ctx, w.db, repository, backup.CreateOptions{Init: true, Keyspaces: []string{ks.Name()}}))
+	return w.asNewClient(func(db *client.DB) error {
+		return errorOf(backup.Create(w.ctx, db, repository, backup.CreateOptions{Init: true, Keyspaces: []string{ks.Name()}}))
+	})
 }
