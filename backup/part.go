@@ -31,8 +31,8 @@ type partWriter struct {
 	done    []file // that were written; not nil
 	unpaid  int    // bytes that were read since the last wait for limit
 
-	// room, if not nil, says that the part is expected to be small. Sizes are estimates, so a writer whose part is large after
-	// all waits for a place in room before its buffers grow.
+	// room, if not nil, says that the part is expected to be small. Sizes are estimates, so a writer whose part is
+	// large after all waits for a place in room before its buffers grow.
 	room    chan struct{}
 	hasRoom bool
 

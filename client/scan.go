@@ -16,12 +16,13 @@ import (
 )
 
 const (
-	// smallScan is the limit up to which a scan over several ranges first tries to get all its records from a few of them.
+	// smallScan is the limit up to which a scan over several ranges first tries to get all its records from a few of
+	// them.
 	smallScan = 256
 	// The default and the maximum of PageBytes.
 	defaultPage, largestPage = 1 << 20, 8 << 20
-	// All scans of a DB together have at most so many requests ahead in flight, and so many bytes buffered ahead. The requests
-	// take at most half of what a node accepts on a stream.
+	// All scans of a DB together have at most so many requests ahead in flight, and so many bytes buffered ahead. The
+	// requests take at most half of what a node accepts on a stream.
 	requestsAhead, bytesAhead = 512, 64 << 20
 )
 
@@ -155,10 +156,10 @@ func (s *scanner) failed(err error) error {
 // begin chooses the scan's timestamp, and sets s.read and s.rest.
 //
 // Rule L27: A scan's timestamp is fresh in every range that it yields records of, or passes.
-// If one range answers everything, the first page is a linearizable read, and the following pages use its timestamp. A scan
-// with a small limit then tries a fresh timestamp of the nearest ranges, and of ever more, so that it does not wake the
-// others. It yields nothing before it knows that these ranges have enough records. All other scans take a fresh timestamp
-// of the whole span.
+// If one range answers everything, the first page is a linearizable read, and the following pages use its timestamp. A
+// scan with a small limit then tries a fresh timestamp of the nearest ranges, and of ever more, so that it does not
+// wake the others. It yields nothing before it knows that these ranges have enough records. All other scans take a
+// fresh timestamp of the whole span.
 //
 // Without it: the scan continues into a range that has acknowledged a write above the timestamp, and misses the write.
 //
@@ -196,8 +197,8 @@ func (s *scanner) begin(ctx context.Context, whole keys.Span) error {
 	return s.takeFresh(ctx, whole, len(located.Tiles))
 }
 
-// takeFresh chooses a fresh timestamp of a span. If its ranges are few, they prepare for the read meanwhile, which costs each idle
-// one an entry. Of many ranges, the loop may never reach most.
+// takeFresh chooses a fresh timestamp of a span. If its ranges are few, they prepare for the read meanwhile, which
+// costs each idle one an entry. Of many ranges, the loop may never reach most.
 func (s *scanner) takeFresh(ctx context.Context, span keys.Span, ranges int) (err error) {
 	var at Timestamp
 	if ranges <= readahead.Wide {
@@ -228,7 +229,8 @@ func (s *scanner) readFirst(ctx context.Context, span keys.Span) (oneRange bool,
 	return covered.ContainsSpan(span), nil
 }
 
-// readNearest tries to read as many records as the limit allows from a few of the tiles, but no more than a page of them.
+// readNearest tries to read as many records as the limit allows from a few of the tiles, but no more than a page of
+// them.
 func (s *scanner) readNearest(ctx context.Context, tiles []keys.Span) (enough bool, _ error) {
 	const widening = 8
 	for n, size := readahead.Narrow, 0; n < len(tiles) && size <= s.o.page(); n *= widening {

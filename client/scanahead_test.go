@@ -40,8 +40,8 @@ func (f *fake) setIntercept(intercept func(ids.StoreID, *locuspb.Request) (*locu
 	f.intercept = intercept
 }
 
-// TestScanWhileRangesChange: splits and merges under the requests that are ahead leave no gap and no duplicate (rule L26), and a
-// loop that ends early leaves no request.
+// TestScanWhileRangesChange: splits and merges under the requests that are ahead leave no gap and no duplicate (rule
+// L26), and a loop that ends early leaves no request.
 func TestScanWhileRangesChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, ks, all := withRanges(t, 20)
@@ -82,7 +82,8 @@ func TestScanWhileRangesChange(t *testing.T) {
 	})
 }
 
-// TestScanNeedsOnlyTheRangesThatItReaches: a range that does not answer neither fails nor delays a scan that ends before it.
+// TestScanNeedsOnlyTheRangesThatItReaches: a range that does not answer neither fails nor delays a scan that ends
+// before it.
 func TestScanNeedsOnlyTheRangesThatItReaches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, ks, all := withRanges(t, 20)
@@ -106,8 +107,8 @@ func TestScanNeedsOnlyTheRangesThatItReaches(t *testing.T) {
 	})
 }
 
-// TestL27SmallScansAreFresh: a scan with a small limit sees the latest write of each range that it reaches, however far the clock
-// of that range leads, and asks few others.
+// TestL27SmallScansAreFresh: a scan with a small limit sees the latest write of each range that it reaches, however far
+// the clock of that range leads, and asks few others.
 func TestL27SmallScansAreFresh(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const ranges = 200

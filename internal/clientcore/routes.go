@@ -48,8 +48,8 @@ type routeCache struct {
 	routes []*route
 }
 
-// FirstRange returns the span of the range in which a read of a span begins, or false if no route is cached. The caller must
-// not modify it.
+// FirstRange returns the span of the range in which a read of a span begins, or false if no route is cached. The caller
+// must not modify it.
 func (c *Core) FirstRange(span keys.Span, reverse bool) (keys.Span, bool) {
 	if r := c.lookup(&op{key: span.Start, span: span, reverse: reverse}); r != nil {
 		return r.desc.Span, true

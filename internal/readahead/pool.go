@@ -2,8 +2,8 @@ package readahead
 
 import "sync/atomic"
 
-// Pool bounds what all windows of a client request ahead, so that many concurrent reads neither fill its queue nor multiply
-// its memory. While it is exhausted, a window requests only its head. The zero value allows nothing.
+// Pool bounds what all windows of a client request ahead, so that many concurrent reads neither fill its queue nor
+// multiply its memory. While it is exhausted, a window requests only its head. The zero value allows nothing.
 type Pool struct {
 	MaxRequests int64 // in flight
 	MaxBytes    int64 // requested or buffered; no request begins above it

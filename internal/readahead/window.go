@@ -4,9 +4,9 @@
 //	          head      requested ahead, within the budget    not requested
 //	parts:  [ page ]  [ page ][ asked ][ failed ][ asked ]  [ the rest of the span ]
 //
-// The head is the part that the reader needs next. It is always requested, and may take a whole page. The parts behind it
-// share a budget of bytes, the nearest first. Nobody knows how large a range is, so the first request to it is small, and
-// each further one is four times as large as the one before.
+// The head is the part that the reader needs next. It is always requested, and may take a whole page. The parts behind
+// it share a budget of bytes, the nearest first. Nobody knows how large a range is, so the first request to it is
+// small, and each further one is four times as large as the one before.
 //
 // The package does no I/O of its own. Start reading at Window.
 package readahead
@@ -27,8 +27,8 @@ const (
 	firstShare = 64
 	// growth is the factor by which requests and the width of a window grow in a round trip.
 	growth = 4
-	// Narrow is the Options.Width of a reader that may need few ranges, and Wide that of one that expects to read its whole
-	// span. The first requests to that many ranges add up to one page.
+	// Narrow is the Options.Width of a reader that may need few ranges, and Wide that of one that expects to read its
+	// whole span. The first requests to that many ranges add up to one page.
 	Narrow, Wide = growth, firstShare
 	// widest bounds the width. The first requests to so many ranges take the whole budget.
 	widest = budgetPages * firstShare
@@ -51,8 +51,8 @@ type Page[T any] struct {
 	Data    T
 	Bytes   int
 	Records uint64
-	// Next is where the following page begins: its start or, in reverse, its end. It is empty if the page reaches the end
-	// of the request's span, or its limit.
+	// Next is where the following page begins: its start or, in reverse, its end. It is empty if the page reaches the
+	// end of the request's span, or its limit.
 	Next []byte
 	// SameKey says that the page has ended among the entries of one key, so that Next may be where it began.
 	SameKey bool
@@ -77,12 +77,12 @@ type Options[T any] struct {
 // Window returns the pages of a span in order. It is not safe for concurrent use.
 //
 // Rule L26: Reading ahead changes no result.
-// The parts of a window tile what is left of the span at all times. A page replaces only the beginning of its part, up to
-// where the node says that it ends. The failure of a request that was sent ahead is not reported: the part is requested
-// again when it is the head.
+// The parts of a window tile what is left of the span at all times. A page replaces only the beginning of its part, up
+// to where the node says that it ends. The failure of a request that was sent ahead is not reported: the part is
+// requested again when it is the head.
 //
-// Without it: a range splits, and the scan skips its right half. Or a scan with a limit fails because of a range that it
-// never reaches, or that was unavailable only while the caller was busy with earlier records.
+// Without it: a range splits, and the scan skips its right half. Or a scan with a limit fails because of a range that
+// it never reaches, or that was unavailable only while the caller was busy with earlier records.
 //
 // Tests: TestL26PagesTileTheSpan, TestL26FailuresAhead, TestL26LateFailure; in client,
 // TestScanWhileRangesChange, TestScanNeedsOnlyTheRangesThatItReaches.
@@ -114,7 +114,8 @@ const (
 	failed
 )
 
-// Open returns a window that has sent its first requests. All its methods take the same context. The caller must call Close.
+// Open returns a window that has sent its first requests. All its methods take the same context. The caller must call
+// Close.
 func Open[T any](ctx context.Context, span keys.Span, o Options[T]) *Window[T] {
 	w := &Window[T]{o: o, answers: make(chan *part[T], widest)}
 	if !span.Empty() {

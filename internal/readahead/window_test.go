@@ -19,7 +19,8 @@ import (
 
 const roundTrip = time.Second
 
-// model has the records 0 to records-1, of one byte each, in ranges. Tests run in bubbles, which report a goroutine that is left.
+// model has the records 0 to records-1, of one byte each, in ranges. Tests run in bubbles, which report a goroutine
+// that is left.
 type model struct {
 	records int
 	reverse bool
@@ -115,8 +116,8 @@ func (m *model) read(t *testing.T, page, width int, limit uint64, each func(n in
 	return got, err
 }
 
-// TestL26PagesTileTheSpan: each record comes once and in order, while ranges split and merge, hints are wrong, answers overtake
-// each other, and the pool runs out.
+// TestL26PagesTileTheSpan: each record comes once and in order, while ranges split and merge, hints are wrong, answers
+// overtake each other, and the pool runs out.
 func TestL26PagesTileTheSpan(t *testing.T) {
 	for seed := range uint64(300) {
 		synctest.Test(t, func(t *testing.T) {
@@ -188,8 +189,8 @@ func TestL26FailuresAhead(t *testing.T) {
 	}
 }
 
-// TestL26LateFailure: a request that was sent ahead is repeated also if it fails while the reader waits for it. Most of its time
-// may have passed before the reader got there.
+// TestL26LateFailure: a request that was sent ahead is repeated also if it fails while the reader waits for it. Most of
+// its time may have passed before the reader got there.
 func TestL26LateFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, attempts := newModel(2, 10), 0
@@ -211,8 +212,8 @@ func TestL26LateFailure(t *testing.T) {
 	})
 }
 
-// TestRoundTripsGrowWithBytes: however the records are divided into ranges, a read takes a few round trips for each page at most, and
-// holds no more than its budget.
+// TestRoundTripsGrowWithBytes: however the records are divided into ranges, a read takes a few round trips for each
+// page at most, and holds no more than its budget.
 func TestRoundTripsGrowWithBytes(t *testing.T) {
 	const page, pages = 1 << 10, 32
 	for ranges := 1; ranges <= 2048; ranges *= 2 {

@@ -92,7 +92,8 @@ func (w *world) misplaced(t *testing.T) map[client.RangeID]client.StoreID {
 }
 
 // asNewClient calls f with a client that has no connections and knows no routes. Opening and closing it count, too.
-// A client uses the nodes in turn as gateways and for administrative calls, so only a new one always begins with the same.
+// A client uses the nodes in turn as gateways and for administrative calls, so only a new one always begins with the
+// same.
 func (w *world) asNewClient(f func(*client.DB) error) error {
 	db, err := client.Open(w.ctx, client.Options{Addrs: w.cluster.Addrs()[:1], Dial: w.cluster.Dial})
 	if err != nil {

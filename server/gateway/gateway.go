@@ -51,7 +51,8 @@ type Options struct {
 	Clock   *hlc.Clock
 	// Keys encrypt continuation tokens. If nil, runs send no continuations and can't be resumed.
 	Keys Keyring
-	// Parallel is how many segments of one run are in flight at most, unless its ranges are small (see widening). Default 16.
+	// Parallel is how many segments of one run are in flight at most, unless its ranges are small (see widening).
+	// Default 16.
 	Parallel int
 	// PerStore is the same for one store. Default 4: a store has few cores for functions, and serves other runs too.
 	PerStore int

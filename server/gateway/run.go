@@ -17,9 +17,10 @@ import (
 	"github.com/locuskv/locus/server/clustermap"
 )
 
-// While ranges turn out to be small, a run has widening times as many requests in flight as Options.Parallel and PerStore say,
-// because round trips would otherwise take longer than the work. The extra requests ask for little, in case their ranges are
-// large: 1/smallWork of WorkBytes, and 1/smallPage of PageBytes. A range is small if it needs no more than that.
+// While ranges turn out to be small, a run has widening times as many requests in flight as Options.Parallel and
+// PerStore say, because round trips would otherwise take longer than the work. The extra requests ask for little, in
+// case their ranges are large: 1/smallWork of WorkBytes, and 1/smallPage of PageBytes. A range is small if it needs no
+// more than that.
 const (
 	widening  = 16
 	smallWork = 64
@@ -183,8 +184,8 @@ func (r *run) frontier() *segment {
 }
 
 // saturated reports whether no further segment may start: as many requests are in flight, or pages buffered, as
-// the width of the run allows, or the accumulators would exceed PendingBytes if each one in flight becomes as large as the
-// largest so far.
+// the width of the run allows, or the accumulators would exceed PendingBytes if each one in flight becomes as large as
+// the largest so far.
 func (r *run) saturated() bool {
 	most := r.g.o.Parallel
 	if r.widened {

@@ -12,7 +12,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 )
 
-// TestWidening: a run takes few round trips over many small ranges, and has no more work in flight than usual on large ones.
+// TestWidening: a run takes few round trips over many small ranges, and has no more work in flight than usual on large
+// ones.
 func TestWidening(t *testing.T) {
 	const ranges, work, roundTrip = 120, 2 * smallWork, time.Second
 	for _, c := range []struct {

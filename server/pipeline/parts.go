@@ -34,8 +34,8 @@ type reading struct {
 	bytes    int // of records in a part
 	keyOrder bool
 	to       Sink // is told of the progress; may be nil
-	// use, if not nil, is called with each output before it is listed. No further parts begin meanwhile. rows has all rows
-	// of a small output, which its node has then deleted. For other outputs it is nil.
+	// use, if not nil, is called with each output before it is listed. No further parts begin meanwhile. rows has all
+	// rows of a small output, which its node has then deleted. For other outputs it is nil.
 	use func(o *locuspb.Output, rows []byte) error
 }
 
@@ -110,8 +110,8 @@ func (r *Run) addRead(s *stage, page, rows []byte, use func(*locuspb.Output, []b
 	return nil
 }
 
-// scanner lets the gateway ask for parts instead of pages of a map function. A page has two elements: the description of the
-// part's output, and what reading.use gets as rows.
+// scanner lets the gateway ask for parts instead of pages of a map function. A page has two elements: the description
+// of the part's output, and what reading.use gets as rows.
 type scanner struct {
 	gateway.Cluster
 	nodes Nodes

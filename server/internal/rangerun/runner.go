@@ -176,9 +176,9 @@ type runKey struct {
 	timestamp uint64
 }
 
-// takeTurn waits until a request may queue for a slot. A gateway may send many requests of a run at once. They all wait for
-// their ranges at the same time, which can take an entry in each log. Then no more of them queue than there are slots, so
-// that they delay other runs by one part at most.
+// takeTurn waits until a request may queue for a slot. A gateway may send many requests of a run at once. They all wait
+// for their ranges at the same time, which can take an entry in each log. Then no more of them queue than there are
+// slots, so that they delay other runs by one part at most.
 func (r *Runner) takeTurn(ctx context.Context, req *locuspb.RunRangeRequest) (leave func(), _ error) {
 	timeline.From(ctx).Enter(timeline.ReadIndex)
 	limited, cancel := context.WithTimeout(ctx, kvclient.TimeoutOf(req.TimeoutMs))
