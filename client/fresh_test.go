@@ -120,3 +120,46 @@ func TestC14AViewOutwaitsLostAnchors(t *testing.T) {
 		require.Error(t, second(c.DB.View(short, read(near))), "its timestamp would not be fresh everywhere")
 	})
 }
+
+// The node of the old keyspace b hears of the rename late, and serves b while the new keyspace a is already served.
+func TestO18ReadsWaitForARename(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := locustest.New(t, locustest.Nodes(3))
+		near, far := c.Nodes[0], c.Nodes[2]
+		for _, name := range []string{"a", "b", "restored-a", "restored-b"} {
+			require.NoError(t, c.DB.CreateKeyspace(ctx, name, client.KeyspaceOptions{}))
+			must(putAll(c.DB, c.DB.Keyspace(name), strconv.Itoa(len(name)), "k"))
+		}
+		require.NoError(t, c.WaitHealthy(ctx))
+		for name, n := range map[string]*locustest.Node{"a": near, "restored-a": near, "b": far, "restored-b": far} {
+			id := must(c.DB.Keyspace(name).Ranges(ctx))[0].ID
+			require.NoError(t, c.DB.TransferRange(ctx, id, client.StoreID(n.StoreID())))
+		}
+		c.Link(near, far).Delay(100 * time.Millisecond)
+		c.Link(c.Nodes[1], far).Delay(100 * time.Millisecond)
+		reader := must(client.Open(ctx, client.Options{Addrs: c.Addrs(), Dial: c.Dial}))
+		defer reader.Close()
+		a, b := reader.Keyspace("a"), reader.Keyspace("b")
+
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() {
+			time.Sleep(time.Second)
+			assert.NoError(t, second(c.DB.ReplaceKeyspaces(ctx,
+				client.Rename{From: "restored-a", To: "a", Options: client.RenameOptions{Replace: must(a.Info(ctx)).ID}},
+				client.Rename{From: "restored-b", To: "b", Options: client.RenameOptions{Replace: must(b.Info(ctx)).ID}})))
+		})
+		for tries, replaced := 0, false; !replaced; tries++ {
+			require.Less(t, tries, 2000, "the keyspaces are not replaced")
+			var items []client.Item
+			must(reader.Transact(ctx, func(tx *client.Tx) (err error) {
+				items, err = tx.GetMany(keyIn(a, "k"), keyIn(b, "k"))
+				return err
+			}))
+			require.Equal(t, string(items[0].Value), string(items[1].Value))
+			replaced = string(items[0].Value) != "1"
+			time.Sleep(20 * time.Millisecond)
+		}
+	})
+}

@@ -73,9 +73,13 @@ func (g Guard) Admit(req *locuspb.Request, key []byte) (first *locuspb.Request, 
 		return nil, g.check(id, named, hlc.Timestamp(changes.From))
 	case level == locuspb.ConsistencyLevel_SNAPSHOT:
 		return nil, g.check(id, named, hlc.Timestamp(req.Consistency.Timestamp))
-	case level == locuspb.ConsistencyLevel_EVENTUAL,
-		level == locuspb.ConsistencyLevel_LINEARIZABLE && req.GetGet() != nil && named == placement.NamePending:
+	case level == locuspb.ConsistencyLevel_EVENTUAL:
 		return nil, nil
+	case level == locuspb.ConsistencyLevel_LINEARIZABLE && req.GetGet() != nil && named == placement.NamePending:
+		// A get that reports its validity becomes part of a snapshot, so it has to wait for the rename (rules C15 and O18).
+		if !req.GetGet().Validity {
+			return nil, nil
+		}
 	}
 	if err := g.check(id, named, 0); err != nil {
 		return nil, err
