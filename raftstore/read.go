@@ -42,6 +42,8 @@ type readView struct {
 	count uint64
 	// at is the timestamp by which expiry is judged (rule C7).
 	at hlc.Timestamp
+	// closed is the timestamp that the replica had closed in memory (rule C11).
+	closed hlc.Timestamp
 	// locks are those of the range at its visible sequence, and at all from locksSince on.
 	locks               *locks.Table
 	visible, locksSince ids.Seq
@@ -127,7 +129,9 @@ func (r *Replica) viewLocked(s *replicaState, span keys.Span, published ids.Seq,
 
 // newView returns a view without a sequence.
 func (r *Replica) newView(s *replicaState) *readView {
-	return &readView{r: r, desc: s.desc, at: s.applied.TS, locks: s.locks, visible: s.visible, locksSince: s.locksSince}
+	return &readView{
+		r: r, desc: s.desc, at: s.applied.TS, closed: s.closed, locks: s.locks, visible: s.visible, locksSince: s.locksSince,
+	}
 }
 
 // servable returns an error if this replica can't serve a read for a range with these bounds.
@@ -295,6 +299,10 @@ func (r *Replica) serve(req *locuspb.Request, ts hlc.Timestamp, settled bool, tl
 				read = keys.KeySpan(op.Get.Key)
 			}
 		case *locuspb.Request_Scan:
+			if req.Consistency.GetLevel() == locuspb.ConsistencyLevel_LINEARIZABLE && q.ts == 0 {
+				// The next pages must not return a record that a snapshot has found expired (rule C7).
+				v.at = max(v.at, v.closed)
+			}
 			resp, expiry, read, err = v.scan(op.Scan)
 			if q.ts == 0 && (len(resp.GetScan().GetResume()) > 0 || len(v.locks.ExclusiveIn(read)) > 0) {
 				// The next pages are read at this one's timestamp, and after a delete this one reaches further (rule T10).

@@ -213,3 +213,19 @@ func TestC15AGetIsValidBelowPendingWrites(t *testing.T) {
 	_, until = message.Validity(p.resp)
 	require.Equal(t, w.ts().Prev(), until)
 }
+
+// The later pages of a linearizable scan are read at the timestamp of the first.
+func TestC11AnExpiredRecordStaysAwayFromLaterPages(t *testing.T) {
+	c, lead := ceilingCluster(t, 0)
+	c.ok(testRange, write(&locuspb.Mutation{Key: key("y"), Value: []byte("2"), TtlMs: 100}))
+	c.elapse(200 * time.Millisecond)
+	require.Empty(t, c.ok(testRange, getAt("y", lead.clock.Now())).value())
+
+	first := scan("a", "z")
+	first.GetScan().MaxBytes = 1
+	page := c.ok(testRange, first)
+	require.Equal(t, []string{"x=1"}, page.records(t))
+	rest := scan("xx", "z")
+	rest.Consistency = getAt("y", hlc.Timestamp(page.resp.GetScan().GetReadTimestamp())).Consistency
+	require.Empty(t, c.ok(testRange, rest).records(t))
+}
