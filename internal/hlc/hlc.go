@@ -109,6 +109,10 @@ func (e *OffsetError) Error() string {
 // DefaultMaxOffset is the largest distance by which another node's clock may lead this one's.
 const DefaultMaxOffset = 500 * time.Millisecond
 
+// aheadStep is by how much more than the maximum offset a clock that is Ahead follows another. Such clocks stand still,
+// except that a new leader advances its own past the range's ceiling (rule C12). No waiting would close that gap.
+const aheadStep = 2 * time.Second
+
 // Clock is a hybrid logical clock, safe for concurrent use. Make it with NewClock.
 type Clock struct {
 	wall      func() time.Time
@@ -187,14 +191,19 @@ func (c *Clock) MaxOffset() time.Duration { return c.maxOffset }
 // offset ahead of the wall clock is refused with *OffsetError and does not move the clock.
 //
 // If the clock is Ahead, the offset counts from its own highest timestamp instead. Otherwise the nodes of a cluster whose log is
-// in the future would refuse each other until their wall clocks have reached it.
+// in the future would refuse each other until their wall clocks have reached it. The offset may then be larger by aheadStep.
 func (c *Clock) Update(remote Timestamp) error {
 	if c.known(remote) {
 		return nil // the usual case; it avoids the system calls that read the wall clock
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if w := c.wallLocked(); remote.Sub(w)-c.leadLocked(w) > c.maxOffset {
+	w := c.wallLocked()
+	allowed := c.maxOffset
+	if lead := c.leadLocked(w); lead > 0 {
+		allowed += lead + aheadStep
+	}
+	if remote.Sub(w) > allowed {
 		return &OffsetError{Remote: remote, Wall: w, Max: c.maxOffset}
 	}
 	c.mu.last = max(c.mu.last, remote)

@@ -362,7 +362,10 @@ func TestUpdateWhenTheLogIsAhead(t *testing.T) {
 	b.Advance(FromTime(now.Add(time.Hour)))
 	require.NoError(t, b.Update(a.Now()))
 	require.NoError(t, a.Update(b.Now()))
-	require.Error(t, a.Update(FromTime(now.Add(time.Hour+2*time.Second))))
+	require.Error(t, a.Update(FromTime(now.Add(time.Hour+4*time.Second))))
 	require.Error(t, a.Update(Max))
 	require.Equal(t, time.Hour, a.Ahead())
+
+	b.Advance(FromTime(now.Add(time.Hour + 1600*time.Millisecond)))
+	require.NoError(t, a.Update(b.Now()), "two new leaders in a row have passed their ceilings")
 }
