@@ -29,12 +29,13 @@ import (
 // message that has arrived. format3 also has a schedule, a trigger with a dead task, and a window that has a result.
 // format4 also has the rules of a keyspace, and a store that has left. format5 has instead the job of a query, and
 // format6 transactions that were under way. format7 has records that expire, format8 a procedure, format9 merged
-// ranges, format10 a user, and format11 jobs with the extended query language.
+// ranges, format10 a user, and format11 and format12 jobs with the extended query language.
 func TestOpensReleased(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{
 		"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed", "format5/killed", "format6/killed",
 		"format7/killed", "format8/killed", "format9/killed", "format10/killed", "format11/killed", "format11/4295ca58",
+		"format12/killed",
 	} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
@@ -61,8 +62,8 @@ func TestOpensReleased(t *testing.T) {
 				f, err := db.DescribeFunction(ctx, "area")
 				require.NoError(t, err)
 				require.Len(t, f.Versions, 2)
-				latest := strings.HasPrefix(how, "format11")
-				if latest {
+				latest := strings.HasPrefix(how, "format12")
+				if latest || strings.HasPrefix(how, "format11") {
 					requireFormat11(ctx, t, db)
 				}
 				if strings.HasPrefix(how, "format10") {

@@ -12,7 +12,8 @@
 # make.sh BINARY ../format9 has instead merged ranges, the last of them just before the kill, and a keyspace that was replaced.
 # make.sh BINARY ../format10 has instead a user with a grant and a token. make.sh BINARY ../format11 has instead a window with
 # exact aggregates, and the paused job of a query with a condition on groups. format11/4295ca58 is the killed directory
-# of the same run with the binary of that release.
+# of the same run with the binary of that release. make.sh BINARY ../format12 has the same content, because version 12
+# stores nothing new.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -61,7 +62,7 @@ for how in stopped killed; do
 		run put -k sales other none
 		run fn apply counter 1 -k sales --job stuck || true # at the key "other"
 	fi
-	if [[ ${2:-} == *format[3-9] || ${2:-} == *format1[01] ]]; then
+	if [[ ${2:-} == *format[3-9] || ${2:-} == *format1[0-2] ]]; then
 		run keyspace create visits
 		run keyspace create days
 		run schedule create daily counter 1 -k sales --key days --cron @daily
@@ -123,7 +124,7 @@ for how in stopped killed; do
 		run grant read -k carts --prefix ann/ --to ann
 		run token create --user ann --ttl 0 >/dev/null
 	fi
-	if [[ ${2:-} == *format11 ]]; then
+	if [[ ${2:-} == *format1[12] ]]; then
 		for keyspace in sizes busy; do run keyspace create $keyspace; done
 		run window create sizes -k visits --prefix size/ --into sizes --size 1d --time at --lateness 36500d \
 			--agg 'exact_distinct(n) as kinds, exact_median(n) as middle, round(corr(n, m), 3) as r, max(n) - min(n) as spread'
