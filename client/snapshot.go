@@ -157,7 +157,7 @@ func (k *Keyspace) Fresh(ctx context.Context, span Span) (at Timestamp, err erro
 		if whole.Empty() {
 			whole = l.All() // a span without keys has no leaseholders
 		}
-		at, err = k.db.fresh(ctx, whole)
+		at, err = k.db.freshForReads(ctx, nil, []keys.Span{whole})
 		k.invalidateLayout(err)
 		return public(err, k)
 	})

@@ -111,9 +111,9 @@ var operations = []operation{
 
 	{"unordered pipeline on 48 ranges", 6, 7, func(w *world) error { return w.selectRows(w.wide, 48) }},
 
-	{"export of 12 ranges", 2, 4, func(w *world) error { return w.export(w.ks, 12) }},
+	{"export of 12 ranges", 2, 3, func(w *world) error { return w.export(w.ks, 12) }},
 
-	{"export of 48 ranges", 2, 4, func(w *world) error { return w.export(w.wide, 48) }},
+	{"export of 48 ranges", 2, 3, func(w *world) error { return w.export(w.wide, 48) }},
 
 	{"backup of 12 ranges by a new client", 41, 42, func(w *world) error { return w.backup(w.ks) }},
 
