@@ -13,7 +13,7 @@ func (tx *Tx) noteTurn(c claim, g *locuspb.GetResponse) {
 	tx.waited[string(c.key)] = g.WaitedUs
 }
 
-// chooseAnchor moves the write to the front whose key gains most from needing no lock: the first key that is only added
+// chooseAnchor moves one write to the front, so that its key needs no lock. That is the first key that is only added
 // to, or else the most contended one. Without either, the first write stays. The order of the writes names the anchor,
 // because nodes before cluster version 8 do not know TransactRequest.anchor.
 //

@@ -181,7 +181,7 @@ func (b *batch) command(c *command) {
 		if len(writes) > 0 || sess.GetRetry() || b.recordWrites > recorded || isProcedure(c.req) {
 			b.assertUnlocked(writes)
 			b.add(writes)
-			if resp.GetWrite() != nil || isProcedure(c.req) && c.home == nil {
+			if resp.GetWrite() != nil || isProcedure(c.req) && (c.home == nil || !c.home.shares) {
 				for i := range writes {
 					b.seal(writes[i].Key)
 				}

@@ -14,10 +14,11 @@ import (
 // Procedure is the call of a procedure that the sequencer of its home range tries to run as one command.
 //
 // Rule T28: A run at home is a command like a function call.
-// It reads the overlay, waits for locks, reservations and sealed keys as a call does (rules T5, T18 and A5), and seals
-// nothing. Its result or error is always stored under the caller's session, where the commits of the transaction loop
-// look too (rule T24). If the session has an outcome, the procedure does not run, and the response waits for the
-// delivery of that outcome's writes (rule T9). A run that leaves the range stores nothing.
+// It reads the overlay, and waits for locks, reservations and sealed keys as a call does (rules T5, T18 and A5). It seals
+// its keys as a commit does, unless it shares versions. Its result or error is always stored under the caller's session,
+// where the commits of the transaction loop look too (rule T24). If the session has an outcome, the procedure does not
+// run, and the response waits for the delivery of that outcome's writes (rule T9). A run that leaves the range stores
+// nothing.
 //
 // Without it: a call fails at home, and its delayed copy commits through the loop. Or a run reads a key whose
 // transaction has committed elsewhere, and overwrites the value that the lock is about to deliver.
@@ -43,7 +44,7 @@ func LeftHome(resp *locuspb.Response) bool { return resp.Error == leftHome }
 // reservation (rule T18).
 const maxHomeWait = 500 * time.Millisecond
 
-// callsPerProcedure is how many times as long as a function call a run may take before it counts as slow. A whole
+// callsPerProcedure is the factor by which the threshold of a slow call is higher for a procedure. A whole
 // transaction with a few hundred reads takes about a millisecond, and each slow run needs an entry of its own.
 const callsPerProcedure = 4
 
@@ -52,6 +53,7 @@ type homeCall struct {
 	Procedure
 	// decided: a run of this command has ended with an outcome, so its response is not one from the session table.
 	decided bool
+	shares  bool // see Home.ShareVersions
 }
 
 // admitAtHome passes the call of a procedure to admission control. The sequencer checks its route.
@@ -88,6 +90,7 @@ func (b *batch) runAtHome(call *homeCall) (*locuspb.Response, []entry.DataWrite,
 	if stopped := h.stop(errClosedTx); stopped != errClosedTx {
 		err = stopped // whatever the procedure has made of it
 	}
+	call.shares = h.shares
 	if call.decided = err != ErrLocked && err != ErrLeftHome; err != nil {
 		return nil, nil, err
 	}
@@ -101,6 +104,7 @@ type Home struct {
 	batch   *batch
 	writes  []entry.DataWrite
 	bytes   int
+	shares  bool
 	stopped error
 }
 
@@ -119,6 +123,10 @@ func (h *Home) enter(within bool) error {
 	}
 	return h.stopped
 }
+
+// ShareVersions lets later commands in the same entry replace the run's writes, as they can those of a function call.
+// Calls on a busy key then share entries, and change feeds show their writes as one change.
+func (h *Home) ShareVersions() { h.shares = true }
 
 // Span returns the bounds of the range.
 func (h *Home) Span() keys.Span { return h.batch.desc.Span }

@@ -51,12 +51,27 @@ func (b *bank) returned(p *pending, result string) {
 	require.Equal(b.t, result, string(p.resp.GetCall().GetResult()))
 }
 
-// Rule T28: runs share an entry with each other, but not with a write whose timestamp is a version token (rule A5).
-func TestT28RunsShareEntries(t *testing.T) {
+// Rule T28: each run is a version of its own, as in the transaction loop. Otherwise a trigger would miss its change.
+func TestT28EachRunIsAVersion(t *testing.T) {
 	b := newBank(t)
 	b.node(1).exec.hold(true, QueueEval)
 	first, second := b.atHome(1, "h", appending("a")), b.atHome(2, "h", appending("a"))
-	token, third := b.at("a", put("a", "v")), b.atHome(3, "h", appending("a"))
+	b.node(1).exec.hold(false, QueueEval)
+	b.settle()
+	b.returned(second, "10xx")
+	require.Less(t, first.ts(), second.ts())
+}
+
+// Rule T28: runs that ask for it share an entry with each other, but not with a write whose timestamp is a version token (rule A5).
+func TestT28RunsShareEntries(t *testing.T) {
+	b := newBank(t)
+	b.node(1).exec.hold(true, QueueEval)
+	sharing := func(h *Home) (string, error) {
+		h.ShareVersions()
+		return appending("a")(h)
+	}
+	first, second := b.atHome(1, "h", sharing), b.atHome(2, "h", sharing)
+	token, third := b.at("a", put("a", "v")), b.atHome(3, "h", sharing)
 	b.node(1).exec.hold(false, QueueEval)
 	b.settle()
 	b.returned(first, "10x")
@@ -76,6 +91,7 @@ func TestOnlyLongRunsAtHomeAreSlow(t *testing.T) {
 		for number := range uint64(40) {
 			runs = append(runs, b.atHome(1+number, "h", func(h *Home) (string, error) {
 				b.elapse(took)
+				h.ShareVersions()
 				return "", h.Write(key("a"), nil)
 			}))
 		}

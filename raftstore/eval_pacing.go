@@ -15,7 +15,7 @@ import (
 const (
 	// pacedCommands is the number of commands from which an entry is not held back.
 	pacedCommands = 16
-	// The gap is the time of an append for every append that a frame has beyond fewAppends, up to maxGapFactor times.
+	// The gap is a multiple of the time of an append: the number of a frame's appends beyond fewAppends, up to maxGapFactor.
 	// On a saturated store, that is about the time that an entry takes to commit.
 	fewAppends   = 3
 	maxGapFactor = 8

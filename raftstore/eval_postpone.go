@@ -21,7 +21,8 @@ import (
 //   - a put, delete, batch or transaction writes it; or
 //   - a failed condition, or a write that reports what it replaced (rule A8), observes the version.
 //
-// Function calls and runs of procedures at home do not seal keys, so any number of them can update a key in one entry.
+// Function calls do not seal keys, so any number of them can update a key in one entry. A procedure can choose the same
+// (Home.ShareVersions).
 //
 // Later writers of the key queue behind the postponed ones. The exceptions are job steps and slow calls, which have
 // their own entries, commits that hold locks in other ranges, and lock requests, which wait for one turn of the queue

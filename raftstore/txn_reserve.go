@@ -161,7 +161,7 @@ func (q *sequencer) advanceReservations(now time.Duration) {
 // settled reports whether no write of a key is under way, so that a read returns a value that will last. With early, a
 // proposed write does not count.
 //
-// Rule T19: A holder reads only when earlier writes are applied.
+// Rule T19: A holder reads the last write of its key.
 // The get is answered once its key has no proposed write, no exclusive lock and no postponed command. A get that
 // asks for it reads a proposed write instead of waiting (rule T30).
 //

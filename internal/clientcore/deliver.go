@@ -233,7 +233,7 @@ func (c *Core) confirm(o *op) {
 	}
 }
 
-// shown is the highest timestamp that a response shows to the client. That of a proposed record may never be in a
+// shown is the highest timestamp that a response shows to the client. That of a proposed record might never enter a
 // log (rule T30).
 func shown(m *locuspb.Response) hlc.Timestamp {
 	if len(m.GetGet().GetDigest()) > 0 {

@@ -23,6 +23,9 @@ func (p listProcedure) Run(home *raftstore.Home) (*locuspb.CallResponse, error) 
 		result.Result = slices.Clone(value)
 		return true
 	})
+	if p.call.Argument[1]%4 < 2 {
+		home.ShareVersions()
+	}
 	old, _, _ := home.Get(p.call.Key)
 	_ = home.Write(p.call.Key, slices.Concat(old, p.call.Argument))
 	return result, nil

@@ -38,7 +38,7 @@ type Tx struct {
 	keyspace string
 	layout   keys.Layout
 	left     int // of MaxBytes
-	// own has the last write of each key, and at its position there by user key.
+	// own has the last write of each key. The map at has the position in own of each user key.
 	own []record
 	at  map[string]int
 	// scratch holds the global key of the current access.

@@ -72,6 +72,9 @@ func (p *atHome) Run(home *raftstore.Home) (*locuspb.CallResponse, error) {
 	}
 	p.prepare(q.Key[layout.HeaderLen():], udf.Timestamp(home.Timestamp()-1))
 	p.last.Sequenced = true
+	if f, ok := p.function.(interface{ SharesVersions() bool }); ok && f.SharesVersions() {
+		home.ShareVersions() // a guest has not asked to run here, so each of its calls stays a change of its own
+	}
 	err := p.runOn(p.ctx, hometx.New(home, name, layout))
 	p.r.Loads.Spend(ids.RangeID(p.req.RangeId), q.Key, load.CallCost(p.usage.Time, p.last.Used.BytesWritten))
 	if errors.Is(err, raftstore.ErrLocked) {
