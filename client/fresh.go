@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/coverage"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // A fresh timestamp of the whole cluster comes from the clocks of the stores (rule C13). Only the gaps that these leave,
@@ -145,49 +147,58 @@ func (db *DB) freshOfAll(ctx context.Context) (Timestamp, error) {
 // freshOfAvailable returns a timestamp that is fresh for all keyspaces, except in the spans that have not answered.
 //
 // Rule C14: A view without some ranges outwaits their transactions.
-// If a gap's leaseholders have not answered within a second, the view cannot read the gap, and its timestamp is a second
-// above that of the stores. It is then above the commit of each transaction whose locks these had logged (rule T1).
+// If the leaseholder of a range in a gap has not answered within a second, the view cannot read that range, and its
+// timestamp is a second above that of the stores. It is then above the commit of each transaction whose locks these had
+// logged (rule T1).
 //
 // Without it: a transaction locks b at 990 and commits at 1000 in a range that then loses its majority. The view takes
 // 995, waits for the lock of b until that range returns, and misses the acknowledged write.
 //
-// Tests: TestC14AViewOutwaitsLostAnchors.
+// Tests: TestC14….
 func (db *DB) freshOfAvailable(ctx context.Context) (_ Timestamp, unavailable []keys.Span, _ error) {
 	at, gaps := db.askStores(ctx)
 	if len(gaps) == 0 {
 		return at, nil, nil
 	}
-	answered, second := make([]atomic.Bool, len(gaps)), time.NewTimer(coverage.CommitWithin)
-	defer second.Stop()
-	asking, cancel := context.WithCancel(ctx)
+	tiles := db.tilesOf(ctx, gaps)
+	second, cancel := context.WithCancel(ctx)
 	defer cancel()
-	all := make(chan struct{})
-	var left atomic.Int64
-	left.Store(int64(len(gaps)))
-	for i := range gaps {
-		go func() {
-			if _, err := db.freshOfSpans(asking, gaps[i:i+1]); err == nil {
-				if answered[i].Store(true); left.Add(-1) == 0 {
-					close(all)
-				}
-			}
-		}()
-	}
-	select {
-	case <-all:
-		return Timestamp(db.driver.Token()), nil, nil
-	case <-ctx.Done():
-		return 0, nil, endError(ctx, &UnavailableError{Reason: "a view waits a second for ranges that may be unavailable"})
-	case <-second.C:
-	}
-	for i, gap := range gaps {
-		if !answered[i].Load() {
-			unavailable = append(unavailable, gap)
+	defer time.AfterFunc(coverage.CommitWithin, cancel).Stop()
+	late := make([]bool, len(tiles))
+	err := parallel.All(len(tiles), func(i int) error {
+		_, err := db.freshOfSpans(second, tiles[i:i+1])
+		if late[i] = err != nil && second.Err() != nil; late[i] {
+			return transport.ContextError(ctx)
 		}
+		return err
+	})
+	if all, ok := err.(interface{ Unwrap() []error }); ok {
+		return 0, nil, all.Unwrap()[0]
+	}
+	for i, tile := range tiles {
+		if late[i] {
+			unavailable = append(unavailable, tile)
+		}
+	}
+	if len(unavailable) == 0 {
+		return Timestamp(db.driver.Token()), nil, nil
 	}
 	db.spawn(func(life context.Context) { db.livingSpans(life, time.Second) }) // a dropped keyspace need not delay the next view
 	db.driver.Observe(hlc.Timestamp(at).Add(coverage.CommitWithin).Next())
 	return Timestamp(db.driver.Token()), unavailable, nil
+}
+
+// tilesOf cuts spans at the boundaries of ranges, as far as their routes are known within a second.
+func (db *DB) tilesOf(ctx context.Context, spans []keys.Span) (tiles []keys.Span) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	for _, span := range spans {
+		located := db.driver.Do(ctx, clientcore.Op{Locate: &span, Deadline: budget(ctx, 0)})
+		if tiles = append(tiles, located.Tiles...); located.Err != nil {
+			tiles = append(tiles, span)
+		}
+	}
+	return tiles
 }
 
 // freshOfSpans returns a fresh timestamp of some spans, which is at least the DB's token.

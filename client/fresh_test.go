@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/locustest"
 )
 
@@ -75,22 +76,62 @@ func TestAReadOnlyTransactionHasARecentTimestamp(t *testing.T) {
 	})
 }
 
+// withLoneRange returns three nodes with two keyspaces that have k=1. The only replica of far is on the node home.
+func withLoneRange(t *testing.T) (c *locustest.Cluster, near, far *client.Keyspace, home int) {
+	c = locustest.New(t, locustest.Nodes(3))
+	near, far = c.Keyspace(t), c.DB.Keyspace("far")
+	require.NoError(t, c.DB.CreateKeyspace(ctx, far.Name(), client.KeyspaceOptions{Replicas: 1}))
+	must(near.Put(ctx, []byte("k"), []byte("1")))
+	must(far.Put(ctx, []byte("k"), []byte("1")))
+	require.NoError(t, c.WaitHealthy(ctx))
+	for tries := 0; len(must(far.Ranges(ctx))[0].Replicas) > 1; tries++ {
+		require.Less(t, tries, 60, "the range keeps its other replicas")
+		time.Sleep(time.Second)
+	}
+	store := must(far.Ranges(ctx))[0].Replicas[0].Store
+	return c, near, far, slices.IndexFunc(c.Nodes, func(n *locustest.Node) bool { return client.StoreID(n.StoreID()) == store })
+}
+
+// One node leads both ranges of a transaction, and its clock is fast. It crashes before the others hear of the commit.
 func TestC14AViewOutwaitsLostAnchors(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := locustest.New(t, locustest.Nodes(3))
-		near, far := c.Keyspace(t), c.DB.Keyspace("far")
-		require.NoError(t, c.DB.CreateKeyspace(ctx, far.Name(), client.KeyspaceOptions{Replicas: 1}))
-		must(near.Put(ctx, []byte("k"), []byte("1")))
-		must(far.Put(ctx, []byte("k"), []byte("1")))
-		require.NoError(t, c.WaitHealthy(ctx))
-		for tries := 0; len(must(far.Ranges(ctx))[0].Replicas) > 1; tries++ {
-			require.Less(t, tries, 60, "the range keeps its other replicas")
-			time.Sleep(time.Second)
+		c, near, far, home := withLoneRange(t)
+		anchor := c.Nodes[home]
+		reader := must(client.Open(ctx, client.Options{Addrs: c.Addrs(), Dial: c.Dial}))
+		defer reader.Close()
+		key := keyIn(reader.Keyspace(near.Name()), "k")
+		must(reader.View(ctx, func(tx *client.ReadTx) error { return second(tx.Get(key)) }))
+		anchor.SetClockOffset(200 * time.Millisecond)
+		for _, n := range c.Nodes {
+			if n != anchor {
+				c.Link(anchor, n).Delay(20 * time.Millisecond)
+			}
 		}
-		home := slices.IndexFunc(c.Nodes, func(n *locustest.Node) bool {
-			return client.StoreID(n.StoreID()) == must(far.Ranges(ctx))[0].Replicas[0].Store
-		})
+		require.NoError(t, c.DB.TransferRange(ctx, must(near.Ranges(ctx))[0].ID, client.StoreID(anchor.StoreID())))
+		for _, value := range []string{"2", "3"} { // the first one warms up the routes
+			time.Sleep(500 * time.Millisecond)
+			must(c.DB.Transact(ctx, func(tx *client.Tx) error {
+				tx.Put(keyIn(far, "k"), []byte(value))
+				tx.Put(keyIn(near, "k"), []byte(value))
+				return nil
+			}))
+		}
+		c.Partition(anchor)
+		anchor.Crash()
+		require.NoError(t, reader.ViewAvailable(ctx, func(tx *client.ReadTx) error {
+			c.Heal()
+			require.NoError(t, anchor.Restart(ctx))
+			require.Equal(t, "3", string(must(tx.Get(key)).Value))
+			return nil
+		}))
+	})
+}
+
+func TestC14AViewNeedsOnlyTheRangesThatItReads(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, near, far, home := withLoneRange(t)
 		read := func(ks *client.Keyspace) func(*client.ReadTx) error {
 			return func(tx *client.ReadTx) error { return second(tx.Get(keyIn(ks, "k"))) }
 		}
@@ -105,9 +146,10 @@ func TestC14AViewOutwaitsLostAnchors(t *testing.T) {
 		require.NoError(t, c.WaitHealthy(ctx))
 
 		c.Nodes[home].Crash()
-		began = time.Now()
 		require.NoError(t, c.DB.ViewAvailable(ctx, func(*client.ReadTx) error { return nil }))
-		require.False(t, client.Timestamp(c.DB.Token()).Time().Before(began.Add(time.Second).Truncate(time.Millisecond)))
+		time.Sleep(3 * time.Second) // for elections
+		ahead := client.WithToken(ctx, client.Token(hlc.FromTime(time.Now().Add(200*time.Millisecond))))
+		require.NoError(t, c.DB.ViewAvailable(ahead, read(near)), "the stores' clocks are below the token")
 		require.NoError(t, c.DB.ViewAvailable(ctx, read(near)))
 		errorAs[*client.UnavailableError](t, c.DB.ViewAvailable(ctx, read(far)))
 		errorAs[*client.UnavailableError](t, c.DB.ViewAvailable(ctx, func(tx *client.ReadTx) error {

@@ -46,7 +46,8 @@ func (s *Store) storedView(seq ids.Seq) *view {
 // Rule C7: Expiry is decided by a timestamp in the log.
 // Whether a record has expired is decided against a timestamp in the log, not against a clock. If the expiry time lies
 // between the last entry and the clock, the leaseholder first writes an empty entry. A timestamp that is closed in memory
-// serves as well, because every later leader's clock is above it (rule C12).
+// serves as well, because every later leader's clock is above it (rule C12). The followers' clocks need not be, so a
+// view that takes its timestamp from them (rule C13) can be older than a snapshot in which a record had expired.
 //
 // Without it: a leader whose clock reads 1000 reports a record as expired. Its successor, whose clock reads 800,
 // returns it.

@@ -67,8 +67,8 @@ func (r *Replica) mayCloseInMemory(s *replicaState) bool {
 // Rule C11: A leaseholder closes timestamps in memory only below its ceiling and its pending writes.
 // The ceiling is 800 ms above the last entry that the leaseholder has evaluated and applied, if that is an ordinary
 // entry. A timestamp is closed only if it is also below the evaluation in progress, and below each entry in flight that
-// changes records. Later evaluations take higher timestamps from the clock. Closing needs no lease: a deposed
-// leaseholder's snapshots are right, because its successors write above the ceiling (rule C12).
+// changes records. Later evaluations take higher timestamps from the clock. The lease may have expired: a
+// deposed leaseholder's snapshots are right, because its successors write above the ceiling (rule C12).
 //
 // Without it: a put at 1000 is being replicated, and a read at 1001 does not show it. The same read later does.
 //

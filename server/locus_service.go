@@ -22,6 +22,7 @@ import (
 	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/heartbeat"
+	"github.com/locuskv/locus/server/internal/naming"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/internal/tracing"
 	"github.com/locuskv/locus/udf/operators"
@@ -114,6 +115,9 @@ func (s *locusService) Routes(ctx context.Context, req *locuspb.RoutesRequest) (
 }
 
 func (s *locusService) StoreClock(_ context.Context, req *locuspb.StoreClockRequest) (*locuspb.StoreClockResponse, error) {
+	if err := (naming.Guard{Map: s.n.cmap, Clock: s.n.clock}).CheckAll(); err != nil {
+		return nil, err
+	}
 	return s.n.store.StoreClock(req)
 }
 

@@ -9,8 +9,8 @@
 // A store's answer is at or above every entry in its logs, applied or not. It counts for a range only if the store's
 // replica is a settled voter: it is not frozen or in a joint configuration, and it has applied each descriptor change
 // and snapshot in its log, and all that the log had when the store started. A span is covered once a majority of one set
-// of voters has reported it with that set. One of them has logged each committed write of the span, and would not
-// report it if the set had been replaced.
+// of voters has reported it with that set. That majority shares a store with the one that committed any write, so the
+// write is counted. The same holds for a change of the voters, and the store that has logged it does not report the span.
 //
 // Without it: a range moves from the stores 1, 2 and 3 to 3, 4 and 5, and acknowledges a write there. Store 1 has not
 // heard of the change, and store 2 has logged it but not applied it. Both answer with slow clocks, and a view misses the

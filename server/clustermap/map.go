@@ -47,6 +47,7 @@ type state struct {
 	maxKeyspaceID ids.KeyspaceID
 	own           ids.KeyspaceID // see Own
 	lost          []keys.Span    // see Lost
+	lastNamed     hlc.Timestamp  // see LastNamed
 	functions     []*locuspb.FunctionInfo
 	byName        map[string][]*locuspb.FunctionInfo
 }
@@ -84,8 +85,11 @@ func (m *Map) Apply(r *locuspb.HeartbeatResponse) (current bool) {
 		for _, span := range r.Lost {
 			next.lost = append(next.lost, api.SpanFromProto(span))
 		}
-		for id := range next.keyspaces {
-			next.maxKeyspaceID = max(next.maxKeyspaceID, id)
+		next.lastNamed = 0
+		for id, k := range next.keyspaces {
+			if next.maxKeyspaceID = max(next.maxKeyspaceID, id); !k.Dropped {
+				next.lastNamed = max(next.lastNamed, hlc.Timestamp(k.NamedAt))
+			}
 		}
 	}
 	next.functions = r.Functions // every answer has the complete list
@@ -280,6 +284,9 @@ func (m *Map) NamedAt(id ids.KeyspaceID) hlc.Timestamp {
 	}
 	return 0
 }
+
+// LastNamed returns the highest NamedAt of all keyspaces.
+func (m *Map) LastNamed() hlc.Timestamp { return m.load().lastNamed }
 
 // LocksPausedUntil returns the timestamp below which the distributed locks of a keyspace must not change.
 func (m *Map) LocksPausedUntil(id ids.KeyspaceID) hlc.Timestamp {

@@ -58,7 +58,7 @@ func (s *Client) Do(ctx context.Context, key []byte, req *locuspb.Request) (*loc
 	return s.repeat(ctx, key, req, resp, err)
 }
 
-// Carry is Do for a caller that must not wait. It calls done once, with the response or an error, and gives up after
+// Carry is Do for a caller that must not wait. It calls done once, with the response or an error, and retries for
 // WriteTimeout. A request about a lock needs no goroutine unless its first attempt fails.
 func (s *Client) Carry(req *locuspb.Request, done func(*locuspb.Response)) {
 	key := message.RoutingKey(req)

@@ -38,6 +38,9 @@ func (g Guard) Check(key []byte, ts hlc.Timestamp) error {
 	return g.check(id, g.Map.NamedAt(id), ts)
 }
 
+// CheckAll is Check for a timestamp of all keyspaces that the caller is about to take from the clock.
+func (g Guard) CheckAll() error { return g.check(0, g.Map.LastNamed(), 0) }
+
 // Pending reports whether a keyspace is being renamed, so that some nodes may still serve the one that it replaces.
 func (g Guard) Pending(id ids.KeyspaceID) bool { return g.Map.NamedAt(id) == placement.NamePending }
 
