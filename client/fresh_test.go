@@ -92,7 +92,7 @@ func withLoneRange(t *testing.T) (c *locustest.Cluster, near, far *client.Keyspa
 	return c, near, far, slices.IndexFunc(c.Nodes, func(n *locustest.Node) bool { return client.StoreID(n.StoreID()) == store })
 }
 
-// One node leads both ranges of a transaction, and its clock is fast. It crashes before the others hear of the commit.
+// One node leads both ranges of a transaction, and its clock is fast. It is cut off before the others hear of the commit.
 func TestC14AViewOutwaitsLostAnchors(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -118,10 +118,9 @@ func TestC14AViewOutwaitsLostAnchors(t *testing.T) {
 			}))
 		}
 		c.Partition(anchor)
-		anchor.Crash()
+		c.ClientLink(anchor).Cut()
 		require.NoError(t, reader.ViewAvailable(ctx, func(tx *client.ReadTx) error {
 			c.Heal()
-			require.NoError(t, anchor.Restart(ctx))
 			require.Equal(t, "3", string(must(tx.Get(key)).Value))
 			return nil
 		}))
