@@ -18,7 +18,8 @@ func Upgrade(u client.Upgrade, nodes []client.NodeInfo) string {
 	case u.Preparing && len(u.Awaited) == 0:
 		return fmt.Sprintf("all nodes are ready for cluster version %d, which begins in a moment", u.Next)
 	case u.Preparing:
-		return fmt.Sprintf("cluster version %d begins when %s ready: start what is down, with this release or a later one, or let it be replaced",
+		return fmt.Sprintf("cluster version %d begins when %s ready, and no other node can go back: "+
+			"start or restart what is missing with this release or a later one, or let it be replaced",
 			u.Next, addresses(u.Awaited, nodes))
 	case len(u.Awaited) > 0:
 		return fmt.Sprintf("cluster version %d begins after all nodes support it, and %s not known to: start what is down, and upgrade the rest",
