@@ -15,6 +15,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
 )
 
@@ -300,4 +301,30 @@ func (h *heldData) Put(ctx context.Context, name string, data []byte) error {
 		<-h.release
 	}
 	return h.storage.Put(ctx, name, data)
+}
+
+// A backup of some keyspaces needs no range of the others.
+func TestBackupBesideAnUnavailableKeyspace(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := locustest.New(t, locustest.Nodes(3)), t.Context()
+		_, err := c.DB.Keyspace("default").Put(ctx, []byte("k"), []byte("v"))
+		require.NoError(t, err)
+		require.NoError(t, c.DB.CreateKeyspace(ctx, "scratch", client.KeyspaceOptions{Replicas: 1}))
+		var ranges []client.RangeInfo
+		require.Eventually(t, func() bool {
+			ranges, err = c.DB.Keyspace("scratch").Ranges(ctx)
+			return err == nil && len(ranges[0].Replicas) == 1
+		}, time.Minute, time.Second)
+		for _, n := range c.Nodes {
+			if client.StoreID(n.StoreID()) == ranges[0].Replicas[0].Store {
+				n.Crash()
+			}
+		}
+		for _, o := range []CreateOptions{{Keyspaces: []string{"default"}}, {Exclude: []string{"scratch"}}} {
+			info, err := Create(ctx, c.DB, openDir(t), o)
+			require.NoError(t, err)
+			require.EqualValues(t, 1, info.Records)
+		}
+	})
 }

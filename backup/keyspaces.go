@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/expiry"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // Name prefixes of keyspaces that are being restored. Backups skip such keyspaces.
@@ -46,7 +47,11 @@ func (c *creator) take(ctx context.Context, snapshot func(context.Context, ...cl
 			return err
 		}
 		c.clock, err = expiry.Ask(func() (at time.Time, err error) {
-			if c.snapshot, err = snapshot(ctx, client.Hold(cmp.Or(c.first, c.hold))); err == nil {
+			fresh, err := c.freshFor(ctx, before.chosen)
+			if err != nil {
+				return at, err
+			}
+			if c.snapshot, err = snapshot(ctx, fresh, client.Hold(cmp.Or(c.first, c.hold))); err == nil {
 				at = c.snapshot.Timestamp().Time()
 			}
 			return at, err
@@ -65,6 +70,26 @@ func (c *creator) take(ctx context.Context, snapshot func(context.Context, ...cl
 		}
 	}
 	return errors.New("keyspaces keep being created, dropped or restored: retry the backup later")
+}
+
+// freshFor returns the option for a snapshot that is fresh in the keyspaces of the backup. If the user has left out some
+// keyspaces, their ranges need not be available.
+func (c *creator) freshFor(ctx context.Context, chosen []keyspace) (client.ReadOption, error) {
+	if len(c.plan.Selected)+len(c.plan.Excluded) == 0 {
+		return client.Linearizable(), nil
+	}
+	fresh := make([]client.Timestamp, len(chosen)+1)
+	err := parallel.Limited(ctx, len(chosen), keyspacesAtOnce, func(ctx context.Context, i int) (err error) {
+		ks := c.db.Keyspace(chosen[i].Name)
+		if fresh[i], err = ks.Fresh(ctx, ks.All()); errors.As(err, new(*client.KeyspaceNotFoundError)) {
+			return nil // the next list of the keyspaces shows that it was dropped
+		}
+		return err
+	})
+	if at := slices.Max(fresh); at != 0 {
+		return client.AtTimestamp(at), err
+	}
+	return client.Linearizable(), err
 }
 
 // choice is what a list of the cluster's keyspaces means for a backup.

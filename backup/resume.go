@@ -36,7 +36,11 @@ func (c *creator) resume(ctx context.Context, cluster string, o CreateOptions) e
 		return fmt.Errorf("backup %s covers different keyspaces", p.id)
 	}
 	c.clock, err = expiry.Ask(func() (time.Time, error) {
-		now, err := c.db.Snapshot(ctx)
+		fresh, err := c.freshFor(ctx, c.plan.Keyspaces)
+		if err != nil {
+			return time.Time{}, err
+		}
+		now, err := c.db.Snapshot(ctx, fresh)
 		if err != nil {
 			return time.Time{}, err
 		}
