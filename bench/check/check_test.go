@@ -73,7 +73,7 @@ var mutations = []mutant{
 		{Right: "ok, err := b.validate(c.attempt)", Wrong: "ok, err := true, error(nil)"},
 	}, "transfer", briefly},
 	{"a transaction commits whatever it has read", "client/transact.go", []clustertest.Break{
-		{Right: "tx.request.Reads = append(tx.request.Reads, &locuspb.Read{", Wrong: "_ = append(tx.request.Reads, &locuspb.Read{"},
+		{Right: "tx.request.Reads = append(tx.request.Reads, message.ReadOf(", Wrong: "_ = append(tx.request.Reads, message.ReadOf("},
 	}, "transfer", briefly},
 	{"a read-only transaction is not checked (T14)", "client/transact.go", []clustertest.Break{
 		{Right: "if reads == 0 ||", Wrong: "if reads >= 0 ||"},

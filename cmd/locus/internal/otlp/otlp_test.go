@@ -166,7 +166,8 @@ func TestSpans(t *testing.T) {
 	})
 	t.Run("get many", func(t *testing.T) {
 		paths, _ := traced(t, func(ctx context.Context) error { _, err := ks.GetMany(ctx, [][]byte{a, z}); return err })
-		requireOrder(t, paths, "get_many t/", "locus.timestamp", "locus.timestamp", "locus.get/read", "locus.get/read")
+		requireOrder(t, paths, "get_many t/", "locus.get/read", "locus.get/read")
+		require.NotContains(t, paths, "get_many t/locus.timestamp")
 	})
 	t.Run("scan", func(t *testing.T) {
 		paths, _ := traced(t, func(ctx context.Context) (err error) {
@@ -174,7 +175,7 @@ func TestSpans(t *testing.T) {
 			}
 			return err
 		})
-		requireOrder(t, paths, "scan t/", "locus.scan/read", "locus.scan/read")
+		requireOrder(t, paths, "scan t/", "locus.timestamp", "locus.timestamp", "locus.scan/read", "locus.scan/read")
 	})
 	t.Run("call", func(t *testing.T) {
 		paths, spans := traced(t, func(ctx context.Context) error {
