@@ -12,12 +12,13 @@ import (
 )
 
 // txHints is what a DB has learned from earlier transactions, so that the first run of the next one asks for the right
-// reservations. The tables are direct-mapped caches. A wrong or lost hint costs only a wait or a retry.
+// reservations and anchor. The arrays are direct-mapped caches. A wrong or lost hint costs only a wait or a retry.
 type txHints struct {
 	// readers has the sites whose keys were not written by the last run that read there. Their reservations are shared.
 	readers [hintSlots]atomic.Uint64
 	// queues has the start keys of spans in which transactions that scan and write have conflicted lately.
 	queues [hintSlots]atomic.Pointer[queueHint]
+	writes writeCounts
 }
 
 type queueHint struct {

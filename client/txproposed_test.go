@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -173,6 +174,7 @@ func TestTransactChoosesTheAnchor(t *testing.T) {
 	for _, c := range []struct{ steps, conflict, anchor string }{
 		{"get a, get b, put b, put a", "", "b"},
 		{"put a, add b, add c", "", "b"},
+		{"put a, add c, add b", "", "b"},
 		{"put a, add b, get b", "", "a"},
 		{"get hot, put hot, add b", "", "b"},
 		{"get warm, put a, put warm", "", "warm"},
@@ -223,6 +225,40 @@ func TestTransactChoosesTheAnchor(t *testing.T) {
 			}
 			require.Equal(t, keys.Layout{ID: 1}.Encode([]byte(c.anchor)), message.Anchor(last), c.steps)
 		})
+	}
+}
+
+// Transactions that write the same busy keys agree on the anchor, whatever their order and client.
+func TestBlindWritesAgreeOnTheAnchor(t *testing.T) {
+	for _, c := range []struct{ keys, anchor string }{ // "?" is another key each time
+		{"a b", "a"}, {"b a", "a"}, {"c b a", "a"}, {"? z", "z"}, {"z ?", "z"}, {"z ? y", "y"},
+	} {
+		for _, adds := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				s := newQueueScript(t)
+				var anchor []byte
+				ctx := onnode.WithCommit(t.Context(), func(_ context.Context, r *locuspb.TransactRequest) (*locuspb.Response, error) {
+					anchor = message.Anchor(r)
+					return &locuspb.Response{}, nil
+				})
+				for i := range 1500 { // the counts are halved meanwhile
+					_, err := s.db.Transact(ctx, func(tx *Tx) error {
+						for name := range strings.FieldsSeq(strings.Replace(c.keys, "?", strconv.Itoa(i), 1)) {
+							if adds {
+								tx.Add(s.key(name), 1)
+							} else {
+								tx.Put(s.key(name), nil)
+							}
+						}
+						return nil
+					})
+					require.NoError(t, err)
+					if i >= 3 {
+						require.Equal(t, keys.Layout{ID: 1}.Encode([]byte(c.anchor)), anchor, "%v, adds: %v", c, adds)
+					}
+				}
+			})
+		}
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/locuskv/locus/backup"
 	"github.com/locuskv/locus/client"
@@ -150,6 +151,22 @@ var contentions = []contention{
 		})
 	}},
 
+	{"Adds to two keys, in both orders", 16, 0.25, func(w *world, caller int) error {
+		return w.inTurns(caller, addOne, w.key(0, 50), w.key(1, 50))
+	}},
+
+	{"Adds to three keys, in all orders", 16, 0.25, func(w *world, caller int) error {
+		return w.inTurns(caller, addOne, w.key(0, 51), w.key(1, 51), w.key(2, 51))
+	}},
+
+	{"puts of two keys, in both orders", 16, 0.25, func(w *world, caller int) error {
+		return w.inTurns(caller, func(tx *client.Tx, k client.Key) { tx.Put(k, one) }, w.key(0, 52), w.key(1, 52))
+	}},
+
+	{"Adds to a quiet and a busy key, in both orders", 16, 3.6, func(w *world, caller int) error {
+		return w.inTurns(caller, addOne, w.key(8, 50+caller), w.key(9, 50))
+	}},
+
 	{"procedures that share a key in their home range", 32, 15, func(w *world, caller int) error {
 		return w.move(key(10, 0), key(10, 1+caller))
 	}},
@@ -190,6 +207,21 @@ func (w *world) transfer(from, to client.Key) error {
 		return nil
 	})
 }
+
+// inTurns writes some keys in one transaction, in an order that depends on the caller.
+func (w *world) inTurns(caller int, write func(*client.Tx, client.Key), keys ...client.Key) error {
+	if caller/len(keys)%2 == 1 && len(keys) > 2 {
+		slices.Reverse(keys)
+	}
+	return w.transact(func(tx *client.Tx) error {
+		for i := range keys {
+			write(tx, keys[(caller+i)%len(keys)])
+		}
+		return nil
+	})
+}
+
+func addOne(tx *client.Tx, k client.Key) { tx.Add(k, 1) }
 
 // move is a transfer as a procedure, whose home is the first key.
 func (w *world) move(from, to []byte) error {
