@@ -27,6 +27,8 @@ type freshness struct {
 	reports   atomic.Pointer[coverage.Index]
 	// lingering is set while a round that has its result still collects reports. At most one does.
 	lingering atomic.Bool
+	// gapsAt is when a round last left gaps, or a scan began a round to see whether they remain; nil: it left none.
+	gapsAt atomic.Pointer[time.Time]
 }
 
 // allKeyspaces is the span of all keyspaces, present and future.
@@ -82,6 +84,11 @@ func (db *DB) askStores(ctx context.Context) (at Timestamp, gaps []keys.Span) {
 	db.driver.Observe(round.Clock)
 	at, gaps = Timestamp(db.driver.Token()), round.Gaps(wanted)
 	db.freshness.reports.Store(round.Index)
+	if len(gaps) == 0 {
+		db.freshness.gapsAt.Store(nil)
+	} else if ctx.Err() != context.Canceled {
+		db.freshness.gapsAt.Store(new(time.Now()))
+	}
 	db.linger(round, answers, left, len(gaps) > 0, cancel)
 	if Timestamp(tokenOf(ctx)) > at {
 		return at, wanted // the leaseholders refuse a token from the future, and otherwise adopt it
@@ -109,6 +116,21 @@ func (db *DB) linger(round *coverage.Round, answers <-chan storeAnswer, left int
 	}) {
 		end()
 	}
+}
+
+// freshOfMany returns a fresh timestamp of a span of many ranges. The clocks of the stores wake none of them, but count
+// only if they leave no gap anywhere: a gap may have the anchor of a transaction that has locked a key of the span (rule
+// T11). While there are gaps, the span's leaseholders are asked at once, and the stores only in the background.
+func (db *DB) freshOfMany(ctx context.Context, span keys.Span) (Timestamp, error) {
+	const askAgainAfter = 5 * time.Second
+	if since := db.freshness.gapsAt.Load(); since == nil {
+		if at, gaps := db.askStores(ctx); len(gaps) == 0 {
+			return at, nil
+		}
+	} else if time.Since(*since) > askAgainAfter && db.freshness.gapsAt.CompareAndSwap(since, new(time.Now())) {
+		db.spawn(func(life context.Context) { db.askStores(life) })
+	}
+	return db.fresh(ctx, span)
 }
 
 // freshOfAll returns a fresh timestamp of all keyspaces. The ranges of a dropped one may be lost for good, so if any range

@@ -162,6 +162,56 @@ func TestC14AViewNeedsOnlyTheRangesThatItReads(t *testing.T) {
 	})
 }
 
+// A scan of many ranges asks their leaseholders only while the stores' clocks leave a gap, which may have an anchor (rule
+// T11). It waits for the stores in the gap once.
+func TestAScanOfManyRangesAsksTheStores(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const ranges = 70
+		c, _, _, home := withLoneRange(t)
+		var edges [][]byte
+		for i := 1; i < ranges; i++ {
+			edges = append(edges, []byte{byte(i)})
+		}
+		require.NoError(t, c.DB.CreateKeyspace(ctx, "wide", client.KeyspaceOptions{SplitAt: edges}))
+		require.NoError(t, c.WaitHealthy(ctx))
+		wide := c.DB.Keyspace("wide")
+		must(wide.Put(ctx, []byte("k"), nil))
+		for _, r := range must(wide.Ranges(ctx)) {
+			require.NoError(t, c.DB.TransferRange(ctx, r.ID, client.StoreID(c.Nodes[(home+1)%3].StoreID())))
+		}
+		scan := func() (requestsPerRange uint64, took time.Duration) {
+			before, began, records := c.DB.Stats().Requests, time.Now(), 0
+			for _, err := range wide.Scan(ctx, wide.All()) {
+				require.NoError(t, err)
+				records++
+			}
+			require.Equal(t, 1, records)
+			return (c.DB.Stats().Requests - before) / ranges, time.Since(began)
+		}
+		scan() // for the routes
+		time.Sleep(time.Second)
+		requests, _ := scan()
+		require.EqualValues(t, 1, requests)
+
+		c.Partition(c.Nodes[home]) // so that it gets no leases
+		c.ClientLink(c.Nodes[home]).Delay(time.Second)
+		for _, within := range []time.Duration{600 * time.Millisecond, 100 * time.Millisecond, 100 * time.Millisecond} {
+			requests, took := scan()
+			require.EqualValues(t, 2, requests)
+			require.Less(t, took, within)
+			time.Sleep(6 * time.Second)
+		}
+
+		c.Heal()
+		c.ClientLink(c.Nodes[home]).Delay(0)
+		scan()
+		time.Sleep(time.Second)
+		requests, _ = scan()
+		require.EqualValues(t, 1, requests)
+	})
+}
+
 // The node of the old keyspace b hears of the rename late, and serves b while the new keyspace a is already served.
 func TestO18ReadsWaitForARename(t *testing.T) {
 	t.Parallel()

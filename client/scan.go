@@ -204,7 +204,7 @@ func (s *scanner) takeFresh(ctx context.Context, span keys.Span, ranges int) (er
 	if ranges <= readahead.Wide {
 		at, err = s.ks.db.freshForReads(ctx, nil, []keys.Span{span})
 	} else {
-		at, err = s.ks.db.fresh(ctx, span)
+		at, err = s.ks.db.freshOfMany(ctx, span)
 	}
 	if err == nil {
 		s.o.consistency, s.fresh = snapshotAt(at), true

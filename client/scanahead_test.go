@@ -180,3 +180,27 @@ func TestScanLeavesRoomInTheQueue(t *testing.T) {
 		}
 	})
 }
+
+// TestConcurrentScansShareTheQueue: a fresh timestamp takes one place in the client's queue, whatever its ranges.
+func TestConcurrentScansShareTheQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, ks, _ := withRanges(t, 60, func(o *Options) { o.MaxInFlight = 16 })
+		f.setIntercept(func(_ ids.StoreID, r *locuspb.Request) (*locuspb.Response, bool) { return nil, r.GetClockAt() == nil })
+		failed := make(chan error, 8)
+		for range cap(failed) {
+			go func() {
+				for _, err := range ks.Scan(ctx, ks.All()) {
+					failed <- err
+					break
+				}
+			}()
+			synctest.Wait()
+		}
+		_, err := ks.Get(ctx, []byte("0000"))
+		require.NoError(t, err)
+		f.setIntercept(nil)
+		for range cap(failed) {
+			require.NoError(t, <-failed)
+		}
+	})
+}

@@ -125,11 +125,12 @@ type Core struct {
 	timers timers
 	lastID OpID
 	bytes  int
-	// backgroundOps counts the background requests among ops.
-	backgroundOps int
+	// backgroundOps counts the background requests among ops, and children those of fresh timestamps.
+	backgroundOps, children int
 
 	short, long *sessionPool // for commands with little time left, and for long ones (longCommand)
 	parked      []*op        // in phaseRouting, oldest first; may include operations that are done
+	queued      []*op        // likewise in phaseQueued
 	idle        []*session   // to be released: see releaseIdle
 	silent      []*store     // see ping.go
 
@@ -176,7 +177,7 @@ func (c *Core) Submit(now Instant, in Op) (OpID, error) {
 		if c.backgroundOps >= maxBackgroundOps {
 			return 0, &api.OverloadedError{What: "the client's list of watched ranges", RetryAfter: c.o.RetryMax}
 		}
-	} else if len(c.ops)-c.backgroundOps >= c.o.MaxOps || c.bytes+o.size > c.o.MaxBytes && c.bytes > 0 {
+	} else if len(c.ops)-c.backgroundOps-c.children >= c.o.MaxOps || c.bytes+o.size > c.o.MaxBytes && c.bytes > 0 {
 		return 0, &api.OverloadedError{What: "the client's queue", RetryAfter: c.o.RetryMax}
 	}
 	c.now = now
@@ -234,6 +235,7 @@ func (c *Core) settle() {
 			c.timers.set(o, o.deadline)
 		}
 	}
+	c.gatherQueued()
 	c.releaseIdle()
 	c.pingSilent()
 }
@@ -413,6 +415,8 @@ func deadlineError(o *op) error {
 		reason = "no route to the key's range is known"
 	case phaseNumbering:
 		reason = "too many commands were waiting"
+	case phaseQueued:
+		reason = "too many reads of several ranges were waiting for their timestamps"
 	}
 	if o.lastErr == nil {
 		return &api.DeadlineError{Reason: reason}

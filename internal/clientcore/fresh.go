@@ -10,6 +10,11 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
+// maxChildren bounds the requests for clocks of all fresh timestamps together; one timestamp may exceed it. They don't
+// count against Options.MaxOps, because a few scans of many ranges would leave no room for anything else. Above the
+// bound a timestamp of several ranges waits for its turn.
+const maxChildren = 8 << 10
+
 // gather begins a fresh timestamp. It asks the leaseholders of all ranges concerned for their clocks, all at once;
 // each leaseholder checks its leadership before it answers. The highest of these clocks and of the token is at or
 // above every write that was acknowledged before, whatever the clocks of clients and gateways show (rule C2).
@@ -19,14 +24,29 @@ func (c *Core) gather(o *op) {
 		c.park(o)
 		return
 	}
-	o.phase = phaseGather
 	c.timers.set(o, o.deadline)
 	tiles = slices.DeleteFunc(tiles, func(tile keys.Span) bool { return !o.concerns(tile) })
-	o.pending = len(tiles)
+	if len(tiles) > 1 && c.children >= maxChildren {
+		o.phase = phaseQueued
+		c.queued = queue(c.queued, o)
+		return
+	}
+	o.phase, o.pending = phaseGather, len(tiles)
 	for _, tile := range tiles {
 		c.addChild(o, tile)
 		if o.phase == phaseDone {
 			return
+		}
+	}
+}
+
+// gatherQueued begins the fresh timestamps that have waited, oldest first, as far as there is room for their children.
+func (c *Core) gatherQueued() {
+	for len(c.queued) > 0 && c.children < maxChildren {
+		o := c.queued[0]
+		c.queued[0], c.queued = nil, c.queued[1:]
+		if o.phase == phaseQueued {
+			c.gather(o)
 		}
 	}
 }
@@ -48,6 +68,7 @@ func (c *Core) addChild(parent *op, tile keys.Span) {
 			Span: api.SpanToProto(tile), WillRead: parent.willRead,
 		}}},
 	}
+	c.children++
 	c.add(child)
 	c.dispatch(child)
 }
@@ -55,6 +76,7 @@ func (c *Core) addChild(parent *op, tile keys.Span) {
 // childDone handles the clock of one range. If the range was split since and covered less than the child's span,
 // childDone asks for the rest too, so that no part of the span is skipped.
 func (c *Core) childDone(child *op, d Done) {
+	c.children--
 	parent := child.parent
 	if parent.phase == phaseDone {
 		return

@@ -3,6 +3,7 @@ package clientcore
 import (
 	"bytes"
 	"container/heap"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -540,4 +541,38 @@ func TestFreshTimestamp(t *testing.T) {
 		require.Zero(t, m.core.Live())
 		require.Greater(t, got, 100, "seed %d", seed)
 	}
+}
+
+// TestFreshTimestampsTakeTurns: any number of fresh timestamps that fit into the queue succeed, with a bounded number of
+// requests at a time. One that is canceled while it waits is forgotten.
+func TestFreshTimestampsTakeTurns(t *testing.T) {
+	const timestamps, bound = 1000, 8 << 10
+	m, span := newModel(t, 1, Options{MaxOps: timestamps}), keys.KeyspaceSpan(1)
+	for range 100 {
+		m.split()
+	}
+	require.Greater(t, timestamps*len(m.ranges), bound+timestamps)
+	got := 0
+	m.check = func(d Done) {
+		require.LessOrEqual(t, m.core.Live(), timestamps+bound+len(m.ranges))
+		if d.Err != context.Canceled {
+			require.NoError(t, d.Err)
+			got++
+		}
+	}
+	submit := func() OpID {
+		id, err := m.core.Submit(m.now, Op{Fresh: &span, Deadline: m.now + 5*time.Second})
+		require.NoError(t, err)
+		return id
+	}
+	m.after(0, func() { submit() }) // for the routes
+	m.after(time.Second, func() {
+		for range timestamps - 1 {
+			submit()
+		}
+		m.core.Cancel(m.now, submit(), context.Canceled)
+	})
+	m.run(10 * time.Second)
+	require.Equal(t, timestamps, got)
+	require.Zero(t, m.core.Live())
 }

@@ -112,6 +112,7 @@ const (
 	phaseBackoff         // waits before its next attempt
 	phaseSent            // a request was sent and not answered
 	phaseGather          // a fresh timestamp that waits for the clocks of the ranges
+	phaseQueued          // a fresh timestamp that waits for others to finish (maxChildren)
 	phaseDone
 )
 
