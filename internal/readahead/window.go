@@ -8,6 +8,10 @@
 // it share a budget of bytes, the nearest first. Nobody knows how large a range is, so the first request to it is
 // small, and each further one is four times as large as the one before.
 //
+// A page may exceed its request by a record of any size. So a request takes as much of the budget as similar ones have
+// returned lately. What still exceeds that has a second budget of the same size, and a page that does not fit into it is
+// discarded on arrival and requested again later.
+//
 // The package does no I/O of its own. Start reading at Window.
 package readahead
 
@@ -16,6 +20,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 
 	"github.com/locuskv/locus/internal/keys"
 )
@@ -92,15 +97,22 @@ type Window[T any] struct {
 	ahead    int        // the sum of the parts' costs
 	inFlight int
 	answers  chan *part[T]
+	// firstPage is the size that is expected of the first page of a range: the largest recent one that was asked ahead.
+	firstPage int
+	excess    atomic.Int64 // the sum of the parts' excesses
 }
 
-// part is a piece of the span. While it is asked, page and err belong to its goroutine.
+// part is a piece of the span. While it is asked, page, err, excess and discarded belong to its goroutine.
 type part[T any] struct {
 	Request[T] // Bytes is that of the next request ahead, until the part is asked
 	state      state
 	cancel     context.CancelFunc
 	early      bool // it was asked before it was the head
-	cost       int  // what it takes of the budget and the pool: the size of the request, and then that of the page
+	cost       int  // what it takes of the budget and the pool: the expected size of the page, or its size if less
+	excess     int  // by how much the page exceeds the cost
+	discarded  int  // the size of a page that was too large to keep; 0: none
+	follows    bool // it continues a page in the same range
+	expected   int  // the size of an earlier page that the next one is likely to have too
 	page       Page[T]
 	err        error
 }
@@ -146,7 +158,7 @@ func (w *Window[T]) Next(ctx context.Context) (T, error) {
 		w.fill(ctx)
 		w.receive()
 	}
-	w.charge(head, 0)
+	w.release(head)
 	w.parts = slices.Delete(w.parts, 0, 1)
 	if w.o.Limit > 0 && head.page.Records >= w.o.Limit {
 		w.Close()
@@ -171,7 +183,7 @@ func (w *Window[T]) Close() {
 		w.receive()
 	}
 	for _, p := range w.parts {
-		w.charge(p, 0)
+		w.release(p)
 	}
 	w.parts = nil
 }
@@ -190,10 +202,14 @@ func (w *Window[T]) fill(ctx context.Context) {
 			p.Bytes = w.o.PageBytes
 			w.ask(ctx, i, left)
 		case p.state == open:
-			if w.ahead+p.Bytes > budgetPages*w.o.PageBytes || w.inFlight >= widest-1 || !w.o.Pool.begin() {
+			cost := max(p.Bytes, p.expected)
+			if !p.follows {
+				cost = max(cost, w.firstPage)
+			}
+			if w.ahead+cost > budgetPages*w.o.PageBytes || w.inFlight >= widest-1 || !w.o.Pool.begin() {
 				return
 			}
-			w.charge(p, p.Bytes)
+			w.charge(p, cost)
 			w.ask(ctx, i, left)
 		}
 	}
@@ -217,9 +233,22 @@ func (w *Window[T]) ask(ctx context.Context, i int, limit uint64) {
 	go func() {
 		if p.page, p.err = w.o.Fetch(ctx, p.Request); p.early {
 			w.o.Pool.end()
+			w.keepOrDiscard(p)
 		}
 		w.answers <- p
 	}()
+}
+
+// keepOrDiscard accounts for the excess of a page. It runs on the part's goroutine, because the reader may be busy.
+func (w *Window[T]) keepOrDiscard(p *part[T]) {
+	over := max(0, p.page.Bytes-p.cost)
+	if w.excess.Add(int64(over)) > int64(budgetPages*w.o.PageBytes) && over > 0 {
+		w.excess.Add(-int64(over))
+		p.discarded, p.page = p.page.Bytes, Page[T]{}
+		return
+	}
+	p.excess = over
+	w.o.Pool.bytes.Add(int64(over))
 }
 
 // receive waits for an answer, and adds a part for what its page leaves of the request.
@@ -227,10 +256,24 @@ func (w *Window[T]) receive() {
 	p := <-w.answers
 	p.cancel()
 	w.inFlight--
+	if !p.follows {
+		w.firstPage -= (w.firstPage + 7) / 8 // so that one large record does not narrow the window for long
+		if p.early {
+			w.firstPage = max(w.firstPage, p.page.Bytes, p.discarded)
+		}
+	}
+	if p.discarded > 0 {
+		p.state, p.expected, p.discarded = open, p.discarded, 0
+		w.release(p)
+		return
+	}
 	if next := p.page.Next; p.err == nil && len(next) > 0 {
 		_, rest, ok := Cut(p.Span, next, w.o.Reverse)
 		if ok || p.page.SameKey && bytes.Equal(next, p.Span.Start) {
 			after := &part[T]{Request: Request[T]{Span: rest, Bytes: min(growth*p.Bytes, w.o.PageBytes), Before: p.page.Data}}
+			if after.follows = true; p.follows {
+				after.expected = p.page.Bytes
+			}
 			w.parts = slices.Insert(w.parts, slices.Index(w.parts, p)+1, after)
 		} else {
 			p.err = ErrNoProgress
@@ -240,7 +283,7 @@ func (w *Window[T]) receive() {
 		p.state, p.page = failed, Page[T]{}
 	}
 	if p.early {
-		w.charge(p, p.page.Bytes)
+		w.charge(p, min(p.cost, p.page.Bytes))
 	}
 }
 
@@ -259,4 +302,12 @@ func (w *Window[T]) charge(p *part[T], cost int) {
 	w.ahead += cost - p.cost
 	w.o.Pool.bytes.Add(int64(cost - p.cost))
 	p.cost = cost
+}
+
+// release returns all that a part takes of the budgets and the pool.
+func (w *Window[T]) release(p *part[T]) {
+	w.charge(p, 0)
+	w.excess.Add(-int64(p.excess))
+	w.o.Pool.bytes.Add(-int64(p.excess))
+	p.excess = 0
 }

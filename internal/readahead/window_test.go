@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/internal/keys"
@@ -19,7 +20,7 @@ import (
 
 const roundTrip = time.Second
 
-// model has the records 0 to records-1, of one byte each, in ranges. Tests run in bubbles, which report a goroutine
+// model has the records 0 to records-1, by default of one byte each, in ranges. Tests run in bubbles, which report a goroutine
 // that is left.
 type model struct {
 	records int
@@ -32,7 +33,8 @@ type model struct {
 	before   func(first int) error
 	delay    func() time.Duration
 	requests int
-	served   int // records
+	served   int // bytes
+	size     func(record int) int
 }
 
 func newModel(ranges, perRange int) *model {
@@ -40,7 +42,7 @@ func newModel(ranges, perRange int) *model {
 	for r := 1; r < ranges; r++ {
 		m.edges = append(m.edges, r*perRange)
 	}
-	m.hint = m.edges
+	m.hint, m.size = m.edges, func(int) int { return 1 }
 	m.before, m.delay = func(int) error { return nil }, func() time.Duration { return roundTrip }
 	return m
 }
@@ -79,7 +81,7 @@ func (m *model) fetch(ctx context.Context, r Request[[]int]) (p Page[[]int], _ e
 		step = -1
 	}
 	for ; at >= start && at < end && r.Span.Contains(key(at)) && p.Bytes < r.Bytes && (r.Limit == 0 || p.Records < r.Limit); at += step {
-		p.Data, p.Bytes, p.Records = append(p.Data, at), p.Bytes+1, p.Records+1
+		p.Data, p.Bytes, p.Records = append(p.Data, at), p.Bytes+m.size(at), p.Records+1
 	}
 	m.served += p.Bytes
 	if at >= 0 && r.Span.Contains(key(at)) && (r.Limit == 0 || p.Records < r.Limit) {
@@ -126,6 +128,7 @@ func TestL26PagesTileTheSpan(t *testing.T) {
 			m.reverse, m.pool.MaxRequests, m.pool.MaxBytes = rnd.IntN(2) == 0, rnd.Int64N(40), rnd.Int64N(500)
 			page, width, limit, stop := 1+rnd.IntN(200), 1+rnd.IntN(Wide), rnd.IntN(2)*rnd.IntN(m.records+5), rnd.IntN(2*m.records)
 			m.delay = func() time.Duration { return time.Duration(rnd.IntN(5)) }
+			m.size = func(record int) int { return 1 + int(seed%2)*(record%3/2)*record }
 			m.before = func(int) error {
 				edge := rnd.IntN(m.records)
 				if i, found := slices.BinarySearch(m.edges, edge); found {
@@ -227,6 +230,47 @@ func TestRoundTripsGrowWithBytes(t *testing.T) {
 			require.NoError(t, err)
 			require.Len(t, got, pages*page)
 			require.LessOrEqual(t, time.Since(began), 3*pages*roundTrip, "%d ranges", ranges)
+		})
+	}
+}
+
+// TestLargeRecords: pages that exceed their requests neither stall the read, nor fill the memory, nor narrow the window
+// for good.
+func TestLargeRecords(t *testing.T) {
+	const page, ranges, perRange = 1 << 20, 400, 4
+	for _, c := range []struct {
+		name  string
+		size  int
+		large func(record int) bool
+	}{
+		{"first in each range, after small ranges", 400 << 10, func(i int) bool { return i >= 60*perRange && i%perRange == 0 }},
+		{"all, after small ranges", page, func(i int) bool { return i >= 300*perRange }},
+		{"only one", 8 * page, func(i int) bool { return i == perRange }},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m, began, total, most := newModel(ranges, perRange), time.Now(), 0, int64(0)
+				m.size = func(i int) int {
+					if c.large(i) {
+						return c.size
+					}
+					return 1
+				}
+				for i := range m.records {
+					total += m.size(i)
+				}
+				got, err := m.read(t, page, Wide, 0, func(int) bool {
+					synctest.Wait()
+					most = max(most, m.pool.bytes.Load())
+					return true
+				})
+				require.NoError(t, err)
+				require.Len(t, got, m.records)
+				t.Log(total/page, time.Since(began), most/page, m.served/page)
+				assert.LessOrEqual(t, most, int64(2*budgetPages*page))
+				assert.LessOrEqual(t, time.Since(began), time.Duration(15+total/page)*roundTrip)
+				assert.LessOrEqual(t, m.served, 2*total)
+			})
 		})
 	}
 }
