@@ -58,6 +58,8 @@ type fake struct {
 	ignoresReleases bool
 	// onPage, if set, may change a page of a stream before it is sent, or end the stream with an error.
 	onPage func(n *fakeNode, r *locuspb.RunRequest, i int, page *locuspb.RunResponse) error
+	// onRows answers the requests of QueryRows.
+	onRows func(*locuspb.QueryRowsRequest, grpc.ServerStreamingServer[locuspb.QueryRowsResponse]) error
 	// onEnd, if set, is called with the error with which a stream ended.
 	onEnd    func(error)
 	holds    []*locuspb.HoldRequest
@@ -676,6 +678,16 @@ func (n *fakeNode) Run(r *locuspb.RunRequest, s grpc.ServerStreamingServer[locus
 
 // fakeToken makes a continuation token. Clients read only its timestamp; the fake keeps the spans that are left after
 // it.
+func (n *fakeNode) QueryRows(r *locuspb.QueryRowsRequest, s grpc.ServerStreamingServer[locuspb.QueryRowsResponse]) error {
+	n.f.mu.Lock()
+	answer := n.f.onRows
+	n.f.mu.Unlock()
+	if answer == nil {
+		return n.UnimplementedLocusServer.QueryRows(r, s)
+	}
+	return answer(r, s)
+}
+
 func fakeToken(ts hlc.Timestamp, left []*locuspb.Span) []byte {
 	slices.SortFunc(left, func(a, b *locuspb.Span) int { return bytes.Compare(a.Start, b.Start) })
 	body, err := proto.Marshal(&locuspb.RunResponse{Rest: left})

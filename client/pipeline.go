@@ -62,12 +62,9 @@ func (db *DB) QueryRows(ctx context.Context, span Span, q Query, opts ...RunOpti
 	return func(yield func([]any, error) bool) {
 		s := &rowStream{db: db, o: runOptionsOf(span.runOptions(opts)), yield: yield}
 		ctx, trace := db.startTrace(ctx, "pipeline", span.ks, q.Map)
-		def, named, err := db.pipeline(ctx, span, q)
+		var err error
 		defer func() { trace.end(err) }()
-		if err == nil {
-			err = named.public(s.run(ctx, def))
-		}
-		if err != nil && !s.left {
+		if err = s.query(ctx, span, q); err != nil && !s.left {
 			yield(nil, err)
 		}
 	}
@@ -94,7 +91,7 @@ func (db *DB) QueryInto(ctx context.Context, span Span, q Query, into *Keyspace,
 	case o.where != nil || o.byGroup || o.maxErrors != 0:
 		return nil, &InvalidArgumentError{Reason: "the job of a query takes only the options JobID and JobRate; its condition is Query.Where"}
 	}
-	def, _, err := db.pipeline(ctx, span, q)
+	def, _, err := db.pipeline(ctx, span, q, nil)
 	if err = cmp.Or(err, checkTexts(key)); err != nil {
 		return nil, err
 	}
@@ -109,25 +106,25 @@ func (db *DB) QueryInto(ctx context.Context, span Span, q Query, into *Keyspace,
 // keyspacesByID are the keyspaces that a query reads.
 type keyspacesByID map[ids.KeyspaceID]*Keyspace
 
-// public converts an error of a node, with the name of the keyspace that it is about.
-func (k keyspacesByID) public(err error) error {
+// about returns the keyspace that an error of a node is about; nil if there is none.
+func (k keyspacesByID) about(err error) (ids.KeyspaceID, *Keyspace) {
 	for id, ks := range k {
 		switch e := err.(type) {
 		case *api.KeyspaceNotFoundError:
 			if e.Name == fmt.Sprint("#", uint32(id)) {
-				return public(err, ks)
+				return id, ks
 			}
 		case *api.SpanUnavailableError:
 			if keys.KeyspaceSpan(id).Contains(e.Span.Start) {
-				return public(err, ks)
+				return id, ks
 			}
 		}
 	}
-	return public(err, nil)
+	return 0, nil
 }
 
-// pipeline looks up the keyspaces of a query, and returns it as a message.
-func (db *DB) pipeline(ctx context.Context, span Span, q Query) (def *locuspb.Pipeline, named keyspacesByID, err error) {
+// pipeline looks up the keyspaces of a query, and returns it as a message. gone is as for Keyspace.lookup.
+func (db *DB) pipeline(ctx context.Context, span Span, q Query, gone []ids.KeyspaceID) (def *locuspb.Pipeline, named keyspacesByID, err error) {
 	if q.Top < 0 {
 		return nil, nil, &InvalidArgumentError{Reason: fmt.Sprintf("top %d is negative", q.Top)}
 	}
@@ -150,7 +147,7 @@ func (db *DB) pipeline(ctx context.Context, span Span, q Query) (def *locuspb.Pi
 		if err := cmp.Or(db.owns(j.Span), checkTexts(j.As, j.On, j.Where, j.Key, j.Delimiter, j.Layout)); err != nil {
 			return nil, err
 		}
-		info, err := j.Span.ks.lookup(ctx, nil)
+		info, err := j.Span.ks.lookup(ctx, gone)
 		if err != nil {
 			return nil, public(err, j.Span.ks)
 		}
@@ -197,6 +194,26 @@ type rowStream struct {
 	records uint64 // the most that any node has reported
 	begun   bool   // a row was yielded
 	left    bool   // the caller has left the loop
+}
+
+// query runs a query. If a keyspace is gone before a node has answered, it starts over, as Keyspace.withLayout does.
+func (s *rowStream) query(ctx context.Context, span Span, q Query) error {
+	var gone []ids.KeyspaceID
+	for {
+		def, named, err := s.db.pipeline(ctx, span, q, gone)
+		if err != nil {
+			return err
+		}
+		err = s.run(ctx, def)
+		id, ks := named.about(err)
+		switch err = public(err, ks); {
+		case ks == nil || !isKeyspaceNotFound(err) || slices.Contains(gone, id):
+			return err
+		case s.result != nil:
+			return ks.explainGone(ctx, &keys.Layout{ID: id}, err)
+		}
+		gone = append(gone, id)
+	}
 }
 
 // run asks one node after another, until one has begun to send rows.

@@ -49,7 +49,7 @@ func (f RangeFunc[In, Out]) Stream(ctx context.Context, span Span, in In, opts .
 				span.ks.invalidateLayout(err)
 			}
 			if err = public(err, span.ks); s.begun {
-				s.failed = err // what was yielded can't be taken back
+				s.failed = span.ks.explainGone(ctx, l, err) // what was yielded can't be taken back
 				return nil
 			}
 			return err

@@ -2,13 +2,17 @@ package client
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api"
@@ -174,4 +178,77 @@ func TestRepeatedDrop(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "restored", string(item.Value))
 	})
+}
+
+// TestStreamsFollowARename: as a scan does, a stream starts over with the keyspace that has replaced its own, or says
+// that it was replaced if it has begun.
+func TestStreamsFollowARename(t *testing.T) {
+	for _, c := range []struct {
+		stream string
+		begun  bool
+	}{{"map", false}, {"map", true}, {"rows", false}, {"rows", true}, {"tasks", true}} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f, db := withRestored(t)
+				ks, old := f.open().Keyspace("orders"), idOf(t, db, "orders")
+				for _, key := range []string{"l", "m"} {
+					_, err := ks.Put(ctx, []byte(key), nil)
+					require.NoError(t, err)
+				}
+				gone := &api.KeyspaceNotFoundError{Name: fmt.Sprint("#", old)}
+				isOld := func(s *locuspb.Span) bool { return keys.KeyspaceSpan(ids.KeyspaceID(old)).Contains(s.GetStart()) }
+				replace := sync.OnceFunc(func() {
+					assert.NoError(t, db.RenameKeyspace(ctx, "restored-1-orders", "orders", RenameOptions{Replace: old}))
+				})
+				f.mu.Lock()
+				f.onPage = func(_ *fakeNode, r *locuspb.RunRequest, i int, _ *locuspb.RunResponse) error {
+					if !isOld(r.Span) || c.begun && i == 0 {
+						return nil
+					}
+					replace()
+					return api.ToStatus(gone)
+				}
+				f.onRows = func(r *locuspb.QueryRowsRequest, s grpc.ServerStreamingServer[locuspb.QueryRowsResponse]) error {
+					first := &locuspb.QueryRowsResponse{Summary: []byte("{}"), Done: !isOld(r.Pipeline.Source.Span)}
+					if first.Done {
+						return s.Send(first)
+					} else if c.begun {
+						assert.NoError(t, s.Send(first))
+					}
+					replace()
+					return api.ToStatus(gone)
+				}
+				f.intercept = func(_ ids.StoreID, r *locuspb.Request) (*locuspb.Response, bool) {
+					list, page := r.GetTask(), &locuspb.TaskResponse{}
+					if list == nil {
+						return nil, true
+					} else if isOld(list.GetSpan()) && len(list.Id) > 0 {
+						return refuse(gone), true
+					} else if key := (keys.Layout{ID: ids.KeyspaceID(old)}).Encode([]byte("k")); isOld(list.GetSpan()) {
+						page = &locuspb.TaskResponse{Tasks: []*locuspb.Task{{Key: key}}, NextKey: key, NextId: []byte{1}}
+					}
+					return &locuspb.Response{Result: &locuspb.Response_Task{Task: page}}, true
+				}
+				f.mu.Unlock()
+				var err error
+				switch c.stream {
+				case "map":
+					for _, err = range streamKeys.Stream(ctx, ks.All(), struct{}{}, KeyOrder()) {
+					}
+				case "rows":
+					for _, err = range ks.db.QueryRows(ctx, ks.All(), Query{}) {
+					}
+				case "tasks":
+					for _, err = range ks.Tasks(ctx, false) {
+						replace()
+					}
+				}
+				if c.begun {
+					require.Equal(t, &KeyspaceNotFoundError{Name: "orders", Replaced: true}, err)
+				} else {
+					require.NoError(t, err)
+				}
+			})
+		})
+	}
 }

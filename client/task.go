@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -272,7 +273,8 @@ func (k *Keyspace) Tasks(ctx context.Context, onlyDead bool) iter.Seq2[TaskInfo,
 // TasksIn is Tasks for the keys of a span.
 func (k *Keyspace) TasksIn(ctx context.Context, in Span, onlyDead bool) iter.Seq2[TaskInfo, error] {
 	return func(yield func(TaskInfo, error) bool) {
-		stopped := false
+		begun, stopped := false, false
+		var failed error
 		err := k.withLayout(ctx, func(l *keys.Layout) error {
 			span, err := in.in(l)
 			if err != nil || span.Empty() {
@@ -284,7 +286,10 @@ func (k *Keyspace) TasksIn(ctx context.Context, in Span, onlyDead bool) iter.Seq
 			defer w.Close()
 			for w.More() {
 				answer, err := w.Next(ctx)
-				if err != nil {
+				if err != nil && begun {
+					failed = k.explainGone(ctx, l, err) // tasks were yielded, so the list can't start over
+					return nil
+				} else if err != nil {
 					return err
 				}
 				for _, t := range answer.GetTasks() {
@@ -292,14 +297,14 @@ func (k *Keyspace) TasksIn(ctx context.Context, in Span, onlyDead bool) iter.Seq
 					if err != nil {
 						return err
 					}
-					if stopped = !yield(info, nil); stopped {
+					if begun, stopped = true, !yield(info, nil); stopped {
 						return nil
 					}
 				}
 			}
 			return nil
 		})
-		if err != nil && !stopped {
+		if err = cmp.Or(err, failed); err != nil && !stopped {
 			yield(TaskInfo{}, err)
 		}
 	}
