@@ -31,6 +31,7 @@ import (
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/internal/recoverer"
 	"github.com/locuskv/locus/server/internal/split"
+	"github.com/locuskv/locus/server/internal/watchdog"
 	"github.com/locuskv/locus/server/rpc"
 	"github.com/locuskv/locus/server/shuffle"
 	"github.com/locuskv/locus/server/transport"
@@ -47,7 +48,10 @@ func (n *Node) assemble(context.Context) error {
 	n.clock = hlc.NewSteadyClock(n.o.machine.Now, n.o.machine.Monotonic, n.o.MaxClockOffset)
 	n.dial = append(n.o.dialOptions(n.creds), rpc.Identify(n.ident.ClusterID)...)
 	n.pool = rpc.NewPool(n.dial...)
-	n.peers = &kvclient.Peers{Self: n.ident.StoreID, Clock: n.clock, Pool: n.pool, Map: n.cmap, Local: loopback{n}, Hint: n.gossipAddressOf}
+	n.peers = &kvclient.Peers{
+		Self: n.ident.StoreID, Clock: n.clock, Pool: n.pool, Map: n.cmap, Local: loopback{n}, Hint: n.gossipAddressOf,
+		Watchdog: watchdog.New(watchdog.PingOver(n.pool)),
+	}
 	n.raft = transport.New(transport.Options{
 		ClusterID: n.ident.ClusterID, Self: n.ident.StoreID, Dialer: n.peers, Clock: n.clock, Logger: n.log,
 		SnapshotRate: n.o.SnapshotRate, QueueBytes: n.o.memoryPlan().PeerQueue,

@@ -119,7 +119,8 @@ func (n *Node) knownNodes() []*locuspb.NodeInfo {
 		info := proto.CloneOf(known)
 		info.ClockOff = info.ClockOff && !info.Draining // a draining node sets both (rule L1)
 		// Gossip takes seconds to notice that a node is gone, but the search for a driver has just called all nodes.
-		if address, alive := n.gossipAddressOf(ids.StoreID(info.StoreId)); alive && !n.pool.Unreachable(address, rpc.Control) {
+		address, alive := n.gossipAddressOf(ids.StoreID(info.StoreId))
+		if alive && !n.pool.Unreachable(address, rpc.Control) && n.peers.Watchdog.Check(address) == nil {
 			info.State = stateUp
 		} else if info.State != stateDead {
 			info.State = stateSuspect

@@ -44,7 +44,7 @@ func losingFirstAnswers(t *testing.T, n *Node) *locusService {
 	t.Cleanup(pool.Close)
 	self := n.ident.StoreID + 1
 	finder := &heartbeat.Finder{
-		Self: self, Store: &fakeStore{}, Map: n.cmap, Pool: pool, Peers: &kvclient.Peers{Self: self, Map: n.cmap, Pool: pool},
+		Self: self, Store: &fakeStore{}, Map: n.cmap, Pool: pool, Peers: &kvclient.Peers{Self: self, Map: n.cmap, Pool: pool, Watchdog: watchdogOf(t, pool)},
 		Gossip: func() (string, bool) { return listener.Addr().String(), true },
 	}
 	return &locusService{n: &Node{finder: finder, cmap: n.cmap, reporter: n.reporter, functions: n.functions, driverHost: n.driverHost}}

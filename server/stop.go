@@ -129,6 +129,7 @@ func (n *Node) closeFiles() error {
 		err = errors.Join(err, n.functions.Close())
 	}
 	if n.pool != nil {
+		n.peers.Watchdog.Close()
 		n.pool.Close()
 	}
 	if n.buffered != nil {

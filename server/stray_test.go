@@ -78,7 +78,7 @@ func TestDriverBehindAStray(t *testing.T) {
 		})
 		f := &heartbeat.Finder{
 			Self: n.ident.StoreID + 1, Store: &fakeStore{}, Map: n.cmap, Pool: n.pool,
-			Peers:  &kvclient.Peers{Self: n.ident.StoreID + 1, Map: n.cmap, Pool: n.pool},
+			Peers:  &kvclient.Peers{Self: n.ident.StoreID + 1, Map: n.cmap, Pool: n.pool, Watchdog: n.peers.Watchdog},
 			Gossip: func() (string, bool) { return stray.Addr(), true },
 		}
 		require.Equal(t, []string{stray.Addr(), n.Addr()}, f.Candidates()[:2])

@@ -156,6 +156,9 @@ func AskOne[T any](ctx context.Context, f *Finder, class rpc.Class, address stri
 		return local(ctx)
 	}
 	var zero T
+	if err := f.Peers.Watchdog.Check(address); err != nil { // unlike the error of a call, this one says that nothing was sent
+		return zero, err
+	}
 	conn, err := f.Pool.Get(address, class)
 	if err != nil {
 		return zero, err
@@ -163,7 +166,7 @@ func AskOne[T any](ctx context.Context, f *Finder, class rpc.Class, address stri
 	if err := rpc.Connected(ctx, conn, kvclient.TryTimeout); err != nil {
 		return zero, err
 	}
-	v, err := remote(metadata.AppendToOutgoingContext(ctx, ForwardedKey, "1"), conn)
+	v, err := remote(metadata.AppendToOutgoingContext(ctx, ForwardedKey, "1"), f.Peers.Watchdog.Conn(address, conn))
 	if err != nil {
 		return zero, kvclient.AsRetryable(ctx, err)
 	}

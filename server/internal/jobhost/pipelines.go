@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	// A part reports rows as lost if their node does not answer within fetchTime, or refuses connections for fetchPatience.
+	// A part reports rows as lost if their node does not answer within fetchTime, or if calls to it fail for
+	// fetchPatience: it refuses connections, or answers no ping.
 	fetchTime     = 15 * time.Second
 	fetchPatience = time.Second
 )

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/internal/watchdog"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -22,6 +23,8 @@ type Peers struct {
 	Clock *hlc.Clock
 	Pool  *rpc.Pool
 	Map   *clustermap.Map
+	// Watchdog ends the calls to a node that hangs (rule L32).
+	Watchdog *watchdog.Watchdog
 	// Local serves requests to this node; set before the node serves.
 	Local LocalNode
 	// Hint returns the address that a store's node announces in gossip; may be nil.
@@ -60,12 +63,17 @@ func (p *Peers) Connect(store ids.StoreID) (grpc.ClientConnInterface, error) {
 	return p.ConnectOn(store, rpc.Control)
 }
 
+// ConnectOn returns a connection to a store. Its unary calls fail if the store hangs.
 func (p *Peers) ConnectOn(store ids.StoreID, class rpc.Class) (grpc.ClientConnInterface, error) {
 	address, err := p.Address(store)
 	if err != nil {
 		return nil, err
 	}
-	return p.Pool.Get(address, class)
+	conn, err := p.Pool.Get(address, class)
+	if err != nil {
+		return nil, err
+	}
+	return p.Watchdog.Conn(address, conn), nil
 }
 
 // Do sends requests to one store and returns all answers, in the order of the requests. If the connection fails, the
@@ -74,13 +82,19 @@ func (p *Peers) Do(ctx context.Context, store ids.StoreID, reqs []*locuspb.Reque
 	if store == p.Self {
 		return p.doLocal(ctx, reqs)
 	}
-	conn, err := p.Connect(store)
+	address, err := p.Address(store)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	responses, err := p.doRemote(ctx, conn, reqs)
+	conn, err := p.Pool.Get(address, rpc.Control)
+	if err != nil {
+		return nil, err
+	}
+	var responses []*locuspb.Response
+	err = p.Watchdog.Call(ctx, address, func(ctx context.Context) (err error) {
+		responses, err = p.doRemote(ctx, conn, reqs)
+		return err
+	})
 	if err != nil {
 		return nil, AsRetryable(ctx, err)
 	}
@@ -110,6 +124,7 @@ func (p *Peers) doLocal(ctx context.Context, reqs []*locuspb.Request) ([]*locusp
 	return responses, nil
 }
 
+// doRemote uses a stream of its own, which ends with ctx.
 func (p *Peers) doRemote(ctx context.Context, conn grpc.ClientConnInterface, reqs []*locuspb.Request) ([]*locuspb.Response, error) {
 	stream, err := locuspb.NewLocusClient(conn).Batch(ctx)
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -16,6 +17,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/internal/watchdog"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -70,6 +72,8 @@ func startCourier(t *testing.T) *courierTest {
 		Hint: func(id ids.StoreID) (string, bool) { return l.Addr().String(), id == 2 },
 	}
 	t.Cleanup(p.Pool.Close)
+	p.Watchdog = watchdog.New(watchdog.PingOver(p.Pool))
+	t.Cleanup(p.Watchdog.Close)
 	life, stop := context.WithCancel(t.Context())
 	return &courierTest{&txnBatcher{peers: p, life: life, streams: make(map[streamID]*txnStream)}, t, peer, stop}
 }
@@ -169,4 +173,32 @@ func TestCourierQueueIsBounded(t *testing.T) {
 	require.Len(t, c.take(l), 1)
 	require.Empty(t, c.take(l))
 	require.Empty(t, l.unsent)
+}
+
+// Without rule L32, each request of a transaction waits for txnTimeout at a store that is known to hang.
+func TestRequestsToAHungStoreFailAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hang := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			near, _ := net.Pipe()
+			return near, nil
+		})
+		pool := rpc.NewPool(hang, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		defer pool.Close()
+		p := &Peers{
+			Self: 1, Pool: pool, Watchdog: watchdog.New(watchdog.PingOver(pool)),
+			Hint: func(ids.StoreID) (string, bool) { return "hung", true },
+		}
+		defer p.Watchdog.Close()
+		c := &txnBatcher{peers: p, life: t.Context(), streams: make(map[streamID]*txnStream)}
+		wait := func() time.Duration {
+			began := time.Now()
+			resp, err := c.do(t.Context(), 2, &locuspb.Request{})
+			require.NoError(t, err)
+			require.Equal(t, api.CodeRetry, api.CodeOf(api.FromProto(resp.Error)))
+			return time.Since(began)
+		}
+		require.Equal(t, txnTimeout, wait())
+		time.Sleep(2 * time.Second)
+		require.Zero(t, wait())
+	})
 }
