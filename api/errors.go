@@ -157,13 +157,18 @@ func (e *ConflictError) Error() string {
 	return fmt.Sprintf("locus: key %q was written after the transaction had read it", e.Key)
 }
 
-// OverloadedError says that a queue is full, or that a node was too busy to run a guest. Nothing was done.
+// OverloadedError says that a queue is full, that a node was too busy to run a guest, or that a request has waited too
+// long for a locked key. Nothing was done.
 type OverloadedError struct {
 	What       string
 	RetryAfter time.Duration
+	Reason     string // if not empty, the cause, which is not load
 }
 
 func (e *OverloadedError) Error() string {
+	if e.Reason != "" {
+		return fmt.Sprintf("locus: %s; retry after %s", e.Reason, e.RetryAfter)
+	}
 	return fmt.Sprintf("locus: %s is overloaded; retry after %s", e.What, e.RetryAfter)
 }
 

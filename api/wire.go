@@ -100,7 +100,7 @@ func requestError(err error) *locuspb.Error {
 	case *InvalidArgumentError:
 		return &locuspb.Error{Code: uint32(CodeInvalidArgument), Message: e.Reason}
 	case *OverloadedError:
-		return &locuspb.Error{Code: uint32(CodeOverloaded), What: e.What, RetryAfterMs: millisUp(e.RetryAfter)}
+		return &locuspb.Error{Code: uint32(CodeOverloaded), What: e.What, RetryAfterMs: millisUp(e.RetryAfter), Message: e.Reason}
 	case *LimitError:
 		return &locuspb.Error{Code: uint32(CodeLimit), What: e.What, Limit: e.Limit, Got: e.Got, Value: []byte(e.Log)}
 	case *DiskFullError:
@@ -302,7 +302,7 @@ func fromProto(m *locuspb.Error, causes int) error {
 	case CodeConflict:
 		return &ConflictError{Key: m.Key}
 	case CodeOverloaded:
-		return &OverloadedError{What: m.What, RetryAfter: wait(m.RetryAfterMs)}
+		return &OverloadedError{What: m.What, RetryAfter: wait(m.RetryAfterMs), Reason: m.Message}
 	case CodeTimestampUnavailable:
 		return &TimestampUnavailableError{
 			Timestamp: hlc.Timestamp(m.OtherTimestamp), Oldest: hlc.Timestamp(m.Timestamp), Reason: m.Message, Elsewhere: m.Elsewhere,

@@ -252,6 +252,7 @@ func TestWhatHasNoTypeHere(t *testing.T) {
 			&AmbiguousError{Cause: &DeadlineError{Reason: "context deadline exceeded"}},
 		},
 		{"sub-millisecond wait", &OverloadedError{RetryAfter: 1}, &OverloadedError{RetryAfter: time.Millisecond}},
+		{"cause other than load", &OverloadedError{What: "r7", Reason: "a key is locked"}, &OverloadedError{What: "r7", Reason: "a key is locked"}},
 		{"negative wait", &OverloadedError{RetryAfter: -1}, &OverloadedError{}},
 		{"type that says it is a sentinel", isNotFound{}, ErrNotFound},
 		{"uncomparable", uncomparable{[]string{"x"}}, &InternalError{Reason: "x"}},

@@ -40,7 +40,8 @@ type (
 	//
 	//	Cause error
 	AmbiguousError = api.AmbiguousError
-	// OverloadedError says that a queue is full, or that a node was too busy to run a guest. Nothing was done.
+	// OverloadedError says that a queue is full, that a node was too busy to run a guest, or that a request has waited
+	// too long for a locked key. Nothing was done.
 	//
 	//	What string
 	//	RetryAfter time.Duration

@@ -38,6 +38,11 @@ func (r *Replica) noteReservationWait(key []byte, waited time.Duration) {
 
 // lockedTooLong refuses a request that can't wait any longer for a key.
 func (r *Replica) lockedTooLong(key []byte) error {
-	what := "range " + r.id.String() + ", in which a transaction has locked keys (" + r.store.opts.NameKey(key) + "),"
-	return &api.OverloadedError{What: what, RetryAfter: retryAfter}
+	return blocked("range "+r.id.String(), "has locked keys ("+r.store.opts.NameKey(key)+") that another transaction has not released")
+}
+
+// blocked returns the error of a request that has waited in vain for a range. Clients of earlier releases print only
+// What, so that names the cause too.
+func blocked(which, cause string) error {
+	return &api.OverloadedError{What: which + ", which " + cause + ",", Reason: which + " " + cause, RetryAfter: retryAfter}
 }

@@ -270,7 +270,7 @@ func (a *try) drop(refused ...*part) {
 func (t *transaction) again() {
 	t.r.store.metrics.transactionsRepeated.Add(1)
 	if t.r.store.opts.Monotonic() >= t.until {
-		t.fail(&api.OverloadedError{What: "a range of the transaction, which has locked keys or is unresponsive,", RetryAfter: retryAfter})
+		t.fail(blocked("a range of the transaction", "has locked keys or is unresponsive"))
 		return
 	}
 	t.timeline.Enter(timeline.LockWait)

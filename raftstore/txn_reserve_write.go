@@ -128,7 +128,7 @@ func (a *try) refused() {
 		a.submit()
 		return
 	case waited >= maxLockWait:
-		a.fail(&api.OverloadedError{What: "a range of the transaction, which has locked keys (" + s.opts.NameKey(a.busy) + "),", RetryAfter: retryAfter})
+		a.fail(blocked("a range of the transaction", "has locked keys ("+s.opts.NameKey(a.busy)+")"))
 		return
 	case isRun && a.pause > firstAttemptPause: // the first refusal is usually due to a lock that is about to end
 		a.yield()

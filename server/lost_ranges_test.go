@@ -246,6 +246,7 @@ func TestT16TransactionsEndWithoutALostRange(t *testing.T) {
 			_, err := ks.Get(short, k)
 			cancel()
 			require.ErrorContains(t, err, "has locked keys")
+			require.NotContains(t, err.Error(), "overloaded")
 		}
 		stable := time.Now()
 		_, err := ks.Put(ctx, k, k)

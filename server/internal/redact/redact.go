@@ -43,7 +43,7 @@ func Error(m *locuspb.Error, function string) *locuspb.Error {
 	case api.CodeLimit:
 		out.What, out.Limit, out.Got = "a size in function "+function+" (the details are hidden)", m.Limit, m.Limit+1
 	case api.CodeOverloaded:
-		out.What, out.RetryAfterMs = "the node", m.RetryAfterMs
+		out.What, out.RetryAfterMs, out.Message = "the node", m.RetryAfterMs, ""
 	case api.CodeDeadline:
 		out.Canceled = m.Canceled
 	case api.CodeAmbiguous:
