@@ -286,6 +286,12 @@ func (d *directory) beginWith(addr string) {
 // connection.
 const silentFor = 15 * time.Second
 
+func (d *directory) isSilent(addr string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return time.Since(d.silent[addr]) < silentFor
+}
+
 func (d *directory) markSilent(addr string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -236,7 +236,7 @@ func (s *rowStream) run(ctx context.Context, def *locuspb.Pipeline) error {
 			}
 			bad = s.take(ctx, m)
 			return bad == nil && !s.left
-		})
+		}, func() bool { return !s.begun })
 		if status.Code(err) == codes.Unimplemented {
 			return false, &InvalidArgumentError{Reason: "the node " + addr + " runs an earlier release, which does not support pipelines: upgrade all nodes first"}
 		}

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -214,7 +216,7 @@ func runWithFailover(ctx context.Context, ks *Keyspace, req *locuspb.RunRequest,
 			}
 			resumable = resumable && !(m.Restricted && len(m.Outputs) > 0)
 			return take(m)
-		})
+		}, func() bool { return resumable })
 		return resumable, err
 	})
 }
@@ -307,9 +309,10 @@ type runResponse[M any] interface {
 }
 
 // streamFrom lets one node coordinate a run, until the run is done or take returns false. It reads the next response only after
-// take has returned, so a slow consumer slows down the nodes.
+// take has returned, so a slow consumer slows down the nodes. resumable says whether another node could take over.
 func streamFrom[M any, R runResponse[M]](
 	ctx context.Context, db *DB, addr string, open func(context.Context, service) (grpc.ServerStreamingClient[M], error), take func(R) bool,
+	resumable func() bool,
 ) error {
 	cc, err := db.conns.Connect(ctx, addr)
 	if err != nil {
@@ -323,16 +326,17 @@ func streamFrom[M any, R runResponse[M]](
 	if err != nil {
 		return api.FromStatus(err)
 	}
-	var heard atomic.Bool
-	watch.Go(func() {
-		if db.gatewayFailed(ctx, addr, &heard) {
-			cancel(errSilent)
-		}
-	})
+	var heard, movable atomic.Bool
+	lastResort := db.nodes.isSilent(addr) // such a node gets its full time, so that a run ends with a gateway's own error
+	watch.Go(func() { cancel(db.gatewayFailed(ctx, addr, &heard, &movable)) })
 	for {
+		movable.Store(!lastResort && resumable())
 		m, err := s.Recv()
 		heard.Store(true)
+		movable.Store(false)
 		switch {
+		case err != nil && context.Cause(ctx) == errCutOff:
+			return &UnavailableError{Reason: "the node " + addr + " is cut off from the other nodes"}
 		case err != nil && context.Cause(ctx) == errSilent:
 			return &UnavailableError{Reason: "the node " + addr + " became unresponsive in the middle of a run"}
 		case errors.Is(err, io.EOF):
@@ -352,18 +356,21 @@ func streamFrom[M any, R runResponse[M]](
 // answers.
 const gatewayCheckInterval = time.Second
 
-var errSilent = errors.New("the gateway does not answer")
+var (
+	errSilent = errors.New("the gateway does not answer")
+	errCutOff = errors.New("the gateway is cut off from the other nodes")
+)
 
-// gatewayFailed watches the gateway of a run. It returns true if the node does not answer any more, and false when
-// ctx ends. A run may send nothing for a long time, and gRPC takes 15 s to notice that a node has lost its power or
-// its network.
-func (db *DB) gatewayFailed(ctx context.Context, addr string, heard *atomic.Bool) bool {
+// gatewayFailed watches the gateway of a run (rule L31). It returns errSilent if the node does not answer any more,
+// errCutOff if the run is movable and the cluster has lost the node, and nil when ctx ends. A run may send nothing for
+// a long time, and gRPC takes 15 s to notice that a node has lost its power or its network.
+func (db *DB) gatewayFailed(ctx context.Context, addr string, heard, movable *atomic.Bool) error {
 	tick := time.NewTicker(gatewayCheckInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
-			return false
+			return nil
 		case <-tick.C:
 		}
 		if heard.Swap(false) {
@@ -371,7 +378,24 @@ func (db *DB) gatewayFailed(ctx context.Context, addr string, heard *atomic.Bool
 		}
 		_, err := callOne(ctx, db, addr, true, askRoutes)
 		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-			return true
+			return errSilent
+		}
+		if movable.Load() && db.missedByOthers(ctx, addr) && movable.Load() && !heard.Load() {
+			db.nodes.markSilent(addr)
+			return errCutOff
 		}
 	}
+}
+
+// missedByOthers asks another node whether the placement driver misses the heartbeats of the node at an address.
+func (db *DB) missedByOthers(ctx context.Context, addr string) bool {
+	others := slices.DeleteFunc(db.nodes.stores(), func(s storeAddress) bool { return s.addr == addr || s.silent })
+	if len(others) == 0 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, gatewayCheckInterval)
+	defer cancel()
+	m, _ := callOne(ctx, db, others[rand.IntN(len(others))].addr, true, askRoutes) // the next check may ask another one
+	there := slices.DeleteFunc(m.GetNodes(), func(n *locuspb.NodeInfo) bool { return n.GetAddress() != addr })
+	return len(there) > 0 && !slices.ContainsFunc(there, func(n *locuspb.NodeInfo) bool { return n.State == "up" || n.State == "" })
 }

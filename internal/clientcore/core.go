@@ -100,6 +100,8 @@ type Effects struct {
 	// Overloaded has the tags of the bulk writes that a store has refused for lack of room. The Core retries them.
 	Overloaded []any
 	Done       []Done
+	// Silent has the stores that have not answered a ping in time. The driver may know another path to them.
+	Silent []ids.StoreID
 	// Routes, if not nil, asks the driver for the routes of a span, at most RoutesLimit of them from its start (0:
 	// all). The driver answers with RoutesArrived or RoutesFailed. The core makes no further request for routes
 	// before that.

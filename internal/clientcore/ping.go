@@ -88,6 +88,7 @@ func (c *Core) fellSilent(s *store) {
 		s.lastErr = &api.UnavailableError{Reason: "store " + s.id.String() + " is unresponsive"}
 		c.silent = append(c.silent, s)
 	}
+	c.out.Silent = append(c.out.Silent, s.id)
 	c.leave(s)
 }
 

@@ -52,6 +52,10 @@ var components = []component{
 		because: "what a message says is read in one way by clients, nodes and ranges: it knows api and leaf packages",
 	},
 	{
+		path: "internal/tunnel", knows: with("api"),
+		because: "clients and nodes open tunnels in one way: it knows api and leaf packages",
+	},
+	{
 		path: "internal/recovery", knows: with("api"), never: []string{"net", "os"},
 		because: "the steps of a recovery follow from surveys alone, so that the simulation takes the same ones",
 	},
@@ -208,7 +212,7 @@ var components = []component{
 		because: "programs that call a cluster must not link a node",
 	},
 	{
-		path: "client/internal/transport", knows: with("api", "internal/clientcore", "internal/onnode", "internal/version"),
+		path: "client/internal/transport", knows: with("api", "internal/clientcore", "internal/onnode", "internal/tunnel", "internal/version"),
 		because: "the transport carries what the client's core decides, and knows nothing of the client's API",
 	},
 	{
@@ -240,7 +244,7 @@ var components = []component{
 		because: "a sink reads changes as every program can, with its user's rights: nodes never call out",
 	},
 	{
-		path: "server", knows: with("api", "internal/recovery", "client", "internal/clientcore", "internal/frontier", "internal/message", "internal/onnode", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples", "locustest", "sink"},
+		path: "server", knows: with("api", "internal/recovery", "client", "internal/clientcore", "internal/frontier", "internal/message", "internal/onnode", "internal/tunnel", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples", "locustest", "sink"},
 		because: "server connects the components; programs know it, and it knows no program",
 	},
 	{
@@ -362,7 +366,7 @@ var owners = []owner{
 	},
 	{imports: []string{"github.com/tidwall/gjson"}, components: []string{"udf/operators", "cmd/locus/internal/parquetfile"}},
 	{imports: []string{"github.com/parquet-go", "github.com/pierrec/lz4"}, components: []string{"cmd/locus/internal/parquetfile"}},
-	{imports: []string{"google.golang.org/grpc"}, components: []string{"api", "client", "server", "cmd", "bench", "internal/tlsfiles"}},
+	{imports: []string{"google.golang.org/grpc"}, components: []string{"api", "client", "server", "cmd", "bench", "internal/tlsfiles", "internal/tunnel"}},
 	{
 		imports:    []string{"go.opentelemetry.io"},
 		components: []string{"client/otellocus", "server", "cmd/locus/internal/otlp", "examples/tracing"},

@@ -161,6 +161,11 @@ func (d *Driver) event(f func(core *clientcore.Core, now clientcore.Instant)) {
 // perform hands the requests of e to the links. A request without a connection fails at once, which can have
 // further effects. The loop ends because the core tries only one other store before it backs off.
 func (d *Driver) perform(e *clientcore.Effects) {
+	for _, store := range e.Silent {
+		if p := d.peers[store]; p != nil {
+			d.o.Conns.doubt(p.addr)
+		}
+	}
 	for {
 		d.failed = d.failed[:0]
 		for i := range e.Sends {

@@ -42,6 +42,7 @@ type member struct {
 	nodes atomic.Pointer[[]*locuspb.NodeInfo]
 
 	// Conns.mu guards these fields.
+	doubt  func()           // makes maintain compare the direct path with a tunnel; may be nil
 	path   *path            // nil until a caller needs one
 	tunnel *grpc.ClientConn // nil until it is first tried
 }
@@ -51,7 +52,8 @@ type path struct {
 	chosen   chan struct{} // closed once cc or err is set
 	cc       *grpc.ClientConn
 	err      error
-	replaced chan struct{} // closed when a direct connection replaces this tunnel; nil if the path is direct
+	tunneled bool
+	replaced chan struct{} // closed when a path of the other kind replaces this one; nil if that can't happen
 }
 
 // SetMembers records which stores the advertised addresses stand for. Without it, all connections are direct.
@@ -115,7 +117,7 @@ func (c *Conns) connectMember(ctx context.Context, addr string) (*path, error) {
 	}
 	first := m.path == nil
 	if first {
-		m.path = &path{chosen: make(chan struct{})}
+		m.path = &path{chosen: make(chan struct{}), replaced: make(chan struct{})}
 	}
 	p := m.path
 	c.mu.Unlock()
@@ -134,31 +136,72 @@ func (c *Conns) connectMember(ctx context.Context, addr string) (*path, error) {
 	}
 }
 
-// maintain chooses the connection of a path, and ends the path when that fails. While it is a tunnel, maintain keeps
-// trying the direct connection.
+// maintain chooses the connection of a path, and ends the path when that fails. It replaces a tunnel when the direct
+// connection works, and the direct connection when it is silent and a tunnel works.
 func (m *member) maintain(ctx context.Context, p *path) {
-	var tunneled bool
-	if p.cc, tunneled, p.err = m.race(ctx); p.err != nil {
+	lead := headStart
+	if m.conns.tunneled.Load() {
+		lead = 0 // the previous race was won by a tunnel
+	}
+	if p.cc, p.tunneled, p.err = m.race(ctx, lead); p.err != nil {
 		m.setPath(nil)
 		close(p.chosen)
 		return
 	}
-	m.conns.tunneled.Store(tunneled)
-	if tunneled {
-		p.replaced = make(chan struct{})
-	}
+	m.conns.tunneled.Store(p.tunneled)
 	close(p.chosen)
 	defer m.setPath(nil)
-	cc := p.cc
-	if tunneled {
-		if cc = m.awaitDirect(ctx, cc); cc == nil {
+	for {
+		next := &path{chosen: p.chosen, cc: m.awaitReplacement(ctx, p), tunneled: !p.tunneled, replaced: make(chan struct{})}
+		if next.cc == nil {
 			return
 		}
-		m.setPath(&path{chosen: p.chosen, cc: cc})
-		m.conns.tunneled.Store(false)
+		m.setPath(next)
+		m.conns.tunneled.Store(next.tunneled)
 		close(p.replaced)
+		p = next
 	}
-	cc.WaitForStateChange(ctx, connectivity.Ready)
+}
+
+// Rule L31: A client leaves a silent path.
+// When a store falls silent, the client lets the direct connection race a tunnel, and ends the streams on the direct
+// one if the tunnel wins. Their requests are repeated under their sessions, as after any lost connection. When the
+// gateway of a run sends nothing, the client asks another node about it, and continues elsewhere if the cluster misses
+// the gateway's heartbeats (gatewayFailed in package client).
+//
+// Without it: after a cut between a client and a leaseholder, the client waits 15 s for gRPC's pings. A node that is
+// cut off from the other nodes fails its share of all queries.
+//
+// Tests: in locustest, TestAClientLeavesASilentConnection, TestQueriesLeaveAnIsolatedGateway.
+
+// doubt reports that the member at an address does not answer. It does not wait.
+func (c *Conns) doubt(addr string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if m := c.mu.members[addr]; m != nil && m.doubt != nil {
+		m.doubt()
+	}
+}
+
+// awaitTunnel returns a tunnel once the member has fallen silent and answers only there, or nil if ctx ends first.
+func (m *member) awaitTunnel(ctx context.Context) *grpc.ClientConn {
+	for ctx.Err() == nil {
+		trusted, doubt := context.WithCancel(ctx)
+		m.conns.mu.Lock()
+		m.doubt = doubt
+		m.conns.mu.Unlock()
+		<-trusted.Done()
+		for ctx.Err() == nil {
+			cc, tunneled, err := m.race(ctx, headStart)
+			if tunneled {
+				return cc
+			}
+			if err == nil || retry.Sleep(ctx, directRetry) != nil {
+				break
+			}
+		}
+	}
+	return nil
 }
 
 func (m *member) setPath(p *path) {
@@ -167,20 +210,17 @@ func (m *member) setPath(p *path) {
 	m.path = p
 }
 
-// race returns the first connection on which the member identifies itself. The direct one has a head start, unless the
-// previous race was won by a tunnel.
-func (m *member) race(ctx context.Context) (cc *grpc.ClientConn, tunneled bool, err error) {
+// race returns the first connection on which the member identifies itself. The direct one has a head start.
+func (m *member) race(ctx context.Context, lead time.Duration) (cc *grpc.ClientConn, tunneled bool, err error) {
 	ctx, finish := context.WithTimeout(ctx, DialTimeout)
 	defer finish()
-	waiting, stopWaiting := context.WithTimeout(ctx, headStart)
+	waiting, stopWaiting := context.WithTimeout(ctx, lead)
 	defer stopWaiting()
 	var tunnel *grpc.ClientConn
 	var tunnelErr error
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		if !m.conns.tunneled.Load() {
-			<-waiting.Done()
-		}
+		<-waiting.Done()
 		if tunnel, tunnelErr = m.tryTunnel(ctx); tunnelErr == nil {
 			finish()
 		}
@@ -201,16 +241,19 @@ func (m *member) race(ctx context.Context) (cc *grpc.ClientConn, tunneled bool, 
 	return nil, false, fmt.Errorf("%w; forwarding to this advertised address failed too: %v", err, tunnelErr)
 }
 
-// awaitDirect returns the direct connection once it works, or nil if the tunnel ends first.
-func (m *member) awaitDirect(ctx context.Context, tunnel *grpc.ClientConn) *grpc.ClientConn {
+// awaitReplacement returns the connection that replaces that of a path, or nil if the path's own ends first.
+func (m *member) awaitReplacement(ctx context.Context, p *path) *grpc.ClientConn {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wg.Go(func() {
-		tunnel.WaitForStateChange(ctx, connectivity.Ready)
+		p.cc.WaitForStateChange(ctx, connectivity.Ready)
 		cancel()
 	})
+	if !p.tunneled {
+		return m.awaitTunnel(ctx)
+	}
 	for {
 		if cc, err := m.tryDirect(ctx); err == nil {
 			return cc
@@ -252,7 +295,7 @@ func (m *member) getTunnel() (cc *grpc.ClientConn, err error) {
 	if m.tunnel == nil {
 		dial := func(ctx context.Context, _ string) (conn net.Conn, err error) {
 			for _, n := range *m.nodes.Load() {
-				if conn, err = c.dialTunnel(ctx, n.StoreId); err == nil {
+				if conn, err = c.dialTunnel(ctx, n.StoreId, m.addr); err == nil {
 					break
 				}
 			}

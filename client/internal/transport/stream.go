@@ -236,7 +236,7 @@ func (l *link) serve(ctx context.Context, cancel context.CancelFunc) error {
 	return sendErr
 }
 
-// retire ends a link whose tunnel is replaced. New requests take a new link at once, while this one lingers for its
+// retire ends a link whose path is replaced. New requests take a new link at once, while one on a tunnel lingers for its
 // responses. Requests that are still unanswered after that are retried, as on any stream that ends.
 func (l *link) retire(ctx context.Context, p *path, end context.CancelFunc) {
 	select {
@@ -247,7 +247,9 @@ func (l *link) retire(ctx context.Context, p *path, end context.CancelFunc) {
 	l.mu.Lock()
 	l.mu.dead = true
 	l.mu.Unlock()
-	_ = retry.Sleep(ctx, tunnelLinger)
+	if p.tunneled {
+		_ = retry.Sleep(ctx, tunnelLinger)
+	}
 	end()
 }
 
