@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"net"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -12,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/raftstore"
@@ -47,7 +49,8 @@ import (
 func (n *Node) assemble(context.Context) error {
 	n.clock = hlc.NewSteadyClock(n.o.machine.Now, n.o.machine.Monotonic, n.o.MaxClockOffset)
 	n.dial = append(n.o.dialOptions(n.creds), rpc.Identify(n.ident.ClusterID)...)
-	n.pool = rpc.NewPool(n.dial...)
+	direct := machine.Dialer(n.o.machine, net.ParseIP(n.o.DialFrom))
+	n.pool = rpc.NewDetouringPool(rpc.DetourOptions{Dial: direct, Members: n.livingPeers, Log: n.log}, n.dial...)
 	n.peers = &kvclient.Peers{
 		Self: n.ident.StoreID, Clock: n.clock, Pool: n.pool, Map: n.cmap, Local: loopback{n}, Hint: n.gossipAddressOf,
 		Watchdog: watchdog.New(watchdog.PingOver(n.pool)),

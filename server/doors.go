@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/server/doors"
 	redisdoor "github.com/locuskv/locus/server/doors/redis"
 )
@@ -32,11 +33,11 @@ func (n *Node) openDoors(context.Context) error {
 // dialFromDoor opens a connection to a node for the doors' client. It does the TLS handshake itself, because a client takes
 // its certificate and authorities once, and those of a node change.
 func (n *Node) dialFromDoor(ctx context.Context, addr string) (net.Conn, error) {
-	at := addr
-	if addr == n.address {
-		at = n.listener.Addr().String() // what others call this node may not lead here from inside
+	at, dial := addr, n.pool.Dial
+	if addr == n.address { // what others call this node may not lead here from inside
+		at, dial = n.listener.Addr().String(), machine.Dialer(n.o.machine, nil)
 	}
-	c, err := n.o.machine.Dial(ctx, nil, at)
+	c, err := dial(ctx, at)
 	if err != nil || n.creds.own == nil {
 		return c, err
 	}

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"time"
 
@@ -26,6 +27,22 @@ func (n *Node) eachOtherNode(f func(grpc.ClientConnInterface)) {
 		})
 	}
 	wg.Wait()
+}
+
+// livingPeers returns the addresses of the other nodes that are alive according to the map or to gossip. Gossip asks
+// third nodes, so it also lists a node whose link to the placement driver is cut.
+func (n *Node) livingPeers() map[ids.StoreID]string {
+	peers := make(map[ids.StoreID]string)
+	for _, node := range n.cmap.Nodes() {
+		if node.State == stateUp {
+			peers[ids.StoreID(node.StoreId)] = node.Address
+		}
+	}
+	if gossiped := n.gossiped.Load(); gossiped != nil {
+		maps.Copy(peers, *gossiped)
+	}
+	maps.DeleteFunc(peers, func(store ids.StoreID, address string) bool { return store == n.ident.StoreID || address == "" })
+	return peers
 }
 
 // askHeartbeatsWait bounds how long a node that does not answer delays the next round of askForHeartbeats.

@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -30,11 +31,13 @@ const (
 	Bulk                    // snapshots
 	Functions               // parts of range functions: they may use up all concurrent calls of a connection (maxStreams)
 	Heartbeats              // heartbeats: calls on Control may wait for a heartbeat, so they must not be able to block it
+	tunnels                 // connections to a third node that the peer forwards (rule L30)
 )
 
 // Pool keeps one connection per address and class. Make it with NewPool, end it with Close.
 type Pool struct {
 	options []grpc.DialOption
+	detours *detours // nil: all connections are direct
 
 	mu struct {
 		sync.Mutex
@@ -69,12 +72,27 @@ func (p *Pool) Get(address string, class Class) (*grpc.ClientConn, error) {
 	if c := p.mu.conns[k]; c != nil {
 		return c, nil
 	}
-	c, err := grpc.NewClient("passthrough:///"+address, p.options...)
+	options := p.options
+	if p.detours != nil && class != Raft && class != tunnels {
+		options = append(slices.Clip(options), grpc.WithContextDialer(p.Dial))
+	}
+	c, err := grpc.NewClient("passthrough:///"+address, options...)
 	if err != nil {
 		return nil, err
 	}
 	p.mu.conns[k] = c
 	return c, nil
+}
+
+// redial ends the pauses between the attempts to connect to an address.
+func (p *Pool) redial(address string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for k, c := range p.mu.conns {
+		if k.address == address {
+			c.ResetConnectBackoff()
+		}
+	}
 }
 
 // Unreachable reports whether the last attempt to connect to an address failed or is still under way. An address that
@@ -105,6 +123,9 @@ func (p *Pool) Retain(addresses map[string]bool) {
 	for _, c := range drop {
 		_ = c.Close()
 	}
+	if p.detours != nil {
+		p.detours.retain(addresses)
+	}
 }
 
 // Close closes every connection; calls in progress fail.
@@ -113,6 +134,9 @@ func (p *Pool) Close() {
 	p.mu.closed = true
 	p.mu.Unlock()
 	p.Retain(nil)
+	if p.detours != nil {
+		p.detours.close()
+	}
 }
 
 // Connected waits until a connection is established. If it fails, the caller knows that no request was sent.

@@ -1,4 +1,5 @@
-// Package relay forwards a client's connection to a member of the cluster that the client can't reach itself.
+// Package relay forwards a client's connection to a member of the cluster that the client can't reach itself. The
+// client may be another node (rule L30).
 //
 // It copies bytes and lends no credentials: the client does its own TLS handshake with the member, which checks every
 // call as it does on a direct connection. Only the source address differs, so no permission may depend on that.

@@ -1,0 +1,167 @@
+package rpc
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/api/locuspb/accesspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/machine"
+	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/server/internal/relay"
+)
+
+// testMember is a node that forwards connections to the peer, unless it runs an earlier release.
+type testMember struct {
+	accesspb.UnimplementedAccessServer
+	host        *simnet.Host
+	address     string
+	server      *grpc.Server
+	relay       *relay.Relay
+	asked, open atomic.Int32 // tunnels
+}
+
+func (m *testMember) Tunnel(stream accesspb.Access_TunnelServer) error {
+	m.asked.Add(1)
+	m.open.Add(1)
+	defer m.open.Add(-1)
+	return m.relay.Tunnel(stream)
+}
+
+// detourWorld has a pool on its own host, the peer that it calls, two relays and a member that can't forward. The peer
+// runs an earlier release too.
+type detourWorld struct {
+	t        *testing.T
+	net      *simnet.Network
+	self     *simnet.Host
+	pool     *Pool
+	peer     *testMember
+	relays   []*testMember
+	peerDown atomic.Bool // the cluster knows that the peer is down
+}
+
+func newDetourWorld(t *testing.T) *detourWorld {
+	w := &detourWorld{t: t, net: simnet.Of(t), self: simnet.Of(t).Host("self")}
+	var members []*testMember
+	for i := range 4 {
+		m := &testMember{host: w.net.Host(fmt.Sprint(i)), server: grpc.NewServer(ServerOptions(insecure.NewCredentials())...)}
+		listener, err := m.host.Listen("127.0.0.1:0")
+		require.NoError(t, err)
+		m.address = listener.Addr().String()
+		locuspb.RegisterNodeServer(m.server, service{})
+		if i >= 2 {
+			m.relay = relay.New(func(ctx context.Context, store ids.StoreID) (net.Conn, error) {
+				return m.host.Dial(ctx, nil, members[store-1].address)
+			}, 16)
+			accesspb.RegisterAccessServer(m.server, m)
+		}
+		go func() { _ = m.server.Serve(listener) }()
+		t.Cleanup(m.server.Stop)
+		members = append(members, m)
+	}
+	w.peer, w.relays = members[0], members[2:]
+	living := func() map[ids.StoreID]string {
+		addresses := make(map[ids.StoreID]string)
+		for i, m := range members {
+			if m != w.peer || !w.peerDown.Load() {
+				addresses[ids.StoreID(i+1)] = m.address
+			}
+		}
+		return addresses
+	}
+	dial := machine.Dialer(w.self, nil)
+	options := append(DialOptions(insecure.NewCredentials()), grpc.WithContextDialer(dial))
+	w.pool = NewDetouringPool(DetourOptions{Dial: dial, Members: living, Log: slog.New(slog.DiscardHandler)}, options...)
+	t.Cleanup(w.pool.Close)
+	return w
+}
+
+func (w *detourWorld) cut(m *testMember) {
+	w.net.Cut(w.self, m.host)
+	w.net.Cut(m.host, w.self)
+}
+
+func (w *detourWorld) call(class Class) error {
+	cc, err := w.pool.Get(w.peer.address, class)
+	require.NoError(w.t, err)
+	ctx, cancel := context.WithTimeout(w.t.Context(), time.Second)
+	defer cancel()
+	_, err = locuspb.NewNodeClient(cc).AllocateIDs(ctx, &locuspb.AllocateIDsRequest{})
+	return err
+}
+
+func (w *detourWorld) reachesPeerWithin(limit time.Duration) {
+	w.t.Helper()
+	require.Eventually(w.t, func() bool { return w.call(Control) == nil }, limit, 100*time.Millisecond)
+}
+
+func (w *detourWorld) asked() int32 { return w.relays[0].asked.Load() + w.relays[1].asked.Load() }
+
+// Rule L30.
+func TestDetours(t *testing.T) {
+	for name, story := range map[string]func(*testing.T, *detourWorld){
+		"a link is cut and healed": func(t *testing.T, w *detourWorld) {
+			require.NoError(t, w.call(Control))
+			time.Sleep(30 * time.Second)
+			require.Zero(t, w.asked(), "the peer answers, although it can't identify itself")
+			w.cut(w.peer)
+			w.reachesPeerWithin(4 * time.Second)
+			require.Error(t, w.call(Raft))
+			asked := w.asked()
+			for range 30 {
+				time.Sleep(time.Second)
+				require.NoError(t, w.call(Control))
+			}
+			require.LessOrEqual(t, w.asked(), asked+1, "one more tunnel carries the probes")
+			w.net.Heal(w.self, w.peer.host)
+			time.Sleep(3 * time.Second)
+			require.NoError(t, w.call(Control))
+			require.Zero(t, w.relays[0].open.Load()+w.relays[1].open.Load())
+		},
+		"the link never worked, and the relay is lost": func(t *testing.T, w *detourWorld) {
+			w.cut(w.peer)
+			w.reachesPeerWithin(4 * time.Second)
+			used := w.relays[0]
+			if used.open.Load() == 0 {
+				used = w.relays[1]
+			}
+			w.cut(used)
+			require.Error(t, w.call(Control))
+			w.reachesPeerWithin(5 * time.Second)
+		},
+		"the peer is dead": func(t *testing.T, w *detourWorld) {
+			require.NoError(t, w.call(Control))
+			w.peer.server.Stop()
+			failAtOnce := func() {
+				for range 50 {
+					time.Sleep(100 * time.Millisecond)
+					began := time.Now()
+					require.Error(t, w.call(Control))
+					require.Less(t, time.Since(began), 50*time.Millisecond)
+				}
+			}
+			failAtOnce()
+			w.peerDown.Store(true)
+			time.Sleep(relayTimeout)
+			asked := w.asked()
+			require.NotZero(t, asked)
+			failAtOnce()
+			require.Equal(t, asked, w.asked())
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { story(t, newDetourWorld(t)) })
+		})
+	}
+}

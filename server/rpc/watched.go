@@ -1,0 +1,49 @@
+package rpc
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"time"
+)
+
+// watchedConn reports a write after which nothing is read for doubtAfter. A slow call looks the same.
+type watchedConn struct {
+	net.Conn
+	unanswered atomic.Bool
+	silence    *time.Timer
+	release    func() bool
+}
+
+// watch returns a connection that calls doubt when it may be silent, and is closed when inUse ends.
+func watch(inUse context.Context, conn net.Conn, doubt func()) net.Conn {
+	if tcp, ok := conn.(*net.TCPConn); ok {
+		limitUnacknowledged(tcp)
+	}
+	c := &watchedConn{Conn: conn, release: context.AfterFunc(inUse, func() { _ = conn.Close() })}
+	c.silence = time.AfterFunc(doubtAfter, func() {
+		if c.unanswered.Swap(false) {
+			doubt()
+		}
+	})
+	return c
+}
+
+func (c *watchedConn) Write(b []byte) (int, error) {
+	if !c.unanswered.Swap(true) {
+		c.silence.Reset(doubtAfter)
+	}
+	return c.Conn.Write(b)
+}
+
+func (c *watchedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.unanswered.Store(false)
+	return n, err
+}
+
+func (c *watchedConn) Close() error {
+	c.release()
+	c.silence.Stop()
+	return c.Conn.Close()
+}
