@@ -34,7 +34,7 @@ func (db *DB) View(ctx context.Context, f func(tx *ReadTx) error) (Timestamp, er
 // timestamp could miss acknowledged writes.
 func (db *DB) ViewAvailable(ctx context.Context, f func(tx *ReadTx) error) error {
 	_, err := db.view(ctx, f, func(tx *ReadTx) (err error) {
-		tx.at, tx.unavailable, err = db.freshOfAvailable(tx.ctx)
+		tx.at, *tx.unavailable, err = db.freshOfAvailable(tx.ctx)
 		return err
 	})
 	return err
@@ -47,7 +47,7 @@ func (db *DB) view(ctx context.Context, f, begin func(*ReadTx) error) (_ Timesta
 	}
 	ctx, trace := db.startTrace(ctx, "view", nil, "")
 	defer func() { trace.end(err) }()
-	tx := &ReadTx{ctx: ctx, db: db}
+	tx := &ReadTx{ctx: ctx, db: db, unavailable: new([]keys.Span)}
 	if err := begin(tx); err != nil {
 		return 0, public(err, nil)
 	}
@@ -67,8 +67,8 @@ type ReadTx struct {
 	ctx context.Context
 	db  *DB
 	at  Timestamp
-	// unavailable has the spans for which at is not fresh.
-	unavailable []keys.Span
+	// unavailable has the spans for which at is not fresh. It is a pointer so that ReadTx stays comparable.
+	unavailable *[]keys.Span
 
 	mu     sync.Mutex
 	failed error
@@ -93,7 +93,7 @@ func (tx *ReadTx) GetMany(wanted ...Key) ([]Item, error) {
 		wg.Go(func() {
 			g := getter{ks: ks, keys: convert(at, func(i int) []byte { return wanted[i].key }), consistency: snapshotAt(tx.at)}
 			err := ks.withLayout(tx.ctx, func(l *keys.Layout) error {
-				for _, gap := range tx.unavailable {
+				for _, gap := range *tx.unavailable {
 					if slices.ContainsFunc(g.keys, func(key []byte) bool { return gap.Contains(l.Encode(key)) }) {
 						return unavailableInView(ks)
 					}
@@ -130,10 +130,10 @@ func (tx *ReadTx) scan(span Span, opts []ReadOption, yield func(Item, error) boo
 	if err := tx.db.checkKeyspace("span", span.ks); err != nil {
 		return err
 	}
-	if len(tx.unavailable) > 0 {
+	if len(*tx.unavailable) > 0 {
 		err := span.ks.withLayout(tx.ctx, func(l *keys.Layout) error {
 			whole, err := span.in(l)
-			if err == nil && slices.ContainsFunc(tx.unavailable, whole.Overlaps) {
+			if err == nil && slices.ContainsFunc(*tx.unavailable, whole.Overlaps) {
 				return unavailableInView(span.ks)
 			}
 			return err

@@ -39,7 +39,7 @@ type Worker struct {
 	outputs *shuffle.Store
 	tables  *tables
 	// runs has the parts under way by run, so that a run with many small ranges does not fill the queue for memory.
-	runs parallel.Quota[string]
+	runs *parallel.Quota[string]
 	// groupBytes is the memory of the groups that a scan keeps before it passes them on.
 	groupBytes int
 }
@@ -54,7 +54,9 @@ func NewWorker(self ids.StoreID, node Node, memory int64, o shuffle.Options) (*W
 
 func newWorker(self ids.StoreID, node Node, tableBytes uint64, groupBytes int, o shuffle.Options) (*Worker, error) {
 	outputs, err := shuffle.Open(o)
-	return &Worker{self: self, node: node, outputs: outputs, tables: newTables(tableBytes), groupBytes: groupBytes}, err
+	return &Worker{
+		self: self, node: node, outputs: outputs, tables: newTables(tableBytes), runs: new(parallel.Quota[string]), groupBytes: groupBytes,
+	}, err
 }
 
 // Stats returns the sizes of the outputs.
