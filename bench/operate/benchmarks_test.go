@@ -35,7 +35,7 @@ func TestCost(t *testing.T) {
 	o.Binary, o.Parent, o.Operations, o.Keys = clustertest.Binary(t), t.TempDir(), 5000, 10_000 // puts to one key in one entry are one write
 	r, err := cost.Run(t.Context(), o)
 	require.NoError(t, err)
-	require.Len(t, r.Columns, 9)
+	require.Len(t, r.Columns, 10)
 	for _, c := range r.Columns {
 		for _, row := range cost.Counters {
 			require.Contains(t, c.PerOperation, row.Name)

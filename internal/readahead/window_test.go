@@ -181,6 +181,8 @@ func TestL26FailuresAhead(t *testing.T) {
 				}
 				got, err := m.read(t, 1000, Wide, uint64(c.limit), func(n int) bool {
 					synctest.Wait()
+					m.mu.Lock()
+					defer m.mu.Unlock()
 					healed = n >= c.healsAt
 					return true
 				})
@@ -224,6 +226,8 @@ func TestRoundTripsGrowWithBytes(t *testing.T) {
 			m, began := newModel(ranges, pages*page/ranges), time.Now()
 			got, err := m.read(t, page, Wide, 0, func(n int) bool {
 				synctest.Wait()
+				m.mu.Lock()
+				defer m.mu.Unlock()
 				require.LessOrEqual(t, m.served-n, (1+budgetPages)*page)
 				return true
 			})
