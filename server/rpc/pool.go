@@ -84,12 +84,13 @@ func (p *Pool) Get(address string, class Class) (*grpc.ClientConn, error) {
 	return c, nil
 }
 
-// redial ends the pauses between the attempts to connect to an address.
+// redial ends the pauses between the attempts to connect to an address. It touches only connections that have failed,
+// because ResetConnectBackoff reads a map without a lock, and the first call on a connection writes that map.
 func (p *Pool) redial(address string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for k, c := range p.mu.conns {
-		if k.address == address {
+		if k.address == address && c.GetState() == connectivity.TransientFailure {
 			c.ResetConnectBackoff()
 		}
 	}
