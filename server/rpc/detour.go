@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
 	"github.com/locuskv/locus/api/locuspb/accesspb"
@@ -22,7 +23,7 @@ import (
 const (
 	// doubtAfter is how long a dial or a write may stay unanswered before the path is checked.
 	doubtAfter = 500 * time.Millisecond
-	// probeTimeout bounds a probe. One on a new connection takes three round trips.
+	// probeTimeout bounds a probe. One on a new connection takes four round trips with TLS, and nine through a tunnel.
 	probeTimeout = time.Second
 	// relayTimeout bounds the search for a relay. A relay gives its own attempt 1.5 s.
 	relayTimeout = 2 * time.Second
@@ -194,11 +195,11 @@ func (d *detours) choose(ctx context.Context, address string, way path) path {
 	if store == 0 || len(relays) == 0 && way.relay == "" {
 		return path{}
 	}
-	class := Raft
+	class, probe := Raft, answers
 	if way.relay != "" {
-		class = Heartbeats
+		class, probe = Heartbeats, connectsAndAnswers
 	}
-	if cc, err := d.pool.Get(address, class); err != nil || !answers(ctx, cc) {
+	if cc, err := d.pool.Get(address, class); err != nil || !probe(ctx, cc) {
 		way = d.findRelay(ctx, store, relays)
 	}
 	if way.relay == "" {
@@ -210,7 +211,7 @@ func (d *detours) choose(ctx context.Context, address string, way path) path {
 		return path{}
 	}
 	defer cc.Close()
-	if answers(ctx, cc) {
+	if probe(ctx, cc) {
 		return path{}
 	}
 	return way
@@ -222,6 +223,19 @@ func answers(ctx context.Context, cc *grpc.ClientConn) bool {
 	defer cancel()
 	_, err := accesspb.NewAccessClient(cc).Identify(ctx, &accesspb.IdentifyRequest{})
 	return !slices.Contains([]codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.Canceled}, status.Code(err))
+}
+
+// connectsAndAnswers is answers with separate time for the handshake. Otherwise a distant peer would fail each probe on
+// a new connection, so its detour would never end, and would change its relay with each check.
+func connectsAndAnswers(ctx context.Context, cc *grpc.ClientConn) bool {
+	connecting, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	for s := cc.GetState(); s != connectivity.Ready; s = cc.GetState() {
+		if cc.Connect(); !cc.WaitForStateChange(connecting, s) {
+			return false
+		}
+	}
+	return answers(ctx, cc)
 }
 
 // findRelay returns the path through the first member that opens a tunnel to a store, or the direct path if none does.

@@ -17,7 +17,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/accesspb"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/machine"
+	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/server/internal/relay"
 )
@@ -49,6 +49,16 @@ type detourWorld struct {
 	peer     *testMember
 	relays   []*testMember
 	peerDown atomic.Bool // the cluster knows that the peer is down
+	peerFar  atomic.Bool // a new connection to the peer takes longer than probeTimeout
+}
+
+func (w *detourWorld) dial(ctx context.Context, from *simnet.Host, address string) (net.Conn, error) {
+	if w.peerFar.Load() && address == w.peer.address {
+		if err := retry.Sleep(ctx, probeTimeout*6/5); err != nil {
+			return nil, err
+		}
+	}
+	return from.Dial(ctx, nil, address)
 }
 
 func newDetourWorld(t *testing.T) *detourWorld {
@@ -62,7 +72,7 @@ func newDetourWorld(t *testing.T) *detourWorld {
 		locuspb.RegisterNodeServer(m.server, service{})
 		if i >= 2 {
 			m.relay = relay.New(func(ctx context.Context, store ids.StoreID) (net.Conn, error) {
-				return m.host.Dial(ctx, nil, members[store-1].address)
+				return w.dial(ctx, m.host, members[store-1].address)
 			}, 16)
 			accesspb.RegisterAccessServer(m.server, m)
 		}
@@ -80,7 +90,7 @@ func newDetourWorld(t *testing.T) *detourWorld {
 		}
 		return addresses
 	}
-	dial := machine.Dialer(w.self, nil)
+	dial := func(ctx context.Context, address string) (net.Conn, error) { return w.dial(ctx, w.self, address) }
 	options := append(DialOptions(insecure.NewCredentials()), grpc.WithContextDialer(dial))
 	w.pool = NewDetouringPool(DetourOptions{Dial: dial, Members: living, Log: slog.New(slog.DiscardHandler)}, options...)
 	t.Cleanup(w.pool.Close)
@@ -139,6 +149,22 @@ func TestDetours(t *testing.T) {
 			w.cut(used)
 			require.Error(t, w.call(Control))
 			w.reachesPeerWithin(5 * time.Second)
+		},
+		"a slow handshake changes no relay": func(t *testing.T, w *detourWorld) {
+			w.peerFar.Store(true)
+			w.cut(w.peer)
+			w.reachesPeerWithin(7 * time.Second)
+			time.Sleep(30 * time.Second)
+			// The first dial for the calls may have spent most of its time on the direct path.
+			require.LessOrEqual(t, int(w.asked()), len(w.relays)+3, "one search, two tunnels for calls and one for probes")
+		},
+		"a slow handshake does not keep the detour": func(t *testing.T, w *detourWorld) {
+			w.peerFar.Store(true)
+			w.cut(w.peer)
+			w.reachesPeerWithin(15 * time.Second)
+			w.net.Heal(w.self, w.peer.host)
+			time.Sleep(10 * time.Second)
+			require.Zero(t, w.relays[0].open.Load()+w.relays[1].open.Load())
 		},
 		"the peer is dead": func(t *testing.T, w *detourWorld) {
 			require.NoError(t, w.call(Control))

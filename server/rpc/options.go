@@ -35,6 +35,9 @@ const (
 	// A peer that answers no ping within pingTimeout counts as gone. Without pings, TCP would take minutes to notice.
 	pingAfter   = 10 * time.Second // gRPC's own minimum for clients
 	pingTimeout = 5 * time.Second
+
+	// connectTimeout bounds one attempt to connect, with its handshakes.
+	connectTimeout = 2 * time.Second
 )
 
 // ServerOptions are those of a node's gRPC server.
@@ -67,7 +70,7 @@ func DialOptions(creds credentials.TransportCredentials) []grpc.DialOption {
 		grpc.WithReadBufferSize(ioBuffer),
 		grpc.WithWriteBufferSize(ioBuffer),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingAfter, Timeout: pingTimeout, PermitWithoutStream: true}),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: 2 * time.Second}),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: connectTimeout}),
 		// Addresses come from the cluster map alone: no proxy and no service config from DNS may change them.
 		grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(),
