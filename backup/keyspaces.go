@@ -73,10 +73,15 @@ func (c *creator) take(ctx context.Context, snapshot func(context.Context, ...cl
 }
 
 // freshFor returns the option for a snapshot that is fresh in the keyspaces of the backup. If the user has left out some
-// keyspaces, their ranges need not be available.
+// keyspaces, their ranges need not be available. A timestamp of all keyspaces is tried first, because it wakes no range.
 func (c *creator) freshFor(ctx context.Context, chosen []keyspace) (client.ReadOption, error) {
 	if len(c.plan.Selected)+len(c.plan.Excluded) == 0 {
 		return client.Linearizable(), nil
+	}
+	briefly, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if all, err := c.db.Snapshot(briefly); err == nil {
+		return client.AtTimestamp(all.Timestamp()), nil
 	}
 	fresh := make([]client.Timestamp, len(chosen)+1)
 	err := parallel.Limited(ctx, len(chosen), keyspacesAtOnce, func(ctx context.Context, i int) (err error) {
