@@ -2,6 +2,7 @@ package locustest_test
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"slices"
 	"sync"
@@ -117,5 +118,33 @@ func TestRequestsLeaveAHungNode(t *testing.T) {
 		hang(c, driver)
 		all(4 * time.Second)
 		all(time.Second)
+	})
+}
+
+// Rows that a query has begun to deliver can't be computed again, so it waits for the node that has the rest.
+func TestRowsOutlastAPausedNode(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const records = 400
+		c := locustest.New(t, locustest.Nodes(3))
+		ks := c.Keyspace(t)
+		w := ks.BulkWriter(t.Context(), client.BulkOptions{})
+		for i := range records { // more than the streams buffer
+			require.NoError(t, w.Put(key(i), fmt.Appendf(nil, `{"id":%d,"text":"%0*d"}`, i, 64<<10, i)))
+		}
+		require.NoError(t, w.Close())
+		_, others := driverAndOthers(t, c)
+		ranges, err := ks.Ranges(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, c.DB.TransferRange(t.Context(), ranges[0].ID, client.StoreID(others[1].StoreID())))
+		db, rows := clientOf(t, c, others[0]), 0
+		for _, err := range db.QueryRows(t.Context(), db.Keyspace(ks.Name()).All(), client.Query{Select: []string{"id", "text"}, By: "id"}) {
+			require.NoError(t, err)
+			if rows++; rows == 1 {
+				c.Partition(others[1])
+				time.AfterFunc(4*time.Second, c.Heal)
+			}
+		}
+		require.Equal(t, records, rows)
 	})
 }

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// A part reports rows as lost if their node does not answer within fetchTime, or if calls to it fail for
-	// fetchPatience: it refuses connections, or answers no ping.
+	// Rows are reported as lost if their node does not answer within fetchTime, or refuses connections for
+	// fetchPatience. No other node has them, so a node that only hangs gets the whole time.
 	fetchTime     = 15 * time.Second
 	fetchPatience = time.Second
 )
@@ -97,6 +97,9 @@ func (p *Pipelines) ReadOutput(ctx context.Context, store ids.StoreID, req *locu
 	defer cancel()
 	for began, backoff := time.Now(), kvclient.NewBackoff(); ; {
 		resp, err := kvclient.CallNode(ctx, p.host.Peers, store, rpc.Bulk, req, locuspb.NodeClient.ReadOutput)
+		if err != nil && p.host.Peers.Hangs(store) {
+			began = time.Now()
+		}
 		if err == nil || time.Since(began) > fetchPatience || backoff.Wait(ctx) != nil {
 			return resp, err
 		}

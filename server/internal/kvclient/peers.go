@@ -76,6 +76,12 @@ func (p *Peers) ConnectOn(store ids.StoreID, class rpc.Class) (grpc.ClientConnIn
 	return p.Watchdog.Conn(address, conn), nil
 }
 
+// Hangs reports whether a store is known to answer no ping (rule L32).
+func (p *Peers) Hangs(store ids.StoreID) bool {
+	address, err := p.Address(store)
+	return err == nil && p.Watchdog.Check(address) != nil
+}
+
 // Do sends requests to one store and returns all answers, in the order of the requests. If the connection fails, the
 // error is an *api.RetryError: reads may be sent again, and commands under their session.
 func (p *Peers) Do(ctx context.Context, store ids.StoreID, reqs []*locuspb.Request) ([]*locuspb.Response, error) {

@@ -94,17 +94,11 @@ func (c *txnBatcher) send(to ids.StoreID, req *locuspb.Request, done func(*locus
 	})
 	if to == c.peers.Self {
 		c.peers.Local.Do(c.life, req, k.answer)
-	} else if c.hangs(to) {
+	} else if c.peers.Hangs(to) {
 		k.answer(ErrorResponse(&api.RetryError{Reason: fmt.Sprintf("store %s is unresponsive", to)}))
 	} else if err := c.queue(id, req, k); err != nil {
 		k.answer(ErrorResponse(err))
 	}
-}
-
-// hangs reports whether a store is known to answer no ping (rule L32).
-func (c *txnBatcher) hangs(store ids.StoreID) bool {
-	address, err := c.peers.Address(store)
-	return err == nil && c.peers.Watchdog.Check(address) != nil
 }
 
 // do is send for a caller that waits. It returns an error only if ctx ends.
