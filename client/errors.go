@@ -40,11 +40,11 @@ type (
 	//
 	//	Cause error
 	AmbiguousError = api.AmbiguousError
-	// OverloadedError says that a queue is full, that a node was too busy to run a guest, or that a request has waited
-	// too long for a locked key. Nothing was done.
+	// OverloadedError says that a queue is full, a node is too busy for a guest, or a key stays locked. Nothing was done.
 	//
 	//	What string
 	//	RetryAfter time.Duration
+	//	Reason string
 	OverloadedError = api.OverloadedError
 	// DiskFullError says that the disk of a store with a replica of the range is nearly full. Until there is room,
 	// the range refuses what adds data, while reads, deletes, locks and queue workers go on. Nothing was done.
