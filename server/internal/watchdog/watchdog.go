@@ -35,15 +35,15 @@ const (
 // Rule L32: No call waits for a peer that answers no ping.
 // A peer is pinged while a call to it is slow. If it does not answer within silentAfter, it is silent until it does: the
 // calls that wait for it fail as if their connection had broken, and new ones fail without being sent. Their callers
-// then try another replica, or another node that may run the placement driver. A wrong verdict costs only a retry,
-// because a connection can break at any time.
+// then try another replica, or another node that may run the placement driver, so a wrong verdict costs only a retry.
+// A reader of a pipeline's rows has no other node to ask, and retries the same one for up to 15 s.
 //
 // Without it: the driver's node hangs, and a node without a replica of the system range sends each heartbeat to it for
 // 15 s. The new driver takes that node for unresponsive too, and reports ranges without a majority. A query waits for
 // as long for the old leaseholder of a range.
 //
 // Tests: TestSlowCallToALivePeerGoesOn, TestCallsToASilentPeerFail; in locustest, TestHungDriverIsTheOnlySuspect,
-// TestRequestsLeaveAHungNode; in kvclient, TestRequestsToAHungStoreFailAtOnce.
+// TestRequestsLeaveAHungNode, TestRowsOutlastAPausedNode; in kvclient, TestRequestsToAHungStoreFailAtOnce.
 
 // Watchdog watches the calls of one node. Make it with New, end it with Close.
 type Watchdog struct {
