@@ -430,7 +430,11 @@ func (h *Host) addProgress(ctx context.Context, j *locuspb.Job) {
 // CountJob counts what a job has done as of a timestamp, and says what the nodes that work on it wait for. It waits for ranges
 // that don't answer until ctx ends.
 func (h *Host) CountJob(ctx context.Context, j *locuspb.Job, ts hlc.Timestamp) (_ jobs.Total, waitsFor []string, _ error) {
-	cluster := h.Cluster()
+	return countJob(ctx, h.Cluster(), j, ts)
+}
+
+func countJob(ctx context.Context, cluster jobs.Cluster, j *locuspb.Job, ts hlc.Timestamp) (_ jobs.Total, waitsFor []string, _ error) {
+	j = proto.CloneOf(j) // orders to slow nodes outlive this call, and the caller may change its record
 	order := &locuspb.JobOrder{Kind: locuspb.JobOrder_COUNT, Job: j, Span: j.Work.Span, Timestamp: uint64(ts)}
 	backoff := kvclient.NewBackoff()
 	var parts []*locuspb.JobPart
