@@ -72,7 +72,7 @@ var mutations = []mutant{
 		{"replica_split.go", "for _, w := range sessions {", "for _, w := range sessions[:0] {"},
 	}},
 	{name: "a retry is not told which extra mutations were applied (B7)", seeds: 20, edits: []edit{
-		{"eval_batch.go", "\t\terr = proto.Unmarshal(prior.Result, write)\n", "\t\terr = proto.Unmarshal(prior.Result, write)\n\t\twrite.ExtraWritten = nil\n"},
+		{"eval_results.go", "\t\terr = proto.Unmarshal(prior.Result, write)\n", "\t\terr = proto.Unmarshal(prior.Result, write)\n\t\twrite.ExtraWritten = nil\n"},
 	}},
 	{name: "extra mutations ignore locks (B7)", byHand: ". TestB7LockedKeysAreSkipped", edits: []edit{
 		{"eval_extra.go", " || b.lockedForWrite(m.Key)", ""},
@@ -167,7 +167,7 @@ var mutations = []mutant{
 		{"../internal/clientcore/release.go", "Ended: closing && !s.lateCopies", "Ended: closing"},
 	}},
 	{name: "a released session is forgotten with its floor (B2)", seeds: 100, edits: []edit{
-		{"eval_batch.go", "\t\tcase r.ended:\n", "\t\tcase true:\n"},
+		{"eval_results.go", "\t\tcase r.ended:\n", "\t\tcase true:\n"},
 	}},
 	{name: "a fresh clock without the leadership check (C2)", seeds: 100, edits: []edit{
 		{"store_requests.go", "\tr.confirmLeadership(hlc.Timestamp(req.Token), func(err error) {\n\t\tif held", "\tfunc(f func(error)) { f(nil) }(func(err error) {\n\t\tif held"},

@@ -24,8 +24,8 @@
 //     package).
 //   - The table keeps a session until all its commands have expired (rule B2, Table.ended), so it makes room by
 //     rejecting new commands and never by evicting (rule B3, Table.admit).
-//   - A retry finds the result while that is only proposed (rule B4), and after a split or a snapshot (rule B5). Both
-//     rules are in raftstore/eval_batch.go. It also finds it after a merge (rule M7, Table.Absorb).
+//   - A retry finds the result while that is only proposed (rule B4, raftstore/eval_results.go), after a split or a
+//     snapshot (rule B5, raftstore/eval_batch.go), and after a merge (rule M7, Table.Absorb).
 //   - The result of a bulk write says which of its records were written (rule B7, raftstore/eval_extra.go).
 //
 // Rule I7: No command takes effect twice.

@@ -371,7 +371,7 @@ func (s *session) freeSlot() uint64 {
 // 2 for five minutes. The floor passes 1, so its record is deleted. The next leaseholder sees only command 2 and drops
 // the session after five minutes, and a delayed copy of command 1 runs again.
 //
-// Also enforced in raftstore/eval_batch.go (pruneSessions) and internal/clientcore/release.go.
+// Also enforced in raftstore/eval_results.go (pruneSessions) and internal/clientcore/release.go.
 //
 // Tests: TestB2ARetryAfterTheWindowIsRefused, TestB2ASessionLastsAsLongAsItsLongestCommand,
 // TestB2AReleaseKeepsTheFloorForLateCopies; TestReleaseSaysWhatMayStillArrive in internal/clientcore;
@@ -478,7 +478,7 @@ func (t *Table) Lookup(id ID) (floor uint64, results int, ok bool) {
 // Without it: a retry extends the expiry. A delayed copy of it arrives after the range has dropped the result, and runs
 // again.
 //
-// Also enforced in raftstore/eval_batch.go (command, recordResult).
+// Also enforced in raftstore/eval_batch.go (command) and raftstore/eval_results.go (recordResult).
 //
 // Tests: TestUntilIsFixedWithTheNumber in internal/clientcore; TestB1NumbersComeInAnyOrder,
 // TestB1SessionsSurviveLeaders, TestB1ARefusedRetryRefusesTheFirstAttempt, TestB1RetriesOfReadCallsAreCommands,
