@@ -266,15 +266,18 @@ func TestT28CallsOnBothPathsCommitOnce(t *testing.T) {
 			}
 			return nil
 		}
-		for range callers {
+		// The copy that arrives first decides the path of a call. Only pairs of equal copies make sure that both paths are taken.
+		pairs := [][2]string{{"away", "default"}, {"default", "default"}, {"away", "away"}}
+		for caller := range callers {
 			all.Go(func() error {
 				for i := range each {
 					id, err := db.NewRequestID(ctx)
 					if err != nil {
 						return err
 					}
-					all.Go(func() error { return call(id, []string{"away", "default", "default"}[i%3]) })
-					if err := call(id, "default"); err != nil {
+					copies := pairs[(caller+i)%len(pairs)]
+					all.Go(func() error { return call(id, copies[0]) })
+					if err := call(id, copies[1]); err != nil {
 						return err
 					}
 					time.Sleep(20 * time.Millisecond)
