@@ -62,8 +62,8 @@ func TestOpensReleased(t *testing.T) {
 				f, err := db.DescribeFunction(ctx, "area")
 				require.NoError(t, err)
 				require.Len(t, f.Versions, 2)
-				latest := strings.HasPrefix(how, "format12")
-				if latest || strings.HasPrefix(how, "format11") {
+				latest := strings.HasPrefix(how, "format13")
+				if latest || strings.HasPrefix(how, "format12") || strings.HasPrefix(how, "format11") {
 					requireFormat11(ctx, t, db)
 				}
 				if strings.HasPrefix(how, "format10") {

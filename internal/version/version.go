@@ -81,11 +81,13 @@ const (
 	Ceilings Number = 12
 	// LargeRanges lets the default size at which ranges split and merge grow with their keyspace (rule L28).
 	LargeRanges = Ceilings
+	// Sharing adds the owners of jobs and holds, quotas, grants with patterns, and tokens for monitoring.
+	Sharing Number = 13
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Ceilings
+const Supported = Sharing
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.
