@@ -226,10 +226,16 @@ type LimitError struct {
 	Got   int64
 	// Log has the last lines that the call of a function logged before it exceeded the limit, as FunctionError.Log.
 	Log string
+	// Advice says how to get below a limit that users share. It is empty for other limits.
+	Advice string
 }
 
 func (e *LimitError) Error() string {
-	return fmt.Sprintf("locus: %s is %d, more than the limit of %d", e.What, e.Got, e.Limit)
+	text := fmt.Sprintf("locus: %s is %d, more than the limit of %d", e.What, e.Got, e.Limit)
+	if e.Advice != "" {
+		text += ": " + e.Advice
+	}
+	return text
 }
 
 // FunctionError is an error that a function returned, or its trap. Nothing that the function did remains.

@@ -102,7 +102,7 @@ func requestError(err error) *locuspb.Error {
 	case *OverloadedError:
 		return &locuspb.Error{Code: uint32(CodeOverloaded), What: e.What, RetryAfterMs: millisUp(e.RetryAfter), Message: e.Reason}
 	case *LimitError:
-		return &locuspb.Error{Code: uint32(CodeLimit), What: e.What, Limit: e.Limit, Got: e.Got, Value: []byte(e.Log)}
+		return &locuspb.Error{Code: uint32(CodeLimit), What: e.What, Limit: e.Limit, Got: e.Got, Value: []byte(e.Log), Message: e.Advice}
 	case *DiskFullError:
 		return &locuspb.Error{Code: uint32(CodeDiskFull), LeaseholderStore: e.Store, Limit: e.Limit, Got: e.Free}
 	case *ContinuationError:
@@ -310,7 +310,7 @@ func fromProto(m *locuspb.Error, causes int) error {
 	case CodeSpanUnavailable:
 		return &SpanUnavailableError{Span: SpanFromProto(m.Span), Cause: cause()}
 	case CodeLimit:
-		return &LimitError{What: m.What, Limit: m.Limit, Got: m.Got, Log: Text(string(m.Value))}
+		return &LimitError{What: m.What, Limit: m.Limit, Got: m.Got, Log: Text(string(m.Value)), Advice: m.Message}
 	case CodeDiskFull:
 		return &DiskFullError{Store: m.LeaseholderStore, Free: m.Got, Limit: m.Limit}
 	case CodeContinuation:

@@ -52,6 +52,10 @@ var components = []component{
 		because: "what a message says is read in one way by clients, nodes and ranges: it knows api and leaf packages",
 	},
 	{
+		path: "internal/share", knows: with("api"), never: []string{"net", "os"},
+		because: "every shared limit is divided by one rule, and refuses with an error of api",
+	},
+	{
 		path: "internal/tunnel", knows: with("api"),
 		because: "clients and nodes open tunnels in one way: it knows api and leaf packages",
 	},
@@ -339,7 +343,7 @@ var components = []component{
 }
 
 // with lists some components and the leaf packages, including the public one, txn.
-func with(components ...string) []string { return append(components, leaf, "txn") }
+func with(components ...string) []string { return append(components, leaf, "internal/share", "txn") }
 
 // owner says which components may import some external modules.
 type owner struct {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/server/internal/auth/audit"
 	"github.com/locuskv/locus/server/internal/auth/policy"
 )
@@ -51,6 +52,8 @@ type standing struct {
 	budget  *budget   // nil: no limits
 	expires time.Time // of the credential; zero: never
 	err     error
+
+	claimant share.Claimant
 }
 
 // Authenticate identifies a caller. It returns the caller together with a refusal, so that the refusal can be audited.
@@ -100,6 +103,7 @@ func (c *Caller) standing() *standing {
 		return s
 	}
 	s := c.resolve(p)
+	s.claimant = c.claimantOf(s)
 	if s.user != nil && s.user.Limits != (policy.Limits{}) {
 		s.budget = c.a.budgetOf(s.user)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/accesspb"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/rpc"
 )
@@ -26,6 +27,10 @@ func CallerOf(ctx context.Context) *auth.Caller {
 	c, _ := ctx.Value(callerKey{}).(*auth.Caller)
 	return c
 }
+
+// ClaimantOf returns the owner and the class of whoever has made the gRPC call with the context ctx. It is
+// share.Cluster for a node, so a node that passes a request on must put the claimant into the request.
+func ClaimantOf(ctx context.Context) share.Claimant { return CallerOf(ctx).Claimant() }
 
 // streams are the RPCs that last. They end when their caller loses a permission.
 var streams = func() map[string]bool {
