@@ -470,11 +470,12 @@ func (a *applier) publish(o *outcome, last bool) {
 		}
 		current = s.term
 	})
+	if o.desc != nil {
+		a.s.reindex(r)
+		a.s.clocks.stale.Store(true)
+	}
 	if o.absorbed != nil {
 		a.s.removeWiped(o.absorbed.right.id)
-	}
-	if o.desc != nil {
-		a.s.clocks.stale.Store(true)
 	}
 	a.s.yield()
 	a.s.published.Store(uint64(o.seq))

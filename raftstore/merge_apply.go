@@ -211,7 +211,11 @@ func (s *Store) awaitedLocked(right merge.State) bool {
 // RemoveEnded removes the replicas of ranges that were merged away without this store applying the merge (rule M11).
 // owner returns an applied descriptor of any age that holds a global key, or nil if it knows none.
 func (s *Store) RemoveEnded(owner func(key []byte) *topology.Descriptor) {
-	for _, r := range s.allReplicas() {
+	s.removeEnded(s.allReplicas(), owner)
+}
+
+func (s *Store) removeEnded(among []*Replica, owner func(key []byte) *topology.Descriptor) {
+	for _, r := range among {
 		st := r.snapshot()
 		d := st.desc
 		if d == nil && st.reservedBounds != 0 {
@@ -230,5 +234,5 @@ func (s *Store) RemoveEnded(owner func(key []byte) *topology.Descriptor) {
 // can have a leader and appear in a map.
 func (s *Store) removeEndedBy(env *locuspb.RaftEnvelope) {
 	proof := &topology.Descriptor{ID: ids.RangeID(env.RangeId), Span: api.SpanFromProto(env.Span), Epoch: topology.Epoch{Bounds: env.BoundsEpoch}}
-	s.RemoveEnded(func([]byte) *topology.Descriptor { return proof })
+	s.removeEnded(s.replicasIn(proof.Span), func([]byte) *topology.Descriptor { return proof })
 }

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -66,7 +67,7 @@ func (a *applier) hintGaps(batches []engine.Batch) {
 // reads on behind them. Writes don't renew a lease, so that read would wait for a quorum of followers that are still
 // busy with the deletions.
 func (s *Store) expectReader(key []byte) {
-	for _, r := range s.allReplicas() {
+	for _, r := range s.replicasIn(keys.KeySpan(key)) {
 		r.mu.RLock()
 		leads := r.mu.state.leaseholder && r.mu.state.desc.Span.Contains(key)
 		r.mu.RUnlock()

@@ -273,6 +273,7 @@ func (g *ingest) finish() {
 		st.reserved = keys.Span{}
 		st.damaged = false // nothing of the old data is left
 		r.mu.Unlock()
+		a.s.reindex(r)
 		if g.absorbed != nil {
 			a.s.removeWiped(g.absorbed.id)
 		}

@@ -1,7 +1,6 @@
 package raftstore
 
 import (
-	"cmp"
 	"errors"
 	"log/slog"
 	"maps"
@@ -11,12 +10,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/gapcache"
 	"github.com/locuskv/locus/raftstore/internal/feed"
@@ -24,6 +20,7 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/reserve"
 	"github.com/locuskv/locus/raftstore/internal/retention"
+	"github.com/locuskv/locus/raftstore/internal/spanindex"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 	"github.com/locuskv/locus/raftstore/raftlog"
 	"github.com/locuskv/locus/raftstore/rowcache"
@@ -105,6 +102,8 @@ type Store struct {
 		replicas map[ids.RangeID]*Replica
 		// the replicas by range id, an immutable slice; nil if replicas were added or removed since it was built
 		sorted []*Replica
+		// spans has the span of each replica that has or has reserved one (see reindex).
+		spans spanindex.Index
 		// wiping has the spans whose data is being deleted. No replica may use such a span until the deletion is
 		// durable.
 		wiping map[ids.RangeID]keys.Span
@@ -115,6 +114,9 @@ type Store struct {
 		// to before the split. Each opens when its parent applies the split again.
 		dormant map[ids.RangeID]storefmt.GroupMeta
 	}
+
+	// visits counts the replicas that searches and loops have visited. Tests check that it does not grow with the store.
+	visits atomic.Uint64
 
 	randMu sync.Mutex
 
@@ -160,42 +162,6 @@ func (s *Store) newID() (id [16]byte) {
 
 // nextReadID returns an id that is unique within the process.
 func (s *Store) nextReadID() uint64 { return s.readIDs.Add(1) }
-
-func (s *Store) replica(id ids.RangeID) *Replica {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.mu.replicas[id]
-}
-
-// allReplicas returns the replicas in the order of their range ids. The caller must not modify the slice.
-func (s *Store) allReplicas() []*Replica {
-	s.mu.RLock()
-	sorted := s.mu.sorted
-	s.mu.RUnlock()
-	if sorted != nil {
-		return sorted
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	sorted = make([]*Replica, 0, len(s.mu.replicas))
-	for _, r := range s.mu.replicas {
-		sorted = append(sorted, r)
-	}
-	slices.SortFunc(sorted, func(a, b *Replica) int { return cmp.Compare(a.id, b.id) })
-	s.mu.sorted = sorted
-	return sorted
-}
-
-// setReplicaLocked sets the replica of a range; nil removes it.
-func (s *Store) setReplicaLocked(id ids.RangeID, r *Replica) {
-	s.mu.sorted = nil
-	defer s.replicaChanges.Add(1)
-	if r == nil {
-		delete(s.mu.replicas, id)
-		return
-	}
-	s.mu.replicas[id] = r
-}
 
 // removeWiped removes a replica whose data has been deleted, and frees its span.
 func (s *Store) removeWiped(id ids.RangeID) {
@@ -266,6 +232,7 @@ func (s *Store) reserveSpan(r *Replica, span keys.Span) error {
 	if busy {
 		return &api.RetryError{Reason: "the replica is being restored or removed"}
 	}
+	s.reindexLocked(r)
 	return nil
 }
 
@@ -276,11 +243,11 @@ func (s *Store) overlapLocked(id ids.RangeID, span keys.Span) (ids.RangeID, bool
 			return other, true
 		}
 	}
-	for other, r := range s.mu.replicas {
-		if other == id {
+	for other := range s.mu.spans.Overlapping(span) {
+		if s.visits.Add(1); other == id {
 			continue
 		}
-		st := r.snapshot()
+		st := s.mu.replicas[other].snapshot()
 		if m := st.applied.Merge; m.Peer == id && !st.gone && s.awaitedLocked(m) {
 			continue // a snapshot of the left range replaces it (rule M10)
 		}
@@ -361,72 +328,10 @@ func (s *Store) Stop(done func()) {
 
 func sortedStores(set map[ids.StoreID]bool) []ids.StoreID { return slices.Sorted(maps.Keys(set)) }
 
-// Ranges returns information about this store's replicas, ordered by range id.
-func (s *Store) Ranges() []RangeInfo { return s.AppendRanges(nil) }
-
-// AppendRanges appends the result of Ranges to out.
-func (s *Store) AppendRanges(out []RangeInfo) []RangeInfo {
-	all := s.allReplicas()
-	out = slices.Grow(out, len(all))
-	for _, r := range all {
-		if i, ok := r.info(); ok {
-			out = append(out, i)
-		}
-	}
-	return out
-}
-
-// Range returns information about this store's replica of a range; false if it has none.
-func (s *Store) Range(id ids.RangeID) (RangeInfo, bool) {
-	r := s.replica(id)
-	if r == nil {
-		return RangeInfo{}, false
-	}
-	return r.info()
-}
-
 // RememberedBytes returns the size of the records in a span for which results are remembered under a name. Some of
 // these results may not suit a reader.
 func (s *Store) RememberedBytes(span keys.Span, name string) uint64 {
 	return s.scans.Remembered(storefmt.DataSpan(span), name)
-}
-
-// Lookup returns information about the local replica whose span contains a global key.
-func (s *Store) Lookup(key []byte) (RangeInfo, bool) {
-	for _, r := range s.allReplicas() {
-		if i, ok := r.info(); ok && i.Descriptor.Span.Contains(key) {
-			return i, true
-		}
-	}
-	return RangeInfo{}, false
-}
-
-// routesOf returns the routes of all local replicas that overlap a descriptor's span or begin at its end. A client with
-// outdated bounds needs them to find the range that has its keys.
-func (s *Store) routesOf(d *topology.Descriptor) []api.Route { return s.routesIn(d.Span) }
-
-func (s *Store) routesIn(span keys.Span) []api.Route {
-	var out []api.Route
-	for _, r := range s.allReplicas() {
-		rs := r.snapshot()
-		if rs.desc == nil || rs.gone {
-			continue
-		}
-		touches := rs.desc.Span.Overlaps(span) || (span.End != nil && string(rs.desc.Span.Start) == string(span.End))
-		if touches {
-			out = append(out, rs.route())
-		}
-	}
-	return out
-}
-
-// routesFor returns the routes of the local replicas that hold the first key of a request.
-func (s *Store) routesFor(req *locuspb.Request) []api.Route {
-	key := message.RoutingKey(req)
-	if len(key) == 0 {
-		return nil
-	}
-	return s.routesIn(keys.Span{Start: key, End: keys.Next(key)})
 }
 
 // Halt stops the store for good because of a failure that it has not met itself, such as damage that the engine has found
