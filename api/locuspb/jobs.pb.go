@@ -1432,14 +1432,17 @@ func (x *ChangeJobResponse) GetDone() bool {
 
 // JobOrder is what a job's coordinator asks of each node. The node acts in the ranges that it leads.
 type JobOrder struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          JobOrder_Kind          `protobuf:"varint,1,opt,name=kind,proto3,enum=locus.v1.JobOrder_Kind" json:"kind,omitempty"`
-	Job           *Job                   `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
-	Span          *Span                  `protobuf:"bytes,3,opt,name=span,proto3" json:"span,omitempty"`
-	Timestamp     uint64                 `protobuf:"varint,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
-	Rate          uint64                 `protobuf:"varint,5,opt,name=rate,proto3" json:"rate,omitempty"` // this node's share of the job's rate; 0: no limit
-	Clock         uint64                 `protobuf:"varint,6,opt,name=clock,proto3" json:"clock,omitempty"`
-	Rows          []*Output              `protobuf:"bytes,7,rep,name=rows,proto3" json:"rows,omitempty"` // WORK of a pipeline: the outputs that have its rows
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Kind      JobOrder_Kind          `protobuf:"varint,1,opt,name=kind,proto3,enum=locus.v1.JobOrder_Kind" json:"kind,omitempty"`
+	Job       *Job                   `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
+	Span      *Span                  `protobuf:"bytes,3,opt,name=span,proto3" json:"span,omitempty"`
+	Timestamp uint64                 `protobuf:"varint,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	Rate      uint64                 `protobuf:"varint,5,opt,name=rate,proto3" json:"rate,omitempty"` // this node's share of the job's rate; 0: no limit
+	Clock     uint64                 `protobuf:"varint,6,opt,name=clock,proto3" json:"clock,omitempty"`
+	Rows      []*Output              `protobuf:"bytes,7,rep,name=rows,proto3" json:"rows,omitempty"` // WORK of a pipeline: the outputs that have its rows
+	// WORK of a continuous job: the coordinator renews the grant only on request (rule J4). The node keeps its work ready
+	// beyond the deadline, and responds when it needs a grant, or after this time. 0: the grant is always renewed.
+	RestMs        int64 `protobuf:"varint,8,opt,name=rest_ms,json=restMs,proto3" json:"rest_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1523,6 +1526,13 @@ func (x *JobOrder) GetRows() []*Output {
 	return nil
 }
 
+func (x *JobOrder) GetRestMs() int64 {
+	if x != nil {
+		return x.RestMs
+	}
+	return 0
+}
+
 type JobReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Parts         []*JobPart             `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
@@ -1531,7 +1541,8 @@ type JobReport struct {
 	Working       bool                   `protobuf:"varint,4,opt,name=working,proto3" json:"working,omitempty"`                  // the node has something left to do
 	WaitsFor      string                 `protobuf:"bytes,5,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // COUNT: why the work of the node pauses at the moment
 	Clock         uint64                 `protobuf:"varint,6,opt,name=clock,proto3" json:"clock,omitempty"`
-	Lost          *LostOutputs           `protobuf:"bytes,7,opt,name=lost,proto3" json:"lost,omitempty"` // WORK of a pipeline: the node has stopped, because it can't read some rows
+	Lost          *LostOutputs           `protobuf:"bytes,7,opt,name=lost,proto3" json:"lost,omitempty"`        // WORK of a pipeline: the node has stopped, because it can't read some rows
+	Resting       bool                   `protobuf:"varint,8,opt,name=resting,proto3" json:"resting,omitempty"` // WORK with rest_ms: the node does not ask for a grant. Older nodes never set it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1613,6 +1624,13 @@ func (x *JobReport) GetLost() *LostOutputs {
 		return x.Lost
 	}
 	return nil
+}
+
+func (x *JobReport) GetResting() bool {
+	if x != nil {
+		return x.Resting
+	}
+	return false
 }
 
 // JobPart is a part of the span in which the order was carried out: it is visited, counted or forgotten.
@@ -1860,7 +1878,7 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x05_rate\"H\n" +
 	"\x11ChangeJobResponse\x12\x1f\n" +
 	"\x03job\x18\x01 \x01(\v2\r.locus.v1.JobR\x03job\x12\x12\n" +
-	"\x04done\x18\x02 \x01(\bR\x04done\"\xaa\x02\n" +
+	"\x04done\x18\x02 \x01(\bR\x04done\"\xc3\x02\n" +
 	"\bJobOrder\x12+\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x17.locus.v1.JobOrder.KindR\x04kind\x12\x1f\n" +
 	"\x03job\x18\x02 \x01(\v2\r.locus.v1.JobR\x03job\x12\"\n" +
@@ -1868,14 +1886,15 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\ttimestamp\x18\x04 \x01(\x04R\ttimestamp\x12\x12\n" +
 	"\x04rate\x18\x05 \x01(\x04R\x04rate\x12\x14\n" +
 	"\x05clock\x18\x06 \x01(\x04R\x05clock\x12$\n" +
-	"\x04rows\x18\a \x03(\v2\x10.locus.v1.OutputR\x04rows\">\n" +
+	"\x04rows\x18\a \x03(\v2\x10.locus.v1.OutputR\x04rows\x12\x17\n" +
+	"\arest_ms\x18\b \x01(\x03R\x06restMs\">\n" +
 	"\x04Kind\x12\v\n" +
 	"\aUNKNOWN\x10\x00\x12\b\n" +
 	"\x04WORK\x10\x01\x12\b\n" +
 	"\x04STOP\x10\x02\x12\t\n" +
 	"\x05COUNT\x10\x03\x12\n" +
 	"\n" +
-	"\x06FORGET\x10\x04\"\xf2\x01\n" +
+	"\x06FORGET\x10\x04\"\x8c\x02\n" +
 	"\tJobReport\x12'\n" +
 	"\x05parts\x18\x01 \x03(\v2\x11.locus.v1.JobPartR\x05parts\x12%\n" +
 	"\x05error\x18\x02 \x01(\v2\x0f.locus.v1.ErrorR\x05error\x12\x1d\n" +
@@ -1884,7 +1903,8 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\aworking\x18\x04 \x01(\bR\aworking\x12\x1b\n" +
 	"\twaits_for\x18\x05 \x01(\tR\bwaitsFor\x12\x14\n" +
 	"\x05clock\x18\x06 \x01(\x04R\x05clock\x12)\n" +
-	"\x04lost\x18\a \x01(\v2\x15.locus.v1.LostOutputsR\x04lost\"\xa8\x02\n" +
+	"\x04lost\x18\a \x01(\v2\x15.locus.v1.LostOutputsR\x04lost\x12\x18\n" +
+	"\aresting\x18\b \x01(\bR\aresting\"\xa8\x02\n" +
 	"\aJobPart\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x18\n" +
 	"\avisited\x18\x02 \x01(\x04R\avisited\x12\x18\n" +
