@@ -3690,6 +3690,8 @@ type RoutesRequest struct {
 	Clock         uint64                 `protobuf:"varint,2,opt,name=clock,proto3" json:"clock,omitempty"`
 	Limit         uint64                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"` // 0: all
 	Sizes         bool                   `protobuf:"varint,4,opt,name=sizes,proto3" json:"sizes,omitempty"` // with the leaseholders' sizes and requests; the sizes in a node's map are old
+	Paged         bool                   `protobuf:"varint,5,opt,name=paged,proto3" json:"paged,omitempty"` // the response may end early, with `resume`
+	Last          uint64                 `protobuf:"varint,6,opt,name=last,proto3" json:"last,omitempty"`   // above 0: only so many routes at the end of the span are needed; earlier releases ignore it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3752,12 +3754,27 @@ func (x *RoutesRequest) GetSizes() bool {
 	return false
 }
 
+func (x *RoutesRequest) GetPaged() bool {
+	if x != nil {
+		return x.Paged
+	}
+	return false
+}
+
+func (x *RoutesRequest) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
 type RoutesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Routes        []*Route               `protobuf:"bytes,1,rep,name=routes,proto3" json:"routes,omitempty"` // in key order
 	Nodes         []*NodeInfo            `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	Clock         uint64                 `protobuf:"varint,3,opt,name=clock,proto3" json:"clock,omitempty"`
 	ClusterId     string                 `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Resume        []byte                 `protobuf:"bytes,5,opt,name=resume,proto3" json:"resume,omitempty"` // only with paged: the start of the rest of the span; empty: the response is complete
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3818,6 +3835,13 @@ func (x *RoutesResponse) GetClusterId() string {
 		return x.ClusterId
 	}
 	return ""
+}
+
+func (x *RoutesResponse) GetResume() []byte {
+	if x != nil {
+		return x.Resume
+	}
+	return nil
 }
 
 type LookupKeyspaceRequest struct {
@@ -4066,8 +4090,12 @@ type ListKeyspacesRequest struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	LocalViewWillDo bool                   `protobuf:"varint,1,opt,name=local_view_will_do,json=localViewWillDo,proto3" json:"local_view_will_do,omitempty"` // if no placement driver answers, return what the node itself knows
 	Own             bool                   `protobuf:"varint,2,opt,name=own,proto3" json:"own,omitempty"`                                                    // also the keyspaces of the cluster itself, as nodes always get them
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Earlier releases ignore the next fields, and return all keyspaces.
+	Paged         bool   `protobuf:"varint,3,opt,name=paged,proto3" json:"paged,omitempty"`                    // the keyspaces are ordered by id and not by name, and the response may end early
+	AfterId       uint32 `protobuf:"varint,4,opt,name=after_id,json=afterId,proto3" json:"after_id,omitempty"` // with paged: only keyspaces with a higher id
+	Name          string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`                       // only the keyspace with this name; empty: all
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListKeyspacesRequest) Reset() {
@@ -4114,11 +4142,33 @@ func (x *ListKeyspacesRequest) GetOwn() bool {
 	return false
 }
 
+func (x *ListKeyspacesRequest) GetPaged() bool {
+	if x != nil {
+		return x.Paged
+	}
+	return false
+}
+
+func (x *ListKeyspacesRequest) GetAfterId() uint32 {
+	if x != nil {
+		return x.AfterId
+	}
+	return 0
+}
+
+func (x *ListKeyspacesRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 type ListKeyspacesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspaces     []*Keyspace            `protobuf:"bytes,1,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
-	LocalView     *LocalView             `protobuf:"bytes,2,opt,name=local_view,json=localView,proto3" json:"local_view,omitempty"` // only with local_view_will_do
-	NextId        uint32                 `protobuf:"varint,3,opt,name=next_id,json=nextId,proto3" json:"next_id,omitempty"`         // keyspaces that are created later have this id or a higher one; 0: not known
+	LocalView     *LocalView             `protobuf:"bytes,2,opt,name=local_view,json=localView,proto3" json:"local_view,omitempty"`        // only with local_view_will_do
+	NextId        uint32                 `protobuf:"varint,3,opt,name=next_id,json=nextId,proto3" json:"next_id,omitempty"`                // keyspaces that are created later have this id or a higher one; 0: not known
+	ResumeAfter   uint32                 `protobuf:"varint,4,opt,name=resume_after,json=resumeAfter,proto3" json:"resume_after,omitempty"` // only with paged: the after_id of the next page; 0: this is the last one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4170,6 +4220,13 @@ func (x *ListKeyspacesResponse) GetLocalView() *LocalView {
 func (x *ListKeyspacesResponse) GetNextId() uint32 {
 	if x != nil {
 		return x.NextId
+	}
+	return 0
+}
+
+func (x *ListKeyspacesResponse) GetResumeAfter() uint32 {
+	if x != nil {
+		return x.ResumeAfter
 	}
 	return 0
 }
@@ -6829,18 +6886,21 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\franges_total\x18\x02 \x01(\x04R\vrangesTotal\x12\x18\n" +
 	"\arecords\x18\x03 \x01(\x04R\arecords\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12\x12\n" +
-	"\x04fuel\x18\x05 \x01(\x04R\x04fuel\"u\n" +
+	"\x04fuel\x18\x05 \x01(\x04R\x04fuel\"\x9f\x01\n" +
 	"\rRoutesRequest\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x14\n" +
 	"\x05clock\x18\x02 \x01(\x04R\x05clock\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\x04R\x05limit\x12\x14\n" +
-	"\x05sizes\x18\x04 \x01(\bR\x05sizes\"\x98\x01\n" +
+	"\x05sizes\x18\x04 \x01(\bR\x05sizes\x12\x14\n" +
+	"\x05paged\x18\x05 \x01(\bR\x05paged\x12\x12\n" +
+	"\x04last\x18\x06 \x01(\x04R\x04last\"\xb0\x01\n" +
 	"\x0eRoutesResponse\x12'\n" +
 	"\x06routes\x18\x01 \x03(\v2\x0f.locus.v1.RouteR\x06routes\x12(\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x12.locus.v1.NodeInfoR\x05nodes\x12\x14\n" +
 	"\x05clock\x18\x03 \x01(\x04R\x05clock\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x04 \x01(\tR\tclusterId\"+\n" +
+	"cluster_id\x18\x04 \x01(\tR\tclusterId\x12\x16\n" +
+	"\x06resume\x18\x05 \x01(\fR\x06resume\"+\n" +
 	"\x15LookupKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"^\n" +
 	"\x16LookupKeyspaceResponse\x12.\n" +
@@ -6858,15 +6918,19 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"request_id\x18\a \x01(\x06R\trequestId\x12\x14\n" +
 	"\x05merge\x18\b \x01(\rR\x05merge\"H\n" +
 	"\x16CreateKeyspaceResponse\x12.\n" +
-	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"U\n" +
+	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"\x9a\x01\n" +
 	"\x14ListKeyspacesRequest\x12+\n" +
 	"\x12local_view_will_do\x18\x01 \x01(\bR\x0flocalViewWillDo\x12\x10\n" +
-	"\x03own\x18\x02 \x01(\bR\x03own\"\x96\x01\n" +
+	"\x03own\x18\x02 \x01(\bR\x03own\x12\x14\n" +
+	"\x05paged\x18\x03 \x01(\bR\x05paged\x12\x19\n" +
+	"\bafter_id\x18\x04 \x01(\rR\aafterId\x12\x12\n" +
+	"\x04name\x18\x05 \x01(\tR\x04name\"\xb9\x01\n" +
 	"\x15ListKeyspacesResponse\x120\n" +
 	"\tkeyspaces\x18\x01 \x03(\v2\x12.locus.v1.KeyspaceR\tkeyspaces\x122\n" +
 	"\n" +
 	"local_view\x18\x02 \x01(\v2\x13.locus.v1.LocalViewR\tlocalView\x12\x17\n" +
-	"\anext_id\x18\x03 \x01(\rR\x06nextId\"E\n" +
+	"\anext_id\x18\x03 \x01(\rR\x06nextId\x12!\n" +
+	"\fresume_after\x18\x04 \x01(\rR\vresumeAfter\"E\n" +
 	"\x13DropKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x13\n" +
 	"\x02id\x18\x02 \x01(\rH\x00R\x02id\x88\x01\x01B\x05\n" +

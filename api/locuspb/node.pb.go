@@ -1098,8 +1098,7 @@ func (x *ReplicaProgress) GetActive() bool {
 }
 
 // HeartbeatRequest is a store's report. A full report has everything. A report with a base has the differences from
-// the report whose clock is base: leading has the ranges whose reports have changed, and holding is empty because it
-// has not changed.
+// the report whose clock is base: leading has the ranges whose reports have changed, and holding is empty.
 type HeartbeatRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          *NodeInfo              `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -1115,6 +1114,13 @@ type HeartbeatRequest struct {
 	FunctionsUsed bool                   `protobuf:"varint,11,opt,name=functions_used,json=functionsUsed,proto3" json:"functions_used,omitempty"` // since the last report the node got calls that run the active version of a function
 	Silences      *Silences              `protobuf:"bytes,12,opt,name=silences,proto3" json:"silences,omitempty"`                                 // in full reports: the latest that the store got from a driver, for the next driver
 	Auth          *AuthReport            `protobuf:"bytes,13,opt,name=auth,proto3" json:"auth,omitempty"`                                         // unset: the node's release has no users
+	Position      *MapPosition           `protobuf:"bytes,20,opt,name=position,proto3" json:"position,omitempty"`                                 // unset: the node's release takes no pages of the map, and sets none of the next fields
+	Added         []uint64               `protobuf:"varint,21,rep,packed,name=added,proto3" json:"added,omitempty"`                               // with a base: ids of ranges that have got a replica on this store
+	Removed       []uint64               `protobuf:"varint,22,rep,packed,name=removed,proto3" json:"removed,omitempty"`                           // with a base: ids of ranges that have lost theirs
+	// first: this is the first page of a full report, and the next pages have a base. Its own base is 1, so that a driver
+	// that takes no pages ignores it (rule L34).
+	First         bool `protobuf:"varint,23,opt,name=first,proto3" json:"first,omitempty"`
+	More          bool `protobuf:"varint,24,opt,name=more,proto3" json:"more,omitempty"` // the pages so far do not list all replicas of the store
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1238,6 +1244,41 @@ func (x *HeartbeatRequest) GetAuth() *AuthReport {
 		return x.Auth
 	}
 	return nil
+}
+
+func (x *HeartbeatRequest) GetPosition() *MapPosition {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetAdded() []uint64 {
+	if x != nil {
+		return x.Added
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetRemoved() []uint64 {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetFirst() bool {
+	if x != nil {
+		return x.First
+	}
+	return false
+}
+
+func (x *HeartbeatRequest) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
 }
 
 // AuthReport says which policy a node enforces, also after a restart.
@@ -1596,10 +1637,11 @@ type HeartbeatResponse struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Clock      uint64                 `protobuf:"varint,1,opt,name=clock,proto3" json:"clock,omitempty"`
 	MapVersion uint64                 `protobuf:"varint,2,opt,name=map_version,json=mapVersion,proto3" json:"map_version,omitempty"`
-	// routes are those that have changed since the request's map_version; all, if that version is from another driver.
+	// Without a page, routes are those that have changed since the request's map_version; all, if that version is from
+	// another driver.
 	Routes    []*Route        `protobuf:"bytes,3,rep,name=routes,proto3" json:"routes,omitempty"`
 	Nodes     []*NodeInfo     `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	Keyspaces []*Keyspace     `protobuf:"bytes,5,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
+	Keyspaces []*Keyspace     `protobuf:"bytes,5,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"` // all of them; only without a page
 	Functions []*FunctionInfo `protobuf:"bytes,6,rep,name=functions,proto3" json:"functions,omitempty"`
 	Operators []*Operator     `protobuf:"bytes,7,rep,name=operators,proto3" json:"operators,omitempty"`          // pending operators for the ranges that this store leads
 	Gone      []*GoneReplica  `protobuf:"bytes,8,rep,name=gone,proto3" json:"gone,omitempty"`                    // replicas on this store that do not belong to their range any more
@@ -1616,9 +1658,10 @@ type HeartbeatResponse struct {
 	Silences             *Silences       `protobuf:"bytes,14,opt,name=silences,proto3" json:"silences,omitempty"` // unset: the driver's release does not send silences, and earlier ones are void
 	ClusterVersion       *ClusterVersion `protobuf:"bytes,15,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
 	Left                 bool            `protobuf:"varint,16,opt,name=left,proto3" json:"left,omitempty"`                                     // the store has been decommissioned; the response has nothing else
-	Lost                 []*Span         `protobuf:"bytes,17,rep,name=lost,proto3" json:"lost,omitempty"`                                      // of ranges that will never answer again (rule T16); sent together with the keyspaces
+	Lost                 []*Span         `protobuf:"bytes,17,rep,name=lost,proto3" json:"lost,omitempty"`                                      // of ranges that will never answer again (rule T16); sent together with the nodes
 	AuthPolicy           []byte          `protobuf:"bytes,18,opt,name=auth_policy,json=authPolicy,proto3,oneof" json:"auth_policy,omitempty"`  // locus.auth.v1.Policy; only if the node has reported an earlier revision
 	AuthCompared         bool            `protobuf:"varint,19,opt,name=auth_compared,json=authCompared,proto3" json:"auth_compared,omitempty"` // the driver has read the policy, and compared it with the node's
+	Page                 *MapPage        `protobuf:"bytes,30,opt,name=page,proto3" json:"page,omitempty"`                                      // unset: the request has no position, or the driver's release knows no pages
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1784,6 +1827,13 @@ func (x *HeartbeatResponse) GetAuthCompared() bool {
 		return x.AuthCompared
 	}
 	return false
+}
+
+func (x *HeartbeatResponse) GetPage() *MapPage {
+	if x != nil {
+		return x.Page
+	}
+	return nil
 }
 
 // GoneReplica tells a store that its replicas of the range with an id below next_replica_id do not belong to the
@@ -3199,7 +3249,7 @@ var File_locus_v1_node_proto protoreflect.FileDescriptor
 
 const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x13locus/v1/node.proto\x12\blocus.v1\x1a\x14locus/v1/check.proto\x1a\x16locus/v1/history.proto\x1a\x13locus/v1/jobs.proto\x1a\x1blocus/v1/function_log.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x16locus/v1/recover.proto\x1a\x14locus/v1/types.proto\x1a\x14locus/v1/locus.proto\"\xb0\x01\n" +
+	"\x13locus/v1/node.proto\x12\blocus.v1\x1a\x14locus/v1/check.proto\x1a\x16locus/v1/history.proto\x1a\x13locus/v1/jobs.proto\x1a\x1blocus/v1/function_log.proto\x1a\x12locus/v1/map.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x16locus/v1/recover.proto\x1a\x14locus/v1/types.proto\x1a\x14locus/v1/locus.proto\"\xb0\x01\n" +
 	"\tRaftFrame\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1d\n" +
@@ -3306,7 +3356,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x14\n" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12\x16\n" +
-	"\x06active\x18\x03 \x01(\bR\x06active\"\xec\x03\n" +
+	"\x06active\x18\x03 \x01(\bR\x06active\"\xf9\x04\n" +
 	"\x10HeartbeatRequest\x12&\n" +
 	"\x04node\x18\x01 \x01(\v2\x12.locus.v1.NodeInfoR\x04node\x12\x14\n" +
 	"\x05clock\x18\x02 \x01(\x04R\x05clock\x12/\n" +
@@ -3322,7 +3372,12 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	" \x03(\x04R\breleased\x12%\n" +
 	"\x0efunctions_used\x18\v \x01(\bR\rfunctionsUsed\x12.\n" +
 	"\bsilences\x18\f \x01(\v2\x12.locus.v1.SilencesR\bsilences\x12(\n" +
-	"\x04auth\x18\r \x01(\v2\x14.locus.v1.AuthReportR\x04auth\"f\n" +
+	"\x04auth\x18\r \x01(\v2\x14.locus.v1.AuthReportR\x04auth\x121\n" +
+	"\bposition\x18\x14 \x01(\v2\x15.locus.v1.MapPositionR\bposition\x12\x14\n" +
+	"\x05added\x18\x15 \x03(\x04R\x05added\x12\x18\n" +
+	"\aremoved\x18\x16 \x03(\x04R\aremoved\x12\x14\n" +
+	"\x05first\x18\x17 \x01(\bR\x05first\x12\x12\n" +
+	"\x04more\x18\x18 \x01(\bR\x04more\"f\n" +
 	"\n" +
 	"AuthReport\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
@@ -3346,7 +3401,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"conf_epoch\x18\x02 \x01(\x04R\tconfEpoch\x12!\n" +
 	"\fbounds_epoch\x18\x03 \x01(\x04R\vboundsEpoch\x12%\n" +
-	"\x05error\x18\x04 \x01(\v2\x0f.locus.v1.ErrorR\x05error\"\x96\x06\n" +
+	"\x05error\x18\x04 \x01(\v2\x0f.locus.v1.ErrorR\x05error\"\xbd\x06\n" +
 	"\x11HeartbeatResponse\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12\x1f\n" +
 	"\vmap_version\x18\x02 \x01(\x04R\n" +
@@ -3369,7 +3424,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x04lost\x18\x11 \x03(\v2\x0e.locus.v1.SpanR\x04lost\x12$\n" +
 	"\vauth_policy\x18\x12 \x01(\fH\x00R\n" +
 	"authPolicy\x88\x01\x01\x12#\n" +
-	"\rauth_compared\x18\x13 \x01(\bR\fauthComparedB\x0e\n" +
+	"\rauth_compared\x18\x13 \x01(\bR\fauthCompared\x12%\n" +
+	"\x04page\x18\x1e \x01(\v2\x11.locus.v1.MapPageR\x04pageB\x0e\n" +
 	"\f_auth_policy\"P\n" +
 	"\vGoneReplica\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12&\n" +
@@ -3476,8 +3532,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x15FunctionStateResponse\x12.\n" +
 	"\x05ready\x18\x01 \x01(\v2\x18.locus.v1.FunctionOnNodeR\x05ready\x12-\n" +
 	"\x05stats\x18\x02 \x03(\v2\x17.locus.v1.FunctionStatsR\x05stats\x12/\n" +
-	"\x03log\x18\x03 \x01(\v2\x1d.locus.v1.FunctionLogResponseR\x03log2\xbc\n" +
-	"\n" +
+	"\x03log\x18\x03 \x01(\v2\x1d.locus.v1.FunctionLogResponseR\x03log2\x88\v\n" +
 	"\x04Node\x120\n" +
 	"\x04Raft\x12\x13.locus.v1.RaftFrame\x1a\x11.locus.v1.RaftAck(\x01\x12<\n" +
 	"\bSnapshot\x12\x17.locus.v1.SnapshotChunk\x1a\x15.locus.v1.SnapshotAck(\x01\x125\n" +
@@ -3497,7 +3552,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\vDigestRange\x12\x1c.locus.v1.DigestRangeRequest\x1a\x1d.locus.v1.DigestRangeResponse\x12G\n" +
 	"\n" +
 	"RangeLocks\x12\x1b.locus.v1.RangeLocksRequest\x1a\x1c.locus.v1.RangeLocksResponse\x12J\n" +
-	"\vSurveyStore\x12\x1c.locus.v1.SurveyStoreRequest\x1a\x1d.locus.v1.SurveyStoreResponse\x12M\n" +
+	"\vSurveyStore\x12\x1c.locus.v1.SurveyStoreRequest\x1a\x1d.locus.v1.SurveyStoreResponse\x12J\n" +
+	"\x12SurveyStoreInParts\x12\x1c.locus.v1.SurveyStoreRequest\x1a\x14.locus.v1.SurveyPart0\x01\x12M\n" +
 	"\fRecoverStore\x12\x1d.locus.v1.RecoverStoreRequest\x1a\x1e.locus.v1.RecoverStoreResponse\x12>\n" +
 	"\aHistory\x12\x18.locus.v1.HistoryRequest\x1a\x19.locus.v1.HistoryResponseB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
 
@@ -3562,34 +3618,37 @@ var file_locus_v1_node_proto_goTypes = []any{
 	(*RangeDescriptor)(nil),         // 44: locus.v1.RangeDescriptor
 	(*NodeInfo)(nil),                // 45: locus.v1.NodeInfo
 	(*ClusterVersion)(nil),          // 46: locus.v1.ClusterVersion
-	(*Error)(nil),                   // 47: locus.v1.Error
-	(*Route)(nil),                   // 48: locus.v1.Route
-	(*Keyspace)(nil),                // 49: locus.v1.Keyspace
-	(*FunctionInfo)(nil),            // 50: locus.v1.FunctionInfo
-	(Codec)(0),                      // 51: locus.v1.Codec
-	(*Part)(nil),                    // 52: locus.v1.Part
-	(*LostOutputs)(nil),             // 53: locus.v1.LostOutputs
-	(*Output)(nil),                  // 54: locus.v1.Output
-	(*FunctionLogRequest)(nil),      // 55: locus.v1.FunctionLogRequest
-	(*FunctionOnNode)(nil),          // 56: locus.v1.FunctionOnNode
-	(*FunctionStats)(nil),           // 57: locus.v1.FunctionStats
-	(*FunctionLogResponse)(nil),     // 58: locus.v1.FunctionLogResponse
-	(*JobOrder)(nil),                // 59: locus.v1.JobOrder
-	(*ReadOutputRequest)(nil),       // 60: locus.v1.ReadOutputRequest
-	(*KeepOutputsRequest)(nil),      // 61: locus.v1.KeepOutputsRequest
-	(*DigestRangeRequest)(nil),      // 62: locus.v1.DigestRangeRequest
-	(*RangeLocksRequest)(nil),       // 63: locus.v1.RangeLocksRequest
-	(*SurveyStoreRequest)(nil),      // 64: locus.v1.SurveyStoreRequest
-	(*RecoverStoreRequest)(nil),     // 65: locus.v1.RecoverStoreRequest
-	(*HistoryRequest)(nil),          // 66: locus.v1.HistoryRequest
-	(*JobReport)(nil),               // 67: locus.v1.JobReport
-	(*ReadOutputResponse)(nil),      // 68: locus.v1.ReadOutputResponse
-	(*KeepOutputsResponse)(nil),     // 69: locus.v1.KeepOutputsResponse
-	(*DigestRangeResponse)(nil),     // 70: locus.v1.DigestRangeResponse
-	(*RangeLocksResponse)(nil),      // 71: locus.v1.RangeLocksResponse
-	(*SurveyStoreResponse)(nil),     // 72: locus.v1.SurveyStoreResponse
-	(*RecoverStoreResponse)(nil),    // 73: locus.v1.RecoverStoreResponse
-	(*HistoryResponse)(nil),         // 74: locus.v1.HistoryResponse
+	(*MapPosition)(nil),             // 47: locus.v1.MapPosition
+	(*Error)(nil),                   // 48: locus.v1.Error
+	(*Route)(nil),                   // 49: locus.v1.Route
+	(*Keyspace)(nil),                // 50: locus.v1.Keyspace
+	(*FunctionInfo)(nil),            // 51: locus.v1.FunctionInfo
+	(*MapPage)(nil),                 // 52: locus.v1.MapPage
+	(Codec)(0),                      // 53: locus.v1.Codec
+	(*Part)(nil),                    // 54: locus.v1.Part
+	(*LostOutputs)(nil),             // 55: locus.v1.LostOutputs
+	(*Output)(nil),                  // 56: locus.v1.Output
+	(*FunctionLogRequest)(nil),      // 57: locus.v1.FunctionLogRequest
+	(*FunctionOnNode)(nil),          // 58: locus.v1.FunctionOnNode
+	(*FunctionStats)(nil),           // 59: locus.v1.FunctionStats
+	(*FunctionLogResponse)(nil),     // 60: locus.v1.FunctionLogResponse
+	(*JobOrder)(nil),                // 61: locus.v1.JobOrder
+	(*ReadOutputRequest)(nil),       // 62: locus.v1.ReadOutputRequest
+	(*KeepOutputsRequest)(nil),      // 63: locus.v1.KeepOutputsRequest
+	(*DigestRangeRequest)(nil),      // 64: locus.v1.DigestRangeRequest
+	(*RangeLocksRequest)(nil),       // 65: locus.v1.RangeLocksRequest
+	(*SurveyStoreRequest)(nil),      // 66: locus.v1.SurveyStoreRequest
+	(*RecoverStoreRequest)(nil),     // 67: locus.v1.RecoverStoreRequest
+	(*HistoryRequest)(nil),          // 68: locus.v1.HistoryRequest
+	(*JobReport)(nil),               // 69: locus.v1.JobReport
+	(*ReadOutputResponse)(nil),      // 70: locus.v1.ReadOutputResponse
+	(*KeepOutputsResponse)(nil),     // 71: locus.v1.KeepOutputsResponse
+	(*DigestRangeResponse)(nil),     // 72: locus.v1.DigestRangeResponse
+	(*RangeLocksResponse)(nil),      // 73: locus.v1.RangeLocksResponse
+	(*SurveyStoreResponse)(nil),     // 74: locus.v1.SurveyStoreResponse
+	(*SurveyPart)(nil),              // 75: locus.v1.SurveyPart
+	(*RecoverStoreResponse)(nil),    // 76: locus.v1.RecoverStoreResponse
+	(*HistoryResponse)(nil),         // 77: locus.v1.HistoryResponse
 }
 var file_locus_v1_node_proto_depIdxs = []int32{
 	1,  // 0: locus.v1.RaftFrame.envelopes:type_name -> locus.v1.RaftEnvelope
@@ -3610,81 +3669,85 @@ var file_locus_v1_node_proto_depIdxs = []int32{
 	19, // 15: locus.v1.HeartbeatRequest.refused:type_name -> locus.v1.RefusedOperator
 	15, // 16: locus.v1.HeartbeatRequest.silences:type_name -> locus.v1.Silences
 	14, // 17: locus.v1.HeartbeatRequest.auth:type_name -> locus.v1.AuthReport
-	16, // 18: locus.v1.Silences.silent:type_name -> locus.v1.Silence
-	18, // 19: locus.v1.Holds.held:type_name -> locus.v1.Held
-	47, // 20: locus.v1.RefusedOperator.error:type_name -> locus.v1.Error
-	48, // 21: locus.v1.HeartbeatResponse.routes:type_name -> locus.v1.Route
-	45, // 22: locus.v1.HeartbeatResponse.nodes:type_name -> locus.v1.NodeInfo
-	49, // 23: locus.v1.HeartbeatResponse.keyspaces:type_name -> locus.v1.Keyspace
-	50, // 24: locus.v1.HeartbeatResponse.functions:type_name -> locus.v1.FunctionInfo
-	22, // 25: locus.v1.HeartbeatResponse.operators:type_name -> locus.v1.Operator
-	21, // 26: locus.v1.HeartbeatResponse.gone:type_name -> locus.v1.GoneReplica
-	17, // 27: locus.v1.HeartbeatResponse.holds:type_name -> locus.v1.Holds
-	15, // 28: locus.v1.HeartbeatResponse.silences:type_name -> locus.v1.Silences
-	46, // 29: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	43, // 30: locus.v1.HeartbeatResponse.lost:type_name -> locus.v1.Span
-	23, // 31: locus.v1.Operator.add_learner:type_name -> locus.v1.AddLearner
-	24, // 32: locus.v1.Operator.replace:type_name -> locus.v1.ReplaceVoters
-	25, // 33: locus.v1.Operator.transfer:type_name -> locus.v1.TransferLease
-	26, // 34: locus.v1.Operator.remove:type_name -> locus.v1.RemoveReplica
-	27, // 35: locus.v1.Operator.split:type_name -> locus.v1.SplitAt
-	28, // 36: locus.v1.Operator.merge:type_name -> locus.v1.MergeRight
-	51, // 37: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
-	43, // 38: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
-	47, // 39: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
-	52, // 40: locus.v1.RunPartRequest.part:type_name -> locus.v1.Part
-	29, // 41: locus.v1.RunPartRequest.read:type_name -> locus.v1.RunRangeRequest
-	47, // 42: locus.v1.RunPartResponse.error:type_name -> locus.v1.Error
-	53, // 43: locus.v1.RunPartResponse.lost:type_name -> locus.v1.LostOutputs
-	54, // 44: locus.v1.RunPartResponse.output:type_name -> locus.v1.Output
-	30, // 45: locus.v1.RunPartResponse.read:type_name -> locus.v1.RunRangeResponse
-	55, // 46: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
-	56, // 47: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
-	57, // 48: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
-	58, // 49: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
-	0,  // 50: locus.v1.Node.Raft:input_type -> locus.v1.RaftFrame
-	5,  // 51: locus.v1.Node.Snapshot:input_type -> locus.v1.SnapshotChunk
-	8,  // 52: locus.v1.Node.Join:input_type -> locus.v1.JoinRequest
-	13, // 53: locus.v1.Node.Heartbeat:input_type -> locus.v1.HeartbeatRequest
-	35, // 54: locus.v1.Node.AskForHeartbeat:input_type -> locus.v1.AskForHeartbeatRequest
-	29, // 55: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
-	33, // 56: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
-	37, // 57: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
-	41, // 58: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
-	39, // 59: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
-	59, // 60: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
-	31, // 61: locus.v1.Node.RunPart:input_type -> locus.v1.RunPartRequest
-	60, // 62: locus.v1.Node.ReadOutput:input_type -> locus.v1.ReadOutputRequest
-	61, // 63: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
-	62, // 64: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
-	63, // 65: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
-	64, // 66: locus.v1.Node.SurveyStore:input_type -> locus.v1.SurveyStoreRequest
-	65, // 67: locus.v1.Node.RecoverStore:input_type -> locus.v1.RecoverStoreRequest
-	66, // 68: locus.v1.Node.History:input_type -> locus.v1.HistoryRequest
-	4,  // 69: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
-	7,  // 70: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
-	9,  // 71: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
-	20, // 72: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
-	36, // 73: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
-	30, // 74: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
-	34, // 75: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
-	38, // 76: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
-	42, // 77: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
-	40, // 78: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
-	67, // 79: locus.v1.Node.Job:output_type -> locus.v1.JobReport
-	32, // 80: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
-	68, // 81: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
-	69, // 82: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
-	70, // 83: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
-	71, // 84: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
-	72, // 85: locus.v1.Node.SurveyStore:output_type -> locus.v1.SurveyStoreResponse
-	73, // 86: locus.v1.Node.RecoverStore:output_type -> locus.v1.RecoverStoreResponse
-	74, // 87: locus.v1.Node.History:output_type -> locus.v1.HistoryResponse
-	69, // [69:88] is the sub-list for method output_type
-	50, // [50:69] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	47, // 18: locus.v1.HeartbeatRequest.position:type_name -> locus.v1.MapPosition
+	16, // 19: locus.v1.Silences.silent:type_name -> locus.v1.Silence
+	18, // 20: locus.v1.Holds.held:type_name -> locus.v1.Held
+	48, // 21: locus.v1.RefusedOperator.error:type_name -> locus.v1.Error
+	49, // 22: locus.v1.HeartbeatResponse.routes:type_name -> locus.v1.Route
+	45, // 23: locus.v1.HeartbeatResponse.nodes:type_name -> locus.v1.NodeInfo
+	50, // 24: locus.v1.HeartbeatResponse.keyspaces:type_name -> locus.v1.Keyspace
+	51, // 25: locus.v1.HeartbeatResponse.functions:type_name -> locus.v1.FunctionInfo
+	22, // 26: locus.v1.HeartbeatResponse.operators:type_name -> locus.v1.Operator
+	21, // 27: locus.v1.HeartbeatResponse.gone:type_name -> locus.v1.GoneReplica
+	17, // 28: locus.v1.HeartbeatResponse.holds:type_name -> locus.v1.Holds
+	15, // 29: locus.v1.HeartbeatResponse.silences:type_name -> locus.v1.Silences
+	46, // 30: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	43, // 31: locus.v1.HeartbeatResponse.lost:type_name -> locus.v1.Span
+	52, // 32: locus.v1.HeartbeatResponse.page:type_name -> locus.v1.MapPage
+	23, // 33: locus.v1.Operator.add_learner:type_name -> locus.v1.AddLearner
+	24, // 34: locus.v1.Operator.replace:type_name -> locus.v1.ReplaceVoters
+	25, // 35: locus.v1.Operator.transfer:type_name -> locus.v1.TransferLease
+	26, // 36: locus.v1.Operator.remove:type_name -> locus.v1.RemoveReplica
+	27, // 37: locus.v1.Operator.split:type_name -> locus.v1.SplitAt
+	28, // 38: locus.v1.Operator.merge:type_name -> locus.v1.MergeRight
+	53, // 39: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
+	43, // 40: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
+	48, // 41: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
+	54, // 42: locus.v1.RunPartRequest.part:type_name -> locus.v1.Part
+	29, // 43: locus.v1.RunPartRequest.read:type_name -> locus.v1.RunRangeRequest
+	48, // 44: locus.v1.RunPartResponse.error:type_name -> locus.v1.Error
+	55, // 45: locus.v1.RunPartResponse.lost:type_name -> locus.v1.LostOutputs
+	56, // 46: locus.v1.RunPartResponse.output:type_name -> locus.v1.Output
+	30, // 47: locus.v1.RunPartResponse.read:type_name -> locus.v1.RunRangeResponse
+	57, // 48: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
+	58, // 49: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
+	59, // 50: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
+	60, // 51: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
+	0,  // 52: locus.v1.Node.Raft:input_type -> locus.v1.RaftFrame
+	5,  // 53: locus.v1.Node.Snapshot:input_type -> locus.v1.SnapshotChunk
+	8,  // 54: locus.v1.Node.Join:input_type -> locus.v1.JoinRequest
+	13, // 55: locus.v1.Node.Heartbeat:input_type -> locus.v1.HeartbeatRequest
+	35, // 56: locus.v1.Node.AskForHeartbeat:input_type -> locus.v1.AskForHeartbeatRequest
+	29, // 57: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
+	33, // 58: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
+	37, // 59: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
+	41, // 60: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
+	39, // 61: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
+	61, // 62: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
+	31, // 63: locus.v1.Node.RunPart:input_type -> locus.v1.RunPartRequest
+	62, // 64: locus.v1.Node.ReadOutput:input_type -> locus.v1.ReadOutputRequest
+	63, // 65: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
+	64, // 66: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
+	65, // 67: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
+	66, // 68: locus.v1.Node.SurveyStore:input_type -> locus.v1.SurveyStoreRequest
+	66, // 69: locus.v1.Node.SurveyStoreInParts:input_type -> locus.v1.SurveyStoreRequest
+	67, // 70: locus.v1.Node.RecoverStore:input_type -> locus.v1.RecoverStoreRequest
+	68, // 71: locus.v1.Node.History:input_type -> locus.v1.HistoryRequest
+	4,  // 72: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
+	7,  // 73: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
+	9,  // 74: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
+	20, // 75: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
+	36, // 76: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
+	30, // 77: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
+	34, // 78: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
+	38, // 79: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
+	42, // 80: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
+	40, // 81: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
+	69, // 82: locus.v1.Node.Job:output_type -> locus.v1.JobReport
+	32, // 83: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
+	70, // 84: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
+	71, // 85: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
+	72, // 86: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
+	73, // 87: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
+	74, // 88: locus.v1.Node.SurveyStore:output_type -> locus.v1.SurveyStoreResponse
+	75, // 89: locus.v1.Node.SurveyStoreInParts:output_type -> locus.v1.SurveyPart
+	76, // 90: locus.v1.Node.RecoverStore:output_type -> locus.v1.RecoverStoreResponse
+	77, // 91: locus.v1.Node.History:output_type -> locus.v1.HistoryResponse
+	72, // [72:92] is the sub-list for method output_type
+	52, // [52:72] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_node_proto_init() }
@@ -3696,6 +3759,7 @@ func file_locus_v1_node_proto_init() {
 	file_locus_v1_history_proto_init()
 	file_locus_v1_jobs_proto_init()
 	file_locus_v1_function_log_proto_init()
+	file_locus_v1_map_proto_init()
 	file_locus_v1_pipeline_proto_init()
 	file_locus_v1_placement_proto_init()
 	file_locus_v1_recover_proto_init()

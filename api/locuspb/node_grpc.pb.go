@@ -19,25 +19,26 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Node_Raft_FullMethodName            = "/locus.v1.Node/Raft"
-	Node_Snapshot_FullMethodName        = "/locus.v1.Node/Snapshot"
-	Node_Join_FullMethodName            = "/locus.v1.Node/Join"
-	Node_Heartbeat_FullMethodName       = "/locus.v1.Node/Heartbeat"
-	Node_AskForHeartbeat_FullMethodName = "/locus.v1.Node/AskForHeartbeat"
-	Node_RunRange_FullMethodName        = "/locus.v1.Node/RunRange"
-	Node_AllocateIDs_FullMethodName     = "/locus.v1.Node/AllocateIDs"
-	Node_AwaitMap_FullMethodName        = "/locus.v1.Node/AwaitMap"
-	Node_FunctionState_FullMethodName   = "/locus.v1.Node/FunctionState"
-	Node_PrepareFunction_FullMethodName = "/locus.v1.Node/PrepareFunction"
-	Node_Job_FullMethodName             = "/locus.v1.Node/Job"
-	Node_RunPart_FullMethodName         = "/locus.v1.Node/RunPart"
-	Node_ReadOutput_FullMethodName      = "/locus.v1.Node/ReadOutput"
-	Node_KeepOutputs_FullMethodName     = "/locus.v1.Node/KeepOutputs"
-	Node_DigestRange_FullMethodName     = "/locus.v1.Node/DigestRange"
-	Node_RangeLocks_FullMethodName      = "/locus.v1.Node/RangeLocks"
-	Node_SurveyStore_FullMethodName     = "/locus.v1.Node/SurveyStore"
-	Node_RecoverStore_FullMethodName    = "/locus.v1.Node/RecoverStore"
-	Node_History_FullMethodName         = "/locus.v1.Node/History"
+	Node_Raft_FullMethodName               = "/locus.v1.Node/Raft"
+	Node_Snapshot_FullMethodName           = "/locus.v1.Node/Snapshot"
+	Node_Join_FullMethodName               = "/locus.v1.Node/Join"
+	Node_Heartbeat_FullMethodName          = "/locus.v1.Node/Heartbeat"
+	Node_AskForHeartbeat_FullMethodName    = "/locus.v1.Node/AskForHeartbeat"
+	Node_RunRange_FullMethodName           = "/locus.v1.Node/RunRange"
+	Node_AllocateIDs_FullMethodName        = "/locus.v1.Node/AllocateIDs"
+	Node_AwaitMap_FullMethodName           = "/locus.v1.Node/AwaitMap"
+	Node_FunctionState_FullMethodName      = "/locus.v1.Node/FunctionState"
+	Node_PrepareFunction_FullMethodName    = "/locus.v1.Node/PrepareFunction"
+	Node_Job_FullMethodName                = "/locus.v1.Node/Job"
+	Node_RunPart_FullMethodName            = "/locus.v1.Node/RunPart"
+	Node_ReadOutput_FullMethodName         = "/locus.v1.Node/ReadOutput"
+	Node_KeepOutputs_FullMethodName        = "/locus.v1.Node/KeepOutputs"
+	Node_DigestRange_FullMethodName        = "/locus.v1.Node/DigestRange"
+	Node_RangeLocks_FullMethodName         = "/locus.v1.Node/RangeLocks"
+	Node_SurveyStore_FullMethodName        = "/locus.v1.Node/SurveyStore"
+	Node_SurveyStoreInParts_FullMethodName = "/locus.v1.Node/SurveyStoreInParts"
+	Node_RecoverStore_FullMethodName       = "/locus.v1.Node/RecoverStore"
+	Node_History_FullMethodName            = "/locus.v1.Node/History"
 )
 
 // NodeClient is the client API for Node service.
@@ -85,6 +86,8 @@ type NodeClient interface {
 	RangeLocks(ctx context.Context, in *RangeLocksRequest, opts ...grpc.CallOption) (*RangeLocksResponse, error)
 	// SurveyStore lists this node's replicas for a recovery.
 	SurveyStore(ctx context.Context, in *SurveyStoreRequest, opts ...grpc.CallOption) (*SurveyStoreResponse, error)
+	// SurveyStoreInParts is SurveyStore for a response of any size.
+	SurveyStoreInParts(ctx context.Context, in *SurveyStoreRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SurveyPart], error)
 	// RecoverStore takes steps of a recovery on this node.
 	RecoverStore(ctx context.Context, in *RecoverStoreRequest, opts ...grpc.CallOption) (*RecoverStoreResponse, error)
 	// History returns what this node has measured of itself in the last hour, for the graphs of the dashboard.
@@ -275,6 +278,25 @@ func (c *nodeClient) SurveyStore(ctx context.Context, in *SurveyStoreRequest, op
 	return out, nil
 }
 
+func (c *nodeClient) SurveyStoreInParts(ctx context.Context, in *SurveyStoreRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SurveyPart], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[2], Node_SurveyStoreInParts_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[SurveyStoreRequest, SurveyPart]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Node_SurveyStoreInPartsClient = grpc.ServerStreamingClient[SurveyPart]
+
 func (c *nodeClient) RecoverStore(ctx context.Context, in *RecoverStoreRequest, opts ...grpc.CallOption) (*RecoverStoreResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RecoverStoreResponse)
@@ -340,6 +362,8 @@ type NodeServer interface {
 	RangeLocks(context.Context, *RangeLocksRequest) (*RangeLocksResponse, error)
 	// SurveyStore lists this node's replicas for a recovery.
 	SurveyStore(context.Context, *SurveyStoreRequest) (*SurveyStoreResponse, error)
+	// SurveyStoreInParts is SurveyStore for a response of any size.
+	SurveyStoreInParts(*SurveyStoreRequest, grpc.ServerStreamingServer[SurveyPart]) error
 	// RecoverStore takes steps of a recovery on this node.
 	RecoverStore(context.Context, *RecoverStoreRequest) (*RecoverStoreResponse, error)
 	// History returns what this node has measured of itself in the last hour, for the graphs of the dashboard.
@@ -404,6 +428,9 @@ func (UnimplementedNodeServer) RangeLocks(context.Context, *RangeLocksRequest) (
 }
 func (UnimplementedNodeServer) SurveyStore(context.Context, *SurveyStoreRequest) (*SurveyStoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SurveyStore not implemented")
+}
+func (UnimplementedNodeServer) SurveyStoreInParts(*SurveyStoreRequest, grpc.ServerStreamingServer[SurveyPart]) error {
+	return status.Error(codes.Unimplemented, "method SurveyStoreInParts not implemented")
 }
 func (UnimplementedNodeServer) RecoverStore(context.Context, *RecoverStoreRequest) (*RecoverStoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RecoverStore not implemented")
@@ -716,6 +743,17 @@ func _Node_SurveyStore_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Node_SurveyStoreInParts_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(SurveyStoreRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(NodeServer).SurveyStoreInParts(m, &grpc.GenericServerStream[SurveyStoreRequest, SurveyPart]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Node_SurveyStoreInPartsServer = grpc.ServerStreamingServer[SurveyPart]
+
 func _Node_RecoverStore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RecoverStoreRequest)
 	if err := dec(in); err != nil {
@@ -838,6 +876,11 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "Snapshot",
 			Handler:       _Node_Snapshot_Handler,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "SurveyStoreInParts",
+			Handler:       _Node_SurveyStoreInParts_Handler,
+			ServerStreams: true,
 		},
 	},
 	Metadata: "locus/v1/node.proto",

@@ -73,7 +73,7 @@ func (x RecoveryStep_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RecoveryStep_Kind.Descriptor instead.
 func (RecoveryStep_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_locus_v1_recover_proto_rawDescGZIP(), []int{11, 0}
+	return file_locus_v1_recover_proto_rawDescGZIP(), []int{12, 0}
 }
 
 type PlanRecoveryRequest struct {
@@ -615,6 +615,51 @@ func (x *SurveyStoreResponse) GetClusterVersion() uint32 {
 	return 0
 }
 
+// SurveyPart has the next bytes of an encoded SurveyStoreResponse.
+type SurveyPart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SurveyPart) Reset() {
+	*x = SurveyPart{}
+	mi := &file_locus_v1_recover_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SurveyPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SurveyPart) ProtoMessage() {}
+
+func (x *SurveyPart) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_recover_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SurveyPart.ProtoReflect.Descriptor instead.
+func (*SurveyPart) Descriptor() ([]byte, []int) {
+	return file_locus_v1_recover_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *SurveyPart) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 type SurveyedReplica struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
@@ -633,7 +678,7 @@ type SurveyedReplica struct {
 
 func (x *SurveyedReplica) Reset() {
 	*x = SurveyedReplica{}
-	mi := &file_locus_v1_recover_proto_msgTypes[8]
+	mi := &file_locus_v1_recover_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -645,7 +690,7 @@ func (x *SurveyedReplica) String() string {
 func (*SurveyedReplica) ProtoMessage() {}
 
 func (x *SurveyedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_recover_proto_msgTypes[8]
+	mi := &file_locus_v1_recover_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -658,7 +703,7 @@ func (x *SurveyedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SurveyedReplica.ProtoReflect.Descriptor instead.
 func (*SurveyedReplica) Descriptor() ([]byte, []int) {
-	return file_locus_v1_recover_proto_rawDescGZIP(), []int{8}
+	return file_locus_v1_recover_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SurveyedReplica) GetRangeId() uint64 {
@@ -745,7 +790,7 @@ type RecoverStoreRequest struct {
 
 func (x *RecoverStoreRequest) Reset() {
 	*x = RecoverStoreRequest{}
-	mi := &file_locus_v1_recover_proto_msgTypes[9]
+	mi := &file_locus_v1_recover_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -757,7 +802,7 @@ func (x *RecoverStoreRequest) String() string {
 func (*RecoverStoreRequest) ProtoMessage() {}
 
 func (x *RecoverStoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_recover_proto_msgTypes[9]
+	mi := &file_locus_v1_recover_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -770,7 +815,7 @@ func (x *RecoverStoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverStoreRequest.ProtoReflect.Descriptor instead.
 func (*RecoverStoreRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_recover_proto_rawDescGZIP(), []int{9}
+	return file_locus_v1_recover_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RecoverStoreRequest) GetStoreId() uint64 {
@@ -816,7 +861,7 @@ type RecoverStoreResponse struct {
 
 func (x *RecoverStoreResponse) Reset() {
 	*x = RecoverStoreResponse{}
-	mi := &file_locus_v1_recover_proto_msgTypes[10]
+	mi := &file_locus_v1_recover_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -828,7 +873,7 @@ func (x *RecoverStoreResponse) String() string {
 func (*RecoverStoreResponse) ProtoMessage() {}
 
 func (x *RecoverStoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_recover_proto_msgTypes[10]
+	mi := &file_locus_v1_recover_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -841,7 +886,7 @@ func (x *RecoverStoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverStoreResponse.ProtoReflect.Descriptor instead.
 func (*RecoverStoreResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_recover_proto_rawDescGZIP(), []int{10}
+	return file_locus_v1_recover_proto_rawDescGZIP(), []int{11}
 }
 
 type RecoveryStep struct {
@@ -856,7 +901,7 @@ type RecoveryStep struct {
 
 func (x *RecoveryStep) Reset() {
 	*x = RecoveryStep{}
-	mi := &file_locus_v1_recover_proto_msgTypes[11]
+	mi := &file_locus_v1_recover_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -868,7 +913,7 @@ func (x *RecoveryStep) String() string {
 func (*RecoveryStep) ProtoMessage() {}
 
 func (x *RecoveryStep) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_recover_proto_msgTypes[11]
+	mi := &file_locus_v1_recover_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -881,7 +926,7 @@ func (x *RecoveryStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoveryStep.ProtoReflect.Descriptor instead.
 func (*RecoveryStep) Descriptor() ([]byte, []int) {
-	return file_locus_v1_recover_proto_rawDescGZIP(), []int{11}
+	return file_locus_v1_recover_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RecoveryStep) GetKind() RecoveryStep_Kind {
@@ -928,7 +973,7 @@ type ClusterFacts struct {
 
 func (x *ClusterFacts) Reset() {
 	*x = ClusterFacts{}
-	mi := &file_locus_v1_recover_proto_msgTypes[12]
+	mi := &file_locus_v1_recover_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -940,7 +985,7 @@ func (x *ClusterFacts) String() string {
 func (*ClusterFacts) ProtoMessage() {}
 
 func (x *ClusterFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_recover_proto_msgTypes[12]
+	mi := &file_locus_v1_recover_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -953,7 +998,7 @@ func (x *ClusterFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterFacts.ProtoReflect.Descriptor instead.
 func (*ClusterFacts) Descriptor() ([]byte, []int) {
-	return file_locus_v1_recover_proto_rawDescGZIP(), []int{12}
+	return file_locus_v1_recover_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ClusterFacts) GetNodes() []*NodeInfo {
@@ -1017,7 +1062,7 @@ type FaultTolerance struct {
 
 func (x *FaultTolerance) Reset() {
 	*x = FaultTolerance{}
-	mi := &file_locus_v1_recover_proto_msgTypes[13]
+	mi := &file_locus_v1_recover_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1029,7 +1074,7 @@ func (x *FaultTolerance) String() string {
 func (*FaultTolerance) ProtoMessage() {}
 
 func (x *FaultTolerance) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_recover_proto_msgTypes[13]
+	mi := &file_locus_v1_recover_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1042,7 +1087,7 @@ func (x *FaultTolerance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FaultTolerance.ProtoReflect.Descriptor instead.
 func (*FaultTolerance) Descriptor() ([]byte, []int) {
-	return file_locus_v1_recover_proto_rawDescGZIP(), []int{13}
+	return file_locus_v1_recover_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *FaultTolerance) GetNodes() uint32 {
@@ -1122,7 +1167,10 @@ const file_locus_v1_recover_proto_rawDesc = "" +
 	" \x01(\rR\x0eclusterVersion\x1a=\n" +
 	"\x0fTombstonesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xbe\x02\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\" \n" +
+	"\n" +
+	"SurveyPart\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xbe\x02\n" +
 	"\x0fSurveyedReplica\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
@@ -1192,7 +1240,7 @@ func file_locus_v1_recover_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_recover_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_locus_v1_recover_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_locus_v1_recover_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_locus_v1_recover_proto_goTypes = []any{
 	(RecoveryStep_Kind)(0),        // 0: locus.v1.RecoveryStep.Kind
 	(*PlanRecoveryRequest)(nil),   // 1: locus.v1.PlanRecoveryRequest
@@ -1203,36 +1251,37 @@ var file_locus_v1_recover_proto_goTypes = []any{
 	(*ApplyRecoveryResponse)(nil), // 6: locus.v1.ApplyRecoveryResponse
 	(*SurveyStoreRequest)(nil),    // 7: locus.v1.SurveyStoreRequest
 	(*SurveyStoreResponse)(nil),   // 8: locus.v1.SurveyStoreResponse
-	(*SurveyedReplica)(nil),       // 9: locus.v1.SurveyedReplica
-	(*RecoverStoreRequest)(nil),   // 10: locus.v1.RecoverStoreRequest
-	(*RecoverStoreResponse)(nil),  // 11: locus.v1.RecoverStoreResponse
-	(*RecoveryStep)(nil),          // 12: locus.v1.RecoveryStep
-	(*ClusterFacts)(nil),          // 13: locus.v1.ClusterFacts
-	(*FaultTolerance)(nil),        // 14: locus.v1.FaultTolerance
-	nil,                           // 15: locus.v1.SurveyStoreResponse.TombstonesEntry
-	(*Span)(nil),                  // 16: locus.v1.Span
-	(*NodeInfo)(nil),              // 17: locus.v1.NodeInfo
-	(*Keyspace)(nil),              // 18: locus.v1.Keyspace
-	(*RangeDescriptor)(nil),       // 19: locus.v1.RangeDescriptor
+	(*SurveyPart)(nil),            // 9: locus.v1.SurveyPart
+	(*SurveyedReplica)(nil),       // 10: locus.v1.SurveyedReplica
+	(*RecoverStoreRequest)(nil),   // 11: locus.v1.RecoverStoreRequest
+	(*RecoverStoreResponse)(nil),  // 12: locus.v1.RecoverStoreResponse
+	(*RecoveryStep)(nil),          // 13: locus.v1.RecoveryStep
+	(*ClusterFacts)(nil),          // 14: locus.v1.ClusterFacts
+	(*FaultTolerance)(nil),        // 15: locus.v1.FaultTolerance
+	nil,                           // 16: locus.v1.SurveyStoreResponse.TombstonesEntry
+	(*Span)(nil),                  // 17: locus.v1.Span
+	(*NodeInfo)(nil),              // 18: locus.v1.NodeInfo
+	(*Keyspace)(nil),              // 19: locus.v1.Keyspace
+	(*RangeDescriptor)(nil),       // 20: locus.v1.RangeDescriptor
 }
 var file_locus_v1_recover_proto_depIdxs = []int32{
 	3,  // 0: locus.v1.PlanRecoveryResponse.plan:type_name -> locus.v1.RecoveryPlan
 	4,  // 1: locus.v1.RecoveryPlan.ranges:type_name -> locus.v1.LostRange
-	16, // 2: locus.v1.LostRange.span:type_name -> locus.v1.Span
+	17, // 2: locus.v1.LostRange.span:type_name -> locus.v1.Span
 	3,  // 3: locus.v1.ApplyRecoveryRequest.plan:type_name -> locus.v1.RecoveryPlan
-	9,  // 4: locus.v1.SurveyStoreResponse.replicas:type_name -> locus.v1.SurveyedReplica
-	15, // 5: locus.v1.SurveyStoreResponse.tombstones:type_name -> locus.v1.SurveyStoreResponse.TombstonesEntry
-	17, // 6: locus.v1.SurveyStoreResponse.node:type_name -> locus.v1.NodeInfo
-	17, // 7: locus.v1.SurveyStoreResponse.members:type_name -> locus.v1.NodeInfo
-	18, // 8: locus.v1.SurveyStoreResponse.keyspaces:type_name -> locus.v1.Keyspace
-	19, // 9: locus.v1.SurveyedReplica.descriptor:type_name -> locus.v1.RangeDescriptor
-	12, // 10: locus.v1.RecoverStoreRequest.steps:type_name -> locus.v1.RecoveryStep
-	13, // 11: locus.v1.RecoverStoreRequest.facts:type_name -> locus.v1.ClusterFacts
+	10, // 4: locus.v1.SurveyStoreResponse.replicas:type_name -> locus.v1.SurveyedReplica
+	16, // 5: locus.v1.SurveyStoreResponse.tombstones:type_name -> locus.v1.SurveyStoreResponse.TombstonesEntry
+	18, // 6: locus.v1.SurveyStoreResponse.node:type_name -> locus.v1.NodeInfo
+	18, // 7: locus.v1.SurveyStoreResponse.members:type_name -> locus.v1.NodeInfo
+	19, // 8: locus.v1.SurveyStoreResponse.keyspaces:type_name -> locus.v1.Keyspace
+	20, // 9: locus.v1.SurveyedReplica.descriptor:type_name -> locus.v1.RangeDescriptor
+	13, // 10: locus.v1.RecoverStoreRequest.steps:type_name -> locus.v1.RecoveryStep
+	14, // 11: locus.v1.RecoverStoreRequest.facts:type_name -> locus.v1.ClusterFacts
 	0,  // 12: locus.v1.RecoveryStep.kind:type_name -> locus.v1.RecoveryStep.Kind
-	9,  // 13: locus.v1.RecoveryStep.replica:type_name -> locus.v1.SurveyedReplica
-	19, // 14: locus.v1.RecoveryStep.descriptor:type_name -> locus.v1.RangeDescriptor
-	17, // 15: locus.v1.ClusterFacts.nodes:type_name -> locus.v1.NodeInfo
-	18, // 16: locus.v1.ClusterFacts.keyspaces:type_name -> locus.v1.Keyspace
+	10, // 13: locus.v1.RecoveryStep.replica:type_name -> locus.v1.SurveyedReplica
+	20, // 14: locus.v1.RecoveryStep.descriptor:type_name -> locus.v1.RangeDescriptor
+	18, // 15: locus.v1.ClusterFacts.nodes:type_name -> locus.v1.NodeInfo
+	19, // 16: locus.v1.ClusterFacts.keyspaces:type_name -> locus.v1.Keyspace
 	17, // [17:17] is the sub-list for method output_type
 	17, // [17:17] is the sub-list for method input_type
 	17, // [17:17] is the sub-list for extension type_name
@@ -1252,7 +1301,7 @@ func file_locus_v1_recover_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_recover_proto_rawDesc), len(file_locus_v1_recover_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
