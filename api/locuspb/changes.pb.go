@@ -72,7 +72,7 @@ func (ChangesRequest_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_locus_v1_changes_proto_rawDescGZIP(), []int{0, 0}
 }
 
-// ChangesRequest asks a range for the next page of changes of a span. No node remembers anything between two requests.
+// ChangesRequest asks a range for the next page of changes of a span. The answer depends on no earlier request.
 type ChangesRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Kind     ChangesRequest_Kind    `protobuf:"varint,1,opt,name=kind,proto3,enum=locus.v1.ChangesRequest_Kind" json:"kind,omitempty"`
@@ -90,6 +90,7 @@ type ChangesRequest struct {
 	AnyReplica    bool   `protobuf:"varint,10,opt,name=any_replica,json=anyReplica,proto3" json:"any_replica,omitempty"` // a follower may answer, because the leaseholder's history does not reach back to `from`
 	Causes        bool   `protobuf:"varint,11,opt,name=causes,proto3" json:"causes,omitempty"`                           // say which trigger or message has written a change (rule Y6)
 	Expiries      bool   `protobuf:"varint,12,opt,name=expiries,proto3" json:"expiries,omitempty"`                       // also send the deletes of expired records (rule C10)
+	Watch         uint64 `protobuf:"fixed64,13,opt,name=watch,proto3" json:"watch,omitempty"`                            // random, and the same in all requests of a watch, so that it can be listed and ended; 0: not known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -206,6 +207,13 @@ func (x *ChangesRequest) GetExpiries() bool {
 		return x.Expiries
 	}
 	return false
+}
+
+func (x *ChangesRequest) GetWatch() uint64 {
+	if x != nil {
+		return x.Watch
+	}
+	return 0
 }
 
 // ChangesResponse is a page: all changes of `span` above the request's `from`, up to `to`.
@@ -495,7 +503,7 @@ var File_locus_v1_changes_proto protoreflect.FileDescriptor
 
 const file_locus_v1_changes_proto_rawDesc = "" +
 	"\n" +
-	"\x16locus/v1/changes.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\x99\x03\n" +
+	"\x16locus/v1/changes.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xaf\x03\n" +
 	"\x0eChangesRequest\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.locus.v1.ChangesRequest.KindR\x04kind\x12\"\n" +
 	"\x04span\x18\x02 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x12\n" +
@@ -511,7 +519,8 @@ const file_locus_v1_changes_proto_rawDesc = "" +
 	" \x01(\bR\n" +
 	"anyReplica\x12\x16\n" +
 	"\x06causes\x18\v \x01(\bR\x06causes\x12\x1a\n" +
-	"\bexpiries\x18\f \x01(\bR\bexpiries\",\n" +
+	"\bexpiries\x18\f \x01(\bR\bexpiries\x12\x14\n" +
+	"\x05watch\x18\r \x01(\x06R\x05watch\",\n" +
 	"\x04Kind\x12\v\n" +
 	"\aCHANGES\x10\x00\x12\f\n" +
 	"\bEXISTING\x10\x01\x12\t\n" +

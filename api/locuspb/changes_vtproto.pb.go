@@ -5,6 +5,7 @@
 package locuspb
 
 import (
+	binary "encoding/binary"
 	fmt "fmt"
 	protohelpers "github.com/planetscale/vtprotobuf/protohelpers"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
@@ -47,6 +48,12 @@ func (m *ChangesRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.Watch != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Watch))
+		i--
+		dAtA[i] = 0x69
 	}
 	if m.Expiries {
 		i--
@@ -347,6 +354,9 @@ func (m *ChangesRequest) SizeVT() (n int) {
 	}
 	if m.Expiries {
 		n += 2
+	}
+	if m.Watch != 0 {
+		n += 9
 	}
 	n += len(m.unknownFields)
 	return n
@@ -710,6 +720,16 @@ func (m *ChangesRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Expiries = bool(v != 0)
+		case 13:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Watch", wireType)
+			}
+			m.Watch = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Watch = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -4450,12 +4450,16 @@ func (x *RenameKeyspaceResponse) GetTogether() bool {
 // HoldRequest makes or renews a hold. The response is sent when every store that the placement driver is in contact
 // with keeps the timestamp readable.
 type HoldRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // 16 bytes, chosen by the caller; a request with the same id renews the hold
-	Timestamp     uint64                 `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
-	DurationMs    int64                  `protobuf:"varint,3,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"` // from now; at most 1 h
-	Owner         string                 `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`                              // for people who list the holds; at most 256 bytes
-	Clock         uint64                 `protobuf:"varint,5,opt,name=clock,proto3" json:"clock,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Id         []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // 16 bytes, chosen by the caller; a request with the same id renews the hold
+	Timestamp  uint64                 `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	DurationMs int64                  `protobuf:"varint,3,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"` // from now; at most 1 h
+	Owner      string                 `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`                              // a label for people who list the holds; at most 256 bytes
+	Clock      uint64                 `protobuf:"varint,5,opt,name=clock,proto3" json:"clock,omitempty"`
+	// name has at most 256 bytes. Once the hold is in force, it replaces the other holds that its user has with this name.
+	Name          string  `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`
+	Backup        *bool   `protobuf:"varint,7,opt,name=backup,proto3,oneof" json:"backup,omitempty"` // the hold is for a backup; unset: the client's release does not say
+	Holder        *Holder `protobuf:"bytes,8,opt,name=holder,proto3" json:"holder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4525,6 +4529,81 @@ func (x *HoldRequest) GetClock() uint64 {
 	return 0
 }
 
+func (x *HoldRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *HoldRequest) GetBackup() bool {
+	if x != nil && x.Backup != nil {
+		return *x.Backup
+	}
+	return false
+}
+
+func (x *HoldRequest) GetHolder() *Holder {
+	if x != nil {
+		return x.Holder
+	}
+	return nil
+}
+
+// Holder is who asks for a hold or its release. The node that authenticates the request sets it, whatever the client has
+// sent. Unset: the cluster itself asks, or a node of an earlier release has passed the request on.
+type Holder struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Owner         string                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
+	Admin         bool                   `protobuf:"varint,2,opt,name=admin,proto3" json:"admin,omitempty"` // everybody is while permissions are off
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Holder) Reset() {
+	*x = Holder{}
+	mi := &file_locus_v1_locus_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Holder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Holder) ProtoMessage() {}
+
+func (x *Holder) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Holder.ProtoReflect.Descriptor instead.
+func (*Holder) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *Holder) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *Holder) GetAdmin() bool {
+	if x != nil {
+		return x.Admin
+	}
+	return false
+}
+
 type HoldResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Deadline uint64                 `protobuf:"varint,1,opt,name=deadline,proto3" json:"deadline,omitempty"`
@@ -4538,7 +4617,7 @@ type HoldResponse struct {
 
 func (x *HoldResponse) Reset() {
 	*x = HoldResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[50]
+	mi := &file_locus_v1_locus_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4550,7 +4629,7 @@ func (x *HoldResponse) String() string {
 func (*HoldResponse) ProtoMessage() {}
 
 func (x *HoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[50]
+	mi := &file_locus_v1_locus_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4563,7 +4642,7 @@ func (x *HoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldResponse.ProtoReflect.Descriptor instead.
 func (*HoldResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{50}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *HoldResponse) GetDeadline() uint64 {
@@ -4591,13 +4670,14 @@ func (x *HoldResponse) GetRenewableUntil() uint64 {
 type ReleaseRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Holder        *Holder                `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	mi := &file_locus_v1_locus_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4609,7 +4689,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	mi := &file_locus_v1_locus_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4622,12 +4702,19 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{51}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ReleaseRequest) GetId() []byte {
 	if x != nil {
 		return x.Id
+	}
+	return nil
+}
+
+func (x *ReleaseRequest) GetHolder() *Holder {
+	if x != nil {
+		return x.Holder
 	}
 	return nil
 }
@@ -4640,7 +4727,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[52]
+	mi := &file_locus_v1_locus_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4652,7 +4739,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[52]
+	mi := &file_locus_v1_locus_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4665,7 +4752,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{52}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{53}
 }
 
 // Hold keeps a timestamp readable beyond the retention window.
@@ -4675,14 +4762,17 @@ type Hold struct {
 	Timestamp     uint64                 `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
 	Created       uint64                 `protobuf:"varint,3,opt,name=created,proto3" json:"created,omitempty"` // by the driver's clock, like deadline
 	Deadline      uint64                 `protobuf:"varint,4,opt,name=deadline,proto3" json:"deadline,omitempty"`
-	Owner         string                 `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`
+	Owner         string                 `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`   // the label
+	Holder        string                 `protobuf:"bytes,6,opt,name=holder,proto3" json:"holder,omitempty"` // Holder.owner of the request that made it
+	Name          string                 `protobuf:"bytes,7,opt,name=name,proto3" json:"name,omitempty"`
+	Backup        *bool                  `protobuf:"varint,8,opt,name=backup,proto3,oneof" json:"backup,omitempty"` // as in HoldRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_locus_v1_locus_proto_msgTypes[53]
+	mi := &file_locus_v1_locus_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4694,7 +4784,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[53]
+	mi := &file_locus_v1_locus_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4707,7 +4797,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{53}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Hold) GetId() []byte {
@@ -4745,6 +4835,27 @@ func (x *Hold) GetOwner() string {
 	return ""
 }
 
+func (x *Hold) GetHolder() string {
+	if x != nil {
+		return x.Holder
+	}
+	return ""
+}
+
+func (x *Hold) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Hold) GetBackup() bool {
+	if x != nil && x.Backup != nil {
+		return *x.Backup
+	}
+	return false
+}
+
 type SplitRangeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"` // 0: the range that holds key
@@ -4756,7 +4867,7 @@ type SplitRangeRequest struct {
 
 func (x *SplitRangeRequest) Reset() {
 	*x = SplitRangeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[54]
+	mi := &file_locus_v1_locus_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4768,7 +4879,7 @@ func (x *SplitRangeRequest) String() string {
 func (*SplitRangeRequest) ProtoMessage() {}
 
 func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[54]
+	mi := &file_locus_v1_locus_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4781,7 +4892,7 @@ func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeRequest.ProtoReflect.Descriptor instead.
 func (*SplitRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{54}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SplitRangeRequest) GetRangeId() uint64 {
@@ -4816,7 +4927,7 @@ type SplitRangeResponse struct {
 
 func (x *SplitRangeResponse) Reset() {
 	*x = SplitRangeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[55]
+	mi := &file_locus_v1_locus_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4828,7 +4939,7 @@ func (x *SplitRangeResponse) String() string {
 func (*SplitRangeResponse) ProtoMessage() {}
 
 func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[55]
+	mi := &file_locus_v1_locus_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4841,7 +4952,7 @@ func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeResponse.ProtoReflect.Descriptor instead.
 func (*SplitRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{55}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SplitRangeResponse) GetLeft() uint64 {
@@ -4875,7 +4986,7 @@ type TransferRangeRequest struct {
 
 func (x *TransferRangeRequest) Reset() {
 	*x = TransferRangeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[56]
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4887,7 +4998,7 @@ func (x *TransferRangeRequest) String() string {
 func (*TransferRangeRequest) ProtoMessage() {}
 
 func (x *TransferRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[56]
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4900,7 +5011,7 @@ func (x *TransferRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRangeRequest.ProtoReflect.Descriptor instead.
 func (*TransferRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{56}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *TransferRangeRequest) GetRangeId() uint64 {
@@ -4925,7 +5036,7 @@ type TransferRangeResponse struct {
 
 func (x *TransferRangeResponse) Reset() {
 	*x = TransferRangeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4937,7 +5048,7 @@ func (x *TransferRangeResponse) String() string {
 func (*TransferRangeResponse) ProtoMessage() {}
 
 func (x *TransferRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4950,7 +5061,7 @@ func (x *TransferRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRangeResponse.ProtoReflect.Descriptor instead.
 func (*TransferRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
 }
 
 type ListNodesRequest struct {
@@ -4961,7 +5072,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4973,7 +5084,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4986,7 +5097,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
 }
 
 type ListNodesResponse struct {
@@ -4999,7 +5110,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5011,7 +5122,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5024,7 +5135,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -5049,7 +5160,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5061,7 +5172,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5074,7 +5185,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
 }
 
 type StatusResponse struct {
@@ -5116,7 +5227,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5128,7 +5239,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5141,7 +5252,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -5351,7 +5462,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5363,7 +5474,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5376,7 +5487,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Damage) GetRangeId() uint64 {
@@ -5408,7 +5519,7 @@ type FinishUpgradeRequest struct {
 
 func (x *FinishUpgradeRequest) Reset() {
 	*x = FinishUpgradeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5420,7 +5531,7 @@ func (x *FinishUpgradeRequest) String() string {
 func (*FinishUpgradeRequest) ProtoMessage() {}
 
 func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5433,7 +5544,7 @@ func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
 }
 
 type FinishUpgradeResponse struct {
@@ -5445,7 +5556,7 @@ type FinishUpgradeResponse struct {
 
 func (x *FinishUpgradeResponse) Reset() {
 	*x = FinishUpgradeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5457,7 +5568,7 @@ func (x *FinishUpgradeResponse) String() string {
 func (*FinishUpgradeResponse) ProtoMessage() {}
 
 func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5470,7 +5581,7 @@ func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *FinishUpgradeResponse) GetClusterVersion() *ClusterVersion {
@@ -5495,7 +5606,7 @@ type FullStore struct {
 
 func (x *FullStore) Reset() {
 	*x = FullStore{}
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5507,7 +5618,7 @@ func (x *FullStore) String() string {
 func (*FullStore) ProtoMessage() {}
 
 func (x *FullStore) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5520,7 +5631,7 @@ func (x *FullStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullStore.ProtoReflect.Descriptor instead.
 func (*FullStore) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *FullStore) GetStoreId() uint64 {
@@ -5577,7 +5688,7 @@ type RegisterFunctionRequest struct {
 
 func (x *RegisterFunctionRequest) Reset() {
 	*x = RegisterFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5589,7 +5700,7 @@ func (x *RegisterFunctionRequest) String() string {
 func (*RegisterFunctionRequest) ProtoMessage() {}
 
 func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5602,7 +5713,7 @@ func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RegisterFunctionRequest) GetName() string {
@@ -5642,7 +5753,7 @@ type RegisterFunctionResponse struct {
 
 func (x *RegisterFunctionResponse) Reset() {
 	*x = RegisterFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5654,7 +5765,7 @@ func (x *RegisterFunctionResponse) String() string {
 func (*RegisterFunctionResponse) ProtoMessage() {}
 
 func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5667,7 +5778,7 @@ func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RegisterFunctionResponse) GetFunction() *FunctionInfo {
@@ -5695,7 +5806,7 @@ type FunctionInfo struct {
 
 func (x *FunctionInfo) Reset() {
 	*x = FunctionInfo{}
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5707,7 +5818,7 @@ func (x *FunctionInfo) String() string {
 func (*FunctionInfo) ProtoMessage() {}
 
 func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5720,7 +5831,7 @@ func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionInfo.ProtoReflect.Descriptor instead.
 func (*FunctionInfo) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *FunctionInfo) GetName() string {
@@ -5801,7 +5912,7 @@ type ListFunctionsRequest struct {
 
 func (x *ListFunctionsRequest) Reset() {
 	*x = ListFunctionsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5813,7 +5924,7 @@ func (x *ListFunctionsRequest) String() string {
 func (*ListFunctionsRequest) ProtoMessage() {}
 
 func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5826,7 +5937,7 @@ func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsRequest.ProtoReflect.Descriptor instead.
 func (*ListFunctionsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
 }
 
 type ListFunctionsResponse struct {
@@ -5838,7 +5949,7 @@ type ListFunctionsResponse struct {
 
 func (x *ListFunctionsResponse) Reset() {
 	*x = ListFunctionsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5850,7 +5961,7 @@ func (x *ListFunctionsResponse) String() string {
 func (*ListFunctionsResponse) ProtoMessage() {}
 
 func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5863,7 +5974,7 @@ func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsResponse.ProtoReflect.Descriptor instead.
 func (*ListFunctionsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ListFunctionsResponse) GetFunctions() []*FunctionInfo {
@@ -5882,7 +5993,7 @@ type FetchModuleRequest struct {
 
 func (x *FetchModuleRequest) Reset() {
 	*x = FetchModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5894,7 +6005,7 @@ func (x *FetchModuleRequest) String() string {
 func (*FetchModuleRequest) ProtoMessage() {}
 
 func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5907,7 +6018,7 @@ func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleRequest.ProtoReflect.Descriptor instead.
 func (*FetchModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *FetchModuleRequest) GetHash() []byte {
@@ -5926,7 +6037,7 @@ type FetchModuleResponse struct {
 
 func (x *FetchModuleResponse) Reset() {
 	*x = FetchModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5938,7 +6049,7 @@ func (x *FetchModuleResponse) String() string {
 func (*FetchModuleResponse) ProtoMessage() {}
 
 func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5951,7 +6062,7 @@ func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleResponse.ProtoReflect.Descriptor instead.
 func (*FetchModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *FetchModuleResponse) GetModule() []byte {
@@ -5972,7 +6083,7 @@ type ActivateFunctionRequest struct {
 
 func (x *ActivateFunctionRequest) Reset() {
 	*x = ActivateFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5984,7 +6095,7 @@ func (x *ActivateFunctionRequest) String() string {
 func (*ActivateFunctionRequest) ProtoMessage() {}
 
 func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5997,7 +6108,7 @@ func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionRequest.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ActivateFunctionRequest) GetName() string {
@@ -6031,7 +6142,7 @@ type ActivateFunctionResponse struct {
 
 func (x *ActivateFunctionResponse) Reset() {
 	*x = ActivateFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6043,7 +6154,7 @@ func (x *ActivateFunctionResponse) String() string {
 func (*ActivateFunctionResponse) ProtoMessage() {}
 
 func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6056,7 +6167,7 @@ func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionResponse.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ActivateFunctionResponse) GetFunction() *FunctionInfo {
@@ -6083,7 +6194,7 @@ type RemoveFunctionRequest struct {
 
 func (x *RemoveFunctionRequest) Reset() {
 	*x = RemoveFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6095,7 +6206,7 @@ func (x *RemoveFunctionRequest) String() string {
 func (*RemoveFunctionRequest) ProtoMessage() {}
 
 func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6108,7 +6219,7 @@ func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RemoveFunctionRequest) GetName() string {
@@ -6134,7 +6245,7 @@ type RemoveFunctionResponse struct {
 
 func (x *RemoveFunctionResponse) Reset() {
 	*x = RemoveFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6146,7 +6257,7 @@ func (x *RemoveFunctionResponse) String() string {
 func (*RemoveFunctionResponse) ProtoMessage() {}
 
 func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6159,7 +6270,7 @@ func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RemoveFunctionResponse) GetRemoved() []*FunctionInfo {
@@ -6178,7 +6289,7 @@ type DescribeFunctionRequest struct {
 
 func (x *DescribeFunctionRequest) Reset() {
 	*x = DescribeFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6190,7 +6301,7 @@ func (x *DescribeFunctionRequest) String() string {
 func (*DescribeFunctionRequest) ProtoMessage() {}
 
 func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6203,7 +6314,7 @@ func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionRequest.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DescribeFunctionRequest) GetName() string {
@@ -6223,7 +6334,7 @@ type DescribeFunctionResponse struct {
 
 func (x *DescribeFunctionResponse) Reset() {
 	*x = DescribeFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6235,7 +6346,7 @@ func (x *DescribeFunctionResponse) String() string {
 func (*DescribeFunctionResponse) ProtoMessage() {}
 
 func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6248,7 +6359,7 @@ func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionResponse.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *DescribeFunctionResponse) GetVersions() []*FunctionInfo {
@@ -6278,7 +6389,7 @@ type FunctionOnNode struct {
 
 func (x *FunctionOnNode) Reset() {
 	*x = FunctionOnNode{}
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6290,7 +6401,7 @@ func (x *FunctionOnNode) String() string {
 func (*FunctionOnNode) ProtoMessage() {}
 
 func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6303,7 +6414,7 @@ func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionOnNode.ProtoReflect.Descriptor instead.
 func (*FunctionOnNode) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *FunctionOnNode) GetStoreId() uint64 {
@@ -6344,7 +6455,7 @@ type FunctionStatsRequest struct {
 
 func (x *FunctionStatsRequest) Reset() {
 	*x = FunctionStatsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[80]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6356,7 +6467,7 @@ func (x *FunctionStatsRequest) String() string {
 func (*FunctionStatsRequest) ProtoMessage() {}
 
 func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[80]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6369,7 +6480,7 @@ func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStatsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *FunctionStatsRequest) GetName() string {
@@ -6396,7 +6507,7 @@ type FunctionStatsResponse struct {
 
 func (x *FunctionStatsResponse) Reset() {
 	*x = FunctionStatsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[81]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6408,7 +6519,7 @@ func (x *FunctionStatsResponse) String() string {
 func (*FunctionStatsResponse) ProtoMessage() {}
 
 func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[81]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6421,7 +6532,7 @@ func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStatsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *FunctionStatsResponse) GetFunctions() []*FunctionStats {
@@ -6461,7 +6572,7 @@ type FunctionStats struct {
 
 func (x *FunctionStats) Reset() {
 	*x = FunctionStats{}
-	mi := &file_locus_v1_locus_proto_msgTypes[82]
+	mi := &file_locus_v1_locus_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6473,7 +6584,7 @@ func (x *FunctionStats) String() string {
 func (*FunctionStats) ProtoMessage() {}
 
 func (x *FunctionStats) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[82]
+	mi := &file_locus_v1_locus_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6486,7 +6597,7 @@ func (x *FunctionStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStats.ProtoReflect.Descriptor instead.
 func (*FunctionStats) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *FunctionStats) GetName() string {
@@ -6577,7 +6688,7 @@ var File_locus_v1_locus_proto protoreflect.FileDescriptor
 
 const file_locus_v1_locus_proto_rawDesc = "" +
 	"\n" +
-	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x14locus/v1/check.proto\x1a\x19locus/v1/contention.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x16locus/v1/recover.proto\x1a\x14locus/v1/sinks.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
+	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x17locus/v1/activity.proto\x1a\x16locus/v1/changes.proto\x1a\x14locus/v1/check.proto\x1a\x19locus/v1/contention.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x16locus/v1/recover.proto\x1a\x14locus/v1/sinks.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
 	"\fBatchRequest\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12-\n" +
 	"\brequests\x18\x02 \x03(\v2\x11.locus.v1.RequestR\brequests\"W\n" +
@@ -6943,27 +7054,39 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x12locks_paused_until\x18\x04 \x01(\x04R\x10locksPausedUntil\x12;\n" +
 	"\btogether\x18\x05 \x03(\v2\x1f.locus.v1.RenameKeyspaceRequestR\btogether\"4\n" +
 	"\x16RenameKeyspaceResponse\x12\x1a\n" +
-	"\btogether\x18\x01 \x01(\bR\btogether\"\x88\x01\n" +
+	"\btogether\x18\x01 \x01(\bR\btogether\"\xee\x01\n" +
 	"\vHoldRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12\x1f\n" +
 	"\vduration_ms\x18\x03 \x01(\x03R\n" +
 	"durationMs\x12\x14\n" +
 	"\x05owner\x18\x04 \x01(\tR\x05owner\x12\x14\n" +
-	"\x05clock\x18\x05 \x01(\x04R\x05clock\"i\n" +
+	"\x05clock\x18\x05 \x01(\x04R\x05clock\x12\x12\n" +
+	"\x04name\x18\x06 \x01(\tR\x04name\x12\x1b\n" +
+	"\x06backup\x18\a \x01(\bH\x00R\x06backup\x88\x01\x01\x12(\n" +
+	"\x06holder\x18\b \x01(\v2\x10.locus.v1.HolderR\x06holderB\t\n" +
+	"\a_backup\"4\n" +
+	"\x06Holder\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x14\n" +
+	"\x05admin\x18\x02 \x01(\bR\x05admin\"i\n" +
 	"\fHoldResponse\x12\x1a\n" +
 	"\bdeadline\x18\x01 \x01(\x04R\bdeadline\x12\x14\n" +
 	"\x05clock\x18\x02 \x01(\x04R\x05clock\x12'\n" +
-	"\x0frenewable_until\x18\x03 \x01(\x04R\x0erenewableUntil\" \n" +
+	"\x0frenewable_until\x18\x03 \x01(\x04R\x0erenewableUntil\"J\n" +
 	"\x0eReleaseRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\fR\x02id\"\x11\n" +
-	"\x0fReleaseResponse\"\x80\x01\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\x12(\n" +
+	"\x06holder\x18\x02 \x01(\v2\x10.locus.v1.HolderR\x06holder\"\x11\n" +
+	"\x0fReleaseResponse\"\xd4\x01\n" +
 	"\x04Hold\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12\x18\n" +
 	"\acreated\x18\x03 \x01(\x04R\acreated\x12\x1a\n" +
 	"\bdeadline\x18\x04 \x01(\x04R\bdeadline\x12\x14\n" +
-	"\x05owner\x18\x05 \x01(\tR\x05owner\"V\n" +
+	"\x05owner\x18\x05 \x01(\tR\x05owner\x12\x16\n" +
+	"\x06holder\x18\x06 \x01(\tR\x06holder\x12\x12\n" +
+	"\x04name\x18\a \x01(\tR\x04name\x12\x1b\n" +
+	"\x06backup\x18\b \x01(\bH\x00R\x06backup\x88\x01\x01B\t\n" +
+	"\a_backup\"V\n" +
 	"\x11SplitRangeRequest\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -7114,7 +7237,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05Codec\x12\a\n" +
 	"\x03RAW\x10\x00\x12\b\n" +
 	"\x04JSON\x10\x01\x12\t\n" +
-	"\x05PROTO\x10\x022\xe9\x18\n" +
+	"\x05PROTO\x10\x022\x84\x1a\n" +
 	"\x05Locus\x12<\n" +
 	"\x05Batch\x12\x16.locus.v1.BatchRequest\x1a\x17.locus.v1.BatchResponse(\x010\x01\x124\n" +
 	"\x03Run\x12\x14.locus.v1.RunRequest\x1a\x15.locus.v1.RunResponse0\x01\x12F\n" +
@@ -7129,7 +7252,9 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x0eRenameKeyspace\x12\x1f.locus.v1.RenameKeyspaceRequest\x1a .locus.v1.RenameKeyspaceResponse\x12P\n" +
 	"\rAlterKeyspace\x12\x1e.locus.v1.AlterKeyspaceRequest\x1a\x1f.locus.v1.AlterKeyspaceResponse\x125\n" +
 	"\x04Hold\x12\x15.locus.v1.HoldRequest\x1a\x16.locus.v1.HoldResponse\x12>\n" +
-	"\aRelease\x12\x18.locus.v1.ReleaseRequest\x1a\x19.locus.v1.ReleaseResponse\x12G\n" +
+	"\aRelease\x12\x18.locus.v1.ReleaseRequest\x1a\x19.locus.v1.ReleaseResponse\x12M\n" +
+	"\fListActivity\x12\x1d.locus.v1.ListActivityRequest\x1a\x1e.locus.v1.ListActivityResponse\x12J\n" +
+	"\vEndActivity\x12\x1c.locus.v1.EndActivityRequest\x1a\x1d.locus.v1.EndActivityResponse\x12G\n" +
 	"\n" +
 	"SplitRange\x12\x1b.locus.v1.SplitRangeRequest\x1a\x1c.locus.v1.SplitRangeResponse\x12G\n" +
 	"\n" +
@@ -7178,7 +7303,7 @@ func file_locus_v1_locus_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_locus_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
+var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 85)
 var file_locus_v1_locus_proto_goTypes = []any{
 	(ConsistencyLevel)(0),            // 0: locus.v1.ConsistencyLevel
 	(Codec)(0),                       // 1: locus.v1.Codec
@@ -7234,101 +7359,106 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*RenameKeyspaceRequest)(nil),    // 51: locus.v1.RenameKeyspaceRequest
 	(*RenameKeyspaceResponse)(nil),   // 52: locus.v1.RenameKeyspaceResponse
 	(*HoldRequest)(nil),              // 53: locus.v1.HoldRequest
-	(*HoldResponse)(nil),             // 54: locus.v1.HoldResponse
-	(*ReleaseRequest)(nil),           // 55: locus.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),          // 56: locus.v1.ReleaseResponse
-	(*Hold)(nil),                     // 57: locus.v1.Hold
-	(*SplitRangeRequest)(nil),        // 58: locus.v1.SplitRangeRequest
-	(*SplitRangeResponse)(nil),       // 59: locus.v1.SplitRangeResponse
-	(*TransferRangeRequest)(nil),     // 60: locus.v1.TransferRangeRequest
-	(*TransferRangeResponse)(nil),    // 61: locus.v1.TransferRangeResponse
-	(*ListNodesRequest)(nil),         // 62: locus.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 63: locus.v1.ListNodesResponse
-	(*StatusRequest)(nil),            // 64: locus.v1.StatusRequest
-	(*StatusResponse)(nil),           // 65: locus.v1.StatusResponse
-	(*Damage)(nil),                   // 66: locus.v1.Damage
-	(*FinishUpgradeRequest)(nil),     // 67: locus.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),    // 68: locus.v1.FinishUpgradeResponse
-	(*FullStore)(nil),                // 69: locus.v1.FullStore
-	(*RegisterFunctionRequest)(nil),  // 70: locus.v1.RegisterFunctionRequest
-	(*RegisterFunctionResponse)(nil), // 71: locus.v1.RegisterFunctionResponse
-	(*FunctionInfo)(nil),             // 72: locus.v1.FunctionInfo
-	(*ListFunctionsRequest)(nil),     // 73: locus.v1.ListFunctionsRequest
-	(*ListFunctionsResponse)(nil),    // 74: locus.v1.ListFunctionsResponse
-	(*FetchModuleRequest)(nil),       // 75: locus.v1.FetchModuleRequest
-	(*FetchModuleResponse)(nil),      // 76: locus.v1.FetchModuleResponse
-	(*ActivateFunctionRequest)(nil),  // 77: locus.v1.ActivateFunctionRequest
-	(*ActivateFunctionResponse)(nil), // 78: locus.v1.ActivateFunctionResponse
-	(*RemoveFunctionRequest)(nil),    // 79: locus.v1.RemoveFunctionRequest
-	(*RemoveFunctionResponse)(nil),   // 80: locus.v1.RemoveFunctionResponse
-	(*DescribeFunctionRequest)(nil),  // 81: locus.v1.DescribeFunctionRequest
-	(*DescribeFunctionResponse)(nil), // 82: locus.v1.DescribeFunctionResponse
-	(*FunctionOnNode)(nil),           // 83: locus.v1.FunctionOnNode
-	(*FunctionStatsRequest)(nil),     // 84: locus.v1.FunctionStatsRequest
-	(*FunctionStatsResponse)(nil),    // 85: locus.v1.FunctionStatsResponse
-	(*FunctionStats)(nil),            // 86: locus.v1.FunctionStats
-	nil,                              // 87: locus.v1.FunctionStats.ErrorsEntry
-	(*TaskRequest)(nil),              // 88: locus.v1.TaskRequest
-	(*DeliverRequest)(nil),           // 89: locus.v1.DeliverRequest
-	(*SettleRequest)(nil),            // 90: locus.v1.SettleRequest
-	(*ChangesRequest)(nil),           // 91: locus.v1.ChangesRequest
-	(*Unlock)(nil),                   // 92: locus.v1.Unlock
-	(*ReservationRequest)(nil),       // 93: locus.v1.ReservationRequest
-	(*Error)(nil),                    // 94: locus.v1.Error
-	(*TaskResponse)(nil),             // 95: locus.v1.TaskResponse
-	(*DeliverResponse)(nil),          // 96: locus.v1.DeliverResponse
-	(*SettleResponse)(nil),           // 97: locus.v1.SettleResponse
-	(*ChangesResponse)(nil),          // 98: locus.v1.ChangesResponse
-	(*UnlockResponse)(nil),           // 99: locus.v1.UnlockResponse
-	(*ReservationResponse)(nil),      // 100: locus.v1.ReservationResponse
-	(*Reserve)(nil),                  // 101: locus.v1.Reserve
-	(*Span)(nil),                     // 102: locus.v1.Span
-	(*Txn)(nil),                      // 103: locus.v1.Txn
-	(*Route)(nil),                    // 104: locus.v1.Route
-	(*NodeInfo)(nil),                 // 105: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 106: locus.v1.Keyspace
-	(*GroupRule)(nil),                // 107: locus.v1.GroupRule
-	(*LocalView)(nil),                // 108: locus.v1.LocalView
-	(*ClusterVersion)(nil),           // 109: locus.v1.ClusterVersion
-	(*FaultTolerance)(nil),           // 110: locus.v1.FaultTolerance
-	(*QueryRowsRequest)(nil),         // 111: locus.v1.QueryRowsRequest
-	(*AlterKeyspaceRequest)(nil),     // 112: locus.v1.AlterKeyspaceRequest
-	(*MergeRangeRequest)(nil),        // 113: locus.v1.MergeRangeRequest
-	(*DrainNodeRequest)(nil),         // 114: locus.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 115: locus.v1.DecommissionNodeRequest
-	(*NodeStatusRequest)(nil),        // 116: locus.v1.NodeStatusRequest
-	(*ExplainRangeRequest)(nil),      // 117: locus.v1.ExplainRangeRequest
-	(*HotKeysRequest)(nil),           // 118: locus.v1.HotKeysRequest
-	(*PlacementLogRequest)(nil),      // 119: locus.v1.PlacementLogRequest
-	(*CheckRangeRequest)(nil),        // 120: locus.v1.CheckRangeRequest
-	(*RepairRangeRequest)(nil),       // 121: locus.v1.RepairRangeRequest
-	(*FunctionLogRequest)(nil),       // 122: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 123: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 124: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 125: locus.v1.ChangeJobRequest
-	(*ClaimSinkRequest)(nil),         // 126: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 127: locus.v1.ReportSinkRequest
-	(*PlanRecoveryRequest)(nil),      // 128: locus.v1.PlanRecoveryRequest
-	(*ApplyRecoveryRequest)(nil),     // 129: locus.v1.ApplyRecoveryRequest
-	(*QueryRowsResponse)(nil),        // 130: locus.v1.QueryRowsResponse
-	(*AlterKeyspaceResponse)(nil),    // 131: locus.v1.AlterKeyspaceResponse
-	(*MergeRangeResponse)(nil),       // 132: locus.v1.MergeRangeResponse
-	(*DrainNodeResponse)(nil),        // 133: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 134: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 135: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 136: locus.v1.ExplainRangeResponse
-	(*HotKeysResponse)(nil),          // 137: locus.v1.HotKeysResponse
-	(*PlacementLogResponse)(nil),     // 138: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 139: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 140: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 141: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 142: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 143: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 144: locus.v1.ChangeJobResponse
-	(*ClaimSinkResponse)(nil),        // 145: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 146: locus.v1.ReportSinkResponse
-	(*PlanRecoveryResponse)(nil),     // 147: locus.v1.PlanRecoveryResponse
-	(*ApplyRecoveryResponse)(nil),    // 148: locus.v1.ApplyRecoveryResponse
+	(*Holder)(nil),                   // 54: locus.v1.Holder
+	(*HoldResponse)(nil),             // 55: locus.v1.HoldResponse
+	(*ReleaseRequest)(nil),           // 56: locus.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),          // 57: locus.v1.ReleaseResponse
+	(*Hold)(nil),                     // 58: locus.v1.Hold
+	(*SplitRangeRequest)(nil),        // 59: locus.v1.SplitRangeRequest
+	(*SplitRangeResponse)(nil),       // 60: locus.v1.SplitRangeResponse
+	(*TransferRangeRequest)(nil),     // 61: locus.v1.TransferRangeRequest
+	(*TransferRangeResponse)(nil),    // 62: locus.v1.TransferRangeResponse
+	(*ListNodesRequest)(nil),         // 63: locus.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 64: locus.v1.ListNodesResponse
+	(*StatusRequest)(nil),            // 65: locus.v1.StatusRequest
+	(*StatusResponse)(nil),           // 66: locus.v1.StatusResponse
+	(*Damage)(nil),                   // 67: locus.v1.Damage
+	(*FinishUpgradeRequest)(nil),     // 68: locus.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),    // 69: locus.v1.FinishUpgradeResponse
+	(*FullStore)(nil),                // 70: locus.v1.FullStore
+	(*RegisterFunctionRequest)(nil),  // 71: locus.v1.RegisterFunctionRequest
+	(*RegisterFunctionResponse)(nil), // 72: locus.v1.RegisterFunctionResponse
+	(*FunctionInfo)(nil),             // 73: locus.v1.FunctionInfo
+	(*ListFunctionsRequest)(nil),     // 74: locus.v1.ListFunctionsRequest
+	(*ListFunctionsResponse)(nil),    // 75: locus.v1.ListFunctionsResponse
+	(*FetchModuleRequest)(nil),       // 76: locus.v1.FetchModuleRequest
+	(*FetchModuleResponse)(nil),      // 77: locus.v1.FetchModuleResponse
+	(*ActivateFunctionRequest)(nil),  // 78: locus.v1.ActivateFunctionRequest
+	(*ActivateFunctionResponse)(nil), // 79: locus.v1.ActivateFunctionResponse
+	(*RemoveFunctionRequest)(nil),    // 80: locus.v1.RemoveFunctionRequest
+	(*RemoveFunctionResponse)(nil),   // 81: locus.v1.RemoveFunctionResponse
+	(*DescribeFunctionRequest)(nil),  // 82: locus.v1.DescribeFunctionRequest
+	(*DescribeFunctionResponse)(nil), // 83: locus.v1.DescribeFunctionResponse
+	(*FunctionOnNode)(nil),           // 84: locus.v1.FunctionOnNode
+	(*FunctionStatsRequest)(nil),     // 85: locus.v1.FunctionStatsRequest
+	(*FunctionStatsResponse)(nil),    // 86: locus.v1.FunctionStatsResponse
+	(*FunctionStats)(nil),            // 87: locus.v1.FunctionStats
+	nil,                              // 88: locus.v1.FunctionStats.ErrorsEntry
+	(*TaskRequest)(nil),              // 89: locus.v1.TaskRequest
+	(*DeliverRequest)(nil),           // 90: locus.v1.DeliverRequest
+	(*SettleRequest)(nil),            // 91: locus.v1.SettleRequest
+	(*ChangesRequest)(nil),           // 92: locus.v1.ChangesRequest
+	(*Unlock)(nil),                   // 93: locus.v1.Unlock
+	(*ReservationRequest)(nil),       // 94: locus.v1.ReservationRequest
+	(*Error)(nil),                    // 95: locus.v1.Error
+	(*TaskResponse)(nil),             // 96: locus.v1.TaskResponse
+	(*DeliverResponse)(nil),          // 97: locus.v1.DeliverResponse
+	(*SettleResponse)(nil),           // 98: locus.v1.SettleResponse
+	(*ChangesResponse)(nil),          // 99: locus.v1.ChangesResponse
+	(*UnlockResponse)(nil),           // 100: locus.v1.UnlockResponse
+	(*ReservationResponse)(nil),      // 101: locus.v1.ReservationResponse
+	(*Reserve)(nil),                  // 102: locus.v1.Reserve
+	(*Span)(nil),                     // 103: locus.v1.Span
+	(*Txn)(nil),                      // 104: locus.v1.Txn
+	(*Route)(nil),                    // 105: locus.v1.Route
+	(*NodeInfo)(nil),                 // 106: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 107: locus.v1.Keyspace
+	(*GroupRule)(nil),                // 108: locus.v1.GroupRule
+	(*LocalView)(nil),                // 109: locus.v1.LocalView
+	(*ClusterVersion)(nil),           // 110: locus.v1.ClusterVersion
+	(*FaultTolerance)(nil),           // 111: locus.v1.FaultTolerance
+	(*QueryRowsRequest)(nil),         // 112: locus.v1.QueryRowsRequest
+	(*AlterKeyspaceRequest)(nil),     // 113: locus.v1.AlterKeyspaceRequest
+	(*ListActivityRequest)(nil),      // 114: locus.v1.ListActivityRequest
+	(*EndActivityRequest)(nil),       // 115: locus.v1.EndActivityRequest
+	(*MergeRangeRequest)(nil),        // 116: locus.v1.MergeRangeRequest
+	(*DrainNodeRequest)(nil),         // 117: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 118: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 119: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 120: locus.v1.ExplainRangeRequest
+	(*HotKeysRequest)(nil),           // 121: locus.v1.HotKeysRequest
+	(*PlacementLogRequest)(nil),      // 122: locus.v1.PlacementLogRequest
+	(*CheckRangeRequest)(nil),        // 123: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 124: locus.v1.RepairRangeRequest
+	(*FunctionLogRequest)(nil),       // 125: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 126: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 127: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 128: locus.v1.ChangeJobRequest
+	(*ClaimSinkRequest)(nil),         // 129: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 130: locus.v1.ReportSinkRequest
+	(*PlanRecoveryRequest)(nil),      // 131: locus.v1.PlanRecoveryRequest
+	(*ApplyRecoveryRequest)(nil),     // 132: locus.v1.ApplyRecoveryRequest
+	(*QueryRowsResponse)(nil),        // 133: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 134: locus.v1.AlterKeyspaceResponse
+	(*ListActivityResponse)(nil),     // 135: locus.v1.ListActivityResponse
+	(*EndActivityResponse)(nil),      // 136: locus.v1.EndActivityResponse
+	(*MergeRangeResponse)(nil),       // 137: locus.v1.MergeRangeResponse
+	(*DrainNodeResponse)(nil),        // 138: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 139: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 140: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 141: locus.v1.ExplainRangeResponse
+	(*HotKeysResponse)(nil),          // 142: locus.v1.HotKeysResponse
+	(*PlacementLogResponse)(nil),     // 143: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 144: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 145: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 146: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 147: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 148: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 149: locus.v1.ChangeJobResponse
+	(*ClaimSinkResponse)(nil),        // 150: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 151: locus.v1.ReportSinkResponse
+	(*PlanRecoveryResponse)(nil),     // 152: locus.v1.PlanRecoveryResponse
+	(*ApplyRecoveryResponse)(nil),    // 153: locus.v1.ApplyRecoveryResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	8,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -7342,186 +7472,192 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	20,  // 8: locus.v1.Request.call:type_name -> locus.v1.CallRequest
 	22,  // 9: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
 	9,   // 10: locus.v1.Request.release_sessions:type_name -> locus.v1.ReleaseSessionsRequest
-	88,  // 11: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
-	89,  // 12: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
-	90,  // 13: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
-	91,  // 14: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
+	89,  // 11: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
+	90,  // 12: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
+	91,  // 13: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
+	92,  // 14: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
 	27,  // 15: locus.v1.Request.transact:type_name -> locus.v1.TransactRequest
 	31,  // 16: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
 	33,  // 17: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
-	92,  // 18: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
-	93,  // 19: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
+	93,  // 18: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
+	94,  // 19: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
 	27,  // 20: locus.v1.Request.transact_adds:type_name -> locus.v1.TransactRequest
 	20,  // 21: locus.v1.Request.procedure:type_name -> locus.v1.CallRequest
 	10,  // 22: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
-	94,  // 23: locus.v1.Response.error:type_name -> locus.v1.Error
+	95,  // 23: locus.v1.Response.error:type_name -> locus.v1.Error
 	13,  // 24: locus.v1.Response.get:type_name -> locus.v1.GetResponse
 	15,  // 25: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
 	19,  // 26: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
 	21,  // 27: locus.v1.Response.call:type_name -> locus.v1.CallResponse
 	23,  // 28: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
-	95,  // 29: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
-	96,  // 30: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
-	97,  // 31: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
-	98,  // 32: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
+	96,  // 29: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
+	97,  // 30: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
+	98,  // 31: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
+	99,  // 32: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
 	32,  // 33: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
 	34,  // 34: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
-	99,  // 35: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
-	100, // 36: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
-	101, // 37: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
-	102, // 38: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
+	100, // 35: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
+	101, // 36: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
+	102, // 37: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
+	103, // 38: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
 	2,   // 39: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
 	16,  // 40: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
 	17,  // 41: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
-	102, // 42: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
+	103, // 42: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
 	16,  // 43: locus.v1.WriteRequest.extra:type_name -> locus.v1.Mutation
 	1,   // 44: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
 	16,  // 45: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
-	102, // 46: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
+	103, // 46: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
 	26,  // 47: locus.v1.StoreClockResponse.coverage:type_name -> locus.v1.Coverage
-	102, // 48: locus.v1.Coverage.spans:type_name -> locus.v1.Span
+	103, // 48: locus.v1.Coverage.spans:type_name -> locus.v1.Span
 	16,  // 49: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
 	17,  // 50: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
 	30,  // 51: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
 	20,  // 52: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
-	103, // 53: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
+	104, // 53: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
 	28,  // 54: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
 	29,  // 55: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
 	21,  // 56: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
-	94,  // 57: locus.v1.Outcome.error:type_name -> locus.v1.Error
+	95,  // 57: locus.v1.Outcome.error:type_name -> locus.v1.Error
 	17,  // 58: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
 	30,  // 59: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
-	103, // 60: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
+	104, // 60: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
 	3,   // 61: locus.v1.LockRequest.on_full_disk:type_name -> locus.v1.LockRequest.OnFullDisk
 	13,  // 62: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
 	13,  // 63: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
-	94,  // 64: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
+	95,  // 64: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
 	1,   // 65: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
-	102, // 66: locus.v1.RunRequest.span:type_name -> locus.v1.Span
+	103, // 66: locus.v1.RunRequest.span:type_name -> locus.v1.Span
 	40,  // 67: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
-	94,  // 68: locus.v1.RunResponse.error:type_name -> locus.v1.Error
-	102, // 69: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
-	102, // 70: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
+	95,  // 68: locus.v1.RunResponse.error:type_name -> locus.v1.Error
+	103, // 69: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
+	103, // 70: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
 	37,  // 71: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
 	39,  // 72: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
 	38,  // 73: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
-	102, // 74: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
-	102, // 75: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
-	104, // 76: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
-	105, // 77: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
-	106, // 78: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	107, // 79: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
-	106, // 80: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	106, // 81: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
-	108, // 82: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
+	103, // 74: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
+	103, // 75: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
+	105, // 76: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
+	106, // 77: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
+	107, // 78: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	108, // 79: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
+	107, // 80: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	107, // 81: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
+	109, // 82: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
 	51,  // 83: locus.v1.RenameKeyspaceRequest.together:type_name -> locus.v1.RenameKeyspaceRequest
-	105, // 84: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
-	108, // 85: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
-	69,  // 86: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	108, // 87: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
-	69,  // 88: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	109, // 89: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	66,  // 90: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
-	110, // 91: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
-	109, // 92: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	72,  // 93: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
-	72,  // 94: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	72,  // 95: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	72,  // 96: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	72,  // 97: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	72,  // 98: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	83,  // 99: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	86,  // 100: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	87,  // 101: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	4,   // 102: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	35,  // 103: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	111, // 104: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
-	41,  // 105: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	24,  // 106: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
-	43,  // 107: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	45,  // 108: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	47,  // 109: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	49,  // 110: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	51,  // 111: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	112, // 112: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
-	53,  // 113: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	55,  // 114: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	58,  // 115: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	113, // 116: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
-	60,  // 117: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	62,  // 118: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	64,  // 119: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	114, // 120: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	115, // 121: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	116, // 122: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	117, // 123: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	118, // 124: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
-	119, // 125: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	120, // 126: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	121, // 127: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	67,  // 128: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	70,  // 129: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	73,  // 130: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	77,  // 131: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	79,  // 132: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	81,  // 133: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	84,  // 134: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	122, // 135: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	75,  // 136: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	123, // 137: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	124, // 138: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	125, // 139: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	126, // 140: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	127, // 141: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	128, // 142: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
-	129, // 143: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
-	5,   // 144: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	36,  // 145: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	130, // 146: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	42,  // 147: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	25,  // 148: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
-	44,  // 149: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	46,  // 150: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	48,  // 151: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	50,  // 152: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	52,  // 153: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	131, // 154: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	54,  // 155: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	56,  // 156: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	59,  // 157: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	132, // 158: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
-	61,  // 159: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	63,  // 160: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	65,  // 161: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	133, // 162: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	134, // 163: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	135, // 164: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	136, // 165: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	137, // 166: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
-	138, // 167: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	139, // 168: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	140, // 169: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	68,  // 170: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	71,  // 171: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	74,  // 172: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	78,  // 173: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	80,  // 174: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	82,  // 175: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	85,  // 176: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	141, // 177: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	76,  // 178: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	142, // 179: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	143, // 180: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	144, // 181: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	145, // 182: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	146, // 183: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	147, // 184: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
-	148, // 185: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
-	144, // [144:186] is the sub-list for method output_type
-	102, // [102:144] is the sub-list for method input_type
-	102, // [102:102] is the sub-list for extension type_name
-	102, // [102:102] is the sub-list for extension extendee
-	0,   // [0:102] is the sub-list for field type_name
+	54,  // 84: locus.v1.HoldRequest.holder:type_name -> locus.v1.Holder
+	54,  // 85: locus.v1.ReleaseRequest.holder:type_name -> locus.v1.Holder
+	106, // 86: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
+	109, // 87: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
+	70,  // 88: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
+	109, // 89: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	70,  // 90: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
+	110, // 91: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	67,  // 92: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
+	111, // 93: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
+	110, // 94: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	73,  // 95: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	73,  // 96: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	73,  // 97: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	73,  // 98: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	73,  // 99: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	73,  // 100: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	84,  // 101: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	87,  // 102: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	88,  // 103: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	4,   // 104: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	35,  // 105: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	112, // 106: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	41,  // 107: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	24,  // 108: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
+	43,  // 109: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	45,  // 110: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	47,  // 111: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	49,  // 112: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	51,  // 113: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	113, // 114: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	53,  // 115: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	56,  // 116: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	114, // 117: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
+	115, // 118: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
+	59,  // 119: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	116, // 120: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
+	61,  // 121: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	63,  // 122: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	65,  // 123: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	117, // 124: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	118, // 125: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	119, // 126: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	120, // 127: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	121, // 128: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
+	122, // 129: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	123, // 130: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	124, // 131: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	68,  // 132: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	71,  // 133: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	74,  // 134: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	78,  // 135: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	80,  // 136: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	82,  // 137: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	85,  // 138: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	125, // 139: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	76,  // 140: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	126, // 141: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	127, // 142: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	128, // 143: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	129, // 144: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	130, // 145: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	131, // 146: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
+	132, // 147: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
+	5,   // 148: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	36,  // 149: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	133, // 150: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	42,  // 151: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	25,  // 152: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
+	44,  // 153: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	46,  // 154: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	48,  // 155: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	50,  // 156: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	52,  // 157: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	134, // 158: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	55,  // 159: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	57,  // 160: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	135, // 161: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
+	136, // 162: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
+	60,  // 163: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	137, // 164: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
+	62,  // 165: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	64,  // 166: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	66,  // 167: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	138, // 168: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	139, // 169: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	140, // 170: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	141, // 171: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	142, // 172: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
+	143, // 173: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	144, // 174: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	145, // 175: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	69,  // 176: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	72,  // 177: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	75,  // 178: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	79,  // 179: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	81,  // 180: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	83,  // 181: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	86,  // 182: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	146, // 183: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	77,  // 184: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	147, // 185: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	148, // 186: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	149, // 187: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	150, // 188: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	151, // 189: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	152, // 190: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
+	153, // 191: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
+	148, // [148:192] is the sub-list for method output_type
+	104, // [104:148] is the sub-list for method input_type
+	104, // [104:104] is the sub-list for extension type_name
+	104, // [104:104] is the sub-list for extension extendee
+	0,   // [0:104] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }
@@ -7529,6 +7665,7 @@ func file_locus_v1_locus_proto_init() {
 	if File_locus_v1_locus_proto != nil {
 		return
 	}
+	file_locus_v1_activity_proto_init()
 	file_locus_v1_changes_proto_init()
 	file_locus_v1_check_proto_init()
 	file_locus_v1_contention_proto_init()
@@ -7577,13 +7714,15 @@ func file_locus_v1_locus_proto_init() {
 	}
 	file_locus_v1_locus_proto_msgTypes[15].OneofWrappers = []any{}
 	file_locus_v1_locus_proto_msgTypes[45].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[49].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[54].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_locus_proto_rawDesc), len(file_locus_v1_locus_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   84,
+			NumMessages:   85,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

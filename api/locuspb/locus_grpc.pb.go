@@ -32,6 +32,8 @@ const (
 	Locus_AlterKeyspace_FullMethodName    = "/locus.v1.Locus/AlterKeyspace"
 	Locus_Hold_FullMethodName             = "/locus.v1.Locus/Hold"
 	Locus_Release_FullMethodName          = "/locus.v1.Locus/Release"
+	Locus_ListActivity_FullMethodName     = "/locus.v1.Locus/ListActivity"
+	Locus_EndActivity_FullMethodName      = "/locus.v1.Locus/EndActivity"
 	Locus_SplitRange_FullMethodName       = "/locus.v1.Locus/SplitRange"
 	Locus_MergeRange_FullMethodName       = "/locus.v1.Locus/MergeRange"
 	Locus_TransferRange_FullMethodName    = "/locus.v1.Locus/TransferRange"
@@ -87,6 +89,9 @@ type LocusClient interface {
 	// Hold keeps a timestamp readable beyond the retention window. Release ends a hold before its deadline.
 	Hold(ctx context.Context, in *HoldRequest, opts ...grpc.CallOption) (*HoldResponse, error)
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error)
+	// ListActivity lists the connections, queries, calls, watches and holds of all nodes. EndActivity ends some of them.
+	ListActivity(ctx context.Context, in *ListActivityRequest, opts ...grpc.CallOption) (*ListActivityResponse, error)
+	EndActivity(ctx context.Context, in *EndActivityRequest, opts ...grpc.CallOption) (*EndActivityResponse, error)
 	SplitRange(ctx context.Context, in *SplitRangeRequest, opts ...grpc.CallOption) (*SplitRangeResponse, error)
 	MergeRange(ctx context.Context, in *MergeRangeRequest, opts ...grpc.CallOption) (*MergeRangeResponse, error)
 	TransferRange(ctx context.Context, in *TransferRangeRequest, opts ...grpc.CallOption) (*TransferRangeResponse, error)
@@ -281,6 +286,26 @@ func (c *locusClient) Release(ctx context.Context, in *ReleaseRequest, opts ...g
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReleaseResponse)
 	err := c.cc.Invoke(ctx, Locus_Release_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *locusClient) ListActivity(ctx context.Context, in *ListActivityRequest, opts ...grpc.CallOption) (*ListActivityResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListActivityResponse)
+	err := c.cc.Invoke(ctx, Locus_ListActivity_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *locusClient) EndActivity(ctx context.Context, in *EndActivityRequest, opts ...grpc.CallOption) (*EndActivityResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EndActivityResponse)
+	err := c.cc.Invoke(ctx, Locus_EndActivity_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -601,6 +626,9 @@ type LocusServer interface {
 	// Hold keeps a timestamp readable beyond the retention window. Release ends a hold before its deadline.
 	Hold(context.Context, *HoldRequest) (*HoldResponse, error)
 	Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error)
+	// ListActivity lists the connections, queries, calls, watches and holds of all nodes. EndActivity ends some of them.
+	ListActivity(context.Context, *ListActivityRequest) (*ListActivityResponse, error)
+	EndActivity(context.Context, *EndActivityRequest) (*EndActivityResponse, error)
 	SplitRange(context.Context, *SplitRangeRequest) (*SplitRangeResponse, error)
 	MergeRange(context.Context, *MergeRangeRequest) (*MergeRangeResponse, error)
 	TransferRange(context.Context, *TransferRangeRequest) (*TransferRangeResponse, error)
@@ -688,6 +716,12 @@ func (UnimplementedLocusServer) Hold(context.Context, *HoldRequest) (*HoldRespon
 }
 func (UnimplementedLocusServer) Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Release not implemented")
+}
+func (UnimplementedLocusServer) ListActivity(context.Context, *ListActivityRequest) (*ListActivityResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListActivity not implemented")
+}
+func (UnimplementedLocusServer) EndActivity(context.Context, *EndActivityRequest) (*EndActivityResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EndActivity not implemented")
 }
 func (UnimplementedLocusServer) SplitRange(context.Context, *SplitRangeRequest) (*SplitRangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SplitRange not implemented")
@@ -1002,6 +1036,42 @@ func _Locus_Release_Handler(srv interface{}, ctx context.Context, dec func(inter
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(LocusServer).Release(ctx, req.(*ReleaseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Locus_ListActivity_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListActivityRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).ListActivity(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_ListActivity_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).ListActivity(ctx, req.(*ListActivityRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Locus_EndActivity_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EndActivityRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).EndActivity(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_EndActivity_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).EndActivity(ctx, req.(*EndActivityRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1574,6 +1644,14 @@ var Locus_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Release",
 			Handler:    _Locus_Release_Handler,
+		},
+		{
+			MethodName: "ListActivity",
+			Handler:    _Locus_ListActivity_Handler,
+		},
+		{
+			MethodName: "EndActivity",
+			Handler:    _Locus_EndActivity_Handler,
 		},
 		{
 			MethodName: "SplitRange",
