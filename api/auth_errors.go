@@ -10,11 +10,14 @@ import (
 // DeniedError says that a user lacks a permission. Nothing was done. errors.Is(err, ErrPermission) holds.
 type DeniedError struct {
 	User   string
-	Needs  Grant  // the grant that would allow the request
+	Needs  Grant  // the grant that would allow the request; the zero value if none would
 	Reason string // why the request needs it, if that is not obvious
 }
 
 func (e *DeniedError) Error() string {
+	if e.Needs.Permission == "" {
+		return "locus: permission denied: " + e.Reason
+	}
 	reason := ""
 	if e.Reason != "" {
 		reason = " (" + e.Reason + ")"

@@ -332,11 +332,17 @@ type FunctionNotFoundError struct {
 	Node    string
 	// Inactive says that the function has versions, but none of them is active, and the call named none.
 	Inactive bool
+	// Removed says that the version has existed, and was removed or pruned.
+	Removed bool
 }
 
 func (e *FunctionNotFoundError) Error() string {
 	if e.Inactive {
 		return fmt.Sprintf("locus: function %q has no active version: activate one, or name a version in the call", e.Name)
+	}
+	if e.Removed {
+		return fmt.Sprintf("locus: function %q version %d not found: it was removed, or pruned because it was old and unused; "+
+			"register its module again", e.Name, e.Version)
 	}
 	v := ""
 	if e.Version != 0 {

@@ -21,6 +21,9 @@ const (
 	PermissionWrite   Permission = "write"
 	PermissionExecute Permission = "execute"
 	PermissionAdmin   Permission = "admin"
+	// PermissionMonitor shows statistics and activity, but no data. With a Grant.Function it shows that function's
+	// statistics, and the logs of its calls on records that the user may read. Its Grant.Keyspace is AllKeyspaces.
+	PermissionMonitor Permission = "monitor"
 )
 
 // AllKeyspaces is the Grant.Keyspace that stands for every keyspace, present and future.
@@ -29,16 +32,26 @@ const AllKeyspaces = "*"
 // Grant is a permission on the keys of a keyspace that begin with a prefix.
 type Grant struct {
 	Permission Permission
-	Keyspace   string // a name, or AllKeyspaces
+	Keyspace   string // a name, a pattern such as "shop-*", or AllKeyspaces
 	Prefix     []byte // empty: all keys
+	Function   string // for PermissionExecute and PermissionMonitor: a name or a pattern
 	// The other fields are only for PermissionExecute.
-	Function string
 	Exact    bool   // a run must cover all keys with the prefix, not a part of them
 	Argument []byte // the only argument that is allowed; nil: any
 }
 
 // ClusterAdmin is the grant that allows everything.
 func ClusterAdmin() Grant { return Grant{Permission: PermissionAdmin, Keyspace: AllKeyspaces} }
+
+// MonitorGrant is the grant to monitor the functions with a name or pattern, or the cluster if that is empty.
+func MonitorGrant(function string) Grant {
+	return Grant{Permission: PermissionMonitor, Keyspace: AllKeyspaces, Function: function}
+}
+
+// clusterWide reports whether the grant is written without a keyspace.
+func (g Grant) clusterWide() bool {
+	return g.Equal(ClusterAdmin()) || g.Equal(MonitorGrant(g.Function))
+}
 
 // Equal reports whether two grants are the same.
 func (g Grant) Equal(o Grant) bool {
@@ -48,8 +61,11 @@ func (g Grant) Equal(o Grant) bool {
 
 // String describes the grant in words, such as `read on prefix "eu/" of keyspace "orders"`.
 func (g Grant) String() string {
-	if g.Equal(ClusterAdmin()) {
-		return "admin on the cluster"
+	switch {
+	case g.clusterWide() && g.Function == "":
+		return string(g.Permission) + " on the cluster"
+	case g.clusterWide():
+		return fmt.Sprintf("%s of function %q", g.Permission, g.Function)
 	}
 	what, where := string(g.Permission), fmt.Sprintf("keyspace %q", g.Keyspace)
 	if g.Function != "" {
@@ -76,7 +92,7 @@ func (g Grant) Command(user string) string {
 	if g.Function != "" {
 		words = append(words, g.Function)
 	}
-	if !g.Equal(ClusterAdmin()) {
+	if !g.clusterWide() {
 		words = append(words, "-k", g.Keyspace)
 	}
 	switch {

@@ -146,7 +146,7 @@ func dataError(err error) *locuspb.Error {
 		}
 	case *FunctionNotFoundError:
 		return &locuspb.Error{
-			Code: uint32(CodeFunctionNotFound), What: e.Name, Version: e.Version, Node: e.Node, Exists: e.Inactive,
+			Code: uint32(CodeFunctionNotFound), What: e.Name, Version: e.Version, Node: e.Node, Exists: e.Inactive, Removed: e.Removed,
 		}
 	}
 	return nil
@@ -318,7 +318,7 @@ func fromProto(m *locuspb.Error, causes int) error {
 	case CodeFunction:
 		return &FunctionError{Function: m.What, Code: m.FunctionCode, Message: m.Message, Log: Text(string(m.Value))}
 	case CodeFunctionNotFound:
-		return &FunctionNotFoundError{Name: m.What, Version: m.Version, Node: m.Node, Inactive: m.Exists}
+		return &FunctionNotFoundError{Name: m.What, Version: m.Version, Node: m.Node, Inactive: m.Exists, Removed: m.Removed}
 	case CodeRangeNotFound:
 		return &RangeNotFoundError{Range: ids.RangeID(m.RangeId), Routes: RoutesFromProto(m.Routes)}
 	case CodeEpochMismatch:

@@ -213,17 +213,21 @@ func (x *LogPosition) GetNumber() uint64 {
 
 // LoggedCall has what one function call, or one part of a range function's run, has logged.
 type LoggedCall struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	StoreId       uint64                 `protobuf:"varint,1,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
-	UnixMillis    int64                  `protobuf:"varint,2,opt,name=unix_millis,json=unixMillis,proto3" json:"unix_millis,omitempty"` // when the call ended, by the node's clock
-	Version       uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`                         // 0: native
-	RangeId       uint64                 `protobuf:"varint,4,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`          // 0: the call ran on no range
-	Keyspace      string                 `protobuf:"bytes,5,opt,name=keyspace,proto3" json:"keyspace,omitempty"`                        // empty: the call touched no key
-	Key           []byte                 `protobuf:"bytes,6,opt,name=key,proto3" json:"key,omitempty"`
-	CallId        []byte                 `protobuf:"bytes,7,opt,name=call_id,json=callId,proto3" json:"call_id,omitempty"` // 24 bytes; empty: the call touched no key
-	Lines         []string               `protobuf:"bytes,8,rep,name=lines,proto3" json:"lines,omitempty"`
-	Error         string                 `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`       // the error that the call failed with; empty: it succeeded
-	Missing       uint64                 `protobuf:"varint,10,opt,name=missing,proto3" json:"missing,omitempty"` // number of calls between the previous one and this one whose logs were deleted already
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	StoreId    uint64                 `protobuf:"varint,1,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
+	UnixMillis int64                  `protobuf:"varint,2,opt,name=unix_millis,json=unixMillis,proto3" json:"unix_millis,omitempty"` // when the call ended, by the node's clock
+	Version    uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`                         // 0: native
+	RangeId    uint64                 `protobuf:"varint,4,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`          // 0: the call ran on no range
+	Keyspace   string                 `protobuf:"bytes,5,opt,name=keyspace,proto3" json:"keyspace,omitempty"`                        // empty: the call touched no key
+	Key        []byte                 `protobuf:"bytes,6,opt,name=key,proto3" json:"key,omitempty"`
+	CallId     []byte                 `protobuf:"bytes,7,opt,name=call_id,json=callId,proto3" json:"call_id,omitempty"` // 24 bytes; empty: the call touched no key
+	Lines      []string               `protobuf:"bytes,8,rep,name=lines,proto3" json:"lines,omitempty"`
+	Error      string                 `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`       // the error that the call failed with; empty: it succeeded
+	Missing    uint64                 `protobuf:"varint,10,opt,name=missing,proto3" json:"missing,omitempty"` // number of calls between the previous one and this one whose logs were deleted already
+	// These say what the lines can reveal, and so who may see them. If none is set, only administrators may.
+	Span          *Span    `protobuf:"bytes,11,opt,name=span,proto3" json:"span,omitempty"`           // the global keys that the call could read
+	Keyspaces     []string `protobuf:"bytes,12,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"` // for a procedure: the names and patterns of those that it could read
+	Caller        string   `protobuf:"bytes,13,opt,name=caller,proto3" json:"caller,omitempty"`       // for a function that accesses no data: the user who called it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -328,11 +332,32 @@ func (x *LoggedCall) GetMissing() uint64 {
 	return 0
 }
 
+func (x *LoggedCall) GetSpan() *Span {
+	if x != nil {
+		return x.Span
+	}
+	return nil
+}
+
+func (x *LoggedCall) GetKeyspaces() []string {
+	if x != nil {
+		return x.Keyspaces
+	}
+	return nil
+}
+
+func (x *LoggedCall) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
+}
+
 var File_locus_v1_function_log_proto protoreflect.FileDescriptor
 
 const file_locus_v1_function_log_proto_rawDesc = "" +
 	"\n" +
-	"\x1blocus/v1/function_log.proto\x12\blocus.v1\"r\n" +
+	"\x1blocus/v1/function_log.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"r\n" +
 	"\x12FunctionLogRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
 	"\x05after\x18\x02 \x03(\v2\x15.locus.v1.LogPositionR\x05after\x12\x1b\n" +
@@ -345,7 +370,7 @@ const file_locus_v1_function_log_proto_rawDesc = "" +
 	"\vLogPosition\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x04R\x03run\x12\x16\n" +
-	"\x06number\x18\x03 \x01(\x04R\x06number\"\x8a\x02\n" +
+	"\x06number\x18\x03 \x01(\x04R\x06number\"\xe4\x02\n" +
 	"\n" +
 	"LoggedCall\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x1f\n" +
@@ -359,7 +384,10 @@ const file_locus_v1_function_log_proto_rawDesc = "" +
 	"\x05lines\x18\b \x03(\tR\x05lines\x12\x14\n" +
 	"\x05error\x18\t \x01(\tR\x05error\x12\x18\n" +
 	"\amissing\x18\n" +
-	" \x01(\x04R\amissingB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
+	" \x01(\x04R\amissing\x12\"\n" +
+	"\x04span\x18\v \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x1c\n" +
+	"\tkeyspaces\x18\f \x03(\tR\tkeyspaces\x12\x16\n" +
+	"\x06caller\x18\r \x01(\tR\x06callerB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
 
 var (
 	file_locus_v1_function_log_proto_rawDescOnce sync.Once
@@ -379,16 +407,18 @@ var file_locus_v1_function_log_proto_goTypes = []any{
 	(*FunctionLogResponse)(nil), // 1: locus.v1.FunctionLogResponse
 	(*LogPosition)(nil),         // 2: locus.v1.LogPosition
 	(*LoggedCall)(nil),          // 3: locus.v1.LoggedCall
+	(*Span)(nil),                // 4: locus.v1.Span
 }
 var file_locus_v1_function_log_proto_depIdxs = []int32{
 	2, // 0: locus.v1.FunctionLogRequest.after:type_name -> locus.v1.LogPosition
 	3, // 1: locus.v1.FunctionLogResponse.calls:type_name -> locus.v1.LoggedCall
 	2, // 2: locus.v1.FunctionLogResponse.next:type_name -> locus.v1.LogPosition
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	4, // 3: locus.v1.LoggedCall.span:type_name -> locus.v1.Span
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_function_log_proto_init() }
@@ -396,6 +426,7 @@ func file_locus_v1_function_log_proto_init() {
 	if File_locus_v1_function_log_proto != nil {
 		return
 	}
+	file_locus_v1_types_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

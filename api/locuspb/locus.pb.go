@@ -5679,9 +5679,10 @@ func (x *FullStore) GetSystemStays() bool {
 type RegisterFunctionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Module        []byte                 `protobuf:"bytes,2,opt,name=module,proto3" json:"module,omitempty"`      // WebAssembly
-	Inactive      bool                   `protobuf:"varint,3,opt,name=inactive,proto3" json:"inactive,omitempty"` // do not activate the new version
-	Checked       *FunctionInfo          `protobuf:"bytes,4,opt,name=checked,proto3" json:"checked,omitempty"`    // what the node that forwards the request has found by compiling the module; ignored from clients
+	Module        []byte                 `protobuf:"bytes,2,opt,name=module,proto3" json:"module,omitempty"`         // WebAssembly
+	Inactive      bool                   `protobuf:"varint,3,opt,name=inactive,proto3" json:"inactive,omitempty"`    // do not activate the new version
+	Checked       *FunctionInfo          `protobuf:"bytes,4,opt,name=checked,proto3" json:"checked,omitempty"`       // what the node that forwards the request has found by compiling the module; ignored from clients
+	Unused        []uint32               `protobuf:"varint,5,rep,packed,name=unused,proto3" json:"unused,omitempty"` // old versions for which the node that forwards the request has found no use; ignored from clients
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5744,6 +5745,13 @@ func (x *RegisterFunctionRequest) GetChecked() *FunctionInfo {
 	return nil
 }
 
+func (x *RegisterFunctionRequest) GetUnused() []uint32 {
+	if x != nil {
+		return x.Unused
+	}
+	return nil
+}
+
 type RegisterFunctionResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Function      *FunctionInfo          `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
@@ -5800,6 +5808,7 @@ type FunctionInfo struct {
 	Codec         string                 `protobuf:"bytes,8,opt,name=codec,proto3" json:"codec,omitempty"`            // raw | json | proto; empty: registered by a release that did not record it
 	Registered    uint64                 `protobuf:"varint,9,opt,name=registered,proto3" json:"registered,omitempty"` // timestamp of the registration; 0: not recorded
 	Previous      bool                   `protobuf:"varint,10,opt,name=previous,proto3" json:"previous,omitempty"`    // this version was active before the current one, and a rollback would activate it
+	Prunable      bool                   `protobuf:"varint,11,opt,name=prunable,proto3" json:"prunable,omitempty"`    // it was registered at cluster version 13 or later, and no task has named it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5904,8 +5913,16 @@ func (x *FunctionInfo) GetPrevious() bool {
 	return false
 }
 
+func (x *FunctionInfo) GetPrunable() bool {
+	if x != nil {
+		return x.Prunable
+	}
+	return false
+}
+
 type ListFunctionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // the only function that is needed; a node may return the others too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5938,6 +5955,13 @@ func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ListFunctionsRequest.ProtoReflect.Descriptor instead.
 func (*ListFunctionsRequest) Descriptor() ([]byte, []int) {
 	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *ListFunctionsRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
 }
 
 type ListFunctionsResponse struct {
@@ -7154,14 +7178,15 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x0favailable_bytes\x18\x03 \x01(\x04R\x0eavailableBytes\x12$\n" +
 	"\x0emin_free_bytes\x18\x04 \x01(\x04R\fminFreeBytes\x12\x14\n" +
 	"\x05stuck\x18\x05 \x01(\bR\x05stuck\x12!\n" +
-	"\fsystem_stays\x18\x06 \x01(\bR\vsystemStays\"\x93\x01\n" +
+	"\fsystem_stays\x18\x06 \x01(\bR\vsystemStays\"\xab\x01\n" +
 	"\x17RegisterFunctionRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06module\x18\x02 \x01(\fR\x06module\x12\x1a\n" +
 	"\binactive\x18\x03 \x01(\bR\binactive\x120\n" +
-	"\achecked\x18\x04 \x01(\v2\x16.locus.v1.FunctionInfoR\achecked\"N\n" +
+	"\achecked\x18\x04 \x01(\v2\x16.locus.v1.FunctionInfoR\achecked\x12\x16\n" +
+	"\x06unused\x18\x05 \x03(\rR\x06unused\"N\n" +
 	"\x18RegisterFunctionResponse\x122\n" +
-	"\bfunction\x18\x01 \x01(\v2\x16.locus.v1.FunctionInfoR\bfunction\"\xfc\x01\n" +
+	"\bfunction\x18\x01 \x01(\v2\x16.locus.v1.FunctionInfoR\bfunction\"\x98\x02\n" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x12\n" +
@@ -7175,8 +7200,10 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"registered\x18\t \x01(\x04R\n" +
 	"registered\x12\x1a\n" +
 	"\bprevious\x18\n" +
-	" \x01(\bR\bprevious\"\x16\n" +
-	"\x14ListFunctionsRequest\"M\n" +
+	" \x01(\bR\bprevious\x12\x1a\n" +
+	"\bprunable\x18\v \x01(\bR\bprunable\"*\n" +
+	"\x14ListFunctionsRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"M\n" +
 	"\x15ListFunctionsResponse\x124\n" +
 	"\tfunctions\x18\x01 \x03(\v2\x16.locus.v1.FunctionInfoR\tfunctions\"(\n" +
 	"\x12FetchModuleRequest\x12\x12\n" +

@@ -1111,6 +1111,7 @@ type HeartbeatRequest struct {
 	ReadableFrom  uint64                 `protobuf:"varint,8,opt,name=readable_from,json=readableFrom,proto3" json:"readable_from,omitempty"`     // with holds_version: the store may have dropped older data before it got the holds
 	Base          uint64                 `protobuf:"varint,9,opt,name=base,proto3" json:"base,omitempty"`                                         // clock of the last report that the driver has confirmed; 0: this is a full report
 	Released      []uint64               `protobuf:"varint,10,rep,packed,name=released,proto3" json:"released,omitempty"`                         // ids of ranges that the store led in the base report and does not lead any more
+	FunctionsTag  uint64                 `protobuf:"fixed64,40,opt,name=functions_tag,json=functionsTag,proto3" json:"functions_tag,omitempty"`   // of the list of functions that the node has; 0: none
 	FunctionsUsed bool                   `protobuf:"varint,11,opt,name=functions_used,json=functionsUsed,proto3" json:"functions_used,omitempty"` // since the last report the node got calls that run the active version of a function
 	Silences      *Silences              `protobuf:"bytes,12,opt,name=silences,proto3" json:"silences,omitempty"`                                 // in full reports: the latest that the store got from a driver, for the next driver
 	Auth          *AuthReport            `protobuf:"bytes,13,opt,name=auth,proto3" json:"auth,omitempty"`                                         // unset: the node's release has no users
@@ -1223,6 +1224,13 @@ func (x *HeartbeatRequest) GetReleased() []uint64 {
 		return x.Released
 	}
 	return nil
+}
+
+func (x *HeartbeatRequest) GetFunctionsTag() uint64 {
+	if x != nil {
+		return x.FunctionsTag
+	}
+	return 0
 }
 
 func (x *HeartbeatRequest) GetFunctionsUsed() bool {
@@ -1655,7 +1663,8 @@ type HeartbeatResponse struct {
 	// functions_unconfirmed: there is no function-map lease, because the driver has not confirmed that its term still
 	// lasts. It only does so for nodes with functions_used.
 	FunctionsUnconfirmed bool            `protobuf:"varint,13,opt,name=functions_unconfirmed,json=functionsUnconfirmed,proto3" json:"functions_unconfirmed,omitempty"`
-	Silences             *Silences       `protobuf:"bytes,14,opt,name=silences,proto3" json:"silences,omitempty"` // unset: the driver's release does not send silences, and earlier ones are void
+	FunctionsTag         uint64          `protobuf:"fixed64,40,opt,name=functions_tag,json=functionsTag,proto3" json:"functions_tag,omitempty"` // identifies the list of functions, which is left out if the request has this tag; 0: no tag
+	Silences             *Silences       `protobuf:"bytes,14,opt,name=silences,proto3" json:"silences,omitempty"`                               // unset: the driver's release does not send silences, and earlier ones are void
 	ClusterVersion       *ClusterVersion `protobuf:"bytes,15,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
 	Left                 bool            `protobuf:"varint,16,opt,name=left,proto3" json:"left,omitempty"`                                     // the store has been decommissioned; the response has nothing else
 	Lost                 []*Span         `protobuf:"bytes,17,rep,name=lost,proto3" json:"lost,omitempty"`                                      // of ranges that will never answer again (rule T16); sent together with the nodes
@@ -1785,6 +1794,13 @@ func (x *HeartbeatResponse) GetFunctionsUnconfirmed() bool {
 		return x.FunctionsUnconfirmed
 	}
 	return false
+}
+
+func (x *HeartbeatResponse) GetFunctionsTag() uint64 {
+	if x != nil {
+		return x.FunctionsTag
+	}
+	return 0
 }
 
 func (x *HeartbeatResponse) GetSilences() *Silences {
@@ -3125,6 +3141,94 @@ func (x *PrepareFunctionResponse) GetFinished() bool {
 	return false
 }
 
+type KeepVersionRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Version       uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepVersionRequest) Reset() {
+	*x = KeepVersionRequest{}
+	mi := &file_locus_v1_node_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepVersionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepVersionRequest) ProtoMessage() {}
+
+func (x *KeepVersionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_node_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepVersionRequest.ProtoReflect.Descriptor instead.
+func (*KeepVersionRequest) Descriptor() ([]byte, []int) {
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *KeepVersionRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *KeepVersionRequest) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+type KeepVersionResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepVersionResponse) Reset() {
+	*x = KeepVersionResponse{}
+	mi := &file_locus_v1_node_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepVersionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepVersionResponse) ProtoMessage() {}
+
+func (x *KeepVersionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_node_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepVersionResponse.ProtoReflect.Descriptor instead.
+func (*KeepVersionResponse) Descriptor() ([]byte, []int) {
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{42}
+}
+
 type FunctionStateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // empty: all
@@ -3136,7 +3240,7 @@ type FunctionStateRequest struct {
 
 func (x *FunctionStateRequest) Reset() {
 	*x = FunctionStateRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[41]
+	mi := &file_locus_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3148,7 +3252,7 @@ func (x *FunctionStateRequest) String() string {
 func (*FunctionStateRequest) ProtoMessage() {}
 
 func (x *FunctionStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[41]
+	mi := &file_locus_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3161,7 +3265,7 @@ func (x *FunctionStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStateRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStateRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *FunctionStateRequest) GetName() string {
@@ -3190,13 +3294,14 @@ type FunctionStateResponse struct {
 	Ready         *FunctionOnNode        `protobuf:"bytes,1,opt,name=ready,proto3" json:"ready,omitempty"` // only if the request has a name
 	Stats         []*FunctionStats       `protobuf:"bytes,2,rep,name=stats,proto3" json:"stats,omitempty"`
 	Log           *FunctionLogResponse   `protobuf:"bytes,3,opt,name=log,proto3" json:"log,omitempty"`
+	InUse         []uint32               `protobuf:"varint,4,rep,packed,name=in_use,json=inUse,proto3" json:"in_use,omitempty"` // with a name: the versions that run on the node, or have run there lately
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FunctionStateResponse) Reset() {
 	*x = FunctionStateResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[42]
+	mi := &file_locus_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3208,7 +3313,7 @@ func (x *FunctionStateResponse) String() string {
 func (*FunctionStateResponse) ProtoMessage() {}
 
 func (x *FunctionStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[42]
+	mi := &file_locus_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3221,7 +3326,7 @@ func (x *FunctionStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStateResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStateResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *FunctionStateResponse) GetReady() *FunctionOnNode {
@@ -3241,6 +3346,13 @@ func (x *FunctionStateResponse) GetStats() []*FunctionStats {
 func (x *FunctionStateResponse) GetLog() *FunctionLogResponse {
 	if x != nil {
 		return x.Log
+	}
+	return nil
+}
+
+func (x *FunctionStateResponse) GetInUse() []uint32 {
+	if x != nil {
+		return x.InUse
 	}
 	return nil
 }
@@ -3356,7 +3468,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x14\n" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12\x16\n" +
-	"\x06active\x18\x03 \x01(\bR\x06active\"\xf9\x04\n" +
+	"\x06active\x18\x03 \x01(\bR\x06active\"\x9e\x05\n" +
 	"\x10HeartbeatRequest\x12&\n" +
 	"\x04node\x18\x01 \x01(\v2\x12.locus.v1.NodeInfoR\x04node\x12\x14\n" +
 	"\x05clock\x18\x02 \x01(\x04R\x05clock\x12/\n" +
@@ -3369,7 +3481,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\rreadable_from\x18\b \x01(\x04R\freadableFrom\x12\x12\n" +
 	"\x04base\x18\t \x01(\x04R\x04base\x12\x1a\n" +
 	"\breleased\x18\n" +
-	" \x03(\x04R\breleased\x12%\n" +
+	" \x03(\x04R\breleased\x12#\n" +
+	"\rfunctions_tag\x18( \x01(\x06R\ffunctionsTag\x12%\n" +
 	"\x0efunctions_used\x18\v \x01(\bR\rfunctionsUsed\x12.\n" +
 	"\bsilences\x18\f \x01(\v2\x12.locus.v1.SilencesR\bsilences\x12(\n" +
 	"\x04auth\x18\r \x01(\v2\x14.locus.v1.AuthReportR\x04auth\x121\n" +
@@ -3401,7 +3514,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"conf_epoch\x18\x02 \x01(\x04R\tconfEpoch\x12!\n" +
 	"\fbounds_epoch\x18\x03 \x01(\x04R\vboundsEpoch\x12%\n" +
-	"\x05error\x18\x04 \x01(\v2\x0f.locus.v1.ErrorR\x05error\"\xbd\x06\n" +
+	"\x05error\x18\x04 \x01(\v2\x0f.locus.v1.ErrorR\x05error\"\xe2\x06\n" +
 	"\x11HeartbeatResponse\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12\x1f\n" +
 	"\vmap_version\x18\x02 \x01(\x04R\n" +
@@ -3417,7 +3530,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	" \x01(\v2\x0f.locus.v1.HoldsR\x05holds\x12\x14\n" +
 	"\x05taken\x18\v \x01(\x04R\x05taken\x12!\n" +
 	"\ffunctions_ms\x18\f \x01(\x03R\vfunctionsMs\x123\n" +
-	"\x15functions_unconfirmed\x18\r \x01(\bR\x14functionsUnconfirmed\x12.\n" +
+	"\x15functions_unconfirmed\x18\r \x01(\bR\x14functionsUnconfirmed\x12#\n" +
+	"\rfunctions_tag\x18( \x01(\x06R\ffunctionsTag\x12.\n" +
 	"\bsilences\x18\x0e \x01(\v2\x12.locus.v1.SilencesR\bsilences\x12A\n" +
 	"\x0fcluster_version\x18\x0f \x01(\v2\x18.locus.v1.ClusterVersionR\x0eclusterVersion\x12\x12\n" +
 	"\x04left\x18\x10 \x01(\bR\x04left\x12\"\n" +
@@ -3524,15 +3638,20 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x04hash\x18\x02 \x01(\tR\x04hash\x12\x16\n" +
 	"\x06module\x18\x03 \x01(\fR\x06module\"5\n" +
 	"\x17PrepareFunctionResponse\x12\x1a\n" +
-	"\bfinished\x18\x01 \x01(\bR\bfinished\"u\n" +
+	"\bfinished\x18\x01 \x01(\bR\bfinished\"B\n" +
+	"\x12KeepVersionRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\rR\aversion\"\x15\n" +
+	"\x13KeepVersionResponse\"u\n" +
 	"\x14FunctionStateRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\bby_range\x18\x02 \x01(\bR\abyRange\x12.\n" +
-	"\x03log\x18\x03 \x01(\v2\x1c.locus.v1.FunctionLogRequestR\x03log\"\xa7\x01\n" +
+	"\x03log\x18\x03 \x01(\v2\x1c.locus.v1.FunctionLogRequestR\x03log\"\xbe\x01\n" +
 	"\x15FunctionStateResponse\x12.\n" +
 	"\x05ready\x18\x01 \x01(\v2\x18.locus.v1.FunctionOnNodeR\x05ready\x12-\n" +
 	"\x05stats\x18\x02 \x03(\v2\x17.locus.v1.FunctionStatsR\x05stats\x12/\n" +
-	"\x03log\x18\x03 \x01(\v2\x1d.locus.v1.FunctionLogResponseR\x03log2\x88\v\n" +
+	"\x03log\x18\x03 \x01(\v2\x1d.locus.v1.FunctionLogResponseR\x03log\x12\x15\n" +
+	"\x06in_use\x18\x04 \x03(\rR\x05inUse2\xd4\v\n" +
 	"\x04Node\x120\n" +
 	"\x04Raft\x12\x13.locus.v1.RaftFrame\x1a\x11.locus.v1.RaftAck(\x01\x12<\n" +
 	"\bSnapshot\x12\x17.locus.v1.SnapshotChunk\x1a\x15.locus.v1.SnapshotAck(\x01\x125\n" +
@@ -3543,7 +3662,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\vAllocateIDs\x12\x1c.locus.v1.AllocateIDsRequest\x1a\x1d.locus.v1.AllocateIDsResponse\x12A\n" +
 	"\bAwaitMap\x12\x19.locus.v1.AwaitMapRequest\x1a\x1a.locus.v1.AwaitMapResponse\x12P\n" +
 	"\rFunctionState\x12\x1e.locus.v1.FunctionStateRequest\x1a\x1f.locus.v1.FunctionStateResponse\x12V\n" +
-	"\x0fPrepareFunction\x12 .locus.v1.PrepareFunctionRequest\x1a!.locus.v1.PrepareFunctionResponse\x12.\n" +
+	"\x0fPrepareFunction\x12 .locus.v1.PrepareFunctionRequest\x1a!.locus.v1.PrepareFunctionResponse\x12J\n" +
+	"\vKeepVersion\x12\x1c.locus.v1.KeepVersionRequest\x1a\x1d.locus.v1.KeepVersionResponse\x12.\n" +
 	"\x03Job\x12\x12.locus.v1.JobOrder\x1a\x13.locus.v1.JobReport\x12>\n" +
 	"\aRunPart\x12\x18.locus.v1.RunPartRequest\x1a\x19.locus.v1.RunPartResponse\x12G\n" +
 	"\n" +
@@ -3569,7 +3689,7 @@ func file_locus_v1_node_proto_rawDescGZIP() []byte {
 	return file_locus_v1_node_proto_rawDescData
 }
 
-var file_locus_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_locus_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_locus_v1_node_proto_goTypes = []any{
 	(*RaftFrame)(nil),               // 0: locus.v1.RaftFrame
 	(*RaftEnvelope)(nil),            // 1: locus.v1.RaftEnvelope
@@ -3612,97 +3732,99 @@ var file_locus_v1_node_proto_goTypes = []any{
 	(*AwaitMapResponse)(nil),        // 38: locus.v1.AwaitMapResponse
 	(*PrepareFunctionRequest)(nil),  // 39: locus.v1.PrepareFunctionRequest
 	(*PrepareFunctionResponse)(nil), // 40: locus.v1.PrepareFunctionResponse
-	(*FunctionStateRequest)(nil),    // 41: locus.v1.FunctionStateRequest
-	(*FunctionStateResponse)(nil),   // 42: locus.v1.FunctionStateResponse
-	(*Span)(nil),                    // 43: locus.v1.Span
-	(*RangeDescriptor)(nil),         // 44: locus.v1.RangeDescriptor
-	(*NodeInfo)(nil),                // 45: locus.v1.NodeInfo
-	(*ClusterVersion)(nil),          // 46: locus.v1.ClusterVersion
-	(*MapPosition)(nil),             // 47: locus.v1.MapPosition
-	(*Error)(nil),                   // 48: locus.v1.Error
-	(*Route)(nil),                   // 49: locus.v1.Route
-	(*Keyspace)(nil),                // 50: locus.v1.Keyspace
-	(*FunctionInfo)(nil),            // 51: locus.v1.FunctionInfo
-	(*MapPage)(nil),                 // 52: locus.v1.MapPage
-	(Codec)(0),                      // 53: locus.v1.Codec
-	(*Part)(nil),                    // 54: locus.v1.Part
-	(*LostOutputs)(nil),             // 55: locus.v1.LostOutputs
-	(*Output)(nil),                  // 56: locus.v1.Output
-	(*FunctionLogRequest)(nil),      // 57: locus.v1.FunctionLogRequest
-	(*FunctionOnNode)(nil),          // 58: locus.v1.FunctionOnNode
-	(*FunctionStats)(nil),           // 59: locus.v1.FunctionStats
-	(*FunctionLogResponse)(nil),     // 60: locus.v1.FunctionLogResponse
-	(*JobOrder)(nil),                // 61: locus.v1.JobOrder
-	(*ReadOutputRequest)(nil),       // 62: locus.v1.ReadOutputRequest
-	(*KeepOutputsRequest)(nil),      // 63: locus.v1.KeepOutputsRequest
-	(*DigestRangeRequest)(nil),      // 64: locus.v1.DigestRangeRequest
-	(*RangeLocksRequest)(nil),       // 65: locus.v1.RangeLocksRequest
-	(*SurveyStoreRequest)(nil),      // 66: locus.v1.SurveyStoreRequest
-	(*RecoverStoreRequest)(nil),     // 67: locus.v1.RecoverStoreRequest
-	(*HistoryRequest)(nil),          // 68: locus.v1.HistoryRequest
-	(*JobReport)(nil),               // 69: locus.v1.JobReport
-	(*ReadOutputResponse)(nil),      // 70: locus.v1.ReadOutputResponse
-	(*KeepOutputsResponse)(nil),     // 71: locus.v1.KeepOutputsResponse
-	(*DigestRangeResponse)(nil),     // 72: locus.v1.DigestRangeResponse
-	(*RangeLocksResponse)(nil),      // 73: locus.v1.RangeLocksResponse
-	(*SurveyStoreResponse)(nil),     // 74: locus.v1.SurveyStoreResponse
-	(*SurveyPart)(nil),              // 75: locus.v1.SurveyPart
-	(*RecoverStoreResponse)(nil),    // 76: locus.v1.RecoverStoreResponse
-	(*HistoryResponse)(nil),         // 77: locus.v1.HistoryResponse
+	(*KeepVersionRequest)(nil),      // 41: locus.v1.KeepVersionRequest
+	(*KeepVersionResponse)(nil),     // 42: locus.v1.KeepVersionResponse
+	(*FunctionStateRequest)(nil),    // 43: locus.v1.FunctionStateRequest
+	(*FunctionStateResponse)(nil),   // 44: locus.v1.FunctionStateResponse
+	(*Span)(nil),                    // 45: locus.v1.Span
+	(*RangeDescriptor)(nil),         // 46: locus.v1.RangeDescriptor
+	(*NodeInfo)(nil),                // 47: locus.v1.NodeInfo
+	(*ClusterVersion)(nil),          // 48: locus.v1.ClusterVersion
+	(*MapPosition)(nil),             // 49: locus.v1.MapPosition
+	(*Error)(nil),                   // 50: locus.v1.Error
+	(*Route)(nil),                   // 51: locus.v1.Route
+	(*Keyspace)(nil),                // 52: locus.v1.Keyspace
+	(*FunctionInfo)(nil),            // 53: locus.v1.FunctionInfo
+	(*MapPage)(nil),                 // 54: locus.v1.MapPage
+	(Codec)(0),                      // 55: locus.v1.Codec
+	(*Part)(nil),                    // 56: locus.v1.Part
+	(*LostOutputs)(nil),             // 57: locus.v1.LostOutputs
+	(*Output)(nil),                  // 58: locus.v1.Output
+	(*FunctionLogRequest)(nil),      // 59: locus.v1.FunctionLogRequest
+	(*FunctionOnNode)(nil),          // 60: locus.v1.FunctionOnNode
+	(*FunctionStats)(nil),           // 61: locus.v1.FunctionStats
+	(*FunctionLogResponse)(nil),     // 62: locus.v1.FunctionLogResponse
+	(*JobOrder)(nil),                // 63: locus.v1.JobOrder
+	(*ReadOutputRequest)(nil),       // 64: locus.v1.ReadOutputRequest
+	(*KeepOutputsRequest)(nil),      // 65: locus.v1.KeepOutputsRequest
+	(*DigestRangeRequest)(nil),      // 66: locus.v1.DigestRangeRequest
+	(*RangeLocksRequest)(nil),       // 67: locus.v1.RangeLocksRequest
+	(*SurveyStoreRequest)(nil),      // 68: locus.v1.SurveyStoreRequest
+	(*RecoverStoreRequest)(nil),     // 69: locus.v1.RecoverStoreRequest
+	(*HistoryRequest)(nil),          // 70: locus.v1.HistoryRequest
+	(*JobReport)(nil),               // 71: locus.v1.JobReport
+	(*ReadOutputResponse)(nil),      // 72: locus.v1.ReadOutputResponse
+	(*KeepOutputsResponse)(nil),     // 73: locus.v1.KeepOutputsResponse
+	(*DigestRangeResponse)(nil),     // 74: locus.v1.DigestRangeResponse
+	(*RangeLocksResponse)(nil),      // 75: locus.v1.RangeLocksResponse
+	(*SurveyStoreResponse)(nil),     // 76: locus.v1.SurveyStoreResponse
+	(*SurveyPart)(nil),              // 77: locus.v1.SurveyPart
+	(*RecoverStoreResponse)(nil),    // 78: locus.v1.RecoverStoreResponse
+	(*HistoryResponse)(nil),         // 79: locus.v1.HistoryResponse
 }
 var file_locus_v1_node_proto_depIdxs = []int32{
 	1,  // 0: locus.v1.RaftFrame.envelopes:type_name -> locus.v1.RaftEnvelope
-	43, // 1: locus.v1.RaftEnvelope.span:type_name -> locus.v1.Span
+	45, // 1: locus.v1.RaftEnvelope.span:type_name -> locus.v1.Span
 	3,  // 2: locus.v1.RaftEnvelope.probe:type_name -> locus.v1.ClockProbe
 	2,  // 3: locus.v1.RaftEnvelope.measured:type_name -> locus.v1.Measured
 	6,  // 4: locus.v1.SnapshotChunk.header:type_name -> locus.v1.SnapshotHeader
 	1,  // 5: locus.v1.SnapshotHeader.envelope:type_name -> locus.v1.RaftEnvelope
-	44, // 6: locus.v1.SnapshotHeader.descriptor:type_name -> locus.v1.RangeDescriptor
-	45, // 7: locus.v1.JoinRequest.node:type_name -> locus.v1.NodeInfo
-	45, // 8: locus.v1.JoinResponse.nodes:type_name -> locus.v1.NodeInfo
-	46, // 9: locus.v1.JoinResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	44, // 10: locus.v1.RangeReport.descriptor:type_name -> locus.v1.RangeDescriptor
+	46, // 6: locus.v1.SnapshotHeader.descriptor:type_name -> locus.v1.RangeDescriptor
+	47, // 7: locus.v1.JoinRequest.node:type_name -> locus.v1.NodeInfo
+	47, // 8: locus.v1.JoinResponse.nodes:type_name -> locus.v1.NodeInfo
+	48, // 9: locus.v1.JoinResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	46, // 10: locus.v1.RangeReport.descriptor:type_name -> locus.v1.RangeDescriptor
 	12, // 11: locus.v1.RangeReport.progress:type_name -> locus.v1.ReplicaProgress
 	11, // 12: locus.v1.RangeReport.split:type_name -> locus.v1.SplitWish
-	45, // 13: locus.v1.HeartbeatRequest.node:type_name -> locus.v1.NodeInfo
+	47, // 13: locus.v1.HeartbeatRequest.node:type_name -> locus.v1.NodeInfo
 	10, // 14: locus.v1.HeartbeatRequest.leading:type_name -> locus.v1.RangeReport
 	19, // 15: locus.v1.HeartbeatRequest.refused:type_name -> locus.v1.RefusedOperator
 	15, // 16: locus.v1.HeartbeatRequest.silences:type_name -> locus.v1.Silences
 	14, // 17: locus.v1.HeartbeatRequest.auth:type_name -> locus.v1.AuthReport
-	47, // 18: locus.v1.HeartbeatRequest.position:type_name -> locus.v1.MapPosition
+	49, // 18: locus.v1.HeartbeatRequest.position:type_name -> locus.v1.MapPosition
 	16, // 19: locus.v1.Silences.silent:type_name -> locus.v1.Silence
 	18, // 20: locus.v1.Holds.held:type_name -> locus.v1.Held
-	48, // 21: locus.v1.RefusedOperator.error:type_name -> locus.v1.Error
-	49, // 22: locus.v1.HeartbeatResponse.routes:type_name -> locus.v1.Route
-	45, // 23: locus.v1.HeartbeatResponse.nodes:type_name -> locus.v1.NodeInfo
-	50, // 24: locus.v1.HeartbeatResponse.keyspaces:type_name -> locus.v1.Keyspace
-	51, // 25: locus.v1.HeartbeatResponse.functions:type_name -> locus.v1.FunctionInfo
+	50, // 21: locus.v1.RefusedOperator.error:type_name -> locus.v1.Error
+	51, // 22: locus.v1.HeartbeatResponse.routes:type_name -> locus.v1.Route
+	47, // 23: locus.v1.HeartbeatResponse.nodes:type_name -> locus.v1.NodeInfo
+	52, // 24: locus.v1.HeartbeatResponse.keyspaces:type_name -> locus.v1.Keyspace
+	53, // 25: locus.v1.HeartbeatResponse.functions:type_name -> locus.v1.FunctionInfo
 	22, // 26: locus.v1.HeartbeatResponse.operators:type_name -> locus.v1.Operator
 	21, // 27: locus.v1.HeartbeatResponse.gone:type_name -> locus.v1.GoneReplica
 	17, // 28: locus.v1.HeartbeatResponse.holds:type_name -> locus.v1.Holds
 	15, // 29: locus.v1.HeartbeatResponse.silences:type_name -> locus.v1.Silences
-	46, // 30: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	43, // 31: locus.v1.HeartbeatResponse.lost:type_name -> locus.v1.Span
-	52, // 32: locus.v1.HeartbeatResponse.page:type_name -> locus.v1.MapPage
+	48, // 30: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	45, // 31: locus.v1.HeartbeatResponse.lost:type_name -> locus.v1.Span
+	54, // 32: locus.v1.HeartbeatResponse.page:type_name -> locus.v1.MapPage
 	23, // 33: locus.v1.Operator.add_learner:type_name -> locus.v1.AddLearner
 	24, // 34: locus.v1.Operator.replace:type_name -> locus.v1.ReplaceVoters
 	25, // 35: locus.v1.Operator.transfer:type_name -> locus.v1.TransferLease
 	26, // 36: locus.v1.Operator.remove:type_name -> locus.v1.RemoveReplica
 	27, // 37: locus.v1.Operator.split:type_name -> locus.v1.SplitAt
 	28, // 38: locus.v1.Operator.merge:type_name -> locus.v1.MergeRight
-	53, // 39: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
-	43, // 40: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
-	48, // 41: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
-	54, // 42: locus.v1.RunPartRequest.part:type_name -> locus.v1.Part
+	55, // 39: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
+	45, // 40: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
+	50, // 41: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
+	56, // 42: locus.v1.RunPartRequest.part:type_name -> locus.v1.Part
 	29, // 43: locus.v1.RunPartRequest.read:type_name -> locus.v1.RunRangeRequest
-	48, // 44: locus.v1.RunPartResponse.error:type_name -> locus.v1.Error
-	55, // 45: locus.v1.RunPartResponse.lost:type_name -> locus.v1.LostOutputs
-	56, // 46: locus.v1.RunPartResponse.output:type_name -> locus.v1.Output
+	50, // 44: locus.v1.RunPartResponse.error:type_name -> locus.v1.Error
+	57, // 45: locus.v1.RunPartResponse.lost:type_name -> locus.v1.LostOutputs
+	58, // 46: locus.v1.RunPartResponse.output:type_name -> locus.v1.Output
 	30, // 47: locus.v1.RunPartResponse.read:type_name -> locus.v1.RunRangeResponse
-	57, // 48: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
-	58, // 49: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
-	59, // 50: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
-	60, // 51: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
+	59, // 48: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
+	60, // 49: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
+	61, // 50: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
+	62, // 51: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
 	0,  // 52: locus.v1.Node.Raft:input_type -> locus.v1.RaftFrame
 	5,  // 53: locus.v1.Node.Snapshot:input_type -> locus.v1.SnapshotChunk
 	8,  // 54: locus.v1.Node.Join:input_type -> locus.v1.JoinRequest
@@ -3711,40 +3833,42 @@ var file_locus_v1_node_proto_depIdxs = []int32{
 	29, // 57: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
 	33, // 58: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
 	37, // 59: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
-	41, // 60: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
+	43, // 60: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
 	39, // 61: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
-	61, // 62: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
-	31, // 63: locus.v1.Node.RunPart:input_type -> locus.v1.RunPartRequest
-	62, // 64: locus.v1.Node.ReadOutput:input_type -> locus.v1.ReadOutputRequest
-	63, // 65: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
-	64, // 66: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
-	65, // 67: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
-	66, // 68: locus.v1.Node.SurveyStore:input_type -> locus.v1.SurveyStoreRequest
-	66, // 69: locus.v1.Node.SurveyStoreInParts:input_type -> locus.v1.SurveyStoreRequest
-	67, // 70: locus.v1.Node.RecoverStore:input_type -> locus.v1.RecoverStoreRequest
-	68, // 71: locus.v1.Node.History:input_type -> locus.v1.HistoryRequest
-	4,  // 72: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
-	7,  // 73: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
-	9,  // 74: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
-	20, // 75: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
-	36, // 76: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
-	30, // 77: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
-	34, // 78: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
-	38, // 79: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
-	42, // 80: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
-	40, // 81: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
-	69, // 82: locus.v1.Node.Job:output_type -> locus.v1.JobReport
-	32, // 83: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
-	70, // 84: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
-	71, // 85: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
-	72, // 86: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
-	73, // 87: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
-	74, // 88: locus.v1.Node.SurveyStore:output_type -> locus.v1.SurveyStoreResponse
-	75, // 89: locus.v1.Node.SurveyStoreInParts:output_type -> locus.v1.SurveyPart
-	76, // 90: locus.v1.Node.RecoverStore:output_type -> locus.v1.RecoverStoreResponse
-	77, // 91: locus.v1.Node.History:output_type -> locus.v1.HistoryResponse
-	72, // [72:92] is the sub-list for method output_type
-	52, // [52:72] is the sub-list for method input_type
+	41, // 62: locus.v1.Node.KeepVersion:input_type -> locus.v1.KeepVersionRequest
+	63, // 63: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
+	31, // 64: locus.v1.Node.RunPart:input_type -> locus.v1.RunPartRequest
+	64, // 65: locus.v1.Node.ReadOutput:input_type -> locus.v1.ReadOutputRequest
+	65, // 66: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
+	66, // 67: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
+	67, // 68: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
+	68, // 69: locus.v1.Node.SurveyStore:input_type -> locus.v1.SurveyStoreRequest
+	68, // 70: locus.v1.Node.SurveyStoreInParts:input_type -> locus.v1.SurveyStoreRequest
+	69, // 71: locus.v1.Node.RecoverStore:input_type -> locus.v1.RecoverStoreRequest
+	70, // 72: locus.v1.Node.History:input_type -> locus.v1.HistoryRequest
+	4,  // 73: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
+	7,  // 74: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
+	9,  // 75: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
+	20, // 76: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
+	36, // 77: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
+	30, // 78: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
+	34, // 79: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
+	38, // 80: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
+	44, // 81: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
+	40, // 82: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
+	42, // 83: locus.v1.Node.KeepVersion:output_type -> locus.v1.KeepVersionResponse
+	71, // 84: locus.v1.Node.Job:output_type -> locus.v1.JobReport
+	32, // 85: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
+	72, // 86: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
+	73, // 87: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
+	74, // 88: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
+	75, // 89: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
+	76, // 90: locus.v1.Node.SurveyStore:output_type -> locus.v1.SurveyStoreResponse
+	77, // 91: locus.v1.Node.SurveyStoreInParts:output_type -> locus.v1.SurveyPart
+	78, // 92: locus.v1.Node.RecoverStore:output_type -> locus.v1.RecoverStoreResponse
+	79, // 93: locus.v1.Node.History:output_type -> locus.v1.HistoryResponse
+	73, // [73:94] is the sub-list for method output_type
+	52, // [52:73] is the sub-list for method input_type
 	52, // [52:52] is the sub-list for extension type_name
 	52, // [52:52] is the sub-list for extension extendee
 	0,  // [0:52] is the sub-list for field type_name
@@ -3780,7 +3904,7 @@ func file_locus_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_node_proto_rawDesc), len(file_locus_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   43,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

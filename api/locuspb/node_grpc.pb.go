@@ -29,6 +29,7 @@ const (
 	Node_AwaitMap_FullMethodName           = "/locus.v1.Node/AwaitMap"
 	Node_FunctionState_FullMethodName      = "/locus.v1.Node/FunctionState"
 	Node_PrepareFunction_FullMethodName    = "/locus.v1.Node/PrepareFunction"
+	Node_KeepVersion_FullMethodName        = "/locus.v1.Node/KeepVersion"
 	Node_Job_FullMethodName                = "/locus.v1.Node/Job"
 	Node_RunPart_FullMethodName            = "/locus.v1.Node/RunPart"
 	Node_ReadOutput_FullMethodName         = "/locus.v1.Node/ReadOutput"
@@ -72,6 +73,8 @@ type NodeClient interface {
 	// PrepareFunction compiles a function that is about to become active. It answers after a second at the latest; the
 	// compilation goes on.
 	PrepareFunction(ctx context.Context, in *PrepareFunctionRequest, opts ...grpc.CallOption) (*PrepareFunctionResponse, error)
+	// KeepVersion exempts a version of a function from pruning. The node that runs the driver answers it.
+	KeepVersion(ctx context.Context, in *KeepVersionRequest, opts ...grpc.CallOption) (*KeepVersionResponse, error)
 	// Job carries out an order of a job's coordinator in the ranges that this node leads.
 	Job(ctx context.Context, in *JobOrder, opts ...grpc.CallOption) (*JobReport, error)
 	// RunPart does a part of a stage of a pipeline, and leaves its output on this node.
@@ -202,6 +205,16 @@ func (c *nodeClient) PrepareFunction(ctx context.Context, in *PrepareFunctionReq
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PrepareFunctionResponse)
 	err := c.cc.Invoke(ctx, Node_PrepareFunction_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeClient) KeepVersion(ctx context.Context, in *KeepVersionRequest, opts ...grpc.CallOption) (*KeepVersionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(KeepVersionResponse)
+	err := c.cc.Invoke(ctx, Node_KeepVersion_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -348,6 +361,8 @@ type NodeServer interface {
 	// PrepareFunction compiles a function that is about to become active. It answers after a second at the latest; the
 	// compilation goes on.
 	PrepareFunction(context.Context, *PrepareFunctionRequest) (*PrepareFunctionResponse, error)
+	// KeepVersion exempts a version of a function from pruning. The node that runs the driver answers it.
+	KeepVersion(context.Context, *KeepVersionRequest) (*KeepVersionResponse, error)
 	// Job carries out an order of a job's coordinator in the ranges that this node leads.
 	Job(context.Context, *JobOrder) (*JobReport, error)
 	// RunPart does a part of a stage of a pipeline, and leaves its output on this node.
@@ -407,6 +422,9 @@ func (UnimplementedNodeServer) FunctionState(context.Context, *FunctionStateRequ
 }
 func (UnimplementedNodeServer) PrepareFunction(context.Context, *PrepareFunctionRequest) (*PrepareFunctionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PrepareFunction not implemented")
+}
+func (UnimplementedNodeServer) KeepVersion(context.Context, *KeepVersionRequest) (*KeepVersionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method KeepVersion not implemented")
 }
 func (UnimplementedNodeServer) Job(context.Context, *JobOrder) (*JobReport, error) {
 	return nil, status.Error(codes.Unimplemented, "method Job not implemented")
@@ -613,6 +631,24 @@ func _Node_PrepareFunction_Handler(srv interface{}, ctx context.Context, dec fun
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(NodeServer).PrepareFunction(ctx, req.(*PrepareFunctionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Node_KeepVersion_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(KeepVersionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServer).KeepVersion(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Node_KeepVersion_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServer).KeepVersion(ctx, req.(*KeepVersionRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -828,6 +864,10 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "PrepareFunction",
 			Handler:    _Node_PrepareFunction_Handler,
+		},
+		{
+			MethodName: "KeepVersion",
+			Handler:    _Node_KeepVersion_Handler,
 		},
 		{
 			MethodName: "Job",

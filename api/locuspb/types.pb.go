@@ -1339,6 +1339,7 @@ type Error struct {
 	User            string   `protobuf:"bytes,24,opt,name=user,proto3" json:"user,omitempty"`                        // Permission: who lacks `grant`; Overloaded: whose limit was reached; UserExists, UserNotFound
 	Grant           *Grant   `protobuf:"bytes,25,opt,name=grant,proto3" json:"grant,omitempty"`                      // Permission: the grant that would allow the request
 	Unauthenticated bool     `protobuf:"varint,26,opt,name=unauthenticated,proto3" json:"unauthenticated,omitempty"` // Permission: the caller has no valid certificate or token
+	Removed         bool     `protobuf:"varint,30,opt,name=removed,proto3" json:"removed,omitempty"`                 // FunctionNotFound: the version has existed
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1555,14 +1556,21 @@ func (x *Error) GetUnauthenticated() bool {
 	return false
 }
 
+func (x *Error) GetRemoved() bool {
+	if x != nil {
+		return x.Removed
+	}
+	return false
+}
+
 // Grant is a permission of a user.
 type Grant struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
-	Permission string                 `protobuf:"bytes,1,opt,name=permission,proto3" json:"permission,omitempty"` // read | write | execute | admin
-	Keyspace   string                 `protobuf:"bytes,2,opt,name=keyspace,proto3" json:"keyspace,omitempty"`     // name; "*": all keyspaces
+	Permission string                 `protobuf:"bytes,1,opt,name=permission,proto3" json:"permission,omitempty"` // read | write | execute | admin | monitor
+	Keyspace   string                 `protobuf:"bytes,2,opt,name=keyspace,proto3" json:"keyspace,omitempty"`     // name, or a pattern such as "shop-*"; "*": all keyspaces
 	Prefix     []byte                 `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`         // of keys in the keyspace
+	Function   string                 `protobuf:"bytes,4,opt,name=function,proto3" json:"function,omitempty"`     // for execute and monitor: a name or a pattern
 	// The other fields are only for execute.
-	Function      string `protobuf:"bytes,4,opt,name=function,proto3" json:"function,omitempty"`
 	Exact         bool   `protobuf:"varint,5,opt,name=exact,proto3" json:"exact,omitempty"`            // the span must be that of the prefix, not a part of it
 	Argument      []byte `protobuf:"bytes,6,opt,name=argument,proto3,oneof" json:"argument,omitempty"` // the only argument that is allowed; unset: any
 	unknownFields protoimpl.UnknownFields
@@ -1766,7 +1774,7 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\aexpired\x18\x06 \x01(\bR\aexpired\"=\n" +
 	"\tLocalView\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x15\n" +
-	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\"\x84\x06\n" +
+	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\"\x9e\x06\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12'\n" +
@@ -1794,7 +1802,8 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\bkeyspace\x18\x17 \x01(\tR\bkeyspace\x12\x12\n" +
 	"\x04user\x18\x18 \x01(\tR\x04user\x12%\n" +
 	"\x05grant\x18\x19 \x01(\v2\x0f.locus.v1.GrantR\x05grant\x12(\n" +
-	"\x0funauthenticated\x18\x1a \x01(\bR\x0funauthenticated\"\xbb\x01\n" +
+	"\x0funauthenticated\x18\x1a \x01(\bR\x0funauthenticated\x12\x18\n" +
+	"\aremoved\x18\x1e \x01(\bR\aremoved\"\xbb\x01\n" +
 	"\x05Grant\x12\x1e\n" +
 	"\n" +
 	"permission\x18\x01 \x01(\tR\n" +

@@ -181,6 +181,7 @@ type Token struct {
 	Hash          []byte                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`                             // SHA-256 of the token's text
 	CreatedMs     int64                  `protobuf:"varint,3,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"` // Unix time
 	ExpiresMs     int64                  `protobuf:"varint,4,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"` // Unix time; 0: never
+	Monitor       bool                   `protobuf:"varint,5,opt,name=monitor,proto3" json:"monitor,omitempty"`                      // the token has only its user's grants of monitor, and changes nothing
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -241,6 +242,13 @@ func (x *Token) GetExpiresMs() int64 {
 		return x.ExpiresMs
 	}
 	return 0
+}
+
+func (x *Token) GetMonitor() bool {
+	if x != nil {
+		return x.Monitor
+	}
+	return false
 }
 
 // Limits apply on each node separately. 0: no limit.
@@ -422,6 +430,7 @@ type Operation struct {
 	//	*Operation_SetLimits
 	//	*Operation_Enable
 	//	*Operation_Disable
+	//	*Operation_CreateMonitorToken
 	Kind          isOperation_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -552,6 +561,15 @@ func (x *Operation) GetDisable() *Disable {
 	return nil
 }
 
+func (x *Operation) GetCreateMonitorToken() *CreateToken {
+	if x != nil {
+		if x, ok := x.Kind.(*Operation_CreateMonitorToken); ok {
+			return x.CreateMonitorToken
+		}
+	}
+	return nil
+}
+
 type isOperation_Kind interface {
 	isOperation_Kind()
 }
@@ -592,6 +610,10 @@ type Operation_Disable struct {
 	Disable *Disable `protobuf:"bytes,10,opt,name=disable,proto3,oneof"`
 }
 
+type Operation_CreateMonitorToken struct {
+	CreateMonitorToken *CreateToken `protobuf:"bytes,11,opt,name=create_monitor_token,json=createMonitorToken,proto3,oneof"` // needs cluster version 13
+}
+
 func (*Operation_CreateUser) isOperation_Kind() {}
 
 func (*Operation_RemoveUser) isOperation_Kind() {}
@@ -609,6 +631,8 @@ func (*Operation_SetLimits) isOperation_Kind() {}
 func (*Operation_Enable) isOperation_Kind() {}
 
 func (*Operation_Disable) isOperation_Kind() {}
+
+func (*Operation_CreateMonitorToken) isOperation_Kind() {}
 
 type CreateUser struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1007,14 +1031,15 @@ const file_locus_auth_v1_auth_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x06grants\x18\x02 \x03(\v2\x0f.locus.v1.GrantR\x06grants\x12,\n" +
 	"\x06tokens\x18\x03 \x03(\v2\x14.locus.auth.v1.TokenR\x06tokens\x12-\n" +
-	"\x06limits\x18\x04 \x01(\v2\x15.locus.auth.v1.LimitsR\x06limits\"i\n" +
+	"\x06limits\x18\x04 \x01(\v2\x15.locus.auth.v1.LimitsR\x06limits\"\x83\x01\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x1d\n" +
 	"\n" +
 	"created_ms\x18\x03 \x01(\x03R\tcreatedMs\x12\x1d\n" +
 	"\n" +
-	"expires_ms\x18\x04 \x01(\x03R\texpiresMs\"`\n" +
+	"expires_ms\x18\x04 \x01(\x03R\texpiresMs\x12\x18\n" +
+	"\amonitor\x18\x05 \x01(\bR\amonitor\"`\n" +
 	"\x06Limits\x12.\n" +
 	"\x13requests_per_second\x18\x01 \x01(\x04R\x11requestsPerSecond\x12&\n" +
 	"\x0ffuel_per_second\x18\x02 \x01(\x04R\rfuelPerSecond\"Y\n" +
@@ -1026,7 +1051,7 @@ const file_locus_auth_v1_auth_proto_rawDesc = "" +
 	"\x0eChangeResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\apending\x18\x02 \x03(\x04R\apending\x12,\n" +
-	"\x06tokens\x18\x03 \x03(\v2\x14.locus.auth.v1.TokenR\x06tokens\"\xfa\x03\n" +
+	"\x06tokens\x18\x03 \x03(\v2\x14.locus.auth.v1.TokenR\x06tokens\"\xca\x04\n" +
 	"\tOperation\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12<\n" +
 	"\vcreate_user\x18\x02 \x01(\v2\x19.locus.auth.v1.CreateUserH\x00R\n" +
@@ -1041,7 +1066,8 @@ const file_locus_auth_v1_auth_proto_rawDesc = "" +
 	"set_limits\x18\b \x01(\v2\x15.locus.auth.v1.LimitsH\x00R\tsetLimits\x12/\n" +
 	"\x06enable\x18\t \x01(\v2\x15.locus.auth.v1.EnableH\x00R\x06enable\x122\n" +
 	"\adisable\x18\n" +
-	" \x01(\v2\x16.locus.auth.v1.DisableH\x00R\adisableB\x06\n" +
+	" \x01(\v2\x16.locus.auth.v1.DisableH\x00R\adisable\x12N\n" +
+	"\x14create_monitor_token\x18\v \x01(\v2\x1a.locus.auth.v1.CreateTokenH\x00R\x12createMonitorTokenB\x06\n" +
 	"\x04kind\"+\n" +
 	"\n" +
 	"CreateUser\x12\x1d\n" +
@@ -1116,19 +1142,20 @@ var file_locus_auth_v1_auth_proto_depIdxs = []int32{
 	3,  // 11: locus.auth.v1.Operation.set_limits:type_name -> locus.auth.v1.Limits
 	10, // 12: locus.auth.v1.Operation.enable:type_name -> locus.auth.v1.Enable
 	11, // 13: locus.auth.v1.Operation.disable:type_name -> locus.auth.v1.Disable
-	0,  // 14: locus.auth.v1.GetPolicyResponse.policy:type_name -> locus.auth.v1.Policy
-	1,  // 15: locus.auth.v1.WhoAmIResponse.user:type_name -> locus.auth.v1.User
-	4,  // 16: locus.auth.v1.Auth.Change:input_type -> locus.auth.v1.ChangeRequest
-	12, // 17: locus.auth.v1.Auth.GetPolicy:input_type -> locus.auth.v1.GetPolicyRequest
-	14, // 18: locus.auth.v1.Auth.WhoAmI:input_type -> locus.auth.v1.WhoAmIRequest
-	5,  // 19: locus.auth.v1.Auth.Change:output_type -> locus.auth.v1.ChangeResponse
-	13, // 20: locus.auth.v1.Auth.GetPolicy:output_type -> locus.auth.v1.GetPolicyResponse
-	15, // 21: locus.auth.v1.Auth.WhoAmI:output_type -> locus.auth.v1.WhoAmIResponse
-	19, // [19:22] is the sub-list for method output_type
-	16, // [16:19] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	9,  // 14: locus.auth.v1.Operation.create_monitor_token:type_name -> locus.auth.v1.CreateToken
+	0,  // 15: locus.auth.v1.GetPolicyResponse.policy:type_name -> locus.auth.v1.Policy
+	1,  // 16: locus.auth.v1.WhoAmIResponse.user:type_name -> locus.auth.v1.User
+	4,  // 17: locus.auth.v1.Auth.Change:input_type -> locus.auth.v1.ChangeRequest
+	12, // 18: locus.auth.v1.Auth.GetPolicy:input_type -> locus.auth.v1.GetPolicyRequest
+	14, // 19: locus.auth.v1.Auth.WhoAmI:input_type -> locus.auth.v1.WhoAmIRequest
+	5,  // 20: locus.auth.v1.Auth.Change:output_type -> locus.auth.v1.ChangeResponse
+	13, // 21: locus.auth.v1.Auth.GetPolicy:output_type -> locus.auth.v1.GetPolicyResponse
+	15, // 22: locus.auth.v1.Auth.WhoAmI:output_type -> locus.auth.v1.WhoAmIResponse
+	20, // [20:23] is the sub-list for method output_type
+	17, // [17:20] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_locus_auth_v1_auth_proto_init() }
@@ -1146,6 +1173,7 @@ func file_locus_auth_v1_auth_proto_init() {
 		(*Operation_SetLimits)(nil),
 		(*Operation_Enable)(nil),
 		(*Operation_Disable)(nil),
+		(*Operation_CreateMonitorToken)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
