@@ -6,12 +6,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/locuskv/locus/client"
 )
 
-// usersVersion is the cluster version from which there are users.
-const usersVersion = 10
+// usersVersion is the cluster version from which there are users, and patternsVersion that from which grants can have
+// patterns or the permission monitor.
+const usersVersion, patternsVersion = 10, 13
 
 // user is a user in a manifest. Tokens are never saved, because a restore would bring back those that were revoked.
 type user struct {
@@ -91,11 +93,22 @@ func (s *restorer) chooseUsers(ctx context.Context) (err error) {
 	if s.users, err = s.manifest.users(); err != nil {
 		return err
 	}
-	if s.version < usersVersion {
-		return fmt.Errorf("restoring users needs cluster version %d: see locus upgrade status", usersVersion)
+	needs := uint32(usersVersion)
+	for _, u := range s.users {
+		if slices.ContainsFunc(u.Grants, needsPatterns) {
+			needs = patternsVersion
+		}
+	}
+	if s.version < needs {
+		return fmt.Errorf("restoring users needs cluster version %d: see locus upgrade status", needs)
 	}
 	_, err = s.db.Auth().Policy(ctx)
 	return err
+}
+
+func needsPatterns(g client.Grant) bool {
+	return g.Permission == client.PermissionMonitor || strings.HasSuffix(g.Function, "*") ||
+		strings.HasSuffix(g.Keyspace, "*") && g.Keyspace != client.AllKeyspaces
 }
 
 func (s *restorer) restoreUsers(ctx context.Context) error {

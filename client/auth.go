@@ -13,11 +13,11 @@ type (
 	// Grant is a permission on the keys of a keyspace that begin with a prefix.
 	//
 	//	Permission Permission
-	//	Keyspace string // a name, or AllKeyspaces
+	//	Keyspace string // a name, a pattern such as "shop-*", or AllKeyspaces
 	//	Prefix []byte   // empty: all keys
-	//	Function string // only for PermissionExecute, like the next two
-	//	Exact bool      // a run must cover all keys with the prefix, not a part of them
-	//	Argument []byte // the only argument that is allowed; nil: any
+	//	Function string // for PermissionExecute and PermissionMonitor: a name or a pattern
+	//	Exact bool      // for PermissionExecute: a run must cover all keys with the prefix, not a part of them
+	//	Argument []byte // for PermissionExecute: the only argument that is allowed; nil: any
 	Grant = api.Grant
 	// Permission is what a Grant allows.
 	Permission = api.Permission
@@ -30,6 +30,9 @@ const (
 	PermissionWrite   = api.PermissionWrite
 	PermissionExecute = api.PermissionExecute
 	PermissionAdmin   = api.PermissionAdmin
+	// PermissionMonitor shows statistics and activity, but no data. With a Grant.Function it shows that function's
+	// statistics, and the logs of its calls on records that the user may read. Its Grant.Keyspace is AllKeyspaces.
+	PermissionMonitor = api.PermissionMonitor
 )
 
 // AllKeyspaces is the Grant.Keyspace that stands for every keyspace, present and future.
@@ -48,6 +51,7 @@ type TokenInfo struct {
 	ID      string
 	Created time.Time
 	Expires time.Time // zero: never
+	Monitor bool      // it is only for monitoring
 }
 
 // UserLimits bound what a user may consume on each node. 0 means no limit.
@@ -137,13 +141,26 @@ type CreatedToken struct {
 
 // CreateToken creates a token that expires after ttl, or never if that is 0.
 func (a Auth) CreateToken(ctx context.Context, user string, ttl time.Duration) (CreatedToken, error) {
+	create := new(authpb.CreateToken)
+	return a.createToken(ctx, &authpb.Operation{User: user, Kind: &authpb.Operation_CreateToken{CreateToken: create}}, create, ttl)
+}
+
+// CreateMonitorToken is CreateToken for a token that can monitor what its user can, but reads no records or logs and
+// changes nothing. It needs cluster version 13.
+func (a Auth) CreateMonitorToken(ctx context.Context, user string, ttl time.Duration) (CreatedToken, error) {
+	create := new(authpb.CreateToken)
+	return a.createToken(ctx, &authpb.Operation{User: user, Kind: &authpb.Operation_CreateMonitorToken{CreateMonitorToken: create}}, create, ttl)
+}
+
+// createToken fills in create, which is a part of op, and applies op.
+func (a Auth) createToken(ctx context.Context, op *authpb.Operation, create *authpb.CreateToken, ttl time.Duration) (CreatedToken, error) {
 	if ttl < 0 {
 		return CreatedToken{}, &InvalidArgumentError{Reason: "the time to live of a token is negative"}
 	}
 	secret := api.NewToken()
 	hash := api.HashToken(secret)
-	create := &authpb.CreateToken{Hash: hash[:], TtlMs: max(ttl.Milliseconds(), min(int64(ttl), 1))}
-	resp, err := a.apply(ctx, &authpb.Operation{User: user, Kind: &authpb.Operation_CreateToken{CreateToken: create}})
+	create.Hash, create.TtlMs = hash[:], max(ttl.Milliseconds(), min(int64(ttl), 1))
+	resp, err := a.apply(ctx, op)
 	if err != nil {
 		return CreatedToken{}, err
 	}
@@ -229,7 +246,7 @@ func userOf(m *authpb.User) User {
 }
 
 func tokenInfoOf(m *authpb.Token) TokenInfo {
-	t := TokenInfo{ID: m.Id, Created: time.UnixMilli(m.CreatedMs)}
+	t := TokenInfo{ID: m.Id, Created: time.UnixMilli(m.CreatedMs), Monitor: m.Monitor}
 	if m.ExpiresMs != 0 {
 		t.Expires = time.UnixMilli(m.ExpiresMs)
 	}

@@ -149,7 +149,7 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	n.system = kvclient.New(n.background, n.peers, s, n.refreshMap)
 	n.catalog = functions.NewCatalog(n.background, n.system, n.clock.Now)
 	n.keeper = auth.NewKeeper(auth.KeeperConfig{
-		Records: n.system, Local: n.authority, Now: n.clock.Now, AskForHeartbeats: func() { n.driverHost.AskForHeartbeats() },
+		Records: n.system, Local: n.authority, Now: n.clock.Now, Gate: &n.gate, AskForHeartbeats: func() { n.driverHost.AskForHeartbeats() },
 	})
 	sizes := n.o.rangeSizes
 	n.driverHost = &heartbeat.DriverHost{

@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/internal/auth/audit"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
+	"github.com/locuskv/locus/server/internal/auth/policy"
 	"github.com/locuskv/locus/server/internal/datadir"
 )
 
@@ -26,7 +27,9 @@ type authService struct {
 }
 
 func (s *authService) Change(ctx context.Context, req *authpb.ChangeRequest) (*authpb.ChangeResponse, error) {
-	if err := s.n.gate.Refuse(version.Users); err != nil && authorize.CallerOf(ctx) != nil {
+	// The driver's node checks for the later version too, because a node of an earlier release forwards any grant.
+	needs := policy.Needs(req)
+	if err := s.n.gate.Refuse(needs); err != nil && (authorize.CallerOf(ctx) != nil || needs > version.Users) {
 		return nil, err
 	}
 	return currentDriverCall(ctx, s.n,

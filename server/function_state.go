@@ -127,8 +127,7 @@ const (
 	functionLogTimeout = time.Second
 )
 
-// FunctionLog returns what all nodes have kept of a function's log, after the positions of the request. A client that
-// may call functions may read it.
+// FunctionLog returns what all nodes have kept of a function's log, after the positions of the request.
 func (s *locusService) FunctionLog(ctx context.Context, req *locuspb.FunctionLogRequest) (*locuspb.FunctionLogResponse, error) {
 	if req.Name == "" {
 		return nil, &api.InvalidArgumentError{Reason: "the log of a function needs the function's name"}

@@ -39,7 +39,6 @@ func (n *Node) serveHTTP(context.Context) error {
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		collectors.NewGoCollector(collectors.WithGoCollectorRuntimeMetrics(collectors.GoRuntimeMetricsRule{Matcher: schedulerMetric})))
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	profiles := http.NewServeMux()
 	profiles.HandleFunc("GET /debug/pprof/", pprof.Index)
 	profiles.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
@@ -53,10 +52,12 @@ func (n *Node) serveHTTP(context.Context) error {
 	n.page = web.NewPages(client.StoreID(n.ident.StoreID), n.viewerOf)
 	handler := n.door.Beside(open)
 	if n.o.exposesHTTP() {
+		mux.Handle("GET /metrics", metricsOfUsers(registry))
 		mux.Handle("GET /debug/pprof/", httpdoor.OnlyAdmin(profiles))
 		serveDashboard(mux, n, func(h http.Handler) http.Handler { return h }) // all of mux is guarded
 		open.Handle("/", n.door.Guard(mux))
 	} else {
+		mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 		profiles.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline) // the command line may have the key of gossip
 		mux.Handle("GET /debug/pprof/", profiles)
 		serveDashboard(mux, n, n.door.Guard)

@@ -9,7 +9,7 @@ import (
 
 // readable is an element of readable.json: keys that the viewer may read.
 type readable struct {
-	Keyspace string `json:"keyspace"` // empty: every keyspace
+	Keyspace string `json:"keyspace"` // a name or a pattern; empty: every keyspace
 	Prefix   string `json:"prefix"`   // with the escapes of recordtext.Printable
 }
 

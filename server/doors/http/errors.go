@@ -112,7 +112,7 @@ func failureOf(err error) failure {
 	if f := (*client.FunctionError)(nil); errors.As(err, &f) {
 		body.FunctionCode = f.Code
 	}
-	if denied, ok := errors.AsType[*client.DeniedError](err); ok {
+	if denied, ok := errors.AsType[*client.DeniedError](err); ok && denied.Needs.Permission != "" {
 		body.User, body.Needs, body.Command = denied.User, denied.Needs.String(), denied.Needs.Command(denied.User)
 	}
 	return body

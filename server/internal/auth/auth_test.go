@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/authpb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/internal/vfs"
 	"github.com/locuskv/locus/server/internal/auth/policy"
 )
@@ -46,7 +47,7 @@ func changed(t *testing.T, p *policy.Policy, ops ...*authpb.Operation) *policy.P
 		p, err = policy.Decode(nil)
 		require.NoError(t, err)
 	}
-	p, err = policy.Apply(p, request(ops...), hlc.FromTime(epoch), "node")
+	p, err = policy.Apply(p, request(ops...), hlc.FromTime(epoch), "node", policy.MaxBytes(version.Sharing))
 	require.NoError(t, err)
 	return p
 }

@@ -14,6 +14,8 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/internal/vfs"
 	"github.com/locuskv/locus/server/internal/auth/audit"
 	"github.com/locuskv/locus/server/internal/auth/policy"
@@ -202,6 +204,15 @@ func (a *Authority) Policy() *policy.Policy { return a.current.Load() }
 func (a *Authority) AcceptsTokens() bool {
 	p := a.current.Load()
 	return a.NodeName != "" && (p == nil || p.Enabled())
+}
+
+// Usage returns the size of the policy, and its limit at a cluster version. Only administrators can add to it.
+func (a *Authority) Usage(at version.Number) []share.Usage {
+	size := 0
+	if p := a.current.Load(); p != nil {
+		size = len(p.Encoded())
+	}
+	return []share.Usage{{Name: "bytes of users, grants and tokens", Used: int64(size), Max: int64(policy.MaxBytes(at))}}
 }
 
 // Stats are the counters of an Authority since the node started.

@@ -19,6 +19,9 @@ import (
 // secret, because it counts only together with a node certificate (rule U12).
 const delegationPrefix = "for:"
 
+// monitoringSuffix ends a delegation for a token that is only for monitoring.
+const monitoringSuffix = ":monitor"
+
 // ErrCertificateExpired refuses a certificate that has expired since its connection was opened.
 var ErrCertificateExpired = &api.AuthenticationError{Reason: "the client certificate has expired"}
 
@@ -41,6 +44,7 @@ type Caller struct {
 	hasToken  bool
 	hash      api.TokenHash
 	delegated bool
+	monitors  bool   // the delegation is for a token that is only for monitoring
 	name      string // from the certificate or the delegation
 	cached    atomic.Pointer[standing]
 }
@@ -64,6 +68,7 @@ func (a *Authority) Authenticate(shown Credentials) (*Caller, error) {
 		c.name = cert.Subject.CommonName
 	}
 	encoded, delegation := strings.CutPrefix(shown.Token, delegationPrefix)
+	encoded, c.monitors = strings.CutSuffix(encoded, monitoringSuffix)
 	switch name, err := hex.DecodeString(encoded); {
 	case delegation && shown.Node && err == nil:
 		c.delegated, c.name = true, string(name)
@@ -145,6 +150,8 @@ func (c *Caller) resolve(p *policy.Policy) *standing {
 		return refuse("a token or a client certificate is required")
 	case p.User(c.name) == nil:
 		return refuse("%s", strings.TrimPrefix((&api.UserNotFoundError{Name: c.name}).Error(), "locus: "))
+	case c.delegated && c.monitors:
+		s.user = p.User(c.name).Monitoring()
 	case c.delegated:
 		s.user = p.User(c.name)
 	default:
@@ -196,7 +203,11 @@ func (c *Caller) Delegation() string {
 	if s.err != nil || s.policy != nil && s.policy.FirstEnabled() == 0 {
 		return delegationPrefix
 	}
-	return delegationPrefix + hex.EncodeToString([]byte(s.user.Name))
+	token := delegationPrefix + hex.EncodeToString([]byte(s.user.Name))
+	if s.user.MonitorsOnly() { // rule U21
+		token += monitoringSuffix
+	}
+	return token
 }
 
 // RequireAdmin returns an error unless the caller administers the cluster.
@@ -219,7 +230,7 @@ func (c *Caller) Refused(action string, err error) {
 	}
 	c.a.refused.Add(1)
 	e := audit.Event{Action: action, Reason: strings.TrimPrefix(err.Error(), "locus: ")}
-	if denied, ok := errors.AsType[*api.DeniedError](err); ok {
+	if denied, ok := errors.AsType[*api.DeniedError](err); ok && denied.Needs.Permission != "" {
 		e.Keyspace, e.Reason = denied.Needs.Keyspace, "needs "+denied.Needs.String()
 	}
 	c.a.Audit.RecordRefusal(c.signed(e))

@@ -2,6 +2,7 @@ package auth
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -14,16 +15,21 @@ import (
 	"github.com/locuskv/locus/api/locuspb/authpb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/internal/auth/policy"
 	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
-// The records of the system keyspace. Each write changes both, on the condition that the second is what it was.
+// The records of the system keyspace. Each write changes all, on the condition that the last is what it was.
 var (
 	policyKey = kvclient.SystemLayout.Encode([]byte("secret/auth/policy"))
 	writesKey = kvclient.SystemLayout.Encode([]byte("secret/auth/writes")) // the number of writes, 8 bytes
 )
+
+// policyKeys are the records of the policy, each of which is filled before the next. The third has what removals can add
+// to a policy that has reached its limit.
+var policyKeys = [][]byte{policyKey, slices.Concat(policyKey, []byte("/1")), slices.Concat(policyKey, []byte("/2"))}
 
 // Records is access to the system keyspace.
 type Records interface {
@@ -43,6 +49,7 @@ type KeeperConfig struct {
 	Records Records
 	Local   *Authority
 	Now     func() hlc.Timestamp
+	Gate    *version.Gate
 	// AskForHeartbeats makes all nodes report soon. It must not block.
 	AskForHeartbeats func()
 }
@@ -117,7 +124,7 @@ func (k *Keeper) Change(ctx context.Context, d Driver, req *authpb.ChangeRequest
 	}
 	var next *policy.Policy
 	err = k.withRecords(ctx, term, func(s stored) (err error) {
-		if next, err = policy.Apply(s.policy, req, k.Now(), k.Local.NodeName); err != nil || next == s.policy {
+		if next, err = policy.Apply(s.policy, req, k.Now(), k.Local.NodeName, policy.MaxBytes(k.Gate.Version())); err != nil || next == s.policy {
 			return err
 		}
 		if unready != nil && !s.policy.Enabled() {
@@ -137,7 +144,7 @@ func (k *Keeper) Change(ctx context.Context, d Driver, req *authpb.ChangeRequest
 
 func createdTokens(p *policy.Policy, req *authpb.ChangeRequest) (created []*authpb.Token) {
 	for _, op := range req.Operations {
-		if hash := op.GetCreateToken().GetHash(); len(hash) == len(api.TokenHash{}) {
+		if hash := cmp.Or(op.GetCreateToken(), op.GetCreateMonitorToken()).GetHash(); len(hash) == len(api.TokenHash{}) {
 			if t, ok := p.Token(api.TokenHash(hash)); ok {
 				created = append(created, t.Public)
 			}
@@ -187,8 +194,8 @@ func (k *Keeper) read(ctx context.Context, term *locuspb.Condition) error {
 	s := stored{term: term.Value}
 	var encoded []byte
 	for _, r := range records {
-		if bytes.Equal(r.Key, policyKey) {
-			encoded = r.Value
+		if bytes.HasPrefix(r.Key, policyKey) {
+			encoded = append(encoded, r.Value...)
 		} else if bytes.Equal(r.Key, writesKey) {
 			s.writes = r.Value
 		}
@@ -216,8 +223,14 @@ func (k *Keeper) write(ctx context.Context, term *locuspb.Condition, s stored, n
 		unchanged.Kind, unchanged.Value, count = locuspb.Condition_VALUE, s.writes, binary.BigEndian.Uint64(s.writes)
 	}
 	writes := binary.BigEndian.AppendUint64(nil, count+1)
+	var mutations []*locuspb.Mutation
+	rest := next.Encoded()
+	for _, key := range policyKeys {
+		n := min(len(rest), keys.MaxValueLen)
+		mutations, rest = append(mutations, &locuspb.Mutation{Key: key, Value: rest[:n], Delete: n == 0}), rest[n:]
+	}
 	_, err := k.Records.Write(ctx, policyKey, &locuspb.WriteRequest{
-		Mutations:  []*locuspb.Mutation{{Key: policyKey, Value: next.Encoded()}, {Key: writesKey, Value: writes}},
+		Mutations:  append(mutations, &locuspb.Mutation{Key: writesKey, Value: writes}),
 		Conditions: []*locuspb.Condition{term, unchanged},
 	})
 	if err == nil {

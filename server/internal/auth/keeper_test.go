@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -12,6 +13,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/placement"
 )
 
@@ -30,6 +32,7 @@ func (r *records) Scan(_ context.Context, span keys.Span) (out []placement.Recor
 			out = append(out, placement.Record{Key: []byte(key), Value: value})
 		}
 	}
+	slices.SortFunc(out, func(a, b placement.Record) int { return bytes.Compare(a.Key, b.Key) })
 	return out, nil
 }
 
@@ -44,7 +47,12 @@ func (r *records) Write(_ context.Context, _ []byte, w *locuspb.WriteRequest) (b
 		}
 	}
 	for _, m := range w.Mutations {
-		r.values[string(m.Key)] = m.Value
+		if err := keys.CheckValue(m.Value); err != nil {
+			return false, err
+		}
+		if r.values[string(m.Key)] = m.Value; m.Delete {
+			delete(r.values, string(m.Key))
+		}
 	}
 	return false, nil
 }
@@ -62,6 +70,7 @@ func (driver) Nodes() ([]*locuspb.NodeInfo, error) {
 
 func newKeeper(t *testing.T, r *records) *Keeper {
 	return NewKeeper(KeeperConfig{
+		Gate:    new(version.Gate),
 		Records: r, Local: open(t, testConfig(t), nil), Now: func() hlc.Timestamp { return hlc.FromTime(epoch) }, AskForHeartbeats: func() {},
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/fuel"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/kvclient"
@@ -111,7 +112,7 @@ func (d *Dispatcher) callPure(ctx context.Context, req *locuspb.Request, call *l
 	began, log := time.Now(), &host.Log{Context: ctx}
 	out, err := f.Runnable.CallPure(log, udf.Codec(call.Codec), call.Argument)
 	fuel.Charge(ctx, out.Fuel)
-	d.c.Functions.Logs.Add(call.Function, log, &locuspb.LoggedCall{Version: f.Version}, err)
+	d.c.Functions.Logs.Add(call.Function, log, &locuspb.LoggedCall{Version: f.Version, Caller: authorize.ClaimantOf(ctx).Owner}, err)
 	d.c.Functions.Account(call.Function, f.Version, &functions.Usage{Fuel: out.Fuel, Time: time.Since(began), Err: err})
 	if err != nil {
 		finish(kvclient.ErrorResponse(functions.WithLog(err, log)))

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"time"
 
@@ -98,6 +99,7 @@ func (e *evaluator) evaluate(call *locuspb.CallRequest, tx raftstore.Tx) (*locus
 		id := tx.CallID()
 		e.functions.Logs.Add(call.Function, &c.Log, &locuspb.LoggedCall{
 			Version: f.Version, RangeId: uint64(tx.Range()), Keyspace: e.functions.Map.NameOf(l.ID), Key: bytes.Clone(call.Key[l.HeaderLen():]), CallId: id[:],
+			Span: groupsOf(l, call),
 		}, err)
 	}
 	if ended := ctx.Err(); ended != nil && errors.Is(err, ended) {
@@ -108,6 +110,13 @@ func (e *evaluator) evaluate(call *locuspb.CallRequest, tx raftstore.Tx) (*locus
 		return nil, WithLog(err, &c.Log)
 	}
 	return &locuspb.CallResponse{Result: out.Result, Fuel: out.Fuel, Version: f.Version}, nil
+}
+
+// groupsOf returns a span that has the groups of all keys of a call.
+func groupsOf(l keys.Layout, call *locuspb.CallRequest) *locuspb.Span {
+	all := append([][]byte{call.Key}, call.Keys...)
+	first, last := l.GroupSpanOf(slices.MinFunc(all, bytes.Compare)), l.GroupSpanOf(slices.MaxFunc(all, bytes.Compare))
+	return &locuspb.Span{Start: first.Start, End: last.End}
 }
 
 // Send implements host.Post: it adds a call to the messages of the one that runs on a store.

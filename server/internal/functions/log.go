@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
@@ -86,6 +88,7 @@ func (f *Logs) Add(function string, l *host.Log, c *locuspb.LoggedCall, err erro
 	if err != nil {
 		c.Error = api.Text(err.Error())
 	}
+	c.Span = proto.CloneOf(c.Span) // it may be a part of a large request
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.by == nil {
@@ -182,10 +185,11 @@ func (f *Logs) shorten(log *functionLog, limit int) {
 }
 
 func loggedBytes(c *locuspb.LoggedCall) int {
-	n := loggedCallOverhead + len(c.Keyspace) + len(c.Key) + len(c.CallId) + len(c.Error)
+	n := loggedCallOverhead + len(c.Keyspace) + len(c.Key) + len(c.CallId) + len(c.Error) + len(c.Span.GetStart()) + len(c.Span.GetEnd())
 	for _, line := range c.Lines {
 		n += lineOverhead + len(line)
 	}
+	n += lineOverhead * len(c.Keyspaces) // the names belong to the function
 	return n
 }
 
@@ -231,7 +235,7 @@ func withMissing(c *locuspb.LoggedCall, n uint64) *locuspb.LoggedCall {
 	}
 	return &locuspb.LoggedCall{
 		StoreId: c.StoreId, UnixMillis: c.UnixMillis, Version: c.Version, RangeId: c.RangeId, Keyspace: c.Keyspace, Key: c.Key, CallId: c.CallId,
-		Lines: c.Lines, Error: c.Error, Missing: n,
+		Lines: c.Lines, Error: c.Error, Missing: n, Span: c.Span, Keyspaces: c.Keyspaces, Caller: c.Caller,
 	}
 }
 

@@ -3,8 +3,10 @@ package functions
 import (
 	"bytes"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host"
 )
 
@@ -18,9 +20,23 @@ func (f *Manager) AccountProcedure(call *locuspb.CallRequest, p *host.Procedure,
 	f.Account(call.Function, call.Version, &u)
 	if !u.Discarded && worthKeeping(&p.Log, u.Err) {
 		keyspace, _ := keys.KeyspaceOf(call.Key)
+		home := &locuspb.Span{Start: call.Key, End: keys.Next(call.Key)}
 		f.Logs.Add(call.Function, &p.Log, &locuspb.LoggedCall{
+			Keyspaces: KeyspacesOf(p.Function), Span: home,
 			Version: call.Version, RangeId: uint64(u.RangeID), Keyspace: f.Map.NameOf(keyspace),
 			Key: bytes.Clone(p.Info.Key), CallId: bytes.Clone(p.Info.ID[:]),
 		}, u.Err)
 	}
+}
+
+// KeyspacesOf returns the names and patterns of the keyspaces that a procedure can read.
+func KeyspacesOf(procedure udf.Runnable) (names []string) {
+	declared, ok := procedure.(interface{ Capabilities() udf.Capabilities })
+	if !ok {
+		return []string{api.AllKeyspaces}
+	}
+	for _, k := range declared.Capabilities().Keyspaces {
+		names = append(names, k.Name)
+	}
+	return names
 }

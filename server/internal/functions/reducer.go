@@ -16,6 +16,7 @@ type Reducer struct {
 	Function Function
 	codec    udf.Codec
 	arg      []byte
+	span     *locuspb.Span
 
 	accounts *accounts
 	logs     *Logs
@@ -39,7 +40,7 @@ func (f *Manager) Reducer(ctx context.Context, req *locuspb.RunRequest, version 
 		fn.Release()
 		return nil, err
 	}
-	return &Reducer{Function: fn, codec: udf.Codec(req.Codec), arg: req.Argument, accounts: f.accounts, logs: &f.Logs, name: req.Function}, nil
+	return &Reducer{Function: fn, codec: udf.Codec(req.Codec), arg: req.Argument, span: req.Span, accounts: f.accounts, logs: &f.Logs, name: req.Function}, nil
 }
 
 // Count adds the run to the accounts, the first time that it is called.
@@ -59,7 +60,7 @@ func (r *Reducer) Merge(ctx context.Context, accs [][]byte) ([]byte, uint64, err
 	began, log := time.Now(), &host.Log{Context: ctx}
 	out, err := r.Function.Runnable.Merge(log, r.codec, r.arg, accs)
 	fuel.Charge(ctx, out.Fuel)
-	r.logs.Add(r.name, log, &locuspb.LoggedCall{Version: r.Function.Version}, err)
+	r.logs.Add(r.name, log, &locuspb.LoggedCall{Version: r.Function.Version, Span: r.span}, err)
 	r.used.Fuel, r.used.Time = r.used.Fuel+out.Fuel, r.used.Time+time.Since(began)
 	return out.Result, out.Fuel, WithLog(err, log)
 }
@@ -68,7 +69,7 @@ func (r *Reducer) Result(ctx context.Context, accs [][]byte) ([]byte, uint64, er
 	began, log := time.Now(), &host.Log{Context: ctx}
 	out, err := r.Function.Runnable.Result(log, r.codec, r.arg, accs)
 	fuel.Charge(ctx, out.Fuel)
-	r.logs.Add(r.name, log, &locuspb.LoggedCall{Version: r.Function.Version}, err)
+	r.logs.Add(r.name, log, &locuspb.LoggedCall{Version: r.Function.Version, Span: r.span}, err)
 	r.used.Fuel, r.used.Time = r.used.Fuel+out.Fuel, r.used.Time+time.Since(began)
 	return out.Result, out.Fuel, WithLog(err, log)
 }

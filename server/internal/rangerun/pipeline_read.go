@@ -47,7 +47,7 @@ func (r *Runner) Read(ctx context.Context, req *locuspb.RunRangeRequest, sink Si
 	defer f.Release()
 	log := &host.Log{Context: ctx}
 	err = w.mapPart(log, f.Runnable, func(batch []byte) error { return sink.Add(ctx, batch) })
-	r.functions.Logs.Add(req.Function, log, &locuspb.LoggedCall{Version: f.Version, RangeId: req.RangeId}, err)
+	r.functions.Logs.Add(req.Function, log, &locuspb.LoggedCall{Version: f.Version, RangeId: req.RangeId, Span: req.Span}, err)
 	r.functions.Account(req.Function, f.Version, &functions.Usage{
 		RangeID: ids.RangeID(req.RangeId), Part: true, Err: err, Fuel: w.resp.Fuel, Time: time.Since(began), RecordsRead: w.resp.Records, BytesRead: w.resp.Bytes,
 	})

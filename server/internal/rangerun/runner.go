@@ -239,7 +239,7 @@ func (r *Runner) part(ctx context.Context, f functions.Function, w *work) (*locu
 		u.Discarded, u.Err = true, nil
 	}
 	if !u.Discarded {
-		r.functions.Logs.Add(w.req.Function, log, &locuspb.LoggedCall{Version: f.Version, RangeId: w.req.RangeId}, err)
+		r.functions.Logs.Add(w.req.Function, log, &locuspb.LoggedCall{Version: f.Version, RangeId: w.req.RangeId, Span: w.req.Span}, err)
 	}
 	r.functions.Account(w.req.Function, f.Version, u)
 	r.loads.Spend(u.RangeID, nil, w.lastingLoad(u.Time))

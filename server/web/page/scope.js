@@ -9,8 +9,11 @@ import { $, field, h, onButton, show, userText } from "./dom.js";
 /** @type {{keyspace: string, prefix: string}[]} what the viewer may read, as readable.go describes it */
 let grants = [{ keyspace: "", prefix: "" }];
 
+/** @type {(pattern: string, name: string) => boolean} */
+const matches = (pattern, name) => pattern === "" || pattern === name || (pattern.endsWith("*") && name.startsWith(pattern.slice(0, -1)));
+
 /** @param {string} keyspace */
-const prefixesIn = (keyspace) => [...new Set(grants.filter((g) => g.keyspace === "" || g.keyspace === keyspace).map((g) => g.prefix))].sort();
+const prefixesIn = (keyspace) => [...new Set(grants.filter((g) => matches(g.keyspace, keyspace)).map((g) => g.prefix))].sort();
 
 /** @returns {Scope} */
 export const chosenScope = () => ({ keyspace: field("keyspace").value, prefix: fromPrintable(field("prefix").value) });

@@ -16,9 +16,10 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/internal/namepattern"
 )
 
-var permissions = []string{"read", "write", "execute", "admin"}
+var permissions = []string{"read", "write", "execute", "monitor", "admin"}
 
 // GrantCommand returns "locus grant". It accepts every command line that api.Grant.Command returns.
 func GrantCommand(env *cli.Env) *cobra.Command {
@@ -30,12 +31,14 @@ func GrantCommand(env *cli.Env) *cobra.Command {
   write    put, delete and import; conditions and additions need read too
   execute  call or run FUNCTION, even on records that the user may not read
   admin    read and write, and create, alter and drop the keyspace
+  monitor  see the cluster's statistics and activity, but no data; or FUNCTION's statistics, and its log for readable records
 
--k is required, and '*' stands for all keyspaces. LOCUS_KEYSPACE and the shell's keyspace are ignored. "admin" alone,
-without -k, is the permission to do everything in the cluster.`,
+-k is required except for monitor, and '*' stands for all keyspaces. LOCUS_KEYSPACE and the shell's keyspace are ignored.
+A keyspace or FUNCTION can be a pattern such as 'shop-*'. "admin" alone, without -k, is the permission to do everything
+in the cluster.`,
 		Example: "  locus grant read,write -k orders --prefix eu/ --to shop\n" +
 			"  locus grant execute mean-salary -k staff --exact --arg '{\"min_group\":5}' --to ann\n" +
-			"  locus grant admin --to ops",
+			"  locus grant admin -k 'shop-*' --to shop\n  locus grant monitor 'shop-*' --to shop\n  locus grant admin --to ops",
 	}
 	f := newGrantFlags(env, c, "to", "the user who gets the permissions")
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
@@ -102,11 +105,12 @@ func givesPartOf(kept, g client.Grant) bool {
 	if kept.Equal(api.ClusterAdmin()) {
 		return true
 	}
-	permission := kept.Permission == g.Permission || kept.Permission == client.PermissionAdmin && g.Permission != client.PermissionExecute
-	keyspace := kept.Keyspace == g.Keyspace || kept.Keyspace == client.AllKeyspaces || g.Keyspace == client.AllKeyspaces
+	permission := kept.Permission == g.Permission ||
+		kept.Permission == client.PermissionAdmin && (g.Permission == client.PermissionRead || g.Permission == client.PermissionWrite)
+	names := namepattern.Overlap(kept.Keyspace, g.Keyspace) && (kept.Function == "" || namepattern.Overlap(kept.Function, g.Function))
 	keys := bytes.HasPrefix(g.Prefix, kept.Prefix) || bytes.HasPrefix(kept.Prefix, g.Prefix)
 	argument := kept.Argument == nil || g.Argument == nil || bytes.Equal(kept.Argument, g.Argument)
-	return permission && keyspace && keys && kept.Function == g.Function && argument
+	return permission && names && keys && argument
 }
 
 // grantFlags are the flags that grant and revoke share.
@@ -122,7 +126,7 @@ func newGrantFlags(env *cli.Env, c *cobra.Command, flag, usage string) *grantFla
 	f := &grantFlags{env: env, cmd: c, userFlag: flag}
 	userFlag(env, c, &f.user, flag, usage)
 	// This hides the global -k, whose default would make a grant apply to a keyspace that nobody has named.
-	c.Flags().StringVarP(&f.keyspace, "keyspace", "k", "", "the keyspace, or '*' for all; required except for admin on the cluster")
+	c.Flags().StringVarP(&f.keyspace, "keyspace", "k", "", "the keyspace, a pattern such as 'shop-*', or '*' for all; required except for monitor, and admin on the cluster")
 	c.Flags().StringVar(&f.prefix, "prefix", "", "only the keys that begin with this")
 	c.Flags().BoolVar(&f.exact, "exact", false, "with execute: a run must cover the whole keyspace or prefix, not a part of it")
 	c.Flags().StringVar(&f.argument, "arg", "", "with execute: the only argument that is allowed, usually `JSON`")
@@ -136,7 +140,7 @@ func newGrantFlags(env *cli.Env, c *cobra.Command, flag, usage string) *grantFla
 		switch {
 		case len(args) == 0:
 			return permissions, cobra.ShellCompDirectiveNoFileComp
-		case len(args) == 1 && strings.Contains(args[0], "execute"):
+		case len(args) == 1 && (strings.Contains(args[0], "execute") || args[0] == "monitor"):
 			return env.CompleteNames(cli.FunctionNames)(cmd, args, typed)
 		}
 		return nil, cobra.ShellCompDirectiveNoFileComp
@@ -150,8 +154,17 @@ func (f *grantFlags) grants(args []string) ([]client.Grant, error) {
 	names, changed := strings.Split(args[0], ","), f.cmd.Flags().Changed
 	for _, name := range names {
 		if !slices.Contains(permissions, name) {
-			return nil, fmt.Errorf("the permission %q is not read, write, execute or admin", name)
+			return nil, fmt.Errorf("the permission %q is not read, write, execute, monitor or admin", name)
 		}
+	}
+	if slices.Contains(names, "monitor") {
+		if len(names) > 1 || slices.ContainsFunc([]string{"keyspace", "prefix", "exact", "arg"}, changed) {
+			return nil, fmt.Errorf("monitor takes no other permission, and no keyspace or keys: %s monitor [FUNCTION]", f.cmd.CommandPath())
+		}
+		if slices.Contains(args, "") { // probably an unset variable
+			return nil, errors.New("FUNCTION is empty: leave it out to cover the cluster")
+		}
+		return []client.Grant{api.MonitorGrant(strings.Join(args[1:], ""))}, required("--"+f.userFlag+" USER", f.user)
 	}
 	prefix, err := f.env.Keys().Parse(f.prefix)
 	keyspace, execute := f.keyspace, slices.Contains(names, "execute")
@@ -163,7 +176,7 @@ func (f *grantFlags) grants(args []string) ([]client.Grant, error) {
 	case execute && len(args) == 1:
 		return nil, fmt.Errorf("execute needs the name of a function: %s execute FUNCTION", f.cmd.CommandPath())
 	case !execute && len(args) == 2:
-		return nil, fmt.Errorf("only execute takes a function, and %q is no flag; write several permissions as read,write", args[1])
+		return nil, fmt.Errorf("only execute and monitor take a function, and %q is no flag; write several permissions as read,write", args[1])
 	case !execute && (f.exact || changed("arg")):
 		return nil, errors.New("--exact and --arg are only for execute")
 	case args[0] == "admin" && !changed("keyspace") && !changed("prefix"):
@@ -190,7 +203,7 @@ func (f *grantFlags) grants(args []string) ([]client.Grant, error) {
 // warnOfGrants names what may be a mistake in the grants of one command. They have been given, so a failed lookup only
 // costs its warning.
 func warnOfGrants(ctx context.Context, env *cli.Env, db *client.DB, user string, grants []client.Grant) {
-	if name := grants[0].Keyspace; name != client.AllKeyspaces {
+	if name := grants[0].Keyspace; !strings.HasSuffix(name, "*") {
 		if names, err := cli.KeyspaceNames(ctx, db); err == nil && !slices.Contains(names, name) {
 			warn(env, "keyspace %q does not exist yet; the grant applies when it does", name)
 		}
@@ -200,7 +213,7 @@ func warnOfGrants(ctx context.Context, env *cli.Env, db *client.DB, user string,
 		return
 	}
 	g := grants[i]
-	if names, err := cli.FunctionNames(ctx, db); err == nil && !slices.Contains(names, g.Function) {
+	if names, err := cli.FunctionNames(ctx, db); err == nil && !strings.HasSuffix(g.Function, "*") && !slices.Contains(names, g.Function) {
 		warn(env, "function %q does not exist yet; the grant applies when it does", g.Function)
 	}
 	if g.Argument != nil && !json.Valid(g.Argument) {
@@ -217,7 +230,7 @@ func warnOfGrants(ctx context.Context, env *cli.Env, db *client.DB, user string,
 // reads reports whether r allows reading all keys of g.
 func reads(r, g client.Grant) bool {
 	return (r.Permission == client.PermissionRead || r.Permission == client.PermissionAdmin) &&
-		(r.Keyspace == client.AllKeyspaces || r.Keyspace == g.Keyspace) && bytes.HasPrefix(g.Prefix, r.Prefix)
+		namepattern.Match(r.Keyspace, g.Keyspace) && bytes.HasPrefix(g.Prefix, r.Prefix)
 }
 
 func grantsText(grants []client.Grant) string {

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
@@ -28,18 +30,27 @@ func tokenCreate(env *cli.Env) *cobra.Command {
 		Use: "create", Short: "Create a token and print it",
 		Long: "Create a token, and print only its secret on standard output. The cluster keeps a hash, so it cannot be shown again.\n" +
 			"Clients present it with --token-file, LOCUS_TOKEN_FILE or LOCUS_TOKEN, and need --tls-ca but no certificate.",
-		Example: "  locus token create --user ann > ann.token\n  locus token create --user ci --ttl 1h", Args: cli.ExactArgs(0),
+		Example: "  locus token create --user ann > ann.token\n  locus token create --user ci --ttl 1h\n  locus token create --user ops --monitor",
+		Args:    cli.ExactArgs(0),
 	}
 	userFlag(env, c, &user, "user", "the user whom the token identifies")
 	ttl := c.Flags().Duration("ttl", defaultTTL, "time until the token expires, such as 12h or 90d; 0: never")
+	monitor := c.Flags().Bool("monitor", false, "the token can only monitor: it reads no records or logs, and changes nothing")
 	c.RunE = env.WithDeadline(func([]string) (cli.Action, error) {
 		if *ttl < 0 {
 			return nil, fmt.Errorf("--ttl %s is negative", *ttl)
 		}
 		return func(ctx context.Context, db *client.DB) error {
-			t, err := db.Auth().CreateToken(ctx, user, *ttl)
+			create := db.Auth().CreateToken
+			if *monitor {
+				create = db.Auth().CreateMonitorToken
+			}
+			t, err := create(ctx, user, *ttl)
 			if err != nil {
 				return err
+			}
+			if *monitor {
+				warnUnlessMonitors(ctx, env, db, user)
 			}
 			warnOfPending(env, t.AuthChange)
 			if me, err := db.Auth().WhoAmI(ctx); err == nil && !me.Enabled {
@@ -52,12 +63,22 @@ func tokenCreate(env *cli.Env) *cobra.Command {
 					changeJSON
 				}{t.Secret, toTokenJSON(t.TokenInfo, user), changeJSON{append([]client.StoreID{}, t.Pending...)}})
 			}
-			fmt.Fprintf(env.Err, "created token %s for %q; it expires %s\n", t.ID, user, expiryText(t.TokenInfo))
+			fmt.Fprintf(env.Err, "created token %s for %q; it expires %s\n", t.ID, user, expiryText(t.TokenInfo)+purposeText(t.TokenInfo))
 			_, err = fmt.Fprintln(env.Out, t.Secret)
 			return err
 		}, required("--user NAME", user)
 	})
 	return c
+}
+
+// warnUnlessMonitors warns if a token for monitoring would show no more than any user sees.
+func warnUnlessMonitors(ctx context.Context, env *cli.Env, db *client.DB, user string) {
+	monitors := func(g client.Grant) bool {
+		return g.Permission == client.PermissionMonitor || g.Equal(api.ClusterAdmin())
+	}
+	if u, err := findUser(ctx, db, user); err == nil && !slices.ContainsFunc(u.Grants, monitors) {
+		warn(env, "the token shows only what every user may see, until you run: %s", api.MonitorGrant("").Command(user))
+	}
 }
 
 func tokenList(env *cli.Env) *cobra.Command {
@@ -76,7 +97,7 @@ func tokenList(env *cli.Env) *cobra.Command {
 		for _, u := range users {
 			for _, t := range u.Tokens {
 				list = append(list, toTokenJSON(t, u.Name))
-				table.Row(t.ID, u.Name, timeText(t.Created), expiryText(t))
+				table.Row(t.ID, u.Name, timeText(t.Created), expiryText(t)+purposeText(t))
 			}
 		}
 		if env.JSON() {
@@ -133,10 +154,11 @@ type tokenJSON struct {
 	User    string `json:"user"`
 	Created string `json:"created"`
 	Expires string `json:"expires,omitempty"` // absent: never
+	Monitor bool   `json:"monitor,omitempty"`
 }
 
 func toTokenJSON(t client.TokenInfo, user string) tokenJSON {
-	out := tokenJSON{ID: t.ID, User: user, Created: timeText(t.Created)}
+	out := tokenJSON{ID: t.ID, User: user, Created: timeText(t.Created), Monitor: t.Monitor}
 	if !t.Expires.IsZero() {
 		out.Expires = timeText(t.Expires)
 	}
@@ -148,6 +170,13 @@ func expiryText(t client.TokenInfo) string {
 		return "never"
 	}
 	return timeText(t.Expires)
+}
+
+func purposeText(t client.TokenInfo) string {
+	if t.Monitor {
+		return " (only for monitoring)"
+	}
+	return ""
 }
 
 func timeText(t time.Time) string { return t.UTC().Format(time.RFC3339) }

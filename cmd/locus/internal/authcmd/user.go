@@ -178,7 +178,7 @@ func printUser(env *cli.Env, u client.User, credential string) error {
 		line("grant", g.String())
 	}
 	for _, t := range u.Tokens {
-		line("token", t.ID+", expires "+expiryText(t))
+		line("token", t.ID+", expires "+expiryText(t)+purposeText(t))
 	}
 	_, err := fmt.Fprint(env.Out, text.String())
 	return err

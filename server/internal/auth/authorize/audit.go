@@ -93,6 +93,10 @@ func describeOperation(op *authpb.Operation) string {
 		var hash api.TokenHash
 		copy(hash[:], kind.CreateToken.GetHash())
 		return fmt.Sprintf("create token %s for %q", hash.ID(), op.User)
+	case *authpb.Operation_CreateMonitorToken:
+		var hash api.TokenHash
+		copy(hash[:], kind.CreateMonitorToken.GetHash())
+		return fmt.Sprintf("create token %s for %q, only for monitoring", hash.ID(), op.User)
 	case *authpb.Operation_RevokeToken:
 		if strings.HasPrefix(kind.RevokeToken, api.TokenPrefix) { // the token itself, by mistake
 			return "revoke token"

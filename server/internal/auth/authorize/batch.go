@@ -50,6 +50,10 @@ func (b *stream) execute(ctx context.Context, req *locuspb.Request, arrived time
 		b.refuse(req, err, done)
 		return
 	}
+	if u.MonitorsOnly() {
+		b.refuse(req, onlyMonitors(u), done)
+		return
+	}
 	b.caller.BindSessions(req)
 	if u.Admin() {
 		b.next(ctx, req, arrived, done)
@@ -119,7 +123,7 @@ func (b *stream) procedure(ctx context.Context, s scope, req *locuspb.Request, d
 	call := req.GetProcedure()
 	execute := func(f functions.Function) {
 		defer f.Release()
-		if call.Version = f.Version; s.readsAllOf(f.Runnable) {
+		if call.Version = f.Version; s.readsAll(functions.KeyspacesOf(f.Runnable)) {
 			b.next(ctx, req, 0, done)
 		} else {
 			b.restricted(ctx, req, udf.KindProcedure, done)

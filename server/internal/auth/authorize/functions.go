@@ -177,16 +177,7 @@ func (s *scope) pipeline(p *locuspb.Pipeline) {
 	}
 }
 
-// readsAllOf reports whether the user may read everything that a procedure can.
-func (s *scope) readsAllOf(procedure udf.Runnable) bool {
-	declared, ok := procedure.(interface{ Capabilities() udf.Capabilities })
-	if !ok {
-		return false
-	}
-	for _, k := range declared.Capabilities().Keyspaces {
-		if !s.user.AllowsKeyspace(api.PermissionRead, k.Name) { // a pattern needs a grant on all keyspaces
-			return false
-		}
-	}
-	return true
+// readsAll reports whether the user may read all keyspaces with some names and patterns.
+func (s *scope) readsAll(keyspaces []string) bool {
+	return !slices.ContainsFunc(keyspaces, func(name string) bool { return !s.user.AllowsKeyspace(api.PermissionRead, name) })
 }

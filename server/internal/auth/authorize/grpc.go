@@ -107,6 +107,9 @@ func (c *Checker) admit(ctx context.Context, caller *auth.Caller, method string,
 		return ctx, nil, api.ErrPermission
 	}
 	u, err := caller.User()
+	if err == nil && u.MonitorsOnly() && !observing[method] {
+		err = onlyMonitors(u)
+	}
 	if err == nil && !r.free {
 		u, err = caller.Admit()
 	}

@@ -76,13 +76,14 @@ var methods = map[string]rule{
 	locuspb.Locus_ActivateFunction_FullMethodName: administration,
 	locuspb.Locus_RemoveFunction_FullMethodName:   administration,
 
-	// These show keys, log lines, code, or how many records were read.
-	locuspb.Locus_ExplainRange_FullMethodName:  inspection,
-	locuspb.Locus_PlacementLog_FullMethodName:  inspection,
-	locuspb.Locus_PlanRecovery_FullMethodName:  inspection,
-	locuspb.Locus_FunctionLog_FullMethodName:   inspection,
-	locuspb.Locus_FunctionStats_FullMethodName: inspection,
-	locuspb.Locus_FetchModule_FullMethodName:   inspection,
+	locuspb.Locus_FunctionLog_FullMethodName:   {check: on(checkFunctionLog), filter: filterFunctionLog},
+	locuspb.Locus_FunctionStats_FullMethodName: {check: on(checkFunctionStats), filter: filterFunctionStats},
+
+	// These show keys or code.
+	locuspb.Locus_ExplainRange_FullMethodName: inspection,
+	locuspb.Locus_PlacementLog_FullMethodName: inspection,
+	locuspb.Locus_PlanRecovery_FullMethodName: inspection,
+	locuspb.Locus_FetchModule_FullMethodName:  inspection,
 
 	locuspb.Locus_CreateJob_FullMethodName:  {check: on((*scope).createJob), filter: filterJobs, audited: true},
 	locuspb.Locus_ChangeJob_FullMethodName:  {check: checkChangeJob, filter: filterJobs, audited: true},

@@ -15,12 +15,12 @@ import (
 	"github.com/locuskv/locus/api/locuspb/authpb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/namepattern"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/udf"
 )
 
 const (
-	// MaxBytes bounds a policy, which is stored as one value.
-	MaxBytes = keys.MaxValueLen - 1<<10
 	// NodePrefix begins the names under which node certificates appear. No user can have such a name.
 	NodePrefix = "node:"
 
@@ -31,9 +31,31 @@ const (
 	keptRequests = 64
 )
 
+// MaxBytes bounds a policy at a cluster version. Earlier releases read it from a single value.
+func MaxBytes(at version.Number) int {
+	if at < version.Sharing {
+		return keys.MaxValueLen - 1<<10
+	}
+	return 1 << 20
+}
+
+// Needs returns the cluster version from which all nodes understand the result of a request.
+func Needs(req *authpb.ChangeRequest) version.Number {
+	for _, op := range req.Operations {
+		g := op.GetGrant()
+		_, keyspaces := namepattern.Cut(g.GetKeyspace())
+		_, functions := namepattern.Cut(g.GetFunction())
+		if op.GetCreateMonitorToken() != nil || g.GetPermission() == string(api.PermissionMonitor) ||
+			functions || keyspaces && g.GetKeyspace() != api.AllKeyspaces {
+			return version.Sharing
+		}
+	}
+	return version.Users
+}
+
 // Apply returns the policy that results from a request, or p itself if it has the request already. nodeName is the
-// --tls-node-name that all nodes have.
-func Apply(p *Policy, req *authpb.ChangeRequest, now hlc.Timestamp, nodeName string) (*Policy, error) {
+// --tls-node-name that all nodes have, and limit is the result of MaxBytes.
+func Apply(p *Policy, req *authpb.ChangeRequest, now hlc.Timestamp, nodeName string, limit int) (*Policy, error) {
 	if req.Id == 0 {
 		return nil, invalid("the request has no id")
 	}
@@ -60,8 +82,8 @@ func Apply(p *Policy, req *authpb.ChangeRequest, now hlc.Timestamp, nodeName str
 		return nil, err
 	}
 	// The reserve lets a change that only removes something succeed, although it adds its id.
-	if len(b) > MaxBytes && slices.ContainsFunc(req.Operations, grows) {
-		return nil, &api.LimitError{What: "size of all users, grants and tokens", Limit: MaxBytes, Got: int64(len(b))}
+	if len(b) > limit && slices.ContainsFunc(req.Operations, grows) {
+		return nil, &api.LimitError{What: "size of all users, grants and tokens", Limit: int64(limit), Got: int64(len(b))}
 	}
 	return Decode(b)
 }
@@ -110,7 +132,9 @@ func (e edit) apply(op *authpb.Operation) error {
 	case *authpb.Operation_Revoke:
 		return revoke(u, api.GrantFromProto(kind.Revoke))
 	case *authpb.Operation_CreateToken:
-		return e.createToken(u, kind.CreateToken)
+		return e.createToken(u, kind.CreateToken, false)
+	case *authpb.Operation_CreateMonitorToken:
+		return e.createToken(u, kind.CreateMonitorToken, true)
 	case *authpb.Operation_SetLimits:
 		u.Limits = kind.SetLimits
 	}
@@ -141,7 +165,7 @@ func (e edit) createUser(name string, ifMissing bool) error {
 	return nil
 }
 
-func (e edit) createToken(u *authpb.User, t *authpb.CreateToken) error {
+func (e edit) createToken(u *authpb.User, t *authpb.CreateToken, monitor bool) error {
 	const longest = 100 * 365 * 24 * time.Hour
 	if len(t.GetHash()) != len(api.TokenHash{}) || t.TtlMs < 0 || t.TtlMs > longest.Milliseconds() {
 		return invalid("a token needs a SHA-256 hash, and a time to live of at most 100 years")
@@ -149,7 +173,7 @@ func (e edit) createToken(u *authpb.User, t *authpb.CreateToken) error {
 	if owner, _ := e.findToken(api.TokenHash(t.Hash).ID()); owner != nil {
 		return invalid("the token exists already")
 	}
-	token := &authpb.Token{Hash: t.Hash, CreatedMs: e.now.UnixMilli()}
+	token := &authpb.Token{Hash: t.Hash, CreatedMs: e.now.UnixMilli(), Monitor: monitor}
 	if t.TtlMs > 0 {
 		token.ExpiresMs = token.CreatedMs + t.TtlMs
 	}
@@ -212,33 +236,40 @@ func indexOf(u *authpb.User, g api.Grant) int {
 
 func checkGrant(g api.Grant) error {
 	if g.Keyspace != api.AllKeyspaces {
-		if err := keys.CheckName(g.Keyspace); err != nil {
-			return invalid("%v; %q stands for all keyspaces", err, api.AllKeyspaces)
+		name, _ := namepattern.Cut(g.Keyspace) // so no pattern matches a keyspace of the cluster's own
+		if err := keys.CheckName(name); err != nil {
+			return invalid(`%v; a pattern ends with "*", as in "shop-*", and %q stands for all keyspaces`, err, api.AllKeyspaces)
 		}
 	}
 	switch {
 	case len(g.Prefix) > keys.MaxKeyLen:
 		return &api.LimitError{What: "length of a grant's prefix", Limit: keys.MaxKeyLen, Got: int64(len(g.Prefix))}
 	case g.Permission == api.PermissionExecute:
-		return checkExecute(g)
+		return checkFunction(g)
+	case g.Permission == api.PermissionMonitor && !g.Equal(api.MonitorGrant(g.Function)):
+		return invalid("a grant of monitor is on the cluster or on functions, not on a keyspace")
+	case g.Permission == api.PermissionMonitor && g.Function == "":
+	case g.Permission == api.PermissionMonitor:
+		return checkFunction(g)
 	case !slices.Contains([]api.Permission{api.PermissionRead, api.PermissionWrite, api.PermissionAdmin}, g.Permission):
-		return invalid("the permission %q is not read, write, execute or admin", g.Permission)
+		return invalid("the permission %q is not read, write, execute, monitor or admin", g.Permission)
 	case g.Function != "" || g.Exact || g.Argument != nil:
 		return invalid("only a grant of execute has a function, an exact span or an argument")
 	}
 	return nil
 }
 
-func checkExecute(g api.Grant) error {
+func checkFunction(g api.Grant) error {
+	name, _ := namepattern.Cut(g.Function)
 	switch {
 	case g.Function == "":
 		return invalid("a grant of execute needs the name of a function")
 	case strings.HasPrefix(g.Function, udf.ReservedPrefix):
-		return invalid("the built-in function %q returns records, so it needs read instead of execute", g.Function)
+		return invalid("the built-in function %q returns records, so it needs read instead of %s", g.Function, g.Permission)
 	case len(g.Argument) > maxArgument:
 		return &api.LimitError{What: "size of a grant's argument", Limit: maxArgument, Got: int64(len(g.Argument))}
-	case strings.Contains(g.Function, "*"): // a procedure can reach other keyspaces than that of the grant
-		return invalid("a grant of execute names one function, without wildcards")
+	case name == "" || strings.Contains(name, "*"): // a procedure can reach other keyspaces than that of the grant
+		return invalid(`a grant names one function, or the beginning of their names followed by "*", as in "shop-*"`)
 	case len(g.Function) > maxFunction:
 		return &api.LimitError{What: "length of a function's name", Limit: maxFunction, Got: int64(len(g.Function))}
 	}

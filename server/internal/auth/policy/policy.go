@@ -43,6 +43,9 @@ func Decode(b []byte) (*Policy, error) {
 				return nil, fmt.Errorf("decoding the users and grants: a token of user %q has a hash of %d bytes", u.Name, len(t.Hash))
 			}
 			token := Token{User: u, Public: publicToken(t)}
+			if t.Monitor {
+				token.User = u.Monitoring()
+			}
 			if t.ExpiresMs != 0 {
 				token.Expires = time.UnixMilli(t.ExpiresMs)
 			}
@@ -95,5 +98,5 @@ func (p *Policy) Public(now time.Time) *authpb.Policy {
 }
 
 func publicToken(t *authpb.Token) *authpb.Token {
-	return &authpb.Token{Id: api.TokenHash(t.Hash).ID(), CreatedMs: t.CreatedMs, ExpiresMs: t.ExpiresMs}
+	return &authpb.Token{Id: api.TokenHash(t.Hash).ID(), CreatedMs: t.CreatedMs, ExpiresMs: t.ExpiresMs, Monitor: t.Monitor}
 }

@@ -15,12 +15,13 @@ import (
 	"github.com/locuskv/locus/api/locuspb/authpb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/version"
 )
 
 var now = hlc.FromTime(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
 
 func apply(p *Policy, at hlc.Timestamp, ops ...*authpb.Operation) (*Policy, error) {
-	return Apply(p, &authpb.ChangeRequest{Id: rand.Uint64() | 1, Operations: ops}, at, "node")
+	return Apply(p, &authpb.ChangeRequest{Id: rand.Uint64() | 1, Operations: ops}, at, "node", MaxBytes(version.Sharing))
 }
 
 func createOp(name string) *authpb.Operation {
@@ -93,18 +94,18 @@ func TestExactGrantsInHashKeyspaces(t *testing.T) {
 func TestInvalidChanges(t *testing.T) {
 	p := withUser(t)
 	for want, op := range map[string]*authpb.Operation{
-		"already exists":    createOp("u"),
-		"needs a name":      createOp(""),
-		"can't begin with":  createOp("node:n1"),
-		"control character": createOp("a\nb"),
-		"does not exist":    {User: "v", Kind: &authpb.Operation_RemoveUser{}},
-		"does not know":     {User: "u"},
-		"has no grant":      {User: "u", Kind: &authpb.Operation_Revoke{Revoke: api.GrantToProto(api.ClusterAdmin())}},
-		"is not read":       grantOp(api.Grant{Permission: "all", Keyspace: "k"}),
-		"all keyspaces":     grantOp(api.Grant{Permission: "read", Keyspace: "k*"}),
-		"only a grant of":   grantOp(api.Grant{Permission: "read", Keyspace: "k", Exact: true}),
-		"needs read":        grantOp(api.Grant{Permission: "execute", Keyspace: "k", Function: api.FunctionQuery}),
-		"without wildcards": grantOp(api.Grant{Permission: "execute", Keyspace: "k", Function: "*"}),
+		"already exists":     createOp("u"),
+		"needs a name":       createOp(""),
+		"can't begin with":   createOp("node:n1"),
+		"control character":  createOp("a\nb"),
+		"does not exist":     {User: "v", Kind: &authpb.Operation_RemoveUser{}},
+		"does not know":      {User: "u"},
+		"has no grant":       {User: "u", Kind: &authpb.Operation_Revoke{Revoke: api.GrantToProto(api.ClusterAdmin())}},
+		"is not read":        grantOp(api.Grant{Permission: "all", Keyspace: "k"}),
+		"all keyspaces":      grantOp(api.Grant{Permission: "read", Keyspace: "~*"}),
+		"only a grant of":    grantOp(api.Grant{Permission: "read", Keyspace: "k", Exact: true}),
+		"needs read":         grantOp(api.Grant{Permission: "execute", Keyspace: "k", Function: api.FunctionQuery}),
+		"names one function": grantOp(api.Grant{Permission: "execute", Keyspace: "k", Function: "*"}),
 	} {
 		_, err := apply(p, now, op)
 		require.ErrorContains(t, err, want)
@@ -145,7 +146,7 @@ func TestAFullPolicyCanShrink(t *testing.T) {
 	}
 	p, err := apply(p, now, &authpb.Operation{Kind: &authpb.Operation_Disable{}})
 	require.NoError(t, err)
-	require.NoError(t, keys.CheckValue(p.Encoded()))
+	require.InDelta(t, 1<<20, len(p.Encoded()), 1<<10)
 }
 
 func FuzzDecode(f *testing.F) {

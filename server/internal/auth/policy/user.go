@@ -3,10 +3,13 @@ package policy
 import (
 	"bytes"
 	"slices"
+	"strings"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb/authpb"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/namepattern"
+	"github.com/locuskv/locus/udf"
 )
 
 // User has the grants of a user, indexed so that a check takes logarithmic time. It is immutable.
@@ -15,10 +18,11 @@ type User struct {
 	Grants []api.Grant
 	Limits Limits
 
-	admin     bool
-	keyspaces map[string]*access // by name
-	all       *access            // of grants on all keyspaces, or nil
-	functions map[string][]api.Grant
+	admin, monitor bool
+	keyspaces      namepattern.Index[access]
+	functions      namepattern.Index[[]api.Grant] // the grants of execute
+	monitored      namepattern.Index[bool]        // the functions in grants of monitor
+	monitoring     *User                          // see Monitoring
 }
 
 // Limits are rates per second on one node; 0 is no limit.
@@ -39,28 +43,31 @@ func Unrestricted(name string) *User {
 }
 
 func newUser(m *authpb.User) *User {
-	u := &User{
-		Name: m.Name, Limits: Limits{m.Limits.GetRequestsPerSecond(), m.Limits.GetFuelPerSecond()},
-		keyspaces: make(map[string]*access), functions: make(map[string][]api.Grant),
+	u := &User{Name: m.Name, Limits: Limits{m.Limits.GetRequestsPerSecond(), m.Limits.GetFuelPerSecond()}}
+	u.monitoring = &User{Name: u.Name, Limits: u.Limits}
+	u.monitoring.monitoring = u.monitoring
+	granted := make(map[*access]bool)
+	for _, m := range m.Grants {
+		g := api.GrantFromProto(m)
+		granted[u.add(g)] = true
+		if g.Permission == api.PermissionMonitor {
+			u.monitoring.add(g)
+		}
 	}
-	for _, g := range m.Grants {
-		u.add(api.GrantFromProto(g))
-	}
-	for _, a := range u.keyspaces {
+	for a := range granted {
 		a.read, a.write, a.admin = a.read.minimal(), a.write.minimal(), a.admin.minimal()
 	}
-	u.all = u.keyspaces[api.AllKeyspaces]
+	if u.admin && !u.monitoring.monitor {
+		u.monitoring.add(api.MonitorGrant(""))
+	}
 	return u
 }
 
-func (u *User) add(g api.Grant) {
+// add indexes a grant, and returns the access to its keyspace.
+func (u *User) add(g api.Grant) *access {
 	u.Grants = append(u.Grants, g)
 	u.admin = u.admin || g.Equal(api.ClusterAdmin())
-	a := u.keyspaces[g.Keyspace]
-	if a == nil {
-		a = new(access)
-		u.keyspaces[g.Keyspace] = a
-	}
+	a := u.keyspaces.At(g.Keyspace)
 	switch g.Permission {
 	case api.PermissionRead:
 		a.read = append(a.read, g.Prefix)
@@ -69,12 +76,42 @@ func (u *User) add(g api.Grant) {
 	case api.PermissionAdmin:
 		a.read, a.write, a.admin = append(a.read, g.Prefix), append(a.write, g.Prefix), append(a.admin, g.Prefix)
 	case api.PermissionExecute:
-		u.functions[g.Function] = append(u.functions[g.Function], g)
+		grants := u.functions.At(g.Function)
+		*grants = append(*grants, g)
+	case api.PermissionMonitor:
+		if g.Function == "" {
+			u.monitor = true
+		} else {
+			u.monitored.At(g.Function)
+		}
 	}
+	return a
 }
 
 // Admin reports whether the user administers the cluster, and so may do everything.
 func (u *User) Admin() bool { return u.admin }
+
+// Monitors reports whether the user may see the statistics and the activity of the whole cluster, without keys,
+// arguments or logs. An administrator may.
+func (u *User) Monitors() bool { return u.admin || u.monitor }
+
+// MonitorsFunction reports whether the user may see the statistics of a function.
+func (u *User) MonitorsFunction(name string) bool { return u.Monitors() || u.MayReadLog(name) }
+
+// MayReadLog reports whether the user may read the log of a function, as far as it is about records that it may read.
+func (u *User) MayReadLog(function string) (ok bool) {
+	if !strings.HasPrefix(function, udf.ReservedPrefix) {
+		u.monitored.Each(function, func(*bool) { ok = true })
+	}
+	return ok || u.admin
+}
+
+// Monitoring returns the user as its tokens for monitoring see it: with no other permission than monitor.
+func (u *User) Monitoring() *User { return u.monitoring }
+
+// MonitorsOnly reports whether u is a result of Monitoring. It has its user's name, but must not be treated as the owner
+// of what that user owns.
+func (u *User) MonitorsOnly() bool { return u.monitoring == u }
 
 // AllowsKey reports whether the user has the permission read, write or admin on a global key of a keyspace.
 func (u *User) AllowsKey(p api.Permission, k Keyspace, key []byte) bool {
@@ -94,8 +131,20 @@ func (u *User) AllowsKeyspace(p api.Permission, name string) bool {
 	return ok
 }
 
-// Executable returns the grants by which the user may execute a function, anywhere.
-func (u *User) Executable(function string) []api.Grant { return u.functions[function] }
+// Executable returns the grants by which the user may execute a function, anywhere. No pattern matches a built-in one.
+func (u *User) Executable(function string) (grants []api.Grant) {
+	if strings.HasPrefix(function, udf.ReservedPrefix) {
+		return nil
+	}
+	u.functions.Each(function, func(more *[]api.Grant) {
+		if grants == nil {
+			grants = *more
+		} else {
+			grants = slices.Concat(grants, *more)
+		}
+	})
+	return grants
+}
 
 // Keeps reports whether the user still has every permission that it had in an earlier revision.
 func (u *User) Keeps(earlier *User) bool {
@@ -103,25 +152,25 @@ func (u *User) Keeps(earlier *User) bool {
 }
 
 // shortestPrefix returns the shortest prefix of a user key on which the user has a permission.
-func (u *User) shortestPrefix(p api.Permission, keyspace string, key []byte) ([]byte, bool) {
+func (u *User) shortestPrefix(p api.Permission, keyspace string, key []byte) (shortest []byte, ok bool) {
 	if u.admin {
 		return nil, true
 	}
-	own, ok := u.keyspaces[keyspace].of(p).find(key)
-	if general, found := u.all.of(p).find(key); found && (!ok || len(general) < len(own)) {
-		return general, true
-	}
-	return own, ok
+	u.keyspaces.Each(keyspace, func(a *access) {
+		if prefix, found := a.of(p).find(key); found && (!ok || len(prefix) < len(shortest)) {
+			shortest, ok = prefix, true
+		}
+	})
+	return shortest, ok
 }
 
 func (a *access) of(p api.Permission) prefixes {
-	switch {
-	case a == nil:
-	case p == api.PermissionRead:
+	switch p {
+	case api.PermissionRead:
 		return a.read
-	case p == api.PermissionWrite:
+	case api.PermissionWrite:
 		return a.write
-	case p == api.PermissionAdmin:
+	case api.PermissionAdmin:
 		return a.admin
 	}
 	return nil
@@ -130,7 +179,7 @@ func (a *access) of(p api.Permission) prefixes {
 // Covers reports whether a span of global keys is within a grant or, if the grant is exact, equal to it.
 func Covers(g api.Grant, k Keyspace, span keys.Span) bool {
 	switch {
-	case g.Keyspace != k.Name && g.Keyspace != api.AllKeyspaces:
+	case !namepattern.Match(g.Keyspace, k.Name):
 		return false
 	case !g.Exact:
 		return bytes.HasPrefix(userKey(k, span.Start), g.Prefix) && covers(g.Prefix, k, span)

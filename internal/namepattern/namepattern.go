@@ -1,0 +1,76 @@
+// Package namepattern matches the names of keyspaces and functions against those in grants. A pattern is a name, or the
+// beginning of names followed by "*".
+package namepattern
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/locuskv/locus/internal/keys"
+)
+
+// Cut returns the beginning of the names that a pattern matches, and whether it is more than a single name.
+func Cut(pattern string) (prefix string, wildcard bool) { return strings.CutSuffix(pattern, "*") }
+
+// Match reports whether a pattern matches a name. If that is a pattern too, all of its names must match.
+//
+// The keyspaces of a restore can hold anybody's records, so "re*" does not match them.
+func Match(pattern, name string) bool {
+	prefix, wildcard := Cut(pattern)
+	if !wildcard {
+		return name == pattern
+	}
+	return strings.HasPrefix(name, prefix) && (prefix == "" || keys.ForRestores(prefix) || !keys.ForRestores(name))
+}
+
+// Overlap reports whether some name matches both patterns.
+func Overlap(a, b string) bool { return Match(a, b) || Match(b, a) }
+
+// Index has a value for each of some patterns. Finding those of a name takes one lookup, and one more for each length
+// that the wildcard patterns have. The zero value is empty.
+type Index[T any] struct {
+	names    map[string]*T
+	prefixes map[string]wildcard[T]
+	lengths  []int // of the prefixes
+}
+
+type wildcard[T any] struct {
+	pattern string
+	value   *T
+}
+
+// At returns the value of a pattern, which it adds if necessary.
+func (x *Index[T]) At(pattern string) *T {
+	if x.names == nil {
+		x.names, x.prefixes = make(map[string]*T), make(map[string]wildcard[T])
+	}
+	prefix, isWildcard := Cut(pattern)
+	if !isWildcard {
+		if x.names[pattern] == nil {
+			x.names[pattern] = new(T)
+		}
+		return x.names[pattern]
+	}
+	if x.prefixes[prefix].value == nil {
+		x.prefixes[prefix] = wildcard[T]{pattern, new(T)}
+	}
+	if !slices.Contains(x.lengths, len(prefix)) {
+		x.lengths = append(x.lengths, len(prefix))
+	}
+	return x.prefixes[prefix].value
+}
+
+// Each calls f with the value of each pattern that matches a name.
+func (x *Index[T]) Each(name string, f func(*T)) {
+	if v := x.names[name]; v != nil {
+		f(v)
+	}
+	for _, n := range x.lengths {
+		if n > len(name) {
+			continue
+		}
+		if w, ok := x.prefixes[name[:n]]; ok && Match(w.pattern, name) {
+			f(w.value)
+		}
+	}
+}
