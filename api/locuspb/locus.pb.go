@@ -3951,7 +3951,8 @@ type CreateKeyspaceRequest struct {
 	// A random number that is the same in all attempts of a request, so that a retry recognizes the keyspace that an earlier
 	// attempt created. If it is 0, the node that receives the request chooses one.
 	RequestId     uint64 `protobuf:"fixed64,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Merge         uint32 `protobuf:"varint,8,opt,name=merge,proto3" json:"merge,omitempty"` // values of api.MergePolicy; 0: the default
+	Merge         uint32 `protobuf:"varint,8,opt,name=merge,proto3" json:"merge,omitempty"`                              // values of api.MergePolicy; 0: the default
+	QuotaBytes    uint64 `protobuf:"varint,30,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"` // 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4042,6 +4043,13 @@ func (x *CreateKeyspaceRequest) GetMerge() uint32 {
 	return 0
 }
 
+func (x *CreateKeyspaceRequest) GetQuotaBytes() uint64 {
+	if x != nil {
+		return x.QuotaBytes
+	}
+	return 0
+}
+
 type CreateKeyspaceResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      *Keyspace              `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
@@ -4088,6 +4096,7 @@ func (x *CreateKeyspaceResponse) GetKeyspace() *Keyspace {
 
 type ListKeyspacesRequest struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
+	Sizes           bool                   `protobuf:"varint,30,opt,name=sizes,proto3" json:"sizes,omitempty"`                                               // set Keyspace.bytes, unless the response is a local view
 	LocalViewWillDo bool                   `protobuf:"varint,1,opt,name=local_view_will_do,json=localViewWillDo,proto3" json:"local_view_will_do,omitempty"` // if no placement driver answers, return what the node itself knows
 	Own             bool                   `protobuf:"varint,2,opt,name=own,proto3" json:"own,omitempty"`                                                    // also the keyspaces of the cluster itself, as nodes always get them
 	// Earlier releases ignore the next fields, and return all keyspaces.
@@ -4126,6 +4135,13 @@ func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ListKeyspacesRequest.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesRequest) Descriptor() ([]byte, []int) {
 	return file_locus_v1_locus_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *ListKeyspacesRequest) GetSizes() bool {
+	if x != nil {
+		return x.Sizes
+	}
+	return false
 }
 
 func (x *ListKeyspacesRequest) GetLocalViewWillDo() bool {
@@ -5208,6 +5224,7 @@ type StatusResponse struct {
 	Holds           uint64                 `protobuf:"varint,16,opt,name=holds,proto3" json:"holds,omitempty"`                                         // number of timestamps that are held beyond the retention window
 	OldestHold      uint64                 `protobuf:"varint,17,opt,name=oldest_hold,json=oldestHold,proto3" json:"oldest_hold,omitempty"`             // the oldest held timestamp; 0: none
 	Full            []*FullStore           `protobuf:"bytes,18,rep,name=full,proto3" json:"full,omitempty"`                                            // details of the stores in nearly_full
+	Largest         []*Keyspace            `protobuf:"bytes,50,rep,name=largest,proto3" json:"largest,omitempty"`                                      // with nearly_full: the largest few keyspaces with their bytes, the largest first
 	LocalView       *LocalView             `protobuf:"bytes,19,opt,name=local_view,json=localView,proto3" json:"local_view,omitempty"`
 	CrowdedRanges   []uint64               `protobuf:"varint,20,rep,packed,name=crowded_ranges,json=crowdedRanges,proto3" json:"crowded_ranges,omitempty"` // ranges whose session tables are about half full or more
 	// Stores that are not nearly full, but have no room for a replica that some range lacks. min_free_bytes is what they
@@ -5377,6 +5394,13 @@ func (x *StatusResponse) GetOldestHold() uint64 {
 func (x *StatusResponse) GetFull() []*FullStore {
 	if x != nil {
 		return x.Full
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetLargest() []*Keyspace {
+	if x != nil {
+		return x.Largest
 	}
 	return nil
 }
@@ -7040,7 +7064,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"^\n" +
 	"\x16LookupKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\x12\x14\n" +
-	"\x05clock\x18\x02 \x01(\x04R\x05clock\"\xff\x01\n" +
+	"\x05clock\x18\x02 \x01(\x04R\x05clock\"\xa0\x02\n" +
 	"\x15CreateKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12)\n" +
@@ -7051,10 +7075,13 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\breplicas\x18\x06 \x01(\rR\breplicas\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\a \x01(\x06R\trequestId\x12\x14\n" +
-	"\x05merge\x18\b \x01(\rR\x05merge\"H\n" +
+	"\x05merge\x18\b \x01(\rR\x05merge\x12\x1f\n" +
+	"\vquota_bytes\x18\x1e \x01(\x04R\n" +
+	"quotaBytes\"H\n" +
 	"\x16CreateKeyspaceResponse\x12.\n" +
-	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"\x9a\x01\n" +
-	"\x14ListKeyspacesRequest\x12+\n" +
+	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"\xb0\x01\n" +
+	"\x14ListKeyspacesRequest\x12\x14\n" +
+	"\x05sizes\x18\x1e \x01(\bR\x05sizes\x12+\n" +
 	"\x12local_view_will_do\x18\x01 \x01(\bR\x0flocalViewWillDo\x12\x10\n" +
 	"\x03own\x18\x02 \x01(\bR\x03own\x12\x14\n" +
 	"\x05paged\x18\x03 \x01(\bR\x05paged\x12\x19\n" +
@@ -7128,7 +7155,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05nodes\x18\x01 \x03(\v2\x12.locus.v1.NodeInfoR\x05nodes\x122\n" +
 	"\n" +
 	"local_view\x18\x02 \x01(\v2\x13.locus.v1.LocalViewR\tlocalView\"\x0f\n" +
-	"\rStatusRequest\"\x91\b\n" +
+	"\rStatusRequest\"\xbf\b\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -7153,7 +7180,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05holds\x18\x10 \x01(\x04R\x05holds\x12\x1f\n" +
 	"\voldest_hold\x18\x11 \x01(\x04R\n" +
 	"oldestHold\x12'\n" +
-	"\x04full\x18\x12 \x03(\v2\x13.locus.v1.FullStoreR\x04full\x122\n" +
+	"\x04full\x18\x12 \x03(\v2\x13.locus.v1.FullStoreR\x04full\x12,\n" +
+	"\alargest\x182 \x03(\v2\x12.locus.v1.KeyspaceR\alargest\x122\n" +
 	"\n" +
 	"local_view\x18\x13 \x01(\v2\x13.locus.v1.LocalViewR\tlocalView\x12%\n" +
 	"\x0ecrowded_ranges\x18\x14 \x03(\x04R\rcrowdedRanges\x126\n" +
@@ -7577,114 +7605,115 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	106, // 86: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
 	109, // 87: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
 	70,  // 88: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	109, // 89: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
-	70,  // 90: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	110, // 91: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	67,  // 92: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
-	111, // 93: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
-	110, // 94: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	73,  // 95: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
-	73,  // 96: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	73,  // 97: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	73,  // 98: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	73,  // 99: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	73,  // 100: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	84,  // 101: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	87,  // 102: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	88,  // 103: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	4,   // 104: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	35,  // 105: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	112, // 106: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
-	41,  // 107: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	24,  // 108: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
-	43,  // 109: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	45,  // 110: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	47,  // 111: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	49,  // 112: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	51,  // 113: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	113, // 114: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
-	53,  // 115: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	56,  // 116: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	114, // 117: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
-	115, // 118: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
-	59,  // 119: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	116, // 120: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
-	61,  // 121: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	63,  // 122: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	65,  // 123: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	117, // 124: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	118, // 125: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	119, // 126: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	120, // 127: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	121, // 128: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
-	122, // 129: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	123, // 130: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	124, // 131: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	68,  // 132: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	71,  // 133: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	74,  // 134: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	78,  // 135: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	80,  // 136: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	82,  // 137: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	85,  // 138: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	125, // 139: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	76,  // 140: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	126, // 141: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	127, // 142: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	128, // 143: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	129, // 144: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	130, // 145: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	131, // 146: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
-	132, // 147: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
-	5,   // 148: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	36,  // 149: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	133, // 150: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	42,  // 151: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	25,  // 152: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
-	44,  // 153: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	46,  // 154: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	48,  // 155: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	50,  // 156: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	52,  // 157: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	134, // 158: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	55,  // 159: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	57,  // 160: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	135, // 161: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
-	136, // 162: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
-	60,  // 163: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	137, // 164: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
-	62,  // 165: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	64,  // 166: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	66,  // 167: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	138, // 168: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	139, // 169: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	140, // 170: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	141, // 171: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	142, // 172: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
-	143, // 173: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	144, // 174: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	145, // 175: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	69,  // 176: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	72,  // 177: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	75,  // 178: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	79,  // 179: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	81,  // 180: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	83,  // 181: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	86,  // 182: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	146, // 183: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	77,  // 184: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	147, // 185: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	148, // 186: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	149, // 187: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	150, // 188: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	151, // 189: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	152, // 190: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
-	153, // 191: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
-	148, // [148:192] is the sub-list for method output_type
-	104, // [104:148] is the sub-list for method input_type
-	104, // [104:104] is the sub-list for extension type_name
-	104, // [104:104] is the sub-list for extension extendee
-	0,   // [0:104] is the sub-list for field type_name
+	107, // 89: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
+	109, // 90: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	70,  // 91: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
+	110, // 92: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	67,  // 93: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
+	111, // 94: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
+	110, // 95: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	73,  // 96: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	73,  // 97: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	73,  // 98: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	73,  // 99: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	73,  // 100: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	73,  // 101: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	84,  // 102: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	87,  // 103: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	88,  // 104: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	4,   // 105: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	35,  // 106: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	112, // 107: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	41,  // 108: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	24,  // 109: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
+	43,  // 110: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	45,  // 111: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	47,  // 112: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	49,  // 113: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	51,  // 114: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	113, // 115: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	53,  // 116: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	56,  // 117: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	114, // 118: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
+	115, // 119: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
+	59,  // 120: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	116, // 121: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
+	61,  // 122: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	63,  // 123: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	65,  // 124: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	117, // 125: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	118, // 126: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	119, // 127: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	120, // 128: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	121, // 129: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
+	122, // 130: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	123, // 131: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	124, // 132: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	68,  // 133: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	71,  // 134: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	74,  // 135: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	78,  // 136: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	80,  // 137: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	82,  // 138: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	85,  // 139: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	125, // 140: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	76,  // 141: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	126, // 142: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	127, // 143: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	128, // 144: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	129, // 145: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	130, // 146: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	131, // 147: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
+	132, // 148: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
+	5,   // 149: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	36,  // 150: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	133, // 151: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	42,  // 152: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	25,  // 153: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
+	44,  // 154: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	46,  // 155: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	48,  // 156: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	50,  // 157: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	52,  // 158: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	134, // 159: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	55,  // 160: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	57,  // 161: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	135, // 162: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
+	136, // 163: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
+	60,  // 164: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	137, // 165: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
+	62,  // 166: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	64,  // 167: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	66,  // 168: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	138, // 169: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	139, // 170: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	140, // 171: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	141, // 172: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	142, // 173: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
+	143, // 174: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	144, // 175: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	145, // 176: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	69,  // 177: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	72,  // 178: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	75,  // 179: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	79,  // 180: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	81,  // 181: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	83,  // 182: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	86,  // 183: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	146, // 184: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	77,  // 185: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	147, // 186: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	148, // 187: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	149, // 188: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	150, // 189: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	151, // 190: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	152, // 191: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
+	153, // 192: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
+	149, // [149:193] is the sub-list for method output_type
+	105, // [105:149] is the sub-list for method input_type
+	105, // [105:105] is the sub-list for extension type_name
+	105, // [105:105] is the sub-list for extension extendee
+	0,   // [0:105] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }

@@ -508,6 +508,7 @@ type AlterKeyspaceRequest struct {
 	Merge     uint32   `protobuf:"varint,6,opt,name=merge,proto3" json:"merge,omitempty"`                         // values of api.MergePolicy
 	// The changes "pause_locks" and "resume_locks" apply only if the keyspace has this id.
 	Id            uint32 `protobuf:"varint,7,opt,name=id,proto3" json:"id,omitempty"`
+	QuotaBytes    uint64 `protobuf:"varint,8,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"` // 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -587,6 +588,13 @@ func (x *AlterKeyspaceRequest) GetMerge() uint32 {
 func (x *AlterKeyspaceRequest) GetId() uint32 {
 	if x != nil {
 		return x.Id
+	}
+	return 0
+}
+
+func (x *AlterKeyspaceRequest) GetQuotaBytes() uint64 {
+	if x != nil {
+		return x.QuotaBytes
 	}
 	return 0
 }
@@ -1591,7 +1599,7 @@ const file_locus_v1_placement_proto_rawDesc = "" +
 	"\x0ewaiting_ranges\x18\r \x01(\x04R\rwaitingRanges\"=\n" +
 	"\bObstacle\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xbb\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xdc\x01\n" +
 	"\x14AlterKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\achanges\x18\x02 \x03(\tR\achanges\x12\x1a\n" +
@@ -1600,7 +1608,9 @@ const file_locus_v1_placement_proto_rawDesc = "" +
 	"\n" +
 	"lease_zone\x18\x05 \x01(\tR\tleaseZone\x12\x14\n" +
 	"\x05merge\x18\x06 \x01(\rR\x05merge\x12\x0e\n" +
-	"\x02id\x18\a \x01(\rR\x02id\"G\n" +
+	"\x02id\x18\a \x01(\rR\x02id\x12\x1f\n" +
+	"\vquota_bytes\x18\b \x01(\x04R\n" +
+	"quotaBytes\"G\n" +
 	"\x15AlterKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"_\n" +
 	"\x11MergeRangeRequest\x12\x19\n" +

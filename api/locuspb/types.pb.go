@@ -305,8 +305,12 @@ type Keyspace struct {
 	NamedAt uint64 `protobuf:"varint,20,opt,name=named_at,json=namedAt,proto3" json:"named_at,omitempty"`
 	// Below this timestamp, nodes run no operation on the keyspace's distributed locks (placement/lockpause.go).
 	LocksPausedUntil uint64 `protobuf:"varint,21,opt,name=locks_paused_until,json=locksPausedUntil,proto3" json:"locks_paused_until,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	QuotaBytes       uint64 `protobuf:"varint,30,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"` // of keys and values; 0: there is no quota
+	OverQuota        bool   `protobuf:"varint,31,opt,name=over_quota,json=overQuota,proto3" json:"over_quota,omitempty"`    // its ranges behave as on a nearly full disk (placement/quota.go)
+	// The size of its keys and values. It is set only in responses that say so, and never in records or in the map.
+	Bytes         *uint64 `protobuf:"varint,32,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Keyspace) Reset() {
@@ -440,6 +444,27 @@ func (x *Keyspace) GetNamedAt() uint64 {
 func (x *Keyspace) GetLocksPausedUntil() uint64 {
 	if x != nil {
 		return x.LocksPausedUntil
+	}
+	return 0
+}
+
+func (x *Keyspace) GetQuotaBytes() uint64 {
+	if x != nil {
+		return x.QuotaBytes
+	}
+	return 0
+}
+
+func (x *Keyspace) GetOverQuota() bool {
+	if x != nil {
+		return x.OverQuota
+	}
+	return false
+}
+
+func (x *Keyspace) GetBytes() uint64 {
+	if x != nil && x.Bytes != nil {
+		return *x.Bytes
 	}
 	return 0
 }
@@ -1335,7 +1360,7 @@ type Error struct {
 	Canceled        bool     `protobuf:"varint,20,opt,name=canceled,proto3" json:"canceled,omitempty"`               // Deadline: the caller canceled the request; it did not time out
 	Elsewhere       bool     `protobuf:"varint,21,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"`             // TimestampUnavailable: another replica of the range may be able to serve it
 	Prefixes        [][]byte `protobuf:"bytes,22,rep,name=prefixes,proto3" json:"prefixes,omitempty"`                // Permission: of the keys that the function may access
-	Keyspace        string   `protobuf:"bytes,23,opt,name=keyspace,proto3" json:"keyspace,omitempty"`                // Permission: of the key, if the function is a procedure
+	Keyspace        string   `protobuf:"bytes,23,opt,name=keyspace,proto3" json:"keyspace,omitempty"`                // Permission: of the key, if the function is a procedure; DiskFull: it is over its quota
 	User            string   `protobuf:"bytes,24,opt,name=user,proto3" json:"user,omitempty"`                        // Permission: who lacks `grant`; Overloaded: whose limit was reached; UserExists, UserNotFound
 	Grant           *Grant   `protobuf:"bytes,25,opt,name=grant,proto3" json:"grant,omitempty"`                      // Permission: the grant that would allow the request
 	Unauthenticated bool     `protobuf:"varint,26,opt,name=unauthenticated,proto3" json:"unauthenticated,omitempty"` // Permission: the caller has no valid certificate or token
@@ -1674,7 +1699,7 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\tGroupRule\x12\x1c\n" +
 	"\tdelimiter\x18\x01 \x01(\rR\tdelimiter\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x16\n" +
-	"\x06length\x18\x03 \x01(\rR\x06length\"\xba\x03\n" +
+	"\x06length\x18\x03 \x01(\rR\x06length\"\x9f\x04\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x1c\n" +
@@ -1693,7 +1718,13 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"created_by\x18\f \x01(\x06R\tcreatedBy\x12\x14\n" +
 	"\x05merge\x18\r \x01(\rR\x05merge\x12\x19\n" +
 	"\bnamed_at\x18\x14 \x01(\x04R\anamedAt\x12,\n" +
-	"\x12locks_paused_until\x18\x15 \x01(\x04R\x10locksPausedUntil\"\x9f\x02\n" +
+	"\x12locks_paused_until\x18\x15 \x01(\x04R\x10locksPausedUntil\x12\x1f\n" +
+	"\vquota_bytes\x18\x1e \x01(\x04R\n" +
+	"quotaBytes\x12\x1d\n" +
+	"\n" +
+	"over_quota\x18\x1f \x01(\bR\toverQuota\x12\x19\n" +
+	"\x05bytes\x18  \x01(\x04H\x00R\x05bytes\x88\x01\x01B\b\n" +
+	"\x06_bytes\"\x9f\x02\n" +
 	"\x05Route\x129\n" +
 	"\n" +
 	"descriptor\x18\x01 \x01(\v2\x19.locus.v1.RangeDescriptorR\n" +
@@ -1872,6 +1903,7 @@ func file_locus_v1_types_proto_init() {
 	if File_locus_v1_types_proto != nil {
 		return
 	}
+	file_locus_v1_types_proto_msgTypes[4].OneofWrappers = []any{}
 	file_locus_v1_types_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
