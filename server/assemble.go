@@ -78,8 +78,12 @@ func (n *Node) assemble(context.Context) error {
 		NeedRecords:    func() error { return n.gate.Refuse(version.Records) },
 		NeedProcedures: func() error { return n.gate.Refuse(version.Procedures) },
 		NeedColumns:    func() error { return n.gate.Refuse(version.Columns) },
-		List:           n.registered, Clock: boottime.Now, Refresh: n.refreshMap,
+		List:           n.versionsOf, Clock: boottime.Now, Refresh: n.refreshMap,
 		Fetch: func(ctx context.Context, hash string) ([]byte, error) { return n.catalog.Module(ctx, hash) },
+		Exempt: func(ctx context.Context, req *locuspb.KeepVersionRequest) error {
+			_, err := (&nodeService{n: n}).KeepVersion(ctx, req)
+			return err
+		},
 	})
 	n.preparer = functions.NewPreparer(n.functions, n.dir.File(datadir.PreparedFile), n.log)
 	n.moduleGC = functions.NewModuleGC(n.functions, compiled)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/heartbeat"
@@ -73,19 +74,23 @@ func (s *nodeService) AwaitMap(ctx context.Context, _ *locuspb.AwaitMapRequest) 
 // runs the driver stores it, and relies on that check: a registration would otherwise wait for its compiler without a bound.
 func (s *locusService) RegisterFunction(ctx context.Context, req *locuspb.RegisterFunctionRequest) (*locuspb.RegisterFunctionResponse, error) {
 	if !s.n.guard.FromNode(ctx) {
-		req.Checked = nil
+		req.Checked, req.Unused = nil, nil
 	}
 	info, err := s.n.functions.Inspect(ctx, req.Name, req.Module, req.Checked)
 	if err != nil {
 		return nil, err
 	}
 	req.Checked = info
+	if !heartbeat.Forwarded(ctx) {
+		req.Unused = s.unusedVersions(ctx, info)
+	}
 	if !req.Inactive && !heartbeat.Forwarded(ctx) {
 		s.n.prepareEverywhere(ctx, info, req.Module)
 	}
 	resp, err := onDriver(ctx, s.n,
 		func(ctx context.Context, term *locuspb.Condition) (*locuspb.RegisterFunctionResponse, error) {
-			stored, err := s.n.catalog.Add(ctx, term, info, req.Module, req.Inactive)
+			info.Prunable = s.n.gate.Version() >= version.Sharing
+			stored, err := s.n.catalog.Add(ctx, term, info, req.Module, req.Inactive, req.Unused...)
 			return &locuspb.RegisterFunctionResponse{Function: stored}, err
 		},
 		func(ctx context.Context, c locuspb.LocusClient) (*locuspb.RegisterFunctionResponse, error) {
@@ -132,12 +137,11 @@ func (s *locusService) ActivateFunction(ctx context.Context, req *locuspb.Activa
 
 // rollback returns the request that activates the previously active version.
 func (s *locusService) rollback(ctx context.Context, req *locuspb.ActivateFunctionRequest) (*locuspb.ActivateFunctionRequest, error) {
-	list, err := s.n.registered(ctx)
+	versions, err := s.n.versionsOf(ctx, req.Name)
 	if err != nil {
 		return nil, err
 	}
 	out := &locuspb.ActivateFunctionRequest{Name: req.Name}
-	versions := functions.VersionsOf(list, req.Name)
 	for _, i := range versions {
 		if i.Active {
 			out.Instead = i.Version
@@ -184,8 +188,8 @@ func (s *locusService) RemoveFunction(ctx context.Context, req *locuspb.RemoveFu
 	return resp, s.n.awaitPropagation(ctx)
 }
 
-func (s *locusService) ListFunctions(ctx context.Context, _ *locuspb.ListFunctionsRequest) (*locuspb.ListFunctionsResponse, error) {
-	list, err := s.n.registered(ctx)
+func (s *locusService) ListFunctions(ctx context.Context, req *locuspb.ListFunctionsRequest) (*locuspb.ListFunctionsResponse, error) {
+	list, err := s.n.registered(ctx, req.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -204,17 +208,27 @@ func (s *locusService) FetchModule(ctx context.Context, req *locuspb.FetchModule
 	return &locuspb.FetchModuleResponse{Module: module}, nil
 }
 
-// registered returns the functions that are registered, from the driver's node.
-func (n *Node) registered(ctx context.Context) ([]*locuspb.FunctionInfo, error) {
+// versionsOf returns the registered versions of one function, from the driver's node.
+func (n *Node) versionsOf(ctx context.Context, name string) ([]*locuspb.FunctionInfo, error) {
+	list, err := n.registered(ctx, name)
+	return functions.VersionsOf(list, name), err
+}
+
+// registered returns the registered functions, from the driver's node. Unless name is empty, others may be left out.
+func (n *Node) registered(ctx context.Context, name string) ([]*locuspb.FunctionInfo, error) {
 	return onDriver(ctx, n,
 		func(ctx context.Context, term *locuspb.Condition) ([]*locuspb.FunctionInfo, error) {
 			if err := n.driverHost.Confirm(ctx, term, n.catalog.Monotonic()); err != nil {
 				return nil, err
 			}
-			return n.catalog.List(ctx, term)
+			list, err := n.catalog.List(ctx, term)
+			if name != "" {
+				list = functions.VersionsOf(list, name)
+			}
+			return list, err
 		},
 		func(ctx context.Context, c locuspb.LocusClient) ([]*locuspb.FunctionInfo, error) {
-			resp, err := c.ListFunctions(ctx, &locuspb.ListFunctionsRequest{})
+			resp, err := c.ListFunctions(ctx, &locuspb.ListFunctionsRequest{Name: name})
 			return resp.GetFunctions(), err
 		})
 }

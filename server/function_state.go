@@ -10,7 +10,6 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/server/internal/functions"
 )
 
 // functionStateTimeout bounds how long a node may take to report the state of a function.
@@ -54,11 +53,11 @@ func (s *locusService) DescribeFunction(ctx context.Context, req *locuspb.Descri
 	if _, native := s.n.functions.Native.Lookup(req.Name); native {
 		resp.Versions = append(resp.Versions, s.n.functions.NativeInfo(req.Name))
 	} else {
-		list, err := s.n.registered(ctx)
+		list, err := s.n.versionsOf(ctx, req.Name)
 		if err != nil {
 			return nil, err
 		}
-		resp.Versions = functions.VersionsOf(list, req.Name)
+		resp.Versions = list
 	}
 	if len(resp.Versions) == 0 {
 		return nil, &api.FunctionNotFoundError{Name: req.Name}

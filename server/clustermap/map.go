@@ -49,6 +49,7 @@ type state struct {
 	lost          []keys.Span    // see Lost
 	lastNamed     hlc.Timestamp  // see LastNamed
 	functions     []*locuspb.FunctionInfo
+	functionsTag  uint64
 	byName        map[string][]*locuspb.FunctionInfo
 }
 
@@ -92,8 +93,9 @@ func (m *Map) Apply(r *locuspb.HeartbeatResponse) (current bool) {
 			}
 		}
 	}
-	next.functions = r.Functions // every answer has the complete list
-	next.byName = functionsByName(r.Functions)
+	if r.FunctionsTag == 0 || r.FunctionsTag != next.functionsTag { // otherwise the answer leaves the list out
+		next.functions, next.functionsTag, next.byName = r.Functions, r.FunctionsTag, functionsByName(r.Functions)
+	}
 	next.merge(api.RoutesFromProto(r.Routes))
 	m.state.Store(&next)
 	return true
@@ -351,6 +353,9 @@ func (m *Map) Named(id ids.KeyspaceID) (string, keys.Layout, bool) {
 
 // Functions lists the registered functions as of the last heartbeat.
 func (m *Map) Functions() []*locuspb.FunctionInfo { return m.load().functions }
+
+// FunctionsTag identifies the result of Functions to the placement driver.
+func (m *Map) FunctionsTag() uint64 { return m.load().functionsTag }
 
 // FunctionVersions are the registered versions of one function as of the last heartbeat.
 func (m *Map) FunctionVersions(name string) []*locuspb.FunctionInfo { return m.load().byName[name] }

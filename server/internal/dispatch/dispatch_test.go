@@ -57,7 +57,7 @@ func newTestDispatcher(t testing.TB, s Store) *Dispatcher {
 		Store: s, Clock: hlc.NewClock(time.Now, 0), Map: m, Refetch: func(context.Context) error { return nil },
 		Disk: &datadir.Admission{Self: 1, Disk: plenty(), Map: m, Store: s}, Loads: load.NewTracker(1, 1, time.Second, time.Now),
 		Functions: functions.NewManager(functions.Config{
-			Node: "here", Native: testFunctions(t), Map: m, List: func(context.Context) ([]*locuspb.FunctionInfo, error) { return nil, nil },
+			Node: "here", Native: testFunctions(t), Map: m, List: func(context.Context, string) ([]*locuspb.FunctionInfo, error) { return nil, nil },
 		}),
 	})
 }

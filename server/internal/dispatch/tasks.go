@@ -46,7 +46,13 @@ func (d *Dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.
 			if err == nil && ready {
 				err = d.c.Disk.Check(ids.RangeID(req.RangeId))
 			}
-			return ready, err
+			if err != nil || !ready {
+				return false, err
+			}
+			if !wait {
+				return d.c.Functions.Kept(task.GetFunction(), task.GetVersion()), nil
+			}
+			return true, d.c.Functions.Keep(ctx, task.GetFunction(), task.GetVersion())
 		}
 	}
 	d.admit(ctx, tl, finish, check, func() { d.c.Store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, finish) })

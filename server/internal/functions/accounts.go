@@ -2,6 +2,7 @@ package functions
 
 import (
 	"errors"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -129,6 +130,7 @@ func (a *account) stats(v functionVersion, id ids.RangeID) *locuspb.FunctionStat
 // functionAccount is the usage of a function version, in total and by range.
 type functionAccount struct {
 	total account
+	last  atomic.Int64 // the Unix time of the latest usage, in seconds
 	mu    sync.RWMutex
 	on    map[ids.RangeID]*account
 }
@@ -141,6 +143,8 @@ type accounts struct {
 
 	mu sync.RWMutex
 	by map[functionVersion]*functionAccount
+	// misses counts the usages for which there was no room. Only one in maxAccounts looks for accounts to delete.
+	misses int
 }
 
 func newAccounts(registered func(functionVersion) bool) *accounts {
@@ -155,6 +159,7 @@ func (f *Manager) Account(name string, version uint32, u *Usage) {
 // add adds the usage of a function. The caller has resolved v, so unknown names create no accounts.
 func (a *accounts) add(v functionVersion, u *Usage) {
 	f := a.of(v)
+	f.last.Store(time.Now().Unix())
 	f.of(u.RangeID).add(u)
 	if u.Part { // the gateway counts the error of the whole run
 		whole := *u
@@ -162,6 +167,14 @@ func (a *accounts) add(v functionVersion, u *Usage) {
 		u = &whole
 	}
 	f.total.add(u)
+}
+
+// usedLately reports whether an account has got some usage in the last usedWithin.
+func (a *accounts) usedLately(v functionVersion) bool {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	f := a.by[v]
+	return f != nil && time.Since(time.Unix(f.last.Load(), 0)) < usedWithin
 }
 
 func (a *accounts) of(v functionVersion) *functionAccount {
@@ -174,10 +187,8 @@ func (a *accounts) of(v functionVersion) *functionAccount {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.by[v] == nil && len(a.by) >= maxAccounts {
-		for x := range a.by {
-			if x.name != otherFunctions && !a.registered(x) {
-				delete(a.by, x)
-			}
+		if a.misses++; a.misses%maxAccounts == 1 {
+			maps.DeleteFunc(a.by, func(x functionVersion, _ *functionAccount) bool { return x.name != otherFunctions && !a.registered(x) })
 		}
 		if len(a.by) >= maxAccounts {
 			v = functionVersion{name: otherFunctions}

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -55,6 +56,7 @@ type Catalog struct {
 		sync.Mutex
 		term       []byte // the term that list belongs to; nil: there is no list
 		list       []*locuspb.FunctionInfo
+		tag        uint64        // of list; random, and not 0
 		last       *confirmation // the latest that succeeded; nil: none has
 		confirming *confirmation // the one under way; nil: none
 		closed     bool
@@ -93,17 +95,28 @@ func (c *Catalog) Close() {
 // List returns all versions of all functions, ordered by name and version, as of a term. The messages must not be
 // changed.
 func (c *Catalog) List(ctx context.Context, term *locuspb.Condition) ([]*locuspb.FunctionInfo, error) {
-	c.mu.Lock()
-	list, known := c.mu.list, bytes.Equal(c.mu.term, term.Value)
-	c.mu.Unlock()
-	if known {
-		return list, nil
-	}
-	err := c.withLock(ctx, term, func() (err error) {
-		list = c.registry.list()
-		return nil
-	})
+	list, _, err := c.Changed(ctx, term, 0)
 	return list, err
+}
+
+// Changed is List for a node that has the list with the tag known. If that is the current tag, it returns no list.
+func (c *Catalog) Changed(ctx context.Context, term *locuspb.Condition, known uint64) (list []*locuspb.FunctionInfo, tag uint64, err error) {
+	cached := func() bool {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		list, tag = c.mu.list, c.mu.tag
+		return bytes.Equal(c.mu.term, term.Value)
+	}
+	if !cached() {
+		err = c.withLock(ctx, term, func() error {
+			cached()
+			return nil
+		})
+	}
+	if err != nil || tag == known {
+		list = nil
+	}
+	return list, tag, err
 }
 
 // Confirm returns nil if the term was current at some moment after since (by Catalog.Monotonic), and
@@ -283,7 +296,7 @@ func (c *Catalog) setRegistry(g *registry) {
 	c.registry = g
 	list := g.list()
 	c.mu.Lock()
-	c.mu.term, c.mu.list = c.term.Value, list
+	c.mu.term, c.mu.list, c.mu.tag = c.term.Value, list, rand.Uint64()|1
 	c.mu.Unlock()
 }
 
@@ -325,13 +338,20 @@ func (c *Catalog) change(ctx context.Context, plan func(*registry) ([]*locuspb.M
 }
 
 // Add stores a module, and makes it the next version of its name. If the name already has the module as a version,
-// that one is returned.
-func (c *Catalog) Add(ctx context.Context, term *locuspb.Condition, info *locuspb.FunctionInfo, module []byte, inactive bool) (stored *locuspb.FunctionInfo, err error) {
+// that one is returned. Otherwise Add prunes the old ones among the unused versions.
+func (c *Catalog) Add(ctx context.Context, term *locuspb.Condition, info *locuspb.FunctionInfo, module []byte, inactive bool, unused ...uint32) (stored *locuspb.FunctionInfo, err error) {
+	var version uint32
+	var pruned []*locuspb.Mutation
+	plan := func(g *registry) (changed []*locuspb.Mutation, err error) {
+		pruned = g.prune(info, unused)
+		version, changed, err = g.add(info, inactive)
+		return append(changed, pruned...), err
+	}
 	err = c.withLock(ctx, term, func() error {
 		if err := c.sweep(ctx); err != nil {
 			return err
 		}
-		if _, _, err := c.registry.clone().add(info, inactive); err != nil {
+		if _, err := plan(c.registry.clone()); err != nil {
 			return err // the version would be refused, so the module is not stored
 		}
 		if len(c.registry.withHash(info.Hash)) == 0 {
@@ -341,16 +361,12 @@ func (c *Catalog) Add(ctx context.Context, term *locuspb.Condition, info *locusp
 			}
 		}
 		info.Registered = uint64(c.now())
-		var version uint32
-		err := c.change(ctx, func(g *registry) (changed []*locuspb.Mutation, err error) {
-			version, changed, err = g.add(info, inactive)
-			return changed, err
-		})
-		if err == nil {
-			c.swept = true
-			stored = c.registry.marked(info.Name, version)
+		if err := c.change(ctx, plan); err != nil {
+			return err
 		}
-		return err
+		stored, c.swept = c.registry.marked(info.Name, version), len(pruned) == 0
+		_ = c.sweep(ctx) // if it fails, the next change repeats it
+		return nil
 	})
 	return stored, err
 }
@@ -397,10 +413,14 @@ func (c *Catalog) sweep(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	named := make(map[string]bool)
+	for _, i := range c.registry.list() {
+		named[i.Hash] = true
+	}
 	var gone []*locuspb.Mutation
 	for _, r := range chunks {
 		hash, _, _ := strings.Cut(strings.TrimPrefix(string(r.Key[kvclient.SystemLayout.HeaderLen():]), PrefixModule), "/")
-		if len(c.registry.withHash(hash)) == 0 {
+		if !named[hash] {
 			gone = append(gone, &locuspb.Mutation{Key: r.Key, Delete: true})
 		}
 	}

@@ -21,7 +21,7 @@ const (
 	// maxFunctionLog bounds the log of one function, in bytes. Calls that failed have half of it for themselves, and so
 	// have those that succeeded; the newest calls of each kind stay.
 	maxFunctionLog = 256 << 10
-	// maxFunctionLogs bounds the logs of all functions. When it is exceeded, the largest log is cut.
+	// maxFunctionLogs bounds the logs of all functions. When it is exceeded, the largest logs are cut.
 	maxFunctionLogs = 8 << 20
 	// loggedCallOverhead is added to the size of a call's strings, and lineOverhead to that of each line.
 	loggedCallOverhead = 256
@@ -107,14 +107,14 @@ func (f *Logs) Add(function string, l *host.Log, c *locuspb.LoggedCall, err erro
 	kind.push(numberedCall{log.last, c})
 	f.bytes += loggedBytes(c)
 	f.shorten(log, maxFunctionLog)
-	for f.bytes > maxFunctionLogs {
-		most := log
+	if f.bytes <= maxFunctionLogs {
+		return
+	}
+	// Freeing an eighth spreads the visit of all logs over thousands of calls.
+	for limit := maxFunctionLog / 2; f.bytes > maxFunctionLogs/8*7; limit /= 2 {
 		for _, l := range f.by {
-			if l.bytes() > most.bytes() {
-				most = l
-			}
+			f.shorten(l, limit)
 		}
-		f.shorten(most, most.bytes()/2)
 	}
 }
 
@@ -244,8 +244,8 @@ func (f *Manager) Exists(ctx context.Context, name string) error {
 	if _, native := f.Native.Lookup(name); native || len(f.Map.FunctionVersions(name)) > 0 {
 		return nil
 	}
-	list, err := f.List(ctx)
-	if err == nil && len(VersionsOf(list, name)) == 0 {
+	list, err := f.List(ctx, name)
+	if err == nil && len(list) == 0 {
 		err = &api.FunctionNotFoundError{Name: name}
 	}
 	return err

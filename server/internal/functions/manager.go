@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sort"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,10 +32,11 @@ type Config struct {
 	Map      *clustermap.Map
 	FS       vfs.FS
 	Dir      string // of modules on disk, by hash
-	// List fetches the registered functions from the driver's node; fetch reads the bytes of a module from the
-	// cluster.
-	List  func(ctx context.Context) ([]*locuspb.FunctionInfo, error)
-	Fetch func(ctx context.Context, hash string) ([]byte, error)
+	// List fetches the versions of a function from the driver's node, and Exempt calls Catalog.Keep there. Fetch reads the
+	// bytes of a module from the cluster.
+	List   func(ctx context.Context, name string) ([]*locuspb.FunctionInfo, error)
+	Exempt func(context.Context, *locuspb.KeepVersionRequest) error
+	Fetch  func(ctx context.Context, hash string) ([]byte, error)
 	// NeedRecords returns an error while older programs, which don't know the host call send, may be in the cluster.
 	NeedRecords func() error
 	// NeedColumns is the same for programs that refuse a manifest with columns.
@@ -69,7 +71,8 @@ type Manager struct {
 	loads   singleflight.Group // by name and hash: names with the same hash share the machine code, not the function
 	fetches singleflight.Group // by hash: names may share a module, and its file must have one writer
 
-	uses atomic.Uint64 // a counter: the function used last has the highest number
+	uses     atomic.Uint64            // a counter: the function used last has the highest number
+	measured atomic.Pointer[measured] // see Usage
 
 	// life ends with close, and ends all fetches and compilations, whose callers may have gone; nil: it never ends.
 	life    context.Context
@@ -192,12 +195,13 @@ func (f *Manager) Resolve(ctx context.Context, name string, version uint32) (Fun
 	}
 	info, ok := Choose(f.Map.FunctionVersions(name), name, version)
 	if !ok {
-		list, err := f.List(ctx)
+		list, err := f.List(ctx, name)
 		if err != nil {
 			return Function{}, fmt.Errorf("server: looking up function %q: %w", name, err)
 		}
 		if info, ok = Choose(list, name, version); !ok {
-			notFound.Inactive = version == 0 && len(VersionsOf(list, name)) > 0
+			notFound.Inactive = version == 0 && len(list) > 0
+			notFound.Removed = version != 0 && len(list) > 0 && version < list[len(list)-1].Version
 			return Function{}, notFound
 		}
 	}
@@ -271,14 +275,10 @@ func (f *Manager) NativeInfo(name string) *locuspb.FunctionInfo {
 	return &locuspb.FunctionInfo{Name: name, Kind: r.Kind().String(), Codec: r.Codec().String(), Runtime: "native", Active: true}
 }
 
-// VersionsOf returns the versions of one name.
-func VersionsOf(list []*locuspb.FunctionInfo, name string) (out []*locuspb.FunctionInfo) {
-	for _, i := range list {
-		if i.Name == name {
-			out = append(out, i)
-		}
-	}
-	return slices.Clip(out)
+// VersionsOf returns the part of an ordered list that has the versions of one name.
+func VersionsOf(list []*locuspb.FunctionInfo, name string) []*locuspb.FunctionInfo {
+	list = list[sort.Search(len(list), func(i int) bool { return list[i].Name >= name }):]
+	return slices.Clip(list[:sort.Search(len(list), func(i int) bool { return list[i].Name > name })])
 }
 
 // Changeable refuses native functions, which are part of the nodes' program.
@@ -297,6 +297,7 @@ func (f *Manager) State(req *locuspb.FunctionStateRequest) *locuspb.FunctionStat
 	}
 	if req.Name != "" {
 		_, native := f.Native.Lookup(req.Name)
+		resp.InUse = f.inUse(req.Name)
 		resp.Ready = &locuspb.FunctionOnNode{
 			StoreId: uint64(f.Store), Native: native,
 			Compiled: f.compiledVersions(f.Map.FunctionVersions(req.Name)),

@@ -40,7 +40,9 @@ func TestOneModuleUnderManyNames(t *testing.T) {
 		all.Add(1)
 		f := &Manager{Config: Config{
 			Native: native, Compiler: anyCompiler{t}, Map: &clustermap.Map{}, FS: vfs.OS(), Dir: t.TempDir(),
-			List: func(context.Context) ([]*locuspb.FunctionInfo, error) { return list, nil },
+			List: func(_ context.Context, name string) ([]*locuspb.FunctionInfo, error) {
+				return VersionsOf(list, name), nil
+			},
 			Fetch: func(context.Context, string) ([]byte, error) {
 				mu.Lock()
 				defer mu.Unlock()
@@ -70,7 +72,9 @@ func TestOneModuleUnderManyNames(t *testing.T) {
 // would look for another name.
 func TestNoActiveVersion(t *testing.T) {
 	list := []*locuspb.FunctionInfo{{Name: "f", Version: 1, Hash: "x"}}
-	f := &Manager{Config: Config{Node: "here", Map: &clustermap.Map{}, List: func(context.Context) ([]*locuspb.FunctionInfo, error) { return list, nil }}}
+	f := &Manager{Config: Config{Node: "here", Map: &clustermap.Map{}, List: func(_ context.Context, name string) ([]*locuspb.FunctionInfo, error) {
+		return VersionsOf(list, name), nil
+	}}}
 	for _, c := range []struct {
 		name    string
 		version uint32

@@ -23,7 +23,9 @@ type ModuleGC struct {
 	compiled  string // directory
 	limit     int64
 	busy      atomic.Bool
-	seen      string // the hashes of the last list; used by Collect only
+	// These are used by Collect only.
+	last []*locuspb.FunctionInfo // the last list that was handled
+	seen string                  // its hashes
 }
 
 // NewModuleGC returns a collector for the modules of f and the machine code in the directory compiled.
@@ -34,15 +36,21 @@ func NewModuleGC(f *Manager, compiled string) *ModuleGC {
 // Collect cleans up the disk if the registered functions have changed. It is called with each answer of the driver,
 // by one goroutine.
 func (t *ModuleGC) Collect(list []*locuspb.FunctionInfo, spawn func(func())) {
+	if sameList(t.last, list) {
+		return
+	}
 	hashes := make([]string, len(list))
 	for i, f := range list {
 		hashes[i] = f.Hash
 	}
 	now := strings.Join(hashes, " ")
+	if now == t.seen {
+		t.last = list
+	}
 	if now == t.seen || !t.busy.CompareAndSwap(false, true) {
 		return
 	}
-	t.seen = now
+	t.last, t.seen = list, now
 	spawn(func() {
 		defer t.busy.Store(false)
 		t.removeModules(hashes)

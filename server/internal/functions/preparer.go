@@ -66,10 +66,10 @@ func (p *Preparer) Update(list []*locuspb.FunctionInfo) {
 		p.first <- list
 		return
 	}
-	if slices.EqualFunc(p.last, list, sameVersion) {
+	last := p.last
+	if p.last = list; sameList(last, list) || slices.EqualFunc(last, list, sameVersion) {
 		return
 	}
-	p.last = list
 	select {
 	case <-p.lists:
 	default:

@@ -23,7 +23,8 @@ import (
 //	mod/<hash>/<n, 6 digits>        the n-th chunk of a module
 //	registry                        the epoch of the catalog, 8 bytes (catalog.go)
 //
-// Versions and modules never change. All chunks of a module are written before the first version that names it, and
+// Modules never change, and versions only by becoming exempt from pruning.
+// All chunks of a module are written before the first version that names it, and
 // deleted after the last one. The head of a name is kept when all its versions are removed, so that no version number
 // is used twice: nodes and clients remember versions by their numbers. Names that were registered by releases without
 // heads have none: their highest version is the active one.
@@ -34,9 +35,10 @@ const (
 	keyRegistry    = "registry"
 
 	chunkLen = 256 << 10
-	// maxVersions bounds the registered versions of all names, because every node holds the list and every
-	// heartbeat's answer carries it.
+	// maxVersions bounds the registered versions of all names, because every node holds the list.
 	maxVersions = 4096
+	// maxStoredBytes bounds their modules, which are all in the system range. About 2,000 Go guests fit.
+	maxStoredBytes = 4 << 30
 	// maxNames bounds the names, including those whose versions have all been removed.
 	maxNames = 4 * maxVersions
 )
@@ -171,12 +173,13 @@ func (g *registry) add(info *locuspb.FunctionInfo, inactive bool) (version uint3
 			return v, changed, err
 		}
 	}
-	count := 0
-	for _, v := range g.versions {
-		count += len(v)
+	const advice = "locus fn list shows the versions, and locus fn remove frees their room"
+	all := append(g.list(), info)
+	if len(all) > maxVersions {
+		return 0, nil, &api.LimitError{What: "registered versions of functions", Limit: maxVersions, Got: int64(len(all)), Advice: advice}
 	}
-	if count >= maxVersions {
-		return 0, nil, &api.LimitError{What: "registered versions of functions", Limit: maxVersions, Got: int64(count + 1)}
+	if n := moduleBytes(all); n > maxStoredBytes {
+		return 0, nil, &api.LimitError{What: "size of all registered modules", Limit: maxStoredBytes, Got: n, Advice: advice}
 	}
 	old := g.heads[info.Name]
 	if old == nil && len(g.heads) >= maxNames {
@@ -203,7 +206,7 @@ func (g *registry) add(info *locuspb.FunctionInfo, inactive bool) (version uint3
 // version is active already, nothing changes, so the request can be repeated.
 func (g *registry) activate(name string, version, instead uint32) ([]*locuspb.Mutation, error) {
 	if g.versions[name][version] == nil {
-		return nil, &api.FunctionNotFoundError{Name: name, Version: version}
+		return nil, g.notFound(name, version)
 	}
 	h := g.heads[name]
 	switch {
@@ -216,6 +219,11 @@ func (g *registry) activate(name string, version, instead uint32) ([]*locuspb.Mu
 	makeActive(head, version)
 	g.heads[name] = head
 	return []*locuspb.Mutation{record(headKey(name), head)}, nil
+}
+
+// notFound returns the error for a version that does not exist.
+func (g *registry) notFound(name string, version uint32) error {
+	return &api.FunctionNotFoundError{Name: name, Version: version, Removed: version <= g.heads[name].GetLast()}
 }
 
 func makeActive(h *locuspb.FunctionHead, version uint32) {

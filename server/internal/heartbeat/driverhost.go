@@ -194,7 +194,7 @@ func (h *DriverHost) Heartbeat(ctx context.Context, req *locuspb.HeartbeatReques
 	}
 	// After the driver's part. Invariant: an answer with a version of the map has the functions as they were when the
 	// map got that version, or newer ones (placement.Driver.AwaitMap).
-	if resp.Functions, err = h.Catalog.List(ctx, condition); err != nil {
+	if resp.Functions, resp.FunctionsTag, err = h.Catalog.Changed(ctx, condition, req.FunctionsTag); err != nil {
 		return nil, err
 	}
 	if resp.FunctionsUnconfirmed, err = h.unconfirmed(ctx, condition, d.MaxConfirmationAge(), req.FunctionsUsed); err != nil {

@@ -305,6 +305,7 @@ func (r *Reporter) request(ranges []raftstore.RangeInfo) *locuspb.HeartbeatReque
 		req.Silences = r.silences // a new driver receives a full report from each node first
 	}
 	req.Refused, req.FunctionsUsed = r.takeRefusals(), r.LeaseWanted()
+	req.FunctionsTag = r.Map.FunctionsTag()
 	r.holder.report(req)
 	// The clock is read last, so that it orders consecutive heartbeats.
 	req.Clock = uint64(r.Clock.Now())
@@ -352,7 +353,7 @@ func (r *Reporter) handleAnswer(began time.Duration, resp *locuspb.HeartbeatResp
 		if !resp.FunctionsUnconfirmed {
 			r.OnLeaseRenewed(began, time.Duration(resp.FunctionsMs)*time.Millisecond)
 		}
-		r.OnFunctions(resp.Functions)
+		r.OnFunctions(r.Map.Functions())
 	}
 	r.OnVersion(resp.ClusterVersion)
 	r.holder.update(r.Store, resp.Holds)

@@ -227,7 +227,11 @@ func (h *Host) checkJobFunction(ctx context.Context, w *locuspb.JobWork, version
 	if f.Runnable.Kind() != udf.KindReadWrite {
 		return 0, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is a %s function: a job needs one that writes a key", api.JobFunction(w), f.Runnable.Kind())}
 	}
-	return f.Version, udf.CheckCall(f.Runnable, udf.KindReadWrite, udf.Codec(w.Codec))
+	err = udf.CheckCall(f.Runnable, udf.KindReadWrite, udf.Codec(w.Codec))
+	if err == nil && api.Standing(w) { // its tasks name the version, and can outlive it
+		err = h.Functions.Keep(ctx, api.JobFunction(w), version)
+	}
+	return f.Version, err
 }
 
 func checkJobID(id string) error {
