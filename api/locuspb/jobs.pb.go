@@ -184,7 +184,7 @@ func (x JobOrder_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use JobOrder_Kind.Descriptor instead.
 func (JobOrder_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{14, 0}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{16, 0}
 }
 
 // JobWork says what a job does with each key of a span. Exactly one of function, delete and expire_ms is set,
@@ -727,7 +727,9 @@ func (x *SkippedKey) GetReason() string {
 // Job is the record <id>/head of the keyspace ~jobs. Each write of it names the value that it replaces.
 type Job struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// id is the job's name or, if another owner's job had that name first, <name>/<owner>. A response has the name wherever
+	// that means this job to the caller, and the long form otherwise (rule U18).
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// created is a fresh timestamp of the span. With the id it identifies the job. Jobs that delete or expire records
 	// spare those that are written later (rule J2).
 	Created     uint64        `protobuf:"varint,2,opt,name=created,proto3" json:"created,omitempty"`
@@ -760,6 +762,10 @@ type Job struct {
 	Summary  []byte       `protobuf:"bytes,32,opt,name=summary,proto3" json:"summary,omitempty"`
 	KeySum   uint64       `protobuf:"fixed64,33,opt,name=key_sum,json=keySum,proto3" json:"key_sum,omitempty"`
 	Restored Job_Restored `protobuf:"varint,34,opt,name=restored,proto3,enum=locus.v1.Job_Restored" json:"restored,omitempty"`
+	// These are written from cluster version 13.
+	Owner     string `protobuf:"bytes,36,opt,name=owner,proto3" json:"owner,omitempty"`                          // who has created the job (rule U17); empty: it is not known
+	StoppedBy string `protobuf:"bytes,37,opt,name=stopped_by,json=stoppedBy,proto3" json:"stopped_by,omitempty"` // who has paused or canceled it; empty once it is resumed
+	Deleted   bool   `protobuf:"varint,38,opt,name=deleted,proto3" json:"deleted,omitempty"`                     // it has ended, and is hidden until its record is removed
 	// The rest is computed for each request. keyspace, into and keys are also stored, for the time after a keyspace is dropped.
 	Total         uint64   `protobuf:"varint,17,opt,name=total,proto3" json:"total,omitempty"`                      // approximate number of keys in the span
 	WaitsFor      []string `protobuf:"bytes,18,rep,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // what the job can't reach at the moment
@@ -986,6 +992,27 @@ func (x *Job) GetRestored() Job_Restored {
 	return Job_NOT_RESTORED
 }
 
+func (x *Job) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *Job) GetStoppedBy() string {
+	if x != nil {
+		return x.StoppedBy
+	}
+	return ""
+}
+
+func (x *Job) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
+}
+
 func (x *Job) GetTotal() uint64 {
 	if x != nil {
 		return x.Total
@@ -1059,6 +1086,7 @@ type CreateJobRequest struct {
 	// finds no work and refuses the request, so it never runs the job. It needs cluster version 9.
 	Restored        *JobWork `protobuf:"bytes,5,opt,name=restored,proto3" json:"restored,omitempty"`
 	RestoredVersion uint32   `protobuf:"varint,6,opt,name=restored_version,json=restoredVersion,proto3" json:"restored_version,omitempty"` // of the function; 0: as in the work
+	RestoredOwner   string   `protobuf:"bytes,7,opt,name=restored_owner,json=restoredOwner,proto3" json:"restored_owner,omitempty"`        // counts only for an administrator of the cluster; other users own what they restore
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1135,6 +1163,13 @@ func (x *CreateJobRequest) GetRestoredVersion() uint32 {
 	return 0
 }
 
+func (x *CreateJobRequest) GetRestoredOwner() string {
+	if x != nil {
+		return x.RestoredOwner
+	}
+	return ""
+}
+
 type CreateJobResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
@@ -1188,10 +1223,18 @@ func (x *CreateJobResponse) GetClock() uint64 {
 }
 
 type ListJobsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`              // empty: all jobs
-	Progress      bool                   `protobuf:"varint,2,opt,name=progress,proto3" json:"progress,omitempty"` // count what unfinished jobs have done by now
-	Wait          bool                   `protobuf:"varint,3,opt,name=wait,proto3" json:"wait,omitempty"`         // with an id: answer when the job has ended or an error has paused it, or after some seconds
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Id       string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`              // empty: all jobs
+	Progress bool                   `protobuf:"varint,2,opt,name=progress,proto3" json:"progress,omitempty"` // count what unfinished jobs have done by now
+	Wait     bool                   `protobuf:"varint,3,opt,name=wait,proto3" json:"wait,omitempty"`         // with an id: answer when the job has ended or an error has paused it, or after some seconds
+	// The rest is for requests without an id. Nodes of earlier releases ignore it.
+	Limit         uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`           // jobs in a page, which is also bounded by bytes; 0: the response has all jobs
+	After         string `protobuf:"bytes,5,opt,name=after,proto3" json:"after,omitempty"`            // `next` of the previous page
+	Owner         string `protobuf:"bytes,6,opt,name=owner,proto3" json:"owner,omitempty"`            // only the jobs of this owner; empty: all
+	Unfinished    bool   `protobuf:"varint,7,opt,name=unfinished,proto3" json:"unfinished,omitempty"` // leave out the jobs that have ended, except as the next two fields say
+	Failed        bool   `protobuf:"varint,8,opt,name=failed,proto3" json:"failed,omitempty"`         // also those that have failed
+	Recent        uint32 `protobuf:"varint,9,opt,name=recent,proto3" json:"recent,omitempty"`         // also so many of those that have ended last
+	Brief         bool   `protobuf:"varint,10,opt,name=brief,proto3" json:"brief,omitempty"`          // long arguments may be left out
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1247,9 +1290,60 @@ func (x *ListJobsRequest) GetWait() bool {
 	return false
 }
 
+func (x *ListJobsRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *ListJobsRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *ListJobsRequest) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *ListJobsRequest) GetUnfinished() bool {
+	if x != nil {
+		return x.Unfinished
+	}
+	return false
+}
+
+func (x *ListJobsRequest) GetFailed() bool {
+	if x != nil {
+		return x.Failed
+	}
+	return false
+}
+
+func (x *ListJobsRequest) GetRecent() uint32 {
+	if x != nil {
+		return x.Recent
+	}
+	return 0
+}
+
+func (x *ListJobsRequest) GetBrief() bool {
+	if x != nil {
+		return x.Brief
+	}
+	return false
+}
+
 type ListJobsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Jobs          []*Job                 `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	Next          string                 `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`    // where the next page begins; empty: this is the last one
+	Paged         bool                   `protobuf:"varint,3,opt,name=paged,proto3" json:"paged,omitempty"` // the node has understood `limit` and the filters
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1291,6 +1385,101 @@ func (x *ListJobsResponse) GetJobs() []*Job {
 	return nil
 }
 
+func (x *ListJobsResponse) GetNext() string {
+	if x != nil {
+		return x.Next
+	}
+	return ""
+}
+
+func (x *ListJobsResponse) GetPaged() bool {
+	if x != nil {
+		return x.Paged
+	}
+	return false
+}
+
+// DeleteJobRequest removes a job that has ended. It needs cluster version 13.
+type DeleteJobRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteJobRequest) Reset() {
+	*x = DeleteJobRequest{}
+	mi := &file_locus_v1_jobs_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteJobRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteJobRequest) ProtoMessage() {}
+
+func (x *DeleteJobRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_jobs_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteJobRequest.ProtoReflect.Descriptor instead.
+func (*DeleteJobRequest) Descriptor() ([]byte, []int) {
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *DeleteJobRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+type DeleteJobResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteJobResponse) Reset() {
+	*x = DeleteJobResponse{}
+	mi := &file_locus_v1_jobs_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteJobResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteJobResponse) ProtoMessage() {}
+
+func (x *DeleteJobResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_jobs_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteJobResponse.ProtoReflect.Descriptor instead.
+func (*DeleteJobResponse) Descriptor() ([]byte, []int) {
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{13}
+}
+
 // ChangeJobRequest asks for another state or rate. It returns once the job has the state, or after some
 // seconds.
 type ChangeJobRequest struct {
@@ -1308,7 +1497,7 @@ type ChangeJobRequest struct {
 
 func (x *ChangeJobRequest) Reset() {
 	*x = ChangeJobRequest{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[12]
+	mi := &file_locus_v1_jobs_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1320,7 +1509,7 @@ func (x *ChangeJobRequest) String() string {
 func (*ChangeJobRequest) ProtoMessage() {}
 
 func (x *ChangeJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[12]
+	mi := &file_locus_v1_jobs_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1333,7 +1522,7 @@ func (x *ChangeJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeJobRequest.ProtoReflect.Descriptor instead.
 func (*ChangeJobRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{12}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ChangeJobRequest) GetId() string {
@@ -1388,7 +1577,7 @@ type ChangeJobResponse struct {
 
 func (x *ChangeJobResponse) Reset() {
 	*x = ChangeJobResponse{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[13]
+	mi := &file_locus_v1_jobs_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1400,7 +1589,7 @@ func (x *ChangeJobResponse) String() string {
 func (*ChangeJobResponse) ProtoMessage() {}
 
 func (x *ChangeJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[13]
+	mi := &file_locus_v1_jobs_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1413,7 +1602,7 @@ func (x *ChangeJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeJobResponse.ProtoReflect.Descriptor instead.
 func (*ChangeJobResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{13}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChangeJobResponse) GetJob() *Job {
@@ -1449,7 +1638,7 @@ type JobOrder struct {
 
 func (x *JobOrder) Reset() {
 	*x = JobOrder{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[14]
+	mi := &file_locus_v1_jobs_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1461,7 +1650,7 @@ func (x *JobOrder) String() string {
 func (*JobOrder) ProtoMessage() {}
 
 func (x *JobOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[14]
+	mi := &file_locus_v1_jobs_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1474,7 +1663,7 @@ func (x *JobOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobOrder.ProtoReflect.Descriptor instead.
 func (*JobOrder) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{14}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *JobOrder) GetKind() JobOrder_Kind {
@@ -1549,7 +1738,7 @@ type JobReport struct {
 
 func (x *JobReport) Reset() {
 	*x = JobReport{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[15]
+	mi := &file_locus_v1_jobs_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1561,7 +1750,7 @@ func (x *JobReport) String() string {
 func (*JobReport) ProtoMessage() {}
 
 func (x *JobReport) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[15]
+	mi := &file_locus_v1_jobs_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1574,7 +1763,7 @@ func (x *JobReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobReport.ProtoReflect.Descriptor instead.
 func (*JobReport) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{15}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *JobReport) GetParts() []*JobPart {
@@ -1654,7 +1843,7 @@ type JobPart struct {
 
 func (x *JobPart) Reset() {
 	*x = JobPart{}
-	mi := &file_locus_v1_jobs_proto_msgTypes[16]
+	mi := &file_locus_v1_jobs_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1666,7 +1855,7 @@ func (x *JobPart) String() string {
 func (*JobPart) ProtoMessage() {}
 
 func (x *JobPart) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_jobs_proto_msgTypes[16]
+	mi := &file_locus_v1_jobs_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1679,7 +1868,7 @@ func (x *JobPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobPart.ProtoReflect.Descriptor instead.
 func (*JobPart) Descriptor() ([]byte, []int) {
-	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{16}
+	return file_locus_v1_jobs_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *JobPart) GetSpan() *Span {
@@ -1805,7 +1994,7 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\n" +
 	"SkippedKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xf1\b\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xc0\t\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x04R\acreated\x12%\n" +
@@ -1835,6 +2024,10 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\asummary\x18  \x01(\fR\asummary\x12\x17\n" +
 	"\akey_sum\x18! \x01(\x06R\x06keySum\x122\n" +
 	"\brestored\x18\" \x01(\x0e2\x16.locus.v1.Job.RestoredR\brestored\x12\x14\n" +
+	"\x05owner\x18$ \x01(\tR\x05owner\x12\x1d\n" +
+	"\n" +
+	"stopped_by\x18% \x01(\tR\tstoppedBy\x12\x18\n" +
+	"\adeleted\x18& \x01(\bR\adeleted\x12\x14\n" +
 	"\x05total\x18\x11 \x01(\x04R\x05total\x12\x1b\n" +
 	"\twaits_for\x18\x12 \x03(\tR\bwaitsFor\x12\x1a\n" +
 	"\bkeyspace\x18\x13 \x01(\tR\bkeyspace\x12\x15\n" +
@@ -1851,23 +2044,39 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\tUNDECIDED\x10\x01\x12\f\n" +
 	"\bFROM_NOW\x10\x02\x12\x11\n" +
 	"\rFROM_EXISTING\x10\x03B\a\n" +
-	"\x05_rows\"\xcd\x01\n" +
+	"\x05_rows\"\xf4\x01\n" +
 	"\x10CreateJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x04work\x18\x02 \x01(\v2\x11.locus.v1.JobWorkR\x04work\x12\x14\n" +
 	"\x05clock\x18\x03 \x01(\x04R\x05clock\x12\x12\n" +
 	"\x04rate\x18\x04 \x01(\x04R\x04rate\x12-\n" +
 	"\brestored\x18\x05 \x01(\v2\x11.locus.v1.JobWorkR\brestored\x12)\n" +
-	"\x10restored_version\x18\x06 \x01(\rR\x0frestoredVersion\"J\n" +
+	"\x10restored_version\x18\x06 \x01(\rR\x0frestoredVersion\x12%\n" +
+	"\x0erestored_owner\x18\a \x01(\tR\rrestoredOwner\"J\n" +
 	"\x11CreateJobResponse\x12\x1f\n" +
 	"\x03job\x18\x01 \x01(\v2\r.locus.v1.JobR\x03job\x12\x14\n" +
-	"\x05clock\x18\x02 \x01(\x04R\x05clock\"Q\n" +
+	"\x05clock\x18\x02 \x01(\x04R\x05clock\"\xf9\x01\n" +
 	"\x0fListJobsRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bprogress\x18\x02 \x01(\bR\bprogress\x12\x12\n" +
-	"\x04wait\x18\x03 \x01(\bR\x04wait\"5\n" +
+	"\x04wait\x18\x03 \x01(\bR\x04wait\x12\x14\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\x12\x14\n" +
+	"\x05after\x18\x05 \x01(\tR\x05after\x12\x14\n" +
+	"\x05owner\x18\x06 \x01(\tR\x05owner\x12\x1e\n" +
+	"\n" +
+	"unfinished\x18\a \x01(\bR\n" +
+	"unfinished\x12\x16\n" +
+	"\x06failed\x18\b \x01(\bR\x06failed\x12\x16\n" +
+	"\x06recent\x18\t \x01(\rR\x06recent\x12\x14\n" +
+	"\x05brief\x18\n" +
+	" \x01(\bR\x05brief\"_\n" +
 	"\x10ListJobsResponse\x12!\n" +
-	"\x04jobs\x18\x01 \x03(\v2\r.locus.v1.JobR\x04jobs\"\xcf\x01\n" +
+	"\x04jobs\x18\x01 \x03(\v2\r.locus.v1.JobR\x04jobs\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\tR\x04next\x12\x14\n" +
+	"\x05paged\x18\x03 \x01(\bR\x05paged\"\"\n" +
+	"\x10DeleteJobRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"\x13\n" +
+	"\x11DeleteJobResponse\"\xcf\x01\n" +
 	"\x10ChangeJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06wanted\x18\x02 \x01(\x0e2\x12.locus.v1.JobStateR\x06wanted\x12\x18\n" +
@@ -1938,7 +2147,7 @@ func file_locus_v1_jobs_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_jobs_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_locus_v1_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_locus_v1_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_locus_v1_jobs_proto_goTypes = []any{
 	(JobState)(0),             // 0: locus.v1.JobState
 	(Job_Restored)(0),         // 1: locus.v1.Job.Restored
@@ -1955,32 +2164,34 @@ var file_locus_v1_jobs_proto_goTypes = []any{
 	(*CreateJobResponse)(nil), // 12: locus.v1.CreateJobResponse
 	(*ListJobsRequest)(nil),   // 13: locus.v1.ListJobsRequest
 	(*ListJobsResponse)(nil),  // 14: locus.v1.ListJobsResponse
-	(*ChangeJobRequest)(nil),  // 15: locus.v1.ChangeJobRequest
-	(*ChangeJobResponse)(nil), // 16: locus.v1.ChangeJobResponse
-	(*JobOrder)(nil),          // 17: locus.v1.JobOrder
-	(*JobReport)(nil),         // 18: locus.v1.JobReport
-	(*JobPart)(nil),           // 19: locus.v1.JobPart
-	(*Span)(nil),              // 20: locus.v1.Span
-	(*Pipeline)(nil),          // 21: locus.v1.Pipeline
-	(*Error)(nil),             // 22: locus.v1.Error
-	(*Output)(nil),            // 23: locus.v1.Output
-	(*LostOutputs)(nil),       // 24: locus.v1.LostOutputs
+	(*DeleteJobRequest)(nil),  // 15: locus.v1.DeleteJobRequest
+	(*DeleteJobResponse)(nil), // 16: locus.v1.DeleteJobResponse
+	(*ChangeJobRequest)(nil),  // 17: locus.v1.ChangeJobRequest
+	(*ChangeJobResponse)(nil), // 18: locus.v1.ChangeJobResponse
+	(*JobOrder)(nil),          // 19: locus.v1.JobOrder
+	(*JobReport)(nil),         // 20: locus.v1.JobReport
+	(*JobPart)(nil),           // 21: locus.v1.JobPart
+	(*Span)(nil),              // 22: locus.v1.Span
+	(*Pipeline)(nil),          // 23: locus.v1.Pipeline
+	(*Error)(nil),             // 24: locus.v1.Error
+	(*Output)(nil),            // 25: locus.v1.Output
+	(*LostOutputs)(nil),       // 26: locus.v1.LostOutputs
 }
 var file_locus_v1_jobs_proto_depIdxs = []int32{
-	20, // 0: locus.v1.JobWork.span:type_name -> locus.v1.Span
+	22, // 0: locus.v1.JobWork.span:type_name -> locus.v1.Span
 	4,  // 1: locus.v1.JobWork.options:type_name -> locus.v1.JobOptions
 	5,  // 2: locus.v1.JobOptions.trigger:type_name -> locus.v1.Trigger
 	6,  // 3: locus.v1.JobOptions.schedule:type_name -> locus.v1.Schedule
 	7,  // 4: locus.v1.JobOptions.window:type_name -> locus.v1.Window
 	8,  // 5: locus.v1.JobOptions.sink:type_name -> locus.v1.Sink
-	21, // 6: locus.v1.JobOptions.pipeline:type_name -> locus.v1.Pipeline
+	23, // 6: locus.v1.JobOptions.pipeline:type_name -> locus.v1.Pipeline
 	3,  // 7: locus.v1.Job.work:type_name -> locus.v1.JobWork
 	0,  // 8: locus.v1.Job.wanted:type_name -> locus.v1.JobState
 	0,  // 9: locus.v1.Job.state:type_name -> locus.v1.JobState
-	22, // 10: locus.v1.Job.reason:type_name -> locus.v1.Error
+	24, // 10: locus.v1.Job.reason:type_name -> locus.v1.Error
 	9,  // 11: locus.v1.Job.skipped_keys:type_name -> locus.v1.SkippedKey
 	1,  // 12: locus.v1.Job.restored:type_name -> locus.v1.Job.Restored
-	20, // 13: locus.v1.Job.keys:type_name -> locus.v1.Span
+	22, // 13: locus.v1.Job.keys:type_name -> locus.v1.Span
 	3,  // 14: locus.v1.CreateJobRequest.work:type_name -> locus.v1.JobWork
 	3,  // 15: locus.v1.CreateJobRequest.restored:type_name -> locus.v1.JobWork
 	10, // 16: locus.v1.CreateJobResponse.job:type_name -> locus.v1.Job
@@ -1989,12 +2200,12 @@ var file_locus_v1_jobs_proto_depIdxs = []int32{
 	10, // 19: locus.v1.ChangeJobResponse.job:type_name -> locus.v1.Job
 	2,  // 20: locus.v1.JobOrder.kind:type_name -> locus.v1.JobOrder.Kind
 	10, // 21: locus.v1.JobOrder.job:type_name -> locus.v1.Job
-	20, // 22: locus.v1.JobOrder.span:type_name -> locus.v1.Span
-	23, // 23: locus.v1.JobOrder.rows:type_name -> locus.v1.Output
-	19, // 24: locus.v1.JobReport.parts:type_name -> locus.v1.JobPart
-	22, // 25: locus.v1.JobReport.error:type_name -> locus.v1.Error
-	24, // 26: locus.v1.JobReport.lost:type_name -> locus.v1.LostOutputs
-	20, // 27: locus.v1.JobPart.span:type_name -> locus.v1.Span
+	22, // 22: locus.v1.JobOrder.span:type_name -> locus.v1.Span
+	25, // 23: locus.v1.JobOrder.rows:type_name -> locus.v1.Output
+	21, // 24: locus.v1.JobReport.parts:type_name -> locus.v1.JobPart
+	24, // 25: locus.v1.JobReport.error:type_name -> locus.v1.Error
+	26, // 26: locus.v1.JobReport.lost:type_name -> locus.v1.LostOutputs
+	22, // 27: locus.v1.JobPart.span:type_name -> locus.v1.Span
 	9,  // 28: locus.v1.JobPart.skipped_keys:type_name -> locus.v1.SkippedKey
 	29, // [29:29] is the sub-list for method output_type
 	29, // [29:29] is the sub-list for method input_type
@@ -2011,14 +2222,14 @@ func file_locus_v1_jobs_proto_init() {
 	file_locus_v1_pipeline_proto_init()
 	file_locus_v1_types_proto_init()
 	file_locus_v1_jobs_proto_msgTypes[7].OneofWrappers = []any{}
-	file_locus_v1_jobs_proto_msgTypes[12].OneofWrappers = []any{}
+	file_locus_v1_jobs_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_jobs_proto_rawDesc), len(file_locus_v1_jobs_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   17,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

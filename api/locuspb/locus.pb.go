@@ -7292,7 +7292,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05Codec\x12\a\n" +
 	"\x03RAW\x10\x00\x12\b\n" +
 	"\x04JSON\x10\x01\x12\t\n" +
-	"\x05PROTO\x10\x022\x84\x1a\n" +
+	"\x05PROTO\x10\x022\xca\x1a\n" +
 	"\x05Locus\x12<\n" +
 	"\x05Batch\x12\x16.locus.v1.BatchRequest\x1a\x17.locus.v1.BatchResponse(\x010\x01\x124\n" +
 	"\x03Run\x12\x14.locus.v1.RunRequest\x1a\x15.locus.v1.RunResponse0\x01\x12F\n" +
@@ -7339,6 +7339,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\tCreateJob\x12\x1a.locus.v1.CreateJobRequest\x1a\x1b.locus.v1.CreateJobResponse\x12A\n" +
 	"\bListJobs\x12\x19.locus.v1.ListJobsRequest\x1a\x1a.locus.v1.ListJobsResponse\x12D\n" +
 	"\tChangeJob\x12\x1a.locus.v1.ChangeJobRequest\x1a\x1b.locus.v1.ChangeJobResponse\x12D\n" +
+	"\tDeleteJob\x12\x1a.locus.v1.DeleteJobRequest\x1a\x1b.locus.v1.DeleteJobResponse\x12D\n" +
 	"\tClaimSink\x12\x1a.locus.v1.ClaimSinkRequest\x1a\x1b.locus.v1.ClaimSinkResponse\x12G\n" +
 	"\n" +
 	"ReportSink\x12\x1b.locus.v1.ReportSinkRequest\x1a\x1c.locus.v1.ReportSinkResponse\x12M\n" +
@@ -7489,31 +7490,33 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*CreateJobRequest)(nil),         // 126: locus.v1.CreateJobRequest
 	(*ListJobsRequest)(nil),          // 127: locus.v1.ListJobsRequest
 	(*ChangeJobRequest)(nil),         // 128: locus.v1.ChangeJobRequest
-	(*ClaimSinkRequest)(nil),         // 129: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 130: locus.v1.ReportSinkRequest
-	(*PlanRecoveryRequest)(nil),      // 131: locus.v1.PlanRecoveryRequest
-	(*ApplyRecoveryRequest)(nil),     // 132: locus.v1.ApplyRecoveryRequest
-	(*QueryRowsResponse)(nil),        // 133: locus.v1.QueryRowsResponse
-	(*AlterKeyspaceResponse)(nil),    // 134: locus.v1.AlterKeyspaceResponse
-	(*ListActivityResponse)(nil),     // 135: locus.v1.ListActivityResponse
-	(*EndActivityResponse)(nil),      // 136: locus.v1.EndActivityResponse
-	(*MergeRangeResponse)(nil),       // 137: locus.v1.MergeRangeResponse
-	(*DrainNodeResponse)(nil),        // 138: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 139: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 140: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 141: locus.v1.ExplainRangeResponse
-	(*HotKeysResponse)(nil),          // 142: locus.v1.HotKeysResponse
-	(*PlacementLogResponse)(nil),     // 143: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 144: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 145: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 146: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 147: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 148: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 149: locus.v1.ChangeJobResponse
-	(*ClaimSinkResponse)(nil),        // 150: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 151: locus.v1.ReportSinkResponse
-	(*PlanRecoveryResponse)(nil),     // 152: locus.v1.PlanRecoveryResponse
-	(*ApplyRecoveryResponse)(nil),    // 153: locus.v1.ApplyRecoveryResponse
+	(*DeleteJobRequest)(nil),         // 129: locus.v1.DeleteJobRequest
+	(*ClaimSinkRequest)(nil),         // 130: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 131: locus.v1.ReportSinkRequest
+	(*PlanRecoveryRequest)(nil),      // 132: locus.v1.PlanRecoveryRequest
+	(*ApplyRecoveryRequest)(nil),     // 133: locus.v1.ApplyRecoveryRequest
+	(*QueryRowsResponse)(nil),        // 134: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 135: locus.v1.AlterKeyspaceResponse
+	(*ListActivityResponse)(nil),     // 136: locus.v1.ListActivityResponse
+	(*EndActivityResponse)(nil),      // 137: locus.v1.EndActivityResponse
+	(*MergeRangeResponse)(nil),       // 138: locus.v1.MergeRangeResponse
+	(*DrainNodeResponse)(nil),        // 139: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 140: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 141: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 142: locus.v1.ExplainRangeResponse
+	(*HotKeysResponse)(nil),          // 143: locus.v1.HotKeysResponse
+	(*PlacementLogResponse)(nil),     // 144: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 145: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 146: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 147: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 148: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 149: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 150: locus.v1.ChangeJobResponse
+	(*DeleteJobResponse)(nil),        // 151: locus.v1.DeleteJobResponse
+	(*ClaimSinkResponse)(nil),        // 152: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 153: locus.v1.ReportSinkResponse
+	(*PlanRecoveryResponse)(nil),     // 154: locus.v1.PlanRecoveryResponse
+	(*ApplyRecoveryResponse)(nil),    // 155: locus.v1.ApplyRecoveryResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	8,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -7661,56 +7664,58 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	126, // 142: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
 	127, // 143: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
 	128, // 144: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	129, // 145: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	130, // 146: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	131, // 147: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
-	132, // 148: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
-	5,   // 149: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	36,  // 150: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	133, // 151: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	42,  // 152: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	25,  // 153: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
-	44,  // 154: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	46,  // 155: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	48,  // 156: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	50,  // 157: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	52,  // 158: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	134, // 159: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	55,  // 160: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	57,  // 161: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	135, // 162: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
-	136, // 163: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
-	60,  // 164: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	137, // 165: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
-	62,  // 166: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	64,  // 167: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	66,  // 168: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	138, // 169: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	139, // 170: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	140, // 171: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	141, // 172: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	142, // 173: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
-	143, // 174: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	144, // 175: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	145, // 176: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	69,  // 177: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	72,  // 178: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	75,  // 179: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	79,  // 180: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	81,  // 181: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	83,  // 182: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	86,  // 183: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	146, // 184: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	77,  // 185: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	147, // 186: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	148, // 187: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	149, // 188: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	150, // 189: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	151, // 190: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	152, // 191: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
-	153, // 192: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
-	149, // [149:193] is the sub-list for method output_type
-	105, // [105:149] is the sub-list for method input_type
+	129, // 145: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
+	130, // 146: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	131, // 147: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	132, // 148: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
+	133, // 149: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
+	5,   // 150: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	36,  // 151: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	134, // 152: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	42,  // 153: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	25,  // 154: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
+	44,  // 155: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	46,  // 156: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	48,  // 157: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	50,  // 158: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	52,  // 159: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	135, // 160: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	55,  // 161: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	57,  // 162: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	136, // 163: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
+	137, // 164: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
+	60,  // 165: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	138, // 166: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
+	62,  // 167: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	64,  // 168: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	66,  // 169: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	139, // 170: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	140, // 171: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	141, // 172: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	142, // 173: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	143, // 174: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
+	144, // 175: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	145, // 176: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	146, // 177: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	69,  // 178: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	72,  // 179: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	75,  // 180: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	79,  // 181: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	81,  // 182: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	83,  // 183: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	86,  // 184: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	147, // 185: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	77,  // 186: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	148, // 187: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	149, // 188: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	150, // 189: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	151, // 190: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
+	152, // 191: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	153, // 192: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	154, // 193: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
+	155, // 194: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
+	150, // [150:195] is the sub-list for method output_type
+	105, // [105:150] is the sub-list for method input_type
 	105, // [105:105] is the sub-list for extension type_name
 	105, // [105:105] is the sub-list for extension extendee
 	0,   // [0:105] is the sub-list for field type_name

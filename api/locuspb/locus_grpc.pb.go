@@ -59,6 +59,7 @@ const (
 	Locus_CreateJob_FullMethodName        = "/locus.v1.Locus/CreateJob"
 	Locus_ListJobs_FullMethodName         = "/locus.v1.Locus/ListJobs"
 	Locus_ChangeJob_FullMethodName        = "/locus.v1.Locus/ChangeJob"
+	Locus_DeleteJob_FullMethodName        = "/locus.v1.Locus/DeleteJob"
 	Locus_ClaimSink_FullMethodName        = "/locus.v1.Locus/ClaimSink"
 	Locus_ReportSink_FullMethodName       = "/locus.v1.Locus/ReportSink"
 	Locus_PlanRecovery_FullMethodName     = "/locus.v1.Locus/PlanRecovery"
@@ -124,6 +125,7 @@ type LocusClient interface {
 	CreateJob(ctx context.Context, in *CreateJobRequest, opts ...grpc.CallOption) (*CreateJobResponse, error)
 	ListJobs(ctx context.Context, in *ListJobsRequest, opts ...grpc.CallOption) (*ListJobsResponse, error)
 	ChangeJob(ctx context.Context, in *ChangeJobRequest, opts ...grpc.CallOption) (*ChangeJobResponse, error)
+	DeleteJob(ctx context.Context, in *DeleteJobRequest, opts ...grpc.CallOption) (*DeleteJobResponse, error)
 	// ClaimSink makes a process the owner of a sink, unless another one is. The owner calls ReportSink to stay it.
 	ClaimSink(ctx context.Context, in *ClaimSinkRequest, opts ...grpc.CallOption) (*ClaimSinkResponse, error)
 	ReportSink(ctx context.Context, in *ReportSinkRequest, opts ...grpc.CallOption) (*ReportSinkResponse, error)
@@ -562,6 +564,16 @@ func (c *locusClient) ChangeJob(ctx context.Context, in *ChangeJobRequest, opts 
 	return out, nil
 }
 
+func (c *locusClient) DeleteJob(ctx context.Context, in *DeleteJobRequest, opts ...grpc.CallOption) (*DeleteJobResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeleteJobResponse)
+	err := c.cc.Invoke(ctx, Locus_DeleteJob_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *locusClient) ClaimSink(ctx context.Context, in *ClaimSinkRequest, opts ...grpc.CallOption) (*ClaimSinkResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ClaimSinkResponse)
@@ -661,6 +673,7 @@ type LocusServer interface {
 	CreateJob(context.Context, *CreateJobRequest) (*CreateJobResponse, error)
 	ListJobs(context.Context, *ListJobsRequest) (*ListJobsResponse, error)
 	ChangeJob(context.Context, *ChangeJobRequest) (*ChangeJobResponse, error)
+	DeleteJob(context.Context, *DeleteJobRequest) (*DeleteJobResponse, error)
 	// ClaimSink makes a process the owner of a sink, unless another one is. The owner calls ReportSink to stay it.
 	ClaimSink(context.Context, *ClaimSinkRequest) (*ClaimSinkResponse, error)
 	ReportSink(context.Context, *ReportSinkRequest) (*ReportSinkResponse, error)
@@ -797,6 +810,9 @@ func (UnimplementedLocusServer) ListJobs(context.Context, *ListJobsRequest) (*Li
 }
 func (UnimplementedLocusServer) ChangeJob(context.Context, *ChangeJobRequest) (*ChangeJobResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ChangeJob not implemented")
+}
+func (UnimplementedLocusServer) DeleteJob(context.Context, *DeleteJobRequest) (*DeleteJobResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteJob not implemented")
 }
 func (UnimplementedLocusServer) ClaimSink(context.Context, *ClaimSinkRequest) (*ClaimSinkResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ClaimSink not implemented")
@@ -1526,6 +1542,24 @@ func _Locus_ChangeJob_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Locus_DeleteJob_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteJobRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).DeleteJob(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_DeleteJob_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).DeleteJob(ctx, req.(*DeleteJobRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Locus_ClaimSink_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ClaimSinkRequest)
 	if err := dec(in); err != nil {
@@ -1752,6 +1786,10 @@ var Locus_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ChangeJob",
 			Handler:    _Locus_ChangeJob_Handler,
+		},
+		{
+			MethodName: "DeleteJob",
+			Handler:    _Locus_DeleteJob_Handler,
 		},
 		{
 			MethodName: "ClaimSink",
