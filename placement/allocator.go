@@ -72,12 +72,13 @@ type planner struct {
 // storeLoad is a store with the counts of what it has, all operators under way counted as done.
 type storeLoad struct {
 	StoreView
-	zone     int // index in planner.zones
-	replicas int
-	leases   int
-	weight   int    // of its leases
-	filling  int    // cost of the learners that are catching up
-	incoming uint64 // bytes of the learners that are catching up
+	zone         int // index in planner.zones
+	replicas     int
+	leases       int
+	weight       int    // of its leases
+	outsideBytes int64  // of the replicas of ranges that the view leaves out
+	filling      int    // cost of the learners that are catching up
+	incoming     uint64 // bytes of the learners that are catching up
 	// ingesting says that a replica of a large range has not caught up (rule M12).
 	ingesting bool
 	// balancing says that the store has given or got a lease in this plan, or got one a moment ago.
@@ -105,6 +106,7 @@ type plannedRange struct {
 	victim   int  // index of the voter that is removed when the move under way ends; -1: none
 	forWork  bool // the learner of the move under way is to get the lease (rule L12)
 	free     bool // an operator may be planned
+	queued   bool // its next step waits for its turn
 	paired   bool // it is in planner.pairs, so balancing leaves its replicas alone
 	// mergesInto is the left range of the pair whose right range this is, or nil.
 	mergesInto *plannedRange
@@ -136,7 +138,8 @@ func newPlanner(v *View, lim Limits) *planner {
 		settled: v.Settled, suspect: -1,
 	}
 	for i, s := range v.Stores {
-		p.stores[i].StoreView = s
+		o := v.outside[s.ID]
+		p.stores[i] = storeLoad{StoreView: s, replicas: o.replicas, leases: o.leases, weight: o.weight, outsideBytes: o.bytes}
 		p.index[s.ID] = i
 		if s.State == Suspect {
 			p.suspect = i

@@ -104,6 +104,9 @@ func (b *replicaBalance) candidates(src, zone int) []*plannedRange {
 // bytesByStore returns the initial value of replicaBalance.bytes.
 func (p *planner) bytesByStore() []int64 {
 	out := make([]int64, len(p.stores))
+	for i := range p.stores {
+		out[i] = p.stores[i].outsideBytes
+	}
 	for i := range p.ranges {
 		r := &p.ranges[i]
 		add := func(at int, replicas int64) {

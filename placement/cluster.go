@@ -2,7 +2,6 @@ package placement
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 	"time"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/internal/version"
 )
@@ -20,11 +20,17 @@ import (
 type cluster struct {
 	nodes  map[ids.StoreID]*node
 	ranges map[ids.RangeID]*rangeState
-	order  []*rangeState // by range id
 	tiles  tiling
-	// remembered has ranges as nodes know them from before this driver term. They matter only in the holes of the map
-	// (leaderless.go).
+	// outdated has the ranges that are no tiles, because a newer one overlaps them.
+	outdated map[ids.RangeID]*rangeState
+	// remembered has the tiles that nodes know from before this driver term (leaderless.go).
 	remembered map[ids.RangeID]*rangeState
+	// lists has the tiles by their properties, and touched those that have changed since they were listed (census.go).
+	lists      [listKinds]map[int64]*rangeList
+	touched    rangeList
+	reports    int                      // of ranges, since the last recount
+	unplanned  rangeList                // ranges that have changed since a plan had them, or that wait for their turn
+	livenesses uint64                   // counts changes of the liveness of nodes
 	halves     map[ids.RangeID]half     // the work of ranges that splits are about to make
 	children   map[ids.RangeID]*childOf // ranges that splits are about to make, if they will have founders
 	repaired   []*rangeState            // ranges with toRepair
@@ -56,6 +62,7 @@ type node struct {
 	leading      []ids.RangeID // in order
 	holding      []uint64
 	state        Liveness
+	stateSince   uint64 // by cluster.livenesses
 	// supports and ready are what the node's latest heartbeat said of cluster versions; 0: there was none.
 	supports, ready version.Number
 	toldDead        bool // the latest notice about the node was StoresDead (notices.go)
@@ -66,9 +73,12 @@ type node struct {
 	succeeded bool
 }
 
-// rangeState is a range with the operator that is under way for it.
+// rangeState is a range with the operator that is under way for it, or a hole in the tiling.
 type rangeState struct {
 	id       ids.RangeID
+	source   source
+	placed   bool // it is a tile
+	listed   listing
 	desc     *topology.Descriptor
 	wire     *locuspb.RangeDescriptor // desc, as received; shared by all answers
 	leader   ids.StoreID              // 0: not known
@@ -103,14 +113,21 @@ type rangeState struct {
 	moveCooldownUntil  time.Duration
 	founders           []ids.ReplicaID // see founders.go; they count until foundersUntil
 	foundersUntil      time.Duration
+	foundersSince      uint64 // by cluster.livenesses
 }
 
 func newCluster() cluster {
-	return cluster{
+	c := cluster{
 		nodes: map[ids.StoreID]*node{}, ranges: map[ids.RangeID]*rangeState{}, remembered: map[ids.RangeID]*rangeState{},
 		children: map[ids.RangeID]*childOf{},
 		halves:   map[ids.RangeID]half{},
+		tiles:    newTiling(), outdated: map[ids.RangeID]*rangeState{},
 	}
+	for kind := range c.lists {
+		c.lists[kind] = map[int64]*rangeList{}
+	}
+	c.addGap(keys.Span{})
+	return c
 }
 
 // admit adds a node, or updates its description from its record.
@@ -129,6 +146,7 @@ func (c *cluster) admit(now time.Duration, info *locuspb.NodeInfo) {
 func (c *cluster) change(r *rangeState) {
 	c.version++
 	r.changed = c.version
+	c.touch(r)
 }
 
 // changeAll notes that any range's route may have changed.
@@ -137,9 +155,12 @@ func (c *cluster) changeAll() {
 	c.allRoutesChanged = c.version
 }
 
-// retile marks the tiling as stale. Where ranges overlap, a changed span can change which of them are visible.
-func (c *cluster) retile() {
-	c.tiles.stale = true
+// retile gives a range a descriptor with other bounds. Where ranges overlap, that can change which of them are tiles.
+func (c *cluster) retile(r *rangeState, d *topology.Descriptor) {
+	c.withdraw(r)
+	if r.desc = d; !c.place(r) {
+		c.outdated[r.id] = r
+	}
 	c.changeAll()
 }
 
@@ -239,16 +260,15 @@ func (c *cluster) report(now time.Duration, from ids.StoreID, m *locuspb.RangeRe
 	term := ids.Term(m.Term)
 	r := c.ranges[d.ID]
 	if r == nil {
-		r = &rangeState{id: d.ID}
+		r = &rangeState{id: d.ID, source: reported}
 		c.ranges[d.ID] = r
-		c.order = append(c.order, r)
-		if n := len(c.order); n > 1 && c.order[n-2].id > d.ID {
-			slices.SortFunc(c.order, func(a, b *rangeState) int { return cmp.Compare(a.id, b.id) })
-		}
+		c.withdraw(c.remembered[d.ID])
 	}
+	c.reports++
+	c.touch(r)
 	if r.desc == nil || newer(d, term, r) {
 		if r.desc == nil || !r.desc.Span.Equal(d.Span) || r.desc.Epoch.Bounds != d.Epoch.Bounds {
-			c.retile()
+			c.retile(r, d)
 			c.halve(r)
 			r.merge = mergeAttempts{}
 			r.weighAgain(now)
@@ -310,10 +330,16 @@ func (c *cluster) updateLiveness(now, since time.Duration, o *Options) {
 		}
 		if state != n.state {
 			n.state = state
-			c.loseFounders(n.id)
+			c.loseFounders(n)
 			c.changeAll() // a node that is not up is no leaseholder
 		}
 	}
+}
+
+// up says whether a replica's store is up.
+func (c *cluster) up(rep topology.Replica) bool {
+	n := c.nodes[rep.Store]
+	return n != nil && n.state == Up
 }
 
 // leaseholder is the range's leader, or 0 if that is not known or not up.

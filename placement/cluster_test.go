@@ -87,7 +87,7 @@ func TestMalformedReports(t *testing.T) {
 			t.Errorf("report %d was taken", i)
 		}
 	}
-	if len(c.ranges)+len(c.order) != 0 || c.tile().holes != 1 {
+	if len(c.ranges) != 0 || c.tile().holes != 1 {
 		t.Errorf("ranges %v", c.ranges)
 	}
 }
@@ -121,7 +121,7 @@ func TestTiling(t *testing.T) {
 				c.report(0, 1, report(r.id, span(r.start, r.end), 1, r.bounds, 5, 1))
 			}
 			var tiles, holes []string
-			for _, r := range c.tile().list {
+			for _, r := range c.tile().in(keys.Span{}) {
 				tiles = append(tiles, r.id.String())
 			}
 			for _, h := range c.tile().holesIn(keys.Span{}) {

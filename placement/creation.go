@@ -79,12 +79,11 @@ func (d *core) advanceCreations(now time.Duration) {
 func (d *core) splitAtAll(now time.Duration, begins [][]byte) bool {
 	t, all := d.cl.tile(), true
 	for len(begins) > 0 {
-		i, ok := t.at(begins[0])
+		r, ok := t.at(begins[0])
 		if !ok {
 			all, begins = false, begins[1:]
 			continue
 		}
-		r := t.list[i]
 		n := 0
 		for n < len(begins) && r.desc.Span.Contains(begins[n]) {
 			n++

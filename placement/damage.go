@@ -69,6 +69,7 @@ func (d *core) allowRepair(x damage) {
 	}
 	x.r.toRepair, x.r.repairedOn = append(x.r.toRepair, x.ID), append(x.r.repairedOn, x.Store)
 	d.replan = true
+	d.cl.touch(x.r)
 }
 
 // beginRepairs allows the repairs that need nobody's word. A range whose new replica on the same store is damaged again

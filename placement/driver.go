@@ -3,6 +3,7 @@ package placement
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -55,6 +56,8 @@ type core struct {
 
 	cat     catalog
 	cl      cluster
+	census  census
+	batch   int                         // defaultBatch, but for tests
 	running map[ids.RangeID]*rangeState // ranges with an operator under way
 
 	jobs    []job
@@ -87,7 +90,7 @@ func NewDriver(o Options) (*Driver, error) {
 	}
 	d := &Driver{}
 	d.core = core{
-		o: o.withDefaults(), cat: newCatalog(), cl: newCluster(),
+		o: o.withDefaults(), cat: newCatalog(), cl: newCluster(), census: census{stores: map[ids.StoreID]storeFacts{}}, batch: defaultBatch,
 		running: map[ids.RangeID]*rangeState{}, creations: map[ids.KeyspaceID]*creation{}, keyspaceGCs: map[ids.KeyspaceID]*keyspaceGC{},
 		unconfirmed: map[string]*propagation{},
 	}
@@ -304,15 +307,16 @@ func (d *core) loaded(then func()) func(error) {
 func (d *core) load(span keys.Span, then func()) {
 	d.effect(func() {
 		d.o.Records.Load(span, func(records []Record, err error) {
-			d.loaded(func() {
-				for _, r := range records {
-					if err := d.cat.read(r); err != nil {
-						d.lose(err)
-						return
+			for part := range slices.Chunk(records, batchesPerStep*defaultBatch) {
+				d.locked(func() {
+					for _, r := range part {
+						if err == nil {
+							err = d.cat.read(r)
+						}
 					}
-				}
-				then()
-			})(err)
+				})
+			}
+			d.loaded(then)(err)
 		})
 	})
 }
@@ -389,7 +393,9 @@ func (d *core) serve() {
 		d.setLeave(id, record)
 	}
 	d.cl.updateLiveness(now, now, &d.o)
-	for id, ks := range d.cat.byID {
+	d.cat.changed = nil // the first recount classifies all tiles
+	d.recount(now)
+	for id, ks := range d.cat.unfinished {
 		if ks.Creating {
 			d.creations[id] = &creation{}
 		}

@@ -64,7 +64,7 @@ func (r *table) Erase(span keys.Span, _ uint64, done func(bool, error)) {
 // bench is a driver under test, with a clock that the test sets.
 type bench struct {
 	*Driver
-	t   *testing.T
+	t   testing.TB
 	rec *table
 	now time.Duration
 	// lost is the error that OnLost got.
@@ -79,7 +79,7 @@ type bench struct {
 
 func newTable() *table { return &table{world: world{records: map[string][]byte{}}} }
 
-func newBench(t *testing.T, rec *table) *bench {
+func newBench(t testing.TB, rec *table) *bench {
 	b := &bench{t: t, rec: rec}
 	d, err := NewDriver(Options{
 		ClusterID: "c1", Self: &locuspb.NodeInfo{StoreId: 1, NodeId: "n1", Address: "a1"},
@@ -94,7 +94,7 @@ func newBench(t *testing.T, rec *table) *bench {
 }
 
 // started returns a driver that is serving.
-func started(t *testing.T, rec *table) *bench {
+func started(t testing.TB, rec *table) *bench {
 	b := newBench(t, rec)
 	b.Start()
 	if !b.Serving() {

@@ -82,6 +82,7 @@ func (r *plannedRange) waits(step, format string, args ...any) {
 
 // queues is waits for a step that follows when others have ended.
 func (r *plannedRange) queues(step, format string, args ...any) {
+	r.queued = true
 	if e := r.explanation; e != nil && e.Waits == "" {
 		r.waits(step, format, args...)
 		e.Queued = true
@@ -174,13 +175,12 @@ func (d *Driver) ExplainRange(id ids.RangeID) (resp *locuspb.ExplainRangeRespons
 
 func (d *core) explainRange(id ids.RangeID) (*locuspb.ExplainRangeResponse, error) {
 	now := d.o.Now()
-	v, ranges := d.wholeView(now)
-	i := slices.IndexFunc(ranges, func(r *rangeState) bool { return r.id == id })
-	if i < 0 {
+	r := cmp.Or(d.cl.ranges[id], d.cl.remembered[id])
+	if r == nil {
 		return nil, d.unknownRange(id)
 	}
-	r := ranges[i]
-	e := Explain(v, d.o.Limits, func(r *RangeView) bool { return r.Desc.ID == id })[0]
+	d.recount(now)
+	e := Explain(d.view(now, r), d.o.Limits, func(r *RangeView) bool { return r.Desc.ID == id })[0]
 	if e.Next == "" && e.Waits == "" {
 		e.Next, e.Waits = d.explainUnpaired(r)
 	}
@@ -203,22 +203,4 @@ func (d *core) unknownRange(id ids.RangeID) error {
 		return &api.UnavailableError{Reason: fmt.Sprintf("range %s is not known at the moment", id)}
 	}
 	return &api.InvalidArgumentError{Reason: fmt.Sprintf("range %s is not known", id)}
-}
-
-// misplaced counts the ranges that break a rule of their keyspace, or could be in more zones.
-func (d *core) misplaced() (n uint64) {
-	zoned := false
-	for _, node := range d.cl.nodes {
-		zoned = zoned || node.info.Zone != ""
-	}
-	if !zoned {
-		return 0
-	}
-	p := newPlanner(d.view(d.o.Now()), d.o.Limits)
-	for i := range p.ranges {
-		if p.zoneFault(&p.ranges[i]) != "" {
-			n++
-		}
-	}
-	return n
 }

@@ -30,15 +30,13 @@ const foundedFor = moveCooldown
 // nobody can write to it. If the record is never written, the founders do no harm.
 func (d *core) noteFounders(id ids.KeyspaceID, now time.Duration) {
 	begin := keys.KeyspacePrefix(id)
-	t := d.cl.tile()
-	at, ok := t.at(begin)
-	if !ok || !equalKey(t.list[at].desc.Span.Start, begin) {
+	r, ok := d.cl.tile().at(begin)
+	if !ok || !equalKey(r.desc.Span.Start, begin) {
 		return // another keyspace is still to be split off here; its founders are those of this keyspace, too
 	}
-	r := t.list[at]
 	// A voter that is behind may get a snapshot after the keyspace is recorded. In a tail that was split off a moment
 	// ago all followers seem to be behind, but it has inherited the founders of the keyspace before.
-	before := r.founders
+	before := d.cl.founders(r)
 	r.founders = slices.DeleteFunc(voterIDs(r.desc), func(id ids.ReplicaID) bool {
 		rep, _ := r.desc.Replica(id)
 		return rep.Store != r.leader && !d.voterReady(r, rep.Store) && !slices.Contains(before, id)
@@ -50,7 +48,7 @@ func (d *core) noteFounders(id ids.KeyspaceID, now time.Duration) {
 // inherit gives the founders of a range to the one that a split makes of its right part. The new range has replicas
 // with new ids on the same stores.
 func (d *core) inherit(from *rangeState, child ids.RangeID) {
-	if len(from.founders) == 0 {
+	if len(d.cl.founders(from)) == 0 {
 		return
 	}
 	c := &childOf{until: from.foundersUntil}
@@ -79,7 +77,7 @@ func (c *cluster) takeFounders(r *rangeState) {
 	if r.desc.Epoch.Conf != firstConf {
 		return
 	}
-	r.foundersUntil = child.until
+	r.foundersUntil, r.foundersSince = child.until, c.livenesses
 	for _, rep := range r.desc.Replicas {
 		if rep.Role == topology.Voter && slices.Contains(child.stores, rep.Store) {
 			r.founders = append(r.founders, rep.ID)
@@ -92,16 +90,22 @@ const firstConf = 1
 
 // loseFounders notes that a store was silent. Its replicas may have missed so much that they get a snapshot, and with
 // it lose their history.
-func (c *cluster) loseFounders(store ids.StoreID) {
-	for _, r := range c.order {
-		r.founders = slices.DeleteFunc(r.founders, func(id ids.ReplicaID) bool {
-			rep, ok := r.desc.Replica(id)
-			return !ok || rep.Store == store
-		})
-	}
+func (c *cluster) loseFounders(n *node) {
+	c.livenesses++
+	n.stateSince = c.livenesses
 	for _, child := range c.children {
-		child.stores = slices.DeleteFunc(child.stores, func(id ids.StoreID) bool { return id == store })
+		child.stores = slices.DeleteFunc(child.stores, func(id ids.StoreID) bool { return id == n.id })
 	}
+}
+
+// founders returns a range's founders, without those that it has lost since the last call.
+func (c *cluster) founders(r *rangeState) []ids.ReplicaID {
+	r.founders = slices.DeleteFunc(r.founders, func(id ids.ReplicaID) bool {
+		rep, ok := r.desc.Replica(id)
+		return !ok || c.nodes[rep.Store] == nil || c.nodes[rep.Store].stateSince > r.foundersSince
+	})
+	r.foundersSince = c.livenesses
+	return r.founders
 }
 
 // foundersOf lists the founders that a range still has. The keys of the tail belong to no keyspace yet, so that each of
@@ -113,7 +117,7 @@ func (d *core) foundersOf(now time.Duration, r *rangeState) []ids.ReplicaID {
 	if now >= r.foundersUntil {
 		r.founders = nil
 	}
-	return r.founders
+	return d.cl.founders(r)
 }
 
 func voterIDs(d *topology.Descriptor) []ids.ReplicaID {

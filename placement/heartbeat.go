@@ -110,8 +110,8 @@ func (d *core) reportSoon(now time.Duration, n *node) bool {
 	if len(d.creations) > 0 || len(d.pending) > 0 || d.mapAwaited(n) || d.holdsAwaited(n) || d.awaitsReady(n) {
 		return true
 	}
-	for _, id := range n.leading {
-		if r := d.cl.ranges[id]; len(r.desc.Voters()) < len(r.desc.Replicas) {
+	for _, r := range d.cl.list(listMoving).all() {
+		if r.leader == n.id && len(r.desc.Voters()) < len(r.desc.Replicas) {
 			return true
 		}
 	}

@@ -51,11 +51,11 @@ func (d *core) erase(id ids.KeyspaceID, g *keyspaceGC) {
 		return
 	}
 	t := d.cl.tile()
-	i, ok := t.at(span.Start)
+	r, ok := t.at(span.Start)
 	if !ok {
 		return // a hole: the range's leader has not reported yet
 	}
-	part := span.Intersect(t.list[i].desc.Span)
+	part := span.Intersect(r.desc.Span)
 	g.busy = true
 	d.effect(func() {
 		d.o.Eraser.Erase(part, d.o.EraseLimit, func(more bool, err error) {

@@ -102,7 +102,7 @@ type oneStore struct {
 	ops    []*locuspb.Operator
 }
 
-func newOneStore(t *testing.T, rec *table) *oneStore {
+func newOneStore(t testing.TB, rec *table) *oneStore {
 	return &oneStore{bench: started(t, rec), ranges: bootstrapped(1)}
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/internal/version"
 )
@@ -39,14 +38,12 @@ import (
 // durable. The request can be repeated. If the other nodes can't have the replicas that a keyspace wants, the error is an
 // *api.InvalidArgumentError that says what to do.
 func (d *Driver) Decommission(req *locuspb.DecommissionNodeRequest, done func(error)) {
-	d.step(func(c *core) { c.decommission(req, done) })
+	if err := d.whenCounted(func(c *core) error { c.decommission(req, done); return nil }); err != nil {
+		done(err)
+	}
 }
 
 func (d *core) decommission(req *locuspb.DecommissionNodeRequest, done func(error)) {
-	if err := d.ready(); err != nil {
-		d.effect(func() { done(err) })
-		return
-	}
 	id := ids.StoreID(req.StoreId)
 	var record *locuspb.Leave
 	d.enqueue(job{
@@ -83,14 +80,16 @@ func (d *core) prepareLeave(id ids.StoreID, undo bool) (*locuspb.Leave, error) {
 	if err := d.nodesReported(); err != nil {
 		return nil, err
 	}
-	ranges := d.rangesOn(id)
-	for _, r := range ranges {
-		if d.cl.nodes[id].state != Up && !r.desc.Quorum(func(rep topology.Replica) bool { return rep.Store != id }) {
+	if !d.recount(d.o.Now()) {
+		return nil, errCounting
+	}
+	for _, r := range d.cl.listOf(listSilencedBy, id).all() {
+		if !d.unused(r.desc.Span) && !r.desc.Quorum(func(rep topology.Replica) bool { return rep.Store != id }) {
 			return nil, invalid("%s is unresponsive, and range %d of keyspace %s has no majority without it, so its replica can't be replaced: "+
 				"start the node again, or drop the keyspace, or see locus recover", id, r.id, cmp.Or(d.keyspaceOf(r).GetName(), "(none)"))
 		}
 	}
-	replicas := uint64(len(ranges))
+	replicas := d.usageOf(id, 0).replicas
 	if replicas > 0 || d.cl.nodes[id].state != Dead {
 		if err := d.mayLeave(id); err != nil {
 			return nil, err
@@ -138,20 +137,11 @@ func (d *core) setLeave(id ids.StoreID, record *locuspb.Leave) {
 	case n == nil || !record.GetLeft() && n.leaving == (record != nil):
 		return
 	case record.GetLeft():
-		d.removeNode(id)
+		delete(d.cl.nodes, id)
 	default:
 		n.leaving, n.leftBefore = record != nil, nil
 	}
 	d.cl.version++
-}
-
-// removeNode forgets a store that has left. The ranges that are lost with it drop out of the count of those without a majority.
-// That must not cause a notice that they have one again.
-func (d *core) removeNode(id ids.StoreID) {
-	before, _, _ := d.cl.withoutMajority((*node).silent)
-	delete(d.cl.nodes, id)
-	after, _, _ := d.cl.withoutMajority((*node).silent)
-	d.notices.lost = max(0, d.notices.lost-(before-after))
 }
 
 // finishLeaves records that a store has left.
@@ -170,8 +160,8 @@ func (d *core) removeNode(id ids.StoreID) {
 func (d *core) finishLeaves(now time.Duration) {
 	for _, id := range slices.Sorted(maps.Keys(d.cat.leaves)) {
 		n := d.cl.nodes[id]
-		if n == nil || len(d.jobs) > 0 || d.writing {
-			continue // it has left, or the queue is busy: the next tick tries again
+		if n == nil || len(d.jobs) > 0 || d.writing || !d.counted() {
+			continue // it has left, or the driver is busy: the next tick tries again
 		}
 		on := d.usageOf(id, now)
 		if n.leftBefore == nil && d.rangesReported() {
@@ -219,43 +209,29 @@ type usage struct {
 	replicas, bytes uint64
 }
 
+// usageOf leaves out the ranges of dropped keyspaces that have no leaseholder: they may have lost their majority for good.
 func (d *core) usageOf(id ids.StoreID, now time.Duration) usage {
-	u := usage{at: now}
-	for _, r := range d.rangesOn(id) {
-		u.replicas, u.bytes = u.replicas+1, u.bytes+r.bytes
-	}
-	return u
-}
-
-// rangesOn lists the ranges with a replica on a store, but for those of dropped keyspaces that have no leaseholder: they may
-// have lost their majority for good.
-func (d *core) rangesOn(id ids.StoreID) (out []*rangeState) {
-	leaderless, _ := d.cl.leaderless()
-	for _, ranges := range [][]*rangeState{d.cl.order, leaderless} {
-		for _, r := range ranges {
-			if _, has := r.desc.On(id); has && (d.cl.leaseholder(r) != 0 || !d.unused(r.desc.Span)) {
-				out = append(out, r)
-			}
-		}
-	}
-	return out
+	on, remembered, abandoned := d.cl.listOf(listReplicas, id), d.cl.listOf(listRemembered, id), d.cl.listOf(listAbandoned, id)
+	return usage{at: now, replicas: uint64(on.len() + remembered.len() - abandoned.len()), bytes: on.size() - abandoned.size()}
 }
 
 // rangesReported says whether all ranges that anybody needs have reported to this driver.
 func (d *core) rangesReported() bool {
-	leaderless, unknown := d.cl.leaderless()
-	return d.missed(unknown) == 0 && !slices.ContainsFunc(leaderless, func(r *rangeState) bool { return !d.unused(r.desc.Span) })
+	return d.cl.tiles.holes == 0 || d.cl.touched.len() == 0 && d.cl.list(listUnreported).len() == 0
 }
 
-// unreportedKeyspaces names the first keyspaces with ranges that have not reported to this driver, as the end of a sentence.
+// unreportedKeyspaces names some keyspaces with ranges that have not reported to this driver, as the end of a sentence.
 func (d *core) unreportedKeyspaces() string {
 	const most = 10
 	var names []string
-	for _, ks := range d.keyspaces(false) {
-		if len(names) < most && len(d.cl.tile().holesIn(keys.KeyspaceSpan(ids.KeyspaceID(ks.Id)))) > 0 {
-			names = append(names, ks.Name)
+	for _, r := range d.cl.list(listUnreported).from(0, d.batch) {
+		for _, ks := range d.cat.in(r.desc.Span, most) {
+			if len(names) < most && !slices.Contains(names, ks.Name) {
+				names = append(names, ks.Name)
+			}
 		}
 	}
+	slices.Sort(names)
 	if len(names) == 0 {
 		return ""
 	}

@@ -268,7 +268,7 @@ func TestKeyspaceIsCreatedBesideASilentNode(t *testing.T) {
 		w.operated("", "", "", "", "")
 		tail, _ := w.driver.core.cl.tile().at(keys.KeyspacePrefix(1000))
 		for id, s := range w.stores {
-			if _, has := w.driver.core.cl.tile().list[tail].desc.On(id); !has && id != w.home {
+			if _, has := tail.desc.On(id); !has && id != w.home {
 				s.up, s.downAt = false, w.now
 				break
 			}

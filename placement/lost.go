@@ -49,17 +49,21 @@ func (d *core) findLost(now time.Duration) {
 	if d.cl.countNodes(Up) < len(d.cl.nodes) || !d.cl.allReported() {
 		d.lost.due = now + wait // a silent node may have a newer descriptor, and the replica that makes a majority
 	}
-	if len(d.cat.leaves) == 0 || now < max(d.lost.due, d.since+wait) {
+	if len(d.cat.leaves) == 0 || now < max(d.lost.due, d.since+wait) || !d.counted() {
 		return
 	}
 	d.lost.due = now + d.o.SuspectAfter
-	leaderless, spans := d.cl.leaderless()
-	if !d.cl.knowsAllHeld() {
+	var spans []keys.Span
+	for _, r := range d.cl.list(listUnknown).all() {
+		spans = append(spans, r.desc.Span)
+	}
+	isNew := func(s keys.Span) bool { return d.unused(s) && !slices.ContainsFunc(d.lost.spans, s.Equal) }
+	if slices.ContainsFunc(spans, isNew) && !d.cl.knowsAllHeld() {
 		spans = nil
 	}
 	stays := func(rep topology.Replica) bool { return !d.cat.leaves[rep.Store].GetLeft() }
-	for _, r := range slices.Concat(d.cl.tile().list, leaderless) {
-		if d.cl.leaseholder(r) == 0 && !r.desc.Quorum(stays) {
+	for _, r := range d.cl.list(listUnled).all() {
+		if r.source != unknown && !r.desc.Quorum(stays) {
 			spans = append(spans, r.desc.Span)
 		}
 	}
@@ -83,10 +87,10 @@ func (c *cluster) knowsAllHeld() bool {
 	return true
 }
 
-// among counts the lost ones of some ranges and holes.
-func (l *lostRanges) among(ranges []*rangeState, holes []keys.Span) (n int) {
+// among counts the tiles that are lost.
+func (l *lostRanges) among(t *tiling) (n int) {
 	for _, s := range l.spans {
-		if slices.ContainsFunc(holes, s.Equal) || slices.ContainsFunc(ranges, func(r *rangeState) bool { return r.desc.Span.Equal(s) }) {
+		if t.find(s.Start).desc.Span.Equal(s) {
 			n++
 		}
 	}

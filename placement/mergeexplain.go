@@ -48,16 +48,14 @@ func (d *core) explainUnpaired(r *rangeState) (step, why string) {
 	if d.cat.version.at < version.Merges {
 		return "", ""
 	}
-	list := d.cl.tile().list
-	i := slices.Index(list, r)
-	if i >= 0 && d.cl.rightOf(r) != nil {
-		if why := d.whyUnpaired(r, list[i+1]); why != "" {
-			return fmt.Sprintf(mergeWithStep, list[i+1].id), why
+	if right := d.cl.rightOf(r); right != nil && r.source == reported {
+		if why := d.whyUnpaired(r, right); why != "" {
+			return fmt.Sprintf(mergeWithStep, right.id), why
 		}
 	}
-	if i > 0 && d.cl.rightOf(list[i-1]) == r {
-		if why := d.whyUnpaired(list[i-1], r); why != "" {
-			return fmt.Sprintf(mergeIntoStep, list[i-1].id), why
+	if left := d.cl.leftOf(r); left != nil && r.source == reported {
+		if why := d.whyUnpaired(left, r); why != "" {
+			return fmt.Sprintf(mergeIntoStep, left.id), why
 		}
 	}
 	return "", ""

@@ -41,9 +41,26 @@ func (d *core) checkMergePolicy(policy uint32) error {
 
 // rightOf returns the range that begins where r ends; nil if none is known.
 func (c *cluster) rightOf(r *rangeState) *rangeState {
-	t, end := c.tile(), r.desc.Span.End
-	if i, ok := t.at(end); ok && end != nil && equalKey(t.list[i].desc.Span.Start, end) {
-		return t.list[i]
+	end := r.desc.Span.End
+	if right, ok := c.tiles.at(end); ok && end != nil && equalKey(right.desc.Span.Start, end) {
+		return right
+	}
+	return nil
+}
+
+// leftOf returns the range that ends where r begins; nil if none is known.
+func (c *cluster) leftOf(r *rangeState) *rangeState {
+	if left := c.tiles.before(r.desc.Span.Start); left != nil && left.source == reported {
+		return left
+	}
+	return nil
+}
+
+// mergesWith returns the right neighbour of a range if the planner may want to merge the two, or else nil.
+func (d *core) mergesWith(now time.Duration, r *rangeState) *rangeState {
+	n := d.neighbourOf(now, r)
+	if right := d.cl.ranges[n.Range]; right != nil && (n.Requested || right.cold && r.bytes+right.bytes < n.Below) {
+		return right
 	}
 	return nil
 }
@@ -74,7 +91,7 @@ func (d *core) neighbourOf(now time.Duration, r *rangeState) (n Neighbour) {
 func (d *core) spreadOf(r *rangeState) rangesize.Keyspace {
 	k := rangesize.Keyspace{Nodes: len(d.cl.nodes), Upgraded: d.cat.version.at >= version.LargeRanges}
 	if ks := d.keyspaceOf(r); ks != nil {
-		k.Ranges = len(d.cl.tile().in(keys.KeyspaceSpan(ids.KeyspaceID(ks.Id))))
+		k.Ranges = d.cl.lists[listKeyspace][int64(ks.Id)].len()
 	}
 	return k
 }
@@ -105,8 +122,9 @@ func (d *core) mergePolicy(left, right *rangeState) (policy api.MergePolicy, for
 	if !d.unused(both) {
 		return 0, "the next range does not belong to a dropped keyspace"
 	}
-	for id := range d.cat.dropped {
-		if both.Overlaps(keys.KeyspaceSpan(id)) {
+	// A range that reaches into other keyspaces has been merged, so these have no data.
+	for _, r := range []*rangeState{left, right} {
+		if id, _ := keys.KeyspaceOf(r.desc.Span.Start); d.cat.dropped[id] != nil {
 			return 0, "the data of a dropped keyspace is still being deleted"
 		}
 	}

@@ -80,7 +80,8 @@ func (d *core) requestMerge(req *locuspb.MergeRangeRequest) (*locuspb.MergeRange
 		d.askForHeartbeats()
 	}
 	left.merge.requested, left.merge.requestedUntil, d.replan = right.id, now+mergeRequestLife, true
-	e := Explain(d.view(now), d.o.Limits, func(r *RangeView) bool { return r.Desc.ID == left.id })[0]
+	d.cl.touch(left)
+	e := Explain(d.view(now, left), d.o.Limits, func(r *RangeView) bool { return r.Desc.ID == left.id })[0]
 	return &locuspb.MergeRangeResponse{Right: right.wire, Waits: e.Waits}, nil
 }
 

@@ -22,7 +22,7 @@ var mutations = []struct{ name, file, old, new, test string }{
 	{"T16 a range that has a majority is lost", "lost.go", " && !r.desc.Quorum(stays)", " && stays != nil", "TestT16"},
 	{"T16 a hole in which a node has a replica is lost", "lost.go", "!d.cl.knowsAllHeld()", "false", "TestT16"},
 	{"T16 a hole in a keyspace that exists is lost", "lost.go", "return !d.unused(s)", "return false", "TestT16"},
-	{"T16 an unknown range of a dropped keyspace is waited for", "leave.go", "d.missed(unknown) == 0", "len(unknown) == 0", "TestT16"},
+	{"T16 an unknown range of a dropped keyspace is waited for", "census.go", "used && r.source != reported", "r.source != reported", "TestT16"},
 	{"L6 a replaced disk is waited for", "cluster.go", "n.leaving || n.succeeded", "n.leaving", "TestL6"},
 	{"L6 known stores count too", "join.go", "info.StoreId >= d.cat.nextStore", "true", "TestL6"},
 	{"a new keyspace waits for a silent node", "creation.go", " && n.silence(now) < d.o.SuspectAfter", " && now >= 0", "TestKeyspaceIsCreated"},
@@ -43,7 +43,7 @@ var mutations = []struct{ name, file, old, new, test string }{
 	{"O15 repairs go to every store", "damage.go", "case len(recent) == 0 && len(d.jobs)", "case len(recent) > 0 && recent[0].StoreId != uint64(x.Store):\nd.allowRepair(x)\ncase len(recent) == 0 && len(d.jobs)", "TestO15"},
 	{"O15 a store is repaired again within a week", "damage.go", "repairAgain  = 7 * 24", "repairAgain = 24", "TestO15"},
 	{"a lease that moves makes nodes unsafe to stop", "nodestatus.go", "settlingTime = 2 * time.Second", "settlingTime = 0", "TestSafeToStopWhile"},
-	{"a node that was just stopped counts for a drain", "nodestatus.go", "n.silence(now) >= d.o.reportWait()", "false", "TestSafeToStop"},
+	{"a node that was just stopped counts for a drain", "census.go", "n.silence(now) >= d.o.reportWait()", "false", "TestSafeToStop"},
 }
 
 // TestMutationsAreFound always checks that each mutation fits the source. With LOCUS_SOAK=1 it runs them.

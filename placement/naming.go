@@ -50,19 +50,22 @@ func (d *core) limitsHistory(name string) bool {
 // prepareFree returns the mutations that remember the name of a dropped keyspace and forget outdated names, and the
 // function that applies them to the catalog.
 func (d *core) prepareFree(name string) (m []*locuspb.Mutation, commit func()) {
-	const mostForgotten = 16 // keeps the write small
+	const mostChecked = 16 // keeps the write small; each iteration over the map begins at another name
 	if !d.limitsHistory(name) {
 		return nil, func() {}
 	}
 	now := d.clock
 	var outdated []string
+	checked := 0
 	for other, at := range d.cat.freed {
+		if checked++; checked > mostChecked {
+			break
+		}
 		if other != name && at.Add(freedFor) < now {
 			outdated = append(outdated, other)
 		}
 	}
 	slices.Sort(outdated)
-	outdated = outdated[:min(len(outdated), mostForgotten)]
 	for _, other := range outdated {
 		m = append(m, deleteKey(recordKey(prefixFreed+other)))
 	}
@@ -133,7 +136,7 @@ func (d *core) sweepNames(now time.Duration) {
 	}
 	before := d.names.seen
 	d.names = pendingNames{swept: now}
-	for _, id := range slices.Sorted(maps.Keys(d.cat.byID)) {
+	for _, id := range slices.Sorted(maps.Keys(d.cat.unfinished)) {
 		if ks := d.cat.byID[id]; ks.GetNamedAt() == NamePending {
 			d.names.seen = append(d.names.seen, ks)
 			if slices.Contains(before, ks) {

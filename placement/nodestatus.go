@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -17,16 +18,16 @@ const maxObstacles = 10
 
 // NodeStatus says what is on a store, whether it can be stopped, and how far its decommission is.
 func (d *Driver) NodeStatus(id ids.StoreID) (s *locuspb.NodeStatusResponse, err error) {
-	d.step(func(c *core) {
+	err = d.whenCounted(func(c *core) (err error) {
 		if err = c.nodesReported(); err == nil {
 			s, err = c.nodeStatus(c.o.Now(), id)
 		}
+		return err
 	})
 	return s, err
 }
 
 func (d *core) nodeStatus(now time.Duration, id ids.StoreID) (*locuspb.NodeStatusResponse, error) {
-	d.cl.updateLiveness(now, d.since, &d.o)
 	n, record := d.cl.nodes[id], d.cat.leaves[id]
 	switch {
 	case record.GetLeft():
@@ -42,12 +43,11 @@ func (d *core) nodeStatus(now time.Duration, id ids.StoreID) (*locuspb.NodeStatu
 		Node:     infos[slices.IndexFunc(infos, func(i *locuspb.NodeInfo) bool { return i.StoreId == uint64(id) })],
 		Replicas: on.replicas, Bytes: on.bytes,
 	}
-	v, ranges := d.wholeView(now)
-	d.describeStop(now, s, v, ranges)
+	d.describeStop(now, s)
 	if n.leaving {
 		s.ReplicasBefore = max(record.Replicas, on.replicas)
 		s.BytesPerSecond, s.RemainingMs = pace(n.leftBefore, on)
-		d.describeWaits(s, n, v)
+		d.describeWaits(now, s, n)
 	}
 	return s, nil
 }
@@ -55,32 +55,29 @@ func (d *core) nodeStatus(now time.Duration, id ids.StoreID) (*locuspb.NodeStatu
 // describeStop says which leases the store has, and whether each range with a voter there has a majority of caught-up voters
 // without it. A store that has missed a heartbeat does not count, because it may have been stopped a moment ago, and neither
 // does one that drains, which is about to be.
-func (d *core) describeStop(now time.Duration, s *locuspb.NodeStatusResponse, v *View, ranges []*rangeState) {
-	id := ids.StoreID(s.Node.StoreId)
-	for i := range v.Stores {
-		if n := d.cl.nodes[v.Stores[i].ID]; n != nil && n.state == Up && n.silence(now) >= d.o.reportWait() {
-			v.Stores[i].State = Suspect
+//
+// It looks at a batch of the listed ranges, to excuse those whose lease is moving. All others count.
+func (d *core) describeStop(now time.Duration, s *locuspb.NodeStatusResponse) {
+	id, p := ids.StoreID(s.Node.StoreId), d.census.judge
+	kept, atRisk := d.cl.listOf(listKeptLease, id), d.cl.listOf(listAtRisk, id)
+	s.Leases, s.KeptLeases, s.UnsafeRanges = uint64(d.cl.listOf(listLeases, id).len()), uint64(kept.len()), uint64(atRisk.len())
+	for _, r := range kept.from(0, d.batch) {
+		if now < r.former.until {
+			s.KeptLeases--
 		}
 	}
-	p := newPlanner(v, d.o.Limits)
-	for i := range p.ranges {
-		r := &p.ranges[i]
-		if rep, has := r.Desc.On(id); !has || rep.Role == topology.Learner {
-			continue
-		}
-		former := ranges[i].formerView(now, r.RangeView)
-		if r.Leader == id {
-			if s.Leases++; p.successor(r) == none && former == nil {
-				s.KeptLeases++
-			}
-		}
-		why := p.losesMajority(r.RangeView, id)
-		if why != "" && !d.unused(r.Desc.Span) && (former == nil || p.losesMajority(former, id) != "") {
-			s.UnsafeRanges++
-			s.Unsafe = addObstacle(s.Unsafe, r.Desc.ID, why)
+	for _, r := range atRisk.from(0, d.batch) {
+		view := d.rangeView(now, r)
+		if former := r.formerView(now, &view); former != nil && p.losesMajority(former, id) == "" {
+			s.UnsafeRanges--
+		} else {
+			s.Unsafe = addObstacle(s.Unsafe, r.id, p.losesMajority(&view, id))
 		}
 	}
-	if _, unknown := d.cl.leaderless(); d.missed(unknown) > 0 {
+	if s.UnsafeRanges > 0 && len(s.Unsafe) == 0 {
+		s.Unsafe = addObstacle(s.Unsafe, 0, "the leases of many ranges are moving")
+	}
+	if d.cl.list(listMissed).len() > 0 {
 		s.Unsafe = addObstacle(s.Unsafe, 0, "some ranges have not reported to the placement driver")
 	}
 	s.SafeToStop = len(s.Unsafe) == 0
@@ -120,28 +117,39 @@ func (p *planner) losesMajority(r *RangeView, without ids.StoreID) string {
 	if r.Leader == 0 {
 		return "it has no leaseholder"
 	}
-	why := "it has only " + english.Plural(len(r.Desc.Voters()), "voter", "")
-	counts := func(rep topology.Replica) bool {
-		m := p.member(r, rep)
-		switch {
-		case rep.Store == without:
-		case !m.ready:
-			why = m.whyNotReady()
-		case p.stores[m.at].Draining:
-			why = rep.Store.String() + " is draining too"
-		default:
-			return true
+	why := ""
+	helps := func(rep topology.Replica) bool {
+		if rep.Store == without {
+			return false
 		}
-		return false
+		not := p.whyNoHelp(r, rep)
+		why = cmp.Or(not, why)
+		return not == ""
 	}
-	if r.Desc.Quorum(counts) {
+	switch {
+	case spareVoters(r.Desc, helps) >= 0:
 		return ""
+	case why == "":
+		return "it has only " + english.Plural(len(r.Desc.Voters()), "voter", "")
 	}
 	return why
 }
 
-// describeWaits says why replicas don't leave the store at present.
-func (d *core) describeWaits(s *locuspb.NodeStatusResponse, n *node, v *View) {
+// whyNoHelp says why a voter does not count for the majority when another store stops; empty if it counts.
+func (p *planner) whyNoHelp(r *RangeView, rep topology.Replica) string {
+	switch m := p.member(r, rep); {
+	case !m.ready:
+		return m.whyNotReady()
+	case p.stores[m.at].Draining:
+		return rep.Store.String() + " is draining too"
+	}
+	return ""
+}
+
+// describeWaits says why replicas don't leave the store at present. The ranges that the view leaves out wait for their turn.
+func (d *core) describeWaits(now time.Duration, s *locuspb.NodeStatusResponse, n *node) {
+	v := d.view(now, slices.Concat(d.cl.listOf(listReplicas, n.id).from(0, d.batch), d.cl.listOf(listRemembered, n.id).from(0, d.batch))...)
+	s.WaitingRanges = uint64(v.outside[n.id].replicas)
 	explanations := Explain(v, d.o.Limits, func(r *RangeView) bool {
 		_, has := r.Desc.On(n.id)
 		return has

@@ -6,7 +6,6 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/topology"
 )
 
 // Notice is a change of the cluster's state that an operator should know of. There is one notice for each event, not
@@ -69,10 +68,9 @@ func (d *core) giveNotices(now time.Duration) {
 			back = append(back, id)
 		}
 	}
-	lost, all, needed := d.cl.withoutMajority((*node).silent)
 	complete := d.noticeStores(now, StoresDead, died)
 	complete = d.noticeStores(now, StoresBack, back) && complete
-	complete = d.noticeMajorities(now, lost, all, needed) && complete
+	complete = d.counted() && d.noticeMajorities(now) && complete
 	if complete {
 		d.notices.version = d.cl.version
 	}
@@ -81,7 +79,7 @@ func (d *core) giveNotices(now time.Duration) {
 // beginNotices takes over the state of which earlier drivers have told: what follows from the silences that they
 // measured. It returns false until every node has had the time to report.
 func (d *core) beginNotices(now time.Duration) bool {
-	if now-d.since < d.o.SuspectAfter && !d.cl.allAccountedFor(d.o.SuspectAfter) {
+	if !d.counted() || now-d.since < d.o.SuspectAfter && !d.cl.allAccountedFor(d.o.SuspectAfter) {
 		return false
 	}
 	replicas := d.cl.replicasByStore()
@@ -90,7 +88,7 @@ func (d *core) beginNotices(now time.Duration) bool {
 		n.toldDead = n.priorSilence >= d.o.DeadAfter || !n.heardFrom && replicas[id] == 0
 	}
 	d.notices.begun = true
-	d.notices.lost, _, _ = d.cl.withoutMajority(func(n *node) bool { return n.priorSilence >= d.o.SuspectAfter })
+	d.notices.lost = d.cl.list(listInherited).len()
 	return true
 }
 
@@ -109,7 +107,8 @@ func (d *core) noticeStores(now time.Duration, kind NoticeKind, stores []ids.Sto
 	return true
 }
 
-func (d *core) noticeMajorities(now time.Duration, lost, all int, needed []ids.StoreID) bool {
+func (d *core) noticeMajorities(now time.Duration) bool {
+	lost, all := d.cl.list(listSilenced).len(), d.cl.tiles.tree.Len()-d.cl.list(listUnknown).len()
 	n := Notice{Kind: LostMajority, Ranges: lost - d.notices.lost, Lost: lost, All: all}
 	if n.Ranges < 0 {
 		n.Kind, n.Ranges = RegainedMajority, -n.Ranges
@@ -121,40 +120,12 @@ func (d *core) noticeMajorities(now time.Duration, lost, all int, needed []ids.S
 		return false
 	}
 	d.notices.lost = lost
+	var needed []ids.StoreID
+	for store := range d.cl.lists[listSilencedBy] {
+		needed = append(needed, ids.StoreID(store))
+	}
 	d.notify(n, needed)
 	return true
-}
-
-func (n *node) silent() bool { return n.state != Up }
-
-// withoutMajority counts the known ranges, and those that can't commit entries because of silent stores. It lists the
-// silent stores of these.
-func (c *cluster) withoutMajority(silent func(*node) bool) (lost, all int, needed []ids.StoreID) {
-	down := map[ids.StoreID]bool{}
-	for id, n := range c.nodes {
-		if silent(n) {
-			down[id] = true
-		}
-	}
-	leaderless, _ := c.leaderless()
-	all = len(c.tile().list) + len(leaderless)
-	if len(down) == 0 {
-		return 0, all, nil
-	}
-	for _, list := range [][]*rangeState{c.tile().list, leaderless} {
-		for _, r := range list {
-			if r.desc.Quorum(func(rep topology.Replica) bool { return !down[rep.Store] }) {
-				continue
-			}
-			lost++
-			for _, rep := range r.desc.Replicas {
-				if down[rep.Store] && rep.Role != topology.Learner && !slices.Contains(needed, rep.Store) {
-					needed = append(needed, rep.Store)
-				}
-			}
-		}
-	}
-	return lost, all, needed
 }
 
 // due says whether a notice may be given, and begins the pause after it.

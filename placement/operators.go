@@ -65,6 +65,7 @@ func (d *core) finishOperators(now time.Duration) {
 		}
 		r.op = nil
 		delete(d.running, id)
+		d.cl.touch(r)
 		if f.done != nil {
 			d.effect(func() { f.done(err) })
 		}
@@ -183,9 +184,10 @@ func backoff(failures int) time.Duration {
 // again after a quarter of its timeout. A second execution is refused, because the first has changed the epoch.
 func (d *core) handOut(now time.Duration, n *node) []*locuspb.Operator {
 	var out []*locuspb.Operator
-	for _, id := range n.leading {
-		f := d.cl.ranges[id].op
-		if f == nil || f.leader != n.id || (f.sent && now-f.sentAt < d.o.OperatorTimeout/4) {
+	for _, id := range slices.Sorted(maps.Keys(d.running)) {
+		r := d.running[id]
+		f := r.op
+		if r.leader != n.id || f.leader != n.id || (f.sent && now-f.sentAt < d.o.OperatorTimeout/4) {
 			continue
 		}
 		f.sent, f.sentAt = true, now
@@ -209,49 +211,36 @@ func (d *core) storeView(n *node) StoreView {
 	}
 }
 
-// view is the input of the allocator.
-func (d *core) view(now time.Duration) *View { return d.viewOf(now, d.cl.order) }
-
-// wholeView is a view for people: it also has the ranges that no leader has reported in this term. The list has the same
-// ranges in the same order.
-func (d *core) wholeView(now time.Duration) (*View, []*rangeState) {
-	leaderless, _ := d.cl.leaderless()
-	ranges := slices.Concat(d.cl.order, slices.DeleteFunc(slices.Clone(leaderless), func(r *rangeState) bool { return d.cl.ranges[r.id] != nil }))
-	return d.viewOf(now, ranges), ranges
-}
-
-func (d *core) viewOf(now time.Duration, ranges []*rangeState) *View {
-	v := &View{Settled: d.settled(now), Ranges: make([]RangeView, len(ranges))}
+func (d *core) storeViews() (out []StoreView) {
 	for _, id := range slices.Sorted(maps.Keys(d.cat.stores)) {
 		if n := d.cl.nodes[id]; n != nil {
-			v.Stores = append(v.Stores, d.storeView(n))
+			out = append(out, d.storeView(n))
 		} else { // it has left, but a deposed driver may have placed a learner there
-			v.Stores = append(v.Stores, StoreView{ID: id, State: Dead})
+			out = append(out, StoreView{ID: id, State: Dead})
 		}
 	}
-	damaged := map[ids.RangeID][]ids.ReplicaID{}
-	for _, x := range d.cl.damages() {
-		damaged[x.r.id] = append(damaged[x.r.id], x.ID)
+	return out
+}
+
+// rangeView describes a range, but for its neighbour.
+func (d *core) rangeView(now time.Duration, r *rangeState) RangeView {
+	ks := d.keyspaceOf(r)
+	v := RangeView{
+		Desc: r.desc, Leader: d.cl.leaseholder(r), Applied: r.applied, Progress: r.progress, Bytes: r.bytes, Work: r.weigh(now),
+		Wanted: d.wanted(r), Zones: ks.GetZones(), LeaseZone: ks.GetLeaseZone(), Damaged: d.census.damaged[r.id], ToRepair: r.toRepair,
+		BackingOff: now < r.backoffUntil, Split: d.proposedSplit(r), Cold: r.cold,
+		// A transfer of the system range's lease moves the driver, which is not worth it for balance.
+		LeaseCooldown: now < r.leaseCooldownUntil || r.id == ids.SystemRange,
+		MoveCooldown:  now < r.moveCooldownUntil,
+		Kept:          r.keptReplicas(now),
+		Founders:      d.foundersOf(now, r),
+		Refusal:       r.refused,
 	}
-	for i, r := range ranges {
-		ks := d.keyspaceOf(r)
-		v.Ranges[i] = RangeView{
-			Desc: r.desc, Leader: d.cl.leaseholder(r), Applied: r.applied, Progress: r.progress, Bytes: r.bytes, Work: r.weigh(now),
-			Wanted: d.wanted(r), Zones: ks.GetZones(), LeaseZone: ks.GetLeaseZone(), Damaged: damaged[r.id], ToRepair: r.toRepair,
-			BackingOff: now < r.backoffUntil, Split: d.proposedSplit(r), Cold: r.cold, Right: d.neighbourOf(now, r),
-			// A transfer of the system range's lease moves the driver, which is not worth it for balance.
-			LeaseCooldown: now < r.leaseCooldownUntil || r.id == ids.SystemRange,
-			MoveCooldown:  now < r.moveCooldownUntil,
-			Kept:          r.keptReplicas(now),
-			Founders:      d.foundersOf(now, r),
-			Refusal:       r.refused,
-		}
-		if len(v.Ranges[i].Kept) > 0 {
-			v.Ranges[i].Refusal = cmp.Or(r.keptBecause, r.refused)
-		}
-		if r.op != nil {
-			v.Ranges[i].Pending = r.op.op
-		}
+	if len(v.Kept) > 0 {
+		v.Refusal = cmp.Or(r.keptBecause, r.refused)
+	}
+	if r.op != nil {
+		v.Pending = r.op.op
 	}
 	return v
 }
@@ -274,19 +263,20 @@ func (d *core) proposedSplit(r *rangeState) *locuspb.SplitWish {
 // settled says whether the map is complete enough to balance on: it has no holes but in dropped keyspaces, and every node
 // has reported in this term or has had the time to.
 func (d *core) settled(now time.Duration) bool {
-	return d.rangesReported() && (d.cl.allReported() || now-d.since >= min(d.o.Grace, d.o.SuspectAfter))
+	return d.counted() && d.rangesReported() && (d.cl.allReported() || now-d.since >= min(d.o.Grace, d.o.SuspectAfter))
 }
 
 // idlePlanInterval is the longest time between two plans. It bounds the delay of what changes with time alone, such as
 // the end of a backoff.
 const idlePlanInterval = time.Second
 
-// advance updates the liveness of nodes and the operators under way, and plans if that may be of use. Planning for
-// 1,000 ranges without any change would cost a driver more than all its other work.
+// advance updates the liveness of nodes and the operators under way, and plans if that may be of use. Plans
+// without any change would cost a driver more than all its other work.
 func (d *core) advance(now time.Duration) {
 	d.cl.updateLiveness(now, d.since, &d.o)
+	d.recount(now)
 	since := now - d.planned
-	busy := d.replan || d.cl.version != d.plannedFor || len(d.running)+len(d.creations)+len(d.pending)+len(d.jobs) > 0
+	busy := d.replan || d.cl.version != d.plannedFor || len(d.running)+len(d.creations)+len(d.pending)+len(d.jobs)+d.cl.unplanned.len() > 0
 	if since < d.o.PlanInterval || !busy && since < idlePlanInterval {
 		d.finishOperators(now)
 		if d.cl.version != d.advancedFor {
@@ -310,7 +300,17 @@ func (d *core) advanceRequests(now time.Duration) {
 func (d *core) plan(now time.Duration) {
 	d.finishOperators(now)
 	d.advanceRequests(now)
-	for _, op := range Plan(d.view(now), d.o.Limits) {
+	d.recount(now)
+	w := d.window(now)
+	d.pass(now, w)
+	p := newPlanner(d.viewOf(now, w), d.o.Limits)
+	p.plan()
+	for i := range p.ranges {
+		if r := &p.ranges[i]; r.queued {
+			d.cl.planSoon(w.ranges[r.Desc.ID])
+		}
+	}
+	for _, op := range p.out[:min(len(p.out), max(0, maxRunning-len(d.running)))] {
 		if s := op.GetSplit(); s != nil {
 			id, ok := d.takeOne()
 			if !ok {

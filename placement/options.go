@@ -125,6 +125,7 @@ const (
 	maxWaiters  = 1024 // callers waiting for a keyspace, a split or a transfer
 	maxIDs      = 4096 // ids of one allocation
 	maxSplits   = 4096 // first ranges of one keyspace
+	maxRunning  = 4096 // operators under way, from which on no more are planned
 	maxReplicas = 7
 	maxGone     = 64 // gone replicas named in one answer
 	maxBackoff  = time.Minute

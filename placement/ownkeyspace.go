@@ -24,11 +24,4 @@ func (d *Driver) CreateOwn(req *locuspb.CreateKeyspaceRequest, done func(*locusp
 }
 
 // userKeyspaces counts the keyspaces that users have.
-func (d *core) userKeyspaces() (n uint64) {
-	for name := range d.cat.spaces {
-		if !IsOwn(name) {
-			n++
-		}
-	}
-	return n
-}
+func (d *core) userKeyspaces() uint64 { return uint64(len(d.cat.spaces) - len(d.cat.own)) }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/tidwall/btree"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api/locuspb"
@@ -111,6 +112,11 @@ type catalog struct {
 	leaves  map[ids.StoreID]*locuspb.Leave
 	repairs []*locuspb.Repair
 	version clusterVersion
+
+	live       btree.Set[ids.KeyspaceID]            // the keys of byID
+	own        map[ids.KeyspaceID]bool              // those that belong to the cluster itself
+	unfinished map[ids.KeyspaceID]*locuspb.Keyspace // those that are being created or renamed
+	changed    []ids.KeyspaceID                     // since the last recount
 }
 
 func newCatalog() catalog {
@@ -120,6 +126,7 @@ func newCatalog() catalog {
 		dropped: map[ids.KeyspaceID]*locuspb.Keyspace{}, freed: map[string]hlc.Timestamp{},
 		holds: map[string]*locuspb.Hold{}, leaves: map[ids.StoreID]*locuspb.Leave{},
 		version: clusterVersion{at: version.First},
+		own:     map[ids.KeyspaceID]bool{}, unfinished: map[ids.KeyspaceID]*locuspb.Keyspace{},
 	}
 }
 
@@ -212,8 +219,15 @@ func (c *catalog) putStore(info *locuspb.NodeInfo) {
 }
 
 func (c *catalog) putSpace(ks *locuspb.Keyspace) {
-	c.spaces[ks.Name] = ks
-	c.byID[ids.KeyspaceID(ks.Id)] = ks
+	id := ids.KeyspaceID(ks.Id)
+	c.spaces[ks.Name], c.byID[id], c.changed = ks, ks, append(c.changed, id)
+	c.live.Insert(id)
+	if IsOwn(ks.Name) {
+		c.own[id] = true
+	}
+	if delete(c.unfinished, id); ks.Creating || ks.NamedAt == NamePending {
+		c.unfinished[id] = ks
+	}
 }
 
 func (c *catalog) rename(from string, renamed *locuspb.Keyspace) {
@@ -222,9 +236,25 @@ func (c *catalog) rename(from string, renamed *locuspb.Keyspace) {
 }
 
 func (c *catalog) drop(ks *locuspb.Keyspace) {
+	id := ids.KeyspaceID(ks.Id)
 	delete(c.spaces, ks.Name)
-	delete(c.byID, ids.KeyspaceID(ks.Id))
-	c.dropped[ids.KeyspaceID(ks.Id)] = ks
+	delete(c.byID, id)
+	delete(c.unfinished, id)
+	c.live.Delete(id)
+	c.dropped[id], c.changed = ks, append(c.changed, id)
+}
+
+// in returns up to n of the keyspaces that overlap a span.
+func (c *catalog) in(span keys.Span, n int) (out []*locuspb.Keyspace) {
+	first, _ := keys.KeyspaceOf(span.Start)
+	c.live.Ascend(first, func(id ids.KeyspaceID) bool {
+		if len(out) == n || !span.Overlaps(keys.KeyspaceSpan(id)) {
+			return false
+		}
+		out = append(out, c.byID[id])
+		return true
+	})
+	return out
 }
 
 func equalKey(a, b []byte) bool { return bytes.Equal(a, b) }

@@ -126,8 +126,8 @@ func (d *Driver) FinishRecovery(lost []uint64, done func(error)) {
 // Tests: in cmd/locus, TestRecoverFromADeletedSecondNode, TestRecoverRangesWithoutAReplica.
 func (d *core) finishRecovery(lost []uint64, done func(error)) {
 	err := d.ready()
-	unled := func(r *rangeState) bool { return d.cl.leaseholder(r) == 0 || slices.Contains(lost, uint64(r.leader)) }
-	if t := d.cl.tile(); err == nil && (t.holes > 0 || slices.ContainsFunc(t.list, unled)) {
+	leads := func(store uint64) bool { return d.cl.listOf(listLeases, ids.StoreID(store)).len() > 0 }
+	if err == nil && (!d.recount(d.o.Now()) || d.cl.list(listUnled).len() > 0 || slices.ContainsFunc(lost, leads)) {
 		err = &api.UnavailableError{Reason: "some ranges have not reported a leaseholder yet"}
 	}
 	if err != nil {
@@ -140,7 +140,7 @@ func (d *core) finishRecovery(lost []uint64, done func(error)) {
 		prepare: func() (puts []*locuspb.Mutation, _ error) {
 			for _, store := range lost {
 				if id := ids.StoreID(store); d.cat.stores[id] != nil && d.cat.leaves[id] == nil && d.cat.version.at >= version.Placement {
-					l := &locuspb.Leave{StoreId: store, Replicas: uint64(len(d.rangesOn(id)))}
+					l := &locuspb.Leave{StoreId: store, Replicas: d.usageOf(id, 0).replicas}
 					leaves, puts = append(leaves, l), append(puts, putMessage(leaveKey(id), l))
 				}
 			}

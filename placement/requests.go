@@ -85,10 +85,8 @@ func (d *core) requestSplit(req *locuspb.SplitRangeRequest, done func(*locuspb.S
 // splitBefore describes the existing split at the start of a range.
 func (d *core) splitBefore(right *rangeState) (*locuspb.SplitRangeResponse, error) {
 	key := right.desc.Span.Start
-	for _, left := range d.cl.tile().list {
-		if equalKey(left.desc.Span.End, key) {
-			return &locuspb.SplitRangeResponse{Left: uint64(left.id), Right: uint64(right.id), Key: key}, nil
-		}
+	if left := d.cl.leftOf(right); left != nil {
+		return &locuspb.SplitRangeResponse{Left: uint64(left.id), Right: uint64(right.id), Key: key}, nil
 	}
 	return nil, &api.UnavailableError{Reason: fmt.Sprintf("the range before %s is not known at the moment", right.id)}
 }
@@ -111,11 +109,10 @@ func (d *core) splitPoint(req *locuspb.SplitRangeRequest) (*rangeState, []byte, 
 		shown = user
 	}
 	t := d.cl.tile()
-	i, ok := t.at(key)
+	r, ok := t.at(key)
 	if !ok {
 		return nil, nil, &api.UnavailableError{Reason: fmt.Sprintf("no range with key %q is known at the moment", key)}
 	}
-	r := t.list[i]
 	if req.Retry && equalKey(r.desc.Span.Start, key) {
 		return r, key, nil
 	}

@@ -26,7 +26,11 @@ var (
 func eachSeed(t *testing.T, lossy bool, story func(w *world)) {
 	t.Parallel()
 	for i := range cmp.Or(*simSeeds, testflag.Size(4, 15)) {
-		story(newWorld(t, *simSeed+uint64(i), lossy))
+		w := newWorld(t, *simSeed+uint64(i), lossy)
+		if lossy && w.seed%2 == 0 {
+			w.batch = 1 // no plan has all ranges, and a recount takes several steps
+		}
+		story(w)
 	}
 }
 

@@ -40,10 +40,9 @@ func (d *Driver) Nodes() (nodes []*locuspb.NodeInfo, err error) {
 // DriverAddress. A range that no leader has reported in this term counts as unavailable, and so does each part of the key
 // space of which no descriptor is known.
 func (d *Driver) Status() (s *locuspb.StatusResponse, err error) {
-	d.step(func(c *core) {
-		if err = c.ready(); err == nil {
-			s = c.status()
-		}
+	err = d.whenCounted(func(c *core) error {
+		s = c.status()
+		return nil
 	})
 	return s, err
 }
@@ -83,18 +82,17 @@ func (d *core) held() (n int, oldest hlc.Timestamp) {
 	return len(d.cat.holds), oldest
 }
 
+// status REQUIRES that the lists are complete.
 func (d *core) status() *locuspb.StatusResponse {
-	d.cl.updateLiveness(d.o.Now(), d.since, &d.o)
-	leaderless, unknown := d.cl.leaderless()
-	ranges := slices.Concat(d.cl.tile().list, leaderless)
 	dead := d.cl.countNodes(Dead)
 	replicas := d.cl.replicasByStore()
 	replaced := d.cl.countReplaced(replicas, d.o.Now(), d.o.SuspectAfter)
 	needed := d.cl.countNeeded(replicas) - replaced
 	s := &locuspb.StatusResponse{
 		ClusterId:      d.o.ClusterID,
-		Ranges:         uint64(len(ranges) + len(unknown) - d.lost.among(ranges, unknown)),
-		Unavailable:    uint64(d.missed(unknown)),
+		Ranges:         uint64(d.cl.tiles.tree.Len() - d.lost.among(&d.cl.tiles)),
+		Unavailable:    uint64(d.cl.list(listUnavailable).len()),
+		Misplaced:      uint64(d.cl.list(listMisplaced).len()),
 		LiveNodes:      uint64(d.cl.countNodes(Up)),
 		DeadNodes:      uint64(dead + replaced),
 		SuspectNodes:   uint64(d.cl.countNodes(Suspect) - replaced),
@@ -118,22 +116,13 @@ func (d *core) status() *locuspb.StatusResponse {
 	}
 	slices.Sort(s.CrowdedRanges)
 	s.CrowdedRanges = slices.Compact(s.CrowdedRanges) // both the old and the new leaseholder may have reported the range
-	for _, r := range ranges {
-		if d.unused(r.desc.Span) {
-			continue
-		}
-		if d.cl.leaseholder(r) == 0 {
-			s.Unavailable++
-		}
-		if d.cl.healthyVoters(r.desc) < min(d.wanted(r), needed) {
-			s.Underreplicated++
-		}
+	for healthy := range int64(needed) {
+		s.Underreplicated += uint64(d.cl.lists[listShort][healthy].len())
 	}
-	s.FaultTolerance = d.faultTolerance(ranges, d.missed(unknown))
+	s.FaultTolerance = d.faultTolerance()
 	d.describeDisks(s)
 	d.describeVersion(s)
 	d.describeDamage(s)
-	s.Misplaced = d.misplaced()
 	return s
 }
 
@@ -141,13 +130,8 @@ func (d *core) status() *locuspb.StatusResponse {
 // for good. Behind the last keyspace are the keys of those that will be created.
 func (d *core) unused(s keys.Span) bool {
 	first, ok := keys.KeyspaceOf(s.Start)
-	if !ok || first == 0 || s.Overlaps(keys.Span{Start: keys.KeyspaceSpan(ids.KeyspaceID(d.cat.nextKeyspace)).Start}) {
+	if !ok || first == 0 || d.cat.byID[first] != nil || s.Overlaps(keys.Span{Start: keys.KeyspaceSpan(ids.KeyspaceID(d.cat.nextKeyspace)).Start}) {
 		return false
 	}
-	for id := range d.cat.byID {
-		if s.Overlaps(keys.KeyspaceSpan(id)) {
-			return false
-		}
-	}
-	return true
+	return len(d.cat.in(s, 1)) == 0
 }

@@ -25,29 +25,24 @@ func spareVoters(d *topology.Descriptor, up func(topology.Replica) bool) int {
 	return spare
 }
 
-// faultTolerance is that of the weakest range in use. unknown counts the parts of the key space without a known range.
-func (d *core) faultTolerance(ranges []*rangeState, unknown int) *locuspb.FaultTolerance {
-	up := func(r topology.Replica) bool { n := d.cl.nodes[r.Store]; return n != nil && n.state == Up }
+// faultTolerance is that of the weakest range in use.
+func (d *core) faultTolerance() *locuspb.FaultTolerance {
 	t, least, system := &locuspb.FaultTolerance{}, len(d.cl.nodes), 0
-	for _, r := range ranges {
-		if d.unused(r.desc.Span) {
-			continue
-		}
-		spare := spareVoters(r.desc, up)
+	for spare, l := range d.cl.lists[listSpare] {
 		if spare < 0 {
-			t.WithoutMajority++
+			t.WithoutMajority += uint64(l.len())
 		}
-		if r.id == ids.SystemRange {
-			system = spare
+		if _, has := l.tree.Get(ids.SystemRange); has {
+			system = int(spare)
 		}
-		if spare < least {
-			least, t.Keyspace = spare, d.keyspaceOf(r).GetName()
+		if int(spare) < least {
+			least, t.Keyspace = int(spare), d.keyspaceOf(l.from(0, 1)[0]).GetName()
 		}
 	}
 	if least >= system || IsOwn(t.Keyspace) {
 		t.Keyspace = ""
 	}
-	if unknown == 0 {
+	if d.cl.list(listMissed).len() == 0 {
 		t.Nodes = uint32(max(least, 0))
 	}
 	return t

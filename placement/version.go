@@ -3,7 +3,6 @@ package placement
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/locuskv/locus/api"
@@ -133,7 +132,7 @@ func (d *core) highestSupported(members []*node) version.Number {
 // they take no operators from earlier drivers, which could still place a replica there.
 func (d *core) members() []*node {
 	var replicas map[ids.StoreID]uint64
-	if d.cl.tile().holes == 0 && d.cl.allReported() && !slices.ContainsFunc(d.cl.order, func(r *rangeState) bool { return d.cl.leaseholder(r) == 0 }) {
+	if d.recount(d.o.Now()) && d.cl.allReported() && d.cl.list(listUnled).len() == 0 {
 		replicas = d.cl.replicasByStore()
 		for _, r := range d.running {
 			if add := r.op.op.GetAddLearner(); add != nil {

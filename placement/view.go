@@ -34,6 +34,8 @@ type View struct {
 	// Settled says that the view is complete enough to balance on: every range has been reported, and every node has
 	// reported or has had the time to. Repair does not wait for it.
 	Settled bool
+
+	outside map[ids.StoreID]outsideLoad // see rule L36
 }
 
 // StoreView is one store.

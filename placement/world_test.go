@@ -2,6 +2,7 @@ package placement
 
 import (
 	"bytes"
+	"cmp"
 	"container/heap"
 	"encoding/binary"
 	"fmt"
@@ -43,6 +44,7 @@ type world struct {
 	zombies  []*Driver   // deposed drivers that do not know it yet
 	options  Options
 	lossy    bool
+	batch    int                            // of the drivers; 0: the default
 	density  uint64                         // bytes in each bucket of each keyspace; see proposedSplit
 	epochs   map[ids.RangeID]topology.Epoch // the newest epochs that the current driver has known
 	newest   *driverRecords                 // of the driver that claimed the last term
@@ -139,6 +141,7 @@ func newWorld(t testing.TB, seed uint64, lossy bool) *world {
 		w.followLease()
 		if w.driver != nil {
 			w.driver.Tick()
+			w.checkCensus()
 		}
 		for _, z := range w.zombies {
 			z.Tick()
@@ -318,6 +321,7 @@ func (w *world) newDriver(home ids.StoreID) *Driver {
 		w.t.Fatal(err)
 	}
 	self = d
+	d.core.batch = cmp.Or(w.batch, d.core.batch)
 	var known []*topology.Descriptor // as in the map of the node
 	for _, r := range w.sortedRanges() {
 		known = append(known, r.desc)
@@ -766,6 +770,15 @@ func (w *world) checkQuorum(r *simRange, step *locuspb.ReplaceVoters) {
 	}
 	if well[0] < quorum(all[0]) || well[1] < quorum(all[1]) {
 		w.fail("%v with %d of %d voters well before and %d of %d after in %s", step, well[0], all[0], well[1], all[1], r.desc)
+	}
+}
+
+// checkCensus checks the driver's lists after every fifth tick.
+func (w *world) checkCensus() {
+	if c := &w.driver.core; w.now%time.Second == 0 && c.phase == serving {
+		if err := c.checkCensus(c.o.Now()); err != nil {
+			w.fail("%v", err)
+		}
 	}
 }
 

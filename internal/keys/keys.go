@@ -49,6 +49,12 @@ func KeyspaceSpan(id ids.KeyspaceID) Span {
 	return PrefixSpan(KeyspacePrefix(id))
 }
 
+// KeyspaceBounds is the span that the ranges of a keyspace cover. It has the same keys as KeyspaceSpan, but its end is
+// higher for every 256th id, for which the end of KeyspaceSpan is shorter than a prefix.
+func KeyspaceBounds(id ids.KeyspaceID) Span {
+	return Span{Start: KeyspacePrefix(id), End: KeyspacePrefix(id + 1)}
+}
+
 // KeyspaceOf reads the keyspace id of a global key; false if it is too short to have one.
 func KeyspaceOf(global []byte) (ids.KeyspaceID, bool) {
 	if len(global) < prefixLen {
