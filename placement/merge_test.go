@@ -55,6 +55,16 @@ func TestWhichRangesMerge(t *testing.T) {
 	}
 }
 
+func TestTheLastRangeOfThe255thKeyspaceMerges(t *testing.T) {
+	b := started(t, newTable())
+	b.core.cat.putSpace(&locuspb.Keyspace{Id: 255, Name: "k"})
+	all, middle := keys.KeyspaceBounds(255), append(keys.KeyspacePrefix(255), 'm')
+	b.beat(1, 1, report(8, keys.Span{Start: all.Start, End: middle}, 1, 2, 5, 1), report(9, keys.Span{Start: middle, End: all.End}, 1, 2, 5, 1))
+	_, _, err := b.core.mergeable(8)
+	require.NoError(t, err)
+	require.False(t, b.core.sharesRange(255))
+}
+
 // Ranges merge to more than a quarter of the small size only in a keyspace with many, and only once all nodes agree.
 func TestL28LargeMergesNeedManyRanges(t *testing.T) {
 	for name, c := range map[string]struct {

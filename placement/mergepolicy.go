@@ -110,7 +110,7 @@ func (d *core) mergePolicy(left, right *rangeState) (policy api.MergePolicy, for
 	case left.id == ids.SystemRange || IsOwn(ks.GetName()):
 		return 0, "it holds the cluster's own data"
 	case ks == nil:
-	case !keys.KeyspaceSpan(ids.KeyspaceID(ks.Id)).ContainsSpan(both):
+	case !keys.KeyspaceBounds(ids.KeyspaceID(ks.Id)).ContainsSpan(both):
 		return 0, "it is the last range of its keyspace"
 	case ks.Creating:
 		return 0, "its keyspace is still being created"

@@ -167,6 +167,6 @@ func (d *core) finishRecovery(lost []uint64, done func(error)) {
 
 // sharesRange reports whether a range reaches beyond a keyspace.
 func (d *core) sharesRange(id ids.KeyspaceID) bool {
-	span := keys.KeyspaceSpan(id)
+	span := keys.KeyspaceBounds(id)
 	return slices.ContainsFunc(d.cl.tile().in(span), func(r *rangeState) bool { return !span.ContainsSpan(r.desc.Span) })
 }

@@ -115,7 +115,7 @@ func (s *Splitter) due(ranges []raftstore.RangeInfo) (pick raftstore.RangeInfo, 
 // others only if they lie in one keyspace.
 func (s *Splitter) divisible(i raftstore.RangeInfo) (keys.Layout, bool) {
 	id, ok := keys.KeyspaceOf(i.Descriptor.Span.Start)
-	if !ok || i.Descriptor.ID == ids.SystemRange || !keys.KeyspaceSpan(id).ContainsSpan(i.Descriptor.Span) {
+	if !ok || i.Descriptor.ID == ids.SystemRange || !keys.KeyspaceBounds(id).ContainsSpan(i.Descriptor.Span) {
 		return keys.Layout{}, false
 	}
 	return s.layout(id)

@@ -75,7 +75,7 @@ func TestSplitter(t *testing.T) {
 	byLength := keys.Layout{ID: 2, Group: keys.GroupRule{Length: 1}}
 	hashed := keys.Layout{ID: 3, Partition: keys.PartitionHash, Group: keys.GroupRule{Delimiter: '/', Depth: 1}}
 	layouts := func(id ids.KeyspaceID) (keys.Layout, bool) {
-		l, ok := map[ids.KeyspaceID]keys.Layout{1: plain, 2: byLength, 3: hashed}[id]
+		l, ok := map[ids.KeyspaceID]keys.Layout{1: plain, 2: byLength, 3: hashed, 255: {ID: 255}}[id]
 		return l, ok
 	}
 	at := func(l keys.Layout, users ...string) (out [][]byte) {
@@ -103,6 +103,7 @@ func TestSplitter(t *testing.T) {
 		{"a hash keyspace", hashed.All(), 1000, rows{bytes: 900, middle: at(hashed, "m/m")[0], keys: append(at(hashed, "m/m"), hashed.All().Start)}, at(hashed, "m/")[0], 1},
 		{"can't be measured", plain.All(), 1000, rows{err: errors.New("no")}, nil, 1},
 		{"can't be scanned", plain.All(), 1000, rows{bytes: 900, middle: at(plain, "m")[0], scanErr: errors.New("no")}, nil, 1},
+		{"the last range of the 255th keyspace", keys.KeyspaceBounds(255), 1000, rows{bytes: 100}, nil, 1},
 		{"the tail", keys.Span{Start: plain.All().Start}, 1000, rows{}, nil, 0},
 		{"of no keyspace that lives", keys.KeyspaceSpan(9), 1000, rows{}, nil, 0},
 	} {
