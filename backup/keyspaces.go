@@ -51,7 +51,7 @@ func (c *creator) take(ctx context.Context, snapshot func(context.Context, ...cl
 			if err != nil {
 				return at, err
 			}
-			if c.snapshot, err = snapshot(ctx, fresh, client.Hold(cmp.Or(c.first, c.hold))); err == nil {
+			if c.snapshot, err = snapshot(ctx, fresh, client.Hold(cmp.Or(c.first, c.hold)).ForBackup()); err == nil {
 				at = c.snapshot.Timestamp().Time()
 			}
 			return at, err

@@ -53,7 +53,7 @@ func (c *creator) resume(ctx context.Context, cluster string, o CreateOptions) e
 		return fmt.Errorf("backup %s can't be resumed any more: %w", p.id, err)
 	}
 	at := client.Timestamp(c.plan.Timestamp)
-	c.snapshot, err = c.db.Snapshot(ctx, client.AtTimestamp(at), client.Hold(c.hold))
+	c.snapshot, err = c.db.Snapshot(ctx, client.AtTimestamp(at), client.Hold(c.hold).ForBackup())
 	if gone := (*client.TimestampUnavailableError)(nil); errors.As(err, &gone) {
 		return fmt.Errorf("backup %s can't be resumed any more, make a new one: %w", p.id, err)
 	}

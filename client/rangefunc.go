@@ -48,7 +48,7 @@ type runOptions struct {
 	at             Timestamp
 	progress       func(Progress)
 	keyOrder       bool
-	hold           time.Duration
+	hold           HoldOption
 	from           Continuation
 	onContinuation func(Continuation)
 	explain        bool

@@ -19,7 +19,7 @@ type readOptions struct {
 	reverse     bool
 	keysOnly    bool
 	pageBytes   uint64
-	hold        time.Duration // used by DB.Snapshot only
+	hold        HoldOption // used by DB.Snapshot only
 }
 
 type readOptionFunc func(*readOptions)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"strings"
 	"time"
@@ -44,6 +45,7 @@ type Sink struct {
 	held    hold
 	heldFor Position
 	heldAt  time.Time
+	notHeld error // why the last one was refused
 }
 
 // SinkOptions are the options of Keyspace.OpenSink. Target and Where belong to the job's definition.
@@ -70,6 +72,9 @@ type SinkStatus struct {
 	Restart, RestartExisting bool
 	// Lost says that the job has paused because it has lost changes. Job.Resume then needs FromExisting or FromNow.
 	Lost bool
+	// NotHeld says why the cluster does not hold the saved position, which then lasts only for the retention window, or
+	// until the previous hold ends. Only Report sets it.
+	NotHeld error
 }
 
 // SinkReport is what the owner of a sink tells the cluster.
@@ -160,6 +165,7 @@ func (s *Sink) Report(ctx context.Context, r SinkReport) (SinkStatus, error) {
 			s.saved = req.Position
 		}
 		s.holdSaved(ctx)
+		status.NotHeld = s.notHeld
 	}
 	return status, err
 }
@@ -190,8 +196,9 @@ func (s *Sink) holdSaved(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.lease/2) // the next report must not be late
 	defer cancel()
-	_, held, err := s.ks.db.hold(ctx, Timestamp(f.Oldest()), keys.Span{}, sinkHold, "sink")
-	s.heldAt = time.Now()
+	name := fmt.Sprintf("%.50s/%x", s.id, s.created) // the same in each process that runs the sink
+	_, held, err := s.ks.db.hold(ctx, Timestamp(f.Oldest()), keys.Span{}, Hold(sinkHold).Named(name), "sink")
+	s.heldAt, s.notHeld = time.Now(), holdRefusal(err)
 	if err == nil { // otherwise the old hold stays, and the retention window lasts for many more attempts
 		s.replaceHold(held)
 		s.heldFor = s.saved

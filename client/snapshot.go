@@ -50,7 +50,7 @@ func (db *DB) Snapshot(ctx context.Context, opts ...ReadOption) (*Snapshot, erro
 		err = &InvalidArgumentError{Reason: "a snapshot must be fresh or at a timestamp"}
 	}
 	if err == nil {
-		_, s.hold, err = db.hold(ctx, s.at, allKeyspaces(), o.hold, snapshotOwner)
+		_, s.hold, err = db.hold(ctx, s.at, allKeyspaces(), o.hold, "snapshot")
 	}
 	if err != nil {
 		return nil, public(err, nil)
@@ -95,7 +95,8 @@ func (s *Snapshot) Close() error {
 func (s *Snapshot) HoldID() []byte { return bytes.Clone(s.hold.id) }
 
 // ReleaseHold ends the hold with an id that Snapshot.HoldID returned, perhaps in another process. A hold that has ended is
-// no error. If the Snapshot still exists, its Renew makes the hold again.
+// no error. If the Snapshot still exists, its Renew makes the hold again. With permissions, the hold must be the user's
+// own, unless the user is an administrator.
 func (db *DB) ReleaseHold(ctx context.Context, id []byte) error {
 	if len(id) != len(uuid.UUID{}) {
 		return &InvalidArgumentError{Reason: "a hold id must be 16 bytes long"}

@@ -90,6 +90,8 @@ type Watcher struct {
 		held   *scanHold
 		heldAt hlc.Timestamp
 		err    error
+		// notHeld is why the last hold of the option Hold was not made.
+		notHeld error
 	}
 }
 
@@ -186,12 +188,12 @@ func (w *Watcher) begin(span Span, o *watchOptions) error {
 	if o.resolved != nil {
 		w.marks, fo.Progress = *o.resolved, *o.resolved
 	}
-	if o.hold > 0 && (fo.Progress == 0 || fo.Progress > db.watchHoldEvery) {
+	if o.hold.d > 0 && (fo.Progress == 0 || fo.Progress > db.watchHoldEvery) {
 		fo.Progress = db.watchHoldEvery // the position of an idle range would stay too old to be held
 	}
 	w.mu.Lock()
 	w.mu.feed = clientcore.NewFeed(position, tiles.Tiles, fo)
-	if position.Resolved() < position.Oldest() && o.hold == 0 && w.mu.underWay != nil {
+	if position.Resolved() < position.Oldest() && o.hold.d == 0 && w.mu.underWay != nil {
 		w.mu.held, w.mu.heldAt = db.holdLater(context.Background(), Timestamp(position.Oldest())), position.Oldest()
 	}
 	w.mu.Unlock()
@@ -222,7 +224,7 @@ func (w *Watcher) firstPosition(ctx context.Context, span keys.Span, o *watchOpt
 		return o.position.of(w.ks.db.conns.ClusterID(), span)
 	case o.from != nil:
 		at = *o.from
-	case o.existing || o.hold > 0:
+	case o.existing || o.hold.d > 0:
 		at, err = w.ks.db.fresh(ctx, span)
 	}
 	return frontier.Frontier{{Span: span, Done: hlc.Timestamp(at), Existing: o.existing}}, err
@@ -432,24 +434,27 @@ func (w *Watcher) end() {
 	held.end()
 }
 
-const (
-	// watchOwner is the owner of the holds of watches.
-	watchOwner = "watch"
-	// watchHoldEvery is how often a watch holds a newer position.
-	watchHoldEvery = time.Minute
-)
+// HoldError returns why the last attempt to move the hold of the option Hold has failed, or nil. The watch goes on, and
+// tries again each minute. Its positions stay usable until its previous hold ends, and then only for the retention window.
+func (w *Watcher) HoldError() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.mu.notHeld
+}
 
-// holdPositions holds the watch's position for d. From then on it holds, once in a while, the position that was needed the last
+// watchHoldEvery is how often a watch holds a newer position.
+const watchHoldEvery = time.Minute
+
+// holdPositions holds the watch's position. From then on it holds, once in a while, the position that was needed the last
 // time: the caller may not have saved a newer one yet. A position is held once, so that a caller that is stuck does not make
 // the nodes keep old data for ever.
-func (w *Watcher) holdPositions(ctx context.Context, d time.Duration) error {
-	if d == 0 {
+func (w *Watcher) holdPositions(ctx context.Context, o HoldOption) error {
+	if o.d == 0 {
 		return nil
 	}
 	db, at := w.ks.db, w.needed()
-	_, held, err := db.hold(ctx, at, keys.Span{}, d, watchOwner)
-	// The position of a range that has been idle can be read, although it is too old to be held.
-	if err != nil && !errors.As(public(err, nil), new(*TimestampUnavailableError)) {
+	_, held, err := db.hold(ctx, at, keys.Span{}, o, "watch")
+	if holdRefusal(err) != nil {
 		return err
 	}
 	db.spawn(func(life context.Context) {
@@ -466,10 +471,14 @@ func (w *Watcher) holdPositions(ctx context.Context, d time.Duration) error {
 			if at == heldAt {
 				continue
 			}
-			if _, next, err := db.hold(w.ctx, at, keys.Span{}, d, watchOwner); err == nil { // otherwise the old hold stays
+			_, next, err := db.hold(w.ctx, at, keys.Span{}, o, "watch")
+			if err == nil { // otherwise the old hold stays
 				_ = held.release(life)
 				held, heldAt = next, at
 			}
+			w.mu.Lock()
+			w.mu.notHeld = holdRefusal(err)
+			w.mu.Unlock()
 		}
 	})
 	return nil

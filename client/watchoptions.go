@@ -19,7 +19,7 @@ type watchOptions struct {
 	expiries           bool
 	where              []string
 	resolved           *time.Duration
-	hold               time.Duration
+	hold               HoldOption
 	readAhead          int
 }
 
@@ -74,7 +74,7 @@ func watchOptionsOf(opts []WatchOption) (o watchOptions, err error) {
 		err = &InvalidArgumentError{Reason: "a watch can't begin at the timestamp 0: the option Existing delivers the records that are there"}
 	case o.resolved != nil && *o.resolved < minResolved:
 		err = &InvalidArgumentError{Reason: fmt.Sprintf("the interval of resolved marks must be at least %s, not %s", minResolved, *o.resolved)}
-	case o.hold < 0:
+	case o.hold.d < 0:
 		err = &InvalidArgumentError{Reason: "the duration of a hold must not be negative"}
 	}
 	return o, err

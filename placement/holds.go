@@ -1,7 +1,6 @@
 package placement
 
 import (
-	"cmp"
 	"encoding/hex"
 	"fmt"
 	"maps"
@@ -14,11 +13,12 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/placement/internal/holdtable"
 )
 
 // Bounds of holds.
 const (
-	maxHolds    = 1024
 	maxHoldTime = time.Hour // from one request: if the holder dies, stores collect no garbage for as long
 	// maxHeldAge is the age of a timestamp up to which holds of it can be renewed. Backups take that long at most.
 	maxHeldAge  = 24 * time.Hour
@@ -46,8 +46,31 @@ func (d *Driver) Release(req *locuspb.ReleaseRequest, done func(error)) {
 			c.effect(func() { done(err) })
 			return
 		}
-		c.releaseHold(string(req.Id), &api.InvalidArgumentError{Reason: "the hold was released"}, done)
+		id := string(req.Id)
+		c.deleteHolds("the hold was released", done, func() ([]string, error) {
+			return []string{id}, holdtable.MayChange(c.cat.holds.Get(id), req.Holder)
+		})
 	})
+}
+
+// Holds returns all holds, which the caller must not modify.
+func (d *Driver) Holds() (all []*locuspb.Hold, err error) {
+	d.step(func(c *core) {
+		if err = c.ready(); err == nil {
+			all = slices.Clone(c.cat.holds.All())
+		}
+	})
+	return all, err
+}
+
+// HoldUsage returns how much of the limit of holds is in use; nothing unless the driver serves.
+func (d *Driver) HoldUsage() (u []share.Usage) {
+	d.step(func(c *core) {
+		if c.ready() == nil {
+			u = append(u, c.cat.holds.Usage())
+		}
+	})
+	return u
 }
 
 func (d *core) hold(req *locuspb.HoldRequest, done func(*locuspb.HoldResponse, error)) {
@@ -65,7 +88,7 @@ func (d *core) hold(req *locuspb.HoldRequest, done func(*locuspb.HoldResponse, e
 	renewed := false
 	d.enqueue(job{
 		prepare: func() (m []*locuspb.Mutation, err error) {
-			renewed = d.cat.holds[id] != nil && d.unconfirmed[id] == nil
+			renewed = d.cat.holds.Get(id) != nil && d.unconfirmed[id] == nil
 			if made, err = d.holdRecord(req); made != nil {
 				m = []*locuspb.Mutation{putMessage(holdKey(id), made)}
 			}
@@ -73,11 +96,11 @@ func (d *core) hold(req *locuspb.HoldRequest, done func(*locuspb.HoldResponse, e
 		},
 		commit: func() {
 			if made != nil {
-				d.cat.holds[id] = made
+				d.cat.holds.Put(made)
 				d.holdsChanged(id)
 				d.unconfirmed[id].granted = renewed
 			}
-			resp := &locuspb.HoldResponse{Deadline: d.cat.holds[id].Deadline, RenewableUntil: uint64(renewableUntil(d.cat.holds[id]))}
+			resp := &locuspb.HoldResponse{Deadline: d.cat.holds.Get(id).Deadline, RenewableUntil: uint64(renewableUntil(d.cat.holds.Get(id)))}
 			d.unconfirmed[id].await(d, func(err error) {
 				if err != nil {
 					done(nil, err)
@@ -108,16 +131,24 @@ func validateHold(req *locuspb.HoldRequest) error {
 		return &api.LimitError{What: "duration of a hold in seconds", Limit: int64(maxHoldTime.Seconds()), Got: int64(d.Seconds())}
 	case len(req.Owner) > maxOwnerLen:
 		return &api.LimitError{What: "length of a hold's owner", Limit: maxOwnerLen, Got: int64(len(req.Owner))}
-	case !utf8.ValidString(req.Owner):
-		return &api.InvalidArgumentError{Reason: "the owner of a hold is not UTF-8"}
+	case len(req.Name) > maxOwnerLen:
+		return &api.LimitError{What: "length of a hold's name", Limit: maxOwnerLen, Got: int64(len(req.Name))}
+	case !utf8.ValidString(req.Owner) || !utf8.ValidString(req.Name):
+		return &api.InvalidArgumentError{Reason: "the owner or the name of a hold is not UTF-8"}
 	}
 	return nil
 }
 
 // holdRecord is the record that a request makes, or nil if the request repeats one that stores are still being told of.
 func (d *core) holdRecord(req *locuspb.HoldRequest) (*locuspb.Hold, error) {
-	rec := &locuspb.Hold{Id: req.Id, Timestamp: req.Timestamp, Created: uint64(d.clock), Owner: req.Owner}
-	if old := d.cat.holds[string(req.Id)]; old != nil {
+	rec := &locuspb.Hold{
+		Id: req.Id, Timestamp: req.Timestamp, Created: uint64(d.clock),
+		Owner: req.Owner, Holder: req.Holder.GetOwner(), Name: req.Name, Backup: req.Backup,
+	}
+	if old := d.cat.holds.Get(string(req.Id)); old != nil {
+		if err := holdtable.MayChange(old, req.Holder); err != nil {
+			return nil, err
+		}
 		if old.Timestamp != req.Timestamp {
 			return nil, &api.InvalidArgumentError{Reason: "a hold with this id already exists for a different timestamp"}
 		}
@@ -125,8 +156,8 @@ func (d *core) holdRecord(req *locuspb.HoldRequest) (*locuspb.Hold, error) {
 			return nil, nil
 		}
 		rec = proto.CloneOf(old)
-	} else if len(d.cat.holds) >= maxHolds {
-		return nil, &api.LimitError{What: "number of holds", Limit: maxHolds, Got: maxHolds + 1}
+	} else if err := d.cat.holds.Admit(rec, req.Holder); err != nil {
+		return nil, err
 	}
 	created, last := hlc.Timestamp(rec.Created), renewableUntil(rec)
 	if last <= d.clock {
@@ -143,57 +174,57 @@ func renewableUntil(rec *locuspb.Hold) hlc.Timestamp {
 	return max(created.Add(maxHoldTime), min(created, hlc.Timestamp(rec.Timestamp)).Add(maxHeldAge))
 }
 
-// releaseHold deletes a hold. Callers who wait for the hold get the given error.
-func (d *core) releaseHold(id string, why error, done func(error)) {
-	d.enqueue(job{
-		prepare: func() ([]*locuspb.Mutation, error) {
-			if d.cat.holds[id] == nil {
-				return nil, nil
-			}
-			return []*locuspb.Mutation{deleteKey(holdKey(id))}, nil
-		},
-		commit: func() { d.forgetHold(id, why) },
-		done:   done,
-	})
-}
-
-func (d *core) forgetHold(id string, why error) {
-	if d.cat.holds[id] == nil {
-		return
-	}
-	delete(d.cat.holds, id)
-	d.unconfirmed[id].answer(d, why)
-	delete(d.unconfirmed, id)
-	d.holdsChange++
-}
-
-// expire deletes the holds whose deadlines have passed. Stores enforce the deadlines themselves.
-func (d *core) expire() {
-	if len(d.cat.holds) == 0 || len(d.jobs) > 0 || d.writing {
-		return // nothing to do, or the queue is busy: the next tick tries again
-	}
-	var past []string
-	for id, rec := range d.cat.holds {
-		if hlc.Timestamp(rec.Deadline) <= d.clock {
-			past = append(past, id)
-		}
-	}
-	if len(past) == 0 {
-		return
-	}
-	slices.Sort(past)
+// deleteHolds deletes the holds that choose returns when it is their turn. Callers who wait for them are told why.
+func (d *core) deleteHolds(why string, done func(error), choose func() ([]string, error)) {
+	var ids []string
 	d.enqueue(job{
 		prepare: func() (m []*locuspb.Mutation, err error) {
-			for _, id := range past {
+			if ids, err = choose(); err != nil {
+				return nil, err
+			}
+			ids = slices.DeleteFunc(ids, func(id string) bool { return d.cat.holds.Get(id) == nil })
+			for _, id := range ids {
 				m = append(m, deleteKey(holdKey(id)))
 			}
 			return m, nil
 		},
 		commit: func() {
-			for _, id := range past {
-				d.forgetHold(id, &api.InvalidArgumentError{Reason: "the hold's deadline has passed"})
+			for _, id := range ids {
+				d.cat.holds.Delete(id)
+				d.unconfirmed[id].answer(d, &api.InvalidArgumentError{Reason: why})
+				delete(d.unconfirmed, id)
+				d.holdsChange++
 			}
 		},
+		done: done,
+	})
+}
+
+// expire deletes the holds whose deadlines have passed. Stores enforce the deadlines themselves.
+func (d *core) expire() {
+	if len(d.jobs) > 0 || d.writing || len(d.cat.holds.Expired(d.clock)) == 0 {
+		return // the queue is busy, and the next tick tries again; or there is nothing to do
+	}
+	d.deleteHolds("the hold's deadline has passed", nil, func() ([]string, error) { return d.cat.holds.Expired(d.clock), nil })
+}
+
+// replaceNamesakes deletes the other holds with the name of one that all stores have confirmed.
+//
+// Rule C16: A named hold replaces its namesakes only once it is in force.
+// The driver deletes the other holds that a user has with the same name after the stores have confirmed the new one, and
+// only if that still exists then. It spares those that are not confirmed yet, which replace this one in their turn.
+//
+// Without it: a watch is restarted, its new hold is refused, and the old one is gone too. Or two holds of one name that
+// are confirmed together delete each other.
+//
+// Tests: TestC16ANamedHoldReplacesItsNamesakes.
+func (d *core) replaceNamesakes(id string) {
+	d.deleteHolds("the hold was replaced", nil, func() ([]string, error) {
+		h := d.cat.holds.Get(id)
+		if h == nil {
+			return nil, nil
+		}
+		return slices.DeleteFunc(d.cat.holds.Namesakes(h), func(other string) bool { return d.unconfirmed[other] != nil }), nil
 	})
 }
 
@@ -216,28 +247,12 @@ func (d *core) holdsVersion() uint64 { return d.cat.driverTerm<<32 | d.holdsChan
 // the store enforces none.
 func (d *core) addHolds(resp *locuspb.HeartbeatResponse, have uint64) {
 	want := d.holdsVersion()
-	if len(d.cat.holds) == 0 {
+	if len(d.cat.holds.All()) == 0 {
 		want = 0
 	}
 	if have != want {
-		resp.Holds = &locuspb.Holds{Version: d.holdsVersion(), Held: frontier(d.cat.holds)}
+		resp.Holds = &locuspb.Holds{Version: d.holdsVersion(), Held: d.cat.holds.Frontier()}
 	}
-}
-
-// frontier is what stores need to know of the holds, by timestamp. Keeping a timestamp readable keeps all later ones
-// readable, so a later timestamp matters only if its deadline is later than those of all earlier ones.
-func frontier(holds map[string]*locuspb.Hold) (out []*locuspb.Held) {
-	byTime := slices.SortedFunc(maps.Values(holds), func(a, b *locuspb.Hold) int {
-		return cmp.Or(cmp.Compare(a.Timestamp, b.Timestamp), cmp.Compare(b.Deadline, a.Deadline))
-	})
-	var last uint64
-	for _, h := range byTime {
-		if h.Deadline > last {
-			out = append(out, &locuspb.Held{Timestamp: h.Timestamp, Deadline: h.Deadline})
-			last = h.Deadline
-		}
-	}
-	return out
 }
 
 // holdsAwaited says whether a caller waits for the node to confirm a hold.
@@ -254,7 +269,7 @@ func (d *core) holdsAwaited(n *node) bool {
 // of too late. Stores that have been silent for SuspectAfter are ignored, as in finishPropagations.
 func (d *core) finishHoldPropagations(now time.Duration) {
 	for _, id := range slices.Sorted(maps.Keys(d.unconfirmed)) {
-		p, ts := d.unconfirmed[id], hlc.Timestamp(d.cat.holds[id].Timestamp)
+		p, ts := d.unconfirmed[id], hlc.Timestamp(d.cat.holds.Get(id).Timestamp)
 		all := true
 		var late error
 		for _, s := range d.cl.storeIDs() {
@@ -273,11 +288,14 @@ func (d *core) finishHoldPropagations(now time.Duration) {
 			delete(d.unconfirmed, id)
 		case late != nil && len(p.waiters) > 0:
 			p.answer(d, late)
-			d.releaseHold(id, late, nil)
+			d.deleteHolds("the timestamp could not be held", nil, func() ([]string, error) { return []string{id}, nil })
 			delete(d.unconfirmed, id)
 		case late != nil, all:
 			p.answer(d, nil)
 			delete(d.unconfirmed, id)
+			if late == nil && d.cat.holds.Get(id).GetName() != "" {
+				d.replaceNamesakes(id)
+			}
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/placement/internal/holdtable"
 )
 
 // holdBench is a driver with three stores that have the newest map and enforce no holds.
@@ -171,7 +173,7 @@ func TestHoldOfLostTimestamp(t *testing.T) {
 	if b.records() != 1 {
 		t.Errorf("%d records", b.records())
 	}
-	if held := frontier(b.core.cat.holds); len(held) != 1 || held[0].Timestamp != b.readable[2] {
+	if held := b.core.cat.holds.Frontier(); len(held) != 1 || held[0].Timestamp != b.readable[2] {
 		t.Errorf("stores are told %v", held)
 	}
 	if err := b.release(1); err != nil {
@@ -219,7 +221,7 @@ func TestHoldAcrossTerms(t *testing.T) {
 	}
 	n = n.next() // without a repeated request
 	n.confirm()
-	if held := frontier(n.core.cat.holds); len(held) != 1 || held[0].Timestamp != ts || n.holds[3]>>32 != n.core.cat.driverTerm {
+	if held := n.core.cat.holds.Frontier(); len(held) != 1 || held[0].Timestamp != ts || n.holds[3]>>32 != n.core.cat.driverTerm {
 		t.Errorf("the third driver holds %v; store 3 heard %x", held, n.holds[3])
 	}
 }
@@ -243,7 +245,7 @@ func TestHoldDeadlines(t *testing.T) {
 		t.Fatal("one ended before its deadline")
 	}
 	pass(2 * time.Minute)
-	if b.records() != 1 || len(b.core.cat.holds) != 1 {
+	if b.records() != 1 || len(b.core.cat.holds.All()) != 1 {
 		t.Fatalf("%d records after the deadline of one", b.records())
 	}
 	b.ask(b.request(1, ts, time.Minute)) // shorter than what is left
@@ -307,6 +309,7 @@ func TestHoldRefuses(t *testing.T) {
 			t.Errorf("%v: %v", req, got)
 		}
 	}
+	const maxHolds = 1024
 	for i := range maxHolds {
 		b.ask(b.request(i, ts, time.Minute))
 	}
@@ -327,12 +330,12 @@ func TestHoldRefuses(t *testing.T) {
 
 // TestHoldsFrontier checks that stores are only told of the holds that matter to them.
 func TestHoldsFrontier(t *testing.T) {
-	holds := map[string]*locuspb.Hold{}
+	holds := holdtable.New()
 	for i, h := range [][2]uint64{{10, 50}, {20, 40}, {20, 60}, {30, 60}, {40, 55}, {50, 70}, {10, 45}} {
-		holds[fmt.Sprint(i)] = &locuspb.Hold{Timestamp: h[0], Deadline: h[1]}
+		holds.Put(&locuspb.Hold{Id: holdID(i), Timestamp: h[0], Deadline: h[1]})
 	}
 	want := &locuspb.Holds{Held: []*locuspb.Held{{Timestamp: 10, Deadline: 50}, {Timestamp: 20, Deadline: 60}, {Timestamp: 50, Deadline: 70}}}
-	if got := (&locuspb.Holds{Held: frontier(holds)}); !proto.Equal(got, want) {
+	if got := (&locuspb.Holds{Held: holds.Frontier()}); !proto.Equal(got, want) {
 		t.Errorf("told %v, want %v", got, want)
 	}
 }
@@ -351,5 +354,120 @@ func TestALateRenewalEndsNoHold(t *testing.T) {
 	b.wantAnswers("renewed too late", "may have garbage-collected it")
 	if n := b.records(); n != 1 {
 		t.Fatalf("%d holds are left", n)
+	}
+}
+
+// of returns the request of an owner for a hold. All have the same timestamp.
+func (b *holdBench) of(by *locuspb.Holder, i int, name string) *locuspb.HoldRequest {
+	req := b.request(i, uint64(hlc.Make(time.Hour.Milliseconds(), 0)), time.Minute)
+	req.Holder, req.Name, req.Backup = by, name, new(false)
+	return req
+}
+
+func (b *holdBench) wantHolds(what string, want ...int) {
+	b.t.Helper()
+	all, _ := b.Holds()
+	slices.SortFunc(all, func(a, b *locuspb.Hold) int { return slices.Compare(a.Id, b.Id) })
+	if !slices.EqualFunc(all, want, func(h *locuspb.Hold, i int) bool { return string(h.Id) == string(holdID(i)) }) || b.records() != len(want) {
+		b.t.Fatalf("%s: %d records, and the holds %v, want %v", what, b.records(), all, want)
+	}
+}
+
+func TestU19AHoldBelongsToItsUser(t *testing.T) {
+	b := newHoldBench(t)
+	ann, bob, root := &locuspb.Holder{Owner: "ann"}, &locuspb.Holder{Owner: "bob"}, &locuspb.Holder{Owner: "root", Admin: true}
+	b.ask(b.of(ann, 1, ""))
+	b.ask(b.of(ann, 2, ""))
+	b.ask(b.of(&locuspb.Holder{Owner: "@10.0.0.1", Admin: true}, 3, ""))
+	b.confirm()
+	b = b.next() // the owner is in the record
+	b.confirm()
+	b.ask(b.of(bob, 1, ""))
+	b.wantAnswers("another user renews it", "belongs to another user")
+	b.ask(b.of(root, 1, ""))
+	b.confirm()
+	b.wantAnswers("an administrator renews it", "1m0s")
+	release := func(by *locuspb.Holder, i int) (err error) {
+		b.Release(&locuspb.ReleaseRequest{Id: holdID(i), Holder: by}, func(e error) { err = e })
+		return err
+	}
+	if err := release(bob, 1); api.CodeOf(err) != api.CodePermission {
+		t.Fatalf("another user releases it: %v", err)
+	}
+	b.wantHolds("refused", 1, 2, 3)
+	if err := errors.Join(release(ann, 1), release(root, 2), release(bob, 3)); err != nil {
+		t.Fatal(err)
+	}
+	b.wantHolds("released")
+}
+
+func TestC16ANamedHoldReplacesItsNamesakes(t *testing.T) {
+	b := newHoldBench(t)
+	ann, bob := &locuspb.Holder{Owner: "ann"}, &locuspb.Holder{Owner: "bob"}
+	b.ask(b.of(ann, 1, "w"))
+	b.ask(b.of(bob, 2, "w"))
+	b.ask(b.of(ann, 3, "other"))
+	b.confirm()
+	b.ask(b.of(ann, 4, "w"))
+	b.wantHolds("the new one is not in force yet", 1, 2, 3, 4)
+	b.confirm()
+	b.wantHolds("it is in force", 2, 3, 4)
+
+	b.ask(b.of(ann, 5, "w"))
+	b.ask(b.of(ann, 6, "w"))
+	b.confirm()
+	if all, _ := b.Holds(); len(all) != 3 {
+		t.Fatalf("two of one name were confirmed together: %v", all)
+	}
+	b.answers, b.readable[2] = nil, b.clock+1
+	b.ask(b.of(bob, 7, "w"))
+	b.confirm()
+	b.wantAnswers("too late", "may have garbage-collected it")
+	if b.core.cat.holds.Get(string(holdID(2))) == nil {
+		t.Fatal("a hold that was refused has replaced its namesake")
+	}
+}
+
+// TestACrashLoopLeavesRoomForHolds fills the share of an owner who may do everything.
+func TestACrashLoopLeavesRoomForHolds(t *testing.T) {
+	table := holdtable.New()
+	add := func(owner string, admin bool, label string, backup *bool) error {
+		h := &locuspb.Hold{Id: holdID(len(table.All())), Holder: owner, Owner: label, Backup: backup}
+		err := table.Admit(h, &locuspb.Holder{Owner: owner, Admin: admin})
+		if err == nil {
+			table.Put(h)
+		}
+		return err
+	}
+	for add("root", true, "watch", new(false)) == nil {
+	}
+	if u := table.Usage(); u.Top != "root" || u.TopUsed != 1024 || u.Fullness() < 1 {
+		t.Fatalf("usage: %+v", u)
+	}
+	if err := errors.Join(add("ann", false, "watch", nil), add("root", true, "snapshot", nil)); err != nil {
+		t.Fatalf("another user, and the backup of a released client: %v", err)
+	}
+	for i := 0; add(fmt.Sprint("user", i), false, "snapshot", new(true)) == nil; i++ {
+	}
+	if err := add("root", true, "backup", new(true)); err != nil {
+		t.Fatalf("a backup, after users have taken all that they can: %v", err)
+	}
+}
+
+// TestHoldsCostTicksNothing counts allocations. Each hold is on the frontier, so computing that allocates for each.
+func TestHoldsCostTicksNothing(t *testing.T) {
+	cost := func(n int) float64 {
+		b := newHoldBench(t)
+		for i := range n {
+			b.ask(b.request(i, b.clock+uint64(i), time.Minute+time.Duration(i)*time.Second))
+		}
+		b.confirm()
+		return testing.AllocsPerRun(10, func() {
+			b.core.expire()
+			b.core.addHolds(new(locuspb.HeartbeatResponse), 0)
+		})
+	}
+	if few, many := cost(30), cost(300); many > few {
+		t.Fatalf("%v allocations with 30 holds, and %v with 300", few, many)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/placement/internal/holdtable"
 )
 
 // The records of the driver, as keys of the system keyspace. That has other records, too: those of functions begin with
@@ -108,7 +109,7 @@ type catalog struct {
 	byID    map[ids.KeyspaceID]*locuspb.Keyspace // without the dropped ones
 	dropped map[ids.KeyspaceID]*locuspb.Keyspace
 	freed   map[string]hlc.Timestamp // by name
-	holds   map[string]*locuspb.Hold // by id
+	holds   *holdtable.Table
 	leaves  map[ids.StoreID]*locuspb.Leave
 	repairs []*locuspb.Repair
 	version clusterVersion
@@ -124,7 +125,7 @@ func newCatalog() catalog {
 		stores: map[ids.StoreID]*locuspb.NodeInfo{}, byNode: map[string]ids.StoreID{},
 		spaces: map[string]*locuspb.Keyspace{}, byID: map[ids.KeyspaceID]*locuspb.Keyspace{},
 		dropped: map[ids.KeyspaceID]*locuspb.Keyspace{}, freed: map[string]hlc.Timestamp{},
-		holds: map[string]*locuspb.Hold{}, leaves: map[ids.StoreID]*locuspb.Leave{},
+		holds: holdtable.New(), leaves: map[ids.StoreID]*locuspb.Leave{},
 		version: clusterVersion{at: version.First},
 		own:     map[ids.KeyspaceID]bool{}, unfinished: map[ids.KeyspaceID]*locuspb.Keyspace{},
 	}
@@ -172,7 +173,7 @@ func (c *catalog) parse(user string, v []byte) error {
 		if err := proto.Unmarshal(v, &h); err != nil {
 			return err
 		}
-		c.holds[string(h.Id)] = &h
+		c.holds.Put(&h)
 	case strings.HasPrefix(user, prefixLeave):
 		var l locuspb.Leave
 		if err := proto.Unmarshal(v, &l); err != nil {

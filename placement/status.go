@@ -74,12 +74,11 @@ func (d *Driver) Held() (n int, oldest hlc.Timestamp) {
 }
 
 func (d *core) held() (n int, oldest hlc.Timestamp) {
-	for _, h := range d.cat.holds {
-		if t := hlc.Timestamp(h.Timestamp); oldest == 0 || t < oldest {
-			oldest = t
-		}
+	all := d.cat.holds.All()
+	if len(all) > 0 {
+		oldest = hlc.Timestamp(all[0].Timestamp)
 	}
-	return len(d.cat.holds), oldest
+	return len(all), oldest
 }
 
 // status REQUIRES that the lists are complete.

@@ -44,21 +44,21 @@ func (m *Meter) Add(used, elapsed time.Duration) {
 		return
 	}
 	m.age += elapsed
-	m.sum += share(elapsed) * (float64(used)/elapsed.Seconds() - m.sum)
+	m.sum += weightOver(elapsed) * (float64(used)/elapsed.Seconds() - m.sum)
 	m.reported = calm(m.reported, m.Average())
 }
 
 // Average is the work over about the last 30 s. A young measurement is extrapolated from weighingTime on.
 func (m *Meter) Average() time.Duration {
-	return time.Duration(m.sum / share(max(m.age, weighingTime)))
+	return time.Duration(m.sum / weightOver(max(m.age, weighingTime)))
 }
 
 // Reported is the work for heartbeats. It follows Average in large steps only, so that the reports of a range under
 // steady load stay the same, and noise moves no lease (rule L11).
 func (m *Meter) Reported() time.Duration { return m.reported }
 
-// share is the weight that the newest stretch of time has in the average.
-func share(d time.Duration) float64 { return 1 - math.Exp(-d.Seconds()/workMemory.Seconds()) }
+// weightOver is the weight that the newest stretch of time has in the average.
+func weightOver(d time.Duration) float64 { return 1 - math.Exp(-d.Seconds()/workMemory.Seconds()) }
 
 // calm returns the old work, unless the new one differs from it by more than a fifth, and by half a unit of weight. Work
 // that has all but ended is none.

@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/gateway"
+	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/heartbeat"
@@ -262,6 +263,7 @@ func (s *locusService) FinishUpgrade(ctx context.Context, req *locuspb.FinishUpg
 }
 
 func (s *locusService) Hold(ctx context.Context, req *locuspb.HoldRequest) (*locuspb.HoldResponse, error) {
+	req.Holder = holderOf(ctx, req.Holder)
 	resp, err := currentDriverCall(ctx, s.n,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.HoldResponse, error) {
 			if err := s.n.clock.Update(hlc.Timestamp(max(req.Clock, req.Timestamp))); err != nil {
@@ -279,7 +281,17 @@ func (s *locusService) Hold(ctx context.Context, req *locuspb.HoldRequest) (*loc
 	return &locuspb.HoldResponse{Deadline: resp.Deadline, RenewableUntil: resp.RenewableUntil, Clock: uint64(s.n.clock.Hint())}, nil
 }
 
+// holderOf returns who asks for a hold or its release. Only a node is believed when it names somebody.
+func holderOf(ctx context.Context, named *locuspb.Holder) *locuspb.Holder {
+	caller := authorize.CallerOf(ctx)
+	if caller == nil {
+		return named
+	}
+	return &locuspb.Holder{Owner: caller.Claimant().Owner, Admin: caller.RequireAdmin() == nil}
+}
+
 func (s *locusService) Release(ctx context.Context, req *locuspb.ReleaseRequest) (*locuspb.ReleaseResponse, error) {
+	req.Holder = holderOf(ctx, req.Holder)
 	return currentDriverCall(ctx, s.n,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.ReleaseResponse, error) {
 			_, err := placement.Await(ctx, func(done func(struct{}, error)) {

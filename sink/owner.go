@@ -111,7 +111,7 @@ func (o *owner) reportNow(ctx context.Context, failure error) error {
 // learn takes an answer of the cluster.
 func (o *owner) learn(status client.SinkStatus) {
 	o.mu.Lock()
-	wasPaused := o.mu.status.Paused
+	wasPaused, wasHeld := o.mu.status.Paused, o.mu.status.NotHeld == nil
 	o.mu.status = status
 	o.mu.Unlock()
 	switch {
@@ -124,6 +124,12 @@ func (o *owner) learn(status client.SinkStatus) {
 		o.notes.say("is paused")
 	case wasPaused && !status.Paused:
 		o.notes.say("was resumed")
+	}
+	switch held := status.NotHeld == nil; {
+	case wasHeld && !held:
+		o.notes.say("cannot hold its position, and loses changes if it falls behind the retention window: %s", reason(status.NotHeld))
+	case held && !wasHeld:
+		o.notes.say("holds its position again")
 	}
 	select {
 	case o.wake <- struct{}{}:

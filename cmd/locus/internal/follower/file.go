@@ -2,6 +2,7 @@ package follower
 
 import (
 	"bytes"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -55,6 +56,20 @@ func Open(name string) (*File, error) {
 
 // Exists reports whether there is a position to go on from. f may be nil.
 func (f *File) Exists() bool { return f != nil && f.position != nil }
+
+// holdName returns the name of the hold for the file's positions, which it keeps in a second file. It is random, because
+// paths and host names are not unique among containers. It is empty if f is nil.
+func (f *File) holdName() (string, error) {
+	if f == nil {
+		return "", nil
+	}
+	name, err := os.ReadFile(f.name + ".hold")
+	if errors.Is(err, fs.ErrNotExist) {
+		name = fmt.Appendf(nil, "%.50s/%s", filepath.Base(f.name), rand.Text())
+		err = vfs.WriteFile(vfs.OS(), f.name+".hold", name)
+	}
+	return string(name), err
+}
 
 func (f *File) write(p client.Position) error {
 	if bytes.Equal(p, f.position) {

@@ -26,8 +26,11 @@ const (
 
 // Options are the options of Run.
 type Options struct {
-	// Watch has the options of the watch, except for Resume and Resolved.
+	// Watch has the options of the watch, except for Resume, Resolved and Hold.
 	Watch []client.WatchOption
+	// Hold is for how long positions are held. NotHeld is called when the cluster begins to refuse that.
+	Hold    time.Duration
+	NotHeld func(error)
 	// Resolved is the interval of the marks that are printed; 0: none.
 	Resolved time.Duration
 	// File keeps the position; nil: none is kept.
@@ -65,6 +68,13 @@ func Run(ctx context.Context, ks *client.Keyspace, span client.Span, out io.Writ
 
 func (o Options) begin(ctx context.Context, ks *client.Keyspace, span client.Span) (*client.Watcher, error) {
 	opts := slices.Clone(o.Watch)
+	if o.Hold > 0 {
+		name, err := o.File.holdName()
+		if err != nil {
+			return nil, err
+		}
+		opts = append(opts, client.Hold(o.Hold).Named(name))
+	}
 	if every := o.markEvery(); every != 0 {
 		opts = append(opts, client.Resolved(every))
 	}
@@ -73,8 +83,8 @@ func (o Options) begin(ctx context.Context, ks *client.Keyspace, span client.Spa
 	}
 	w, err := ks.Watch(ctx, span, append(opts, client.Resume(o.File.position))...)
 	if invalid, ok := errors.AsType[*client.InvalidArgumentError](err); ok {
-		// The position is the cause unless the watch is refused without it, too.
-		if w, err = ks.Watch(ctx, span, opts...); err == nil {
+		// The position is the cause unless the watch is refused without it, too. The file's hold must not be replaced.
+		if w, err = ks.Watch(ctx, span, append(opts, client.Hold(0))...); err == nil {
 			w.Close()
 			return nil, fmt.Errorf("%s: %s; specify this watch's position file, or %s", o.File.name, invalid.Reason, beginAnew)
 		}
@@ -97,6 +107,7 @@ func (o Options) print(ctx context.Context, w *client.Watcher, out io.Writer, wr
 		lines    []byte
 		changes  int
 		markedAt time.Time
+		notHeld  error
 	)
 	flush := func() error {
 		if len(lines) > 0 {
@@ -106,6 +117,10 @@ func (o Options) print(ctx context.Context, w *client.Watcher, out io.Writer, wr
 		}
 		lines = lines[:0]
 		written()
+		was := notHeld
+		if notHeld = w.HoldError(); notHeld != nil && was == nil {
+			o.NotHeld(notHeld)
+		}
 		return nil
 	}
 	for c, err := range w.Changes() {

@@ -65,7 +65,8 @@ func WatchCommand(env *cli.Env) *cobra.Command {
 			"compare as strings. The changes of a key come in order, and each comes once.\n\n" +
 			"A line on standard error says when the watch has begun: every later write is printed. It runs until Ctrl-C or --limit;\n" +
 			"--timeout applies only to its startup. With --position the next run resumes after the last line, if it starts within\n" +
-			"the retention window (10 minutes by default) or within --hold.",
+			"the retention window (10 minutes by default) or within --hold. With both flags, FILE.hold names the hold, so\n" +
+			"that the next run takes it over.",
 		Example: "  locus watch -k users --prefix eu/\n  locus watch config/mode --existing\n  locus watch -k users --from '5m ago' --previous\n" +
 			"  locus watch -k orders --where 'total > 100' --position orders.position --hold 1h >> large.jsonl",
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -132,8 +133,9 @@ func (f *watchFlags) options(env *cli.Env) (o follower.Options, err error) {
 	case f.hold < 0 || f.hold > time.Hour:
 		return o, fmt.Errorf("--hold %s is not between 0 and 1h", f.hold)
 	}
-	o = follower.Options{
-		Watch: []client.WatchOption{client.Hold(f.hold)}, Resolved: f.resolved, Limit: f.limit, Format: sink.Format{HexKeys: env.Hex},
+	o = follower.Options{Hold: f.hold, Resolved: f.resolved, Limit: f.limit, Format: sink.Format{HexKeys: env.Hex}}
+	o.NotHeld = func(err error) {
+		fmt.Fprintf(env.Err, "warning: --hold has failed, and is tried again each minute: %s\n", strings.TrimPrefix(err.Error(), "locus: "))
 	}
 	if f.where.Given {
 		o.Watch = append(o.Watch, client.Where(f.where.expression))

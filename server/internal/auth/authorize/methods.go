@@ -48,7 +48,7 @@ var methods = map[string]rule{
 	locuspb.Locus_Routes_FullMethodName:           {filter: filterRoutes, free: true},
 	locuspb.Locus_StoreClock_FullMethodName:       plumbing, // it shows no more than routes do
 	locuspb.Locus_LookupKeyspace_FullMethodName:   plumbing,
-	locuspb.Locus_Release_FullMethodName:          plumbing, // only whoever has made a hold knows its id
+	locuspb.Locus_Release_FullMethodName:          plumbing, // the placement driver checks the owner (rule U19)
 	locuspb.Locus_Hold_FullMethodName:             anyUser,
 	locuspb.Locus_ListKeyspaces_FullMethodName:    anyUser,
 	locuspb.Locus_ListNodes_FullMethodName:        anyUser,
