@@ -26,6 +26,9 @@ func (l *Ledger) Add(owner string, n int64) {
 	}
 }
 
+// Total returns how much all owners have.
+func (l *Ledger) Total() int64 { return l.total }
+
 // Usage visits each owner that has something.
 func (l *Ledger) Usage() Usage {
 	var top string
@@ -63,6 +66,13 @@ func (p *Pool) Give(owner string, n int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.ledger.Add(owner, -n)
+}
+
+// Total returns how much all owners have.
+func (p *Pool) Total() int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.ledger.Total()
 }
 
 // Usage returns how much is taken.

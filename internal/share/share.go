@@ -64,6 +64,15 @@ type Limit struct {
 // ratio is how many times the free room an owner may hold.
 const ratio = 3
 
+// Each returns the Max of a limit of which one user can have n.
+func Each(n int64) int64 {
+	l := Limit{Max: max(0, n)*64/45 + ratio} // the inverse of 15/16 times 3/4, and more than their rounding
+	for l.Max > 0 && l.most(0, User) > n {
+		l.Max--
+	}
+	return l.Max
+}
+
 // Check returns nil if a claimant may take n more, when all owners have total and the claimant's owner has own.
 //
 // Rule U24: No owner exhausts a shared limit.

@@ -54,3 +54,25 @@ func TestU24TheFirstClaimGetsWhateverFits(t *testing.T) {
 	require.ErrorAs(t, p.Take(Claimant{Owner: "a"}, 1), &overloaded)
 	require.NoError(t, p.Take(Claimant{Owner: "b"}, 100))
 }
+
+func TestEach(t *testing.T) {
+	for _, n := range []int64{0, 1, 2, 3, 32, 512, 1000, 10_000, 256 << 20, 1 << 45} {
+		require.Equal(t, n, Limit{Max: Each(n)}.most(0, User))
+	}
+}
+
+func TestAnAccountReturnsWhatItHolds(t *testing.T) {
+	p := NewPool(Limit{Name: "bytes", Max: Each(100)})
+	a := p.Open(Claimant{Owner: "a"})
+	require.NoError(t, a.Take(60))
+	a.Add(50)
+	require.Error(t, a.Take(0))
+	a.Add(-20)
+	a.Move(Claimant{Owner: "b"})
+	require.Equal(t, "b", p.Usage().Top)
+	require.EqualValues(t, 90, p.Total())
+	a.Close()
+	a.Add(-90) // a late answer
+	require.Zero(t, p.Total())
+	require.Empty(t, p.ledger.owned)
+}
