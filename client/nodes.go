@@ -45,6 +45,8 @@ type NodeInfo struct {
 	OldTransactions *OldTransactions
 	// Flow is nil if the node keeps up with its writes and had no recent stall.
 	Flow *NodeFlow
+	// Alerts is nil if the node reports no trouble of its own.
+	Alerts *NodeAlerts
 }
 
 // Nodes lists the nodes of the cluster, without those that have left it. Without a placement driver the result is what one
@@ -83,6 +85,7 @@ func nodeInfo(n *locuspb.NodeInfo) NodeInfo {
 		Unheard:         n.Unheard, Certificate: certificateInfo(n.Certificate), Checks: nodeChecks(n.Checks),
 		OldTransactions: oldTransactions(n.OldTransactions),
 		Flow:            nodeFlow(n),
+		Alerts:          nodeAlerts(n.Alerts),
 	}
 }
 

@@ -37,8 +37,8 @@ const (
 	maxAttempts = 10
 	// maxOptimisticReads bounds the keys and records that one run may read, because the sequencer reads them again.
 	maxOptimisticReads = 20_000
-	// maxOptimisticCalls bounds the optimistic calls of a store that wait, run, or wait for their validation.
-	maxOptimisticCalls = 256
+	// MaxOptimisticCalls bounds the optimistic calls of a store that wait, run, or wait for their validation.
+	MaxOptimisticCalls = 384
 	// readWeight is the number of bytes that a recorded read counts in the limits of the sequencer's queue and of one
 	// evaluation. Its validation takes time, and the record of it takes memory.
 	readWeight = 128
@@ -86,7 +86,7 @@ func (s *Store) callOptimistically(r *Replica, req *locuspb.Request, task *taskR
 		fail(&api.RetryError{Reason: fmt.Sprintf("other writes changed what the call had read, in %d runs", tries)})
 		return
 	}
-	if s.optimistic.Add(1) > maxOptimisticCalls {
+	if s.optimistic.Add(1) > MaxOptimisticCalls {
 		s.optimistic.Add(-1)
 		fail(&api.OverloadedError{What: "optimistic calls of this node", RetryAfter: retryAfter})
 		return

@@ -26,7 +26,12 @@ type Feed struct {
 	Check func() error
 	// Pacer says when a page may be made.
 	Pacer Pacer
+	// NoRoom treats the request as if the store had no room to park it.
+	NoRoom bool
 }
+
+// WatchBytes returns what a request for changes counts towards Options.WaitingBytes while it is parked.
+func WatchBytes(req *locuspb.Request) int64 { return feed.Weight(req.GetChanges()) }
 
 // Pacer bounds the memory of pages that are made for one client and not yet sent. One entry may wake thousands of its requests.
 type Pacer interface {
@@ -43,7 +48,7 @@ func (s *Store) ReadChanges(req *locuspb.Request, f Feed, done func(*locuspb.Res
 		done(&locuspb.Response{Id: req.Id, Error: api.ToProto(err)})
 		return
 	}
-	s.feeds.Read(feedRange{r}, feed.Request{Req: req, Wait: waitOf(req), Match: f.Match, Check: f.Check, Pacer: f.Pacer, Done: done})
+	s.feeds.Read(feedRange{r}, feed.Request{Req: req, Wait: waitOf(req), Match: f.Match, Check: f.Check, Pacer: f.Pacer, NoRoom: f.NoRoom, Done: done})
 }
 
 // CheckWatchers calls Feed.Check for all parked requests.

@@ -21,8 +21,8 @@ import (
 // ordinary linearizable read, so waking too often does no harm. Parked requests don't keep a range from quiescing.
 
 const (
-	// maxTaskWaiters bounds the requests that are parked in a store. Further ones are answered at once.
-	maxTaskWaiters = 16 << 10
+	// MaxTaskWaiters bounds the requests that are parked in a store. Further ones are answered at once.
+	MaxTaskWaiters = 24 << 10
 	// cutOffAfter is the silence after which a store counts as unreachable. Stores ask for each other's clocks every second.
 	cutOffAfter = 3 * time.Second
 )
@@ -58,7 +58,7 @@ func (t *taskWaiters) park(w *taskWaiter) bool {
 	prefix := waitersOfTask(w.r.id, keyrecord.EncodeKey(keyrecord.Task, task.Key, task.Id))
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if ordered.AsMap(&t.parked).Len() >= maxTaskWaiters {
+	if ordered.AsMap(&t.parked).Len() >= MaxTaskWaiters {
 		return false
 	}
 	t.number++

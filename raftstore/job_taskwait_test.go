@@ -101,7 +101,7 @@ func TestWaitersAreBounded(t *testing.T) {
 	c, id, first := parkedFor(t, time.Hour)
 	n := c.leaseholder(testRange)
 	var last *pending
-	for range maxTaskWaiters - 1 {
+	for range MaxTaskWaiters - 1 {
 		last = n.waitFor(id)
 	}
 	beyond := n.waitFor(id)

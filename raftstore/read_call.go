@@ -13,8 +13,8 @@ import (
 // errReading is the error for writes of a read-only call. The Evaluator should refuse them earlier.
 var errReading = &api.InvalidArgumentError{Reason: "a read-only function can't write"}
 
-// maxReadCalls bounds the read-only calls of a store that wait or run.
-const maxReadCalls = 4096
+// MaxReadCalls bounds the read-only calls of a store that wait or run.
+const MaxReadCalls = 12 << 10
 
 // readCall runs a read-only call as a linearizable read. It runs beside the sequencer, so no write waits for it.
 func (r *Replica) readCall(req *locuspb.Request, tl *timeline.Timeline, reply func(*locuspb.Response)) {
@@ -23,7 +23,7 @@ func (r *Replica) readCall(req *locuspb.Request, tl *timeline.Timeline, reply fu
 		s.readCalls.Add(-1)
 		reply(resp)
 	}
-	if s.readCalls.Add(1) > maxReadCalls {
+	if s.readCalls.Add(1) > MaxReadCalls {
 		done(&locuspb.Response{Error: api.ToProto(&api.OverloadedError{What: "read-only calls of this node", RetryAfter: retryAfter})})
 		return
 	}

@@ -192,7 +192,7 @@ func TestReadCallsAreBounded(t *testing.T) {
 	c.ok(testRange, put("a", "1"))
 	n.exec.hold(true, QueueReadCall)
 	var all []*pending
-	for range maxReadCalls {
+	for range MaxReadCalls {
 		all = append(all, n.send(testRange, readCall("get", "a")))
 	}
 	for range 3 {

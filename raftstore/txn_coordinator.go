@@ -23,8 +23,8 @@ import (
 // matters. If it is lost, the locks ask the anchor's log what has become of them (rule T2).
 
 const (
-	// maxTransactions bounds the transactions over several ranges that a store coordinates at a time.
-	maxTransactions = 4096
+	// MaxTransactions bounds the transactions over several ranges that a store coordinates at a time.
+	MaxTransactions = 6 << 10
 	// The pause between two attempts doubles from firstAttemptPause to longestAttemptPause.
 	firstAttemptPause   = time.Millisecond
 	longestAttemptPause = 64 * time.Millisecond
@@ -100,7 +100,7 @@ func (r *Replica) transact(req *locuspb.Request, size int, tl *timeline.Timeline
 		}
 		reply(resp)
 	}
-	if s.transactions.Add(1) > maxTransactions {
+	if s.transactions.Add(1) > MaxTransactions {
 		t.fail(&api.OverloadedError{What: "transactions of this node", RetryAfter: retryAfter})
 		return
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/accesspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/relay"
 	"github.com/locuskv/locus/server/rpc"
 )
@@ -30,6 +31,7 @@ type accessService struct {
 func newAccessService(n *Node) *accessService {
 	s := &accessService{n: n}
 	s.relay = relay.New(s.dialMember, int(n.o.Memory/memoryPerTunnel))
+	n.alerts.Watch(s.relay.Usage)
 	return s
 }
 
@@ -42,7 +44,7 @@ func (s *accessService) Init(context.Context, *accesspb.InitRequest) (*accesspb.
 }
 
 func (s *accessService) Tunnel(stream accesspb.Access_TunnelServer) error {
-	return s.relay.Tunnel(stream)
+	return s.relay.Tunnel(stream, authorize.ClaimantOf(stream.Context()))
 }
 
 // dialMember implements relay.Dial. It first asks the store to identify itself, because the address of a member that

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/machine"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/raftstore"
@@ -126,7 +127,7 @@ func (n *Node) storeOptions() raftstore.Options {
 		Rand:  rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		// One range may fill a quarter of the commands' memory, and a sixteenth of that of the tails.
 		RowCacheBytes: plan.RowCache, MaxQueuedBytes: int(min(32<<20, plan.Commands/4)), TailBytes: plan.Tails / 16,
-		WaitingBytes: plan.Waiting, ExpiryBytes: plan.Expiries,
+		WaitingBytes: share.Each(plan.Waiting), ExpiryBytes: plan.Expiries,
 		Flow: raftstore.FlowOptions{CommandBytes: plan.Commands, BacklogBytes: plan.Backlog},
 		Gate: &n.gate, RaiseFormat: n.dir.RaiseFormat,
 		Evaluator: functions.NewEvaluator(n.background, n.functions, n.loads, n.refetchKeyspaces),
@@ -171,7 +172,7 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	n.splitter = split.New(s, n.cmap.Layout, split.LimitOf(sizes, n.cmap, &n.gate), n.loads, n.refreshMap, n.log)
 	n.reporter = heartbeat.NewReporter(n.ident.StoreID, heartbeat.Config{
 		Store: s, Changes: s.Changes, Clock: n.clock, Map: n.cmap, Splitter: n.splitter, Loads: n.loads,
-		Finder: n.finder, DriverHost: n.driverHost, Self: n.self, Log: n.log,
+		Finder: n.finder, DriverHost: n.driverHost, Self: func() *locuspb.NodeInfo { return reportOf(n) }, Log: n.log,
 		Interval: cmp.Or(n.o.regularHeartbeats, n.o.HeartbeatInterval),
 		OnNodes:  n.keepPeers, OnVersion: n.hearVersion, MergeAfter: max(n.o.MergeAfter, s.Retention()+2*n.clock.MaxOffset()),
 		Auth: n.authority.Report, OnAuth: n.hearPolicy,
@@ -186,7 +187,11 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	n.dispatcher = dispatch.New(dispatch.Config{
 		Store: s, Clock: n.clock, Map: n.cmap, Gate: &n.gate, Refetch: n.refetchKeyspaces,
 		Functions: n.functions, Procedures: n.procedures, Disk: n.diskAdmission, Loads: n.loads, Tracker: n.tracker,
+		CommandBytes: n.o.memoryPlan().Commands, WatchBytes: share.Each(n.o.memoryPlan().Waiting),
 	})
+	n.alerts.Watch(n.dispatcher.Usage)
+	n.alerts.Watch(n.procedures.Usage)
+	n.alerts.Watch(n.pipelines.Usage)
 	n.dispatching.Store(true)
 	names := naming.Guard{Map: n.cmap, Clock: n.clock, Ranges: s}
 	n.runner = rangerun.New(naming.Store{Store: s, Guard: names}, n.clock, n.functions, n.loads, n.dispatcher.Layout)

@@ -26,6 +26,7 @@ func (n *Node) openDoors(context.Context) error {
 		o.TLS = n.serverTLS
 	}
 	n.redisDoor = redisdoor.New(o)
+	n.alerts.Watch(n.redisDoor.Usage)
 	n.wg.Go(func() { _ = n.redisDoor.Serve(doors.Listener(n.redis, doors.Stall)) }) // ends with the door, without an error
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/tracing"
 )
 
@@ -58,7 +59,7 @@ func (s *locusService) QueryRows(req *locuspb.QueryRowsRequest, stream grpc.Serv
 	})
 	tracked.Timeline().Rename(timeline.Ranges)
 	ctx := tracked.Context(stream.Context())
-	err := s.n.pipelines.QueryRows(ctx, req, sendTimed(tracked.Timeline(), stream))
+	err := s.n.pipelines.QueryRows(ctx, authorize.ClaimantOf(ctx), req, sendTimed(tracked.Timeline(), stream))
 	tracked.End(api.CodeOf(err))
 	if err == nil || ctx.Err() != nil {
 		return ctx.Err()

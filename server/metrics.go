@@ -50,6 +50,10 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- rangeChecks
 	ch <- stallCount
 	ch <- stallSeconds
+	ch <- limitUsed
+	ch <- limitFullness
+	ch <- cutOffNodes
+	ch <- unanswered
 }
 
 // Collect implements prometheus.Collector.
@@ -65,6 +69,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- newHistogram(requestDuration, &h, kind)
 	}
 	collectStalls(ch, s.flow.Stalls)
+	collectAlerts(ch, c.node)
 	for number := range locuspb.CheckResult_name {
 		result := locuspb.CheckResult(number)
 		ch <- prometheus.MustNewConstMetric(rangeChecks, counter, float64(c.node.checks.Count(result)), checker.ResultName(result))

@@ -36,9 +36,11 @@ import (
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/gossip"
 	"github.com/locuskv/locus/server/history"
+	"github.com/locuskv/locus/server/internal/alerts"
 	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/internal/auth/audit"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
+	"github.com/locuskv/locus/server/internal/callshare"
 	"github.com/locuskv/locus/server/internal/datadir"
 	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/server/internal/functions"
@@ -98,6 +100,7 @@ type Node struct {
 	dispatcher *dispatch.Dispatcher
 	procedures *procedure.Runner
 	tracker    *tracing.Tracker
+	alerts     alerts.Board
 	runner     *rangerun.Runner
 	gateway    *gateway.Gateway
 	pipelines  *jobhost.Pipelines
@@ -328,7 +331,9 @@ func (n *Node) serve(context.Context) error {
 	if n.creds.own != nil {
 		creds = tlsfiles.Credentials(n.serverTLS)
 	}
-	n.grpc = grpc.NewServer(slices.Concat(rpc.ServerOptions(creds), n.guard.Options(), n.checker.Options())...)
+	calls := callshare.New(authorize.ClaimantOf)
+	n.alerts.Watch(calls.Usage)
+	n.grpc = grpc.NewServer(slices.Concat(rpc.ServerOptions(creds), n.guard.Options(), n.checker.Options(), calls.Options())...)
 	authpb.RegisterAuthServer(n.grpc, &authService{n: n})
 	locuspb.RegisterLocusServer(n.grpc, &locusService{n: n})
 	locuspb.RegisterNodeServer(n.grpc, &nodeService{n: n})

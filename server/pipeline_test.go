@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/placement"
@@ -214,7 +215,7 @@ func TestPipelinesOnOneNode(t *testing.T) {
 			for _, span := range []keys.Span{keys.KeyspaceSpan(kvclient.SystemKeyspace), own.All()} {
 				secret, plain := &locuspb.Source{Span: api.SpanToProto(span)}, &locuspb.Source{Span: api.SpanToProto(defaultLayout.All())}
 				for _, def := range []*locuspb.Pipeline{{Source: secret}, {Source: plain, Joins: []*locuspb.Join{{Source: secret, As: "s", On: "key == s.key"}}}} {
-					require.ErrorIs(t, n.pipelines.QueryRows(ctx, &locuspb.QueryRowsRequest{Pipeline: def}, nil), api.ErrPermission)
+					require.ErrorIs(t, n.pipelines.QueryRows(ctx, share.Cluster, &locuspb.QueryRowsRequest{Pipeline: def}, nil), api.ErrPermission)
 				}
 				work := &locuspb.JobWork{Span: plain.Span}
 				api.SetJobOptions(work, &locuspb.JobOptions{Pipeline: &locuspb.Pipeline{Source: plain, Into: uint32(own.ID), IntoKey: "{key}"}})
@@ -375,7 +376,7 @@ func TestQueryRowsGoesOnWithAnotherNode(t *testing.T) {
 		got, err := rowsOf(ctx, db, numbers.All(), client.Query{Map: "wait", Aggregates: []string{"sum(int(value))"}}, client.OnSummary(func(*client.QueryResult) {
 			begun++
 			for dir, n := range c.by {
-				if n.pipelines.Streams.Load() > 0 {
+				if n.pipelines.Streams.Total() > 0 {
 					crash(t, n)
 					c.set(dir, nil)
 				}

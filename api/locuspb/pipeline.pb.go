@@ -759,6 +759,7 @@ type Part struct {
 	Shuffled      uint32    `protobuf:"varint,7,opt,name=shuffled,proto3" json:"shuffled,omitempty"` // bit i is set if join i goes through the shuffle
 	Probes        []*Output `protobuf:"bytes,8,rep,name=probes,proto3" json:"probes,omitempty"`      // STAGE_MERGE: the outputs of the previous stage
 	Kinds         []byte    `protobuf:"bytes,9,opt,name=kinds,proto3" json:"kinds,omitempty"`        // those of all outputs of the side of the next shuffled join
+	Owner         string    `protobuf:"bytes,10,opt,name=owner,proto3" json:"owner,omitempty"`       // whose share of the disk the part's outputs take
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -854,6 +855,13 @@ func (x *Part) GetKinds() []byte {
 		return x.Kinds
 	}
 	return nil
+}
+
+func (x *Part) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
 }
 
 // LostOutputs says that the outputs on a store can't be read.
@@ -1227,7 +1235,7 @@ const file_locus_v1_pipeline_proto_rawDesc = "" +
 	"\asummary\x18\r \x01(\fR\asummary\x12\x17\n" +
 	"\akey_sum\x18\x0e \x01(\x06R\x06keySum\x12\x1a\n" +
 	"\bshuffled\x18\x0f \x01(\rR\bshuffled\x12\x14\n" +
-	"\x05kinds\x18\x10 \x01(\fR\x05kinds\"\xad\x02\n" +
+	"\x05kinds\x18\x10 \x01(\fR\x05kinds\"\xc3\x02\n" +
 	"\x04Part\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12.\n" +
 	"\bpipeline\x18\x02 \x01(\v2\x12.locus.v1.PipelineR\bpipeline\x12%\n" +
@@ -1237,7 +1245,9 @@ const file_locus_v1_pipeline_proto_rawDesc = "" +
 	"\x06inputs\x18\x06 \x03(\v2\x10.locus.v1.OutputR\x06inputs\x12\x1a\n" +
 	"\bshuffled\x18\a \x01(\rR\bshuffled\x12(\n" +
 	"\x06probes\x18\b \x03(\v2\x10.locus.v1.OutputR\x06probes\x12\x14\n" +
-	"\x05kinds\x18\t \x01(\fR\x05kinds\";\n" +
+	"\x05kinds\x18\t \x01(\fR\x05kinds\x12\x14\n" +
+	"\x05owner\x18\n" +
+	" \x01(\tR\x05owner\";\n" +
 	"\vLostOutputs\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x92\x01\n" +

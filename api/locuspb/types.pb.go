@@ -608,8 +608,9 @@ type NodeInfo struct {
 	TimestampsAheadMs int64            `protobuf:"varint,30,opt,name=timestamps_ahead_ms,json=timestampsAheadMs,proto3" json:"timestamps_ahead_ms,omitempty"`
 	OldTransactions   *OldTransactions `protobuf:"bytes,31,opt,name=old_transactions,json=oldTransactions,proto3" json:"old_transactions,omitempty"` // absent: none
 	// pressure is between 0 and 1. Above 0 the store slows bulk writes and jobs, and above 0.5 all writes.
-	Pressure      float64  `protobuf:"fixed64,32,opt,name=pressure,proto3" json:"pressure,omitempty"`
-	Stalls        []*Stall `protobuf:"bytes,33,rep,name=stalls,proto3" json:"stalls,omitempty"` // the latest of each stage that had one recently
+	Pressure      float64     `protobuf:"fixed64,32,opt,name=pressure,proto3" json:"pressure,omitempty"`
+	Stalls        []*Stall    `protobuf:"bytes,33,rep,name=stalls,proto3" json:"stalls,omitempty"` // the latest of each stage that had one recently
+	Alerts        *NodeAlerts `protobuf:"bytes,40,opt,name=alerts,proto3" json:"alerts,omitempty"` // absent: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -875,6 +876,158 @@ func (x *NodeInfo) GetStalls() []*Stall {
 	return nil
 }
 
+func (x *NodeInfo) GetAlerts() *NodeAlerts {
+	if x != nil {
+		return x.Alerts
+	}
+	return nil
+}
+
+// NodeAlerts are the troubles that a node reports of itself.
+type NodeAlerts struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	UnansweredMs  int64                  `protobuf:"varint,1,opt,name=unanswered_ms,json=unansweredMs,proto3" json:"unanswered_ms,omitempty"` // for how long its heartbeats have got no answer; 0: not for long
+	CutOff        []uint64               `protobuf:"varint,2,rep,packed,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`            // live stores to which it cannot send Raft messages
+	Limits        []*LimitUse            `protobuf:"bytes,3,rep,name=limits,proto3" json:"limits,omitempty"`                                  // the fullest few of the shared limits that are nearly reached
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeAlerts) Reset() {
+	*x = NodeAlerts{}
+	mi := &file_locus_v1_types_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeAlerts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeAlerts) ProtoMessage() {}
+
+func (x *NodeAlerts) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_types_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeAlerts.ProtoReflect.Descriptor instead.
+func (*NodeAlerts) Descriptor() ([]byte, []int) {
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *NodeAlerts) GetUnansweredMs() int64 {
+	if x != nil {
+		return x.UnansweredMs
+	}
+	return 0
+}
+
+func (x *NodeAlerts) GetCutOff() []uint64 {
+	if x != nil {
+		return x.CutOff
+	}
+	return nil
+}
+
+func (x *NodeAlerts) GetLimits() []*LimitUse {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+type LimitUse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Object        string                 `protobuf:"bytes,2,opt,name=object,proto3" json:"object,omitempty"` // what has the limit, such as a keyspace; empty: it exists once
+	Used          int64                  `protobuf:"varint,3,opt,name=used,proto3" json:"used,omitempty"`
+	Max           int64                  `protobuf:"varint,4,opt,name=max,proto3" json:"max,omitempty"`
+	TopUsed       int64                  `protobuf:"varint,5,opt,name=top_used,json=topUsed,proto3" json:"top_used,omitempty"` // of the owner that uses the most
+	TopMax        int64                  `protobuf:"varint,6,opt,name=top_max,json=topMax,proto3" json:"top_max,omitempty"`    // what that owner can have
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LimitUse) Reset() {
+	*x = LimitUse{}
+	mi := &file_locus_v1_types_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LimitUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LimitUse) ProtoMessage() {}
+
+func (x *LimitUse) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_types_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LimitUse.ProtoReflect.Descriptor instead.
+func (*LimitUse) Descriptor() ([]byte, []int) {
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *LimitUse) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *LimitUse) GetObject() string {
+	if x != nil {
+		return x.Object
+	}
+	return ""
+}
+
+func (x *LimitUse) GetUsed() int64 {
+	if x != nil {
+		return x.Used
+	}
+	return 0
+}
+
+func (x *LimitUse) GetMax() int64 {
+	if x != nil {
+		return x.Max
+	}
+	return 0
+}
+
+func (x *LimitUse) GetTopUsed() int64 {
+	if x != nil {
+		return x.TopUsed
+	}
+	return 0
+}
+
+func (x *LimitUse) GetTopMax() int64 {
+	if x != nil {
+		return x.TopMax
+	}
+	return 0
+}
+
 // Stall is a time of a second or more in which a stage of a store made no progress.
 type Stall struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -888,7 +1041,7 @@ type Stall struct {
 
 func (x *Stall) Reset() {
 	*x = Stall{}
-	mi := &file_locus_v1_types_proto_msgTypes[7]
+	mi := &file_locus_v1_types_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -900,7 +1053,7 @@ func (x *Stall) String() string {
 func (*Stall) ProtoMessage() {}
 
 func (x *Stall) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[7]
+	mi := &file_locus_v1_types_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -913,7 +1066,7 @@ func (x *Stall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stall.ProtoReflect.Descriptor instead.
 func (*Stall) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{7}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Stall) GetStage() string {
@@ -956,7 +1109,7 @@ type OldTransactions struct {
 
 func (x *OldTransactions) Reset() {
 	*x = OldTransactions{}
-	mi := &file_locus_v1_types_proto_msgTypes[8]
+	mi := &file_locus_v1_types_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -968,7 +1121,7 @@ func (x *OldTransactions) String() string {
 func (*OldTransactions) ProtoMessage() {}
 
 func (x *OldTransactions) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[8]
+	mi := &file_locus_v1_types_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -981,7 +1134,7 @@ func (x *OldTransactions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldTransactions.ProtoReflect.Descriptor instead.
 func (*OldTransactions) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{8}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *OldTransactions) GetAttempts() [][]byte {
@@ -1020,7 +1173,7 @@ type Checks struct {
 
 func (x *Checks) Reset() {
 	*x = Checks{}
-	mi := &file_locus_v1_types_proto_msgTypes[9]
+	mi := &file_locus_v1_types_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1032,7 +1185,7 @@ func (x *Checks) String() string {
 func (*Checks) ProtoMessage() {}
 
 func (x *Checks) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[9]
+	mi := &file_locus_v1_types_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1045,7 +1198,7 @@ func (x *Checks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checks.ProtoReflect.Descriptor instead.
 func (*Checks) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{9}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Checks) GetDamaged() []*DamagedReplica {
@@ -1093,7 +1246,7 @@ type DamagedReplica struct {
 
 func (x *DamagedReplica) Reset() {
 	*x = DamagedReplica{}
-	mi := &file_locus_v1_types_proto_msgTypes[10]
+	mi := &file_locus_v1_types_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1105,7 +1258,7 @@ func (x *DamagedReplica) String() string {
 func (*DamagedReplica) ProtoMessage() {}
 
 func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[10]
+	mi := &file_locus_v1_types_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1118,7 +1271,7 @@ func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedReplica.ProtoReflect.Descriptor instead.
 func (*DamagedReplica) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{10}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DamagedReplica) GetRangeId() uint64 {
@@ -1146,7 +1299,7 @@ type ClusterVersion struct {
 
 func (x *ClusterVersion) Reset() {
 	*x = ClusterVersion{}
-	mi := &file_locus_v1_types_proto_msgTypes[11]
+	mi := &file_locus_v1_types_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1158,7 +1311,7 @@ func (x *ClusterVersion) String() string {
 func (*ClusterVersion) ProtoMessage() {}
 
 func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[11]
+	mi := &file_locus_v1_types_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1171,7 +1324,7 @@ func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterVersion.ProtoReflect.Descriptor instead.
 func (*ClusterVersion) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{11}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ClusterVersion) GetNumber() uint32 {
@@ -1203,7 +1356,7 @@ type CertificateInfo struct {
 
 func (x *CertificateInfo) Reset() {
 	*x = CertificateInfo{}
-	mi := &file_locus_v1_types_proto_msgTypes[12]
+	mi := &file_locus_v1_types_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1215,7 +1368,7 @@ func (x *CertificateInfo) String() string {
 func (*CertificateInfo) ProtoMessage() {}
 
 func (x *CertificateInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[12]
+	mi := &file_locus_v1_types_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1228,7 +1381,7 @@ func (x *CertificateInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateInfo.ProtoReflect.Descriptor instead.
 func (*CertificateInfo) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{12}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CertificateInfo) GetExpires() int64 {
@@ -1285,7 +1438,7 @@ type LocalView struct {
 
 func (x *LocalView) Reset() {
 	*x = LocalView{}
-	mi := &file_locus_v1_types_proto_msgTypes[13]
+	mi := &file_locus_v1_types_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1297,7 +1450,7 @@ func (x *LocalView) String() string {
 func (*LocalView) ProtoMessage() {}
 
 func (x *LocalView) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[13]
+	mi := &file_locus_v1_types_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1310,7 +1463,7 @@ func (x *LocalView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocalView.ProtoReflect.Descriptor instead.
 func (*LocalView) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{13}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LocalView) GetStoreId() uint64 {
@@ -1371,7 +1524,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_locus_v1_types_proto_msgTypes[14]
+	mi := &file_locus_v1_types_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1383,7 +1536,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[14]
+	mi := &file_locus_v1_types_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1396,7 +1549,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{14}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Error) GetCode() uint32 {
@@ -1604,7 +1757,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_locus_v1_types_proto_msgTypes[15]
+	mi := &file_locus_v1_types_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1616,7 +1769,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[15]
+	mi := &file_locus_v1_types_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1629,7 +1782,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{15}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Grant) GetPermission() string {
@@ -1735,7 +1888,7 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\x0eapprox_records\x18\x05 \x01(\x04R\rapproxRecords\x12\x1a\n" +
 	"\brequests\x18\x06 \x01(\x04R\brequests\x12\x17\n" +
 	"\awork_us\x18\a \x01(\x04R\x06workUs\x12\x1b\n" +
-	"\thot_group\x18\b \x01(\fR\bhotGroup\"\xe7\b\n" +
+	"\thot_group\x18\b \x01(\fR\bhotGroup\"\x95\t\n" +
 	"\bNodeInfo\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x18\n" +
@@ -1772,7 +1925,20 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\x13timestamps_ahead_ms\x18\x1e \x01(\x03R\x11timestampsAheadMs\x12D\n" +
 	"\x10old_transactions\x18\x1f \x01(\v2\x19.locus.v1.OldTransactionsR\x0foldTransactions\x12\x1a\n" +
 	"\bpressure\x18  \x01(\x01R\bpressure\x12'\n" +
-	"\x06stalls\x18! \x03(\v2\x0f.locus.v1.StallR\x06stalls\"o\n" +
+	"\x06stalls\x18! \x03(\v2\x0f.locus.v1.StallR\x06stalls\x12,\n" +
+	"\x06alerts\x18( \x01(\v2\x14.locus.v1.NodeAlertsR\x06alerts\"v\n" +
+	"\n" +
+	"NodeAlerts\x12#\n" +
+	"\runanswered_ms\x18\x01 \x01(\x03R\funansweredMs\x12\x17\n" +
+	"\acut_off\x18\x02 \x03(\x04R\x06cutOff\x12*\n" +
+	"\x06limits\x18\x03 \x03(\v2\x12.locus.v1.LimitUseR\x06limits\"\x90\x01\n" +
+	"\bLimitUse\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06object\x18\x02 \x01(\tR\x06object\x12\x12\n" +
+	"\x04used\x18\x03 \x01(\x03R\x04used\x12\x10\n" +
+	"\x03max\x18\x04 \x01(\x03R\x03max\x12\x19\n" +
+	"\btop_used\x18\x05 \x01(\x03R\atopUsed\x12\x17\n" +
+	"\atop_max\x18\x06 \x01(\x03R\x06topMax\"o\n" +
 	"\x05Stall\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\tR\x05stage\x12\x1f\n" +
 	"\vduration_ms\x18\x02 \x01(\x03R\n" +
@@ -1858,7 +2024,7 @@ func file_locus_v1_types_proto_rawDescGZIP() []byte {
 	return file_locus_v1_types_proto_rawDescData
 }
 
-var file_locus_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_locus_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_locus_v1_types_proto_goTypes = []any{
 	(*Span)(nil),            // 0: locus.v1.Span
 	(*Replica)(nil),         // 1: locus.v1.Replica
@@ -1867,35 +2033,39 @@ var file_locus_v1_types_proto_goTypes = []any{
 	(*Keyspace)(nil),        // 4: locus.v1.Keyspace
 	(*Route)(nil),           // 5: locus.v1.Route
 	(*NodeInfo)(nil),        // 6: locus.v1.NodeInfo
-	(*Stall)(nil),           // 7: locus.v1.Stall
-	(*OldTransactions)(nil), // 8: locus.v1.OldTransactions
-	(*Checks)(nil),          // 9: locus.v1.Checks
-	(*DamagedReplica)(nil),  // 10: locus.v1.DamagedReplica
-	(*ClusterVersion)(nil),  // 11: locus.v1.ClusterVersion
-	(*CertificateInfo)(nil), // 12: locus.v1.CertificateInfo
-	(*LocalView)(nil),       // 13: locus.v1.LocalView
-	(*Error)(nil),           // 14: locus.v1.Error
-	(*Grant)(nil),           // 15: locus.v1.Grant
+	(*NodeAlerts)(nil),      // 7: locus.v1.NodeAlerts
+	(*LimitUse)(nil),        // 8: locus.v1.LimitUse
+	(*Stall)(nil),           // 9: locus.v1.Stall
+	(*OldTransactions)(nil), // 10: locus.v1.OldTransactions
+	(*Checks)(nil),          // 11: locus.v1.Checks
+	(*DamagedReplica)(nil),  // 12: locus.v1.DamagedReplica
+	(*ClusterVersion)(nil),  // 13: locus.v1.ClusterVersion
+	(*CertificateInfo)(nil), // 14: locus.v1.CertificateInfo
+	(*LocalView)(nil),       // 15: locus.v1.LocalView
+	(*Error)(nil),           // 16: locus.v1.Error
+	(*Grant)(nil),           // 17: locus.v1.Grant
 }
 var file_locus_v1_types_proto_depIdxs = []int32{
 	0,  // 0: locus.v1.RangeDescriptor.span:type_name -> locus.v1.Span
 	1,  // 1: locus.v1.RangeDescriptor.replicas:type_name -> locus.v1.Replica
 	3,  // 2: locus.v1.Keyspace.group:type_name -> locus.v1.GroupRule
 	2,  // 3: locus.v1.Route.descriptor:type_name -> locus.v1.RangeDescriptor
-	12, // 4: locus.v1.NodeInfo.certificate:type_name -> locus.v1.CertificateInfo
-	9,  // 5: locus.v1.NodeInfo.checks:type_name -> locus.v1.Checks
-	8,  // 6: locus.v1.NodeInfo.old_transactions:type_name -> locus.v1.OldTransactions
-	7,  // 7: locus.v1.NodeInfo.stalls:type_name -> locus.v1.Stall
-	10, // 8: locus.v1.Checks.damaged:type_name -> locus.v1.DamagedReplica
-	5,  // 9: locus.v1.Error.routes:type_name -> locus.v1.Route
-	0,  // 10: locus.v1.Error.span:type_name -> locus.v1.Span
-	14, // 11: locus.v1.Error.cause:type_name -> locus.v1.Error
-	15, // 12: locus.v1.Error.grant:type_name -> locus.v1.Grant
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	14, // 4: locus.v1.NodeInfo.certificate:type_name -> locus.v1.CertificateInfo
+	11, // 5: locus.v1.NodeInfo.checks:type_name -> locus.v1.Checks
+	10, // 6: locus.v1.NodeInfo.old_transactions:type_name -> locus.v1.OldTransactions
+	9,  // 7: locus.v1.NodeInfo.stalls:type_name -> locus.v1.Stall
+	7,  // 8: locus.v1.NodeInfo.alerts:type_name -> locus.v1.NodeAlerts
+	8,  // 9: locus.v1.NodeAlerts.limits:type_name -> locus.v1.LimitUse
+	12, // 10: locus.v1.Checks.damaged:type_name -> locus.v1.DamagedReplica
+	5,  // 11: locus.v1.Error.routes:type_name -> locus.v1.Route
+	0,  // 12: locus.v1.Error.span:type_name -> locus.v1.Span
+	16, // 13: locus.v1.Error.cause:type_name -> locus.v1.Error
+	17, // 14: locus.v1.Error.grant:type_name -> locus.v1.Grant
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_types_proto_init() }
@@ -1904,14 +2074,14 @@ func file_locus_v1_types_proto_init() {
 		return
 	}
 	file_locus_v1_types_proto_msgTypes[4].OneofWrappers = []any{}
-	file_locus_v1_types_proto_msgTypes[15].OneofWrappers = []any{}
+	file_locus_v1_types_proto_msgTypes[17].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_types_proto_rawDesc), len(file_locus_v1_types_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

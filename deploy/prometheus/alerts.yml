@@ -206,3 +206,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "One in a hundred fsyncs on {{ $labels.instance }} takes longer than {{ $value | humanizeDuration }}: writes wait for them"
+      - alert: LocusLimitNearlyReached
+        expr: locus_limit_fullness >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The limit of {{ $labels.limit }} {{ $labels.object }} is {{ $value | humanizePercentage }} used: locus status, locus activity"
+      - alert: LocusNodeGetsNoAnswers
+        expr: locus_heartbeat_unanswered_seconds > 30 or locus_nodes_cut_off > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} gets no answers from the placement driver or from another live node: locus status"

@@ -357,3 +357,22 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: bad}
             exp_annotations: {summary: "2 continuous jobs have ended because a keyspace was replaced: locus job list"}
+
+  - name: a limit fills, and a node gets no answers
+    interval: 1m
+    input_series:
+      - {series: 'locus_limit_fullness{job="bad", instance="a", limit="quota bytes", object="shop"}', values: 0.9x10}
+      - {series: 'locus_limit_fullness{job="well", instance="a", limit="holds"}', values: 1 1 0.5x8}
+      - {series: 'locus_nodes_cut_off{job="bad", instance="a"}', values: 1x10}
+      - {series: 'locus_heartbeat_unanswered_seconds{job="well", instance="a"}', values: 0 40 0x8}
+    alert_rule_test:
+      - alertname: LocusLimitNearlyReached
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: a, limit: quota bytes, object: shop}
+            exp_annotations: {summary: "The limit of quota bytes shop is 90% used: locus status, locus activity"}
+      - alertname: LocusNodeGetsNoAnswers
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, instance: a}
+            exp_annotations: {summary: "a gets no answers from the placement driver or from another live node: locus status"}

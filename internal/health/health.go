@@ -34,16 +34,27 @@ func (e *Error) Unwrap() error { return e.Cause }
 
 // Missing says what a cluster lacks. It is empty if the cluster is healthy: every range has its replicas, a leaseholder
 // and room on its disks, no replicas are known to differ, no node is stalled or suspected to be dead, and all live ones take new
-// connections. nodes may be nil; without them nothing is said about certificates and unclear ranges.
+// connections and get answers. nodes may be nil; without them nothing is said about certificates and unclear ranges.
 func Missing(s client.Status, nodes []client.NodeInfo) string {
 	out := append(incomplete(s), damageText(s, nodes)...)
 	if len(s.NearlyFull) > 0 {
 		out = append(out, fmt.Sprintf("the disk of %s is nearly full", stores(s.NearlyFull)))
 	}
-	if text := cmp.Or(endedText(nodes), cannotWrite(nodes)); text != "" {
-		out = append(out, text)
+	return Join(append(out, cmp.Or(endedText(nodes), cannotWrite(nodes), unansweredText(nodes)), exhaustedText(nodes))...)
+}
+
+// Failed describes a check of the cluster that ended with err, such as "the list of jobs". It is empty if the check has
+// succeeded, or if the cluster's release does not have what was asked for. A cluster with a failed check is not healthy.
+func Failed(check string, err error) string {
+	if err == nil || errors.As(err, new(*client.InvalidArgumentError)) {
+		return ""
 	}
-	return strings.Join(out, ", ")
+	return fmt.Sprintf("%s could not be read (%s)", check, strings.TrimPrefix(err.Error(), "locus: "))
+}
+
+// Join puts the reasons why a cluster is not healthy into one text. It leaves out those that are empty.
+func Join(reasons ...string) string {
+	return strings.Join(slices.DeleteFunc(reasons, func(r string) bool { return r == "" }), ", ")
 }
 
 // stores lists the names of stores. REQUIRES: at least one.
@@ -111,7 +122,7 @@ func WithHeartbeats(status func(context.Context) (client.Status, error), nodes f
 		if err != nil {
 			return s, err
 		}
-		if text := cmp.Or(endedText(list), cannotWrite(list)); text != "" {
+		if text := cmp.Or(endedText(list), cannotWrite(list), unansweredText(list)); text != "" {
 			return s, errors.New(text)
 		}
 		for _, n := range list {

@@ -16,14 +16,14 @@ import (
 
 // Warning is something that an operator should know about a cluster, healthy or not.
 type Warning struct {
-	About string   `json:"about"` // one word: majority, damage, stalls, writes, locks, disks, clocks, certs, sessions, stores, zones, holds, upgrade, jobs
+	About string   `json:"about"` // one word: majority, damage, stalls, writes, locks, disks, limits, clocks, certs, sessions, stores, zones, holds, upgrade, jobs
 	Lines []string `json:"lines"` // at least one
 }
 
 // Warnings lists what is wrong with a cluster and what to do about it, the most urgent first. ranges and nodes may be
 // nil; without them no warning says which nodes would bring lost majorities back, and none is about certificates or locks.
 func Warnings(s client.Status, ranges []client.RangeInfo, nodes []client.NodeInfo) []Warning {
-	out := slices.Concat(quorum(s, ranges, nodes), damage(s, nodes), stalls(nodes), oldTransactions(nodes), warning("disks", disks(s)))
+	out := slices.Concat(quorum(s, ranges, nodes), damage(s, nodes), stalls(nodes), oldTransactions(nodes), warning("disks", disks(s)), warning("limits", limits(nodes)))
 	if len(s.ClockOff) > 0 {
 		out = append(out, Warning{"clocks", []string{fmt.Sprintf("off on%s: they lead no range until the time is right there", names(s.ClockOff, " s%d"))}})
 	}

@@ -3,6 +3,8 @@ package doors
 import (
 	"context"
 	"crypto/tls"
+
+	"github.com/locuskv/locus/internal/share"
 )
 
 // Credentials are what a program has presented to a frontend.
@@ -37,4 +39,13 @@ type Caller interface {
 	Watch(context.Context) (_ context.Context, stop func())
 	// Refused audits an error if it refuses the caller's credentials or permissions, and ignores other errors.
 	Refused(action string, err error)
+}
+
+// ClaimantOf returns whose share of the frontends' limits a caller uses: the result of its method Claimant if it has one,
+// and otherwise one share for all callers.
+func ClaimantOf(c Caller) share.Claimant {
+	if known, ok := c.(interface{ Claimant() share.Claimant }); ok {
+		return known.Claimant()
+	}
+	return share.Claimant{}
 }

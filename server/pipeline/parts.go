@@ -41,7 +41,7 @@ type reading struct {
 
 // newPart describes the work of a stage on a piece of its inputs. piece is nil for a stage that reads records.
 func (r *Run) newPart(s *stage, piece *keys.Span) *locuspb.Part {
-	part := &locuspb.Part{Run: r.name, Pipeline: r.def, Stage: s.kind, Join: s.join, Shuffled: s.shuffled}
+	part := &locuspb.Part{Run: r.name, Owner: r.o.Owner, Pipeline: r.def, Stage: s.kind, Join: s.join, Shuffled: s.shuffled}
 	whole := s.inputs
 	if piece != nil {
 		part.Span, part.Inputs, whole = api.SpanToProto(*piece), listed(shuffle.Overlapping(whole[0].outputs, *piece)), whole[1:]

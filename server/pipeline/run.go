@@ -41,6 +41,8 @@ type Nodes interface {
 // Options of a Run.
 type Options struct {
 	Nodes Nodes
+	// Owner is the user whose share of the nodes' disks the run takes.
+	Owner string
 	// Ranges says where records are. Its RunRange is not called.
 	Ranges gateway.Cluster
 	Clock  *hlc.Clock

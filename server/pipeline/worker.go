@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/server/shuffle"
 	"github.com/locuskv/locus/udf/operators"
 )
@@ -62,6 +63,9 @@ func newWorker(self ids.StoreID, node Node, tableBytes uint64, groupBytes int, o
 // Stats returns the sizes of the outputs.
 func (w *Worker) Stats() shuffle.Stats { return w.outputs.Stats() }
 
+// Usage returns the use of the disk space that runs share.
+func (w *Worker) Usage() share.Usage { return w.outputs.Usage() }
+
 // ReadOutput returns the next rows of an output.
 func (w *Worker) ReadOutput(req *locuspb.ReadOutputRequest) *locuspb.ReadOutputResponse {
 	return w.outputs.Read(req)
@@ -95,6 +99,7 @@ func (w *Worker) RunPart(ctx context.Context, req *locuspb.RunPartRequest) *locu
 // work is one attempt at a part.
 type work struct {
 	*Worker
+	outputs  *shuffle.Store // that of the Worker, for the run's owner
 	part     *locuspb.Part
 	compiled *operators.Pipeline
 	emit     operators.Emit
@@ -112,7 +117,7 @@ func (w *Worker) run(ctx context.Context, req *locuspb.RunPartRequest) (*locuspb
 		return nil, err
 	}
 	defer leave()
-	p := &work{Worker: w, part: part, compiled: compiled, output: &locuspb.Output{Store: uint64(w.self), Stage: part.Stage, Join: part.Join, Input: part.Span, Shuffled: part.Shuffled}}
+	p := &work{Worker: w, outputs: w.outputs.For(part.Owner), part: part, compiled: compiled, output: &locuspb.Output{Store: uint64(w.self), Stage: part.Stage, Join: part.Join, Input: part.Span, Shuffled: part.Shuffled}}
 	segment := operators.Segment{Next: part.Kinds}
 	if p.joins() && len(part.Pipeline.Joins) > 0 {
 		var release func()

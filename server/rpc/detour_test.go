@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb/accesspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/server/internal/relay"
 )
@@ -36,7 +37,7 @@ func (m *testMember) Tunnel(stream accesspb.Access_TunnelServer) error {
 	m.asked.Add(1)
 	m.open.Add(1)
 	defer m.open.Add(-1)
-	return m.relay.Tunnel(stream)
+	return m.relay.Tunnel(stream, share.Cluster)
 }
 
 // detourWorld has a pool on its own host, the peer that it calls, two relays and a member that can't forward. The peer

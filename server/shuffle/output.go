@@ -69,11 +69,13 @@ type block struct {
 // delete gives the output's space back. A read that is under way ends, or finds the output lost.
 func (o *output) delete() {
 	for _, b := range o.blocks {
-		used := &o.store.filed
+		var left int64
 		if b.data != nil {
-			used = &o.store.kept
+			left = o.store.kept.Add(-int64(b.size))
+		} else {
+			left = o.store.unfile(b.size)
 		}
-		invariant.Check(used.Add(-int64(b.size)) >= 0, "H4: outputs have given back more memory or disk space than they took")
+		invariant.Check(left >= 0, "H4: outputs have given back more memory or disk space than they took")
 	}
 	if o.path != "" {
 		_ = os.Remove(o.path) // the next start deletes what is left

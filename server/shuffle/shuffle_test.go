@@ -148,9 +148,10 @@ func TestPiecesAreAlike(t *testing.T) {
 	}
 }
 
-// TestH4DiskIsBounded: files take a quarter of the free space and leave the least, and a part that fails leaves nothing.
+// TestH4DiskIsBounded: the files of a user take a quarter of the free space, or its share of what is above the least. A part
+// that fails leaves nothing.
 func TestH4DiskIsBounded(t *testing.T) {
-	for _, c := range []struct{ free, least, limit int64 }{{2 << 20, 0, 512 << 10}, {100 << 20, 100<<20 - 300<<10, 300 << 10}, {1 << 20, 2 << 20, 0}} {
+	for _, c := range []struct{ free, least, limit int64 }{{2 << 20, 0, 512 << 10}, {100 << 20, 100<<20 - 300<<10, 216_000}, {1 << 20, 2 << 20, 0}} {
 		var s *Store
 		s = openStore(t, func(o *Options) {
 			o.Disk = func() (uint64, uint64, error) { return uint64(c.free - s.Stats().Disk), uint64(c.least), nil }
@@ -165,6 +166,21 @@ func TestH4DiskIsBounded(t *testing.T) {
 	}
 	_, err := openStore(t).sorted(t.Context(), []row{{"k", strings.Repeat("v", MaxRow)}}, 0)
 	require.ErrorAs(t, err, new(*api.LimitError))
+}
+
+// Rule U24: a pipeline that has taken all the disk space of its user leaves some for the pipelines of others.
+func TestU24UsersShareTheDisk(t *testing.T) {
+	var s *Store
+	s = openStore(t, func(o *Options) {
+		o.Kept, o.Disk = 0, func() (uint64, uint64, error) { return uint64(4<<20 - s.Stats().Disk), 0, nil }
+	})
+	var err error
+	for err == nil {
+		_, err = s.For("greedy").sorted(t.Context(), evenRows(500), 0)
+	}
+	require.ErrorAs(t, err, new(*api.LimitError))
+	_, err = s.For("other").sorted(t.Context(), evenRows(500), 0)
+	require.NoError(t, err)
 }
 
 func TestH4AMergerGivesItsSpaceBackOnce(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/share"
 )
 
 const (
@@ -22,7 +23,7 @@ const (
 	MaxRow = 2 << 20
 	// Orphaned is how long the outputs of a run are kept after its coordinator was last heard.
 	Orphaned = 10 * time.Minute
-	// diskShare: files take at most one in diskShare of the space that would be free without them.
+	// diskShare: the files of one owner take at most one in diskShare of the space that would be free without them.
 	diskShare = 4
 )
 
@@ -41,8 +42,8 @@ type Options struct {
 }
 
 // Rule H4: Memory and disk use are bounded.
-// A part waits until it can reserve 32 MiB, and spills sorted runs to disk. Files use at most a quarter of the free
-// space, and never the node's minimum free space. A reader has at most 64 lanes of outputs open, and prefetches at most
+// A part waits until it can reserve 32 MiB, and spills sorted runs to disk. The files of one user take at most a quarter of
+// the free space, and all files never the node's minimum free space. A reader has at most 64 lanes of outputs open, and prefetches at most
 // 1 MiB in each. A shuffled join keeps at most 4 MiB of the matches of one key, and reads larger sets again for each
 // record.
 //
@@ -53,15 +54,23 @@ type Options struct {
 
 // Store has the outputs of one node. It is safe for concurrent use.
 type Store struct {
+	*state
+	owner string // of the outputs that are made through this value
+}
+
+type state struct {
 	o       Options
 	parts   *semaphore.Weighted
 	kept    atomic.Int64 // bytes of blocks in memory
-	filed   atomic.Int64 // bytes of blocks in files
 	spilled atomic.Int64 // bytes that were ever written to files
 
 	mu struct {
 		sync.Mutex
 		runs map[string]*run
+	}
+	disk struct {
+		sync.Mutex
+		share.Ledger // the bytes of blocks in files; its Max is from the last look at the free space
 	}
 }
 
@@ -79,10 +88,15 @@ func Open(o Options) (*Store, error) {
 	if err := os.RemoveAll(o.Dir); err != nil {
 		return nil, fmt.Errorf("shuffle: deleting old outputs: %w", err)
 	}
-	s := &Store{o: o, parts: semaphore.NewWeighted(int64(o.Parts))}
+	s := &Store{state: &state{o: o, parts: semaphore.NewWeighted(int64(o.Parts))}}
+	s.disk.Name = "bytes of pipelines on disk"
+	s.disk.Cure = "a user gets a quarter of the free space, and never less than --min-free-bytes stay free"
 	s.mu.runs = make(map[string]*run)
 	return s, nil
 }
+
+// For returns the same store, with new outputs counted for an owner.
+func (s *Store) For(owner string) *Store { return &Store{state: s.state, owner: owner} }
 
 // Reserve waits until there is memory for a part. The caller must call release.
 func (s *Store) Reserve(ctx context.Context) (release func(), err error) {
@@ -99,7 +113,14 @@ type Stats struct {
 }
 
 // Stats returns the present figures.
-func (s *Store) Stats() Stats { return Stats{s.kept.Load(), s.filed.Load(), s.spilled.Load()} }
+func (s *Store) Stats() Stats { return Stats{s.kept.Load(), s.Usage().Used, s.spilled.Load()} }
+
+// Usage returns the use of the disk space that outputs share.
+func (s *Store) Usage() share.Usage {
+	s.disk.Lock()
+	defer s.disk.Unlock()
+	return s.disk.Usage()
+}
 
 // keep takes memory for a block, and reports whether there is any.
 func (s *Store) keep(n int) bool {
@@ -116,16 +137,24 @@ func (s *Store) file(n int) error {
 	if err != nil {
 		return fmt.Errorf("shuffle: finding the free space: %w", err)
 	}
-	wanted := s.filed.Add(int64(n))
-	free := int64(available) + wanted - int64(n)
-	if limit := min(free/diskShare, free-int64(least)); wanted > limit {
-		s.filed.Add(-int64(n))
-		return &api.LimitError{
-			What: "bytes that pipelines keep on a node's disk (a quarter of its free space, and never below --min-free-bytes)", Limit: max(0, limit), Got: wanted,
-		}
+	s.disk.Lock()
+	defer s.disk.Unlock()
+	free := int64(available) + s.disk.Total()
+	s.disk.Max = max(0, min(share.Each(free/diskShare), free-int64(least)))
+	if err := s.disk.Admits(share.Claimant{Owner: s.owner}, int64(n)); err != nil {
+		return err
 	}
+	s.disk.Add(s.owner, int64(n))
 	s.spilled.Add(int64(n))
 	return nil
+}
+
+// unfile gives back the disk space of a block, and returns what is still taken.
+func (s *Store) unfile(n int) int64 {
+	s.disk.Lock()
+	defer s.disk.Unlock()
+	s.disk.Add(s.owner, -int64(n))
+	return s.disk.Total()
 }
 
 // publish makes an output readable, and gives it its id.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/health"
 )
 
 const (
@@ -180,7 +181,11 @@ func question(ctx context.Context, db Cluster, last *sides) (*view, error) {
 	wg.Go(func() { keep(&in.keyspaces)(db.Keyspaces(side)) })
 	wg.Go(func() { keep(&in.functions)(db.Functions(side)) })
 	wg.Go(func() { keep(&in.stats)(db.FunctionStats(side, "")) })
-	wg.Go(func() { keep(&in.jobs)(db.Jobs(side)) })
+	wg.Go(func() {
+		jobs, err := db.Jobs(side)
+		keep(&in.jobs)(jobs, err)
+		in.failed = health.Failed("the list of jobs", err)
+	})
 	wg.Wait()
 	*last = in.sides
 	if err := cmp.Or(errs[0], errs[1], errs[2]); err != nil {

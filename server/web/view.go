@@ -14,6 +14,7 @@ type facts struct {
 	status client.Status
 	nodes  []client.NodeInfo
 	ranges []client.RangeInfo
+	failed string // the checks that have failed
 	sides
 }
 
@@ -100,7 +101,7 @@ type function struct {
 func newView(in *facts) *view {
 	s := &in.status
 	v := &view{
-		Cluster: s.ClusterID, Version: s.Version, Missing: health.Missing(*s, in.nodes), Driver: s.DriverAddress,
+		Cluster: s.ClusterID, Version: s.Version, Missing: cmp.Or(health.Missing(*s, in.nodes), in.failed), Driver: s.DriverAddress,
 		Warnings: append([]health.Warning{}, slices.Concat(health.Warnings(*s, in.ranges, in.nodes), health.Jobs(*s, in.jobs, in.keyspaces))...),
 		Ranges:   len(in.ranges), Nodes: nodesOf(in.nodes), Functions: functionsOf(in),
 		Jobs: jobsOf(in.jobs), Silent: []uint64{},

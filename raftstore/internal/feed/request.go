@@ -19,6 +19,8 @@ type Request struct {
 	Match func(key, value []byte) (bool, error)
 	Check func() error
 	Pacer Pacer
+	// NoRoom treats the request as if Options.WaitingBytes were used up.
+	NoRoom bool
 	// Done is called exactly once, unless the Pacer never has room.
 	Done func(*locuspb.Response)
 }

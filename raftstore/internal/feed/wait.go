@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/invariant"
@@ -148,7 +149,10 @@ func (w *Watched) Close() Woken {
 	return w.tail.Close()
 }
 
-func (q *request) weight() int64 { return int64(q.op.SizeVT()) + parkedOverhead }
+// Weight returns what a parked request counts towards Options.WaitingBytes.
+func Weight(op *locuspb.ChangesRequest) int64 { return int64(op.SizeVT()) + parkedOverhead }
+
+func (q *request) weight() int64 { return Weight(q.op) }
 
 // wait parks a request whose page is empty.
 func (q *request) wait(w *Watched, empty *page) {
@@ -160,7 +164,7 @@ func (q *request) wait(w *Watched, empty *page) {
 		}))
 		return
 	}
-	if fs.parkedBytes.Load() >= fs.o.WaitingBytes {
+	if q.NoRoom || fs.parkedBytes.Load() >= fs.o.WaitingBytes {
 		if empty.to.Sub(hlc.Timestamp(q.op.From)) > UnparkedAge {
 			q.answer(empty)
 			return

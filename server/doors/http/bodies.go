@@ -8,20 +8,21 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
+
+	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/server/doors"
 )
 
 // bodies reads the bodies of requests, and bounds the memory that all of them take together.
 type bodies struct {
-	free  atomic.Int64 // bytes that are not reserved
+	pool  *share.Pool
+	limit int64 // of one user
 	stall time.Duration
 }
 
 func newBodies(limit int64, stall time.Duration) *bodies {
-	b := &bodies{stall: stall}
-	b.free.Store(limit)
-	return b
+	return &bodies{pool: share.NewPool(share.Limit{Name: "bytes of HTTP requests", Max: share.Each(limit)}), limit: limit, stall: stall}
 }
 
 // firstPart is the first buffer for a body whose length is not announced.
@@ -30,8 +31,8 @@ const firstPart = 16 << 10
 // read returns the body of a request. The caller calls release when it does not need the body any more, also after an
 // error. A body that is longer than limit is refused before it is read, if the request announces its length.
 func (b *bodies) read(w http.ResponseWriter, r *http.Request, limit int64) (body []byte, release func(), err error) {
-	var reserved int64
-	release = func() { b.free.Add(reserved) }
+	reserved := b.pool.Open(doors.ClaimantOf(CallerOf(r)))
+	release = reserved.Close
 	size := r.ContentLength
 	if size < 0 {
 		size = firstPart
@@ -44,9 +45,7 @@ func (b *bodies) read(w http.ResponseWriter, r *http.Request, limit int64) (body
 		if len(body) == cap(body) {
 			// One more byte than announced lets the last read see the end of the body.
 			next := min(max(size, 2*int64(len(body))), limit) + 1
-			more := next - int64(cap(body))
-			reserved += more
-			if b.free.Add(-more) < 0 {
+			if next > b.limit || reserved.Take(next-int64(cap(body))) != nil {
 				return nil, release, errBusy
 			}
 			body = slices.Grow(body, int(next)-len(body))

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/internal/traceparent"
 	"github.com/locuskv/locus/server/doors"
 )
@@ -24,17 +25,18 @@ const (
 	defaultMaxBody     = 256 << 20
 )
 
-// Options configure a Door. The zero value of every field but Client is the documented default.
+// Options configure a Door. The zero value of every field but Client is the documented default. The limits are those of
+// one user. All users together can have a third more, so that none of them shuts out the others.
 type Options struct {
 	// Client reaches the cluster. Required. Its owner closes it after the door.
 	Client *doors.Client
-	// MaxRequests is how many requests are served at a time. Further ones are refused. Default 1,024.
+	// MaxRequests is how many requests of one user are served at a time. Further ones are refused. Default 1,024.
 	MaxRequests int64
 	// MaxStreams is how many of these requests may be watches, which do not end by themselves. Default 512.
 	MaxStreams int
 	// Heartbeat is the interval of the comments that keep an idle watch open in proxies. Default 15 s.
 	Heartbeat time.Duration
-	// MaxBodyBytes bounds the memory for the bodies of all requests, and for the records that multi-gets and transactions
+	// MaxBodyBytes bounds the memory for the bodies of requests, and for the records that multi-gets and transactions
 	// have read. Requests that do not fit are refused. Default 256 MiB.
 	MaxBodyBytes int64
 	// Stall is how long a client may send nothing in the middle of a body. Default: doors.Stall.
@@ -62,21 +64,23 @@ func (o Options) withDefaults() Options {
 
 // Door is the handler of all paths below /v1/. Make it with New, end it with Close.
 type Door struct {
-	o       Options
-	mux     *http.ServeMux
-	routes  []string
-	others  http.CrossOriginProtection
-	slots   *semaphore.Weighted // one for each request that is served
-	bodies  *bodies
-	used    *usedIDs
-	streams *streams
-	closed  atomic.Bool
+	o        Options
+	mux      *http.ServeMux
+	routes   []string
+	others   http.CrossOriginProtection
+	slots    *semaphore.Weighted // one for each request that is served
+	requests *share.Pool         // the same, once their callers are known
+	bodies   *bodies
+	used     *usedIDs
+	streams  *streams
+	closed   atomic.Bool
 }
 
 // New makes a door. It does no I/O.
 func New(o Options) *Door {
 	o = o.withDefaults()
-	d := &Door{o: o, mux: http.NewServeMux(), slots: semaphore.NewWeighted(o.MaxRequests), bodies: newBodies(o.MaxBodyBytes, o.Stall), used: newUsedIDs(maxUsed)}
+	d := &Door{o: o, mux: http.NewServeMux(), slots: semaphore.NewWeighted(share.Each(o.MaxRequests)), bodies: newBodies(o.MaxBodyBytes, o.Stall), used: newUsedIDs(maxUsed)}
+	d.requests = share.NewPool(share.Limit{Name: "HTTP requests", Max: share.Each(o.MaxRequests)})
 	d.streams = newStreams(o.MaxStreams)
 	d.handle("/v1/kv/{keyspace}", map[string]operation{
 		http.MethodGet: d.read, http.MethodHead: d.read, http.MethodPut: d.put, http.MethodDelete: d.delete,
@@ -129,6 +133,11 @@ func (d *Door) handle(pattern string, methods map[string]operation) {
 			if d.closed.Load() {
 				return client.ErrClosed
 			}
+			by := doors.ClaimantOf(CallerOf(r))
+			if d.requests.Take(by, 1) != nil {
+				return errBusy
+			}
+			defer d.requests.Give(by.Owner, 1)
 			db, release, err := d.o.Client.Acquire(r.Context(), CallerOf(r))
 			if err != nil {
 				return err
@@ -137,6 +146,11 @@ func (d *Door) handle(pattern string, methods map[string]operation) {
 			return serve(db, w, r)
 		})
 	})
+}
+
+// Usage returns the use of the limits that the door's users share.
+func (d *Door) Usage() []share.Usage {
+	return []share.Usage{d.requests.Usage(), d.streams.pool.Usage(), d.bodies.pool.Usage()}
 }
 
 // Routes lists what the door serves, as "METHOD pattern".
@@ -191,6 +205,6 @@ func (d *Door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (d *Door) Close(ctx context.Context) {
 	if !d.closed.Swap(true) {
 		d.streams.close()
-		_ = d.slots.Acquire(ctx, d.o.MaxRequests) // an error says that some requests are still under way
+		_ = d.slots.Acquire(ctx, share.Each(d.o.MaxRequests)) // an error says that some requests are still under way
 	}
 }

@@ -26,7 +26,7 @@ func (d *Door) getMany(db *client.DB, w http.ResponseWriter, r *http.Request) er
 	}
 	ctx, ks := r.Context(), db.Keyspace(r.PathValue("keyspace"))
 	answer := func(at client.Timestamp) error {
-		read := &reads{memory: d.bodies}
+		read := d.readsOf(r)
 		defer read.release()
 		items, err := readAll(read, wanted, func(some [][]byte) ([]client.Item, error) {
 			return ks.GetMany(ctx, some, client.AtTimestamp(at))

@@ -11,6 +11,8 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/recordtext"
+	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/server/doors"
 )
 
 const jsonType = "application/json"
@@ -97,8 +99,13 @@ const (
 
 // reads counts the values that one request has read against maxReadBytes, and against the memory of all requests.
 type reads struct {
-	memory *bodies
-	bytes  int64
+	pool  *share.Pool
+	by    share.Claimant
+	bytes int64
+}
+
+func (d *Door) readsOf(r *http.Request) *reads {
+	return &reads{pool: d.bodies.pool, by: doors.ClaimantOf(CallerOf(r))}
 }
 
 // readAll reads keys with get, a few at a time.
@@ -113,13 +120,13 @@ func readAll[K any](r *reads, keys []K, get func([]K) ([]client.Item, error)) ([
 		for _, item := range items {
 			size += int64(len(item.Value))
 		}
-		r.bytes += size
-		switch free := r.memory.free.Add(-size); {
-		case r.bytes > maxReadBytes:
+		switch {
+		case r.bytes+size > maxReadBytes:
 			return nil, exceeds("the values that the request reads are larger than the limit of %d bytes; nothing was done", maxReadBytes)
-		case free < 0:
+		case r.pool.Take(r.by, size) != nil:
 			return nil, errBusy
 		}
+		r.bytes += size
 		all = append(all, items...)
 	}
 	return all, nil
@@ -127,6 +134,6 @@ func readAll[K any](r *reads, keys []K, get func([]K) ([]client.Item, error)) ([
 
 // release gives back the memory of all that was read so far.
 func (r *reads) release() {
-	r.memory.free.Add(r.bytes)
+	r.pool.Give(r.by.Owner, r.bytes)
 	r.bytes = 0
 }

@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/share"
 )
 
 // maxStreamUsers bounds the users who have streams. Each of them holds one of the 256 clients of doors.Client, and other
@@ -14,8 +16,8 @@ const maxStreamUsers = 128
 
 // streams are the requests that do not end by themselves. It bounds their number, and ends them when the door closes.
 type streams struct {
-	limit int
-	mu    struct {
+	pool *share.Pool
+	mu   struct {
 		sync.Mutex
 		open   map[*context.CancelCauseFunc]struct{}
 		byUser map[string]int
@@ -24,29 +26,31 @@ type streams struct {
 }
 
 func newStreams(limit int) *streams {
-	s := &streams{limit: limit}
+	s := &streams{pool: share.NewPool(share.Limit{Name: "HTTP watches", Max: share.Each(int64(limit)), RetryAfter: time.Second})}
 	s.mu.open, s.mu.byUser = map[*context.CancelCauseFunc]struct{}{}, map[string]int{}
 	return s
 }
 
 // begin admits a stream. Its context ends with the cause client.ErrClosed when the door closes. Unless begin fails, the caller
 // must call end once.
-func (s *streams) begin(ctx context.Context, user string) (_ context.Context, end func(), _ error) {
+func (s *streams) begin(ctx context.Context, user string, by share.Claimant) (_ context.Context, end func(), _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case s.mu.closed:
 		return nil, nil, client.ErrClosed
-	case len(s.mu.open) >= s.limit:
-		return nil, nil, &client.OverloadedError{What: fmt.Sprintf("the limit of %d watches over HTTP on this node", s.limit)}
 	case s.mu.byUser[user] == 0 && len(s.mu.byUser) >= maxStreamUsers:
 		return nil, nil, &client.OverloadedError{What: fmt.Sprintf("the limit of %d users with watches over HTTP on this node", maxStreamUsers)}
+	}
+	if err := s.pool.Take(by, 1); err != nil {
+		return nil, nil, err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	s.mu.open[&cancel] = struct{}{}
 	s.mu.byUser[user]++
 	return ctx, func() {
 		cancel(nil)
+		s.pool.Give(by.Owner, 1)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(s.mu.open, &cancel)

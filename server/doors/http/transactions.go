@@ -59,7 +59,7 @@ func (d *Door) transact(db *client.DB, w http.ResponseWriter, r *http.Request) e
 		answer  outcome
 		results []client.Item
 	)
-	read := &reads{memory: d.bodies}
+	read := d.readsOf(r)
 	defer read.release()
 	at, err := db.Transact(r.Context(), func(tx *client.Tx) (err error) {
 		read.release() // of the attempt before

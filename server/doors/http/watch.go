@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/server/doors"
 )
 
 const (
@@ -33,7 +34,7 @@ func (d *Door) watch(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 		return err
 	}
 	caller := CallerOf(r)
-	ctx, end, err := d.streams.begin(r.Context(), caller.Delegation())
+	ctx, end, err := d.streams.begin(r.Context(), caller.Delegation(), doors.ClaimantOf(caller))
 	if err != nil {
 		return err
 	}

@@ -16,8 +16,8 @@ var function = client.NewFunc[[]byte, []byte](redis.Function, client.Raw)
 
 // atomically runs the commands of a request as one unit, and returns their answers. ok is false if a watched key has changed.
 // Keys of one group take a single call on its leaseholder. Other keys take a transaction, which this node runs.
-func (d *Door) atomically(ctx context.Context, db *client.DB, r *redis.Request) (answers [][]byte, ok bool, err error) {
-	ks, keys := db.Keyspace(d.o.Keyspace), r.Keys()
+func (c *conn) atomically(ctx context.Context, db *client.DB, r *redis.Request) (answers [][]byte, ok bool, err error) {
+	ks, keys := db.Keyspace(c.d.o.Keyspace), r.Keys()
 	together, err := ks.OneGroup(ctx, keys)
 	if err != nil {
 		return nil, false, err
@@ -27,7 +27,7 @@ func (d *Door) atomically(ctx context.Context, db *client.DB, r *redis.Request) 
 			return answers, ok, err
 		}
 	}
-	return d.transact(ctx, db, r)
+	return c.transact(ctx, db, r)
 }
 
 // call runs commands on the leaseholder of a key's group. ok is false if a watched key has changed.
@@ -48,12 +48,13 @@ func needsTransaction(err error) bool {
 }
 
 // transact is atomically for any keys. The cluster sees only gets and writes, so its nodes need not know the commands.
-func (d *Door) transact(ctx context.Context, db *client.DB, r *redis.Request) (answers [][]byte, ok bool, err error) {
+func (c *conn) transact(ctx context.Context, db *client.DB, r *redis.Request) (answers [][]byte, ok bool, err error) {
+	d := c.d
 	reads := keysRead(r)
 	if len(reads) > client.MaxTxReads {
 		return nil, false, &client.LimitError{What: "number of keys that a transaction reads", Limit: client.MaxTxReads, Got: int64(len(reads))}
 	}
-	held := &holdings{d: d}
+	held := &holdings{d: d, memory: &c.memory}
 	defer held.release()
 	if len(reads) > 0 {
 		// This is the only wait. Later the transaction may have reserved keys, which the holders of all other slots wait for.
@@ -76,9 +77,10 @@ func (d *Door) transact(ctx context.Context, db *client.DB, r *redis.Request) (a
 
 // holdings are what a transaction has taken of the door's bounds.
 type holdings struct {
-	d     *Door
-	slots int   // of Door.values
-	bytes int64 // of Door.memory
+	d      *Door
+	slots  int // of Door.values
+	memory *memory
+	bytes  int64 // of memory
 }
 
 // growSlots takes the slots that are free, until it has n.
@@ -95,7 +97,7 @@ func (h *holdings) growSlots(n int) {
 // growBytes takes memory until it has n bytes.
 func (h *holdings) growBytes(n int64) error {
 	if n > h.bytes {
-		if !h.d.memory.reserve(n - h.bytes) {
+		if !h.memory.reserve(n - h.bytes) {
 			return errBusy
 		}
 		h.bytes = n
@@ -107,7 +109,7 @@ func (h *holdings) release() {
 	for range h.slots {
 		h.d.endValue()
 	}
-	h.d.memory.release(h.bytes)
+	h.memory.release(h.bytes)
 }
 
 // clusterTx adapts one attempt of a transaction.

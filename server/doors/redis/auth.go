@@ -95,9 +95,9 @@ func (c *conn) identify(token string) (doors.Caller, error) {
 }
 
 // logOut makes the connection's certificate, if it has one, identify its caller.
-func (c *conn) logOut() {
-	c.caller, _ = c.identify("") // admit returns the error for each command
-	c.pipeline.noAuth, c.pipeline.overLimit = nil, nil
+func (c *conn) logOut() error {
+	caller, _ := c.identify("") // admit returns the error for each command
+	return c.become(caller)
 }
 
 // logIn changes the connection's caller. While permissions are off, it acts as a Redis without passwords does.
@@ -115,7 +115,7 @@ func (c *conn) logIn(user, token string) error {
 	case err == nil && user != defaultUser && user != caller.Name():
 		err = &client.AuthenticationError{Reason: "the token belongs to another user than the one that was named"}
 	case err == nil:
-		c.caller, c.pipeline.noAuth, c.pipeline.overLimit = caller, nil, nil
+		err = c.become(caller)
 	}
 	if errors.Is(err, client.ErrPermission) {
 		caller.Refused("Redis auth", err)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/redis"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/server/doors"
 )
 
@@ -44,6 +45,8 @@ type conn struct {
 	src source
 
 	caller   doors.Caller
+	owner    string // for whom the connection is counted
+	memory   memory
 	stranger atomic.Bool // the caller has no valid credentials
 	deadline *time.Timer // ends the connection of a stranger
 
@@ -115,14 +118,20 @@ func (c *conn) serve() {
 		c.c = t
 	}
 	c.src = source{c: c}
-	c.in = reader{in: bufio.NewReaderSize(&c.src, bufferBytes), memory: &c.d.memory}
-	c.logOut()
+	c.in = reader{in: bufio.NewReaderSize(&c.src, bufferBytes), memory: &c.memory}
+	c.memory.account = c.d.memory.Open(share.Claimant{})
+	defer c.memory.account.Close()
+	if c.logOut() != nil {
+		_, _ = c.c.Write([]byte(errFull)) // a new connection has room for it
+		return
+	}
+	defer c.leave()
 	var sender sync.WaitGroup
 	sender.Go(c.send)
 	for !c.ended.Load() {
 		cmd, err := c.next()
 		if err != nil {
-			c.d.memory.release(cmd.cost)
+			c.memory.release(cmd.cost)
 			if own := protocolError(""); errors.As(err, &own) {
 				p := c.pending(command{})
 				p.answer.Fail(redis.Error(own.Error()))
@@ -191,7 +200,7 @@ func (c *conn) send() {
 		}
 		_, _ = out.Write(p.answer.Bytes)
 		p.answer = redis.Answer{} // c.last may keep p for long
-		c.d.memory.release(p.cost + p.long)
+		c.memory.release(p.cost + p.long)
 		c.flow.sent(p.long)
 	}
 }
@@ -209,7 +218,7 @@ func (c *conn) finish(p *pending) {
 func (c *conn) hold(p *pending, n int64) {
 	if n != 0 {
 		p.long += n
-		c.d.memory.add(n)
+		c.memory.add(n)
 		c.flow.add(n)
 	}
 }
@@ -233,7 +242,7 @@ func (c *conn) handle(cmd command) bool {
 		c.turnAway(p, cmd.name, nil, cmd.refused)
 	}
 	if c.in.small { // a stranger that reads no answers must not hold the memory of its commands
-		c.d.memory.release(p.cost)
+		c.memory.release(p.cost)
 		p.cost = 0
 	}
 	if c.joinBacklog(); c.stopping.Load() {

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/locuskv/locus/internal/redis"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/server/doors"
 )
 
@@ -22,7 +24,8 @@ const (
 	defaultAuthTime = 10 * time.Second
 )
 
-// Options configure a Door. The zero value of every field but Client is the documented default.
+// Options configure a Door. The zero value of every field but Client is the documented default. Of a limit for one
+// user, all users together can have a third more, so that none of them shuts out the others.
 type Options struct {
 	// Client reaches the cluster. Required. Its owner closes it after the door.
 	Client *doors.Client
@@ -30,9 +33,9 @@ type Options struct {
 	Keyspace string
 	// TLS, if not nil, is asked for the configuration of each new connection.
 	TLS func() *tls.Config
-	// MaxConns is how many clients can be connected. Further ones are told so and closed. Default 10,000.
+	// MaxConns is how many clients of one user can be connected. Further ones are told so and closed. Default 10,000.
 	MaxConns int
-	// MaxBytes bounds the memory for commands that are under way and for answers that clients have not taken, in sum.
+	// MaxBytes bounds the memory for commands that are under way and for answers that the clients of one user have not taken.
 	// Commands beyond it are refused. Default 256 MiB.
 	MaxBytes int64
 	// MaxReads is how many values are read at a time, for all clients. They come on top of MaxBytes, and have up to
@@ -61,15 +64,15 @@ func (o Options) withDefaults() Options {
 
 // Door serves connections. Make it with New, end it with Close.
 type Door struct {
-	o       Options
-	memory  memory
-	values  chan struct{} // one for each value that is being read
-	cursors cursors
-	workers *workers
-	lastID  atomic.Int64 // of connections
-	began   time.Time
-	tooLate atomic.Bool // Close has too little time left for further commands
-	mu      struct {
+	o                   Options
+	memory, connections *share.Pool
+	values              chan struct{} // one for each value that is being read
+	cursors             cursors
+	workers             *workers
+	lastID              atomic.Int64 // of connections
+	began               time.Time
+	tooLate             atomic.Bool // Close has too little time left for further commands
+	mu                  struct {
 		sync.Mutex
 		closed   bool
 		listener net.Listener
@@ -82,7 +85,8 @@ type Door struct {
 func New(o Options) *Door {
 	o = o.withDefaults()
 	d := &Door{o: o, values: make(chan struct{}, o.MaxReads), workers: newWorkers(), began: time.Now()}
-	d.memory.free.Store(d.o.MaxBytes)
+	d.memory = share.NewPool(share.Limit{Name: "bytes of Redis commands", Max: share.Each(o.MaxBytes)})
+	d.connections = share.NewPool(share.Limit{Name: "Redis connections", Max: share.Each(int64(o.MaxConns))})
 	d.mu.conns = make(map[*conn]struct{})
 	return d
 }
@@ -117,13 +121,16 @@ func (d *Door) Serve(l net.Listener) error {
 	}
 }
 
-const errFull = "-ERR max number of clients reached\r\n"
+const (
+	errTooMany = redis.Error("ERR max number of clients reached")
+	errFull    = "-" + string(errTooMany) + "\r\n"
+)
 
 func (d *Door) accept(c *conn) {
 	raw := c.raw
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.mu.closed || len(d.mu.conns) >= d.o.MaxConns {
+	if d.mu.closed || int64(len(d.mu.conns)) >= share.Each(int64(d.o.MaxConns)) {
 		if d.o.TLS == nil && !d.mu.closed {
 			_, _ = raw.Write([]byte(errFull)) // a new connection has room for it
 		}

@@ -1,7 +1,7 @@
 package redisdoor
 
 // Free returns how much of Options.MaxBytes is free.
-func (d *Door) Free() int64 { return d.memory.free.Load() }
+func (d *Door) Free() int64 { return d.o.MaxBytes - d.memory.Total() }
 
 // MaxUnsent bounds the answers that wait for a client.
 const MaxUnsent = maxUnsent

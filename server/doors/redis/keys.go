@@ -65,7 +65,7 @@ func (c *conn) try(ctx context.Context, p *pending, k *redis.Command, args [][]b
 		defer c.d.endValue()
 		answers, _, err = call(ctx, ks, r, keys[0])
 	default:
-		answers, _, err = c.d.atomically(ctx, db, r)
+		answers, _, err = c.atomically(ctx, db, r)
 		if k.Each && needsSingleDeletes(err) {
 			return removeAll(ctx, ks, keys, a)
 		}
@@ -89,7 +89,7 @@ func returnsValue(k *redis.Command, args [][]byte) bool {
 func (c *conn) beginValue(p *pending) error {
 	for {
 		c.d.values <- struct{}{}
-		if c.d.memory.free.Load() < 0 {
+		if !c.memory.reserve(0) {
 			c.d.endValue()
 			return errBusy
 		}

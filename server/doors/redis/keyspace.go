@@ -36,7 +36,7 @@ func listKeys(c *conn, args [][]byte, a *redis.Answer) error {
 		return err
 	}
 	defer release()
-	held := &holdings{d: c.d}
+	held := &holdings{d: c.d, memory: &c.memory}
 	defer held.release()
 	var list redis.Answer
 	n, began := 0, time.Now()

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"math/rand/v2"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/locuskv/locus/client"
@@ -16,9 +14,6 @@ import (
 )
 
 const (
-	// cursorTime is how long a cursor is remembered at least, unless more than maxCursors others come meanwhile.
-	cursorTime = 10 * time.Minute
-	maxCursors = 10_000
 	// maxScanned is how many keys one SCAN looks at.
 	maxScanned = 10_000
 	// scanTime is after which time a SCAN answers with the keys that it has. To compare a long key with a long pattern can
@@ -27,43 +22,6 @@ const (
 )
 
 var errLongPattern = redis.Error(fmt.Sprintf("ERR the pattern has more than the limit of %d bytes", keys.MaxKeyLen))
-
-// cursors remembers where scans go on. A cursor of Redis is a number, which is too short for a key.
-type cursors struct {
-	mu         sync.Mutex
-	since      time.Time // when young was begun
-	young, old map[uint64]cursor
-}
-
-// cursor is the last key that a scan has read, and the id of its keyspace.
-type cursor struct {
-	owner    string // the delegation of the only user who may continue
-	keyspace uint32
-	after    []byte
-}
-
-// add returns a cursor for the keys after one. It is random, so that another node, or this one after a restart, does not
-// take it for one of its own. JavaScript knows no larger integers.
-func (c *cursors) add(at cursor) uint64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.young) >= maxCursors || time.Since(c.since) > cursorTime {
-		c.old, c.young, c.since = c.young, map[uint64]cursor{}, time.Now()
-	}
-	id := 1 + rand.Uint64N(1<<53-1)
-	c.young[id] = at
-	return id
-}
-
-func (c *cursors) find(id uint64) (cursor, bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	at, ok := c.young[id]
-	if !ok {
-		at, ok = c.old[id]
-	}
-	return at, ok
-}
 
 type scanOptions struct {
 	match []byte // nil: all
@@ -109,9 +67,9 @@ func scan(c *conn, args [][]byte, a *redis.Answer) error {
 	if err != nil {
 		return err
 	}
-	at, known := c.d.cursors.find(id)
-	owner := c.caller.Delegation()
-	if id != 0 && (!known || at.owner != owner) {
+	user := c.caller.Delegation()
+	at, known := c.d.cursors.find(user, id)
+	if id != 0 && !known {
 		return redis.Error("ERR invalid cursor: cursors are valid on one node for 10 minutes; start again with 0")
 	}
 	ctx := context.Background()
@@ -120,14 +78,13 @@ func scan(c *conn, args [][]byte, a *redis.Answer) error {
 		return err
 	}
 	defer release()
-	at.owner = owner
 	found, err := advance(ctx, ks, &at, o)
 	if err != nil {
 		return err
 	}
 	next := uint64(0)
 	if at.after != nil {
-		next = c.d.cursors.add(at)
+		next = c.d.cursors.add(user, at)
 	}
 	a.Array(2)
 	a.Text(strconv.FormatUint(next, 10))

@@ -104,7 +104,10 @@ func selectCommand(c *conn, args [][]byte, a *redis.Answer) error {
 
 func reset(c *conn, _ [][]byte, a *redis.Answer) error {
 	c.dropTransaction()
-	c.logOut()
+	if err := c.logOut(); err != nil {
+		c.end() // it must not go on as its former user
+		return err
+	}
 	c.v3, c.name = false, ""
 	a.V3 = false
 	a.Status("RESET")

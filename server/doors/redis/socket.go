@@ -88,10 +88,10 @@ func (s *source) readSocket(b []byte) (int, error) {
 // take moves bytes from the first chunk to b.
 func (s *source) take(b []byte) int {
 	n := copy(b, s.ahead[0])
-	s.c.d.memory.release(int64(n))
+	s.c.memory.release(int64(n))
 	if s.ahead[0] = s.ahead[0][n:]; len(s.ahead[0]) == 0 {
 		s.ahead[0], s.ahead = nil, s.ahead[1:]
-		s.c.d.memory.release(chunkOverhead)
+		s.c.memory.release(chunkOverhead)
 	}
 	return n
 }
@@ -99,7 +99,7 @@ func (s *source) take(b []byte) int {
 // readAhead queues one chunk, and says whether it did. It leaves half of the door's memory for running commands.
 func (s *source) readAhead(buffer []byte) bool {
 	d := s.c.d
-	if s.c.stranger.Load() || d.memory.free.Load() < d.o.MaxBytes/2 || !s.mu.TryLock() {
+	if s.c.stranger.Load() || d.memory.Total() > d.o.MaxBytes/2 || !s.mu.TryLock() {
 		return false
 	}
 	defer s.mu.Unlock()
@@ -107,7 +107,7 @@ func (s *source) readAhead(buffer []byte) bool {
 	_ = s.c.c.SetReadDeadline(time.Now().Add(blockedAfter))
 	n, _ := s.c.c.Read(buffer) // if the connection has ended, Read fails too
 	if n > 0 {
-		d.memory.add(int64(n + chunkOverhead))
+		s.c.memory.add(int64(n + chunkOverhead))
 		s.ahead = append(s.ahead, bytes.Clone(buffer[:n]))
 	}
 	return n > 0
@@ -116,7 +116,7 @@ func (s *source) readAhead(buffer []byte) bool {
 // discard releases the chunks. REQUIRES: nothing reads or writes any more.
 func (s *source) discard() {
 	for _, chunk := range s.ahead {
-		s.c.d.memory.release(int64(len(chunk) + chunkOverhead))
+		s.c.memory.release(int64(len(chunk) + chunkOverhead))
 	}
 	s.ahead = nil
 }

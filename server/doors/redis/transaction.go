@@ -66,7 +66,7 @@ func multi(c *conn, _ [][]byte, a *redis.Answer) error {
 // dropTransaction ends MULTI and WATCH.
 func (c *conn) dropTransaction() {
 	if c.queued != nil {
-		c.d.memory.release(c.queued.cost)
+		c.memory.release(c.queued.cost)
 	}
 	c.queued = nil
 	c.forget()
@@ -87,7 +87,7 @@ func exec(c *conn, _ [][]byte, a *redis.Answer) error {
 		return redis.Error(fmt.Sprintf(errNoMulti, "EXEC"))
 	}
 	t, watched, unguarded := c.queued, c.watched, c.missed.failed
-	defer c.d.memory.release(t.cost)
+	defer c.memory.release(t.cost)
 	c.queued = nil
 	c.forget()
 	if t.failed {
@@ -144,5 +144,5 @@ func (c *conn) execOnKeys(t *transaction, watched []watchedKey) (answers [][]byt
 	if created, err := c.d.createdMeanwhile(ctx, db.Keyspace(c.d.o.Keyspace), watched); created || err != nil {
 		return nil, false, err
 	}
-	return c.d.atomically(ctx, db, r)
+	return c.atomically(ctx, db, r)
 }

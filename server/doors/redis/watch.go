@@ -89,7 +89,7 @@ func (c *conn) addWatched(keys [][]byte) error {
 	if err := c.d.eachWatched(ctx, all[len(c.watched):], func(ctx context.Context, w *watchedKey) error { return w.begin(ctx, ks) }); err != nil {
 		return err
 	}
-	if !c.d.memory.reserve(cost) {
+	if !c.memory.reserve(cost) {
 		return errBusy
 	}
 	c.watched, c.watchCost = all, c.watchCost+cost
@@ -154,6 +154,6 @@ func unwatch(c *conn, _ [][]byte, a *redis.Answer) error {
 
 // forget ends WATCH.
 func (c *conn) forget() {
-	c.d.memory.release(c.watchCost)
+	c.memory.release(c.watchCost)
 	c.watched, c.watchCost, c.missed = nil, 0, missedWatch{}
 }

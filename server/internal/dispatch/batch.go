@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/boottime"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/kvclient"
 )
@@ -56,6 +57,7 @@ type batchStream struct {
 	waits    *semaphore.Weighted // in flight, and perhaps parked
 	bytes    *semaphore.Weighted
 	pages    pagePacer
+	watches  *share.Account // of shares.watchBytes; a request whose stream ends may never be answered
 	wake     chan struct{}
 
 	mu struct {
@@ -100,6 +102,8 @@ type Guard func(ctx context.Context, next authorize.Executor) authorize.Executor
 // answered, or until the stream breaks.
 func (d *Dispatcher) Serve(stream locuspb.Locus_BatchServer, from Origin, guard Guard) error {
 	b := newBatchStream(d, stream, from)
+	b.watches = d.shares.watchBytes.Open(d.shares.claimant(stream.Context()))
+	defer b.watches.Close()
 	b.execute = guard(stream.Context(), b.dispatch)
 	ctx, cancel := context.WithCancel(b.stream.Context())
 	defer cancel()
@@ -178,7 +182,7 @@ func (b *batchStream) receive(ctx context.Context) error {
 
 func (b *batchStream) dispatch(ctx context.Context, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
 	if req.GetChanges() != nil {
-		b.d.changes(ctx, req, &b.pages, done)
+		b.changes(ctx, req, done)
 		return
 	}
 	b.d.dispatch(ctx, req, b.from, arrived, time.Duration(b.received.Load()), done)

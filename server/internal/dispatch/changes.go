@@ -17,10 +17,10 @@ import (
 const maxChangesRequest = 64 << 10
 
 // changes executes a request for changes (raftstore/internal/feed). It is neither load nor latency, because it may be parked, and a
-// node that stops does not wait for it. pacer may be nil.
-func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, pacer raftstore.Pacer, done func(*locuspb.Response)) {
+// node that stops does not wait for it.
+func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, feed raftstore.Feed, done func(*locuspb.Response)) {
 	finish := func(resp *locuspb.Response) { done(d.enrich(req, resp)) }
-	op, feed := req.GetChanges(), raftstore.Feed{Pacer: pacer}
+	op := req.GetChanges()
 	span := api.SpanFromProto(op.GetSpan())
 	var first *locuspb.Request
 	d.admit(ctx, nil, finish, func(ctx context.Context, wait bool) (bool, error) {
@@ -47,6 +47,18 @@ func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, pacer ra
 		feed.Match, err = rangerun.CompileFilter(op.Where, l)
 		return true, err
 	}, func() { d.after(first, nil, finish, func() { d.c.Store.ReadChanges(req, feed, finish) }) })
+}
+
+// changes executes a stream's request for changes. Beyond its user's share the request is not parked, so the watcher polls.
+func (b *batchStream) changes(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
+	size, feed := raftstore.WatchBytes(req), raftstore.Feed{Pacer: &b.pages}
+	if b.watches.Take(size) != nil {
+		size, feed.NoRoom = 0, true
+	}
+	b.d.changes(ctx, req, feed, func(resp *locuspb.Response) {
+		b.watches.Add(-size)
+		done(resp)
+	})
 }
 
 // maxPagesMade bounds the pages that are being made for one stream. Their size is not known yet.

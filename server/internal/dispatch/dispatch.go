@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"runtime"
@@ -56,13 +57,16 @@ type Config struct {
 	Loads *load.Tracker
 	// Tracker follows requests for the slow-request log and for traces. It may be nil.
 	Tracker *tracing.Tracker
+	// CommandBytes and WatchBytes are the store's limits on writes under way and on parked watches, which users share.
+	CommandBytes, WatchBytes int64
 }
 
 // Dispatcher admits requests to ranges. It checks what can be checked without the range, and prepares what the
 // range's sequencer must not wait for: the keyspace's layout and the compiled function. Then it passes the request to
 // the store. It is safe for concurrent use.
 type Dispatcher struct {
-	c Config
+	c      Config
+	shares *shares
 	// pure bounds how many pure calls run at a time.
 	pure chan struct{}
 	// latencies are the durations of requests, by sampling.
@@ -75,7 +79,7 @@ type Dispatcher struct {
 
 // New returns a dispatcher. It does no I/O, and needs no closing.
 func New(c Config) *Dispatcher {
-	return &Dispatcher{c: c, pure: make(chan struct{}, 4*runtime.GOMAXPROCS(0))}
+	return &Dispatcher{c: c, shares: newShares(c), pure: make(chan struct{}, 4*runtime.GOMAXPROCS(0))}
 }
 
 // Origin is the kind of caller that a request comes from, which decides what the request may access.
@@ -95,15 +99,21 @@ func (d *Dispatcher) Do(ctx context.Context, req *locuspb.Request, from Origin, 
 // the tracker's clock. Both may be 0.
 func (d *Dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from Origin, arrived, received time.Duration, done func(*locuspb.Response)) {
 	if req.GetChanges() != nil {
-		d.changes(ctx, req, nil, done)
+		d.changes(ctx, req, raftstore.Feed{}, done)
 		return
+	}
+	if from == FromClient {
+		done = d.shares.admitWait(ctx, req, done)
 	}
 	if message.Wait(req) > 0 {
 		// A parked request is neither load nor latency, and a node that stops does not wait for it. The store checks its token.
 		d.task(ctx, req, req.GetTask(), nil, func(resp *locuspb.Response) { done(d.enrich(req, resp)) })
 		return
 	}
-	d.underWay.Add(1)
+	var refused error
+	if underWay := d.underWay.Add(1); from == FromClient {
+		done, refused = d.shares.admit(ctx, req, underWay, done)
+	}
 	d.received.Add(1)
 	draw := rand.Uint32() // one for both samples, because it is what they cost most requests
 	done = d.c.Loads.Sample(req, draw, d.latencies.timed(req, draw, done))
@@ -118,7 +128,7 @@ func (d *Dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from Or
 		done(d.enrich(req, resp))
 	}
 	// A token is the highest timestamp that a session has seen. The clock follows it, unless it is too far ahead.
-	if err := d.c.Clock.Update(hlc.Timestamp(req.Token)); err != nil {
+	if err := cmp.Or(refused, d.c.Clock.Update(hlc.Timestamp(req.Token))); err != nil {
 		finish(kvclient.ErrorResponse(err))
 		return
 	}

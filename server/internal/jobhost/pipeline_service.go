@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/pipeline"
@@ -19,18 +20,18 @@ import (
 )
 
 const (
-	// maxPipelines bounds the runs that a node coordinates for clients, and the cluster's unfinished jobs of pipelines. Each
+	// maxPipelines bounds the runs that a node coordinates for one user, and the cluster's unfinished jobs of pipelines. Each
 	// reader of their rows needs shuffle.ReaderMemory.
 	maxPipelines = 32
 	// rowsPage is the size at which rows are sent to a client.
 	rowsPage = 256 << 10
 )
 
-func (p *Pipelines) QueryRows(ctx context.Context, req *locuspb.QueryRowsRequest, send func(*locuspb.QueryRowsResponse) error) (err error) {
-	defer p.Streams.Add(-1)
-	if n := p.Streams.Add(1); n > maxPipelines {
-		return &api.LimitError{What: "concurrent client pipelines per node", Limit: maxPipelines, Got: n}
+func (p *Pipelines) QueryRows(ctx context.Context, by share.Claimant, req *locuspb.QueryRowsRequest, send func(*locuspb.QueryRowsResponse) error) (err error) {
+	if err := p.Streams.Take(by, 1); err != nil {
+		return err
 	}
+	defer p.Streams.Give(by.Owner, 1)
 	def := req.Pipeline
 	if def.GetInto() != 0 {
 		return &api.InvalidArgumentError{Reason: "a query that writes into a keyspace must run as a job"}
@@ -47,7 +48,7 @@ func (p *Pipelines) QueryRows(ctx context.Context, req *locuspb.QueryRowsRequest
 		}
 	}
 	name := uuid.NewString()
-	run, err := pipeline.NewRun(p.options(), name, def, ts)
+	run, err := pipeline.NewRun(p.options(by.Owner), name, def, ts)
 	if err != nil {
 		return err
 	}

@@ -2,12 +2,12 @@ package jobhost
 
 import (
 	"context"
-	"sync/atomic"
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/server/internal/fuel"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/pipeline"
@@ -27,7 +27,7 @@ const (
 type Pipelines struct {
 	host    *Host // set by New, before the node serves requests
 	Worker  *pipeline.Worker
-	Streams atomic.Int64 // runs that this node coordinates for clients
+	Streams *share.Pool // runs that this node coordinates for clients
 }
 
 var (
@@ -37,7 +37,7 @@ var (
 
 // NewPipelines prepares the directory for spilled rows. The result can run pipelines once it was passed to New.
 func NewPipelines(self ids.StoreID, memory int64, spill shuffle.Options) (p *Pipelines, err error) {
-	p = &Pipelines{}
+	p = &Pipelines{Streams: share.NewPool(share.Limit{Name: "running pipelines", Max: share.Each(maxPipelines), Cure: `end some with "locus activity end"`})}
 	p.Worker, err = pipeline.NewWorker(self, p, memory, spill)
 	return p, err
 }
@@ -71,8 +71,12 @@ func (p *Pipelines) Run(ctx context.Context) {
 	}
 }
 
-func (p *Pipelines) options() pipeline.Options {
+// Usage returns the use of the limits of pipelines on this node.
+func (p *Pipelines) Usage() []share.Usage { return []share.Usage{p.Streams.Usage(), p.Worker.Usage()} }
+
+func (p *Pipelines) options(owner string) pipeline.Options {
 	return pipeline.Options{
+		Owner: owner,
 		Nodes: p, Ranges: p.host.Ranges, Clock: p.host.Clock, Version: p.host.Gate.Version(),
 		PartBytes: p.host.PartBytes, BroadcastBytes: p.host.BroadcastBytes,
 	}

@@ -5,9 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -20,7 +19,10 @@ const (
 	readBytes          = 1 << 20
 )
 
-var errNoMemory = &api.OverloadedError{What: "the memory for procedures on this node", RetryAfter: 20 * time.Millisecond}
+// memoryPool returns a pool of which one user can have n bytes.
+func memoryPool(name string, n int64) *share.Pool {
+	return share.NewPool(share.Limit{Name: name, Max: share.Each(n), RetryAfter: 20 * time.Millisecond})
+}
 
 // account is the share of a memory pool that one run holds.
 //
@@ -35,8 +37,9 @@ var errNoMemory = &api.OverloadedError{What: "the memory for procedures on this 
 //
 // Tests: TestAccountsShareAPool, TestProcedureOutcomes.
 type account struct {
-	pool  *semaphore.Weighted
-	limit int64 // the size of the pool
+	pool  *share.Pool
+	by    share.Claimant
+	limit int64 // what one user can have of the pool
 	held  atomic.Int64
 }
 
@@ -45,14 +48,18 @@ func (a *account) charge(key, value []byte) error {
 	if total := a.held.Load() + n; total > a.limit {
 		return &api.LimitError{What: "memory for the reads and writes of a procedure", Limit: a.limit, Got: total}
 	}
-	if !a.pool.TryAcquire(n) {
-		return errNoMemory
+	if err := a.pool.Take(a.by, n); err != nil {
+		return err
 	}
 	a.held.Add(n)
 	return nil
 }
 
-func (a *account) release() { a.pool.Release(a.held.Swap(0)) }
+func (a *account) release() {
+	if n := a.held.Swap(0); n > 0 {
+		a.pool.Give(a.by.Owner, n)
+	}
+}
 
 // meteredTx charges an account for the data that a transaction reads and writes.
 type meteredTx struct {

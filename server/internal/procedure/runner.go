@@ -5,13 +5,13 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/onnode"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/load"
@@ -57,7 +57,8 @@ type Config struct {
 // Runner runs the procedures whose home ranges this node leads.
 type Runner struct {
 	Config
-	calls, data *semaphore.Weighted
+	calls, data *share.Pool
+	claimant    func(context.Context) share.Claimant
 	running     sync.WaitGroup
 	habits      habits
 	stats       struct{ atHome, left, inLoop atomic.Uint64 }
@@ -69,17 +70,21 @@ type Runner struct {
 
 // New returns a runner, which the caller must close. It does no I/O.
 func New(c Config) *Runner {
-	r := &Runner{Config: c, calls: semaphore.NewWeighted(c.Bytes / 4), data: semaphore.NewWeighted(c.Bytes * 3 / 4)}
+	r := &Runner{Config: c, calls: memoryPool("bytes of running procedures", c.Bytes/4), data: memoryPool("bytes of the records of procedures", c.Bytes*3/4)}
+	r.claimant = authorize.ClaimantOf
 	r.mu.cancels = make(map[*call]context.CancelFunc)
 	return r
 }
+
+// Usage returns the use of the memory for procedures.
+func (r *Runner) Usage() []share.Usage { return []share.Usage{r.calls.Usage(), r.data.Usage()} }
 
 // Start begins an admitted call of f, and does not wait for it. Unless it returns an error, it calls done once.
 func (r *Runner) Start(ctx context.Context, req *locuspb.Request, f functions.Function, done func(*locuspb.Response)) error {
 	if err := r.CheckHome(req); err != nil {
 		return err
 	}
-	c := &call{r: r, req: req, function: f.Runnable, deadline: deadlineOf(req), memory: account{pool: r.data, limit: r.Bytes * 3 / 4}}
+	c := &call{r: r, req: req, function: f.Runnable, deadline: deadlineOf(req), memory: account{pool: r.data, by: r.claimant(ctx), limit: r.Bytes * 3 / 4}}
 	if !c.triesHome() {
 		return r.startLoop(ctx, c, done)
 	}
@@ -95,8 +100,8 @@ func (r *Runner) startLoop(ctx context.Context, c *call, done func(*locuspb.Resp
 		return errStopping
 	}
 	size := min(callBytes+int64(len(c.req.GetProcedure().Argument)), r.Bytes/4)
-	if !r.calls.TryAcquire(size) {
-		return errNoMemory
+	if err := r.calls.Take(c.memory.by, size); err != nil {
+		return err
 	}
 	if isReadOnly(c.function) {
 		ctx = onnode.WithReadOnly(ctx)
@@ -110,7 +115,7 @@ func (r *Runner) startLoop(ctx context.Context, c *call, done func(*locuspb.Resp
 		r.mu.Lock()
 		delete(r.mu.cancels, c)
 		r.mu.Unlock()
-		r.calls.Release(size)
+		r.calls.Give(c.memory.by.Owner, size)
 		done(resp)
 	})
 	return nil

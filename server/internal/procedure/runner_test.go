@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/server/internal/functions"
 )
 
@@ -23,6 +24,8 @@ func TestRunningCallsAreBounded(t *testing.T) {
 			return keys.Layout{}, errStopping
 		},
 	})
+	user := "a"
+	r.claimant = func(context.Context) share.Claimant { return share.Claimant{Owner: user} }
 	defer r.running.Wait()
 	defer close(finish)
 	start := func(argumentBytes int) error {
@@ -39,4 +42,6 @@ func TestRunningCallsAreBounded(t *testing.T) {
 	require.ErrorAs(t, start(1), new(*api.OverloadedError))
 	require.NoError(t, start(0))
 	require.ErrorAs(t, start(0), new(*api.OverloadedError))
+	user = "b"
+	require.NoError(t, start(0), "rule U24")
 }

@@ -7,13 +7,14 @@ package relay
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"net"
 	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb/accesspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/share"
 )
 
 const (
@@ -31,24 +32,28 @@ type Dial func(context.Context, ids.StoreID) (net.Conn, error)
 // Relay serves the tunnels of one node.
 type Relay struct {
 	dial Dial
-	open chan struct{} // one element for each tunnel
+	open *share.Pool // of tunnels
 }
 
-// New returns a Relay that refuses further tunnels while limit of them are open.
-func New(dial Dial, limit int) *Relay { return &Relay{dial: dial, open: make(chan struct{}, limit)} }
+// New returns a Relay through which one user can have limit tunnels.
+func New(dial Dial, limit int) *Relay {
+	l := share.Limit{Name: "forwarded connections", Max: share.Each(int64(limit)), Cure: "the limit grows with --memory", RetryAfter: time.Second}
+	return &Relay{dial: dial, open: share.NewPool(l)}
+}
+
+// Usage returns the use of the limit on tunnels.
+func (r *Relay) Usage() []share.Usage { return []share.Usage{r.open.Usage()} }
 
 // Tunnel serves one tunnel until either side closes it. It has no queue, so a slow reader slows the writer.
-func (r *Relay) Tunnel(stream accesspb.Access_TunnelServer) error {
+func (r *Relay) Tunnel(stream accesspb.Access_TunnelServer, by share.Claimant) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return err
 	}
-	select {
-	case r.open <- struct{}{}:
-		defer func() { <-r.open }()
-	default:
-		return api.ToStatus(&api.UnavailableError{Reason: fmt.Sprintf("the node already forwards %d connections, the limit for its --memory", cap(r.open))})
+	if refused, ok := errors.AsType[*api.OverloadedError](r.open.Take(by, 1)); ok {
+		return api.ToStatus(&api.UnavailableError{Reason: refused.Reason}) // the client tries another node
 	}
+	defer r.open.Give(by.Owner, 1)
 	ctx, cancel := context.WithTimeout(stream.Context(), dialTimeout)
 	member, err := r.dial(ctx, ids.StoreID(first.StoreId))
 	cancel()

@@ -22,6 +22,7 @@ import (
 type StatusJSON struct {
 	Cluster              string           `json:"cluster"`
 	Healthy              bool             `json:"healthy"`
+	NotHealthyBecause    string           `json:"not_healthy_because,omitempty"`
 	SurvivesFailures     *int             `json:"survives_failures"` // of any nodes; null: the answer is from an earlier release
 	LiveNodes            uint64           `json:"live_nodes"`
 	SuspectNodes         uint64           `json:"suspect_nodes"`
@@ -116,26 +117,28 @@ func StatusCommand(env *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		// If these requests fail, the status has to do without the lines that need them.
+		// If these requests fail, the status says so, and does without the lines that need them.
 		var ranges []client.RangeInfo
 		nodes, err := db.Nodes(ctx)
 		if st.Unavailable > 0 && err == nil {
 			ranges, _ = db.Ranges(ctx)
 		}
+		failed := health.Failed("the list of nodes", err)
 		var jobs []client.JobStatus
 		var keyspaces []client.KeyspaceInfo
 		if st.Unavailable == 0 && st.LocalView == nil {
-			list, wait := db.JobStates, jobcmd.JobsWait
+			list, wait := db.JobStates, 3*jobcmd.JobsWait
 			if len(st.NearlyFull) > 0 { // only the slower list tells which jobs keep space from being freed
-				list, wait = db.Jobs, 3*jobcmd.JobsWait
+				list = db.Jobs
 			}
 			limited, cancel := env.WithHintTimeout(ctx, wait)
 			defer cancel()
-			if jobs, _ = list(limited); len(jobs) > 0 {
+			if jobs, err = list(limited); len(jobs) > 0 {
 				keyspaces, _ = db.Keyspaces(limited)
 			}
+			failed = health.Join(failed, health.Failed("the list of jobs", err))
 		}
-		err = printStatus(env, st, nodes, slices.Concat(health.Warnings(st, ranges, nodes), health.Jobs(st, jobs, keyspaces), ownCertificate(env)))
+		err = printStatus(env, health.Doubt(st, nodes), nodes, failed, slices.Concat(health.Warnings(st, ranges, nodes), health.Jobs(st, jobs, keyspaces), ownCertificate(env)))
 		if err == nil && st.LocalView != nil { // scripts take success to mean that the cluster answers
 			return cli.Printed(&client.UnavailableError{Reason: "no placement driver answers"})
 		}
@@ -164,9 +167,9 @@ func ownCertificate(env *cli.Env) []health.Warning {
 	}}}
 }
 
-// printStatus prints the status. nodes may be nil.
-func printStatus(env *cli.Env, st client.Status, nodes []client.NodeInfo, warnings []health.Warning) error {
-	text, missing := "", health.Missing(st, nodes)
+// printStatus prints the status. nodes may be nil. failed names the checks that have failed.
+func printStatus(env *cli.Env, st client.Status, nodes []client.NodeInfo, failed string, warnings []health.Warning) error {
+	text, missing := "", health.Join(health.Missing(st, nodes), failed)
 	for _, w := range warnings {
 		for i, line := range w.Lines {
 			if i > 0 {
@@ -196,7 +199,7 @@ func printStatus(env *cli.Env, st client.Status, nodes []client.NodeInfo, warnin
 			localViewJSON: toLocalViewJSON(st.LocalView), StuckFull: stuck, Warnings: append([]health.Warning{}, warnings...),
 			CrowdedRanges: cli.Numbers(st.CrowdedRanges), DamagedRanges: cli.Numbers(health.DamagedRanges(st, nodes)), UnclearRanges: cli.Numbers(health.Unclear(nodes)),
 			NearlyFull: cli.Numbers(st.NearlyFull), ClockOff: cli.Numbers(st.ClockOff), EndingCertificates: cli.Numbers(health.Ending(nodes)), Holds: st.Holds, OldestHold: oldest,
-			Cluster: st.ClusterID, Healthy: missing == "", LiveNodes: st.LiveNodes, SuspectNodes: st.SuspectNodes,
+			Cluster: st.ClusterID, Healthy: missing == "", NotHealthyBecause: missing, LiveNodes: st.LiveNodes, SuspectNodes: st.SuspectNodes,
 			DeadNodes: st.DeadNodes, SurvivesFailures: survives,
 			Keyspaces: st.Keyspaces, Ranges: st.Ranges, WantedReplicas: st.WantedReplicas,
 			UnderReplicated: st.UnderReplicated, Unavailable: st.Unavailable, Misplaced: st.Misplaced, Driver: st.DriverAddress,
