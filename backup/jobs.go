@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/parallel"
@@ -38,6 +39,7 @@ type savedJobs struct {
 // job is the definition of a trigger, a schedule or a window job. At least one of its keyspaces is in the backup.
 type job struct {
 	ID       string         `json:"id"`
+	Owner    string         `json:"owner,omitempty"`
 	Kind     client.JobKind `json:"kind"`
 	On       keyspace       `json:"on"`
 	Into     keyspace       `json:"into,omitzero"`
@@ -85,6 +87,12 @@ func (c catalog) orphaned(d client.JobDefinition) bool {
 	_, on := c.keyspaces[d.Keyspace]
 	_, into := c.keyspaces[d.Into]
 	return !on || d.Into != 0 && !into
+}
+
+// jobName returns the name in the id of a job, which may be NAME/OWNER.
+func jobName(id string) string {
+	name, _, _ := strings.Cut(id, "/")
+	return name
 }
 
 func restorable(k client.JobKind) bool {
@@ -135,7 +143,10 @@ func (s *savedJobs) add(d client.JobDefinition, cluster catalog) {
 	case cluster.orphaned(d):
 		omit(d.Kind, "one of its keyspaces was dropped")
 	default:
-		j := job{ID: d.ID, Kind: d.Kind, On: on, Into: cluster.keyspaces[d.Into], Function: d.Function, Rate: d.Rate, Paused: d.Paused, Work: d.Work}
+		j := job{
+			ID: jobName(d.ID), Owner: d.Owner, Kind: d.Kind, On: on, Into: cluster.keyspaces[d.Into], Function: d.Function, Rate: d.Rate,
+			Paused: d.Paused, Work: d.Work,
+		}
 		for _, f := range cluster.functions {
 			if f.Name == d.Function && f.Version == d.Version {
 				j.Module = f.Hash

@@ -8,12 +8,14 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/share"
 )
 
 // RestoredJob describes a trigger, a schedule or a window job that was restored. It is paused.
 type RestoredJob struct {
 	ID       string         `json:"id"`
 	From     string         `json:"from"` // its id in the backup
+	Owner    string         `json:"owner,omitempty"`
 	Kind     client.JobKind `json:"kind"`
 	Keyspace string         `json:"keyspace"`
 	Notes    []string       `json:"notes,omitempty"` // what to know before resuming it
@@ -77,8 +79,8 @@ func (s *restorer) restoreJob(ctx context.Context, j job, cluster catalog) error
 	if err != nil {
 		return err
 	}
-	d := client.JobDefinition{Keyspace: on.ID, Into: into.ID, Rate: j.Rate, Work: j.Work}
-	done := RestoredJob{From: j.ID, Kind: j.Kind, Keyspace: on.Name}
+	d := client.JobDefinition{Owner: j.Owner, Keyspace: on.ID, Into: into.ID, Rate: j.Rate, Work: j.Work}
+	done := RestoredJob{From: j.ID, Owner: j.Owner, Kind: j.Kind, Keyspace: on.Name}
 	if j.Function != "" {
 		f, ok := cluster.functionOf(j)
 		if !ok {
@@ -91,36 +93,43 @@ func (s *restorer) restoreJob(ctx context.Context, j job, cluster catalog) error
 	if j.Paused {
 		done.Notes = append(done.Notes, "it was already paused when the backup was made")
 	}
-	qualified := j.ID[:min(len(j.ID), maxJobID-len(on.Name)-1)] + "." + on.Name
-	for _, d.ID = range []string{j.ID, qualified} {
-		if err = s.createJob(ctx, d, cluster); !errors.As(err, new(*client.JobExistsError)) {
+	name := jobName(j.ID)
+	qualified := name[:min(len(name), maxJobID-len(on.Name)-1)] + "." + on.Name
+	for _, d.ID = range []string{name, qualified} {
+		if done.ID, err = s.createJob(ctx, d, cluster); !errors.As(err, new(*client.JobExistsError)) {
 			break
 		}
 	}
 	if err == nil {
-		done.ID = d.ID
 		s.done.Jobs = append(s.done.Jobs, done)
 	}
 	return err
 }
 
-// createJob creates a job, in place of one with its id that can never run again.
-func (s *restorer) createJob(ctx context.Context, d client.JobDefinition, cluster catalog) error {
-	if at := slices.IndexFunc(cluster.jobs, func(other client.JobDefinition) bool { return other.ID == d.ID }); at >= 0 {
-		switch other := cluster.jobs[at]; {
+// createJob creates a job, in place of one with its name and owner that can never run again. It returns the job's id.
+func (s *restorer) createJob(ctx context.Context, d client.JobDefinition, cluster catalog) (string, error) {
+	competes := func(id, owner string) bool {
+		return jobName(id) == d.ID && (owner == d.Owner || !share.IsUser(owner) || !share.IsUser(d.Owner))
+	}
+	if at := slices.IndexFunc(cluster.jobs, func(other client.JobDefinition) bool { return competes(other.ID, other.Owner) }); at >= 0 {
+		other := cluster.jobs[at]
+		switch {
 		case other.Keyspace == d.Keyspace && other.Into == d.Into:
-			return skipped("the keyspace already has a job with this id")
+			return "", skipped("the keyspace already has a job with this id")
 		case !restorable(other.Kind) || !cluster.orphaned(other),
-			slices.ContainsFunc(s.done.Jobs, func(r RestoredJob) bool { return r.ID == d.ID }):
-			return &client.JobExistsError{ID: d.ID}
+			slices.ContainsFunc(s.done.Jobs, func(r RestoredJob) bool { return competes(r.ID, r.Owner) }):
+			return "", &client.JobExistsError{ID: d.ID}
 		}
 		// The cancellation is refused if the job has just failed by itself.
-		if err := s.db.Job(d.ID).Cancel(ctx); err != nil && !errors.As(err, new(*client.InvalidArgumentError)) {
-			return err
+		if err := s.db.Job(other.ID).Cancel(ctx); err != nil && !errors.As(err, new(*client.InvalidArgumentError)) {
+			return "", err
 		}
 	}
-	_, err := s.db.RestoreJob(ctx, d)
-	return err
+	job, err := s.db.RestoreJob(ctx, d)
+	if err != nil {
+		return "", err
+	}
+	return job.ID(), nil
 }
 
 // counterpart returns the keyspace of the cluster that takes the place of k in a job whose second keyspace, if any, is other.

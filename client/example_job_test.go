@@ -120,8 +120,11 @@ func ExampleJob() {
 			fmt.Println(status.State)
 		}
 	}
+	done(job.Delete(ctx))
+	fmt.Println(len(must(db.ListJobs(ctx, client.JobFilter{Unfinished: true, Failed: true, Owner: "shop"}))))
 	// Output:
 	// paused
 	// true slow
 	// canceled
+	// 0
 }

@@ -58,7 +58,7 @@ func (o *jobOptions) addTo(w *locuspb.JobWork) error {
 
 // JobID names a job. If a job with the same id and definition exists, it is returned instead of a new one, which makes
 // starting a job idempotent. Ids have up to 100 letters, digits, '-', '_', '.' and ':'. Without the option the id is
-// random.
+// random. With permissions, each user has its own ids, so another user's job is no obstacle: see DB.Job.
 func JobID(id string) JobOption {
 	return jobOptionFunc(func(o *jobOptions) { o.id, o.named = id, true })
 }
@@ -97,14 +97,19 @@ var jobStates = map[locuspb.JobState]JobState{
 
 // JobStatus describes a job and its progress.
 type JobStatus struct {
-	ID       string
-	Kind     JobKind
-	Keyspace string
-	Work     string // "delete", "expire", the name of the function, what a window job or a query computes, or a sink's target
-	Version  uint32 // of the function; 0: native, or there is none
-	State    JobState
-	Err      error  // why the job paused or failed by itself
-	Key      []byte // key on which the function failed; nil: none
+	ID string // as DB.Job takes it
+	// Owner is the user who has created the job. In a cluster without permissions it is "@" and the name of a certificate
+	// or a host, and restricts nobody. It is empty for a job that was created before cluster version 13.
+	Owner string
+	// StoppedBy says in the same way who has paused or canceled the job.
+	StoppedBy string
+	Kind      JobKind
+	Keyspace  string
+	Work      string // "delete", "expire", the name of the function, what a window job or a query computes, or a sink's target
+	Version   uint32 // of the function; 0: native, or there is none
+	State     JobState
+	Err       error  // why the job paused or failed by itself
+	Key       []byte // key on which the function failed; nil: none
 	// Restricted says that the user may not read the job's span. The counts, keys and details of errors are left out.
 	Restricted bool
 	Visited    uint64 // keys
@@ -246,7 +251,8 @@ func createJob(ctx context.Context, ks *Keyspace, id string, work *locuspb.JobWo
 	db := ks.db
 	ctx, cancel := db.limited(ctx)
 	defer cancel()
-	return &Job{db, id}, ks.withLayout(ctx, func(l *keys.Layout) error {
+	job := &Job{db, id}
+	return job, ks.withLayout(ctx, func(l *keys.Layout) error {
 		global, err := in(l)
 		if err != nil {
 			return err
@@ -256,11 +262,12 @@ func createJob(ctx context.Context, ks *Keyspace, id string, work *locuspb.JobWo
 		}
 		work.Span = api.SpanToProto(global)
 		sent := false
-		_, err = callNew(ctx, db, "jobs", func(ctx context.Context, c service) (*locuspb.CreateJobResponse, error) {
+		resp, err := callNew(ctx, db, "jobs", func(ctx context.Context, c service) (*locuspb.CreateJobResponse, error) {
 			sent = sent || ctx.Err() == nil
 			return c.CreateJob(ctx, &locuspb.CreateJobRequest{Id: id, Work: work, Rate: rate, Clock: max(uint64(db.Token()), uint64(tokenOf(ctx)))})
 		})
 		ks.invalidateLayout(err)
+		job.id = cmp.Or(resp.GetJob().GetId(), id)
 		return ambiguousIfEnded(ctx, sent, public(err, ks))
 	})
 }
@@ -274,34 +281,13 @@ func ambiguousIfEnded(ctx context.Context, sent bool, err error) error {
 	return err
 }
 
-// Job returns a handle to the job with this id.
+// Job returns a handle to the job with this id. If several users have a job with one name, the name means the caller's
+// own, or else the only one that the caller may see. NAME/OWNER means that of a particular user.
 func (db *DB) Job(id string) *Job { return &Job{db, id} }
-
-// Jobs lists the jobs that have not ended, and those that have ended within 7 days, by id.
-func (db *DB) Jobs(ctx context.Context) ([]JobStatus, error) {
-	return db.jobs(ctx, &locuspb.ListJobsRequest{Progress: true})
-}
-
-// JobStates is like Jobs, but cheaper: it omits the counts and lags of unfinished jobs other than sinks.
-func (db *DB) JobStates(ctx context.Context) ([]JobStatus, error) {
-	return db.jobs(ctx, &locuspb.ListJobsRequest{})
-}
-
-func (db *DB) jobs(ctx context.Context, req *locuspb.ListJobsRequest) ([]JobStatus, error) {
-	resp, err := callNew(ctx, db, "jobs", rpc(service.ListJobs, req))
-	if err != nil {
-		return nil, public(err, nil)
-	}
-	out := make([]JobStatus, len(resp.Jobs))
-	for i, j := range resp.Jobs {
-		out[i] = jobStatus(j)
-	}
-	return out, nil
-}
 
 func jobStatus(j *locuspb.Job) JobStatus {
 	s := JobStatus{
-		ID: j.Id, Keyspace: j.Keyspace, Work: api.JobFunction(j.Work), Version: j.Version, State: jobStates[j.State],
+		ID: j.Id, Owner: j.Owner, StoppedBy: j.StoppedBy, Keyspace: j.Keyspace, Work: api.JobFunction(j.Work), Version: j.Version, State: jobStates[j.State],
 		Err: public(api.FromProto(j.Reason), nil), Restricted: j.Restricted, Key: j.FailedKey, Visited: j.Visited, Changed: j.Changed, Total: j.Total, Rate: j.Rate,
 		Created: Timestamp(j.Created).Time(), WaitsFor: j.WaitsFor, Skipped: j.Skipped,
 	}
@@ -346,14 +332,14 @@ func (j *Job) Status(ctx context.Context) (JobStatus, error) {
 }
 
 func (j *Job) status(ctx context.Context, req *locuspb.ListJobsRequest) (JobStatus, error) {
-	list, err := j.db.jobs(ctx, req)
+	resp, err := callNew(ctx, j.db, "jobs", rpc(service.ListJobs, req))
 	if err != nil {
-		return JobStatus{}, err
+		return JobStatus{}, public(err, nil)
 	}
-	if len(list) == 0 || list[0].ID != j.id { // a request without an id lists all jobs
+	if len(resp.Jobs) == 0 || resp.Jobs[0].Id != j.id { // a request without an id lists all jobs
 		return JobStatus{}, &JobNotFoundError{ID: j.id}
 	}
-	return list[0], nil
+	return jobStatus(resp.Jobs[0]), nil
 }
 
 // Wait waits until the job has succeeded. If it fails, is canceled, or pauses because of an error, Wait returns a
@@ -391,6 +377,14 @@ func (j *Job) Resume(ctx context.Context, opts ...FuncOption) error {
 // Cancel ends the job. When it returns, no node works on it. Its changes are not rolled back.
 func (j *Job) Cancel(ctx context.Context) error {
 	return j.change(ctx, &locuspb.ChangeJobRequest{Wanted: locuspb.JobState_JOB_STATE_CANCELED})
+}
+
+// Delete removes a job that has ended from the lists, and frees its id for a new job. It needs cluster version 13.
+func (j *Job) Delete(ctx context.Context) error {
+	ctx, cancel := j.db.limited(ctx)
+	defer cancel()
+	_, err := callNew(ctx, j.db, "deleting jobs", rpc(service.DeleteJob, &locuspb.DeleteJobRequest{Id: j.id}))
+	return ambiguousIfEnded(ctx, true, public(err, nil))
 }
 
 // SetRate limits the job to approximately the given rate. 0 removes the limit.

@@ -46,7 +46,7 @@ type Trigger struct {
 //
 // If a job with this name has the same definition and has not ended, it is returned. So a program can create its triggers at
 // each start. If it has another definition, the error is *JobExistsError: cancel it first. After an *AmbiguousError, repeat the
-// call. A keyspace has at most 64 triggers, schedules, window jobs and sinks, and they need a cluster at version 3.
+// call. One owner can have 68 triggers, schedules, window jobs and sinks in a keyspace. They need a cluster at version 3.
 func (db *DB) CreateTrigger(ctx context.Context, name string, t Trigger) (*Job, error) {
 	if err := cmp.Or(db.owns(t.On), checkFunction(t.Run), checkTexts(t.Where)); err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -17,6 +18,7 @@ import (
 // JobDefinition is a job without its progress, as a backup saves it.
 type JobDefinition struct {
 	ID       string
+	Owner    string // as in JobStatus
 	Kind     JobKind
 	Keyspace uint32 // the KeyspaceInfo.ID of its keys
 	Into     uint32 // that of a window job's results; otherwise 0
@@ -29,25 +31,22 @@ type JobDefinition struct {
 
 // JobDefinitions returns the definitions of the jobs that have not ended, by id.
 func (db *DB) JobDefinitions(ctx context.Context) ([]JobDefinition, error) {
-	resp, err := callNew(ctx, db, "jobs", rpc(service.ListJobs, &locuspb.ListJobsRequest{}))
-	if err = public(err, nil); errors.As(err, new(*InvalidArgumentError)) {
+	list, err := db.listJobs(ctx, JobFilter{Unfinished: true})
+	if errors.As(err, new(*InvalidArgumentError)) {
 		return nil, nil // the cluster's version has no jobs
 	} else if err != nil {
 		return nil, err
 	}
 	var all []JobDefinition
-	for _, j := range resp.Jobs {
+	for _, j := range list {
 		s := jobStatus(j)
-		if s.State != JobRunning && s.State != JobPaused {
-			continue
-		}
 		work, err := proto.Marshal(j.Work)
 		if err != nil {
 			return nil, err
 		}
 		on, _ := keys.KeyspaceOf(j.Work.GetSpan().GetStart())
 		all = append(all, JobDefinition{
-			ID: j.Id, Kind: s.Kind, Keyspace: uint32(on), Into: j.Work.GetOptions().GetWindow().GetInto(),
+			ID: j.Id, Owner: j.Owner, Kind: s.Kind, Keyspace: uint32(on), Into: j.Work.GetOptions().GetWindow().GetInto(),
 			Function: api.JobFunction(j.Work), Version: j.Version, Rate: j.Rate, Paused: s.State == JobPaused, Work: work,
 		})
 	}
@@ -56,7 +55,7 @@ func (db *DB) JobDefinitions(ctx context.Context) ([]JobDefinition, error) {
 
 // RestoreJob creates a paused trigger, schedule or window job from a definition of this or another cluster. The caller sets
 // ID, Keyspace, Into and Version to their values in this cluster. The keyspace must have the partitioning and the groups of
-// the original one.
+// the original one. Owner counts only if the caller administers the cluster; other users own what they restore.
 //
 // The first Job.Resume of a trigger or a window job needs FromNow or FromExisting. Errors are as for CreateTrigger, but the
 // cluster must be at version 9.
@@ -73,9 +72,11 @@ func (db *DB) RestoreJob(ctx context.Context, d JobDefinition) (*Job, error) {
 	}
 	ctx, cancel := db.limited(ctx)
 	defer cancel()
-	req := &locuspb.CreateJobRequest{Id: d.ID, Restored: w, RestoredVersion: d.Version, Rate: d.Rate, Clock: uint64(db.Token())}
-	_, err := callNew(ctx, db, "jobs", rpc(service.CreateJob, req))
-	return db.Job(d.ID), ambiguousIfEnded(ctx, true, public(err, nil))
+	req := &locuspb.CreateJobRequest{
+		Id: d.ID, Restored: w, RestoredVersion: d.Version, RestoredOwner: d.Owner, Rate: d.Rate, Clock: uint64(db.Token()),
+	}
+	resp, err := callNew(ctx, db, "jobs", rpc(service.CreateJob, req))
+	return db.Job(cmp.Or(resp.GetJob().GetId(), d.ID)), ambiguousIfEnded(ctx, true, public(err, nil))
 }
 
 // moveSpan changes a span to the same keys of another keyspace. It returns false if the span is not inside one keyspace.

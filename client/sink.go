@@ -110,15 +110,17 @@ func (k *Keyspace) OpenSink(ctx context.Context, name string, span Span, o SinkO
 	}
 	work := new(locuspb.JobWork)
 	api.SetJobOptions(work, &locuspb.JobOptions{Where: o.Where, Sink: &locuspb.Sink{Target: strings.ToValidUTF8(o.Target, "?")}})
-	if _, err := beginJob(ctx, span, work, []JobOption{JobID(name)}); err != nil {
+	job, err := beginJob(ctx, span, work, []JobOption{JobID(name)})
+	if err != nil {
 		return nil, err
 	}
-	return &Sink{ks: k, id: name, lease: cmp.Or(o.Lease, 10*time.Second), process: rand.Uint64() | 1}, nil
+	return &Sink{ks: k, id: job.id, lease: cmp.Or(o.Lease, 10*time.Second), process: rand.Uint64() | 1}, nil
 }
 
 // Claim makes this process the owner, unless another one's lease is running. The owner gets the saved position, which is empty
 // if the sink has not begun. If the job has ended, the error is a *JobError. Its cause is a *KeyspaceNotFoundError if the
-// keyspace was dropped. If another job has taken its name since, the error is a *JobNotFoundError.
+// keyspace was dropped. A job that another user has canceled counts as failed, and the cause names that user.
+// If another job has taken its name since, the error is a *JobNotFoundError.
 // After any other error the call can be repeated.
 func (s *Sink) Claim(ctx context.Context) (Position, SinkStatus, error) {
 	req, asked := &locuspb.ClaimSinkRequest{Id: s.id, Created: s.created, Process: s.process, LeaseMs: s.lease.Milliseconds()}, time.Now()

@@ -12,7 +12,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/internal/functions"
-	"github.com/locuskv/locus/server/jobs"
+	"github.com/locuskv/locus/server/internal/jobcatalog"
 )
 
 // unusedVersions returns the versions that the registration of a module may prune (rule U23). If it can't find out, it
@@ -24,14 +24,14 @@ func (s *locusService) unusedVersions(ctx context.Context, info *locuspb.Functio
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*functionStateTimeout)
 	defer cancel()
-	list, err := s.n.jobs.ListJobs(ctx, &locuspb.ListJobsRequest{})
+	list, err := s.n.jobs.ListJobs(ctx, jobcatalog.Caller{}, &locuspb.ListJobsRequest{Unfinished: true, Brief: true})
 	if err != nil {
 		s.n.log.Warn("old versions of a function are not pruned, because the jobs can't be listed", "function", info.Name, "error", err)
 		return nil
 	}
 	used := make(map[uint32]bool)
 	for _, j := range list.Jobs {
-		if !jobs.Ended(j.State) && (api.JobFunction(j.Work) == info.Name || api.JobPipeline(j.Work).GetMap() == info.Name) {
+		if api.JobFunction(j.Work) == info.Name || api.JobPipeline(j.Work).GetMap() == info.Name {
 			used[j.Version] = true
 		}
 	}

@@ -16,23 +16,27 @@ import (
 // The RPC methods of jobs, sinks and pipelines. Package jobhost does the work.
 
 func (s *locusService) CreateJob(ctx context.Context, req *locuspb.CreateJobRequest) (*locuspb.CreateJobResponse, error) {
-	return s.n.jobs.CreateJob(ctx, req)
+	return s.n.jobs.CreateJob(ctx, s.n.checker.JobCaller(ctx), req)
 }
 
 func (s *locusService) ListJobs(ctx context.Context, req *locuspb.ListJobsRequest) (*locuspb.ListJobsResponse, error) {
-	return s.n.jobs.ListJobs(ctx, req)
+	return s.n.jobs.ListJobs(ctx, s.n.checker.JobCaller(ctx), req)
 }
 
 func (s *locusService) ChangeJob(ctx context.Context, req *locuspb.ChangeJobRequest) (*locuspb.ChangeJobResponse, error) {
-	return s.n.jobs.ChangeJob(ctx, req)
+	return s.n.jobs.ChangeJob(ctx, s.n.checker.JobCaller(ctx), req)
+}
+
+func (s *locusService) DeleteJob(ctx context.Context, req *locuspb.DeleteJobRequest) (*locuspb.DeleteJobResponse, error) {
+	return s.n.jobs.DeleteJob(ctx, s.n.checker.JobCaller(ctx), req)
 }
 
 func (s *locusService) ClaimSink(ctx context.Context, req *locuspb.ClaimSinkRequest) (*locuspb.ClaimSinkResponse, error) {
-	return s.n.jobs.ClaimSink(ctx, req)
+	return s.n.jobs.ClaimSink(ctx, s.n.checker.JobCaller(ctx), req)
 }
 
 func (s *locusService) ReportSink(ctx context.Context, req *locuspb.ReportSinkRequest) (*locuspb.ReportSinkResponse, error) {
-	return s.n.jobs.ReportSink(ctx, req)
+	return s.n.jobs.ReportSink(ctx, s.n.checker.JobCaller(ctx), req)
 }
 
 // Job carries out an order of a job's coordinator.

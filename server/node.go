@@ -322,7 +322,7 @@ func (n *Node) serve(context.Context) error {
 	}
 	n.guard = &rpc.Guard{Cluster: n.ident.ClusterID, TLS: !n.o.Insecure, NodeName: n.o.TLSNodeName, AmbiguousCertificate: n.warnAmbiguousCertificate}
 	n.checker = &authorize.Checker{
-		Authority: n.authority, Guard: n.guard, Map: n.cmap, Functions: n.functions, Refetch: n.refetchKeyspaces, Jobs: n.jobs.ListJobs,
+		Authority: n.authority, Guard: n.guard, Map: n.cmap, Functions: n.functions, Refetch: n.refetchKeyspaces, FindJob: n.jobs.FindJob,
 	}
 	if n.dir.Format() >= version.Users { // an earlier driver would never confirm
 		n.authority.AwaitConfirmation()
@@ -389,6 +389,7 @@ func (n *Node) startLoops(context.Context) error {
 	}
 	n.wg.Go(func() { n.preparer.Run(n.background) })
 	n.wg.Go(func() { n.jobs.Run(n.background) })
+	n.wg.Go(func() { n.jobs.TendHistory(n.background) })
 	n.wg.Go(func() { n.pipelines.Run(n.background) })
 	n.wg.Go(func() { n.checks.run(n.background) })
 	n.wg.Go(func() { n.tracker.Run(n.background) })

@@ -22,10 +22,10 @@ type Receiver interface {
 // process runs the sink, it stands by. It waits for the receiver and, once the job exists, for the cluster as long as
 // it takes.
 //
-// Run returns nil when ctx ends or a user cancels the job. Before that it saves its position and releases the sink, so that
+// Run returns nil when ctx ends or its own user cancels the job. Before that it saves its position and releases the sink, so that
 // another process takes over at once. The error is a *client.JobExistsError if a job with the name has another definition. It
 // is or wraps a *client.KeyspaceNotFoundError if the keyspace is dropped or replaced, and a *client.ClusterReplacedError
-// if the cluster is rebuilt.
+// if the cluster is rebuilt. With permissions, it is a *client.JobError that names the user if another one cancels the job.
 func Run(ctx context.Context, ks *client.Keyspace, span client.Span, to Receiver, o Options) error {
 	if err := o.Validate(); err != nil {
 		return err

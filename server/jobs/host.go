@@ -2,11 +2,9 @@ package jobs
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
@@ -305,27 +303,4 @@ func Encode(job *locuspb.Job) ([]byte, error) {
 		job.SkippedKeys = job.SkippedKeys[:len(job.SkippedKeys)-1]
 	}
 	return proto.MarshalOptions{Deterministic: true}.Marshal(job)
-}
-
-// Outdated returns the jobs whose records are to be deleted: those that ended before a time, and the oldest of all others
-// beyond a number.
-func Outdated(records map[string][]byte, before time.Time, most int) (out []string) {
-	type ended struct {
-		id string
-		at int64
-	}
-	var all []ended
-	for id, raw := range records {
-		job := new(locuspb.Job)
-		if proto.Unmarshal(raw, job) == nil && Ended(job.State) && job.Forgotten {
-			all = append(all, ended{id, job.EndedMs})
-		}
-	}
-	slices.SortFunc(all, func(a, b ended) int { return cmp.Compare(b.at, a.at) })
-	for i, e := range all {
-		if i >= most || e.at < before.UnixMilli() {
-			out = append(out, e.id)
-		}
-	}
-	return out
 }

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ const endedJobs = 5
 
 type job struct {
 	ID       string `json:"id"`
+	Owner    string `json:"owner"`
 	Keyspace string `json:"keyspace"`
 	Work     string `json:"work"`
 	State    string `json:"state"`
@@ -24,6 +26,19 @@ type job struct {
 	Trouble  string `json:"trouble"` // why it does not go on
 }
 
+// jobLister is implemented by a *client.DB. Other implementations of Cluster may lack it.
+type jobLister interface {
+	ListJobs(context.Context, client.JobFilter) ([]client.JobStatus, error)
+}
+
+// shownJobs returns at least the jobs that the page shows or warns of.
+func shownJobs(ctx context.Context, db Cluster) ([]client.JobStatus, error) {
+	if l, ok := db.(jobLister); ok {
+		return l.ListJobs(ctx, client.JobFilter{Unfinished: true, Failed: true, Recent: endedJobs, Progress: true, Brief: true})
+	}
+	return db.Jobs(ctx)
+}
+
 // jobsOf lists the jobs that have not ended, those in trouble first, and then those that have ended last.
 func jobsOf(list []client.JobStatus) []job {
 	list = slices.Clone(list)
@@ -31,7 +46,7 @@ func jobsOf(list []client.JobStatus) []job {
 	var troubled, working, ended []job
 	for _, s := range list {
 		j := job{
-			ID: s.ID, Keyspace: s.Keyspace, Work: s.Work, State: string(s.State), Ended: !s.Ended.IsZero(),
+			ID: s.ID, Owner: s.Owner, Keyspace: s.Keyspace, Work: s.Work, State: string(s.State), Ended: !s.Ended.IsZero(),
 			Visited: s.Visited, Total: s.Total, Changed: s.Changed, Skipped: s.Skipped, Trouble: troubleOf(&s),
 		}
 		if s.Kind != client.JobOnKeys && s.Kind != "" {

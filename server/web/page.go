@@ -182,7 +182,7 @@ func question(ctx context.Context, db Cluster, last *sides) (*view, error) {
 	wg.Go(func() { keep(&in.functions)(db.Functions(side)) })
 	wg.Go(func() { keep(&in.stats)(db.FunctionStats(side, "")) })
 	wg.Go(func() {
-		jobs, err := db.Jobs(side)
+		jobs, err := shownJobs(side, db)
 		keep(&in.jobs)(jobs, err)
 		in.failed = health.Failed("the list of jobs", err)
 	})

@@ -18,7 +18,7 @@ const maxChangesRequest = 64 << 10
 
 // changes executes a request for changes (raftstore/internal/feed). It is neither load nor latency, because it may be parked, and a
 // node that stops does not wait for it.
-func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, feed raftstore.Feed, done func(*locuspb.Response)) {
+func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, from Origin, feed raftstore.Feed, done func(*locuspb.Response)) {
 	finish := func(resp *locuspb.Response) { done(d.enrich(req, resp)) }
 	op := req.GetChanges()
 	span := api.SpanFromProto(op.GetSpan())
@@ -28,7 +28,7 @@ func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, feed raf
 		switch size := op.SizeVT(); {
 		case err != nil || !ready:
 			return false, err
-		case l.ID == kvclient.SystemKeyspace || d.c.Map.Own(l.ID):
+		case l.ID == kvclient.SystemKeyspace || from != FromNode && d.c.Map.Own(l.ID):
 			return false, api.ErrPermission
 		case !l.All().ContainsSpan(span):
 			return false, &api.InvalidArgumentError{Reason: fmt.Sprintf("the span %s is not inside one keyspace", span)}
@@ -55,7 +55,7 @@ func (b *batchStream) changes(ctx context.Context, req *locuspb.Request, done fu
 	if b.watches.Take(size) != nil {
 		size, feed.NoRoom = 0, true
 	}
-	b.d.changes(ctx, req, feed, func(resp *locuspb.Response) {
+	b.d.changes(ctx, req, b.from, feed, func(resp *locuspb.Response) {
 		b.watches.Add(-size)
 		done(resp)
 	})

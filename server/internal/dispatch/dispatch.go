@@ -99,7 +99,7 @@ func (d *Dispatcher) Do(ctx context.Context, req *locuspb.Request, from Origin, 
 // the tracker's clock. Both may be 0.
 func (d *Dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from Origin, arrived, received time.Duration, done func(*locuspb.Response)) {
 	if req.GetChanges() != nil {
-		d.changes(ctx, req, raftstore.Feed{}, done)
+		d.changes(ctx, req, from, raftstore.Feed{}, done)
 		return
 	}
 	if from == FromClient {

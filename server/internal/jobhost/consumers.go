@@ -25,8 +25,8 @@ type Consumers struct {
 	Orphaned int
 }
 
-// orphanedFor is how long a job counts as orphaned. A failed job can't be canceled, so nothing else would end the alert
-// for one that is not needed any more.
+// orphanedFor is how long a job counts as orphaned. After that the alert ends, even if nobody deletes a job that is not
+// needed any more.
 const orphanedFor = time.Hour
 
 // consumerSurvey has the job records that lie on this node, and the last result for them.
@@ -72,7 +72,7 @@ func (h *Host) surveyConsumers(ctx context.Context, records map[string][]byte) (
 	for id, raw := range records {
 		j := new(locuspb.Job)
 		switch {
-		case proto.Unmarshal(raw, j) != nil || j.Id != id || !api.Standing(j.Work):
+		case proto.Unmarshal(raw, j) != nil || j.Id != id || j.Deleted || !api.Standing(j.Work):
 		case j.State == locuspb.JobState_JOB_STATE_FAILED:
 			if _, exists := h.Map.Keyspace(j.Keyspace); exists && time.Since(time.UnixMilli(j.EndedMs)) < orphanedFor {
 				c.Orphaned++

@@ -21,9 +21,6 @@ import (
 
 // Triggers, schedules, window jobs and sinks are continuous jobs: they go on until they are canceled.
 
-// maxContinuous bounds the continuous jobs of a keyspace that have not ended.
-const maxContinuous = 64
-
 // longestWindow keeps window times far from timestamp overflow.
 const longestWindow = 100 * 365 * 24 * time.Hour
 

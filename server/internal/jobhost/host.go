@@ -21,6 +21,7 @@ import (
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/internal/datadir"
 	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/jobcatalog"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/jobs"
@@ -34,9 +35,6 @@ const (
 	noJobScan = time.Second
 	// quickOrder is the timeout for orders that do not block.
 	quickOrder = 3 * time.Second
-	// Finished jobs are kept for keepJobs, up to the latest maxEndedJobs.
-	keepJobs     = 7 * 24 * time.Hour
-	maxEndedJobs = 10_000
 )
 
 // jobCluster is the coordinators' access to the cluster.
@@ -119,6 +117,7 @@ type Host struct {
 	Records      Records
 	coordinators *jobs.Host
 	worker       *jobWorker
+	catalog      *jobcatalog.Catalog
 	// read has the records of each range, and how much the range had applied when they were read.
 	read map[ids.RangeID]jobRange
 	// These are the jobs.Counts of the jobs whose records lie here.
@@ -136,6 +135,7 @@ type jobRange struct {
 func New(life context.Context, c Config) *Host {
 	invariant.Check(c.Pipelines.host == nil, "jobhost: the pipelines already belong to a host")
 	h := &Host{Config: c, life: life, Records: Records{c.Map, c.KV}, read: make(map[ids.RangeID]jobRange)}
+	h.catalog = jobcatalog.New(c.KV)
 	h.coordinators = jobs.NewHost(h.Cluster(), c.Clock.MaxOffset(), c.Log)
 	h.worker = &jobWorker{Config: c, life: life, records: h.Records, skipped: h.countSkipped}
 	c.Pipelines.host = h
@@ -234,21 +234,11 @@ func (h *Host) look(ctx context.Context) {
 	h.notReading.Store(counts.NotReading)
 }
 
-// scan reads the records in a span, and deletes those of jobs that ended long ago.
+// scan reads the records in a span.
 func (h *Host) scan(ctx context.Context, l keys.Layout, span keys.Span) (map[string][]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, quickOrder)
 	defer cancel()
-	records, err := h.Records.scan(ctx, l, span)
-	if err != nil {
-		return nil, err
-	}
-	for _, id := range jobs.Outdated(records, time.Now().Add(-keepJobs), maxEndedJobs/jobBuckets) {
-		if err := h.Records.Replace(ctx, id, records[id], nil); err != nil {
-			return nil, err
-		}
-		delete(records, id)
-	}
-	return records, nil
+	return h.Records.scan(ctx, l, span)
 }
 
 // jobBuckets is the initial number of ranges of the jobs' keyspace, so that coordinators spread over the nodes.

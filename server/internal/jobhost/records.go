@@ -3,6 +3,8 @@ package jobhost
 import (
 	"context"
 	"errors"
+	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/internal/jobcatalog"
 	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
@@ -36,7 +39,7 @@ func (r Records) Layout() (keys.Layout, error) {
 
 // The records of a job. Only a sink has a state.
 const (
-	jobHead  = "/head"
+	jobHead  = jobcatalog.Head
 	jobState = "/state"
 )
 
@@ -72,15 +75,26 @@ func (r Records) Job(ctx context.Context, id string) (*locuspb.Job, []byte, erro
 
 // Replace implements jobs.Cluster. Without an old value the record must not exist; without a new one it is deleted.
 func (r Records) Replace(ctx context.Context, id string, old, next []byte) error {
+	return r.replaceIf(ctx, id, old, next)
+}
+
+// condition requires that the record of a job has a value or, if that is nil, does not exist.
+func (r Records) condition(id string, value []byte) (*locuspb.Condition, error) {
 	key, err := r.Key(id)
+	if value == nil {
+		return &locuspb.Condition{Key: key, Kind: locuspb.Condition_ABSENT}, err
+	}
+	return &locuspb.Condition{Key: key, Kind: locuspb.Condition_VALUE, Value: value}, err
+}
+
+// replaceIf is Replace with further conditions, on jobs of the same name.
+func (r Records) replaceIf(ctx context.Context, id string, old, next []byte, also ...*locuspb.Condition) error {
+	c, err := r.condition(id, old)
 	if err != nil {
 		return err
 	}
-	c := &locuspb.Condition{Key: key, Kind: locuspb.Condition_VALUE, Value: old}
-	if old == nil {
-		c.Kind = locuspb.Condition_ABSENT
-	}
-	w := &locuspb.WriteRequest{Mutations: []*locuspb.Mutation{{Key: key, Value: next, Delete: next == nil}}, Conditions: []*locuspb.Condition{c}}
+	key := c.Key
+	w := &locuspb.WriteRequest{Mutations: []*locuspb.Mutation{{Key: key, Value: next, Delete: next == nil}}, Conditions: append(also, c)}
 	if next == nil {
 		w.Mutations = append(w.Mutations, &locuspb.Mutation{Key: slices.Concat(key[:len(key)-len(jobHead)], []byte(jobState)), Delete: true})
 	}
@@ -99,6 +113,27 @@ func (r Records) setAside(ctx context.Context, j *locuspb.Job, raw []byte) error
 		return nil // an earlier attempt has done it
 	}
 	return err
+}
+
+// named reads the jobs that have a name, sorted by id, and the values of their records by id.
+func (r Records) named(ctx context.Context, name string) (named []*locuspb.Job, values map[string][]byte, _ error) {
+	l, err := r.Layout()
+	if err != nil {
+		return nil, nil, err
+	}
+	if values, err = r.scan(ctx, l, l.GroupSpan([]byte(name+jobHead))); err != nil {
+		return nil, nil, err
+	}
+	for _, id := range slices.Sorted(maps.Keys(values)) {
+		j := new(locuspb.Job)
+		if err := proto.Unmarshal(values[id], j); err != nil {
+			return nil, nil, fmt.Errorf("server: the record of job %q: %w", id, err)
+		}
+		if id == j.Id { // otherwise it was set aside
+			named = append(named, j)
+		}
+	}
+	return named, values, nil
 }
 
 // scan reads the records of all jobs in a part of their keyspace.

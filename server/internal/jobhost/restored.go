@@ -7,6 +7,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/server/internal/jobcatalog"
 )
 
 // admitRestored checks a request for a job from a backup, and moves its work to the usual field.
@@ -18,7 +19,7 @@ func (h *Host) admitRestored(req *locuspb.CreateJobRequest) error {
 	if !api.ReadsChanges(w) && w.Options.GetSchedule() == nil {
 		return invalid("only triggers, schedules and window jobs can be restored")
 	}
-	req.Work = w
+	req.Id, req.Work = jobcatalog.Name(req.Id), w // a backup has the ids of a list
 	return h.Gate.Refuse(version.Merges)
 }
 

@@ -16,15 +16,14 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/server/internal/jobcatalog"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/jobs"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/operators"
 )
-
-// maxJobs bounds the jobs that have not ended.
-const maxJobs = 1000
 
 // MaxJobWork bounds the definition of a job, which is mostly its argument. The job's record is one value, and needs room for
 // an error and the skipped keys: otherwise the job could never pause or end.
@@ -35,7 +34,7 @@ const maxJobID = 100
 
 // CreateJob begins a job. If a job with the id and the same definition exists, it returns that one. Jobs that delete or
 // expire records are returned only when no record can get a timestamp below theirs any more (rule J2).
-func (h *Host) CreateJob(ctx context.Context, req *locuspb.CreateJobRequest) (*locuspb.CreateJobResponse, error) {
+func (h *Host) CreateJob(ctx context.Context, by jobcatalog.Caller, req *locuspb.CreateJobRequest) (*locuspb.CreateJobResponse, error) {
 	if err := h.Gate.Refuse(version.Records); err != nil {
 		return nil, err
 	}
@@ -48,55 +47,59 @@ func (h *Host) CreateJob(ctx context.Context, req *locuspb.CreateJobRequest) (*l
 	if err := h.EnsureJobKeyspace(ctx); err != nil {
 		return nil, err
 	}
-	job, err := h.createJob(ctx, req)
+	job, err := h.createJob(ctx, h.creator(by, req), req)
 	if err != nil {
 		return nil, err
 	}
-	if req.Restored != nil { // it begins when it is resumed
-		return &locuspb.CreateJobResponse{Job: job, Clock: uint64(h.Clock.Hint())}, nil
-	}
-	if api.Standing(job.Work) {
+	switch {
+	case req.Restored != nil: // it begins when it is resumed
+	case api.Standing(job.Work):
 		if err := h.awaitBeginning(ctx, job); err != nil {
 			return nil, err
 		}
-	} else if api.JobPipeline(job.Work) == nil && api.JobFunction(job.Work) == "" && !jobs.Ended(job.State) {
+	case api.JobPipeline(job.Work) == nil && api.JobFunction(job.Work) == "" && !jobs.Ended(job.State):
 		ctx, cancel := context.WithTimeout(ctx, JobAnswer)
 		defer cancel()
 		if _, _, err := h.CountJob(ctx, job, hlc.Timestamp(job.Created)); err != nil {
 			return nil, &api.UnavailableError{Reason: "the job has begun, but what is written now may still be affected: " + err.Error()}
 		}
 	}
+	if job.Id, err = h.shownID(ctx, by, job); err != nil {
+		return nil, err
+	}
 	return &locuspb.CreateJobResponse{Job: job, Clock: uint64(h.Clock.Hint())}, nil
 }
 
-func (h *Host) createJob(ctx context.Context, req *locuspb.CreateJobRequest) (*locuspb.Job, error) {
+func (h *Host) createJob(ctx context.Context, by jobcatalog.Caller, req *locuspb.CreateJobRequest) (*locuspb.Job, error) {
 	version, err := h.checkWork(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	records := h.Records
-	var ended *locuspb.Job // whose id the job takes
-	var replaced []byte
-	known := func() (*locuspb.Job, error) {
-		old, raw, err := records.Job(ctx, req.Id)
-		if err == nil && old != nil && jobs.Ended(old.State) && api.Standing(old.Work) && api.Standing(req.Work) {
-			ended, replaced = old, raw
-			return nil, nil
+	for {
+		old, at, err := h.placeJob(ctx, by, req)
+		if old != nil || err != nil {
+			return old, err
 		}
-		if err == nil && old != nil && !sameJob(old.Work, req.Work) {
-			err = cmp.Or(h.endOrphanedSink(ctx, old), error(&api.JobExistsError{ID: req.Id}))
+		job, err := h.newJob(ctx, by.Claimant, req)
+		if err != nil {
+			return nil, err
 		}
-		return old, err
+		job.Id, job.Version = at.id, version
+		if err := h.writeNewJob(ctx, job, at); !errors.As(err, new(*api.ConditionError)) {
+			return job, err
+		}
 	}
-	if old, err := known(); old != nil || err != nil {
-		return old, err
-	}
+}
+
+// newJob returns the first record of a job, without its id and version, if there is room for it.
+func (h *Host) newJob(ctx context.Context, by share.Claimant, req *locuspb.CreateJobRequest) (*locuspb.Job, error) {
 	if err := checkNewSchedule(req); err != nil {
 		return nil, err
 	}
-	if all, err := h.allJobs(ctx); err != nil {
+	if err := h.refreshCatalog(ctx); err != nil {
 		return nil, err
-	} else if err := checkRoom(all, req.Work); err != nil {
+	}
+	if err := h.catalog.Admits(by, req.Work); err != nil {
 		return nil, err
 	}
 	id, _ := keys.KeyspaceOf(req.Work.Span.Start)
@@ -108,56 +111,34 @@ func (h *Host) createJob(ctx context.Context, req *locuspb.CreateJobRequest) (*l
 		return nil, err
 	}
 	job := &locuspb.Job{
-		Id: req.Id, Created: uint64(created), Work: req.Work, Version: version, Revision: 1, Keyspace: h.Map.NameOf(id), Rate: req.Rate,
+		Owner: by.Owner, Created: uint64(created), Work: req.Work, Revision: 1, Keyspace: h.Map.NameOf(id), Rate: req.Rate,
 		Wanted: locuspb.JobState_JOB_STATE_RUNNING, State: locuspb.JobState_JOB_STATE_RUNNING,
 	}
 	h.nameKeys(job)
 	if req.Restored != nil {
 		pauseRestored(job)
 	}
-	if ended != nil {
-		if err := records.setAside(ctx, ended, replaced); err != nil {
-			return nil, err
+	return job, nil
+}
+
+// writeNewJob returns an *api.ConditionError if the records have changed since the place was chosen.
+func (h *Host) writeNewJob(ctx context.Context, job *locuspb.Job, at place) error {
+	if ended := at.ended; ended != nil {
+		if err := h.Records.setAside(ctx, ended, at.values[at.id]); err != nil {
+			return err
 		}
 		job.Revision, job.Run = ended.Revision+1, ended.Run+1 // so the old job's coordinator ends
 		inheritGap(job, ended)
 	}
 	raw, err := jobs.Encode(job)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	err = records.Replace(ctx, req.Id, replaced, raw)
-	if other := (*api.ConditionError)(nil); errors.As(err, &other) {
-		if job, err = known(); job == nil && err == nil {
-			err = &api.RetryError{Reason: "the record of the job has just changed"}
-		}
+	unchanged, err := h.Records.condition(at.other, at.values[at.other])
+	if err != nil {
+		return err
 	}
-	return job, err
-}
-
-// checkRoom returns an error if a new job would exceed a limit on unfinished jobs.
-func checkRoom(all []*locuspb.Job, w *locuspb.JobWork) error {
-	limit := &api.LimitError{What: "unfinished jobs", Limit: maxJobs, Got: 1}
-	if api.Standing(w) {
-		limit.What, limit.Limit = "triggers, schedules, windows and sinks of a keyspace", maxContinuous
-	}
-	pipelines := &api.LimitError{What: "unfinished query jobs", Limit: maxPipelines, Got: 1}
-	keyspace, _ := keys.KeyspaceOf(w.Span.Start)
-	for _, j := range all {
-		if !jobs.Ended(j.State) && api.JobPipeline(j.Work) != nil && api.JobPipeline(w) != nil {
-			pipelines.Got++
-		}
-		id, _ := keys.KeyspaceOf(j.Work.Span.Start)
-		if !jobs.Ended(j.State) && api.Standing(j.Work) == api.Standing(w) && (!api.Standing(w) || id == keyspace) {
-			limit.Got++
-		}
-	}
-	for _, l := range []*api.LimitError{limit, pipelines} {
-		if l.Got > l.Limit {
-			return l
-		}
-	}
-	return nil
+	return h.Records.replaceIf(ctx, at.id, at.values[at.id], raw, unchanged)
 }
 
 // checkWork checks a job's definition, and returns the version of the function that is to run.
@@ -248,105 +229,6 @@ func checkJobID(id string) error {
 
 func isLetterOrDigit(c rune) bool {
 	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
-}
-
-// allJobs reads the records of all jobs, sorted by id.
-func (h *Host) allJobs(ctx context.Context) (out []*locuspb.Job, err error) {
-	records := h.Records
-	l, err := records.Layout()
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range h.Map.Tile(keys.KeyspaceSpan(l.ID)) {
-		part, err := records.scan(ctx, l, p.Span)
-		if err != nil {
-			return nil, err
-		}
-		for id, raw := range part {
-			j := new(locuspb.Job)
-			if err := proto.Unmarshal(raw, j); err != nil {
-				return nil, fmt.Errorf("server: the record of job %q: %w", id, err)
-			}
-			if id == j.Id { // otherwise it was set aside
-				out = append(out, j)
-			}
-		}
-	}
-	slices.SortFunc(out, func(a, b *locuspb.Job) int { return strings.Compare(a.Id, b.Id) })
-	return out, nil
-}
-
-func (h *Host) ListJobs(ctx context.Context, req *locuspb.ListJobsRequest) (*locuspb.ListJobsResponse, error) {
-	switch exists, err := h.hasJobs(ctx); {
-	case err != nil:
-		return nil, err
-	case !exists && req.Id == "":
-		return &locuspb.ListJobsResponse{}, nil
-	case !exists:
-		return nil, &api.JobNotFoundError{ID: req.Id}
-	}
-	var out []*locuspb.Job
-	if req.Id == "" {
-		all, err := h.allJobs(ctx)
-		if err != nil {
-			return nil, err
-		}
-		out = all
-	} else {
-		j, err := h.oneJob(ctx, req)
-		if err != nil {
-			return nil, err
-		}
-		out = []*locuspb.Job{j}
-	}
-	ctx, cancel := context.WithTimeout(ctx, progressWait)
-	defer cancel()
-	for _, j := range out {
-		if !jobs.Ended(j.State) && (req.Progress || isSink(j)) { // a sink's lag costs one read, and "locus status" warns of it
-			h.addProgress(ctx, j)
-		}
-	}
-	for _, j := range out {
-		if req.Id == "" {
-			j.SkippedKeys, j.Summary = nil, nil // those of all jobs may not fit into an answer
-		}
-		switch {
-		case j.PartlyCounted && j.Forgotten:
-			j.WaitsFor = append(j.WaitsFor, "the counts are unknown: they were dropped with the keyspace")
-		case j.PartlyCounted:
-			j.WaitsFor = append(j.WaitsFor, "the counts are incomplete: a range has not answered yet")
-		}
-		h.present(j)
-	}
-	return &locuspb.ListJobsResponse{Jobs: out}, nil
-}
-
-// jobLook is the polling interval for the record of a job that a client waits for.
-const jobLook = 25 * time.Millisecond
-
-// oneJob reads the record of a job. If the request asks for it, it waits until the job has ended or is stuck, but answers
-// well before the client's deadline.
-func (h *Host) oneJob(ctx context.Context, req *locuspb.ListJobsRequest) (*locuspb.Job, error) {
-	patience := JobAnswer
-	if deadline, ok := ctx.Deadline(); ok {
-		patience = min(patience, time.Until(deadline)/2)
-	}
-	for began := time.Now(); ; {
-		j, _, err := h.Records.Job(ctx, req.Id)
-		switch {
-		case err != nil:
-			return nil, err
-		case j == nil:
-			return nil, &api.JobNotFoundError{ID: req.Id}
-		case !req.Wait || jobs.Ended(j.State) || jobs.Stuck(j) || time.Since(began)+jobLook > patience:
-			return j, nil
-		}
-		select {
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		case <-time.After(jobLook):
-		}
-	}
 }
 
 // present adds the name of the job's keyspace, and turns the keys on which it failed into keys of the keyspace.
@@ -487,14 +369,11 @@ func countJob(ctx context.Context, cluster jobs.Cluster, j *locuspb.Job, ts hlc.
 const JobAnswer = 2 * time.Second
 
 // ChangeJob sets a job's desired state, and waits up to JobAnswer for the job to reach it.
-func (h *Host) ChangeJob(ctx context.Context, req *locuspb.ChangeJobRequest) (*locuspb.ChangeJobResponse, error) {
-	if exists, err := h.hasJobs(ctx); err != nil || !exists {
-		return nil, cmp.Or(err, error(&api.JobNotFoundError{ID: req.Id}))
-	}
+func (h *Host) ChangeJob(ctx context.Context, by jobcatalog.Caller, req *locuspb.ChangeJobRequest) (*locuspb.ChangeJobResponse, error) {
 	records, began := h.Records, time.Now()
 	for written := false; ; {
-		j, raw, err := records.Job(ctx, req.Id)
-		if err == nil && j == nil {
+		j, raw, err := h.findToChange(ctx, by, req.Id, 0)
+		if err == nil && j.Deleted {
 			err = &api.JobNotFoundError{ID: req.Id}
 		}
 		if err != nil {
@@ -510,11 +389,16 @@ func (h *Host) ChangeJob(ctx context.Context, req *locuspb.ChangeJobRequest) (*l
 			return nil, err
 		case next != nil:
 			next.Revision++
+			if next.Wanted == locuspb.JobState_JOB_STATE_RUNNING {
+				next.StoppedBy = ""
+			} else if next.Wanted != j.Wanted {
+				next.StoppedBy = h.recordedOwner(by)
+			}
 			value, err := jobs.Encode(next)
 			if err != nil {
 				return nil, err
 			}
-			err = records.Replace(ctx, req.Id, raw, value)
+			err = records.Replace(ctx, j.Id, raw, value)
 			if other := (*api.ConditionError)(nil); err != nil && !errors.As(err, &other) {
 				return nil, err
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/server/internal/jobcatalog"
 	"github.com/locuskv/locus/server/jobs"
 )
 
@@ -24,15 +25,16 @@ type sinkRecords struct {
 	job              *locuspb.Job
 	state            *locuspb.SinkState
 	rawJob, rawState []byte
+	caller           string // who has read them
 }
 
 // ClaimSink makes a process the owner of a sink, unless another one's lease is running. Clocks decide only when that happens.
 // What keeps a replaced process from saving its position is the run number.
-func (h *Host) ClaimSink(ctx context.Context, req *locuspb.ClaimSinkRequest) (*locuspb.ClaimSinkResponse, error) {
+func (h *Host) ClaimSink(ctx context.Context, by jobcatalog.Caller, req *locuspb.ClaimSinkRequest) (*locuspb.ClaimSinkResponse, error) {
 	if req.Process == 0 || req.LeaseMs <= 0 || req.LeaseMs > maxSinkLease.Milliseconds() {
 		return nil, &api.InvalidArgumentError{Reason: "the claim of a sink needs a process, and a lease of 1 ms to 1 h"}
 	}
-	r, err := h.changeSink(ctx, req.Id, req.Created, func(r *sinkRecords, now hlc.Timestamp) bool {
+	r, err := h.changeSink(ctx, by, req.Id, req.Created, func(r *sinkRecords, now hlc.Timestamp) bool {
 		state := r.state
 		if state.Process != req.Process {
 			if sinkOwned(state, now) {
@@ -54,7 +56,7 @@ func (h *Host) ClaimSink(ctx context.Context, req *locuspb.ClaimSinkRequest) (*l
 }
 
 // ReportSink saves the position of a sink's owner, and renews or ends its lease.
-func (h *Host) ReportSink(ctx context.Context, req *locuspb.ReportSinkRequest) (*locuspb.ReportSinkResponse, error) {
+func (h *Host) ReportSink(ctx context.Context, by jobcatalog.Caller, req *locuspb.ReportSinkRequest) (*locuspb.ReportSinkResponse, error) {
 	if req.LeaseMs < 0 || req.LeaseMs > maxSinkLease.Milliseconds() {
 		return nil, &api.InvalidArgumentError{Reason: "the lease of a sink must be from 0 to 1 h"}
 	}
@@ -62,7 +64,7 @@ func (h *Host) ReportSink(ctx context.Context, req *locuspb.ReportSinkRequest) (
 		return nil, &api.InvalidArgumentError{Reason: "the position can't be used: " + err.Error()}
 	}
 	owns := func(state *locuspb.SinkState) bool { return state.Run == req.Run && state.Process != 0 }
-	r, err := h.changeSink(ctx, req.Id, req.Created, func(r *sinkRecords, now hlc.Timestamp) bool {
+	r, err := h.changeSink(ctx, by, req.Id, req.Created, func(r *sinkRecords, now hlc.Timestamp) bool {
 		if !owns(r.state) || req.Sequence <= r.state.Sequence {
 			return false
 		}
@@ -114,6 +116,10 @@ func (r *sinkRecords) status(run uint64) *locuspb.SinkStatus {
 	if jobs.Ended(j.State) {
 		status.Wanted = j.State
 	}
+	// Processes of all releases exit successfully after a cancellation, and with the reason after a failure.
+	if status.Wanted == locuspb.JobState_JOB_STATE_CANCELED && stoppedByOther(j, r.caller) {
+		status.Wanted, status.Reason = locuspb.JobState_JOB_STATE_FAILED, api.ToProto(invalid("user %q has canceled it", j.StoppedBy))
+	}
 	return status
 }
 
@@ -125,10 +131,10 @@ func sinkOwned(state *locuspb.SinkState, now hlc.Timestamp) bool {
 // somebody else has written one meanwhile. The records of a job that ends stay as they are. If the keyspace was dropped, the job
 // fails.
 func (h *Host) changeSink(
-	ctx context.Context, id string, created uint64, change func(*sinkRecords, hlc.Timestamp) bool,
+	ctx context.Context, by jobcatalog.Caller, id string, created uint64, change func(*sinkRecords, hlc.Timestamp) bool,
 ) (*sinkRecords, error) {
 	for {
-		r, err := h.loadSink(ctx, id, created)
+		r, err := h.loadSink(ctx, by, id, created)
 		if err != nil || jobs.Ended(r.job.State) || jobs.Ended(r.job.Wanted) {
 			return r, err
 		}
@@ -147,22 +153,15 @@ func (h *Host) changeSink(
 	}
 }
 
-func (h *Host) loadSink(ctx context.Context, id string, created uint64) (*sinkRecords, error) {
-	if exists, err := h.hasJobs(ctx); err != nil {
-		return nil, err
-	} else if !exists || checkJobID(id) != nil {
-		return nil, &api.JobNotFoundError{ID: id}
-	}
-	j, raw, err := h.Records.Job(ctx, id)
+func (h *Host) loadSink(ctx context.Context, by jobcatalog.Caller, id string, created uint64) (*sinkRecords, error) {
+	j, raw, err := h.findToChange(ctx, by, id, created)
 	switch {
 	case err != nil:
 		return nil, err
-	case j == nil || created != 0 && created != j.Created:
-		return nil, &api.JobNotFoundError{ID: id}
 	case !isSink(j):
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("job %q is not a sink", id)}
 	}
-	r := &sinkRecords{job: j, rawJob: raw}
+	r := &sinkRecords{job: j, rawJob: raw, caller: by.Owner}
 	r.state, r.rawState, err = h.loadSinkState(ctx, j)
 	return r, err
 }

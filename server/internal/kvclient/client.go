@@ -112,7 +112,7 @@ func (s *Client) repeat(ctx context.Context, key []byte, req *locuspb.Request, r
 		}
 		s.refresh()
 		if ended := backoff.Wait(ctx); ended != nil {
-			if req.GetGet() != nil || req.GetScan() != nil { // it had no effect, so a client may ask another node
+			if req.GetGet() != nil || req.GetScan() != nil || req.GetChanges() != nil { // it had no effect, so a client may ask another node
 				return nil, &api.UnavailableError{Reason: "timeout reading cluster metadata: " + strings.TrimPrefix(err.Error(), "locus: ")}
 			}
 			// Commands carry a session, but it is unknown here whether this one took effect.
@@ -143,7 +143,11 @@ func (s *Client) attempt(ctx context.Context, key []byte, attempt int, req *locu
 		return s.batcher.do(ctx, to, addressed(req, route))
 	}
 	req.RangeId, req.BoundsEpoch = uint64(route.Descriptor.ID), route.Descriptor.Epoch.Bounds
-	responses, err := s.peers.Do(ctx, to, []*locuspb.Request{proto.CloneOf(req)})
+	sent := proto.CloneOf(req)
+	if changes := sent.GetChanges(); changes != nil { // its response says which part of the span it covers
+		changes.Span = api.SpanToProto(api.SpanFromProto(changes.Span).Intersect(route.Descriptor.Span))
+	}
+	responses, err := s.peers.Do(ctx, to, []*locuspb.Request{sent})
 	if err != nil {
 		return nil, err
 	}

@@ -286,6 +286,7 @@ function renderJobs() {
       key: `job ${j.id}`, class: j.ended ? "off" : "",
       cells: [
         { label: "job", of: userText(j.id) },
+        { label: "owner", class: "more", of: userText(j.owner) },
         { label: "keyspace", class: "more", of: userText(j.keyspace) },
         { label: "work", class: "more", of: userText(j.work) },
         { label: "state", of: j.trouble ? h("em", {}, j.state) : j.state },

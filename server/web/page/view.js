@@ -37,7 +37,7 @@
  */
 
 /**
- * @typedef {Record<"id" | "keyspace" | "work" | "state" | "trouble", string>
+ * @typedef {Record<"id" | "owner" | "keyspace" | "work" | "state" | "trouble", string>
  *   & Record<"visited" | "total" | "changed" | "skipped", number> & {ended: boolean}} Job
  */
 

@@ -127,13 +127,11 @@ func StatusCommand(env *cli.Env) *cobra.Command {
 		var jobs []client.JobStatus
 		var keyspaces []client.KeyspaceInfo
 		if st.Unavailable == 0 && st.LocalView == nil {
-			list, wait := db.JobStates, 3*jobcmd.JobsWait
-			if len(st.NearlyFull) > 0 { // only the slower list tells which jobs keep space from being freed
-				list = db.Jobs
-			}
-			limited, cancel := env.WithHintTimeout(ctx, wait)
+			// Only the slower list, with progress, tells which jobs keep space from being freed.
+			filter := client.JobFilter{Unfinished: true, Failed: true, Brief: true, Progress: len(st.NearlyFull) > 0}
+			limited, cancel := env.WithHintTimeout(ctx, 3*jobcmd.JobsWait)
 			defer cancel()
-			if jobs, err = list(limited); len(jobs) > 0 {
+			if jobs, err = db.ListJobs(limited, filter); len(jobs) > 0 {
 				keyspaces, _ = db.Keyspaces(limited)
 			}
 			failed = health.Join(failed, health.Failed("the list of jobs", err))

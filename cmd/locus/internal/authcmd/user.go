@@ -45,7 +45,7 @@ func userCreate(env *cli.Env) *cobra.Command {
 func userRemove(env *cli.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Short: "Remove a user with its grants and tokens",
-		Long:    "Remove a user with its grants and tokens, and end its connections. Jobs that the user has created go on.",
+		Long:    "Remove a user with its grants and tokens, and end its connections. The user's jobs go on, and the command names them.",
 		Example: "  locus user remove ann", Args: cli.ExactArgs(1),
 		RunE: env.WithDeadline(func(args []string) (cli.Action, error) {
 			return func(ctx context.Context, db *client.DB) error {
@@ -53,9 +53,28 @@ func userRemove(env *cli.Env) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				warnOfJobs(ctx, env, db, args[0])
 				return printChange(env, change, "removed user %q", args[0])
 			}, nil
 		}),
+	}
+}
+
+// warnOfJobs names the unfinished jobs of a removed user.
+func warnOfJobs(ctx context.Context, env *cli.Env, db *client.DB, user string) {
+	const named = 20
+	jobs, err := db.ListJobs(ctx, client.JobFilter{Owner: user, Unfinished: true, Brief: true})
+	var ids []string
+	for _, j := range jobs[:min(len(jobs), named)] {
+		ids = append(ids, j.ID)
+	}
+	if len(jobs) > named {
+		ids = append(ids, fmt.Sprintf("and %d more", len(jobs)-named))
+	}
+	if err != nil {
+		warn(env, `the user's jobs go on, and could not be listed: see "locus job list --owner"`)
+	} else if len(ids) > 0 {
+		warn(env, `these jobs of the user go on until "locus job cancel ID": %s`, strings.Join(ids, ", "))
 	}
 }
 

@@ -114,7 +114,7 @@ func restore(ctx context.Context, env *cli.Env, db *client.DB, repo *backup.Repo
 	o.Progress, o.Checked = writing.set, checking.set
 	var jobs []client.JobStatus
 	if o.Replace {
-		jobs, _ = db.JobStates(ctx) // they are only named afterwards, and a cluster at version 1 has none
+		jobs, _ = db.ListJobs(ctx, client.JobFilter{Unfinished: true, Brief: true}) // they are only named, and version 1 has none
 	}
 	done, err := backup.Restore(ctx, db, repo, id, o)
 	writing.done()
@@ -123,7 +123,7 @@ func restore(ctx context.Context, env *cli.Env, db *client.DB, repo *backup.Repo
 		if slices.ContainsFunc(done.Jobs, func(r backup.RestoredJob) bool { return r.ID == j.ID }) {
 			continue
 		}
-		if j.Ended.IsZero() && slices.ContainsFunc(done.Keyspaces, func(k backup.RestoredKeyspace) bool { return k.Name == j.Keyspace || k.Name == j.Into }) {
+		if slices.ContainsFunc(done.Keyspaces, func(k backup.RestoredKeyspace) bool { return k.Name == j.Keyspace || k.Name == j.Into }) {
 			advice := "cancel it if it has not ended, and create it again"
 			if j.Kind == client.JobSink {
 				advice = "restart its process, and resume it with --existing or --from-now"

@@ -303,14 +303,33 @@ func JobCommand(env *cli.Env) *cobra.Command {
 		})
 		return c
 	}
-	return cli.CommandGroup("job", "List, pause, resume and cancel jobs",
+	return cli.CommandGroup("job", "List, pause, resume, cancel and delete jobs",
 		"  locus job list\n  locus job resume users-v2 --version 3",
 		jobList(env),
 		simple("show", "Print a job's definition and progress", func(j *client.Job, ctx context.Context) error { return showJob(ctx, env, j) }),
 		simple("pause", "Stop a job until it is resumed", func(j *client.Job, ctx context.Context) error { return j.Pause(ctx) }),
 		jobResume(env),
 		simple("cancel", "Cancel a job; its completed work is not undone", func(j *client.Job, ctx context.Context) error { return j.Cancel(ctx) }),
+		jobDelete(env),
 		jobRate(env))
+}
+
+func jobDelete(env *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "delete ID...", Short: "Remove jobs that have ended, and free their ids",
+		Example: "  locus job delete users-v2", Args: cobra.MinimumNArgs(1),
+	}
+	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
+		return func(ctx context.Context, db *client.DB) error {
+			for _, id := range args {
+				if err := db.Job(id).Delete(ctx); err != nil {
+					return err
+				}
+			}
+			return nil
+		}, nil
+	})
+	return c
 }
 
 func jobResume(env *cli.Env) *cobra.Command {

@@ -29,11 +29,13 @@ func refuseHandlingAgain(ctx context.Context, env *cli.Env, db *client.DB, part 
 	return err
 }
 
+var unfinished = client.JobFilter{Unfinished: true, Brief: true}
+
 // UnfinishedJobs returns the ids of the wanted jobs among those that have not ended.
 func UnfinishedJobs(ctx context.Context, db *client.DB, wanted func(client.JobStatus) bool) (ids []string, err error) {
-	jobs, err := db.JobStates(ctx)
+	jobs, err := db.ListJobs(ctx, unfinished)
 	for _, j := range jobs {
-		if j.Ended.IsZero() && wanted(j) {
+		if wanted(j) {
 			ids = append(ids, j.ID)
 		}
 	}
@@ -43,14 +45,14 @@ func UnfinishedJobs(ctx context.Context, db *client.DB, wanted func(client.JobSt
 // warnOfOverlaps says how a job that has just begun and the other jobs on its keys disturb each other. It is only a help: if the
 // jobs can't be listed, it says nothing.
 func warnOfOverlaps(ctx context.Context, env *cli.Env, db *client.DB, id string) {
-	jobs, _ := db.JobStates(ctx)
+	jobs, _ := db.ListJobs(ctx, unfinished)
 	at := slices.IndexFunc(jobs, func(j client.JobStatus) bool { return j.ID == id })
-	if at < 0 || !jobs[at].Ended.IsZero() {
+	if at < 0 {
 		return
 	}
 	own := jobs[at]
 	for _, other := range jobs {
-		if other.ID == id || !other.Ended.IsZero() || other.Keyspace != own.Keyspace ||
+		if other.ID == id || other.Keyspace != own.Keyspace ||
 			!(keys.Span{Start: own.Start, End: own.End}).Overlaps(keys.Span{Start: other.Start, End: other.End}) {
 			continue
 		}

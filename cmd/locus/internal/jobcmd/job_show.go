@@ -19,6 +19,8 @@ import (
 // JobJSON is a job in --output json.
 type JobJSON struct {
 	ID         string   `json:"id"`
+	Owner      string   `json:"owner,omitempty"`
+	StoppedBy  string   `json:"stopped_by,omitempty"`
 	Kind       string   `json:"kind"`
 	Keyspace   string   `json:"keyspace"`
 	Work       string   `json:"work"`
@@ -67,6 +69,7 @@ func toJobJSON(j client.JobStatus, form output.Keys) JobJSON {
 		ID: j.ID, Keyspace: j.Keyspace, Work: j.Work, Version: j.Version, State: string(j.State), Restricted: j.Restricted, Visited: j.Visited, Changed: j.Changed, Spared: spared(j), Total: j.Total,
 		Left: timeLeft(j, time.Now()).Seconds(), Rate: j.Rate, Created: j.Created.UTC().Format(time.RFC3339), WaitsFor: j.WaitsFor,
 		Where: j.Where, ByGroup: j.ByGroup, MaxErrors: j.MaxErrors, Skipped: j.Skipped, Kind: string(j.Kind), Late: j.Late, Cron: j.Cron,
+		Owner: j.Owner, StoppedBy: j.StoppedBy,
 		Start: form.Text(j.Start), End: form.Text(j.End), Argument: argumentText(j), Into: j.Into, Options: j.Options, Notes: cli.ProblemNotes(j.Query),
 	}
 	if hasLag(j) {
@@ -101,22 +104,27 @@ func timeLeft(j client.JobStatus, now time.Time) time.Duration {
 
 func jobList(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "list", Short: "List the jobs that have not ended, and those of the last 7 days", Example: "  locus job list", Args: cli.ExactArgs(0),
+		Use: "list", Short: "List the jobs that have not ended, and those of the last 7 days",
+		Example: "  locus job list\n  locus job list --unfinished --owner shop", Args: cli.ExactArgs(0),
 	}
+	filter := client.JobFilter{Progress: true}
+	c.Flags().StringVar(&filter.Owner, "owner", "", "only the jobs of this owner")
+	c.Flags().BoolVar(&filter.Unfinished, "unfinished", false, "only the jobs that have not ended")
 	c.RunE = env.WithDeadline(cli.Plain(func(ctx context.Context, db *client.DB) error {
-		list, err := db.Jobs(ctx)
+		filter.Brief = !env.JSON()
+		list, err := db.ListJobs(ctx, filter)
 		if err != nil {
 			return err
 		}
 		out := make([]JobJSON, len(list))
-		t := output.NewTable("id", "keyspace", "work", "state", "visited", "left")
+		t := output.NewTable("id", "keyspace", "work", "state", "visited", "left", "owner")
 		for i, j := range list {
 			out[i] = toJobJSON(j, env.Keys())
 			visited := output.Count(j.Visited)
 			if j.Kind == client.JobSink || j.Restricted { // the process of a sink counts nothing
 				visited = ""
 			}
-			t.Row(j.ID, j.Keyspace, workText(j), string(j.State), visited, leftText(j))
+			t.Row(j.ID, j.Keyspace, workText(j), string(j.State), visited, leftText(j), output.Printable([]byte(j.Owner)))
 		}
 		if env.JSON() {
 			return output.JSON(env.Out, out)
@@ -187,6 +195,7 @@ func showJob(ctx context.Context, env *cli.Env, job *client.Job) error {
 		work += ", by group"
 	}
 	l.add("job", j.ID)
+	l.add("owner", output.Printable([]byte(j.Owner)))
 	l.add("keyspace", j.Keyspace)
 	l.addSpan(j, env.Keys())
 	l.add("work", work)
@@ -196,6 +205,9 @@ func showJob(ctx context.Context, env *cli.Env, job *client.Job) error {
 	l.add("where", output.Printable([]byte(j.Where)))
 	l.add("cron", output.Printable([]byte(j.Cron)))
 	l.add("state", string(j.State))
+	if j.State == client.JobPaused || j.State == client.JobCanceled {
+		l.add("by", output.Printable([]byte(j.StoppedBy)))
+	}
 	l.addCounts(j, env.Keys())
 	if !j.Next.IsZero() {
 		l.add("next", j.Next.UTC().Format(time.RFC3339))

@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/internal/auth/policy"
 	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/jobcatalog"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/rpc"
 )
@@ -32,8 +33,8 @@ type Checker struct {
 	Functions *functions.Manager
 	// Refetch gets the keyspaces from the placement driver.
 	Refetch func(context.Context) error
-	// Jobs looks up jobs, without a check.
-	Jobs func(context.Context, *locuspb.ListJobsRequest) (*locuspb.ListJobsResponse, error)
+	// FindJob returns the job that a caller means by an id and, unless that is 0, by its timestamp.
+	FindJob func(ctx context.Context, by jobcatalog.Caller, id string, created uint64) (*locuspb.Job, error)
 }
 
 // errUnknownKeyspace says that a check has to be repeated after the keyspaces were fetched.

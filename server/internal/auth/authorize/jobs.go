@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"google.golang.org/protobuf/proto"
 
@@ -12,7 +13,9 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/server/internal/auth/policy"
+	"github.com/locuskv/locus/server/internal/jobcatalog"
 )
 
 // createJob checks a new job. It then runs with the cluster's own permissions.
@@ -73,8 +76,8 @@ func (s *scope) wholeGroups(span keys.Span) keys.Span {
 	return span
 }
 
-// manage requires what creating a job needs, or admin on its span. The versions of its functions are not checked again,
-// because others may have been activated since.
+// manage requires what seeing a job needs: what creating it needs, or admin on its span. The versions of its functions
+// are not checked again, because others may have been activated since.
 func (s *scope) manage(j *locuspb.Job) {
 	w := proto.CloneOf(j.GetWork())
 	if p := api.JobPipeline(w); p != nil {
@@ -89,12 +92,37 @@ func (s *scope) manage(j *locuspb.Job) {
 	case errors.As(creator.err, new(*api.KeyspaceNotFoundError)) && s.readDropped(j):
 		s.restricted = w.GetOptions().GetSink() == nil
 	default: // the job's span and function are not named, because the user may not know them
-		keyspace := j.Keyspace
-		if api.JobPipeline(w) != nil {
-			keyspace = cmp.Or(j.Into, keyspace)
-		}
-		s.deny(api.Grant{Permission: api.PermissionAdmin, Keyspace: keyspace}, "or the permissions that creating the job needs")
+		s.deny(adminOf(j), "or the permissions that creating the job needs")
 	}
+}
+
+// adminOf returns a grant that allows everything with a job, except to let it run.
+func adminOf(j *locuspb.Job) api.Grant {
+	keyspace := j.Keyspace
+	if api.JobPipeline(j.Work) != nil {
+		keyspace = cmp.Or(j.Into, keyspace)
+	}
+	return api.Grant{Permission: api.PermissionAdmin, Keyspace: keyspace}
+}
+
+// control requires what changing or deleting a job needs.
+//
+// Rule U17: Only its owner or an administrator changes a job.
+// The node that creates a job records the user who asks for it. Pausing, resuming, canceling and deleting the job,
+// setting its rate, and claiming or reporting a sink need admin on its keys, or that user with the permissions to see
+// the job. So a new user with the name of a removed one gets no job that its own grants would not allow. A job that no
+// user owns can be changed by whoever sees it.
+//
+// Without it: a user who may only read a keyspace cancels the administrator's sink, or takes it over and moves its
+// position past changes that the receiver never gets.
+//
+// Tests: TestU17…, TestEveryRequest.
+func (s *scope) control(j *locuspb.Job) {
+	s.manage(j)
+	if !share.IsUser(j.Owner) || j.Owner == s.user.Name || s.allowsSpan(api.PermissionAdmin, api.SpanFromProto(j.GetWork().GetSpan())) {
+		return
+	}
+	s.deny(adminOf(j), fmt.Sprintf("the job belongs to user %q", j.Owner))
 }
 
 // readDropped reports whether the user could read the span of a job in a keyspace that has been dropped.
@@ -103,34 +131,54 @@ func (s *scope) readDropped(j *locuspb.Job) bool {
 	return s.user.AllowsSpan(api.PermissionRead, k, k.Span(j.Keys.GetStart(), j.Keys.GetEnd()))
 }
 
-// lookUp returns the job with an id, or fails the request.
-func (s *scope) lookUp(ctx context.Context, id string) *locuspb.Job {
-	if id == "" {
-		s.fail(&api.JobNotFoundError{})
-		return nil
+// JobCaller returns who has made the gRPC call with the context ctx, for the requests about jobs.
+func (c *Checker) JobCaller(ctx context.Context) jobcatalog.Caller {
+	caller := CallerOf(ctx)
+	by := jobcatalog.Caller{Claimant: caller.Claimant()}
+	if caller != nil {
+		if u, err := caller.User(); err != nil || !u.Admin() {
+			by.Permissions = jobPermissions{Checker: c, user: u, invalid: err}
+		}
 	}
-	resp, err := s.Jobs(ctx, &locuspb.ListJobsRequest{Id: id})
+	return by
+}
+
+// jobPermissions implements jobcatalog.Permissions.
+type jobPermissions struct {
+	*Checker
+	user    *policy.User
+	invalid error // why the credentials have stopped being valid during the call
+}
+
+func (p jobPermissions) Sees(j *locuspb.Job) bool       { return p.check((*scope).manage, j) == nil }
+func (p jobPermissions) MayChange(j *locuspb.Job) error { return p.check((*scope).control, j) }
+
+func (p jobPermissions) check(require func(*scope, *locuspb.Job), j *locuspb.Job) error {
+	if p.invalid != nil {
+		return p.invalid
+	}
+	s := &scope{Checker: p.Checker, user: p.user, fetched: true}
+	require(s, j)
+	return s.err
+}
+
+// lookUp returns the job that the user means, or fails the request.
+func (s *scope) lookUp(ctx context.Context, id string, created uint64) *locuspb.Job {
+	j, err := s.FindJob(ctx, s.JobCaller(ctx), id, created)
 	if err != nil {
 		s.fail(err)
 		return nil
 	}
-	return resp.Jobs[0]
-}
-
-// manageByID is manage for the job with an id.
-func (s *scope) manageByID(ctx context.Context, id string) {
-	if j := s.lookUp(ctx, id); j != nil {
-		s.manage(j)
-	}
+	return j
 }
 
 // changeJob checks a change of a job. Whoever lets it run, or chooses its function's version, must be allowed to create it.
 func (s *scope) changeJob(ctx context.Context, req *locuspb.ChangeJobRequest) {
-	j := s.lookUp(ctx, req.Id)
+	j := s.lookUp(ctx, req.Id, 0)
 	if j == nil {
 		return
 	}
-	s.manage(j)
+	s.control(j)
 	if req.Wanted == locuspb.JobState_JOB_STATE_RUNNING || req.Version != 0 || req.Restart || req.RestartExisting {
 		w := proto.CloneOf(j.Work)
 		if p := api.JobPipeline(w); p != nil {

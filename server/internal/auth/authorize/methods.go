@@ -87,6 +87,7 @@ var methods = map[string]rule{
 
 	locuspb.Locus_CreateJob_FullMethodName:  {check: on((*scope).createJob), filter: filterJobs, audited: true},
 	locuspb.Locus_ChangeJob_FullMethodName:  {check: checkChangeJob, filter: filterJobs, audited: true},
+	locuspb.Locus_DeleteJob_FullMethodName:  {check: checkDeleteJob, audited: true},
 	locuspb.Locus_ListJobs_FullMethodName:   {check: checkListJobs, filter: filterJobs},
 	locuspb.Locus_ClaimSink_FullMethodName:  {check: checkSink},
 	locuspb.Locus_ReportSink_FullMethodName: {check: checkSink, free: true},
@@ -138,14 +139,31 @@ func checkChangeJob(ctx context.Context, s *scope, req any) {
 	s.changeJob(ctx, req.(*locuspb.ChangeJobRequest))
 }
 
-func checkListJobs(ctx context.Context, s *scope, req any) {
-	if id := req.(*locuspb.ListJobsRequest).Id; id != "" {
-		s.manageByID(ctx, id)
+func checkDeleteJob(ctx context.Context, s *scope, req any) {
+	if j := s.lookUp(ctx, req.(*locuspb.DeleteJobRequest).Id, 0); j != nil {
+		s.control(j)
 	}
 }
 
+func checkListJobs(ctx context.Context, s *scope, req any) {
+	if id := req.(*locuspb.ListJobsRequest).Id; id != "" {
+		if j := s.lookUp(ctx, id, 0); j != nil {
+			s.manage(j)
+		}
+	}
+}
+
+// sinkRequest is a claim or a report.
+type sinkRequest interface {
+	GetId() string
+	GetCreated() uint64
+}
+
 func checkSink(ctx context.Context, s *scope, req any) {
-	s.manageByID(ctx, req.(interface{ GetId() string }).GetId())
+	r := req.(sinkRequest)
+	if j := s.lookUp(ctx, r.GetId(), r.GetCreated()); j != nil {
+		s.control(j)
+	}
 }
 
 func filterJobs(s *scope, _, resp any) any {

@@ -1,0 +1,117 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/placement"
+	"github.com/locuskv/locus/server/internal/jobcatalog"
+	"github.com/locuskv/locus/server/jobs"
+)
+
+// countedCatalog is a catalog of its own for a node's jobs, which counts the records that it reads.
+type countedCatalog struct {
+	*jobcatalog.Catalog
+	n        *Node
+	records  atomic.Int64
+	released bool // changes are refused, as by a node of an earlier release
+}
+
+func newCountedCatalog(t *testing.T) *countedCatalog {
+	c := &countedCatalog{n: startNode(t, testOptions(t, t.TempDir()))}
+	c.Catalog = jobcatalog.New(c)
+	require.NoError(t, c.n.jobs.EnsureJobKeyspace(t.Context()))
+	return c
+}
+
+func (c *countedCatalog) Do(ctx context.Context, key []byte, req *locuspb.Request) (*locuspb.Response, error) {
+	if c.released {
+		return nil, api.ErrPermission
+	}
+	resp, err := c.n.jobs.KV.Do(ctx, key, req)
+	c.records.Add(int64(len(resp.GetChanges().GetChanges())))
+	return resp, err
+}
+
+func (c *countedCatalog) Scan(ctx context.Context, span keys.Span) ([]placement.Record, error) {
+	records, err := c.n.jobs.KV.Scan(ctx, span)
+	c.records.Add(int64(len(records)))
+	return records, err
+}
+
+// refresh returns the number of records that it has read, and that of the listed jobs.
+func (c *countedCatalog) refresh(t *testing.T) [2]int {
+	l, err := c.n.jobs.Records.Layout()
+	require.NoError(t, err)
+	parts := []keys.Span{l.All()} // as if the keyspace had just split
+	if c.released {
+		parts = nil
+		for _, p := range c.n.cmap.Tile(l.All()) {
+			parts = append(parts, p.Span)
+		}
+	}
+	require.NoError(t, c.Refresh(t.Context(), l, parts))
+	return [2]int{int(c.records.Swap(0)), len(c.Select(&locuspb.ListJobsRequest{}, nil))}
+}
+
+// finish writes the record of a job that has ended, and returns its value.
+func (c *countedCatalog) finish(t *testing.T, id string, ended time.Time) []byte {
+	const succeeded = locuspb.JobState_JOB_STATE_SUCCEEDED
+	raw, err := jobs.Encode(&locuspb.Job{Id: id, Work: addWork("n/"), Wanted: succeeded, State: succeeded, Forgotten: true, EndedMs: ended.UnixMilli()})
+	require.NoError(t, err)
+	require.NoError(t, c.n.jobs.Records.Replace(t.Context(), id, nil, raw))
+	return raw
+}
+
+func TestJ6ACatalogReadsOnlyWhatHasChanged(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, written := newCountedCatalog(t), 0
+		for _, size := range []int{30, 300} {
+			for ; written < size; written++ {
+				c.finish(t, fmt.Sprint("old", written), time.Now())
+			}
+			require.Equal(t, size, c.refresh(t)[1])
+			require.Equal(t, [2]int{0, size}, c.refresh(t))
+			raw := c.finish(t, "new", time.Now())
+			require.Equal(t, [2]int{1, size + 1}, c.refresh(t))
+			require.NoError(t, c.n.jobs.Records.Replace(t.Context(), "new", raw, nil))
+			require.Equal(t, [2]int{2, size}, c.refresh(t), "the deletes of the record and of a state")
+		}
+
+		time.Sleep(2 * c.n.store.Retention())
+		raw := c.finish(t, "new", time.Now())
+		require.Equal(t, [2]int{1, 301}, c.refresh(t), "the range was idle for longer than its history lasts")
+
+		c.released = true
+		require.NoError(t, c.n.jobs.Records.Replace(t.Context(), "new", raw, nil))
+		require.Equal(t, [2]int{300, 300}, c.refresh(t))
+		c.released = false
+		c.finish(t, "new", time.Now())
+		require.Equal(t, [2]int{301, 301}, c.refresh(t))
+		require.Equal(t, [2]int{0, 301}, c.refresh(t))
+	})
+}
+
+func TestOutdatedJobsAreRemovedInBatches(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCountedCatalog(t)
+		for i := range 300 {
+			c.finish(t, fmt.Sprint("old", i), time.Now().Add(-8*24*time.Hour))
+		}
+		c.finish(t, "kept", time.Now().Add(-6*24*time.Hour))
+		for _, left := range []int{301 - 256, 1} {
+			require.Eventually(t, func() bool { return c.refresh(t)[1] == left }, 2*time.Minute, 400*time.Millisecond)
+		}
+	})
+}
