@@ -1,5 +1,5 @@
-// Package idle measures the resources that an idle cluster uses: three processes of Locus, and a keyspace with many
-// ranges that is neither read nor written. It is the library behind "locus bench idle".
+// Package idle measures the resources that an idle cluster uses: three processes of Locus, keyspaces with many ranges
+// that are neither read nor written, and jobs that have nothing to do. It is the library behind "locus bench idle".
 //
 //	start three nodes ─▶ make the keyspace ─▶ all replicated ─▶ CPU no longer falls ─▶ measure ─▶ profile, if asked
 //

@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/locuskv/locus/bench/cluster"
-	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/child"
 	"github.com/locuskv/locus/internal/retry"
 )
@@ -23,9 +22,10 @@ const nodes = 3
 
 // Bounds of the options.
 const (
-	MaxRanges   = 4000 // approximate limit of the ranges that a keyspace can be created with
-	MinDuration = time.Second
-	MaxDuration = time.Hour
+	MaxRanges    = 4000 // approximate limit of the ranges that a keyspace can be created with
+	maxKeyspaces = 25   // of that size
+	MinDuration  = time.Second
+	MaxDuration  = time.Hour
 )
 
 const (
@@ -35,15 +35,18 @@ const (
 	// sampleTime is the default of Options.SampleTime.
 	sampleTime = 5 * time.Second
 	pollEvery  = 100 * time.Millisecond
-	keyspace   = "idle"
 )
 
 // Options configures Run.
 type Options struct {
-	Binary   string        // the locus to run
-	Parent   string        // where the temporary directory is made; empty: the system's place
-	Ranges   int           // number of ranges of the keyspace
-	Duration time.Duration // length of the measurement
+	Binary string // the locus to run
+	Parent string // where the temporary directory is made; empty: the system's place
+	Ranges int    // number of ranges
+	// Keyspaces is the number of keyspaces that have the ranges; 0: as few as possible.
+	Keyspaces int
+	Jobs      int           // number of schedules and triggers that have nothing to do
+	Failures  bool          // kill and restart nodes after the measurement
+	Duration  time.Duration // length of the measurement
 	// SampleTime is the length of each sample that is taken to find out whether the CPU use still falls; 0: 5 s.
 	SampleTime time.Duration
 	// Profile, if not empty, is a directory for CPU profiles of the nodes. They are taken after the measurement, and
@@ -59,8 +62,12 @@ func Defaults() Options { return Options{Ranges: 1000, Duration: 30 * time.Secon
 // Validate checks the options. Its errors use the names of the command's flags.
 func (o Options) Validate() error {
 	switch {
-	case o.Ranges < 1 || o.Ranges > MaxRanges:
-		return fmt.Errorf("--ranges %d is not between 1 and %d", o.Ranges, MaxRanges)
+	case o.Ranges < 1 || o.Ranges > maxKeyspaces*MaxRanges:
+		return fmt.Errorf("--ranges %d is not between 1 and %d", o.Ranges, maxKeyspaces*MaxRanges)
+	case o.Keyspaces < 0 || o.Keyspaces > o.Ranges:
+		return fmt.Errorf("--keyspaces %d is not between 0 and --ranges", o.Keyspaces)
+	case o.Jobs < 0:
+		return fmt.Errorf("--jobs %d is negative", o.Jobs)
 	case o.Duration < MinDuration || o.Duration > MaxDuration:
 		return fmt.Errorf("--duration %s is not between %s and %s", o.Duration, MinDuration, MaxDuration)
 	}
@@ -80,6 +87,12 @@ type Report struct {
 	// CPUPercent is the CPU use of all nodes together, in percent of one core.
 	CPUPercent float64 `json:"cpu_percent"`
 	Nodes      []Node  `json:"nodes"`
+	Jobs       int     `json:"jobs"`
+	// EarlyKeyspace and LastKeyspace are the CPU time of all nodes for creating the 100th and the last keyspace. Both are 0
+	// with fewer than 200 keyspaces.
+	EarlyKeyspace float64   `json:"early_keyspace_seconds,omitempty"`
+	LastKeyspace  float64   `json:"last_keyspace_seconds,omitempty"`
+	Failures      *Failures `json:"failures,omitempty"`
 	// LoadBefore and LoadAfter are the machine's load averages over one minute; empty if the system does not report
 	// them.
 	LoadBefore string `json:"load_before,omitempty"`
@@ -109,7 +122,8 @@ func Run(ctx context.Context, o Options) (r *Report, err error) {
 	if o.Log == nil {
 		o.Log = func(string) {}
 	}
-	r = &Report{System: runtime.GOOS + "/" + runtime.GOARCH, CPUs: runtime.NumCPU(), Begun: time.Now()}
+	o.SampleTime = cmp.Or(o.SampleTime, sampleTime)
+	r = &Report{Jobs: o.Jobs, System: runtime.GOOS + "/" + runtime.GOARCH, CPUs: runtime.NumCPU(), Begun: time.Now()}
 	var c idleCluster
 	c.Connected, err = cluster.Launch(ctx, cluster.Options{Binary: o.Binary, In: o.Parent, Name: "idle"}, nodes, createWithin)
 	if err != nil {
@@ -119,12 +133,15 @@ func Run(ctx context.Context, o Options) (r *Report, err error) {
 	r.Version = c.Version
 	o.Log(fmt.Sprintf("making %d ranges", o.Ranges))
 	begun := time.Now()
-	if err := c.create(ctx, o.Ranges); err != nil {
+	if err := c.create(ctx, shapeOf(o), r); err != nil {
 		return nil, err
 	}
 	r.Creating = time.Since(begun).Seconds()
+	if err := c.createJobs(ctx, shapeOf(o), o.Jobs); err != nil {
+		return nil, err
+	}
 	o.Log(fmt.Sprintf("all replicated after %.1f s; waiting until the nodes are quiet", r.Creating))
-	if err := c.settle(ctx, cmp.Or(o.SampleTime, sampleTime)); err != nil {
+	if err := c.settle(ctx, o.SampleTime); err != nil {
 		return nil, err
 	}
 	r.Settling = time.Since(begun).Seconds() - r.Creating
@@ -138,37 +155,22 @@ func Run(ctx context.Context, o Options) (r *Report, err error) {
 			return nil, err
 		}
 	}
+	if o.Failures {
+		if r.Failures, err = c.measureFailures(ctx, o); err != nil {
+			return nil, err
+		}
+	}
 	return r, nil
 }
 
-// create creates the keyspace and waits until all ranges have their replicas.
-func (c idleCluster) create(ctx context.Context, ranges int) error {
-	ctx, cancel := context.WithTimeout(ctx, createWithin)
-	defer cancel()
-	var at [][]byte
-	for i := 1; i < ranges; i++ {
-		at = append(at, fmt.Appendf(nil, "%08d", i))
-	}
-	if err := c.DB.CreateKeyspace(ctx, keyspace, client.KeyspaceOptions{SplitAt: at}); err != nil {
-		return fmt.Errorf("making %d ranges: %w", ranges, err)
-	}
-	for {
-		s, err := c.DB.Status(ctx)
-		if err == nil && s.LiveNodes >= nodes && s.Ranges >= uint64(ranges) && s.UnderReplicated == 0 && s.Unavailable == 0 {
-			return nil
-		}
-		if c.Err() != nil || retry.Sleep(ctx, pollEvery) != nil {
-			return errors.Join(fmt.Errorf("%d of %d ranges, %d without all replicas, %d without a leaseholder: %w",
-				s.Ranges, ranges, s.UnderReplicated, s.Unavailable, cmp.Or(c.Err(), ctx.Err())), err)
-		}
-	}
-}
-
-// usage returns the resource usage of each node.
+// usage returns the resource usage of each node, which is zero for a node that was killed.
 func (c idleCluster) usage() ([]child.Usage, error) {
 	out := make([]child.Usage, 0, nodes)
 	for _, p := range c.Nodes() {
 		u, ok := child.UsageOf(p.Block().PID)
+		if !p.Running() {
+			u, ok = child.Usage{}, c.Err() == nil
+		}
 		if !ok {
 			return nil, cmp.Or(c.Err(), errors.New("the system does not report the CPU time and memory of processes"))
 		}
