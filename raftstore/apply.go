@@ -20,7 +20,6 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/merge"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
-	"github.com/locuskv/locus/raftstore/raftlog"
 )
 
 // applier is the only writer of the store's engine. It takes the committed entries of all groups in the order in
@@ -60,8 +59,6 @@ type applier struct {
 	// end, in waiting.
 	ingest  *ingest
 	waiting []func()
-	// ended has the tombstones of absorbed ranges, for the next checkpoint (rule M9).
-	ended []raftlog.StoreRecord
 }
 
 // applyItem is one entry to apply, or a function to run between entries.
@@ -424,6 +421,7 @@ func (a *applier) effects(r *Replica, be *entry.Batch, st *storefmt.AppliedState
 func (a *applier) publish(o *outcome, last bool) {
 	r := o.r
 	r.history.Add(o.applied.TS, o.seq)
+	a.s.checkpoints.changed.Put(r.id, true)
 	a.s.yield()
 	if o.child != nil {
 		a.s.openChild(r, o.child) // before the update below ends the parent's claim on the child's span

@@ -60,6 +60,7 @@ func (r *Replica) markDamaged(bounds uint64, ts hlc.Timestamp, done func(error))
 			}
 		})
 		if err == nil && !before.damaged {
+			r.store.reindex(r)
 			r.withdraw(&before)
 		}
 		done(err)
@@ -80,7 +81,7 @@ func (r *Replica) withdraw(s *replicaState) {
 // Damaged returns this store's replicas that are marked as damaged, ordered by range id.
 func (s *Store) Damaged() []*locuspb.DamagedReplica {
 	var out []*locuspb.DamagedReplica
-	for _, r := range s.allReplicas() {
+	for _, r := range s.replicasOf(s.damaged.Members()) {
 		r.mu.RLock()
 		if st := &r.mu.state; st.damaged && !st.gone && !r.retired(st.desc) {
 			out = append(out, &locuspb.DamagedReplica{RangeId: uint64(r.id), ReplicaId: uint64(r.self)})

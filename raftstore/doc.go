@@ -38,7 +38,8 @@
 // To follow a write, read store_requests.go, eval_sequencer.go, eval_batch.go, raft_ready.go, raft_logwriter.go and
 // apply.go. The prefix of a file names its subsystem; the packages in parentheses are under internal/.
 //
-//	store     request dispatch, recovery, checkpoints, clocks, admission control (storefmt, clockoffset, flow, stall)
+//	store     request dispatch, recovery, checkpoints, clocks, admission control (storefmt, clockoffset, flow, stall),
+//	          finding replicas (spanindex, roster)
 //	executor  worker pools and timers (workers)
 //	raft      the Ready loop, inbound messages, the log, quiescence, leadership transfer
 //	replica   a replica's state and size, splits, membership changes, removal
@@ -142,9 +143,9 @@
 //
 //	Store.mu, lockWaiters.mu, logKeeper.mu -> Replica.mu -> the locks of internal/feed, retention and tail
 //	Store.mu, logKeeper.mu -> Replica.inbox
-//	dueQueues.mu -> dueQueue.mu
+//	logged.mu, rotation -> Store.mu
 //
 // The other mutexes are leaves: sequencer.mu, logWriter.mu, applier.mu, taskWaiters.mu, digests.mu, clockWatch.mu,
-// outbox.mu, outgoing.mu, alarms.mu, storeLiveness, quiescent and Store.randMu. The internal locks of an Executor's
-// queues, hlc.Clock, the log and the engine come after all of these.
+// dueQueue.mu, outbox.mu, outgoing.mu, alarms.mu, storeLiveness and Store.randMu. The internal locks of an Executor's
+// queues, package roster, hlc.Clock, the log and the engine come after all of these.
 package raftstore

@@ -129,7 +129,10 @@ func (f feedRange) Unwatch()                      { f.r.closeFeed() }
 
 func (f feedRange) CutOff() bool { return !f.r.hearsMajority(f.r.store.opts.Monotonic() - cutOffAfter) }
 
-func (f feedRange) AwaitExpiries(until hlc.Timestamp) { f.r.seq.expiriesAwaited.Store(uint64(until)) }
+func (f feedRange) AwaitExpiries(until hlc.Timestamp) {
+	f.r.seq.expiriesAwaited.Store(uint64(until))
+	f.r.store.dueQueues.sweeper.schedule(f.r)
+}
 
 func (f feedRange) ConfirmLeadership(token hlc.Timestamp, done func(error)) {
 	f.r.confirmLeadership(token, done)

@@ -2,18 +2,21 @@ package raftstore
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/locks"
+	"github.com/locuskv/locus/raftstore/internal/roster"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 	"github.com/locuskv/locus/raftstore/internal/sweep"
 )
@@ -58,24 +61,43 @@ const (
 type sweeper struct {
 	budget sweep.Budget
 	tasks  sweep.Scheduler
+	// agenda says when each range has something to do, so that a quiesced one need not wait for its turn in housekeeping.
+	agenda roster.Agenda
 	// scans counts the scans that were begun, and deleted the expired records that this store's replicas have deleted.
 	scans, deleted atomic.Uint64
 }
 
-// plan finds the ranges that are due, and starts the first tasks.
-func (w *sweeper) plan(s *Store) {
+// schedule returns what there is to do in a range, and enters it in the agenda. A range's first scan is not urgent, so it
+// is left out of the agenda.
+func (w *sweeper) schedule(r *Replica) sweep.Due {
+	d := sweep.Due{Listed: hlc.Max, Scan: hlc.Max}
+	if x := r.seq.expiring.Load(); x != nil {
+		if uint64(r.store.clock.Wall()) <= r.seq.expiriesAwaited.Load() {
+			x.Hurry()
+		}
+		st := r.snapshot()
+		size, _ := st.size()
+		d = x.Due(size)
+	}
+	if next := min(d.Listed, cmp.Or(d.Scan, hlc.Max)); next == hlc.Max {
+		w.agenda.Put(r.id, 0)
+	} else {
+		w.agenda.Put(r.id, next)
+	}
+	return d
+}
+
+// plan finds the ranges that are due among some replicas and in the agenda, and starts the first tasks.
+func (w *sweeper) plan(s *Store, among []*Replica) {
 	now := s.clock.Wall()
+	overdue := w.agenda.Due(now, s.opts.PacedReplicas)
+	for _, id := range overdue {
+		w.agenda.Put(id, 0) // the replica may have been removed
+	}
 	var due []sweep.Range
-	for _, r := range s.allReplicas() {
-		if x := r.seq.expiring.Load(); x != nil {
-			if uint64(now) <= r.seq.expiriesAwaited.Load() {
-				x.Hurry()
-			}
-			st := r.snapshot()
-			size, _ := st.size()
-			if d := x.Due(size); min(d.Listed, d.Scan) <= now {
-				due = append(due, sweep.Range{ID: r.id, Due: d})
-			}
+	for _, r := range distinct(append(s.replicasOf(overdue), among...)) {
+		if d := w.schedule(r); min(d.Listed, d.Scan) <= now {
+			due = append(due, sweep.Range{ID: r.id, Due: d})
 		}
 	}
 	if s.opts.Gate.Version() >= version.Expiry && s.clock.Anchored() {

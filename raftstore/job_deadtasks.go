@@ -33,15 +33,15 @@ func (d *deadTasks) mayHaveChanged() {
 	}
 }
 
-// countDeadDue counts in the ranges whose numbers are stale, one after another. REQUIRES: the ticker.
-func (s *Store) countDeadDue() {
+// countDeadDue counts in those of some replicas whose numbers are stale, one after another. REQUIRES: the ticker.
+func (s *Store) countDeadDue(among []*Replica) {
 	c := &s.deadRounds
 	began := s.opts.Monotonic()
 	if c.running.Load() || began < time.Duration(c.notBefore.Load()) {
 		return
 	}
 	var stale []*Replica
-	for _, r := range s.allReplicas() {
+	for _, r := range among {
 		if r.dead.stale.Load() && r.snapshot().leaseholder {
 			stale = append(stale, r)
 		}

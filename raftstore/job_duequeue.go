@@ -2,18 +2,19 @@ package raftstore
 
 import (
 	"encoding/binary"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
+	"github.com/locuskv/locus/raftstore/internal/roster"
 )
 
 // The due queue of a leaseholder says which key records it has to act on, and when: tasks to run, messages to deliver,
@@ -58,8 +59,6 @@ type dueHandler func(r *Replica, d dueRecord, done func(again hlc.Timestamp))
 // memory are therefore the latest ones, and they are read again when waiting is empty.
 type dueQueue struct {
 	r *Replica
-	// next is the due time of the first record that waits; 0: none does.
-	next atomic.Uint64
 
 	mu struct {
 		sync.Mutex
@@ -82,9 +81,9 @@ type dueQueue struct {
 
 // dueQueues tracks the due queues of a store that have pending work.
 type dueQueues struct {
-	bytes  atomic.Int64
-	mu     sync.Mutex
-	active ordered.Map[ids.RangeID, *dueQueue]
+	bytes atomic.Int64
+	// active says when each has to be looked at next; hlc.Max if it only waits for its handlers.
+	active roster.Agenda
 	// sweeper does for user records that expire what the due queues do for key records that are due.
 	sweeper sweeper
 }
@@ -339,46 +338,27 @@ func (a *dueQueue) ended(leads uint64, d dueRecord, again hlc.Timestamp) {
 
 // reschedule tells the store when this due queue has to be looked at next.
 func (a *dueQueue) reschedule() {
-	s := a.r.store
-	s.dueQueues.mu.Lock()
-	defer s.dueQueues.mu.Unlock()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	next := hlc.Timestamp(0)
-	if _, d, ok := ordered.AsMap(&a.mu.waiting).Min(); ok && len(a.mu.started) < maxStarted {
-		next = d.due
-	}
-	if a.mu.unread {
+	switch _, d, waits := ordered.AsMap(&a.mu.waiting).Min(); {
+	case a.mu.unread:
 		next = 1
+	case waits && len(a.mu.started) < maxStarted:
+		next = d.due
+	case len(a.mu.started) > 0:
+		next = hlc.Max
 	}
-	a.next.Store(uint64(next))
-	if next == 0 {
-		ordered.AsMap(&s.dueQueues.active).Delete(a.r.id)
-	} else {
-		ordered.AsMap(&s.dueQueues.active).Set(a.r.id, a)
-	}
+	a.r.store.dueQueues.active.Put(a.r.id, next)
 }
 
 // tickDueQueues starts what has become due since the last tick.
 func (s *Store) tickDueQueues() {
-	if s.ticks.Load()%housekeepingTicks == 0 {
-		s.dueQueues.sweeper.plan(s)
-	}
-	s.dueQueues.mu.Lock()
-	if ordered.AsMap(&s.dueQueues.active).Len() == 0 || !s.clock.Anchored() {
-		s.dueQueues.mu.Unlock()
+	if len(s.dueQueues.active.Due(hlc.Max, 1)) == 0 || !s.clock.Anchored() {
 		return
 	}
-	now := uint64(s.clock.Now())
-	var due []*dueQueue
-	ordered.AsMap(&s.dueQueues.active).Scan(func(_ ids.RangeID, a *dueQueue) bool {
-		if a.next.Load() <= now {
-			due = append(due, a)
-		}
-		return true
-	})
-	s.dueQueues.mu.Unlock()
-	for _, a := range due {
+	for _, r := range s.replicasOf(s.dueQueues.active.Due(s.clock.Now(), math.MaxInt)) {
+		a := &r.dueQueue
 		a.read()
 		a.start()
 	}

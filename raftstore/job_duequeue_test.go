@@ -140,8 +140,8 @@ func TestDueQueueIsBounded(t *testing.T) {
 	if len(slices.Compact(started)) != tasks || len(started) != tasks {
 		t.Errorf("%d tasks were started, %d of them different", len(started), len(slices.Compact(started)))
 	}
-	if a.mu.bytes != 0 || n.dueQueues.bytes.Load() != n.opts.WaitingBytes || ordered.AsMap(&n.dueQueues.active).Len() != 0 {
-		t.Errorf("an empty agenda counts %d bytes, and %d agendas are active", a.mu.bytes, ordered.AsMap(&n.dueQueues.active).Len())
+	if a.mu.bytes != 0 || n.dueQueues.bytes.Load() != n.opts.WaitingBytes || len(n.dueQueues.active.Due(hlc.Max, 9)) != 0 {
+		t.Errorf("an empty agenda counts %d bytes, and %d agendas are active", a.mu.bytes, len(n.dueQueues.active.Due(hlc.Max, 9)))
 	}
 }
 

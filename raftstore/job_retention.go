@@ -69,14 +69,19 @@ func (s *Store) oldestUnread() (oldest hlc.Timestamp, err error) {
 	if err != nil {
 		return 0, err
 	}
-	for _, r := range s.allReplicas() {
+	visited := s.replicasOf(s.unread.Take())
+	for _, f := range frontiers {
+		visited = append(visited, s.replicasIn(keys.KeySpan(f.key))...)
+	}
+	for _, r := range distinct(visited) {
 		own, err := r.oldestUnread(frontiers)
 		if err != nil {
 			return 0, err
 		}
 		r.unread.Store(uint64(own))
-		if own != 0 && (oldest == 0 || own < oldest) {
-			oldest = own
+		if own != 0 {
+			s.unread.Put(r.id, true)
+			oldest = min(own, cmp.Or(oldest, own))
 		}
 	}
 	return oldest, nil

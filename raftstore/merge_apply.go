@@ -129,8 +129,7 @@ func (a *applier) absorb(left *Replica, m *absorption) func(*replicaState) {
 //
 // Rule M9: The right range's log outlives the merge's checkpoint.
 // The first checkpoint that contains the merge also writes the right range's tombstone, which names no span to delete.
-// The right range's log is destroyed with the first checkpoint that it requests after its Raft group has stopped, or at
-// the next start.
+// The right range's log is destroyed with the first checkpoint after its Raft group has stopped, or at the next start.
 //
 // Without it: if the log ended earlier, recovery could restore the right range without it. If the tombstone came later,
 // the store would take the right range for the child of a split that has yet to be replayed.
@@ -141,9 +140,20 @@ func (a *applier) absorb(left *Replica, m *absorption) func(*replicaState) {
 func (a *applier) endAbsorbed(r *Replica) {
 	invariant.Check(!r.snapshot().gone, "range %s is absorbed after its removal (M3, M9)", r.id)
 	r.update(func(st *replicaState) { st.gone, st.leaseholder = true, false })
+	a.s.reindex(r)
 	a.s.setTombstone(r.id, endedTombstone)
-	a.ended = append(a.ended, tombstoneRecord(r.id, endedTombstone, keys.Span{}, false))
-	r.halt(func() { a.s.checkpoint(raftlog.Batch{Groups: []raftlog.Write{{Group: r.id, Destroy: true}}}, nil) })
+	c := &a.s.checkpoints
+	c.ended.Store = append(c.ended.Store, tombstoneRecord(r.id, endedTombstone, keys.Span{}, false))
+	r.halt(func() { a.destroyLogLater(r.id) })
+}
+
+// destroyLogLater has the next checkpoint destroy the log of a range.
+func (a *applier) destroyLogLater(id ids.RangeID) {
+	a.run(func() {
+		c := &a.s.checkpoints
+		c.ended.Groups = append(c.ended.Groups, raftlog.Write{Group: id, Destroy: true})
+		c.wanted.Store(true)
+	})
 }
 
 // dropEndedLogs destroys the logs of absorbed ranges that a crash has left behind their tombstones.
@@ -209,9 +219,10 @@ func (s *Store) awaitedLocked(right merge.State) bool {
 // Tests: TestM11AnAwaitedReplicaStays, TestM11TheMapRemovesALeftover, TestM11AMessageRemovesALeftover.
 
 // RemoveEnded removes the replicas of ranges that were merged away without this store applying the merge (rule M11).
-// owner returns an applied descriptor of any age that holds a global key, or nil if it knows none.
+// owner returns an applied descriptor of any age that holds a global key, or nil if it knows none. Each call checks the
+// next Options.PacedReplicas replicas, so it must be repeated regularly.
 func (s *Store) RemoveEnded(owner func(key []byte) *topology.Descriptor) {
-	s.removeEnded(s.allReplicas(), owner)
+	s.removeEnded(s.nextReplicas(&s.leftovers), owner)
 }
 
 func (s *Store) removeEnded(among []*Replica, owner func(key []byte) *topology.Descriptor) {

@@ -77,8 +77,12 @@ func (c *testCluster) awaitMerged() {
 	c.t.Helper()
 	for _, n := range c.nodes {
 		c.tickUntil("the right range is gone", func() bool {
+			return n.replica(mergedRange) == nil
+		})
+		c.tickUntil("its log has ended", func() bool {
+			n.takeCheckpoint()
 			_, logged := n.wal.Group(mergedRange)
-			return n.replica(mergedRange) == nil && !logged
+			return !logged
 		})
 	}
 	c.tick(30)

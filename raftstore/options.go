@@ -101,6 +101,9 @@ type Options struct {
 	// QuiesceTicks is how long a range must have had nothing to do before its replicas quiesce. Default 30. If it is
 	// negative, they never do.
 	QuiesceTicks int
+	// PacedReplicas bounds the quiesced replicas that one tick wakes, and those that one round of housekeeping visits. More
+	// replace a lost leader sooner, and leave less CPU for requests meanwhile. Default 256.
+	PacedReplicas int
 
 	// commitAtOnce: followers learn of a commit before it is visible on the leaseholder. Tests set it to check the
 	// other safeguards on their own.
@@ -205,6 +208,7 @@ func (o *Options) setDefaults() {
 	setDefault(&o.HeartbeatTicks, 2)
 	setDefault(&o.IdleTicks, 10)
 	setDefault(&o.QuiesceTicks, 30)
+	setDefault(&o.PacedReplicas, 256)
 	setDefault(&o.MaxQueuedCommands, 16384)
 	setDefault(&o.MaxQueuedBytes, 32<<20)
 	setDefault(&o.MaxCommandBytes, keys.MaxWriteBytes)

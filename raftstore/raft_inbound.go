@@ -86,6 +86,7 @@ func (s *Store) HandleRaft(from ids.StoreID, envs []*locuspb.RaftEnvelope) {
 		}
 		if env.Measured != nil {
 			r.update(func(st *replicaState) { st.noteMeasured(env.Measured) })
+			s.checkpoints.changed.Put(r.id, true)
 		}
 		if m.GetType() == raftpb.MsgHeartbeat {
 			s.logs.noteReplicated(r.id, ids.Index(env.Replicated))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/raftstore/internal/roster"
 	"github.com/locuskv/locus/raftstore/raftlog"
 )
 
@@ -24,8 +25,11 @@ type logKeeper struct {
 	compacting atomic.Bool
 
 	mu sync.Mutex
-	// covered lists the replicas whose logs still have entries that the last checkpoint covers.
-	covered []coveredLog
+	// covered has the replicas whose logs still have entries that a checkpoint covers. kept is the sum of their sizes.
+	covered map[ids.RangeID]coveredLog
+	kept    int64
+	// large has those with more than one part in Options.PacedReplicas of the budget, which every trim visits.
+	large roster.Set
 	// replicated has the last report of each range's leader (Replica.replicatedIndex).
 	replicated map[ids.RangeID]ids.Index
 }
@@ -34,18 +38,40 @@ type logKeeper struct {
 type coveredLog struct {
 	r       *Replica
 	durable ids.Index
+	size    int64 // of the log at its last trim, if it kept entries for a follower
 }
 
 func newLogKeeper(s *Store) *logKeeper {
-	return &logKeeper{s: s, files: s.exec.NewQueue(QueueDisk), replicated: make(map[ids.RangeID]ids.Index)}
+	return &logKeeper{
+		s: s, files: s.exec.NewQueue(QueueDisk),
+		covered: make(map[ids.RangeID]coveredLog), replicated: make(map[ids.RangeID]ids.Index),
+	}
 }
 
-// truncate lets the groups drop the log entries that a durable checkpoint covers. It takes ownership of applied.
+// truncate lets some groups drop the log entries that a durable checkpoint covers.
 func (s *Store) truncate(applied []coveredLog) {
+	var replicas []*Replica
 	s.logs.mu.Lock()
-	s.logs.covered = applied
+	for _, c := range applied {
+		s.logs.uncoverLocked(c.r.id)
+		s.logs.covered[c.r.id], replicas = c, append(replicas, c.r)
+	}
 	s.logs.mu.Unlock()
-	s.logs.trim()
+	s.logs.trim(replicas)
+}
+
+// forget is called when a replica has been removed.
+func (k *logKeeper) forget(id ids.RangeID) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.uncoverLocked(id)
+	delete(k.replicated, id)
+}
+
+func (k *logKeeper) uncoverLocked(id ids.RangeID) {
+	k.kept -= k.covered[id].size
+	delete(k.covered, id)
+	k.large.Put(id, false)
 }
 
 // noteReplicated records the index up to which a range's leader needs no entries for any follower. 0 forgets it.
@@ -75,35 +101,47 @@ func (r *Replica) replicatedIndex(st *replicaState) ids.Index {
 	return index
 }
 
-// trim truncates the logs that have covered entries as far as followers and the budget allow. It runs after each
-// checkpoint and periodically, because followers also catch up while no checkpoint is taken.
-func (k *logKeeper) trim() {
+// trim truncates the logs of some replicas, and the large ones, as far as followers and the budget allow. It runs after
+// each checkpoint and periodically, because followers also catch up while no checkpoint is taken. These logs share what
+// the others leave of the budget, and get at least their part of it by number.
+func (k *logKeeper) trim(among []*Replica) {
 	log, o := k.s.log, &k.s.opts
 	full := o.DiskNearlyFull()
+	among = distinct(append(k.s.replicasOf(k.large.Members()), among...))
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.covered = slices.DeleteFunc(k.covered, func(c coveredLog) bool {
-		first, _ := log.Bounds(c.r.id)
-		return c.durable <= first || c.r.snapshot().gone
-	})
-	unneeded := make([]ids.Index, len(k.covered))
-	awaited := make([]int64, len(k.covered)) // the most that each keeps for followers that are catching up
-	var sizes, awaitedSizes []int64
-	for i, c := range k.covered {
-		if unneeded[i] = k.unneededLocked(c, full); unneeded[i] < c.durable {
-			size := log.GroupSize(c.r.id)
-			sizes = append(sizes, size)
-			if awaited[i] = c.catchUpBytes(); awaited[i] > 0 {
-				awaitedSizes = append(awaitedSizes, min(size, awaited[i]))
-			}
+	var visited []coveredLog
+	for _, r := range among {
+		c, ok := k.covered[r.id]
+		if !ok {
+			continue
+		}
+		k.uncoverLocked(r.id)
+		if first, _ := log.Bounds(r.id); c.durable > first && !c.r.snapshot().gone {
+			visited = append(visited, coveredLog{r: c.r, durable: c.durable})
 		}
 	}
-	share := min(fairShare(sizes, o.LogBytes), retainedLags*o.MaxLagBytes)
+	budget := max(o.LogBytes-k.kept, o.LogBytes/int64(max(1, len(visited)+len(k.covered)))*int64(len(visited)))
+	unneeded := make([]ids.Index, len(visited))
+	awaited := make([]int64, len(visited)) // the most that each keeps for followers that are catching up
+	var sizes, awaitedSizes []int64
+	for i, c := range visited {
+		if unneeded[i] = k.unneededLocked(c, full); unneeded[i] < c.durable {
+			c.size = log.GroupSize(c.r.id)
+			sizes = append(sizes, c.size)
+			if awaited[i] = c.catchUpBytes(); awaited[i] > 0 {
+				awaitedSizes = append(awaitedSizes, min(c.size, awaited[i]))
+			}
+		}
+		k.covered[c.r.id], k.kept = c, k.kept+c.size
+		k.large.Put(c.r.id, c.size > o.LogBytes/int64(o.PacedReplicas))
+	}
+	share := min(fairShare(sizes, budget), retainedLags*o.MaxLagBytes)
 	awaitedShare := fairShare(awaitedSizes, catchUpLogs*o.LogBytes)
 	if full {
 		awaitedShare = 0
 	}
-	for i, c := range k.covered {
+	for i, c := range visited {
 		to := min(c.durable, max(unneeded[i], log.Newest(c.r.id, max(share, min(awaited[i], awaitedShare)))))
 		if c.r.snapshot().damaged && !full {
 			// It sends no snapshots, so it also keeps the entries of followers that its leader has given up (rule O12).
@@ -159,10 +197,7 @@ func (k *logKeeper) unneededLocked(c coveredLog, full bool) ids.Index {
 		}
 		return to
 	}
-	switch quiesced, _ := c.r.quiescedLeader(); {
-	case quiesced: // a range quiesces only when all its replicas have the whole log
-		return c.durable
-	case st.isLeader:
+	if st.isLeader {
 		return c.r.replicatedIndex(&st)
 	}
 	return k.replicated[c.r.id]

@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"slices"
-	"sync"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -21,7 +20,7 @@ import (
 //
 // The leaseholder quiesces after all of these have held for QuiesceTicks ticks (30 by default):
 //
-//   - Every replica is responsive and has acknowledged the whole log.
+//   - Every replica is responsive and has acknowledged the whole log, unless its store is absent (rule D9).
 //   - Every entry is applied, and the last timestamp is closed (rule C5).
 //   - No command, read, lock, snapshot, descriptor change, merge or leadership transfer is pending.
 //   - The lease has expired (rule D3), so the next linearizable read must contact a quorum, which wakes the followers.
@@ -32,7 +31,7 @@ import (
 // A request that needs Raft wakes the leader, and any message from another replica wakes its recipient, except for the
 // final heartbeat and heartbeat responses. In place of per-range heartbeats, the leader's store sends one liveness
 // message, which identifies its process, to each store with a quiesced follower. If none arrives from that process for
-// an election timeout, the followers wake, at most 64 per tick, and hold elections.
+// an election timeout, the followers wake (rule D10) and hold elections.
 //
 // About every ten minutes, a quiesced follower asks whether it still belongs to its range. A quiesced leader that is
 // partitioned does not step down until it wakes, so requests that wait on it need their own checks (rules Q5 and W6).
@@ -45,52 +44,18 @@ import (
 // TestAQuiescedLeaderThatIsCutOffStepsDown, TestQuiescedRangesNoticeALostStore, TestQuiescedRangesNoticeARestart,
 // TestAQuiescedReplicaHearsThatItWasRemoved.
 
-// storeLiveness has the times, on this store's monotonic clock, at which other stores were last heard.
-type storeLiveness struct {
-	sync.Mutex
-	peers map[ids.StoreID]peerLiveness
-}
-
-type peerLiveness struct {
-	// incarnation identifies the process that sent the last liveness message. alive is when that arrived.
-	incarnation uint64
-	alive       time.Duration
-	heard       time.Duration // time of the last message of any kind
-}
-
-// heard records a message of a store. If incarnation is not 0, it was a liveness message.
-func (q *storeLiveness) heard(from ids.StoreID, incarnation uint64, now time.Duration) {
-	q.Lock()
-	defer q.Unlock()
-	if q.peers == nil {
-		q.peers = make(map[ids.StoreID]peerLiveness)
-	}
-	p := q.peers[from]
-	p.heard = now
-	if incarnation != 0 {
-		p.incarnation, p.alive = incarnation, now
-	}
-	q.peers[from] = p
-}
-
-// alive reports whether a given process of a store has sent a liveness message since a time.
-func (q *storeLiveness) alive(store ids.StoreID, incarnation uint64, since time.Duration) bool {
-	q.Lock()
-	defer q.Unlock()
-	p := q.peers[store]
-	return p.incarnation == incarnation && p.alive >= since
-}
-
-// silent reports whether no message has come from a store since a time.
-func (q *storeLiveness) silent(store ids.StoreID, since time.Duration) bool {
-	q.Lock()
-	defer q.Unlock()
-	return q.peers[store].heard < since
-}
+// Rule D9: A range quiesces without the followers on absent stores, and wakes when they return.
+// A leader does not wait for a follower whose store has been silent for two seconds, if a quorum has the whole log. That
+// follower gets no final heartbeat, and the logs keep its entries. When its store is heard again, the leader wakes (rule
+// D10) and catches it up. No lease depends on this, because a quiesced leader has none.
+//
+// Without it: while one node is down, every range that wakes keeps ticking. Or, if the leader did not wake, a follower
+// that has missed a write during a partition stays quiesced and never gets it.
+//
+// Tests: TestD9…; the simulation.
 
 // countQuiesceTicks counts the consecutive ticks for which a leader's range has been idle: everything is applied,
-// closed and on every replica, and nobody waits for anything. Every replica must have been heard, so that a range with
-// a lost replica keeps sending to it.
+// closed and on every replica, and nobody waits for anything.
 func (r *Replica) countQuiesceTicks(progress []ReplicaProgress) {
 	s := r.snapshot()
 	if r.store.opts.QuiesceTicks < 0 || !r.canQuiesce(&s, progress) {
@@ -100,10 +65,18 @@ func (r *Replica) countQuiesceTicks(progress []ReplicaProgress) {
 	r.raft.quiesceTicks++
 }
 
+// briefTicks replaces Options.QuiesceTicks for a leader that has had no proposal and no read since it woke. It is enough
+// for one round of heartbeats.
+func (o *Options) briefTicks() int { return min(o.QuiesceTicks, o.HeartbeatTicks+1) }
+
 // quiesceLeader quiesces a range whose leader has been idle for long enough. It runs at the end of a step, because any
 // message that Raft sends after it would wake the followers again.
 func (r *Replica) quiesceLeader() {
-	if r.raft.stopped || r.raft.quiesced || r.raft.quiesceTicks < r.store.opts.QuiesceTicks || r.raft.quiesceTicks == 0 {
+	ticks := r.store.opts.QuiesceTicks
+	if r.raft.brief {
+		ticks = r.store.opts.briefTicks()
+	}
+	if r.raft.stopped || r.raft.quiesced || r.raft.quiesceTicks < ticks || r.raft.quiesceTicks == 0 {
 		return
 	}
 	s := r.snapshot()
@@ -113,13 +86,31 @@ func (r *Replica) quiesceLeader() {
 	}
 	invariant.Check(s.locks == nil, "range %s quiesces with locks (T15)", r.id)
 	invariant.Check(!s.applied.Merge.Active(), "range %s quiesces during a merge (M2)", r.id)
-	for _, rep := range s.desc.Replicas {
-		if rep.ID != r.self {
+	var groups []tickGroup
+	if len(s.desc.Voters()) > 1 {
+		groups = append(groups, tickGroup{kind: leading})
+	}
+	progress := slices.Clone(s.progress)
+	for i, p := range progress {
+		rep, _ := s.desc.Replica(p.Replica)
+		if rep.ID == r.self {
+			continue
+		}
+		groups = append(groups, tickGroup{kind: followedBy, store: rep.Store})
+		if progress[i].Active = r.upToDate(p); progress[i].Active {
 			r.sendQuiesce(&s, rep)
+		} else {
+			groups = append(groups, tickGroup{kind: aheadOf, store: rep.Store})
+			r.store.metrics.leftBehind.Add(1)
 		}
 	}
-	r.quiesce(0, 0)
+	r.update(func(s *replicaState) { s.progress = progress })
+	r.store.dueQueues.sweeper.schedule(r)
+	r.quiesce(groups...)
 }
+
+// upToDate reports whether a follower is responsive and has acknowledged the leader's whole log.
+func (r *Replica) upToDate(p ReplicaProgress) bool { return p.Active && p.Match == r.raft.lastAppended }
 
 // sendQuiesce sends the leader's last heartbeat to a follower, which has the whole log.
 func (r *Replica) sendQuiesce(s *replicaState, to topology.Replica) {
@@ -134,8 +125,7 @@ func (r *Replica) sendQuiesce(s *replicaState, to topology.Replica) {
 // repeatQuiesce sends the last heartbeat again, to a follower that asks whether it still belongs to the range. If the
 // leader is awake, it does nothing: such a leader sends heartbeats anyway.
 //
-// Invariant: while a leader is quiesced, every follower has acknowledged its whole log. So the follower has the entry
-// at the heartbeat's commit index. Anything that might change this wakes the leader first.
+// Only a follower that is up to date has the entry at the heartbeat's commit index. For any other, the leader wakes.
 func (r *Replica) repeatQuiesce(to ids.ReplicaID) {
 	if r.raft.stopped || !r.raft.quiesced || r.raft.node.BasicStatus().RaftState != raft.StateLeader {
 		return
@@ -143,8 +133,12 @@ func (r *Replica) repeatQuiesce(to ids.ReplicaID) {
 	s := r.snapshot()
 	invariant.Check(s.applied.Index == r.raft.lastAppended,
 		"range %s is quiesced with entry %d applied of %d (D8)", r.id, s.applied.Index, r.raft.lastAppended)
-	if rep, ok := s.desc.Replica(to); ok && rep.ID != r.self {
+	switch rep, ok := s.desc.Replica(to); {
+	case !ok || rep.ID == r.self:
+	case slices.ContainsFunc(s.progress, func(p ReplicaProgress) bool { return p.Replica == to && r.upToDate(p) }):
 		r.sendQuiesce(&s, rep)
+	default:
+		r.wakeIfDue()
 	}
 }
 
@@ -162,11 +156,11 @@ func (r *Replica) canQuiesce(s *replicaState, progress []ReplicaProgress) bool {
 		return false
 	}
 	for _, p := range progress {
-		if p.Match != last || !p.Active || p.Snapshotting {
+		if rep, ok := s.desc.Replica(p.Replica); !ok || p.Snapshotting || !r.upToDate(p) && !r.store.absent(rep.Store) {
 			return false
 		}
 	}
-	return true
+	return s.desc.Quorum(func(rep topology.Replica) bool { return !r.store.absent(rep.Store) })
 }
 
 // quiesceFollower is called after Raft has handled a leader's last heartbeat. A follower that has the leader's whole
@@ -175,64 +169,40 @@ func (r *Replica) quiesceFollower(m *raftpb.Message, from ids.StoreID, incarnati
 	st := r.raft.node.BasicStatus()
 	if st.GetTerm() != m.GetTerm() || st.Lead != m.GetFrom() || st.GetCommit() != m.GetCommit() ||
 		uint64(r.raft.lastAppended) != m.GetCommit() || r.snapshot().desc == nil {
-		r.wake()
+		r.wakeBriefly()
 		return
 	}
-	r.quiesce(from, incarnation)
+	r.quiesce(tickGroup{following, from, incarnation})
 }
 
-// quiesce stops the replica's clock. leader and incarnation identify the process that has the leader; both are 0 on the
-// leader itself.
-func (r *Replica) quiesce(leader ids.StoreID, incarnation uint64) {
+// quiesce stops the replica's clock until a message, a request, or the event of one of the groups.
+func (r *Replica) quiesce(groups ...tickGroup) {
 	r.logCommit() // there are no more ticks
 	r.raft.quiesceTicks = 0
 	if !r.raft.quiesced {
 		r.store.metrics.quiescences.Add(1)
 	}
 	r.raft.quiesced = true
-	r.quiescent.Lock()
-	now := storeProcess{leader, incarnation}
-	changed := !r.quiescent.quiesced || r.quiescent.leader != now
-	r.quiescent.quiesced, r.quiescent.leader = true, now
-	r.quiescent.Unlock()
-	if changed {
-		r.store.replicaChanges.Add(1)
-	}
+	r.store.tickGroups.Put(r.id, groups...)
 }
 
-// wake restarts the clock of a quiesced replica.
+// wake restarts the clock of a quiesced replica for work that more may follow.
 func (r *Replica) wake() {
-	if !r.raft.quiesced {
-		return
-	}
-	r.raft.quiesced = false
-	r.quiescent.Lock()
-	r.quiescent.quiesced = false
-	r.quiescent.Unlock()
-	r.store.replicaChanges.Add(1)
+	r.wakeBriefly()
+	r.raft.brief = false
 }
 
-// quiescent is the part of a replica's state that the store's ticker reads.
-type quiescent struct {
-	sync.Mutex
-	quiesced bool
-	// leader is the process that has the leader, whose liveness messages this replica relies on. Its store is 0 if this
-	// replica is the leader.
-	leader storeProcess
+// wakeBriefly restarts the clock of a quiesced replica for an election or a catch-up.
+func (r *Replica) wakeBriefly() {
+	if r.raft.quiesced && !r.raft.stopped {
+		r.raft.quiesced, r.raft.brief = false, true
+		r.store.tickGroups.Put(r.id, tickGroup{kind: awake})
+	}
 }
 
 // wakes reports whether a message ends the quiescence of a range. Responses to the last heartbeat don't.
 func (r *Replica) wakes(m *raftpb.Message) bool {
 	return m.GetType() != raftpb.MsgHeartbeatResp && m.GetFrom() != uint64(r.self) && !raft.IsLocalMsg(m.GetType())
-}
-
-// leaderStoreLost wakes a quiesced follower whose leader's store is silent.
-func (r *Replica) leaderStoreLost(lost ids.StoreID) {
-	if r.raft.stopped || !r.raft.quiesced {
-		return
-	}
-	r.wake()
-	r.leaderLost(lost)
 }
 
 // checkLeaderStore starts the search for a new leader as soon as it is allowed, if the store of the current one is
@@ -253,16 +223,24 @@ func (r *Replica) checkLeaderStore() {
 	}
 }
 
-// leaderLost makes Raft forget a leader whose store is silent, so that this replica can vote for another one as soon as
-// that leader's lease does not bind it any more. Of the voters on other stores, the first one campaigns at once. If it
-// can't win, Raft's random election timeouts apply.
-func (r *Replica) leaderLost(lost ids.StoreID) {
-	s := r.snapshot()
+// forgetLeader makes Raft forget its leader if that is on a lost store, and reports whether it is. The replica can then
+// vote for another one, as soon as that leader's lease does not bind it any more.
+func (r *Replica) forgetLeader(s *replicaState, lost ids.StoreID) bool {
 	if lead, ok := s.desc.Replica(s.leader); !ok || lead.Store != lost {
-		return
+		return false
 	}
 	if err := r.raft.node.ForgetLeader(); err != nil {
 		r.store.logger.Debug("Raft still follows a leader that is silent", "range", r.id, "error", err)
+	}
+	return true
+}
+
+// leaderLost replaces a leader whose store is silent. Of the voters on other stores, the first one campaigns at once. If
+// it can't win, Raft's random election timeouts apply.
+func (r *Replica) leaderLost(lost ids.StoreID) {
+	s := r.snapshot()
+	if !r.forgetLeader(&s, lost) {
+		return
 	}
 	for _, v := range s.desc.Voters() {
 		if v.Store == lost {
@@ -286,127 +264,15 @@ const (
 	membershipCheckTicks = 60 * membershipBatchTicks
 )
 
-// maxWakesPerTick bounds the replicas that one tick wakes because a store is lost, so that their elections are spread
-// over time.
-const maxWakesPerTick = 64
-
-// quiescedReplicas is the result of the last survey of all replicas. It is valid until a replica wakes, quiesces, is
-// added or is removed, which Store.replicaChanges counts. Visiting a thousand quiesced replicas ten times a second
-// would cost more than the rest of an idle store's work.
-type quiescedReplicas struct {
-	replicaChanges uint64         // Store.replicaChanges at the beginning of the survey
-	replicas       []*Replica     // all
-	awake          []*Replica     // the replicas that tick
-	leaders        []storeProcess // processes that have the leaders of quiesced followers
-	followers      []ids.StoreID  // stores that have followers of ranges that are quiesced and led here, ordered
-}
-
-// storeProcess identifies a process of a store.
-type storeProcess struct {
-	store       ids.StoreID
-	incarnation uint64
-}
-
-// tickQuiesced does a tick's work for quiesced replicas. It wakes those whose leader's store is silent, sends liveness
-// messages for those that lead, and returns the replicas that are awake.
-func (s *Store) tickQuiesced() (awake []*Replica) {
-	now := s.opts.Monotonic()
-	if now-s.ticked > 3*s.opts.TickInterval {
-		s.resumed.Store(int64(now))
-	}
-	s.ticked = now
-	if replicaChanges := s.replicaChanges.Load(); replicaChanges != s.quiescedReplicas.replicaChanges || s.quiescedReplicas.replicas == nil {
-		// The counter was read before the survey, so a change during the survey causes another one.
-		s.quiescedReplicas = survey(s.allReplicas(), s.opts.StoreID)
-		s.quiescedReplicas.replicaChanges = replicaChanges
-	}
-	b := &s.quiescedReplicas
-	if int(s.ticks.Load())%s.livenessTicks() == 0 {
-		s.sendLiveness(b.followers)
-	}
-	since := now - s.opts.electionTimeout()
-	if slices.ContainsFunc(b.leaders, func(v storeProcess) bool { return !s.liveness.alive(v.store, v.incarnation, since) }) {
-		s.wakeFollowers(b.replicas, since)
-	}
-	if s.ticks.Load()%membershipBatchTicks == 0 {
-		s.checkMemberships(b.replicas)
-	}
-	return b.awake
-}
-
-// livenessTicks is the number of ticks between two liveness messages: two heartbeat intervals, or fewer if an election
-// timeout would not have room for two messages.
-func (s *Store) livenessTicks() int {
-	return min(2*s.opts.HeartbeatTicks, max(s.opts.HeartbeatTicks, s.opts.ElectionTicks/2))
-}
-
-// sendLiveness sends a liveness message to stores.
-func (s *Store) sendLiveness(to []ids.StoreID) {
-	for _, to := range to {
-		s.opts.Transport.Send(to, []*locuspb.RaftEnvelope{{
-			FromStore: uint64(s.opts.StoreID), ToStore: uint64(to), Incarnation: s.incarnation,
-		}})
-	}
-}
-
-// survey visits all replicas of a store.
-func survey(all []*Replica, self ids.StoreID) quiescedReplicas {
-	b := quiescedReplicas{replicas: all}
-	leaders, followers := make(map[storeProcess]bool), make(map[ids.StoreID]bool)
-	for _, r := range all {
-		quiesced, v := r.quiescedLeader()
-		switch {
-		case !quiesced:
-			b.awake = append(b.awake, r)
-		case v.store == 0:
-			for _, rep := range r.snapshot().desc.Replicas {
-				followers[rep.Store] = true
-			}
-		case !leaders[v]:
-			leaders[v] = true
-			b.leaders = append(b.leaders, v)
-		}
-	}
-	delete(followers, self)
-	b.followers = sortedStores(followers)
-	return b
-}
-
-// quiescedLeader reports whether the replica is quiesced, and which process has its leader. The process is zero if the
-// replica itself leads.
-func (r *Replica) quiescedLeader() (quiesced bool, leader storeProcess) {
-	r.quiescent.Lock()
-	defer r.quiescent.Unlock()
-	return r.quiescent.quiesced, r.quiescent.leader
-}
-
-// wakeFollowers wakes quiesced followers whose leaders' processes have sent no liveness message since a time, at most
-// maxWakesPerTick of them.
-func (s *Store) wakeFollowers(all []*Replica, since time.Duration) {
-	woken := 0
-	for _, r := range all {
-		quiesced, v := r.quiescedLeader()
-		if !quiesced || v.store == 0 || s.liveness.alive(v.store, v.incarnation, since) {
-			continue
-		}
-		r.post(raftInput{run: func() { r.leaderStoreLost(v.store) }})
-		if woken++; woken == maxWakesPerTick {
-			return
-		}
-	}
-}
-
-// checkMemberships makes the quiesced followers whose turn it is ask whether they still belong to their ranges.
-func (s *Store) checkMemberships(all []*Replica) {
-	const turns = membershipCheckTicks / membershipBatchTicks
-	for _, r := range all {
-		if (int(s.ticks.Load())/membershipBatchTicks+int(r.id))%turns != 0 {
-			continue
-		}
-		if quiesced, v := r.quiescedLeader(); !quiesced || v.store == 0 {
-			continue
-		}
-		if st := r.snapshot(); st.desc != nil {
+// checkMemberships makes the quiesced followers among some replicas ask whether they still belong to their ranges, if
+// their turn has come since the last check. REQUIRES: the ticker.
+func (s *Store) checkMemberships(among []*Replica) {
+	for _, r := range among {
+		turn := (int(s.ticks.Load()) + int(r.id)*membershipBatchTicks) / membershipCheckTicks
+		due := r.membershipTurn != 0 && r.membershipTurn != turn+1
+		r.membershipTurn = turn + 1
+		if groups := s.tickGroups.Of(r.id); due && len(groups) > 0 && groups[0].kind == following {
+			st := r.snapshot()
 			r.queryMembership(&st)
 		}
 	}

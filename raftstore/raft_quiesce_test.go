@@ -199,12 +199,7 @@ func TestALostStoreIsReplacedAtOnce(t *testing.T) {
 
 // The loss of a store wakes the ranges that it led, a limited number per tick, and they elect new leaders.
 func TestQuiescedRangesNoticeALostStore(t *testing.T) {
-	c := newTestCluster(t, 3)
-	n := 2*maxWakesPerTick + 10
-	for i := range n {
-		c.split(testRange, fmt.Sprintf("s%04d", n-i), ids.RangeID(100+i))
-	}
-	c.awaitQuiesced(600)
+	c := idleCluster(t, 3*testPace)
 	lost := c.node(1)
 	lost.crash(true)
 	// the last liveness message may be as old as the interval between two
@@ -223,7 +218,7 @@ func TestQuiescedRangesNoticeALostStore(t *testing.T) {
 				awake++
 			}
 		}
-		if awake-before > maxWakesPerTick {
+		if awake-before > testPace {
 			t.Fatalf("%d replicas woke in one tick", awake-before)
 		}
 		before = awake
@@ -290,23 +285,6 @@ func TestALostLastHeartbeatDoesNoHarm(t *testing.T) {
 	c.equal(testRange)
 }
 
-// A range with a lost replica does not quiesce, so that the replica finds a leader when it returns.
-func TestARangeWithALostReplicaStaysAwake(t *testing.T) {
-	c := newTestCluster(t, 3)
-	lead := c.leaseholder(testRange)
-	down := c.node(3)
-	down.crash(true)
-	c.ok(testRange, put("x", "1"))
-	c.tick(100)
-	if lead.quiesced(testRange) {
-		t.Fatal("quiesced without one of its replicas")
-	}
-	down.start()
-	c.tick(5)
-	c.equal(testRange)
-	c.awaitQuiesced(100)
-}
-
 func livenessMessages(n *testNode, to ids.StoreID) []*locuspb.RaftEnvelope {
 	return []*locuspb.RaftEnvelope{{FromStore: uint64(n.id), ToStore: uint64(to), Incarnation: n.incarnation}}
 }
@@ -316,15 +294,7 @@ func livenessMessages(n *testNode, to ids.StoreID) []*locuspb.RaftEnvelope {
 func TestMembershipChecksCauseNoElection(t *testing.T) {
 	c := quiescedCluster(t)
 	leader := c.leaseholder(testRange).id
-	elections := func() (sum uint64) {
-		for _, n := range c.nodes {
-			if n.Store != nil {
-				sum += n.Collect().Elections
-			}
-		}
-		return sum
-	}
-	before := elections()
+	before := c.elections()
 	checks := 0
 	c.lose = func(l testMessage) bool {
 		if l.env.Asks {
@@ -341,7 +311,7 @@ func TestMembershipChecksCauseNoElection(t *testing.T) {
 	if checks == 0 {
 		t.Fatal("no follower checked its membership")
 	}
-	if after := elections(); after != before || c.leaseholder(testRange).id != leader {
+	if after := c.elections(); after != before || c.leaseholder(testRange).id != leader {
 		t.Fatalf("%d elections of idle ranges in %d ticks; store %s led, and now %s", after-before, membershipCheckTicks+membershipBatchTicks, leader, c.leaseholder(testRange).id)
 	}
 }

@@ -151,7 +151,7 @@ func (r *Replica) input(in *raftInput) {
 	switch {
 	case in.message != nil:
 		if in.quiescedBy == 0 && r.wakes(in.message) {
-			r.wake()
+			r.wakeFor(in.message)
 		}
 		r.step(in.message)
 		if in.quiescedBy != 0 {
@@ -162,7 +162,7 @@ func (r *Replica) input(in *raftInput) {
 		r.propose(in.proposal)
 	case in.generation > 0:
 		r.raft.generation = max(r.raft.generation, in.generation)
-	case in.tick:
+	case in.tick && !r.raft.quiesced:
 		r.tick()
 	case in.run != nil:
 		in.run()

@@ -74,7 +74,8 @@ type Replica struct {
 	// not known (store_coverage.go).
 	settledAt atomic.Uint64
 
-	quiescent quiescent
+	// membershipTurn is 1 more than the number of the replica's last turn in checkMemberships; 0: it has had none.
+	membershipTurn int
 }
 
 // replicaState is the state that the four components share.
@@ -169,8 +170,11 @@ func (r *Replica) thaw(index ids.Index) {
 }
 
 // notLeaseholder is the error for a request that needs the leaseholder. It names the leaseholder, if known, and the
-// range's route.
+// range's route. If the replica waits for its turn to look for a leader, it begins at once (rule D10).
 func (r *Replica) notLeaseholder() error {
+	if _, due := r.dueGroup(); due {
+		r.post(raftInput{run: r.wakeIfDue})
+	}
 	s := r.snapshot()
 	e := &api.NotLeaseholderError{Range: r.id}
 	if s.desc != nil {
@@ -303,9 +307,9 @@ type raftState struct {
 	heardAt time.Duration
 	unheard int
 	// quiesced: the replica does not tick (see raft_quiesce.go). quiesceTicks counts the consecutive ticks for which a
-	// leader had nothing to do.
-	quiesced     bool
-	quiesceTicks int
+	// leader had nothing to do. brief: the replica has had no proposal and no read since it woke.
+	quiesced, brief bool
+	quiesceTicks    int
 	// late has, by receiver, append messages without entries that only report a commit. They wait for the next tick.
 	// While promptTicks is above 0, such messages are sent at once; it is decremented on each tick.
 	late            map[uint64]*raftpb.Message
@@ -392,9 +396,12 @@ func (r *Replica) campaign() {
 	if r.raft.campaigns == 0 {
 		return
 	}
-	if st := r.raft.node.BasicStatus(); st.Lead != raft.None {
+	switch st := r.raft.node.BasicStatus(); {
+	case st.Lead != raft.None:
 		r.raft.campaigns = 0
 		return
+	case st.RaftState == raft.StateCandidate:
+		return // the votes wait for an fsync, and another campaign would discard them
 	}
 	r.raft.campaigns--
 	if d := r.snapshot().desc; (r.boundByLease() && !r.alone()) || r.fenced(d) || r.retired(d) {

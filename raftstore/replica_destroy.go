@@ -62,6 +62,7 @@ func (s *Store) destroyNow(r *Replica, next ids.ReplicaID) {
 	if again {
 		return
 	}
+	s.reindex(r)
 	// The span to wipe is the one that the engine holds data for. r.snapshot() may not have it yet, if a snapshot was
 	// just ingested and is not visible.
 	if d := r.apply.desc; d != nil {
@@ -92,6 +93,7 @@ func (r *Replica) halt(stopped func()) {
 	r.closeFeed()
 	r.post(raftInput{run: func() {
 		r.raft.stopped = true
+		r.store.tickGroups.Put(r.id)
 		r.raft.blocked = nil
 		r.raft.pendingTransfer.finish(&api.RangeNotFoundError{Range: r.id})
 		r.raft.reads.close(&api.RangeNotFoundError{Range: r.id})

@@ -262,6 +262,7 @@ func (m *measuring) finish() {
 			}
 		}
 	})
+	m.r.store.checkpoints.changed.Put(m.r.id, true)
 	m.done(m.found, nil)
 }
 
@@ -307,8 +308,8 @@ func (s *replicaState) maxMiscount(now hlc.Timestamp) uint64 {
 	return changed
 }
 
-// recountDue measures a range if a measurement is due. REQUIRES: the ticker.
-func (s *Store) recountDue() {
+// recountDue measures one of some replicas, if a measurement is due. REQUIRES: the ticker.
+func (s *Store) recountDue(among []*Replica) {
 	c := &s.recount
 	began := s.opts.Monotonic()
 	if c.running.Load() || began < time.Duration(c.notBefore.Load()) {
@@ -316,7 +317,7 @@ func (s *Store) recountDue() {
 	}
 	var worst *Replica
 	bounds, most, now := uint64(0), uint64(0), s.clock.Wall()
-	for _, r := range s.allReplicas() {
+	for _, r := range among {
 		if st := r.snapshot(); st.maxMiscount(now) > most {
 			worst, bounds, most = r, st.desc.Epoch.Bounds, st.maxMiscount(now)
 		}
@@ -332,7 +333,7 @@ func (s *Store) recountDue() {
 		c.notBefore.Store(int64(ended + recountPause*min(ended-began, read)))
 		c.running.Store(false)
 		if m.Bytes >= costlyRecount {
-			s.remeasured.Store(true)
+			s.checkpoints.wanted.Store(true)
 			worst.post(raftInput{run: worst.shareMeasured})
 		}
 	})

@@ -259,6 +259,7 @@ func (g *ingest) finish() {
 	w.Reset = &raftlog.Position{Index: g.applied.Index, Term: g.applied.Term}
 	meta := storefmt.GroupMeta{Replica: r.self}
 	w.Meta = meta.Encode()
+	a.s.checkpoints.changed.Put(r.id, true)
 	a.s.checkpointNow(raftlog.Batch{Groups: []raftlog.Write{w}}, func() {
 		r.mu.Lock()
 		st := &r.mu.state

@@ -3,8 +3,6 @@ package raftstore
 import (
 	"errors"
 	"log/slog"
-	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +18,7 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/reserve"
 	"github.com/locuskv/locus/raftstore/internal/retention"
+	"github.com/locuskv/locus/raftstore/internal/roster"
 	"github.com/locuskv/locus/raftstore/internal/spanindex"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 	"github.com/locuskv/locus/raftstore/raftlog"
@@ -81,11 +80,8 @@ type Store struct {
 	scans     *scancache.Cache
 	gaps      *gapcache.Cache
 	// published is the highest sequence such that everything at or below it is visible to readers.
-	published atomic.Uint64
-	// checkpointing counts the calls of checkpoint that are not durable yet.
-	checkpointing atomic.Int32
-	// remeasured is set if a large range was measured since the last checkpoint.
-	remeasured atomic.Bool
+	published   atomic.Uint64
+	checkpoints checkpoints
 	// lastCommand is Timer.Elapsed when a command of a client was last evaluated in any range.
 	lastCommand atomic.Int64
 	// optimistic counts the optimistic calls that wait, run, or wait for their validation. readCalls counts the
@@ -123,14 +119,18 @@ type Store struct {
 	// resumed is the time, on the monotonic clock, of the last tick that came much later than the one before it: the
 	// process or the machine had been suspended.
 	resumed atomic.Int64
-	// replicaChanges counts how often a replica has woken, quiesced, been added or been removed.
-	replicaChanges atomic.Uint64
+	// tickGroups says which replicas tick, and what the others wait for. waking counts the wakes that ticks have posted
+	// and replicas have not handled yet.
+	tickGroups roster.Groups[tickGroup]
+	waking     atomic.Int32
+	// byStore groups the initialized replicas by the stores of their ranges. The group soleVoter has the ranges with one voter.
+	byStore roster.Groups[ids.StoreID]
+	// damaged and unread have the replicas on which the field of that name is set.
+	damaged, unread roster.Set
+	// housekept and leftovers are the positions of housekeeping and of RemoveEnded among the replicas.
+	housekept, leftovers rotation
 
 	// The fields from here on are accessed by the ticker only.
-	quiescedReplicas  quiescedReplicas
-	peersSeen         peersSeen
-	peersAgain        bool
-	peersFound        []ids.StoreID
 	ticked            time.Duration
 	ticks             atomic.Int32 // calls of Tick; written by it only
 	sinceCheckpoint   int
@@ -165,7 +165,7 @@ func (s *Store) nextReadID() uint64 { return s.readIDs.Add(1) }
 
 // removeWiped removes a replica whose data has been deleted, and frees its span.
 func (s *Store) removeWiped(id ids.RangeID) {
-	s.logs.noteReplicated(id, 0)
+	s.logs.forget(id)
 	s.mu.Lock()
 	delete(s.mu.wiping, id)
 	if r := s.mu.replicas[id]; r != nil && r.snapshot().gone {
@@ -289,8 +289,11 @@ func (s *Store) Tick() {
 const housekeepingTicks = 10
 
 // housekeeping does the periodic work: garbage collection, checkpoints, log compaction, and the end mark of an idle
-// log.
+// log. It visits the replicas that are awake, and the next few of the others.
 func (s *Store) housekeeping() {
+	visited := distinct(append(s.awakeReplicas(), s.nextReplicas(&s.housekept)...))
+	s.checkMemberships(visited)
+	s.dueQueues.sweeper.plan(s, visited)
 	if s.clock.Anchored() {
 		// NB: the time is read before the sequence, so the sequence includes everything that was applied by that time.
 		s.applier.run(func() { s.holds.Sample(s.clock.Wall(), s.applier.seq) })
@@ -300,10 +303,10 @@ func (s *Store) housekeeping() {
 	s.gaps.Merge(discard, s.oldestKept())
 	s.checkpointDue()
 	s.reclaimDue(discard)
-	s.recountDue()
-	s.countDeadDue()
+	s.recountDue(visited)
+	s.countDeadDue(visited)
 	s.surveyFrontiersDue()
-	s.logs.trim()
+	s.logs.trim(visited)
 	s.logs.compact()
 	if n := s.metrics.appends.Load(); n == s.appended {
 		s.logWriter.maintain(s.log.MarkEnd)
@@ -325,8 +328,6 @@ func (s *Store) Stop(done func()) {
 		s.logs.files.Post(func() { s.logWriter.run(done) }) // behind a compaction that is still running
 	})
 }
-
-func sortedStores(set map[ids.StoreID]bool) []ids.StoreID { return slices.Sorted(maps.Keys(set)) }
 
 // RememberedBytes returns the size of the records in a span for which results are remembered under a name. Some of
 // these results may not suit a reader.

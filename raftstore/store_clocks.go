@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -126,57 +127,40 @@ func (s *Store) watchClock() {
 		every = s.opts.HeartbeatTicks
 	}
 	if int(s.ticks.Load())%every == 1%every {
-		s.probeClocks(s.allReplicas())
+		s.probeClocks()
 	}
 	s.judgeOwnClock()
 }
 
 // probeClocks asks all stores that have replicas of the same ranges.
-func (s *Store) probeClocks(all []*Replica) {
-	for _, to := range s.peers(all) {
+func (s *Store) probeClocks() {
+	for _, to := range s.notePeers() {
 		s.sendProbe(to, &locuspb.ClockProbe{Incarnation: s.incarnation, Asked: int64(s.opts.Monotonic())})
 	}
 }
 
-// peers returns the stores to compare clocks with. It computes them again when the replicas may have changed, and once
-// more at the next call, because a change may be counted before it is visible.
-func (s *Store) peers(all []*Replica) []ids.StoreID {
-	now := peersSeen{s.Changes(), s.replicaChanges.Load(), s.clock.Anchored()}
-	if now != s.peersSeen || s.peersAgain {
-		s.peersAgain = now != s.peersSeen
-		s.peersSeen, s.peersFound = now, s.notePeers(all)
-	}
-	return s.peersFound
-}
-
-// peersSeen is what the result of notePeers depends on: while it stays the same, so does the result.
-type peersSeen struct {
-	changes, replicaChanges uint64
-	anchored                bool
-}
-
 // notePeers computes the stores to compare clocks with from the descriptors here, and drops the samples of all others.
-func (s *Store) notePeers(all []*Replica) []ids.StoreID {
-	peers, alone, hasReplicas := make(map[ids.StoreID]bool), false, false
-	for _, r := range all {
-		st := r.snapshot()
-		if st.desc == nil || st.gone {
-			continue
-		}
-		hasReplicas = true
-		for _, rep := range st.desc.Replicas {
-			peers[rep.Store] = true
-		}
-		// After a crash the descriptor may be an old one until the log has been applied again.
-		alone = alone || len(st.desc.Voters()) == 1 && (s.clock.Anchored() || s.allApplied(&st, r.id))
+func (s *Store) notePeers() []ids.StoreID {
+	peers := make(map[ids.StoreID]bool)
+	for _, store := range s.byStore.Names() {
+		peers[store] = true
 	}
+	alone, hasReplicas := peers[soleVoter], len(peers) > 0
+	if alone && !s.clock.Anchored() {
+		// After a crash the descriptor may be an old one until the log has been applied again.
+		alone = slices.ContainsFunc(s.replicasOf(s.byStore.Members(soleVoter, s.opts.PacedReplicas)), func(r *Replica) bool {
+			st := r.snapshot()
+			return st.desc != nil && len(st.desc.Voters()) == 1 && s.allApplied(&st, r.id)
+		})
+	}
+	delete(peers, soleVoter)
 	delete(peers, s.opts.StoreID)
 	w := &s.clocks
 	w.mu.Lock()
 	w.mu.peers, w.mu.alone, w.mu.hasReplicas = peers, alone, hasReplicas
 	maps.DeleteFunc(w.mu.samples, func(id ids.StoreID, _ clockoffset.Sample) bool { return !peers[id] })
 	w.mu.Unlock()
-	return sortedStores(peers)
+	return slices.Sorted(maps.Keys(peers))
 }
 
 // allApplied says whether a replica with state st has applied its whole log.
@@ -235,7 +219,7 @@ func (s *Store) othersLocked(ahead, now time.Duration) []clockoffset.Offset {
 func (s *Store) judgeOwnClock() {
 	w := &s.clocks
 	if w.stale.Swap(false) {
-		s.notePeers(s.allReplicas()) // a store without peers may have got one
+		s.notePeers() // a store without peers may have got one
 	}
 	w.mu.Lock()
 	now := s.opts.Monotonic()
@@ -322,9 +306,10 @@ func (s *Store) noticeStep() {
 	}
 }
 
-// giveUpLeadership has all fenced replicas of the store give up leadership. Each tries again at every tick.
+// giveUpLeadership has the fenced replicas that are awake give up leadership. Each tries again at every tick. Quiesced
+// leaders have no lease, and follow when they wake (rule D10).
 func (s *Store) giveUpLeadership() {
-	for _, r := range s.allReplicas() {
+	for _, r := range s.awakeReplicas() {
 		r.post(raftInput{run: r.giveUpLeadership})
 	}
 }

@@ -22,15 +22,17 @@ import (
 type logged struct {
 	// highest is at or above the timestamp of every ordinary entry that was appended since the store started.
 	highest atomic.Uint64
-	// changes counts the descriptor changes and snapshots that were appended.
+	// changes counts the descriptor changes and snapshots that were appended, and the calls of reindex.
 	changes atomic.Uint64
 
 	mu struct {
 		sync.Mutex
-		// report was computed at the time at of the monotonic clock, after logged.changes had the value changes.
-		report  *coverage.Report
-		at      time.Duration
-		changes uint64
+		// report was computed after logged.changes had the value changes. It leaves out the replicas in unsettled, which
+		// were last checked at the time at of the monotonic clock.
+		report    *coverage.Report
+		unsettled []*Replica
+		at        time.Duration
+		changes   uint64
 	}
 }
 
@@ -57,30 +59,45 @@ func (s *Store) StoreClock(req *locuspb.StoreClockRequest) (*locuspb.StoreClockR
 }
 
 // coverage returns the report of the settled replicas. A replica must leave it before a change is acknowledged to the
-// leader. It may join it late, so the report is otherwise computed at most once a tick.
+// leader. It may join it late, so those that are missing are checked at most once a tick.
 func (s *Store) coverage() *coverage.Report {
 	l := &s.logged
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	changes, now := l.changes.Load(), s.opts.Monotonic()
-	if l.mu.report != nil && l.mu.changes == changes && now-l.mu.at < s.opts.TickInterval {
-		return l.mu.report
+	if l.mu.report != nil && l.mu.changes == changes {
+		if now-l.mu.at < s.opts.TickInterval {
+			return l.mu.report
+		}
+		if l.mu.at = now; !slices.ContainsFunc(l.mu.unsettled, func(r *Replica) bool { return r.settled() != nil }) {
+			return l.mu.report
+		}
 	}
 	var settled []*topology.Descriptor
+	l.mu.unsettled = nil
 	for _, r := range s.allReplicas() {
-		// NB: the index is read first. An entry that raises it later also raises changes.
-		settledAt, st := ids.Index(r.settledAt.Load()), r.snapshot()
-		if settledAt == 0 || st.applied.Index < settledAt || st.desc == nil || st.desc.Joint() ||
-			st.ingesting || st.gone || st.damaged || st.applied.Merge.Frozen() {
-			continue
-		}
-		if slices.ContainsFunc(st.desc.Voters(), func(v topology.Replica) bool { return v.ID == r.self }) {
-			l.raise(st.applied.TS)
-			settled = append(settled, st.desc)
+		if d := r.settled(); d != nil {
+			settled = append(settled, d)
+		} else {
+			l.mu.unsettled = append(l.mu.unsettled, r)
 		}
 	}
 	l.mu.report, l.mu.at, l.mu.changes = coverage.NewReport(settled), now, changes
 	return l.mu.report
+}
+
+// settled returns the replica's descriptor if it belongs in the store's report, and raises logged.highest for it.
+// Otherwise it returns nil.
+func (r *Replica) settled() *topology.Descriptor {
+	// NB: the index is read first. An entry that raises it later also raises changes.
+	settledAt, st := ids.Index(r.settledAt.Load()), r.snapshot()
+	if settledAt == 0 || st.applied.Index < settledAt || st.desc == nil || st.desc.Joint() ||
+		st.ingesting || st.gone || st.damaged || st.applied.Merge.Frozen() ||
+		!slices.ContainsFunc(st.desc.Voters(), func(v topology.Replica) bool { return v.ID == r.self }) {
+		return nil
+	}
+	r.store.logged.raise(st.applied.TS)
+	return st.desc
 }
 
 // noteAppend is called before entries or a snapshot are passed to the log writer.

@@ -35,8 +35,6 @@ const (
 	// shedAfter is how long a stall lasts before the store hands over its leases. It is longer than stall.Threshold, so
 	// that a store knows by then whether its peers are stalled too.
 	shedAfter = 2 * time.Second
-	// maxSheds bounds the transfers that begin at one check.
-	maxSheds = 128
 	// pressureGain is the share of a change of pressure that takes effect at each check.
 	pressureGain = 0.2
 )
@@ -59,7 +57,7 @@ type flowControl struct {
 	readTurns        uint64                 // of the read workers, at the last check
 	readBusy         time.Duration          // how long the probe of reads had waited when they last made progress
 	health           flow.Health
-	shedFrom         int // index of the replica at which shedLeases goes on
+	shed             rotation // of shedLeases
 }
 
 // StallReport describes the stalls of one stage of a store.
@@ -120,7 +118,7 @@ func (s *Store) tickFlow() {
 	}
 	f.Report(s.opts.StoreID, f.health)
 	if f.health != was || was != (flow.Health{}) {
-		s.probeClocks(s.allReplicas()) // probes carry the health, and their answers that of the peers
+		s.probeClocks() // probes carry the health, and their answers that of the peers
 	}
 	if wait >= shedAfter {
 		s.shedLeases(f.log.Wait() < stall.Threshold)
@@ -169,7 +167,7 @@ func (f *flowControl) acceptEntries(bytes int, limit int64) bool {
 	return true
 }
 
-// shedLeases transfers the leadership of the next maxSheds ranges that this store leads. canVote: its log works.
+// shedLeases transfers the leadership of those among the next few replicas that lead. canVote: the store's log works.
 //
 // Rule E11: A stalled store transfers its leases.
 // If a store's log writer, applier or readers make no progress for two seconds, it transfers each range that it leads,
@@ -184,14 +182,10 @@ func (f *flowControl) acceptEntries(bytes int, limit int64) bool {
 // Tests: TestAStalledStoreHandsOverItsLeases, TestLeasesStayUnlessAMajorityIsWell;
 // TestAStalledNodeIsReplacedAndReported in server.
 func (s *Store) shedLeases(canVote bool) {
-	all, begun := s.allReplicas(), 0
-	for i := 0; i < len(all) && begun < maxSheds; i++ {
-		s.flow.shedFrom = (s.flow.shedFrom + 1) % len(all)
-		r := all[s.flow.shedFrom]
+	for _, r := range s.nextReplicas(&s.flow.shed) {
 		if st := r.snapshot(); !st.isLeader || st.transferring || !r.canBeReplaced(st.desc, canVote) {
 			continue
 		}
-		begun++
 		r.post(raftInput{run: func() {
 			if st := r.snapshot(); !r.raft.stopped && st.isLeader {
 				r.transferToBest(&st)

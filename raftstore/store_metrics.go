@@ -60,6 +60,8 @@ type Metrics struct {
 	// locks. LockWaits counts how often a command or a read waited for a lock, and LocksAbandoned the locks that ended because
 	// their coordinator was gone.
 	Transactions, TransactionsRepeated, LockWaits, LocksAbandoned uint64
+	// FollowersLeftBehind counts how often a leader has quiesced without a follower on an absent store (rule D9).
+	FollowersLeftBehind uint64
 	// Conflicts counts the validations that found a read of a transaction outdated.
 	Conflicts uint64
 	// Reservations counts those that were granted, and ReservationsLost those that ended without a commit or a release.
@@ -82,7 +84,7 @@ type metrics struct {
 	transactions, transactionsRepeated, lockWaits, locksAbandoned                                                                               atomic.Uint64
 	conflicts, diskRefusals, reservationWaits, reservationWaitTime                                                                              atomic.Uint64
 
-	merges, mergesCanceled, mergesBySnapshot, leftovers atomic.Uint64
+	merges, mergesCanceled, mergesBySnapshot, leftovers, leftBehind atomic.Uint64
 
 	evaluation, appending, committing, applying histogram.Histogram
 }
@@ -149,7 +151,8 @@ func (s *Store) Collect() Metrics {
 		UndoneSequences: m.undo.Load(), Changes: m.changesRead.Load(), SessionRefusals: m.crowded.Load(), DiskRefusals: m.diskRefusals.Load(),
 		Merges: m.merges.Load(), MergesCanceled: m.mergesCanceled.Load(), MergesBySnapshot: m.mergesBySnapshot.Load(), LeftoversRemoved: m.leftovers.Load(),
 		Transactions: m.transactions.Load(), TransactionsRepeated: m.transactionsRepeated.Load(), LockWaits: m.lockWaits.Load(), LocksAbandoned: m.locksAbandoned.Load(),
-		Conflicts: m.conflicts.Load(), Reservations: s.reservations.Granted.Load(), ReservationsLost: s.reservations.Lost.Load(),
+		FollowersLeftBehind: m.leftBehind.Load(),
+		Conflicts:           m.conflicts.Load(), Reservations: s.reservations.Granted.Load(), ReservationsLost: s.reservations.Lost.Load(),
 		ReservationWaits: m.reservationWaits.Load(), ReservationWaitTime: time.Duration(m.reservationWaitTime.Load()),
 		Evaluate: m.evaluation.Snapshot(), Append: m.appending.Snapshot(), Commit: m.committing.Snapshot(), Apply: m.applying.Snapshot(),
 	}

@@ -110,15 +110,18 @@ func Open(o Options) (*Store, error) {
 		return nil, err
 	}
 	all := s.allReplicas()
-	s.notePeers(all)
+	s.notePeers()
 	s.clocks.mu.confirmed = !s.clock.Steady()
 	s.judgeOwnClock()
 	s.beginReplay(seq > ids.Seq(checkpoint.Seq))
-	for _, r := range all {
-		s.logs.covered = append(s.logs.covered, coveredLog{r, r.apply.state.Index})
+	for _, rec := range s.log.StoreRecords(storefmt.RecordApplied) {
+		s.checkpoints.changed.Put(ids.RangeID(rec.Key), true) // so that the record is removed if its range is gone
 	}
 	for _, r := range all {
-		s.startOpened(r)
+		s.logs.covered[r.id] = coveredLog{r: r, durable: r.apply.state.Index}
+	}
+	for i, r := range all {
+		s.startOpened(r, i < s.opts.PacedReplicas)
 	}
 	for _, w := range wipes {
 		span := api.SpanFromProto(w.Span)
@@ -127,16 +130,6 @@ func Open(o Options) (*Store, error) {
 	}
 	s.readGapHints()
 	return s, nil
-}
-
-func readCheckpoint(l raftlog.Log) (*locuspb.Checkpoint, error) {
-	checkpoint := &locuspb.Checkpoint{}
-	for _, rec := range l.StoreRecords(storefmt.RecordCheckpoint) {
-		if err := proto.Unmarshal(rec.Value, checkpoint); err != nil {
-			return nil, fmt.Errorf("raftstore: checkpoint record: %w", err)
-		}
-	}
-	return checkpoint, nil
 }
 
 // undo takes the engine back to the checkpoint. It returns the sequence at which the engine stands afterwards, and all
@@ -318,11 +311,18 @@ func (s *Store) findDormant() error {
 	return nil
 }
 
-// startOpened starts a recovered replica. If it is the range's only voter, it campaigns at once.
-func (s *Store) startOpened(r *Replica) {
-	desc := r.apply.desc
-	voters := desc.Voters()
-	r.start(len(voters) == 1 && voters[0].ID == r.self)
+// startOpened starts a recovered replica. If it is the range's only voter, it campaigns at once. Otherwise it waits
+// for its turn to wake (rule D10), unless it is among the first or has unfinished work.
+func (s *Store) startOpened(r *Replica, first bool) {
+	st := r.snapshot()
+	voters := st.desc.Voters()
+	alone := len(voters) == 1 && voters[0].ID == r.self
+	if !first && !alone && st.locks == nil && !st.applied.Merge.Active() && s.allApplied(&st, r.id) {
+		r.raft.quiesced = true
+		s.tickGroups.Put(r.id, tickGroup{kind: opened})
+	}
+	r.raft.brief = !first
+	r.start(alone)
 }
 
 // ReadIdent returns a store's identity; false if the log is empty.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"sync"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -14,6 +15,9 @@ import (
 )
 
 // This file finds a store's replicas, by range ID and by key.
+//
+// A store may have many thousands, most of them idle. So no tick and no ordinary request calls allReplicas. Work that
+// concerns few replicas keeps a list of them (package roster), and work that concerns all takes them in a rotation.
 
 func (s *Store) replica(id ids.RangeID) *Replica {
 	s.mu.RLock()
@@ -36,9 +40,42 @@ func (s *Store) allReplicas() (sorted []*Replica) {
 	for _, r := range s.mu.replicas {
 		sorted = append(sorted, r)
 	}
-	slices.SortFunc(sorted, func(a, b *Replica) int { return cmp.Compare(a.id, b.id) })
-	s.mu.sorted = sorted
+	s.mu.sorted = distinct(sorted)
 	return sorted
+}
+
+// replicasOf returns the replicas of ranges, without those that have been removed.
+func (s *Store) replicasOf(ranges []ids.RangeID) []*Replica {
+	s.visits.Add(uint64(len(ranges)))
+	found := make([]*Replica, 0, len(ranges))
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, id := range ranges {
+		if r := s.mu.replicas[id]; r != nil {
+			found = append(found, r)
+		}
+	}
+	return found
+}
+
+// distinct sorts replicas by range id, and removes repetitions.
+func distinct(replicas []*Replica) []*Replica {
+	slices.SortStableFunc(replicas, func(a, b *Replica) int { return cmp.Compare(a.id, b.id) })
+	return slices.Compact(replicas)
+}
+
+// rotation is the position of a loop that visits a few replicas at a time, in key order, and begins again after the last.
+type rotation struct {
+	sync.Mutex
+	next []byte
+}
+
+// nextReplicas returns the next Options.PacedReplicas of a rotation, or fewer at its end.
+func (s *Store) nextReplicas(at *rotation) (found []*Replica) {
+	at.Lock()
+	defer at.Unlock()
+	found, at.next = s.firstReplicasIn(keys.Span{Start: at.next}, s.opts.PacedReplicas)
+	return found
 }
 
 // replicasIn returns the replicas that overlap a span, in key order. A replica may have split a moment ago, or may be
@@ -66,23 +103,27 @@ func (s *Store) firstReplicasIn(span keys.Span, limit int) (found []*Replica, ne
 // setReplicaLocked sets the replica of a range; nil removes it.
 func (s *Store) setReplicaLocked(id ids.RangeID, r *Replica) {
 	s.mu.sorted = nil
-	defer s.replicaChanges.Add(1)
 	if r == nil {
 		delete(s.mu.replicas, id)
 		s.mu.spans.Delete(id)
 		return
 	}
 	s.mu.replicas[id] = r
+	s.tickGroups.Put(id, tickGroup{kind: awake})
 	s.reindexLocked(r)
 }
 
-// reindex updates the store's indexes after a replica's descriptor or reserved span has changed. A range that has
-// absorbed another one must call it before that one is removed, so that the span is occupied at every moment (rule I3).
+// reindex updates the store's indexes after a replica's descriptor or reserved span has changed, and after it was marked
+// as gone or damaged. A range that has absorbed another one must call it before that one is removed, so that the span is
+// occupied at every moment (rule I3).
 func (s *Store) reindex(r *Replica) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reindexLocked(r)
 }
+
+// soleVoter is the group in Store.byStore of the ranges that have one voter. No store has this ID.
+const soleVoter ids.StoreID = 0
 
 func (s *Store) reindexLocked(r *Replica) {
 	if s.mu.replicas[r.id] != r {
@@ -92,6 +133,22 @@ func (s *Store) reindexLocked(r *Replica) {
 	if span, ok := st.span(); ok {
 		s.mu.spans.Set(r.id, span)
 	}
+	var stores []ids.StoreID
+	if st.desc != nil && !st.gone {
+		for _, rep := range st.desc.Replicas {
+			stores = append(stores, rep.Store)
+		}
+		if len(st.desc.Voters()) == 1 {
+			stores = append(stores, soleVoter)
+		}
+	}
+	s.byStore.Put(r.id, stores...)
+	s.damaged.Put(r.id, st.damaged && !st.gone)
+	if r.unread.Load() != 0 {
+		s.unread.Put(r.id, true)
+	}
+	s.checkpoints.changed.Put(r.id, true)
+	s.logged.changes.Add(1)
 }
 
 // Ranges returns information about this store's replicas, ordered by range id.

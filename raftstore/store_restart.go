@@ -1,7 +1,6 @@
 package raftstore
 
 import (
-	"slices"
 	"sync/atomic"
 
 	"github.com/locuskv/locus/internal/ids"
@@ -57,7 +56,10 @@ func (s *Store) replayed(p replay) bool {
 // tickReplay takes a checkpoint when the replay has ended.
 func (s *Store) tickReplay() {
 	c := &s.restart
-	if c.replaying = slices.DeleteFunc(c.replaying, s.replayed); c.unsaved && len(c.replaying) == 0 {
+	for len(c.replaying) > 0 && s.replayed(c.replaying[0]) {
+		c.replaying = c.replaying[1:]
+	}
+	if c.unsaved && len(c.replaying) == 0 {
 		c.unsaved = false
 		s.checkpoint(raftlog.Batch{}, nil)
 	}

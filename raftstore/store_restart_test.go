@@ -92,8 +92,7 @@ func TestMeasurementsSurviveARestart(t *testing.T) {
 		c.ok(testRange, put("k", strings.Repeat("v", costlyRecount)))
 	}
 	c.tick(100)
-	quiesced, _ := c.node(1).replica(testRange).quiescedLeader()
-	require.True(t, quiesced)
+	require.True(t, c.node(1).quiesced(testRange))
 	c.node(1).recount.running.Store(false)
 	c.tick(400)
 	for _, n := range c.nodes {

@@ -3,6 +3,7 @@ package raftstore
 import (
 	"bytes"
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
@@ -10,7 +11,6 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 )
@@ -82,7 +82,7 @@ func (r *Replica) listLocks(limit int) (RangeLocks, error) {
 
 // LocksWithID returns the locks with an id in all replicas of this store. There are several if a split has divided one.
 func (s *Store) LocksWithID(id []byte) (parts []TransactionPart) {
-	for _, r := range s.allReplicas() {
+	for _, r := range s.awakeReplicas() { // a range with locks does not quiesce
 		if l := r.snapshot().locks.Find(id); l != nil {
 			parts = append(parts, partOfLock(l, s.clock.Now()))
 		}
@@ -99,12 +99,8 @@ func partOfLock(l *locks.Lock, now hlc.Timestamp) TransactionPart {
 // OldTransactions finds up to limit locks and undelivered messages that are older than age, in the ranges that this store leads.
 // It calls done at most once, on any worker. A range without key records that become due costs no read.
 func (s *Store) OldTransactions(age time.Duration, limit int, done func([]OldTransaction)) {
-	var busy []*Replica
-	for _, r := range s.allReplicas() {
-		if r.dueQueue.mayHaveRecords() {
-			busy = append(busy, r)
-		}
-	}
+	// Locks and messages are key records, on which their leaseholder acts until they are removed.
+	busy := distinct(s.replicasOf(s.dueQueues.active.Due(hlc.Max, math.MaxInt)))
 	if len(busy) == 0 || s.stopped() {
 		done(nil)
 		return
@@ -127,14 +123,6 @@ func (s *Store) OldTransactions(age time.Duration, limit int, done func([]OldTra
 		}
 		done(found)
 	})
-}
-
-// mayHaveRecords reports whether the replica leads its range, and may have key records to act on. Locks and messages are such
-// records until they are removed.
-func (a *dueQueue) mayHaveRecords() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.mu.open && (ordered.AsMap(&a.mu.waiting).Len() > 0 || len(a.mu.started) > 0 || a.mu.unread || a.mu.reading)
 }
 
 // unlockRecords calls f with the outbox records of transactions, until it returns false. Their Due is the commit's timestamp.

@@ -59,6 +59,8 @@ type Cluster struct {
 	retention time.Duration
 	// logBytes is how much of its log a store keeps for followers that are behind.
 	logBytes int64
+	// pace is raftstore.Options.PacedReplicas.
+	pace int
 	// lull is the current lull, or the next one.
 	lull *lull
 

@@ -14,7 +14,7 @@ func init() {
 		}},
 		{"thaw without a new epoch (M2)", 10, edit{"merge_apply.go", "\t\to.desc.Epoch.Bounds++\n", ""}},
 		{"the right range's log ends at once (M9)", 10, edit{
-			"merge_apply.go", "r.halt(func() { a.s.checkpoint(raftlog.Batch{Groups: []raftlog.Write{{Group: r.id, Destroy: true}}}, nil) })",
+			"merge_apply.go", "r.halt(func() { a.destroyLogLater(r.id) })",
 			"r.halt(func() { _ = appendSync(a.s.log, raftlog.Batch{Groups: []raftlog.Write{{Group: r.id, Destroy: true}}}) })",
 		}},
 		{"old timestamps stay readable (M6)", 10, edit{"internal/retention/history.go", " || t < lastWriteIn(le.unchanged, span)", ""}},

@@ -136,7 +136,7 @@ func (n *Node) open(proc *sim.Process) (*raftstore.Store, error) {
 		// The bounds are small, so that a short run reaches them.
 		RetainedEntries: 20 * uint64(n.ID%2), LogBytes: n.c.logBytes,
 		CheckpointTicks: 40, MaxLagBytes: 64 << 10, MaxEntryCommands: 8, Retention: n.c.retention,
-		MaxUncommittedBytes: 300, TailBytes: n.c.tailBytes, Gate: gate,
+		MaxUncommittedBytes: 300, TailBytes: n.c.tailBytes, Gate: gate, PacedReplicas: n.c.pace,
 		ExpiryBytes: []int64{1, 300, 1 << 20}[n.c.W.Rand.IntN(3)],
 	})
 }
@@ -273,6 +273,7 @@ func (n *Node) collect() {
 	s.Undone += m.UndoneSequences
 	s.Snapshots += m.SnapshotsApplied
 	s.Checkpoints += m.Checkpoints
+	s.LeftBehind += m.FollowersLeftBehind
 	s.Splits += m.Splits
 	s.MergesBySnapshot += m.MergesBySnapshot
 	s.Leftovers += m.LeftoversRemoved

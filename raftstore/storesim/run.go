@@ -87,6 +87,7 @@ func Run(o Options) (Result, error) {
 	c.rowCache = []int64{-1, 4 << 10, 1 << 20}[w.Rand.IntN(3)]
 	c.scanCache, c.cellBytes = []int64{-1, 64 << 10, 1 << 20}[w.Rand.IntN(3)], []int{100, 1000, 1 << 20}[w.Rand.IntN(3)]
 	c.gapRecords = 1 + w.Rand.IntN(3)
+	c.pace = []int{0, 2}[o.Seed%2]
 	c.tailBytes = []int64{1, 2 << 10, 1 << 20}[w.Rand.IntN(3)]
 	c.onStop, c.onJoint, c.onMergeStep = r.storeStopped, r.isolateJointLeader, r.mergeStepped
 	err = r.guarded()

@@ -19,6 +19,7 @@ type Stats struct {
 	Snapshots         uint64 `must:"happen"`
 	ReplicaChanges    uint64 `must:"happen"`
 	Transfers         uint64 `must:"happen"`
+	LeftBehind        uint64 `must:"happen"` // followers on absent stores without which a range quiesced
 	Crashes           uint64
 	LostBytes         uint64 `must:"happen"` // crashes that lost bytes
 	TornWrites        uint64 `must:"happen"` // crashes between a write to the log and its sync

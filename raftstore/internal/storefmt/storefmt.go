@@ -54,6 +54,9 @@ const (
 	RecordGaps = 6
 	// RecordGarbage counts the deleted bytes whose space is not freed yet: garbage.Ledger.
 	RecordGarbage = 9
+	// RecordApplied is a range's part of the latest checkpoint: locuspb.AppliedIndex, by range id. The record of range 0 has
+	// the sequence of that checkpoint as its index.
+	RecordApplied = 10
 )
 
 // DataKey returns the engine key of a global key.
