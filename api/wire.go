@@ -99,6 +99,8 @@ func requestError(err error) *locuspb.Error {
 		return &locuspb.Error{Code: uint32(CodeInternal), Message: e.Reason}
 	case *InvalidArgumentError:
 		return &locuspb.Error{Code: uint32(CodeInvalidArgument), Message: e.Reason}
+	case *EndedError:
+		return &locuspb.Error{Code: uint32(CodeInvalidArgument), Message: e.reason(), What: e.ID, User: e.By}
 	case *OverloadedError:
 		return &locuspb.Error{Code: uint32(CodeOverloaded), What: e.What, RetryAfterMs: millisUp(e.RetryAfter), Message: e.Reason}
 	case *LimitError:
@@ -294,6 +296,9 @@ func fromProto(m *locuspb.Error, causes int) error {
 	case CodeInternal:
 		return &InternalError{Reason: m.Message}
 	case CodeInvalidArgument:
+		if m.User != "" {
+			return &EndedError{ID: m.What, By: m.User}
+		}
 		return &InvalidArgumentError{Reason: m.Message}
 	case CodeAmbiguous:
 		return &AmbiguousError{Cause: cause()}

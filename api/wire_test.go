@@ -98,6 +98,7 @@ var wire = []struct {
 	{27, &RetryError{Reason: "base moved"}, codes.Aborted},
 	{28, &DiskFullError{Store: 3, Free: 5, Limit: 1 << 30}, codes.ResourceExhausted},
 	{29, &ContinuationError{Reason: "it has expired"}, codes.InvalidArgument},
+	{2, &EndedError{ID: "query-1f", By: "root"}, codes.InvalidArgument},
 	{30, &JobExistsError{ID: "users-v2"}, codes.AlreadyExists},
 	{31, &JobNotFoundError{ID: "users-v2"}, codes.NotFound},
 	{32, &ConflictError{Key: []byte("k")}, codes.Aborted},

@@ -132,6 +132,11 @@ type (
 	//
 	//	Reason string
 	InvalidArgumentError = api.InvalidArgumentError
+	// EndedError says that somebody has ended a query, a call or a watch with DB.EndActivities.
+	//
+	//	ID string // of the activity
+	//	By string // the owner who has ended it
+	EndedError = api.EndedError
 	// ContinuationError says why a run can't be continued from a Continuation.
 	//
 	//	Reason string

@@ -58,7 +58,7 @@ func undecided(err error) bool {
 		return false // it says so itself
 	}
 	return errors.As(err, new(*DeadlineError)) || errors.As(err, new(*UnavailableError)) || errors.As(err, new(*OverloadedError)) ||
-		errors.As(err, new(*DiskFullError)) || errors.As(err, new(*FunctionNotFoundError)) ||
+		errors.As(err, new(*DiskFullError)) || errors.As(err, new(*FunctionNotFoundError)) || errors.As(err, new(*EndedError)) ||
 		errors.Is(err, ErrClosed) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 }
 

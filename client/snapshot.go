@@ -50,7 +50,11 @@ func (db *DB) Snapshot(ctx context.Context, opts ...ReadOption) (*Snapshot, erro
 		err = &InvalidArgumentError{Reason: "a snapshot must be fresh or at a timestamp"}
 	}
 	if err == nil {
-		_, s.hold, err = db.hold(ctx, s.at, allKeyspaces(), o.hold, "snapshot")
+		label := "snapshot"
+		if o.hold.backup {
+			label = "backup"
+		}
+		_, s.hold, err = db.hold(ctx, s.at, allKeyspaces(), o.hold, label)
 	}
 	if err != nil {
 		return nil, public(err, nil)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -134,7 +135,7 @@ var errWatcherClosed = errors.New("the watcher was closed")
 // Watch itself waits for Options.Timeout at most. A watch that has begun waits for ranges that are unavailable as long as it
 // takes. It may be slower than the writers, at no cost to them, until it is a whole retention window behind (see Hold). It
 // ends with *KeyspaceNotFoundError if the keyspace is dropped or replaced, and with *ClusterReplacedError if the cluster
-// is rebuilt.
+// is rebuilt. DB.EndActivities ends it with *EndedError.
 func (k *Keyspace) Watch(ctx context.Context, span Span, opts ...WatchOption) (w *Watcher, err error) {
 	if err := k.owns("span", span.ks); err != nil {
 		return nil, err
@@ -166,7 +167,7 @@ func (w *Watcher) begin(span Span, o *watchOptions) error {
 	db := w.ks.db
 	ctx, cancel := context.WithTimeout(w.ctx, min(db.o.Timeout, unlimited))
 	defer cancel()
-	fo := clientcore.FeedOptions{Previous: o.previous, Expiries: o.expiries, Bytes: o.readAhead}
+	fo := clientcore.FeedOptions{ID: rand.Uint64() | 1<<63, Previous: o.previous, Expiries: o.expiries, Bytes: o.readAhead}
 	whole, err := span.in(w.layout)
 	if err == nil {
 		fo.Where, err = oneCondition(o.where)

@@ -111,10 +111,12 @@ func startWatch(ks *client.Keyspace, span client.Span) *watch {
 	return w
 }
 
-// lostItsPlace reports whether a watch has ended only because it fell behind, or its keyspace is gone. A new watch then
-// begins in the keyspace that has the name, or fails if there is none.
+// lostItsPlace reports whether a watch has ended only because it fell behind, was ended by somebody, or its keyspace is
+// gone. A new watch then begins in the keyspace that has the name, or fails if there is none. Otherwise, ending the watch
+// that all workers share would stop just one of them.
 func (w *watch) lostItsPlace() bool {
-	return errors.As(w.err, new(*client.TimestampUnavailableError)) || isClosed(w.begun) && isMissing(w.err)
+	return errors.As(w.err, new(*client.TimestampUnavailableError)) || errors.As(w.err, new(*client.EndedError)) ||
+		isClosed(w.begun) && isMissing(w.err)
 }
 
 func (w *watch) run(ctx context.Context, ks *client.Keyspace, span client.Span) error {

@@ -192,6 +192,7 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	n.alerts.Watch(n.dispatcher.Usage)
 	n.alerts.Watch(n.procedures.Usage)
 	n.alerts.Watch(n.pipelines.Usage)
+	n.alerts.Watch(n.driverHost.HoldUsage)
 	n.dispatching.Store(true)
 	names := naming.Guard{Map: n.cmap, Clock: n.clock, Ranges: s}
 	n.runner = rangerun.New(naming.Store{Store: s, Guard: names}, n.clock, n.functions, n.loads, n.dispatcher.Layout)

@@ -22,6 +22,7 @@ func (n *Node) openDoors(context.Context) error {
 		return nil
 	}
 	o := redisdoor.Options{Client: n.doorClient, Keyspace: n.o.RedisKeyspace, Version: n.o.Version, MaxBytes: n.o.memoryPlan().Frontend}
+	o.OnConnect = trackRedis(n.activity)
 	if n.creds.own != nil {
 		o.TLS = n.serverTLS
 	}

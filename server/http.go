@@ -48,7 +48,7 @@ func (n *Node) serveHTTP(context.Context) error {
 	open := http.NewServeMux()
 	open.HandleFunc("GET /healthz", n.healthz)
 	open.HandleFunc("GET /readyz", n.readyz)
-	n.door = httpdoor.New(httpdoor.Options{Client: n.doorClient, MaxBodyBytes: n.o.memoryPlan().Frontend})
+	n.door = httpdoor.New(httpdoor.Options{Client: n.doorClient, OnRequest: countHTTP, MaxBodyBytes: n.o.memoryPlan().Frontend})
 	n.alerts.Watch(n.door.Usage)
 	n.page = web.NewPages(client.StoreID(n.ident.StoreID), n.viewerOf)
 	handler := n.door.Beside(open)
@@ -70,6 +70,7 @@ func (n *Node) serveHTTP(context.Context) error {
 		n.http.Handler = httpdoor.OnlyIdentified(n.doorClient, handler, map[string]http.HandlerFunc{"/healthz": n.healthz, "/readyz": n.readyz})
 		listener = secure(n.creds.own, n.http, listener, n.log)
 	}
+	n.activity.TrackHTTP(n.http)
 	n.wg.Go(func() {
 		if err := n.http.Serve(listener); err != nil && !errors.Is(err, http.ErrServerClosed) {
 			n.log.Warn("HTTP ended", "error", err)

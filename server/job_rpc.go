@@ -2,6 +2,8 @@ package server
 
 import (
 	"context"
+	"slices"
+	"strings"
 
 	"google.golang.org/grpc"
 
@@ -9,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/server/internal/activity"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/tracing"
 )
@@ -58,6 +61,15 @@ func (s *nodeService) KeepOutputs(_ context.Context, req *locuspb.KeepOutputsReq
 
 // QueryRows runs a pipeline for a client.
 func (s *locusService) QueryRows(req *locuspb.QueryRowsRequest, stream grpc.ServerStreamingServer[locuspb.QueryRowsResponse]) error {
+	p := req.Pipeline
+	detail := strings.Join(slices.Concat(p.GetSelect(), p.GetAggregates()), ", ")
+	if where := p.GetSource().GetWhere(); where != "" {
+		detail += " where " + where
+	}
+	return activity.Query(stream.Context(), "pipeline", p.GetSource().GetSpan().GetStart(), []byte(detail), func() error { return s.queryRows(req, stream) })
+}
+
+func (s *locusService) queryRows(req *locuspb.QueryRowsRequest, stream grpc.ServerStreamingServer[locuspb.QueryRowsResponse]) error {
 	tracked := s.n.tracker.Begin(stream.Context(), tracing.Description{
 		Operation: "pipeline", Function: req.Pipeline.GetMap(), Key: req.Pipeline.GetSource().GetSpan().GetStart(), Traceparent: req.Traceparent,
 	})

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -19,6 +20,7 @@ import (
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/gateway"
+	"github.com/locuskv/locus/server/internal/activity"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/server/internal/functions"
@@ -42,10 +44,17 @@ func (s *locusService) Batch(stream grpc.BidiStreamingServer[locuspb.BatchReques
 	if s.n.guard.FromNode(stream.Context()) {
 		from = dispatch.FromNode
 	}
-	return s.n.dispatcher.Serve(stream, from, s.n.checker.Requests)
+	return s.n.dispatcher.Serve(stream, from, func(ctx context.Context, next authorize.Executor) authorize.Executor {
+		return s.n.checker.Requests(ctx, activity.Requests(ctx, next))
+	})
 }
 
 func (s *locusService) Run(req *locuspb.RunRequest, stream grpc.ServerStreamingServer[locuspb.RunResponse]) error {
+	operation, function := message.RunOperation(req)
+	return activity.Query(stream.Context(), cmp.Or(function, operation), req.GetSpan().GetStart(), req.Argument, func() error { return s.run(req, stream) })
+}
+
+func (s *locusService) run(req *locuspb.RunRequest, stream grpc.ServerStreamingServer[locuspb.RunResponse]) error {
 	defer s.n.dispatcher.CountRun(time.Now())
 	operation, function := message.RunOperation(req)
 	tracked := s.n.tracker.Begin(stream.Context(), tracing.Description{

@@ -36,6 +36,7 @@ import (
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/gossip"
 	"github.com/locuskv/locus/server/history"
+	"github.com/locuskv/locus/server/internal/activity"
 	"github.com/locuskv/locus/server/internal/alerts"
 	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/internal/auth/audit"
@@ -101,6 +102,7 @@ type Node struct {
 	procedures *procedure.Runner
 	tracker    *tracing.Tracker
 	alerts     alerts.Board
+	activity   *activity.Registry
 	runner     *rangerun.Runner
 	gateway    *gateway.Gateway
 	pipelines  *jobhost.Pipelines
@@ -333,7 +335,11 @@ func (n *Node) serve(context.Context) error {
 	}
 	calls := callshare.New(authorize.ClaimantOf)
 	n.alerts.Watch(calls.Usage)
-	n.grpc = grpc.NewServer(slices.Concat(rpc.ServerOptions(creds), n.guard.Options(), n.checker.Options(), calls.Options())...)
+	n.activity = activity.New(n.ident.StoreID, n.cmap.Named)
+	n.wg.Go(func() { n.activity.Run(n.background) })
+	n.grpc = grpc.NewServer(slices.Concat(
+		rpc.ServerOptions(n.activity.Credentials(creds)), n.guard.Options(), activity.Options(), n.checker.Options(), calls.Options(),
+	)...)
 	authpb.RegisterAuthServer(n.grpc, &authService{n: n})
 	locuspb.RegisterLocusServer(n.grpc, &locusService{n: n})
 	locuspb.RegisterNodeServer(n.grpc, &nodeService{n: n})

@@ -119,5 +119,5 @@ func final(err error) bool {
 	return errors.Is(err, client.ErrClosed) || errors.Is(err, client.ErrPermission) ||
 		errors.As(err, new(*client.JobError)) || errors.As(err, new(*client.JobNotFoundError)) ||
 		errors.As(err, new(*client.KeyspaceNotFoundError)) || errors.As(err, new(*client.InvalidArgumentError)) ||
-		errors.As(err, new(*client.ClusterReplacedError))
+		errors.As(err, new(*client.ClusterReplacedError)) || errors.As(err, new(*client.EndedError))
 }

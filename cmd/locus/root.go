@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/locuskv/locus/cmd/locus/internal/activitycmd"
 	"github.com/locuskv/locus/cmd/locus/internal/admincmd"
 	"github.com/locuskv/locus/cmd/locus/internal/authcmd"
 	"github.com/locuskv/locus/cmd/locus/internal/backupcmd"
@@ -55,7 +56,8 @@ func newRoot(env *cli.Env) *cobra.Command {
 		jobcmd.ScheduleCommand(env), jobcmd.WindowCommand(env), jobcmd.TaskCommand(env))
 	group("Import, export and backup", importcmd.ImportCommand(env), importcmd.ExportCommand(env),
 		backupcmd.BackupCommand(env), backupcmd.RestoreCommand(env))
-	group("Cluster administration", startcmd.InitCommand(env), admincmd.StatusCommand(env), admincmd.NodeCommand(env), admincmd.RangeCommand(env),
+	group("Cluster administration", startcmd.InitCommand(env), admincmd.StatusCommand(env), activitycmd.Command(env),
+		admincmd.NodeCommand(env), admincmd.RangeCommand(env),
 		admincmd.PlacementCommand(env), admincmd.UpgradeCommand(env), admincmd.RecoverCommand(env), startcmd.CertCommand(env))
 	group("Users and permissions", authcmd.AuthCommand(env), authcmd.UserCommand(env), authcmd.TokenCommand(env),
 		authcmd.GrantCommand(env), authcmd.RevokeCommand(env))

@@ -23,6 +23,7 @@ const (
 
 // FeedOptions are the options of a Feed.
 type FeedOptions struct {
+	ID       uint64 // random; it lets nodes list and end the watch
 	Where    string
 	Previous bool
 	Expiries bool
@@ -112,7 +113,7 @@ func (f *Feed) ask(p *FeedPart, done frontier.Frontier) {
 		r = &locuspb.ChangesRequest{Kind: locuspb.ChangesRequest_BEGIN, Span: api.SpanToProto(done.Span()), From: uint64(done[0].Done)}
 	}
 	r.Where, r.Previous, r.MaxBytes = f.o.Where, f.o.Previous, uint64(max(leastPage, cmp.Or(f.o.Bytes, feedBytes)/len(f.parts)))
-	r.Expiries = f.o.Expiries
+	r.Expiries, r.Watch = f.o.Expiries, f.o.ID
 	if f.o.PageBytes > 0 {
 		r.MaxBytes = f.o.PageBytes
 	}

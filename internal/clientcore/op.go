@@ -312,7 +312,7 @@ func (o *op) background() bool { return o.feeds() || o.tmpl.GetReservation() != 
 func (o *op) changes(c *locuspb.ChangesRequest) *locuspb.ChangesRequest {
 	out := &locuspb.ChangesRequest{
 		Kind: c.Kind, Span: api.SpanToProto(o.covered), From: c.From, UpTo: c.UpTo, MaxBytes: c.MaxBytes, MaxAgeMs: c.MaxAgeMs,
-		Where: c.Where, Previous: c.Previous, Causes: c.Causes, Expiries: c.Expiries, AnyReplica: o.refusals.Any(),
+		Where: c.Where, Previous: c.Previous, Causes: c.Causes, Expiries: c.Expiries, AnyReplica: o.refusals.Any(), Watch: c.Watch,
 	}
 	if o.covered.Equal(o.span) {
 		out.WaitMs = c.WaitMs

@@ -19,18 +19,19 @@ var backupRow = &row{
 	holds: true,
 	run:   runBackup,
 	expect: expectations{
-		restore:      endsWith("was created again, or restored"),
-		rename:       endsWith("was created again, or restored"),
-		recreate:     endsWith("was created again, or restored|was dropped"),
-		flush:        goesOn,
-		recovery:     endsWith("recover"),
-		rebuild:      endsWith("the cluster was replaced"),
-		fullDisk:     endsWith("nearly full"), // its hold would fill the disk further (rule O5)
-		rateLimit:    goesOn,
-		revokedGrant: endsWith("permission"),
-		expiredToken: endsWith("token.*expired"),
-		merge:        goesOn,
-		dayApart:     endsWith("history expires"),
+		restore:       endsWith("was created again, or restored"),
+		rename:        endsWith("was created again, or restored"),
+		recreate:      endsWith("was created again, or restored|was dropped"),
+		flush:         goesOn,
+		recovery:      endsWith("recover"),
+		rebuild:       endsWith("the cluster was replaced"),
+		fullDisk:      endsWith("nearly full"), // its hold would fill the disk further (rule O5)
+		rateLimit:     goesOn,
+		revokedGrant:  endsWith("permission"),
+		expiredToken:  endsWith("token.*expired"),
+		endedActivity: goesOn,
+		merge:         goesOn,
+		dayApart:      endsWith("history expires"),
 	},
 }
 

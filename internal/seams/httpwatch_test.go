@@ -26,18 +26,19 @@ var httpWatchRow = &row{
 	name: "http-watch",
 	run:  runHTTPWatch,
 	expect: expectations{
-		restore:      endsWith("replaced"),
-		rename:       endsWith("replaced"),
-		recreate:     endsWith("replaced|does not exist"),
-		flush:        goesOn,
-		recovery:     endsWith("recover"),
-		rebuild:      endsWith("another cluster|does not exist"), // the latter until the restore has ended
-		fullDisk:     goesOn,
-		rateLimit:    goesOn,
-		revokedGrant: endsWith("permission_denied"),
-		expiredToken: endsWith("unauthenticated"),
-		merge:        goesOn,
-		dayApart:     endsWith("timestamp_unavailable"),
+		restore:       endsWith("replaced"),
+		rename:        endsWith("replaced"),
+		recreate:      endsWith("replaced|does not exist"),
+		flush:         goesOn,
+		recovery:      endsWith("recover"),
+		rebuild:       endsWith("another cluster|does not exist"), // the latter until the restore has ended
+		fullDisk:      goesOn,
+		rateLimit:     goesOn,
+		revokedGrant:  endsWith("permission_denied"),
+		expiredToken:  endsWith("unauthenticated"),
+		endedActivity: goesOn, // an EventSource reconnects after the failure
+		merge:         goesOn,
+		dayApart:      endsWith("timestamp_unavailable"),
 	},
 }
 

@@ -12,18 +12,19 @@ import (
 // nothing that happens to its creator affects it.
 func jobExpectations(restored, recovered expectation) expectations {
 	return expectations{
-		restore:      restored,
-		rename:       endsWith("was replaced"),
-		recreate:     endsWith("was replaced"),
-		flush:        goesOn,
-		recovery:     recovered,
-		rebuild:      restored,
-		fullDisk:     goesOn,
-		rateLimit:    goesOn,
-		revokedGrant: goesOn,
-		expiredToken: goesOn,
-		merge:        goesOn,
-		dayApart:     goesOn,
+		restore:       restored,
+		rename:        endsWith("was replaced"),
+		recreate:      endsWith("was replaced"),
+		flush:         goesOn,
+		recovery:      recovered,
+		rebuild:       restored,
+		fullDisk:      goesOn,
+		rateLimit:     goesOn,
+		revokedGrant:  goesOn,
+		expiredToken:  goesOn,
+		endedActivity: goesOn,
+		merge:         goesOn,
+		dayApart:      goesOn,
 	}
 }
 

@@ -33,6 +33,7 @@ const (
 	CodeStopping             = "stopping"    // nothing was done
 	CodeUnavailable          = "unavailable" // nothing was done
 	CodeTimeout              = "timeout"     // nothing was done
+	CodeEnded                = "ended"
 	CodeInternal             = "internal"
 )
 
@@ -48,6 +49,7 @@ var kinds = []struct {
 	{as[*client.ConflictError], CodeConflict},
 	{is(client.ErrNotFound), CodeKeyNotFound},
 	{as[*client.InvalidArgumentError], CodeInvalid},
+	{as[*client.EndedError], CodeEnded},
 	{as[*client.KeyspaceNotFoundError], CodeKeyspaceNotFound},
 	{as[*client.KeyspaceExistsError], CodeKeyspaceExists},
 	{as[*client.FunctionNotFoundError], CodeFunctionNotFound},

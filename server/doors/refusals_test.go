@@ -61,6 +61,7 @@ var refusals = map[string]struct {
 	"ConditionError":            {&client.ConditionError{}, nothing, 412, "ERR"},
 	"DeniedError":               {&client.DeniedError{}, nothing, 403, "NOPERM"},
 	"DiskFullError":             {&client.DiskFullError{}, nothing, 507, "OOM"},
+	"EndedError":                {&client.EndedError{}, nothing, 409, "ERR"},
 	"ErrFuelExhausted":          {client.ErrFuelExhausted, nothing, 422, "ERR"},
 	"ErrNotFound":               {client.ErrNotFound, nothing, 404, "ERR"},
 	"ErrNotOneGroup":            {client.ErrNotOneGroup, nothing, 422, "CROSSSLOT"},

@@ -14,7 +14,7 @@ import (
 )
 
 // Limit bounds the holds of a cluster. One owner can have 1,024.
-var Limit = share.Limit{Name: "holds", Max: 1456, Cure: "locus activity --kind hold lists them, and locus activity end releases them"}
+var Limit = share.Limit{Name: "holds", Max: share.Each(1024), Cure: "locus activity --kind hold lists them, and locus activity end releases them"}
 
 // Table is a set of holds, which must not be modified while it has them. It is not safe for concurrent use.
 type Table struct {
@@ -137,13 +137,14 @@ func (t *Table) Usage() share.Usage {
 
 // MayChange returns an error unless a caller may renew or release a hold, which may be nil.
 //
-// Rule U19: A hold belongs to its user.
+// Rule U19: An activity belongs to its user.
 // Only the user who has made a hold, or an administrator, renews or releases it. A hold that was made without
-// permissions, or through a node of an earlier release, can be changed by whoever knows its id.
+// permissions, or through a node of an earlier release, can be changed by whoever knows its id. EndActivity looks for
+// connections, queries, calls and watches only among those of its caller, unless that is an administrator.
 //
 // Without it: a monitoring user reads the id of a backup's hold in the list, and releases it.
 //
-// Tests: in placement, TestU19AHoldBelongsToItsUser.
+// Tests: in placement, TestU19AHoldBelongsToItsUser; in server/internal/auth/authorize, TestU19WhoSeesAndEndsActivities.
 func MayChange(h *locuspb.Hold, by *locuspb.Holder) error {
 	if by == nil || by.Admin || !share.IsUser(h.GetHolder()) || h.Holder == by.Owner {
 		return nil

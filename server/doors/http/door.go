@@ -41,6 +41,8 @@ type Options struct {
 	MaxBodyBytes int64
 	// Stall is how long a client may send nothing in the middle of a body. Default: doors.Stall.
 	Stall time.Duration
+	// OnRequest, if not nil, is told the context and the caller of each request, even of one that is refused.
+	OnRequest func(context.Context, doors.Caller)
 }
 
 func (o Options) withDefaults() Options {
@@ -103,6 +105,7 @@ func New(o Options) *Door {
 	})
 	d.handle("/v1/functions/{function}/activate", map[string]operation{http.MethodPost: administrative(d.activate)})
 	d.handle("/v1/functions/{function}/rollback", map[string]operation{http.MethodPost: administrative(d.rollback)})
+	d.handle("/v1/activity", map[string]operation{http.MethodGet: listActivity, http.MethodDelete: unconditional(endActivity)})
 	d.handle("/v1/openapi.json", map[string]operation{http.MethodGet: describeAPI})
 	d.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { writeError(w, r, errNoPath) })
 	return d

@@ -54,6 +54,7 @@ var statuses = map[string]int{
 	doors.CodeTimestampUnavailable: http.StatusGone,
 	doors.CodeOverloaded:           http.StatusServiceUnavailable,
 	doors.CodeConflict:             http.StatusConflict,
+	doors.CodeEnded:                http.StatusConflict,
 	doors.CodeStopping:             http.StatusServiceUnavailable,
 	doors.CodeTimeout:              http.StatusGatewayTimeout,
 	doors.CodeUnavailable:          http.StatusServiceUnavailable,

@@ -126,6 +126,12 @@ func (c *conn) serve() {
 		return
 	}
 	defer c.leave()
+	request := func(doors.Caller) {}
+	if c.d.o.OnConnect != nil {
+		var closed func()
+		request, closed = c.d.o.OnConnect(c.raw.RemoteAddr().String(), c.stop)
+		defer closed()
+	}
 	var sender sync.WaitGroup
 	sender.Go(c.send)
 	for !c.ended.Load() {
@@ -143,6 +149,7 @@ func (c *conn) serve() {
 		if !c.handle(cmd) {
 			break
 		}
+		request(c.caller) // afterwards, so that AUTH counts for the new user
 		c.waited = c.waited || time.Since(began) >= stuckAfter
 	}
 	if c.deadline != nil {

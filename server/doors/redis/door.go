@@ -47,6 +47,9 @@ type Options struct {
 	AuthTime time.Duration
 	// Version is the program's version, for INFO.
 	Version string
+	// OnConnect, if not nil, is told of each connection, which stop closes as Close would. The door then calls request for
+	// each command, and closed at the end.
+	OnConnect func(address string, stop func()) (request func(doors.Caller), closed func())
 
 	// delayed replaces doors.WatchDelays in tests.
 	delayed *bool

@@ -44,6 +44,7 @@ type Caller struct {
 	hasToken  bool
 	hash      api.TokenHash
 	delegated bool
+	frontend  bool   // also without TLS, where a delegation counts for nothing
 	monitors  bool   // the delegation is for a token that is only for monitoring
 	name      string // from the certificate or the delegation
 	cached    atomic.Pointer[standing]
@@ -68,6 +69,7 @@ func (a *Authority) Authenticate(shown Credentials) (*Caller, error) {
 		c.name = cert.Subject.CommonName
 	}
 	encoded, delegation := strings.CutPrefix(shown.Token, delegationPrefix)
+	c.frontend = delegation && (shown.Node || shown.Insecure)
 	encoded, c.monitors = strings.CutSuffix(encoded, monitoringSuffix)
 	switch name, err := hex.DecodeString(encoded); {
 	case delegation && shown.Node && err == nil:
@@ -187,6 +189,9 @@ func (c *Caller) Credential() string {
 
 // IsNode reports whether the caller acts with a node certificate, and for no user.
 func (c *Caller) IsNode() bool { return c.shown.Node && !c.hasToken && !c.delegated }
+
+// IsFrontend reports whether the caller is the client of a frontend, which passes on the requests of others.
+func (c *Caller) IsFrontend() bool { return c.frontend }
 
 // Delegation returns the token with which a frontend of this node gets the caller's permissions. Until permissions have
 // been enabled, it is the same for all callers, and stops working then.

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/internal/functions"
@@ -173,6 +174,14 @@ func (h *DriverHost) Driver() (*placement.Driver, error) {
 		return nil, &api.NotDriverError{Address: h.Finder.hint()}
 	}
 	return h.mu.term.Driver, nil
+}
+
+// HoldUsage returns how much of the limit of holds is in use, if the driver runs here.
+func (h *DriverHost) HoldUsage() []share.Usage {
+	if d, err := h.Driver(); err == nil {
+		return d.HoldUsage()
+	}
+	return nil
 }
 
 // Heartbeat answers a node's report: the driver adds the cluster map and operators, the catalog adds the functions.

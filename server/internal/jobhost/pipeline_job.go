@@ -125,6 +125,7 @@ func (p *jobPipeline) hold(ctx context.Context) {
 	age := func() time.Duration { return p.host.Clock.Now().Sub(created) }
 	for wait := p.host.Store.Retention()/holdShare - age(); retry.Sleep(ctx, wait) == nil && age() < pipelineHold; wait = time.Second {
 		req := &locuspb.HoldRequest{Id: holdOf(p.job), Timestamp: uint64(created), DurationMs: (pipelineHold - max(0, age())).Milliseconds(), Owner: "job " + p.job.Id}
+		req.Holder = &locuspb.Holder{Owner: p.job.Owner, Admin: true} // it counts towards the share of the job's owner
 		if _, err := p.host.Holds.Hold(ctx, req); err == nil || api.CodeOf(err) == api.CodeTimestampUnavailable {
 			return
 		}

@@ -36,6 +36,10 @@ func Error(m *locuspb.Error, function string) *locuspb.Error {
 	case api.CodeRangeNotFound, api.CodeEpochMismatch, api.CodeNotLeaseholder, api.CodeFunctionNotFound, api.CodeKeyspaceNotFound,
 		api.CodeTimestampUnavailable, api.CodeClockOffset, api.CodeDiskFull, api.CodeSessionExpired, api.CodeResultNotKept:
 		return m // they are about the request and the cluster
+	case api.CodeInvalidArgument:
+		if m.User != "" {
+			return m // somebody has ended the call
+		}
 	case api.CodeFunction:
 		out.What, out.FunctionCode = function, m.FunctionCode // the function's author has chosen the code
 	case api.CodeFuelExhausted:

@@ -105,3 +105,11 @@ export async function runQuery(scope, query, signal) {
   if (!complete) throw new Error(`The result is larger than ${bytes(maxAnswer)}. Ask for fewer rows with Top, or use locus query.`);
   return text;
 }
+
+/**
+ * @typedef {Record<"connections" | "requests_per_second" | "queries" | "calls" | "watches" | "holds" | "jobs", number> & {name: string}} Owner
+ * @typedef {{id: string, owner: string, started: string, address?: string, keyspace?: string, what?: string, detail?: string, requests?: number}} Activity
+ */
+
+/** @type {(limit: number) => Promise<{owners: Owner[], activities: Activity[], truncated: boolean, missing: string[]}>} */
+export const listActivity = async (limit) => (await request(`activity?limit=${limit}`, { signal: AbortSignal.timeout(15000) })).json();

@@ -1,5 +1,6 @@
 // The page: it asks its node every few seconds while it is visible, shows the cluster's state, and switches between tabs.
 
+import { refreshActivity } from "./activity.js";
 import { ask } from "./api.js";
 import { $, h, show } from "./dom.js";
 import { refreshGraphs } from "./graphs.js";
@@ -111,14 +112,15 @@ function renderState() {
 
 /** switchTab shows the tab that the URL's fragment names. */
 async function switchTab() {
-  tab = ["keys", "query"].find((name) => location.hash === `#/${name}`) ?? "overview";
-  for (const name of ["overview", "keys", "query"]) {
+  tab = ["keys", "query", "activity"].find((name) => location.hash === `#/${name}`) ?? "overview";
+  for (const name of ["overview", "keys", "query", "activity"]) {
     $(name).hidden = name !== tab;
     $(`tab-${name}`).setAttribute("aria-current", name === tab ? "page" : "false");
   }
-  $("data").hidden = tab === "overview";
+  $("data").hidden = tab === "overview" || tab === "activity";
   $("browse").hidden = tab !== "keys";
   if (tab === "overview") return render();
+  if (tab === "activity") return refreshActivity();
   if (tab === "keys" && $("records").hidden) browse();
   await loadGrants();
   grantsKnown = true;
@@ -165,4 +167,5 @@ switchTab();
 show($("state"), h("div", { class: "state" }, "Asking the cluster …"));
 setInterval(() => document.hidden || renderFreshness(), 1000);
 poll(refresh);
+poll(() => refreshActivity().then(() => graphsEvery));
 poll(() => refreshGraphs().then(renderFigures).then(() => graphsEvery));

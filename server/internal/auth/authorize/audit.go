@@ -47,6 +47,8 @@ func (c *Checker) describe(req any) (keyspace, object string) {
 			w = r.Restored
 		}
 		return nameOf(w.GetSpan().GetStart()), strings.TrimSpace(fmt.Sprintf("id=%q function=%q %s", r.Id, api.JobFunction(w), scalars(w, "function")))
+	case *locuspb.EndActivityRequest:
+		return "", fmt.Sprintf("%.48q", r.Ids[:min(len(r.Ids), api.MaxActivities)])
 	case *locuspb.SplitRangeRequest:
 		return nameOf(r.Key), scalars(r, "retry")
 	case *locuspb.CreateKeyspaceRequest:

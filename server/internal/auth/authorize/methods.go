@@ -56,6 +56,8 @@ var methods = map[string]rule{
 	locuspb.Locus_Status_FullMethodName:           anyUser,
 	locuspb.Locus_ListFunctions_FullMethodName:    anyUser,
 	locuspb.Locus_DescribeFunction_FullMethodName: anyUser,
+	locuspb.Locus_ListActivity_FullMethodName:     {check: on(checkListActivity), filter: filterActivity},
+	locuspb.Locus_EndActivity_FullMethodName:      {audited: true}, // it finds only what the user may end
 	locuspb.Locus_HotKeys_FullMethodName:          {check: on(checkHotKeys), filter: filterHotKeys},
 
 	locuspb.Locus_CreateKeyspace_FullMethodName: keyspaceAdministration,

@@ -34,6 +34,7 @@ var observing = map[string]bool{
 	locuspb.Locus_ListNodes_FullMethodName:        true,
 	locuspb.Locus_NodeStatus_FullMethodName:       true,
 	locuspb.Locus_Status_FullMethodName:           true,
+	locuspb.Locus_ListActivity_FullMethodName:     true,
 	locuspb.Locus_HotKeys_FullMethodName:          true,
 	locuspb.Locus_ListFunctions_FullMethodName:    true,
 	locuspb.Locus_DescribeFunction_FullMethodName: true,

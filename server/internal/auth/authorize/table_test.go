@@ -253,6 +253,7 @@ func methodRows(l, other keys.Layout, name, job, sink string) []row {
 		pb.Locus_ListKeyspaces_FullMethodName, pb.Locus_Hold_FullMethodName,
 		pb.Locus_Release_FullMethodName, pb.Locus_ListNodes_FullMethodName, pb.Locus_NodeStatus_FullMethodName, pb.Locus_Status_FullMethodName,
 		pb.Locus_ListFunctions_FullMethodName, pb.Locus_DescribeFunction_FullMethodName, pb.Locus_HotKeys_FullMethodName,
+		pb.Locus_ListActivity_FullMethodName, pb.Locus_EndActivity_FullMethodName,
 	} {
 		rows = append(rows, row{method, empty, everybody})
 	}
