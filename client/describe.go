@@ -70,11 +70,20 @@ const (
 // size of the keyspace. If nodes of an earlier version hold a part of the sample, the error is
 // *FunctionNotFoundError.
 func (k *Keyspace) Describe(ctx context.Context) (*Description, error) {
+	return k.DescribeIn(ctx, k.All())
+}
+
+// DescribeIn is Describe for a span of the keyspace. It needs the permission to read only that span.
+func (k *Keyspace) DescribeIn(ctx context.Context, span Span) (*Description, error) {
+	if err := k.owns("span", span.ks); err != nil {
+		return nil, err
+	}
 	layout, err := k.resolve(ctx)
 	if err != nil {
 		return nil, public(err, k)
 	}
-	ranges, err := k.Ranges(ctx)
+	s := sampler{ks: k, layout: layout, span: span, records: sampleRecords}
+	ranges, err := s.ranges(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +92,6 @@ func (k *Keyspace) Describe(ctx context.Context) (*Description, error) {
 		d.Records += r.Records
 		d.Bytes += r.Bytes
 	}
-	s := sampler{ks: k, layout: layout, records: sampleRecords}
 	if d.Records > 0 {
 		s.records = max(min(s.records, int(sampleBytes/max(d.Bytes/d.Records, 1))), samplePlaces)
 	}
@@ -117,10 +125,36 @@ func (k *Keyspace) Describe(ctx context.Context) (*Description, error) {
 type sampler struct {
 	ks      *Keyspace
 	layout  *keys.Layout
+	span    Span
 	records int // number of records in the whole sample
 
 	mu   sync.Mutex
 	seen [][]byte // the first and last keys of the places
+}
+
+// ranges returns the ranges of the span. It counts the records of those at its ends, which have other keys too.
+func (s *sampler) ranges(ctx context.Context) (out []RangeInfo, _ error) {
+	span, err := s.span.in(s.layout)
+	if err != nil {
+		return nil, err
+	}
+	all, err := s.ks.Ranges(ctx)
+	for _, r := range all {
+		whole, _ := s.ks.RangeSpan(r).in(s.layout) // the range is one of this keyspace
+		switch inside := whole.Intersect(span); {
+		case inside.Empty():
+			continue
+		case !inside.Equal(whole):
+			bound := func(global []byte) []byte { return global[len(keys.KeyspacePrefix(s.layout.ID)):] }
+			count, err := s.ks.db.Query(ctx, Span{ks: s.ks, part: &part{start: bound(inside.Start), end: bound(inside.End)}}, Query{})
+			if err != nil {
+				return nil, err
+			}
+			r.Records, r.Bytes = count.Records, r.Bytes/max(r.Records, 1)*count.Records
+		}
+		out = append(out, r)
+	}
+	return out, err
 }
 
 // place is a part of the sample: a few neighboring records.
@@ -133,7 +167,7 @@ type place struct {
 
 // place finds the given number of records after a key, or the first ones if it is nil. It reads only their keys.
 func (s *sampler) place(ctx context.Context, after []byte, records int) (place, error) {
-	p := place{span: s.ks.All()}
+	p := place{span: s.span}
 	if after != nil {
 		p.span = p.span.After(after)
 	}
@@ -183,7 +217,7 @@ func (s *sampler) spread(ctx context.Context, ranges []RangeInfo, first []byte) 
 			continue
 		}
 		if bytes.Compare(s.layout.Encode(p.first), end) <= 0 {
-			p.span = s.ks.All().After(places[len(places)-1].last)
+			p.span = s.span.After(places[len(places)-1].last)
 			if !p.whole {
 				p.span = p.span.Before(p.last)
 			}
@@ -196,14 +230,17 @@ func (s *sampler) spread(ctx context.Context, ranges []RangeInfo, first []byte) 
 // starts are the keys after which places begin. They need not exist.
 func (s *sampler) starts(ctx context.Context, ranges []RangeInfo, first []byte) (starts [][]byte, err error) {
 	if s.layout.Partition == keys.PartitionHash {
-		// Hashing spreads any set of keys evenly.
-		for i := range samplePlaces {
-			starts = append(starts, fmt.Appendf(nil, "place %d", i))
+		if s.span.prefix != nil || s.span.start != nil { // a part of one group, whose keys are in order
+			ranges = []RangeInfo{{}}
+		} else { // hashing spreads any set of keys evenly
+			for i := range samplePlaces {
+				starts = append(starts, fmt.Appendf(nil, "place %d", i))
+			}
+			return starts, nil
 		}
-		return starts, nil
 	}
 	last := first
-	for item, err := range s.ks.Scan(ctx, s.ks.All(), KeysOnly(), Reverse(), Limit(1)) {
+	for item, err := range s.ks.Scan(ctx, s.span, KeysOnly(), Reverse(), Limit(1)) {
 		if err != nil {
 			return nil, err
 		}

@@ -18,3 +18,11 @@ func ExampleKeyspace_Describe() {
 	// delay 5 [{integer 4} {text 1}] -3 late
 	// to 6 [{text 6}] DEN LAX
 }
+
+func ExampleKeyspace_DescribeIn() {
+	_, ks := bookings("describe-in")
+	d := must(ks.DescribeIn(ctx, ks.Prefix([]byte("LAX/"))))
+	fmt.Println(d.Fields[0].Name, d.Fields[0].Least, d.Fields[0].Greatest)
+	// Output:
+	// key[0] LAX LAX
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -113,10 +114,16 @@ func taskChange(env *cli.Env, verb, short string, state client.TaskState, change
 		},
 	}
 	c.Flags().BoolVar(&all, "all", false, fmt.Sprintf("all %s tasks of the keyspace", state))
+	var keys cli.SpanFlags
+	keys.Register(c)
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
+		span, err := keys.SpanToChange(env)
+		if !all && slices.ContainsFunc([]string{"prefix", "start", "end"}, c.Flags().Changed) {
+			err = errors.New("--prefix, --start and --end require --all")
+		}
 		return func(ctx context.Context, db *client.DB) error {
 			if all {
-				return changeAllTasks(ctx, env, db, state, change)
+				return changeAllTasks(ctx, env, db, span, state, change)
 			}
 			for _, id := range args {
 				changed, err := change(db, ctx, id)
@@ -128,15 +135,16 @@ func taskChange(env *cli.Env, verb, short string, state client.TaskState, change
 				}
 			}
 			return nil
-		}, nil
+		}, err
 	})
 	return c
 }
 
-// changeAllTasks changes the tasks of the keyspace that have a state, in the order of their list, and prints their number.
-func changeAllTasks(ctx context.Context, env *cli.Env, db *client.DB, state client.TaskState, change taskChanger) error {
+// changeAllTasks changes the tasks of a span that have a state, in the order of their list, and prints their number.
+func changeAllTasks(ctx context.Context, env *cli.Env, db *client.DB, span func(*client.Keyspace) client.Span, state client.TaskState, change taskChanger) error {
+	ks := db.Keyspace(env.Keyspace)
 	var ids []string // all are listed first, so that a task that fails again at once is not retried twice
-	for t, err := range db.Keyspace(env.Keyspace).Tasks(ctx, state == client.TaskDead) {
+	for t, err := range ks.TasksIn(ctx, span(ks), state == client.TaskDead) {
 		if err != nil {
 			return err
 		}

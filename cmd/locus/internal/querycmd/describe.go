@@ -2,6 +2,7 @@ package querycmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -23,10 +24,16 @@ counts are then fractions of the sample, and a rare field may be missing.`,
 		Example: "  locus keyspace describe flights\n  locus keyspace describe flights -o json", Args: cli.ExactArgs(1),
 	}
 	cli.WithCSV(c)
+	var keys cli.SpanFlags
+	keys.Register(c)
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
+		span, err := keys.Span(env)
 		return func(ctx context.Context, db *client.DB) error {
-			d, err := db.Keyspace(args[0]).Describe(ctx)
+			ks := db.Keyspace(args[0])
+			d, err := ks.DescribeIn(ctx, span(ks))
 			switch {
+			case lacksKeyspace(err, args[0]):
+				return fmt.Errorf("%w\n--prefix describes only the keys with a prefix", err)
 			case err != nil:
 				return err
 			case env.JSON():
@@ -35,9 +42,15 @@ counts are then fractions of the sample, and a rare field may be missing.`,
 				return describeCSV(env, d)
 			}
 			return printDescription(env, args[0], d)
-		}, nil
+		}, err
 	})
 	return c
+}
+
+// lacksKeyspace reports whether an error refuses to read all of a keyspace.
+func lacksKeyspace(err error, name string) bool {
+	denied, ok := errors.AsType[*client.DeniedError](err)
+	return ok && denied.Needs.Equal(client.Grant{Permission: client.PermissionRead, Keyspace: name})
 }
 
 // describedRows is the maximum number of fields in the text output.

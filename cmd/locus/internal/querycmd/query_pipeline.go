@@ -34,7 +34,7 @@ type pipelineFlags struct {
 // joinFlags are --join and the flags that follow it.
 type joinFlags struct {
 	client.Join
-	keyspace string
+	keyspace, prefix string
 }
 
 // listFlag is a flag that may be repeated, and whose position among the others matters.
@@ -46,12 +46,12 @@ func (listFlag) Type() string            { return "string" }
 
 func (f *pipelineFlags) register(c *cobra.Command) {
 	flags := c.Flags()
-	ofJoin := func(field func(*client.Join) *string) listFlag {
+	ofJoin := func(field func(*joinFlags) *string) listFlag {
 		return func(text string) error {
 			if len(f.joins) == 0 {
 				return errors.New("it must follow a --join or --left-join")
 			}
-			to := field(&f.joins[len(f.joins)-1].Join)
+			to := field(&f.joins[len(f.joins)-1])
 			if *to != "" {
 				return errors.New("it is given twice for one join")
 			}
@@ -61,10 +61,11 @@ func (f *pipelineFlags) register(c *cobra.Command) {
 	}
 	flags.Var(f.addJoin(false), "join", "a keyspace to join with, and its alias in expressions: 'airports a'")
 	flags.Var(f.addJoin(true), "left-join", "like --join, but keep records without a match")
-	flags.Var(ofJoin(func(j *client.Join) *string { return &j.On }), "on", "the condition of the preceding join: 'destination == a.key'")
-	flags.Var(ofJoin(func(j *client.Join) *string { return &j.Where }), "join-where", "filter for the joined keyspace, applied before the join")
-	flags.Var(ofJoin(func(j *client.Join) *string { return &j.Key }), "join-key", "like --key, for the joined keyspace")
-	flags.Var(ofJoin(func(j *client.Join) *string { return &j.Layout }), "join-layout", "like --layout, for the joined keyspace")
+	flags.Var(ofJoin(func(j *joinFlags) *string { return &j.On }), "on", "the condition of the preceding join: 'destination == a.key'")
+	flags.Var(ofJoin(func(j *joinFlags) *string { return &j.Where }), "join-where", "filter for the joined keyspace, applied before the join")
+	flags.Var(ofJoin(func(j *joinFlags) *string { return &j.Key }), "join-key", "like --key, for the joined keyspace")
+	flags.Var(ofJoin(func(j *joinFlags) *string { return &j.Layout }), "join-layout", "like --layout, for the joined keyspace")
+	flags.Var(ofJoin(func(j *joinFlags) *string { return &j.prefix }), "join-prefix", "like --prefix, for the joined keyspace")
 	flags.StringVar(&f.mapName, "map", "", "a map function, NAME[@VERSION], whose outputs are the records of the query")
 	flags.StringVar(&f.mapArgument, "map-arg", "", "argument of the --map function: JSON, or the bytes for a raw function")
 	flags.StringVar(&f.into, "into", "", "write the rows into this keyspace, as a job")
@@ -81,7 +82,7 @@ func (f *pipelineFlags) addJoin(left bool) listFlag {
 		if len(words) == 0 || len(words) > 2 {
 			return errors.New("expected a keyspace and an alias, as in 'airports a'")
 		}
-		f.joins = append(f.joins, joinFlags{client.Join{As: words[len(words)-1], Left: left}, words[0]})
+		f.joins = append(f.joins, joinFlags{Join: client.Join{As: words[len(words)-1], Left: left}, keyspace: words[0]})
 		return nil
 	}
 }
@@ -126,9 +127,21 @@ func (f *queryFlags) needsPipeline() bool {
 func pipeline(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, span client.Span) error {
 	q := f.q
 	for _, j := range f.joins {
-		j.Span, j.Delimiter = db.Keyspace(j.keyspace).All(), q.Delimiter
+		prefix, err := env.Keys().Parse(j.prefix)
+		if err != nil {
+			return fmt.Errorf("--join-prefix: %w", err)
+		}
+		j.Span, j.Delimiter = db.Keyspace(j.keyspace).Prefix(prefix), q.Delimiter
 		q.Joins = append(q.Joins, j.Join)
 	}
+	err := runPipeline(ctx, env, db, f, span, q)
+	if slices.ContainsFunc(f.joins, func(j joinFlags) bool { return lacksKeyspace(err, j.keyspace) }) {
+		return fmt.Errorf("%w\n--join-prefix joins only the keys with a prefix", err)
+	}
+	return err
+}
+
+func runPipeline(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, span client.Span, q client.Query) error {
 	if f.into != "" {
 		return jobcmd.WatchJob(ctx, env, db, &f.job, func(opts ...client.JobOption) (*client.Job, error) {
 			job, err := db.QueryInto(ctx, span, q, db.Keyspace(f.into), f.intoKey, opts...)
