@@ -55,3 +55,18 @@ func ExampleAuth_Policy() {
 	// batch [] 1000
 	// root [admin on the cluster] 0
 }
+
+func ExampleAuth_CreateMonitorToken() {
+	c := must(locustest.Start(ctx, locustest.Permissions()))
+	defer c.Close()
+	token := must(c.DB.Auth().CreateMonitorToken(ctx, locustest.Admin, time.Hour))
+
+	db := must(client.Open(ctx, client.Options{Addrs: c.Addrs(), TLSFiles: client.TLSFiles{CA: c.CA()}, Token: client.StaticToken(token.Secret)}))
+	defer db.Close()
+	fmt.Println(must(db.Auth().WhoAmI(ctx)).User.Grants)
+	_, err := db.Keyspace("default").Get(ctx, []byte("k"))
+	fmt.Println(errors.Is(err, client.ErrPermission))
+	// Output:
+	// [monitor on the cluster]
+	// true
+}

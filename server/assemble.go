@@ -189,6 +189,7 @@ func (n *Node) connectStore(s *raftstore.Store) {
 		Functions: n.functions, Procedures: n.procedures, Disk: n.diskAdmission, Loads: n.loads, Tracker: n.tracker,
 		CommandBytes: n.o.memoryPlan().Commands, WatchBytes: share.Each(n.o.memoryPlan().Waiting),
 	})
+	n.alerts.Watch(func() []share.Usage { return catalogUsage(n) })
 	n.alerts.Watch(n.dispatcher.Usage)
 	n.alerts.Watch(n.procedures.Usage)
 	n.alerts.Watch(n.pipelines.Usage)

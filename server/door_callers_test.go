@@ -90,6 +90,7 @@ func TestFrontendPermissions(t *testing.T) {
 		}
 		simnet.Step(t, "audit", f.testAudit) // first, because the log omits refusals beyond a rate
 		simnet.Step(t, "routes", f.testRoutes)
+		simnet.Step(t, "monitoring", f.testMonitoring)
 		simnet.Step(t, "commands", f.testCommands)
 		simnet.Step(t, "HTTP credentials", f.testHTTPCredentials)
 		simnet.Step(t, "Redis credentials", f.testRedisCredentials)
@@ -159,6 +160,29 @@ func (f *frontends) testRoutes(t *testing.T) {
 		}
 	}
 	require.Subset(t, listed, f.door.Routes())
+}
+
+// testMonitoring: /metrics showed every user the statistics of all functions.
+func (f *frontends) testMonitoring(t *testing.T) {
+	token, err := f.db.Auth().CreateMonitorToken(t.Context(), "admin", 0)
+	require.NoError(t, err)
+	f.tokens["scraper"] = token.Secret
+	f.user(t, "team", api.MonitorGrant("pe*"))
+	c := browser(t, f.ca, nil)
+	for user, want := range map[string][2]bool{"admin": {true, true}, "scraper": {true, true}, "team": {true, false}, "execute": {}} {
+		text := f.ask(t, c, "GET /metrics", f.bearer(user)).text
+		require.Contains(t, text, `locus_limit_used{limit="bytes of users, grants and tokens"`, user)
+		require.Equal(t, want, [2]bool{strings.Contains(text, `function="peek"`), strings.Contains(text, `function="sizes"`)}, user)
+	}
+	for _, request := range []string{"GET /", "GET /cluster.json", "GET /history.json", "GET /v1/keyspaces"} {
+		require.Equal(t, http.StatusOK, f.ask(t, c, request, f.bearer("scraper")).StatusCode, request)
+	}
+	for _, request := range []string{"GET /v1/kv/default?key=k", "PUT /v1/kv/default?key=h", "PUT /v1/keyspaces/new", "GET /debug/pprof/heap"} {
+		require.Equal(t, http.StatusForbidden, f.ask(t, c, request, f.bearer("scraper")).StatusCode, request)
+	}
+	redis := f.redis(t, nil)
+	require.Equal(t, "+OK", redis.do("AUTH "+token.Secret))
+	require.Contains(t, redis.do("GET k"), "-NOPERM")
 }
 
 func (f *frontends) testCommands(t *testing.T) {

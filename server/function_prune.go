@@ -10,6 +10,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/jobcatalog"
@@ -63,4 +64,12 @@ func (s *nodeService) KeepVersion(ctx context.Context, req *locuspb.KeepVersionR
 			}
 			return resp, err
 		})
+}
+
+// catalogUsage returns the use of the limits on users and functions, on the node that runs the placement driver.
+func catalogUsage(n *Node) []share.Usage {
+	if _, err := n.driverHost.Driver(); err != nil {
+		return nil
+	}
+	return append(n.authority.Usage(n.gate.Version()), n.functions.Usage()...)
 }

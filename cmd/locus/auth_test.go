@@ -59,6 +59,9 @@ func TestPermissions(t *testing.T) {
 		simnet.Step(t, "tokens", s.testTokens)
 		simnet.Step(t, "everyday commands", s.testEverydayCommands)
 		simnet.Step(t, "backup", s.testBackup)
+		simnet.Step(t, "patterns", s.testPatterns)
+		simnet.Step(t, "token for monitoring", s.testMonitorToken)
+		simnet.Step(t, "prefixes", s.testPrefixes)
 		simnet.Step(t, "lock-out", s.testLockOut)
 	})
 }
@@ -75,7 +78,8 @@ func (s secured) testSuggestedGrants(t *testing.T) {
 	const user = "o'neil $HOME"
 	require.Zero(t, locus(t, s.root, "user", "create", user).code)
 	grants := []client.Grant{
-		api.ClusterAdmin(),
+		api.ClusterAdmin(), api.MonitorGrant(""), api.MonitorGrant("shop-*"),
+		{Permission: client.PermissionExecute, Keyspace: "shop-*", Function: "shop-*"},
 		{Permission: client.PermissionAdmin, Keyspace: "*", Prefix: []byte("a")},
 		{Permission: client.PermissionRead, Keyspace: "*"},
 		{Permission: client.PermissionRead, Keyspace: "shop", Prefix: []byte(`-5 it's "é" \x41 $(x) *`)},
@@ -262,7 +266,7 @@ func (s secured) testEverydayCommands(t *testing.T) {
 
 func (s secured) testBackup(t *testing.T) {
 	repo := t.TempDir() + "/backups"
-	for _, line := range []string{"user create kept", "user create eve", "grant read,write -k shop --to eve"} {
+	for _, line := range []string{"user create kept", "user create eve", "grant read,write -k shop --to eve", "grant read -k k* --to kept"} {
 		succeeds(t, s.root, line)
 	}
 	require.Contains(t, succeeds(t, s.root, "backup create "+repo+" --init --users").err, "but not their tokens")
@@ -273,7 +277,7 @@ func (s secured) testBackup(t *testing.T) {
 	require.Contains(t, restored.err, "does not enable permissions")
 	require.Contains(t, restored.out, `
   "eve": granted write on keyspace "shop"; replaced its limits
-  "kept": created, so certificates with this name are accepted
+  "kept": created, so certificates with this name are accepted; granted read on keyspace "k*"
 the data is of`)
 	succeeds(t, s.root, "user show kept")
 

@@ -1,5 +1,6 @@
 # A node serves its metrics on loopback, 20,000 above the port of --listen. So Prometheus, or an agent that passes them on,
 # runs on the machine of the nodes. These are the ports of up to three nodes on one machine; leave out those that are not there.
+# To scrape other machines, with a certificate or a token from "locus token create --monitor", see deploy/README.md.
 global:
   scrape_interval: 15s
 rule_files:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/api/locuspb/authpb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/version"
@@ -134,4 +135,28 @@ func TestU14RecoveryBringsNoUserBack(t *testing.T) {
 	require.NoError(t, err)
 	require.Nil(t, p.User("alice"))
 	require.NotNil(t, p.User("bob"))
+}
+
+// A policy was one value, so half of the documented size fitted.
+func TestAPolicyOfAMebibyte(t *testing.T) {
+	r := newRecords()
+	k, large := newKeeper(t, r), request(create("u"))
+	for i := range 250 {
+		g := api.Grant{Permission: api.PermissionRead, Keyspace: "k", Prefix: bytes.Repeat([]byte{byte(i)}, keys.MaxKeyLen)}
+		large.Operations = append(large.Operations, &authpb.Operation{User: "u", Kind: &authpb.Operation_Grant{Grant: api.GrantToProto(g)}})
+	}
+	_, err := k.Change(t.Context(), driver(1), large)
+	require.ErrorAs(t, err, new(*api.LimitError), "an older driver would read only the first record")
+	k.Gate.Raise(version.Sharing)
+	_, err = k.Change(t.Context(), driver(1), large)
+	require.NoError(t, err)
+	p, err := newKeeper(t, r).Policy(t.Context(), driver(1))
+	require.NoError(t, err)
+	require.Len(t, p.User("u").Grants, 250)
+
+	_, err = k.Change(t.Context(), driver(1), request(remove("u")))
+	require.NoError(t, err)
+	p, err = newKeeper(t, r).Policy(t.Context(), driver(1))
+	require.NoError(t, err)
+	require.Nil(t, p.User("u"))
 }

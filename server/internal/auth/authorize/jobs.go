@@ -96,6 +96,13 @@ func (s *scope) manage(j *locuspb.Job) {
 	}
 }
 
+// see requires what seeing at least the outline of a job needs.
+func (s *scope) see(j *locuspb.Job) {
+	if !s.user.Monitors() {
+		s.manage(j)
+	}
+}
+
 // adminOf returns a grant that allows everything with a job, except to let it run.
 func adminOf(j *locuspb.Job) api.Grant {
 	keyspace := j.Keyspace
@@ -150,7 +157,7 @@ type jobPermissions struct {
 	invalid error // why the credentials have stopped being valid during the call
 }
 
-func (p jobPermissions) Sees(j *locuspb.Job) bool       { return p.check((*scope).manage, j) == nil }
+func (p jobPermissions) Sees(j *locuspb.Job) bool       { return p.check((*scope).see, j) == nil }
 func (p jobPermissions) MayChange(j *locuspb.Job) error { return p.check((*scope).control, j) }
 
 func (p jobPermissions) check(require func(*scope, *locuspb.Job), j *locuspb.Job) error {
@@ -195,6 +202,8 @@ func (s *scope) visible(j *locuspb.Job) *locuspb.Job {
 	}
 	one := &scope{Checker: s.Checker, user: s.user, fetched: true}
 	switch one.manage(j); {
+	case one.err != nil && s.user.Monitors():
+		return outlineOfJob(j)
 	case one.err != nil:
 		return nil
 	case one.restricted:

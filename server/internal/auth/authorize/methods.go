@@ -150,7 +150,7 @@ func checkDeleteJob(ctx context.Context, s *scope, req any) {
 func checkListJobs(ctx context.Context, s *scope, req any) {
 	if id := req.(*locuspb.ListJobsRequest).Id; id != "" {
 		if j := s.lookUp(ctx, id, 0); j != nil {
-			s.manage(j)
+			s.see(j)
 		}
 	}
 }

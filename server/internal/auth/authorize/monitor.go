@@ -21,7 +21,7 @@ import (
 //
 // Without it: whoever reads the configuration of Prometheus has an administrator's token.
 //
-// Tests: TestEveryRequest, TestU21FrontendsKeepTheRestriction; in server, TestSharedAccessNeedsItsVersion.
+// Tests: TestEveryRequest; in server, TestFrontendPermissions, TestSharedAccessNeedsItsVersion.
 var observing = map[string]bool{
 	accesspb.Access_Identify_FullMethodName:       true,
 	accesspb.Access_Init_FullMethodName:           true,

@@ -82,3 +82,21 @@ func redactJob(j *locuspb.Job) *locuspb.Job {
 	}
 	return out
 }
+
+// outlineOfJob returns a job for a user who only monitors it: without keys, arguments, expressions or a sink's target.
+func outlineOfJob(j *locuspb.Job) *locuspb.Job {
+	out, w := redactJob(j), j.Work
+	out.Keys, out.Work = nil, &locuspb.JobWork{Function: w.GetFunction(), Version: w.GetVersion(), Delete: w.GetDelete(), ExpireMs: w.GetExpireMs()}
+	if o := w.GetOptions(); o != nil {
+		kind := &locuspb.JobOptions{Function: o.Function, Trigger: o.Trigger, Schedule: o.Schedule}
+		switch out.Work.Options = kind; {
+		case o.Window != nil:
+			kind.Window = &locuspb.Window{SizeMs: o.Window.SizeMs, SlideMs: o.Window.SlideMs, Aggregates: []string{"(hidden)"}}
+		case o.Sink != nil:
+			kind.Sink = &locuspb.Sink{Target: "(hidden)"}
+		case o.Pipeline != nil:
+			kind.Pipeline = &locuspb.Pipeline{Map: o.Pipeline.Map}
+		}
+	}
+	return out
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -37,6 +38,10 @@ const (
 	nobody    = ""
 )
 
+// observations are the methods that an administrator's token for monitoring may call.
+var observations = strings.Fields(`Identify Init Tunnel WhoAmI Routes StoreClock LookupKeyspace ListKeyspaces ListNodes NodeStatus Status
+	HotKeys ListFunctions DescribeFunction FunctionStats ListJobs ListActivity`)
+
 // row is a request of a method, or an operation of Batch. Requests are made harmless by being invalid, or by naming no
 // range, which is noticed only after the check.
 type row struct {
@@ -68,6 +73,9 @@ func TestEveryRequest(t *testing.T) {
 		_, err = c.DB.Keyspace(ks).OpenSink(t.Context(), sink, c.DB.Keyspace(ks).Prefix([]byte("a/")), client.SinkOptions{})
 		require.NoError(t, err)
 
+		monitor, err := c.DB.Auth().CreateMonitorToken(t.Context(), locustest.Admin, 0)
+		require.NoError(t, err)
+
 		l := layoutOf(t, root, ks)
 		rows := slices.Concat(operationRows(l), methodRows(l, layoutOf(t, root, other), ks, job, sink))
 		listed := make(map[string]bool)
@@ -82,6 +90,9 @@ func TestEveryRequest(t *testing.T) {
 				allowed := slices.Contains(strings.Fields(row.allowed), user) || user == "root" && row.allowed != "nodes"
 				assert.Equal(t, allowed, !errors.Is(err, api.ErrPermission), "%s as %s: %v", what, user, err)
 			}
+			err := send(t.Context(), conn.as(monitor.Secret), row)
+			observes := slices.Contains(observations, path.Base(row.method))
+			assert.Equal(t, observes, !errors.Is(err, api.ErrPermission), "%s with a token for monitoring: %v", what, err)
 			for _, token := range []string{"", "locus_0", "for:726f6f74"} { // the last one is a frontend's token for root
 				assert.ErrorIs(t, send(t.Context(), conn.as(token), row), api.ErrPermission, "%s with the token %q", what, token)
 			}

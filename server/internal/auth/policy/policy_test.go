@@ -157,3 +157,17 @@ func FuzzDecode(f *testing.F) {
 		}
 	})
 }
+
+func TestChecksWithPatternsDoNotAllocate(t *testing.T) {
+	var ops []*authpb.Operation
+	for i := range 300 {
+		ops = append(ops, grantOp(api.Grant{Permission: "read", Keyspace: fmt.Sprint("team", i, "-*")}))
+	}
+	u := withUser(t, append(ops, grantOp(api.Grant{Permission: "execute", Keyspace: "*", Function: "l*"}))...).User("u")
+	require.Zero(t, testing.AllocsPerRun(10, func() {
+		if !u.AllowsKeyspace("read", "team7-a") || u.AllowsKeyspace("read", "team7") || len(u.Executable("limit")) != 1 {
+			t.Fail()
+		}
+	}))
+	require.Empty(t, u.Executable(api.FunctionQuery))
+}

@@ -1,0 +1,31 @@
+package namepattern
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestMatching(t *testing.T) {
+	var index Index[string]
+	for _, p := range []string{"*", "shop", "shop*", "shop-*", "shop-eu", "shop-eu-*", "blog-*", "re*", "restored-*"} {
+		*index.At(p) = p
+	}
+	for name, want := range map[string][]string{
+		"sho":           {"*"},
+		"shop":          {"*", "shop", "shop*"},
+		"shop-":         {"*", "shop*", "shop-*"},
+		"shop-eu":       {"*", "shop*", "shop-*", "shop-eu"},
+		"shop-e*":       {"*", "shop*", "shop-*"},
+		"my-shop-eu":    {"*"},
+		"reports":       {"*", "re*"},
+		"restoring-1-a": {"*"},
+		"restored-1-a":  {"*", "restored-*"},
+	} {
+		var got []string
+		index.Each(name, func(p *string) { got = append(got, *p) })
+		require.ElementsMatch(t, want, got, name)
+	}
+	require.True(t, Overlap("shop-*", "shop-eu-*") && Overlap("shop-eu", "s*"))
+	require.False(t, Overlap("shop-*", "shop") || Overlap("a*", "b*"))
+}
