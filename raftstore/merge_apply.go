@@ -225,6 +225,13 @@ func (s *Store) RemoveEnded(owner func(key []byte) *topology.Descriptor) {
 	s.removeEnded(s.nextReplicas(&s.leftovers), owner)
 }
 
+// RemoveIfEnded is RemoveEnded for one range.
+func (s *Store) RemoveIfEnded(id ids.RangeID, owner func(key []byte) *topology.Descriptor) {
+	if r := s.replica(id); r != nil {
+		s.removeEnded([]*Replica{r}, owner)
+	}
+}
+
 func (s *Store) removeEnded(among []*Replica, owner func(key []byte) *topology.Descriptor) {
 	for _, r := range among {
 		st := r.snapshot()

@@ -35,6 +35,7 @@ type Replica struct {
 		// feed is set on a leaseholder whose range is watched.
 		feed *feed.Watched
 	}
+	changed atomic.Bool // the range is in Store.changed
 
 	// The Raft side.
 	queue   Queue
@@ -155,6 +156,7 @@ func (r *Replica) update(f func(*replicaState)) {
 	r.mu.Lock()
 	f(&r.mu.state)
 	r.mu.Unlock()
+	r.noteChange()
 }
 
 func (r *Replica) freeze() { r.update(func(s *replicaState) { s.frozen = true }) }

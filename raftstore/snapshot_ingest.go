@@ -274,6 +274,7 @@ func (g *ingest) finish() {
 		st.reserved = keys.Span{}
 		st.damaged = false // nothing of the old data is left
 		r.mu.Unlock()
+		r.noteChange()
 		a.s.reindex(r)
 		if g.absorbed != nil {
 			a.s.removeWiped(g.absorbed.id)

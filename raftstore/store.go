@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/gapcache"
 	"github.com/locuskv/locus/raftstore/internal/feed"
@@ -56,6 +57,7 @@ type Store struct {
 	waiters     taskWaiters
 	feeds       *feed.Feeds
 	digests     digests
+	changed     changedRanges
 	surveying   atomic.Bool // the frontiers of triggers are being read
 	// handlers act on key records that are due. Records of other kinds are never due.
 	handlers map[keyrecord.Kind]dueHandler
@@ -96,6 +98,7 @@ type Store struct {
 	mu struct {
 		sync.RWMutex
 		replicas map[ids.RangeID]*Replica
+		ids      ordered.Map[ids.RangeID, struct{}] // the keys of replicas
 		// the replicas by range id, an immutable slice; nil if replicas were added or removed since it was built
 		sorted []*Replica
 		// spans has the span of each replica that has or has reserved one (see reindex).

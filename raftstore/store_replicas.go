@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -103,13 +104,16 @@ func (s *Store) firstReplicasIn(span keys.Span, limit int) (found []*Replica, ne
 // setReplicaLocked sets the replica of a range; nil removes it.
 func (s *Store) setReplicaLocked(id ids.RangeID, r *Replica) {
 	s.mu.sorted = nil
+	s.changed.add(id)
 	if r == nil {
+		ordered.AsMap(&s.mu.ids).Delete(id)
 		delete(s.mu.replicas, id)
 		s.mu.spans.Delete(id)
 		return
 	}
 	s.mu.replicas[id] = r
 	s.tickGroups.Put(id, tickGroup{kind: awake})
+	ordered.AsMap(&s.mu.ids).Set(id, struct{}{})
 	s.reindexLocked(r)
 }
 
