@@ -15,7 +15,7 @@ import (
 	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/onnode"
 	"github.com/locuskv/locus/internal/readahead"
 )
@@ -187,9 +187,10 @@ func (db *DB) spawn(f func(context.Context)) bool {
 }
 
 // fetchRoutes asks one node after another for the routes that the driver lacks.
-func (db *DB) fetchRoutes(ctx context.Context, span keys.Span, limit uint64) error {
-	req := &locuspb.RoutesRequest{Span: &locuspb.Span{Start: span.Start, End: span.End}, Limit: limit}
-	m, err := call(ctx, db, true, rpc(service.Routes, req))
+func (db *DB) fetchRoutes(ctx context.Context, req *locuspb.RoutesRequest) error {
+	m, err := message.AllRoutes(req, func(req *locuspb.RoutesRequest) (*locuspb.RoutesResponse, error) {
+		return call(ctx, db, true, rpc(service.Routes, req))
+	})
 	if err == nil {
 		db.learn(m)
 	}

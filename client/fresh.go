@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/clientcore"
@@ -111,7 +112,7 @@ func (db *DB) linger(round *coverage.Round, answers <-chan storeAnswer, left int
 			}
 		}
 		if gaps {
-			_ = db.fetchRoutes(life, allKeyspaces(), 1) // the next round tries again
+			_ = db.fetchRoutes(life, &locuspb.RoutesRequest{Span: api.SpanToProto(allKeyspaces()), Limit: 1}) // the next round tries again
 		}
 	}) {
 		end()

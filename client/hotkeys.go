@@ -35,7 +35,7 @@ type HotKey struct {
 func (db *DB) HotKeys(ctx context.Context, keyspace string) (HotKeys, error) {
 	ctx, cancel := db.limited(ctx)
 	defer cancel()
-	list, err := db.listKeyspaces(ctx)
+	list, err := db.askKeyspaces(ctx, &locuspb.ListKeyspacesRequest{Name: keyspace})
 	if err != nil {
 		return HotKeys{}, public(err, nil)
 	}

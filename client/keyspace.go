@@ -124,15 +124,15 @@ func (db *DB) DropKeyspace(ctx context.Context, name string) error {
 	}
 	ctx, cancel := db.limitedTo(ctx, creation*db.o.Timeout)
 	defer cancel()
-	all, err := db.Keyspaces(ctx)
+	named, err := db.askKeyspaces(ctx, &locuspb.ListKeyspacesRequest{Name: name})
 	if err != nil {
-		return err
+		return public(err, nil)
 	}
 	// The request is repeated if a node does not answer. The id keeps it from dropping another keyspace that has got the
 	// name since.
 	req := &locuspb.DropKeyspaceRequest{Name: name, Id: new(uint32)}
-	if i := slices.IndexFunc(all, func(k KeyspaceInfo) bool { return k.Name == name }); i >= 0 {
-		*req.Id = all[i].ID
+	if len(named.Keyspaces) > 0 {
+		*req.Id = named.Keyspaces[0].Id
 	}
 	_, err = call(ctx, db, false, rpc(service.DropKeyspace, req))
 	db.Keyspace(name).layout.Store(nil)
@@ -155,7 +155,14 @@ func (db *DB) Keyspaces(ctx context.Context) ([]KeyspaceInfo, error) {
 }
 
 func (db *DB) listKeyspaces(ctx context.Context) (*locuspb.ListKeyspacesResponse, error) {
-	return call(ctx, db, true, rpc(service.ListKeyspaces, &locuspb.ListKeyspacesRequest{}))
+	return db.askKeyspaces(ctx, &locuspb.ListKeyspacesRequest{})
+}
+
+// askKeyspaces returns all pages of a list of keyspaces.
+func (db *DB) askKeyspaces(ctx context.Context, req *locuspb.ListKeyspacesRequest) (*locuspb.ListKeyspacesResponse, error) {
+	return message.AllKeyspaces(req, func(req *locuspb.ListKeyspacesRequest) (*locuspb.ListKeyspacesResponse, error) {
+		return call(ctx, db, true, rpc(service.ListKeyspaces, req))
+	})
 }
 
 func keyspaceInfo(k *locuspb.Keyspace) KeyspaceInfo {

@@ -58,9 +58,7 @@ type ReplicaInfo struct {
 // Ranges lists all ranges in key order, including that of the system. Without a placement driver the result is what
 // one node knows; see RangeInfo.LocalView.
 func (db *DB) Ranges(ctx context.Context) ([]RangeInfo, error) {
-	ctx, cancel := db.limited(ctx)
-	defer cancel()
-	m, err := db.rangesOf(ctx, keys.Span{})
+	m, err := db.rangesOf(ctx, "", keys.Span{})
 	if err != nil {
 		return nil, public(err, nil)
 	}
@@ -82,11 +80,9 @@ func (db *DB) TransferRange(ctx context.Context, id RangeID, to StoreID) error {
 // another: RangeSpan returns the keys of each. If the node that answers has not heard of both parts of a split yet,
 // the list has fewer ranges, and the others are larger.
 func (k *Keyspace) Ranges(ctx context.Context) ([]RangeInfo, error) {
-	ctx, cancel := k.db.limited(ctx)
-	defer cancel()
 	var out []RangeInfo
 	err := k.withLayout(ctx, func(l *keys.Layout) error {
-		m, err := k.db.rangesOf(ctx, l.All())
+		m, err := k.db.rangesOf(ctx, k.name, l.All())
 		if err != nil {
 			return public(err, k)
 		}
@@ -180,9 +176,9 @@ type rangeMap struct {
 	view    *LocalView
 }
 
-func (db *DB) rangesOf(ctx context.Context, span keys.Span) (*rangeMap, error) {
-	req := &locuspb.ListKeyspacesRequest{LocalViewWillDo: true, Own: true}
-	spaces, err := call(ctx, db, true, rpc(service.ListKeyspaces, req))
+// rangesOf lists the ranges of a span, which is that of a keyspace unless the name is empty.
+func (db *DB) rangesOf(ctx context.Context, keyspace string, span keys.Span) (*rangeMap, error) {
+	spaces, err := db.askKeyspaces(ctx, &locuspb.ListKeyspacesRequest{LocalViewWillDo: true, Own: true, Name: keyspace})
 	if err != nil {
 		return nil, err
 	}
@@ -197,15 +193,15 @@ func (db *DB) rangesOf(ctx context.Context, span keys.Span) (*rangeMap, error) {
 		out.names[ids.KeyspaceID(s.GetId())] = s.GetName()
 		out.layouts[ids.KeyspaceID(s.GetId())] = message.Layout(s)
 	}
-	m, err := call(ctx, db, true, func(ctx context.Context, c service) (*locuspb.RoutesResponse, error) {
-		m, err := c.Routes(ctx, &locuspb.RoutesRequest{
-			Span:  &locuspb.Span{Start: span.Start, End: span.End},
-			Sizes: true,
+	req := &locuspb.RoutesRequest{Span: api.SpanToProto(span), Sizes: true}
+	m, err := message.AllRoutes(req, func(req *locuspb.RoutesRequest) (*locuspb.RoutesResponse, error) {
+		return call(ctx, db, true, func(ctx context.Context, c service) (*locuspb.RoutesResponse, error) {
+			m, err := c.Routes(ctx, req)
+			if err == nil && len(m.Routes) == 0 && span.Start != nil { // each keyspace has a range
+				err = &UnavailableError{Reason: "the node does not know the ranges of the keyspace yet"}
+			}
+			return m, err
 		})
-		if err == nil && len(m.Routes) == 0 && span.Start != nil { // each keyspace has a range
-			err = &UnavailableError{Reason: "the node does not know the ranges of the keyspace yet"}
-		}
-		return m, err
 	})
 	if err != nil {
 		return nil, err

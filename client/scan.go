@@ -174,27 +174,37 @@ func (s *scanner) begin(ctx context.Context, whole keys.Span) error {
 		s.rest = &whole
 		return nil
 	}
+	if small { // the first range may have enough, and then the client needs no other routes
+		if done, err := s.tryFirst(ctx, whole); done || err != nil {
+			return err
+		}
+	}
 	located := db.driver.Do(ctx, clientcore.Op{Locate: &whole, Deadline: budget(ctx, db.o.Timeout)})
 	if located.Err != nil {
 		return located.Err
 	}
-	if tiles := located.Tiles; small || len(tiles) == 1 {
-		oneRange, err := s.readFirst(ctx, whole)
-		if err != nil {
+	if !small && len(located.Tiles) == 1 {
+		if done, err := s.tryFirst(ctx, whole); done || err != nil {
 			return err
 		}
-		if oneRange || s.rest == nil {
-			s.o.consistency = snapshotAt(Timestamp(s.read[0].GetReadTimestamp()))
-			return nil
-		}
-		if len(s.read[0].GetResume()) == 0 {
-			if enough, err := s.readNearest(ctx, tiles); enough || err != nil {
-				return err
-			}
+	}
+	if len(s.read) > 0 && len(s.read[0].GetResume()) == 0 {
+		if enough, err := s.readNearest(ctx, located.Tiles); enough || err != nil {
+			return err
 		}
 	}
 	s.read, s.rest = nil, &whole
 	return s.takeFresh(ctx, whole, len(located.Tiles))
+}
+
+// tryFirst reads the first page, and takes its timestamp if its range answers everything.
+func (s *scanner) tryFirst(ctx context.Context, whole keys.Span) (done bool, _ error) {
+	oneRange, err := s.readFirst(ctx, whole)
+	if err != nil || !oneRange && s.rest != nil {
+		return false, err
+	}
+	s.o.consistency = snapshotAt(Timestamp(s.read[0].GetReadTimestamp()))
+	return true, nil
 }
 
 // takeFresh chooses a fresh timestamp of a span. If its ranges are few, they prepare for the read meanwhile, which

@@ -2,7 +2,6 @@ package placement
 
 import (
 	"bytes"
-	"slices"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -39,7 +38,7 @@ type cluster struct {
 	// allRoutesChanged is the last version in which any route may have changed. rangeState.changed has the changes of
 	// single routes.
 	allRoutesChanged uint64
-	beat             uint64 // counts heartbeats
+	log              changeLog[ids.RangeID] // of the routes (pages.go)
 }
 
 // node is a member of the cluster, as the records and its heartbeats describe it.
@@ -51,18 +50,18 @@ type node struct {
 	// (silence.go).
 	priorSilence time.Duration
 	heardFrom    bool // a heartbeat came in this term
-	reported     bool // the content of a heartbeat was accepted in this term; see taken
+	reported     bool // all pages of a full report were accepted in this term (rule L34); see taken
 	// taken says that the content of the newest heartbeat is in the map. It is not if the heartbeat only lists changes
 	// since one that this driver does not have.
 	taken        bool
 	clock        uint64        // the node's clock in the newest heartbeat; it orders heartbeats
+	base         uint64        // the base of that heartbeat
 	mapVersion   uint64        // version of the map that the node had then
 	holdsVersion uint64        // version of the holds that the node enforced then; 0: none
 	readableFrom hlc.Timestamp // older timestamps may have become unreadable before the node learned of the holds
-	leading      []ids.RangeID // in order
-	holding      []uint64
-	state        Liveness
-	stateSince   uint64 // by cluster.livenesses
+	inventory
+	state      Liveness
+	stateSince uint64 // by cluster.livenesses
 	// supports and ready are what the node's latest heartbeat said of cluster versions; 0: there was none.
 	supports, ready version.Number
 	toldDead        bool // the latest notice about the node was StoresDead (notices.go)
@@ -88,7 +87,6 @@ type rangeState struct {
 	records  uint64
 	progress []Progress
 	split    *locuspb.SplitWish // the split that the leader proposes; nil: none
-	claimed  uint64             // the heartbeat, by cluster.beat, in which leader last reported that it leads
 	changed  uint64             // the version of the map in which the route last changed
 	settled  bool               // replicas that desc no longer has are not needed any more
 	cold     bool               // its data has not changed for a long time
@@ -146,6 +144,7 @@ func (c *cluster) admit(now time.Duration, info *locuspb.NodeInfo) {
 func (c *cluster) change(r *rangeState) {
 	c.version++
 	r.changed = c.version
+	c.log.note(r.id)
 	c.touch(r)
 }
 
@@ -181,47 +180,10 @@ func (c *cluster) observe(now time.Duration, n *node, req *locuspb.HeartbeatRequ
 	n.heardFrom, n.priorSilence, n.succeeded = true, 0, false
 	n.supports, n.ready = numberOf(req.Node.Supports), numberOf(req.Node.Ready)
 	n.holdsVersion, n.readableFrom = req.HoldsVersion, hlc.Timestamp(req.ReadableFrom)
-	if n.taken = req.Base == 0 || req.Base == n.clock; !n.taken {
-		return true
-	}
-	n.clock, n.reported = req.Clock, true
-	c.beat++
-	for _, report := range req.Leading {
-		if r := c.report(now, n.id, report); r != nil && r.leader == n.id {
-			r.claimed = c.beat
-		}
-	}
-	if req.Base == 0 {
-		n.holding = req.Holding
-		c.claim(now, n, n.leading, req.Leading)
-	} else if len(req.Leading)+len(req.Released) > 0 {
-		released := make([]ids.RangeID, 0, len(req.Released))
-		for _, id := range req.Released {
-			released = append(released, ids.RangeID(id))
-		}
-		c.claim(now, n, released, req.Leading)
+	if n.taken = n.follows(req); n.taken {
+		c.takeReplicas(now, n, req)
 	}
 	return true
-}
-
-// claim updates the list of ranges that a node leads. It adds the ranges of the new reports, and keeps the others
-// except those in givenUp.
-func (c *cluster) claim(now time.Duration, n *node, givenUp []ids.RangeID, reports []*locuspb.RangeReport) {
-	c.clearLeader(now, n, givenUp)
-	leading := make([]ids.RangeID, 0, len(n.leading)+len(reports))
-	for _, id := range n.leading {
-		if r := c.ranges[id]; r.leader == n.id && r.claimed != c.beat {
-			leading = append(leading, id)
-		}
-	}
-	for _, report := range reports {
-		id := ids.RangeID(report.GetDescriptor_().GetRangeId())
-		if r := c.ranges[id]; r != nil && r.leader == n.id && r.claimed == c.beat {
-			leading = append(leading, id)
-		}
-	}
-	slices.Sort(leading)
-	n.leading = slices.Compact(leading)
 }
 
 // infoChanged says whether the addresses, the zone or the version of a node differ between two descriptions.
@@ -237,18 +199,6 @@ func stateChanged(a, b *locuspb.NodeInfo) bool {
 	return a.GetNearlyFull() != b.NearlyFull || a.GetClockOff() != b.ClockOff || a.GetDraining() != b.Draining ||
 		a.GetCertificate().GetExpired() != b.GetCertificate().GetExpired() || a.GetStarted() != b.Started ||
 		(len(a.GetChecks().GetDamaged()) > 0) != (len(b.GetChecks().GetDamaged()) > 0)
-}
-
-// clearLeader removes the node as the leader of those of the given ranges that its newest heartbeat does not report as
-// led.
-func (c *cluster) clearLeader(now time.Duration, n *node, before []ids.RangeID) {
-	for _, id := range before {
-		if r := c.ranges[id]; r != nil && r.leader == n.id && r.claimed != c.beat {
-			r.keepReport(now)
-			r.leader = 0
-			c.change(r)
-		}
-	}
 }
 
 // report takes a leader's report on its range. It returns nil if the descriptor is invalid.
@@ -430,23 +380,4 @@ func (c *cluster) healthyVoters(d *topology.Descriptor) int {
 		}
 	}
 	return min(before, after)
-}
-
-// gone lists the replicas that a store holds and that their range has removed. Every descriptor here was reported by
-// its leader in this driver term. It need not be the newest: replica ids rise along the range's log, so an id below
-// next_replica_id that is not in the descriptor has been removed for ever, and a replica that was added since has a
-// higher id, which the store checks (Invariant: I11). A removed replica may still be needed until the leaseholder
-// reports the removal as settled.
-func (c *cluster) gone(store ids.StoreID, holding []uint64) []*locuspb.GoneReplica {
-	var out []*locuspb.GoneReplica
-	for _, id := range holding {
-		r := c.ranges[ids.RangeID(id)]
-		if r == nil || !r.settled || len(out) == maxGone {
-			continue
-		}
-		if _, has := r.desc.On(store); !has {
-			out = append(out, &locuspb.GoneReplica{RangeId: id, NextReplicaId: uint64(r.desc.NextReplica)})
-		}
-	}
-	return out
 }

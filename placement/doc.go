@@ -77,7 +77,8 @@
 //     other acknowledgement. Remove the replicas that an answer names as gone, if their id is below next_replica_id.
 //   - Pass the holds of an answer to the store, unless their version is below one received before. Report the version
 //     that the store enforces with every heartbeat, or 0 if that version has no holds.
-//   - Merge the routes of an answer into what the node knows, by epoch and Raft term, rather than replacing it.
+//   - Merge the routes of an answer into what the node knows, by epoch and Raft term, rather than replacing it. A node
+//     that sends its position gets routes and keyspaces in pages (pages.go), and may report in pages (reports.go).
 //   - Records reads and writes range 1 on this store. Reads are linearizable, and writes have a session, so that a
 //     retried write is applied once. Eraser sends WriteRequest.delete_span to whatever range holds the span at the
 //     time.

@@ -77,6 +77,7 @@ type core struct {
 	// unconfirmed has, by hold id, the propagations of holds that some store has not confirmed yet.
 	unconfirmed  map[string]*propagation
 	propagations []*propagation // of the map, for AwaitMap
+	drops        []*keyspaceGC  // those with a propagation, by its version
 	notices      notices
 	// unannounced is the state before the cluster version was raised, until every live node uses the new version.
 	unannounced *clusterVersion

@@ -37,14 +37,13 @@ func (d *core) forgetEnded() {
 		delete(c.outdated, id)
 		delete(c.ranges, id)
 		delete(d.running, id)
+		c.log.forget(id)
 		if f := r.op; f != nil && f.done != nil {
 			d.effect(func() { f.done(&api.RetryError{Reason: "the range was merged into another"}) })
 		}
 		c.repaired = slices.DeleteFunc(c.repaired, func(o *rangeState) bool { return o == r })
 		for _, n := range c.nodes {
-			if i, ok := slices.BinarySearch(n.leading, id); ok {
-				n.leading = slices.Delete(n.leading, i, i+1)
-			}
+			delete(n.leading, id)
 		}
 		c.changeAll()
 	}

@@ -50,17 +50,20 @@ func (d *core) heartbeat(now time.Duration, req *locuspb.HeartbeatRequest) (*loc
 	d.refuse(now, n, req.Refused)
 	d.finishPropagations(now)
 	resp := &locuspb.HeartbeatResponse{
-		Operators: d.handOut(now, n), Gone: d.cl.gone(n.id, n.holding), FunctionsMs: d.functionMapLease().Milliseconds(),
+		Operators: d.handOut(now, n), Gone: d.cl.gone(n), FunctionsMs: d.functionMapLease().Milliseconds(),
 		Silences: d.silences(now, n), ClusterVersion: d.cat.version.told(),
 	}
 	if current && n.taken {
 		resp.Taken = req.Clock
 	}
+	more := req.Position != nil && d.addPage(resp, req.Position)
 	d.addMap(now, resp, req.MapVersion)
 	d.addHolds(resp, req.HoldsVersion)
 	switch {
 	case req.Base != 0 && resp.Taken == 0:
 		resp.NextMs = 1 // the driver knows little of the node until its next report, which is complete
+	case more:
+		resp.NextMs = 1
 	case d.mapAwaited(n) && resp.MapVersion != req.MapVersion, resp.Holds != nil && d.holdsAwaited(n):
 		resp.NextMs = 1 // a caller waits until the node confirms the changes in this answer
 	case d.reportSoon(now, n):
@@ -69,21 +72,22 @@ func (d *core) heartbeat(now time.Duration, req *locuspb.HeartbeatRequest) (*loc
 	return resp, nil
 }
 
-// addMap adds the cluster map to an answer if the node has another version. Of the routes it adds those that have
-// changed. At the beginning of a term a map that lacks ranges in use is held back, because the node's own map, from the
-// term before, is better.
+// addMap adds the version of the map to an answer and, if the node has another one, the nodes. A node that takes no pages
+// also gets all keyspaces, and the routes that have changed. The version is held back while keyspaces remain (rule L33). It
+// also is at the beginning of a term while the map lacks ranges in use, because the node's own map is better then.
 // The answer then has the first version number of this term. It is below that of any map of the term, and
 // makes the node ignore the maps of earlier drivers.
 func (d *core) addMap(now time.Duration, resp *locuspb.HeartbeatResponse, have uint64) {
-	if now-d.since < d.o.Grace && !d.rangesReported() {
+	if resp.Page.GetMoreKeyspaces() || now-d.since < d.o.Grace && !d.rangesReported() {
 		resp.MapVersion = max(have, d.cat.driverTerm<<32)
 		return
 	}
 	resp.MapVersion = d.mapVersion()
-	if resp.MapVersion != have {
-		resp.Routes = d.cl.routesSince(d.versionIn(have))
-		resp.Nodes = d.nodeInfos(now)
-		resp.Keyspaces, resp.Lost = d.keyspaces(true), d.lost.wire()
+	if resp.MapVersion == have {
+		return
+	}
+	if resp.Nodes, resp.Lost = d.nodeInfos(now), d.lost.wire(); resp.Page == nil {
+		resp.Routes, resp.Keyspaces = d.cl.routesSince(d.versionIn(have)), d.keyspaces(true)
 	}
 }
 

@@ -23,7 +23,9 @@ type keyspaceGC struct {
 }
 
 func (d *core) newKeyspaceGC(name string, now time.Duration) *keyspaceGC {
-	return &keyspaceGC{due: now + d.o.DropDelay, propagation: &propagation{name: name, version: d.mapVersion()}}
+	g := &keyspaceGC{due: now + d.o.DropDelay, propagation: &propagation{name: name, version: d.mapVersion()}}
+	d.drops = append(d.drops, g)
+	return g
 }
 
 // eraseSteps is how many steps of a deletion follow each other in one tick. This deletes some 50,000 keys a second
@@ -86,7 +88,7 @@ func (d *core) endGC(id ids.KeyspaceID, g *keyspaceGC) {
 			return []*locuspb.Mutation{deleteKey(droppedKey(uint32(id)))}, nil
 		},
 		commit: func() {
-			delete(d.cat.dropped, id)
+			d.cat.erase(id)
 			delete(d.keyspaceGCs, id)
 			d.cl.version++
 		},

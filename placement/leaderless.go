@@ -1,10 +1,12 @@
 package placement
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -31,6 +33,23 @@ func (d *Driver) HasLeaderlessRanges() (yes bool) {
 	return yes
 }
 
+// Holes returns, in key order, at most n spans that cover the parts of the key space that no leader has reported.
+func (d *Driver) Holes(n int) (out []keys.Span) {
+	var holes []keys.Span
+	d.step(func(c *core) {
+		for _, r := range c.cl.list(listUnled).all() {
+			if r.source != reported {
+				holes = append(holes, r.desc.Span)
+			}
+		}
+	})
+	slices.SortFunc(holes, func(a, b keys.Span) int { return bytes.Compare(a.Start, b.Start) })
+	for some := range slices.Chunk(holes, len(holes)/n+1) {
+		out = append(out, keys.Span{Start: some[0].Start, End: some[len(some)-1].End})
+	}
+	return out
+}
+
 func (c *cluster) remember(known []*topology.Descriptor) {
 	changed := false
 	for _, desc := range known {
@@ -39,7 +58,10 @@ func (c *cluster) remember(known []*topology.Descriptor) {
 		}
 		if old := c.remembered[desc.ID]; old == nil || desc.Epoch.Newer(old.desc.Epoch) {
 			c.withdraw(old)
-			changed = c.place(&rangeState{id: desc.ID, source: remembered, desc: desc, wire: api.DescriptorToProto(desc)}) || changed
+			if c.place(&rangeState{id: desc.ID, source: remembered, desc: desc, wire: api.DescriptorToProto(desc)}) {
+				c.log.note(desc.ID)
+				changed = true
+			}
 		}
 	}
 	if changed {

@@ -186,8 +186,8 @@ func (d *core) keepsEmpty(n *node) string {
 			return "a learner may be on its way to it"
 		}
 	}
-	unsettled := func(id uint64) bool {
-		r := d.cl.ranges[ids.RangeID(id)]
+	unsettled := func(id ids.RangeID) bool {
+		r := d.cl.ranges[id]
 		return r != nil && !r.settled
 	}
 	switch {
@@ -197,7 +197,7 @@ func (d *core) keepsEmpty(n *node) string {
 		return "it has not reported lately"
 	case n.state == Up && len(n.holding) > 0:
 		return fmt.Sprintf("it has yet to delete %s", english.Plural(len(n.holding), "replica", ""))
-	case slices.ContainsFunc(n.holding, unsettled): // it may return
+	case n.holds(unsettled): // it may return
 		return "a range may still need its vote"
 	}
 	return ""

@@ -206,7 +206,7 @@ func TestL5StoreWaitsForUnknownRanges(t *testing.T) {
 	}
 	beat(report(1, keys.Span{End: keys.KeyspacePrefix(1)}, 1, 1, 1, 1))
 	require.False(t, b.core.cat.leaves[2].Left)
-	b.core.cl.nodes[2].holding = []uint64{2}
+	b.core.cl.nodes[2].holding = map[ids.RangeID]bool{2: true}
 	rest := report(2, keys.Span{Start: keys.KeyspacePrefix(1)}, 1, 1, 1, 1)
 	rest.Unsettled = true
 	beat(report(1, keys.Span{End: keys.KeyspacePrefix(1)}, 1, 1, 1, 1), rest)
@@ -316,8 +316,8 @@ func TestSafeToStopWhileLeasesMove(t *testing.T) {
 		return s.SafeToStop
 	}
 	now, next := w.driver.core.o.Now(), r.leader%3+1
-	cl.beat++
-	cl.clearLeader(now, cl.nodes[r.leader], []ids.RangeID{2})
+	leader := cl.nodes[r.leader]
+	cl.takeReplicas(now, leader, &locuspb.HeartbeatRequest{Clock: leader.clock, Base: leader.clock, Released: []uint64{2}})
 	require.True(t, safe())
 	m := w.report(r)
 	m.Term, m.Progress = m.Term+1, nil

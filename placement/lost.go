@@ -78,9 +78,9 @@ func (d *core) findLost(now time.Duration) {
 // knowsAllHeld says whether the driver has a descriptor for each replica of each node. Then no node has a replica in a part of the
 // key space for which it has none.
 func (c *cluster) knowsAllHeld() bool {
-	unknown := func(id uint64) bool { return c.ranges[ids.RangeID(id)] == nil && c.remembered[ids.RangeID(id)] == nil }
+	unknown := func(id ids.RangeID) bool { return c.ranges[id] == nil && c.remembered[id] == nil }
 	for _, n := range c.nodes {
-		if slices.ContainsFunc(n.holding, unknown) {
+		if n.holds(unknown) {
 			return false
 		}
 	}

@@ -1,12 +1,10 @@
 package placement
 
 import (
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/ids"
 )
 
 // propagation is a change that all nodes must learn of: a keyspace was dropped, a timestamp is held (holds.go), or the
@@ -51,25 +49,21 @@ func (p *propagation) answer(d *core, err error) {
 
 // propagationOf is the propagation of the newest drop of a name, or nil if none is under way.
 func (d *core) propagationOf(name string) *propagation {
-	var newest *propagation
-	var id ids.KeyspaceID
-	for i, g := range d.keyspaceGCs {
-		if p := g.propagation; p != nil && p.name == name && i >= id {
-			newest, id = p, i
+	for _, g := range slices.Backward(d.drops) {
+		if g.propagation.name == name {
+			return g.propagation
 		}
 	}
-	return newest
+	return nil
 }
 
 // finishPropagations ends the propagations that every node has learned of. It does not wait for nodes that have been
 // silent for SuspectAfter. The silence of a node that has not reported in this term counts from the beginning of the
 // term.
 func (d *core) finishPropagations(now time.Duration) {
-	for _, id := range slices.Sorted(maps.Keys(d.keyspaceGCs)) {
-		if g := d.keyspaceGCs[id]; g.propagation != nil && d.knownToAll(now, g.propagation.version) {
-			g.propagation.answer(d, nil)
-			g.propagation = nil
-		}
+	for ; len(d.drops) > 0 && d.knownToAll(now, d.drops[0].propagation.version); d.drops = d.drops[1:] {
+		d.drops[0].propagation.answer(d, nil)
+		d.drops[0].propagation = nil
 	}
 	d.propagations = slices.DeleteFunc(d.propagations, func(p *propagation) bool {
 		known := d.knownToAll(now, p.version)
@@ -140,10 +134,5 @@ func (d *core) mapAwaited(n *node) bool {
 			return true
 		}
 	}
-	for _, g := range d.keyspaceGCs {
-		if g.propagation != nil && n.mapVersion < g.propagation.version {
-			return true
-		}
-	}
-	return false
+	return len(d.drops) > 0 && n.mapVersion < d.drops[len(d.drops)-1].propagation.version
 }

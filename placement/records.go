@@ -118,6 +118,10 @@ type catalog struct {
 	own        map[ids.KeyspaceID]bool              // those that belong to the cluster itself
 	unfinished map[ids.KeyspaceID]*locuspb.Keyspace // those that are being created or renamed
 	changed    []ids.KeyspaceID                     // since the last recount
+
+	// log has the changes of keyspaces for the nodes (pages.go). A node that has read no further than logBegins needs all.
+	log       changeLog[ids.KeyspaceID]
+	logBegins uint64
 }
 
 func newCatalog() catalog {
@@ -161,6 +165,7 @@ func (c *catalog) parse(user string, v []byte) error {
 		}
 		if ks.Dropped {
 			c.dropped[ids.KeyspaceID(ks.Id)] = &ks
+			c.log.note(ids.KeyspaceID(ks.Id))
 		} else {
 			c.putSpace(&ks)
 		}
@@ -223,6 +228,7 @@ func (c *catalog) putSpace(ks *locuspb.Keyspace) {
 	id := ids.KeyspaceID(ks.Id)
 	c.spaces[ks.Name], c.byID[id], c.changed = ks, ks, append(c.changed, id)
 	c.live.Insert(id)
+	c.log.note(id)
 	if IsOwn(ks.Name) {
 		c.own[id] = true
 	}
@@ -242,6 +248,7 @@ func (c *catalog) drop(ks *locuspb.Keyspace) {
 	delete(c.byID, id)
 	delete(c.unfinished, id)
 	c.live.Delete(id)
+	c.log.note(id)
 	c.dropped[id], c.changed = ks, append(c.changed, id)
 }
 

@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -32,7 +33,7 @@ func (b *bench) leads(want ...ids.RangeID) {
 		}
 	}
 	slices.Sort(led)
-	if n := b.core.cl.nodes[1]; !slices.Equal(n.leading, want) || !slices.Equal(led, want) {
+	if n := b.core.cl.nodes[1]; !slices.Equal(slices.Sorted(maps.Keys(n.leading)), want) || !slices.Equal(led, want) {
 		b.t.Fatalf("leads %v, by the ranges %v; want %v", n.leading, led, want)
 	}
 }

@@ -171,11 +171,11 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	}
 	n.splitter = split.New(s, n.cmap.Layout, split.LimitOf(sizes, n.cmap, &n.gate), n.loads, n.refreshMap, n.log)
 	n.reporter = heartbeat.NewReporter(n.ident.StoreID, heartbeat.Config{
-		Store: s, Changes: s.Changes, Clock: n.clock, Map: n.cmap, Splitter: n.splitter, Loads: n.loads,
+		Store: s, Clock: n.clock, Map: n.cmap, Splitter: n.splitter, Loads: n.loads,
 		Finder: n.finder, DriverHost: n.driverHost, Self: func() *locuspb.NodeInfo { return reportOf(n) }, Log: n.log,
 		Interval: cmp.Or(n.o.regularHeartbeats, n.o.HeartbeatInterval),
 		OnNodes:  n.keepPeers, OnVersion: n.hearVersion, MergeAfter: max(n.o.MergeAfter, s.Retention()+2*n.clock.MaxOffset()),
-		Auth: n.authority.Report, OnAuth: n.hearPolicy,
+		Auth: n.authority.Report, OnAuth: n.hearPolicy, OnMap: n.recovery.SaveKeyspaces,
 		OnLeaseRenewed: n.functions.Lease.Renew, LeaseWanted: n.functions.Lease.Wanted,
 		OnFunctions: func(list []*locuspb.FunctionInfo) {
 			n.preparer.Update(list)
@@ -228,7 +228,7 @@ type gatewayCluster struct{ n *Node }
 
 func (c gatewayCluster) Tile(span keys.Span) []clustermap.Piece { return c.n.cmap.Tile(span) }
 func (c gatewayCluster) SizedRoutes(ctx context.Context, span keys.Span) []api.Route {
-	return c.n.sizedRoutes(ctx, span, 0)
+	return c.n.sizedRoutes(ctx, span)
 }
 
 func (c gatewayCluster) Learn(routes []api.Route) { c.n.cmap.Learn(routes) }
@@ -277,9 +277,6 @@ func (n *Node) self() *locuspb.NodeInfo {
 func (n *Node) keepPeers(nodes []*locuspb.NodeInfo) {
 	if err := n.dir.WritePeers(nodes, uint64(n.ident.StoreID)); err != nil {
 		n.log.Warn("saving the addresses of the other nodes failed", "error", err)
-	}
-	if err := n.recovery.SaveKeyspaces(); err != nil {
-		n.log.Warn("saving the keyspaces failed", "error", err)
 	}
 	keep := make(map[string]bool)
 	for _, m := range nodes {

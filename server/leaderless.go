@@ -9,8 +9,8 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/topology"
-	"github.com/locuskv/locus/server/internal/heartbeat"
 )
 
 // Ranges that have lost their majority have no leader that could report them to a new placement driver. So the driver's
@@ -21,10 +21,10 @@ const (
 	askRangesWait = 2 * time.Second
 )
 
-// knownRanges returns the descriptors that this node has, from maps and from its own replicas.
-func (n *Node) knownRanges() []*topology.Descriptor {
-	n.cmap.Learn(heartbeat.RoutesOf(n.store.Ranges()))
-	routes := n.cmap.Routes(keys.Span{}, 0)
+// knownRanges returns the descriptors of a span that this node has, from maps and from its own replicas.
+func (n *Node) knownRanges(span keys.Span) []*topology.Descriptor {
+	n.reporter.CheckChanges()
+	routes := n.cmap.Routes(span, 0)
 	out := make([]*topology.Descriptor, 0, len(routes))
 	for _, r := range routes {
 		out = append(out, r.Descriptor)
@@ -32,12 +32,18 @@ func (n *Node) knownRanges() []*topology.Descriptor {
 	return out
 }
 
-// askForRanges adds the ranges that the other nodes know to this node's map.
-func (n *Node) askForRanges(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, askRangesWait)
-	defer cancel()
+// askForRanges adds the ranges in some spans that the other nodes know to this node's map.
+func (n *Node) askForRanges(ctx context.Context, spans []keys.Span) {
 	n.eachOtherNode(func(conn grpc.ClientConnInterface) {
-		if m, err := locuspb.NewLocusClient(conn).Routes(ctx, &locuspb.RoutesRequest{Span: &locuspb.Span{}}); err == nil {
+		for _, span := range spans {
+			m, err := message.AllRoutes(&locuspb.RoutesRequest{Span: api.SpanToProto(span)}, func(req *locuspb.RoutesRequest) (*locuspb.RoutesResponse, error) {
+				ctx, cancel := context.WithTimeout(ctx, askRangesWait)
+				defer cancel()
+				return locuspb.NewLocusClient(conn).Routes(ctx, req)
+			})
+			if err != nil {
+				return
+			}
 			n.cmap.Learn(api.RoutesFromProto(m.Routes))
 		}
 	})

@@ -97,33 +97,6 @@ func (s *locusService) run(req *locuspb.RunRequest, stream grpc.ServerStreamingS
 	return stream.Send(&locuspb.RunResponse{Clock: uint64(s.n.clock.Hint()), Error: api.ToProto(err)})
 }
 
-// Routes answers from this node's map, which heartbeats keep up to date but for the sizes. If the map has no range for
-// the span, it also requests a newer one.
-func (s *locusService) Routes(ctx context.Context, req *locuspb.RoutesRequest) (*locuspb.RoutesResponse, error) {
-	if err := s.n.clock.Update(hlc.Timestamp(req.Clock)); err != nil {
-		return nil, err
-	}
-	span := api.SpanFromProto(req.Span)
-	if req.Sizes && heartbeat.Forwarded(ctx) { // sizedRoutes of another node asks
-		return &locuspb.RoutesResponse{Routes: api.RoutesToProto(s.n.ledSizes(span))}, nil
-	}
-	s.n.cmap.Learn(heartbeat.RoutesOf(s.n.store.Ranges()))
-	routes := s.n.cmap.Routes(span, int(req.Limit))
-	if len(routes) == 0 {
-		s.n.reporter.Refresh()
-	}
-	if req.Sizes {
-		routes = slices.DeleteFunc(s.n.sizedRoutes(ctx, span, int(req.Limit)), func(r api.Route) bool {
-			_, lost := s.n.cmap.Lost(r.Descriptor.Span.Start) // it is of no use to people, and can't be checked or moved
-			return lost
-		})
-	}
-	return &locuspb.RoutesResponse{
-		Routes: api.RoutesToProto(routes), Nodes: s.n.cmap.Nodes(), Clock: uint64(s.n.clock.Hint()),
-		ClusterId: s.n.ident.ClusterID,
-	}, nil
-}
-
 func (s *locusService) StoreClock(_ context.Context, req *locuspb.StoreClockRequest) (*locuspb.StoreClockResponse, error) {
 	if err := (naming.Guard{Map: s.n.cmap, Clock: s.n.clock}).CheckAll(); err != nil {
 		return nil, err
@@ -208,7 +181,7 @@ func (s *locusService) allKeyspaces(ctx context.Context, req *locuspb.ListKeyspa
 func (s *locusService) keyspaces(ctx context.Context, req *locuspb.ListKeyspacesRequest) (*locuspb.ListKeyspacesResponse, error) {
 	return currentDriverCall(ctx, s.n,
 		func(_ context.Context, d *placement.Driver) (*locuspb.ListKeyspacesResponse, error) {
-			return d.ListKeyspaces()
+			return d.KeyspacePage(req)
 		},
 		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.ListKeyspacesResponse, error) {
 			return locuspb.NewLocusClient(conn).ListKeyspaces(ctx, req)
@@ -406,13 +379,10 @@ func (s *locusService) status(ctx context.Context, req *locuspb.StatusRequest) (
 
 // refetchKeyspaces fetches keyspaces that this node does not know yet from the driver's node.
 func (n *Node) refetchKeyspaces(ctx context.Context) error {
-	list, err := currentDriverCall(ctx, n,
-		func(_ context.Context, d *placement.Driver) (*locuspb.ListKeyspacesResponse, error) {
-			return d.ListKeyspaces()
-		},
-		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.ListKeyspacesResponse, error) {
-			return locuspb.NewLocusClient(conn).ListKeyspaces(ctx, &locuspb.ListKeyspacesRequest{})
-		})
+	newer := &locuspb.ListKeyspacesRequest{AfterId: uint32(n.cmap.LastKeyspaceID())}
+	list, err := message.AllKeyspaces(newer, func(req *locuspb.ListKeyspacesRequest) (*locuspb.ListKeyspacesResponse, error) {
+		return (&locusService{n: n}).keyspaces(ctx, req)
+	})
 	if err != nil {
 		return err
 	}

@@ -34,6 +34,14 @@ func (s *nodeService) SurveyStore(ctx context.Context, _ *locuspb.SurveyStoreReq
 	return resp, err
 }
 
+func (s *nodeService) SurveyStoreInParts(req *locuspb.SurveyStoreRequest, stream grpc.ServerStreamingServer[locuspb.SurveyPart]) error {
+	resp, err := s.SurveyStore(stream.Context(), req)
+	if err != nil {
+		return err
+	}
+	return recoverer.SendSurvey(resp, stream.Send)
+}
+
 func (s *nodeService) RecoverStore(ctx context.Context, req *locuspb.RecoverStoreRequest) (*locuspb.RecoverStoreResponse, error) {
 	resp := &locuspb.RecoverStoreResponse{}
 	if len(req.Decommission) > 0 {
@@ -82,7 +90,7 @@ func (c recoveryCluster) Survey(ctx context.Context, node *locuspb.NodeInfo) (*l
 	resp, err := heartbeat.AskOne(ctx, c.n.finder, rpc.Control, c.addressOf(node),
 		func(ctx context.Context) (*locuspb.SurveyStoreResponse, error) { return c.SurveyStore(ctx, req) },
 		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.SurveyStoreResponse, error) {
-			resp, err := locuspb.NewNodeClient(conn).SurveyStore(ctx, req)
+			resp, err := recoverer.FetchSurvey(ctx, locuspb.NewNodeClient(conn))
 			older = status.Code(err) == codes.Unimplemented
 			return resp, err
 		})

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -25,9 +24,13 @@ const sizesWait = time.Second
 
 // ledSizes returns the routes of the ranges in a span that this node leads, with their sizes and their load.
 func (n *Node) ledSizes(span keys.Span) []api.Route {
-	routes := heartbeat.RoutesOf(slices.DeleteFunc(n.store.Ranges(), func(i raftstore.RangeInfo) bool {
-		return !i.Leaseholder || !i.Descriptor.Span.Overlaps(span)
-	}))
+	var led []raftstore.RangeInfo
+	for _, r := range n.cmap.Routes(span, 0) {
+		if info, _ := n.store.Range(r.Descriptor.ID); info.Leaseholder {
+			led = append(led, info)
+		}
+	}
+	routes := heartbeat.RoutesOf(led)
 	for i := range routes {
 		id, _ := keys.KeyspaceOf(routes[i].Descriptor.Span.Start)
 		layout, _ := n.cmap.Layout(id) // without one each key is a group
@@ -36,16 +39,33 @@ func (n *Node) ledSizes(span keys.Span) []api.Route {
 	return routes
 }
 
-// sizedRoutes lists the known ranges of a span, at most limit of them (0: all), with the sizes that their leaseholders
-// tell. If one does not answer in time, its ranges have the sizes from this node's map.
-func (n *Node) sizedRoutes(ctx context.Context, span keys.Span, limit int) []api.Route {
+// sizedRoutes lists the known ranges of a span with the sizes that their leaseholders tell. If one does not answer in
+// time, its ranges have the sizes from this node's map.
+func (n *Node) sizedRoutes(ctx context.Context, span keys.Span) []api.Route {
+	n.reporter.CheckChanges()
+	var told []api.Route
+	for rest := span; ; {
+		var first keys.Span
+		first, rest = n.cmap.Page(rest, 0, true)
+		if told = append(told, n.askForSizes(ctx, first)...); rest.Start == nil {
+			break
+		}
+	}
+	n.cmap.Learn(told) // a leaseholder may tell of a split that this node had not heard of
+	routes := n.cmap.Routes(span, 0)
+	takeSizes(routes, told)
+	return routes
+}
+
+// askForSizes returns what the leaseholders in a span tell of their ranges.
+func (n *Node) askForSizes(ctx context.Context, span keys.Span) []api.Route {
 	ctx, cancel := context.WithTimeout(ctx, sizesWait)
 	defer cancel()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var all []api.Route
 	asked := make(map[ids.StoreID]bool)
-	for _, r := range n.cmap.Routes(span, limit) {
+	for _, r := range n.cmap.Routes(span, 0) {
 		if asked[r.Leaseholder] {
 			continue
 		}
@@ -58,10 +78,7 @@ func (n *Node) sizedRoutes(ctx context.Context, span keys.Span, limit int) []api
 		})
 	}
 	wg.Wait()
-	n.cmap.Learn(all) // a leaseholder may tell of a split that this node had not heard of
-	routes := n.cmap.Routes(span, limit)
-	takeSizes(routes, all)
-	return routes
+	return all
 }
 
 // takeSizes gives the routes the sizes and the load that leaseholders told, if both have the same bounds: after a split,

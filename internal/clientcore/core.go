@@ -107,6 +107,7 @@ type Effects struct {
 	// before that.
 	Routes      *keys.Span
 	RoutesLimit uint64
+	RoutesLast  uint64 // above 0: so many routes at the end of the span suffice
 }
 
 // Stats counts requests since the Core was made.

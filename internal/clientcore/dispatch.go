@@ -153,19 +153,21 @@ func (c *Core) ask(o *op) {
 	if c.asked != nil {
 		return
 	}
-	span, limit := keys.Span{Start: o.key}, uint64(routesLimit)
+	span, limit, last := keys.Span{Start: o.key}, uint64(routesLimit), uint64(0)
 	switch {
 	case o.kind == kindPure:
 		span, limit = keys.KeyspaceSpan(0), 1
-	case o.reverse || o.kind == kindFresh || o.kind == kindLocate:
+	case o.kind == kindFresh || o.kind == kindLocate:
 		span, limit = o.span, 0
+	case o.reverse:
+		span, limit, last = o.span, 0, routesLimit
 	default:
 		if id, ok := keys.KeyspaceOf(o.key); ok {
 			span.End = keys.KeyspaceSpan(id).End
 		}
 	}
 	c.asked = &span
-	c.out.Routes, c.out.RoutesLimit = c.asked, limit
+	c.out.Routes, c.out.RoutesLimit, c.out.RoutesLast = c.asked, limit, last
 }
 
 // refresh asks for newer routes after a failure that suggests that the cached ones are outdated. It does so at most

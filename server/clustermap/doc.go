@@ -8,7 +8,8 @@
 // with the higher bounds epoch wins the overlap. A part of the key space that no known descriptor covers is a hole.
 // Tile reports it as one, and no caller may treat a hole as an empty range.
 //
-// Readers never block: they read an immutable snapshot.
+// Readers never block: they read an immutable snapshot. A change of one route or keyspace copies only one path of
+// a B-tree.
 //
 // Start reading with Map in map.go.
 package clustermap

@@ -3,9 +3,9 @@ package clustermap
 import (
 	"bytes"
 	"cmp"
+	"iter"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -15,6 +15,8 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/ordered"
+	"github.com/locuskv/locus/internal/page"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -32,25 +34,22 @@ func (p Piece) Hole() bool { return p.Route.Descriptor == nil }
 type Map struct {
 	mu    sync.Mutex // serialises writers
 	state atomic.Pointer[state]
+	// incoming has the keyspaces while more pages of them follow; nil: none do.
+	incoming *catalog
 }
 
-// state is one immutable version of the whole map.
+// state is one immutable version of the whole map. Versions share the parts of their trees that have not changed.
 type state struct {
-	version   uint64
-	routes    map[ids.RangeID]api.Route
-	pieces    []Piece // in key order; holes have none
-	nodes     map[ids.StoreID]*locuspb.NodeInfo
-	full      map[ids.StoreID]*locuspb.NodeInfo // see NearlyFull
-	keyspaces map[ids.KeyspaceID]*locuspb.Keyspace
-	// maxKeyspaceID is the highest keyspace id that the driver has ever sent with a map. Ids rise and are never
-	// reused, so a keyspace with an id up to this one that the map does not list has been dropped.
-	maxKeyspaceID ids.KeyspaceID
-	own           ids.KeyspaceID // see Own
-	lost          []keys.Span    // see Lost
-	lastNamed     hlc.Timestamp  // see LastNamed
-	functions     []*locuspb.FunctionInfo
-	functionsTag  uint64
-	byName        map[string][]*locuspb.FunctionInfo
+	version      uint64
+	position     *locuspb.MapPosition
+	ranges       ranges
+	keyspaces    catalog
+	nodes        map[ids.StoreID]*locuspb.NodeInfo
+	full         map[ids.StoreID]*locuspb.NodeInfo // see NearlyFull
+	lost         []keys.Span                       // see Lost
+	functions    []*locuspb.FunctionInfo
+	functionsTag uint64
+	byName       map[string][]*locuspb.FunctionInfo
 }
 
 var empty = &state{}
@@ -69,37 +68,44 @@ func (m *Map) Apply(r *locuspb.HeartbeatResponse) (current bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	next := *m.load()
+	defer m.state.Store(&next)
+	next.ranges.merge(api.RoutesFromProto(r.Routes))
 	if r.MapVersion < next.version {
-		next.merge(api.RoutesFromProto(r.Routes))
-		m.state.Store(&next)
 		return false
 	}
+	next.version, next.position = r.MapVersion, r.Page.GetPosition()
 	if len(r.Nodes) > 0 {
 		next.nodes = nodesByStore(r.Nodes)
 		next.full = nearlyFull(next.nodes)
 	}
-	next.version = r.MapVersion
-	if len(r.Keyspaces) > 0 { // an answer without any has no map, because "default" always exists
-		next.keyspaces = keyspacesByID(r.Keyspaces)
-		next.own = ownKeyspace(next.keyspaces)
+	if len(r.Nodes)+len(r.Keyspaces) > 0 {
 		next.lost = nil
 		for _, span := range r.Lost {
 			next.lost = append(next.lost, api.SpanFromProto(span))
 		}
-		next.lastNamed = 0
-		for id, k := range next.keyspaces {
-			if next.maxKeyspaceID = max(next.maxKeyspaceID, id); !k.Dropped {
-				next.lastNamed = max(next.lastNamed, hlc.Timestamp(k.NamedAt))
-			}
+	}
+	p := r.Page
+	if len(r.Keyspaces) > 0 { // from a driver that knows no pages; "default" always exists
+		p = &locuspb.MapPage{Keyspaces: r.Keyspaces, FirstKeyspaces: true}
+	}
+	if p != nil {
+		if m.incoming = new(cmp.Or(m.incoming, &next.keyspaces).with(p)); !p.MoreKeyspaces { // rule L33
+			next.keyspaces, m.incoming = *m.incoming, nil
 		}
 	}
 	if r.FunctionsTag == 0 || r.FunctionsTag != next.functionsTag { // otherwise the answer leaves the list out
 		next.functions, next.functionsTag, next.byName = r.Functions, r.FunctionsTag, functionsByName(r.Functions)
 	}
-	next.merge(api.RoutesFromProto(r.Routes))
-	m.state.Store(&next)
 	return true
 }
+
+// Position returns the position for the next heartbeat, which must not be changed.
+func (m *Map) Position() *locuspb.MapPosition {
+	return cmp.Or(m.load().position, &locuspb.MapPosition{})
+}
+
+// LastKeyspaceID returns the highest keyspace id that a map has listed. AddKeyspaces needs only the keyspaces above it.
+func (m *Map) LastKeyspaceID() ids.KeyspaceID { return m.load().keyspaces.maxID }
 
 // AddKeyspaces adds keyspaces from a driver's answer that has no map version. It adds only those with ids above all
 // that a map has listed: one with a lower id that is missing in the map has been dropped since, so the answer is
@@ -108,16 +114,12 @@ func (m *Map) AddKeyspaces(list []*locuspb.Keyspace) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	next := *m.load()
-	next.keyspaces = maps.Clone(next.keyspaces)
-	if next.keyspaces == nil {
-		next.keyspaces = make(map[ids.KeyspaceID]*locuspb.Keyspace)
-	}
-	for id, k := range keyspacesByID(list) {
-		if id > next.maxKeyspaceID {
-			next.keyspaces[id] = k
+	next.keyspaces = next.keyspaces.copy()
+	for _, k := range list {
+		if ids.KeyspaceID(k.GetId()) > next.keyspaces.maxID {
+			next.keyspaces.put(k)
 		}
 	}
-	next.own = ownKeyspace(next.keyspaces)
 	m.state.Store(&next)
 }
 
@@ -155,7 +157,7 @@ func (m *Map) Learn(routes []api.Route) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	next := *m.load()
-	next.merge(routes)
+	next.ranges.merge(routes)
 	m.state.Store(&next)
 }
 
@@ -163,7 +165,7 @@ func (m *Map) Learn(routes []api.Route) {
 func (m *Map) wouldChange(routes []api.Route) bool {
 	s := m.load()
 	return slices.ContainsFunc(routes, func(r api.Route) bool {
-		_, changed := newer(s.routes, r)
+		_, changed := s.ranges.newer(r)
 		return changed
 	})
 }
@@ -172,14 +174,7 @@ func (m *Map) wouldChange(routes []api.Route) bool {
 func (m *Map) Version() uint64 { return m.load().version }
 
 // Locate finds the piece that holds a key.
-func (m *Map) Locate(key []byte) (Piece, bool) {
-	pieces := m.load().pieces
-	i := firstEndingAfter(pieces, key)
-	if i == len(pieces) || !pieces[i].Span.Contains(key) {
-		return Piece{}, false
-	}
-	return pieces[i], true
-}
+func (m *Map) Locate(key []byte) (Piece, bool) { return m.load().ranges.locate(key) }
 
 // Owner returns the newest known descriptor that holds a key, or nil.
 func (m *Map) Owner(key []byte) *topology.Descriptor {
@@ -188,37 +183,57 @@ func (m *Map) Owner(key []byte) *topology.Descriptor {
 }
 
 // Range finds a route by the range's id.
-func (m *Map) Range(id ids.RangeID) (api.Route, bool) {
-	r, ok := m.load().routes[id]
-	return r, ok
-}
+func (m *Map) Range(id ids.RangeID) (api.Route, bool) { return m.load().ranges.route(id) }
 
 // Tile cuts a span into pieces in key order, which together are exactly the span: holes are pieces too.
-func (m *Map) Tile(span keys.Span) []Piece {
-	pieces := m.load().pieces
-	var out []Piece
-	at := span.Start
-	for i := firstEndingAfter(pieces, at); i < len(pieces) && pieces[i].Span.Overlaps(span); i++ {
-		p := pieces[i]
-		if bytes.Compare(p.Span.Start, at) > 0 {
-			out = append(out, Piece{Span: keys.Span{Start: at, End: p.Span.Start}})
+func (m *Map) Tile(span keys.Span) []Piece { return slices.Collect(m.Pieces(span)) }
+
+// Pieces is Tile for a caller that may not need all pieces.
+func (m *Map) Pieces(span keys.Span) iter.Seq[Piece] { return m.load().ranges.pieces(span) }
+
+// Page divides a span after limit ranges (0: any number) or, with bySize, after as many as fit in a page. The start of
+// the rest is nil if nothing remains.
+func (m *Map) Page(span keys.Span, limit int, bySize bool) (first, rest keys.Span) {
+	const routeSize, replicaSize = 96, 16 // without keys
+	budget, ranges := page.Budget{Unlimited: !bySize}, 0
+	for p := range m.Pieces(span) {
+		if p.Hole() {
+			continue
 		}
-		p.Span = p.Span.Intersect(span)
-		out = append(out, p)
-		if at = p.Span.End; at == nil {
-			return out
+		if budget.Full() || limit > 0 && ranges == limit {
+			return keys.Span{Start: span.Start, End: p.Span.Start}, keys.Span{Start: p.Span.Start, End: span.End}
 		}
+		d := p.Route.Descriptor
+		budget.Spend(routeSize + len(d.Span.Start) + len(d.Span.End) + replicaSize*len(d.Replicas))
+		ranges++
 	}
-	if rest := (keys.Span{Start: at, End: span.End}); !rest.Empty() {
-		out = append(out, Piece{Span: rest})
+	return span, keys.Span{}
+}
+
+// Tail returns the end of a span that has its last n known pieces, or all of it if it has fewer.
+func (m *Map) Tail(span keys.Span, n uint64) keys.Span {
+	parts := ordered.AsMap(&m.load().ranges.parts)
+	visit := func(_ string, p part) bool {
+		if !p.span.Overlaps(span) {
+			return bytes.Equal(p.span.Start, span.End)
+		}
+		if n--; n == 0 {
+			span.Start = p.span.Intersect(span).Start
+		}
+		return n > 0
 	}
-	return out
+	if span.End == nil {
+		parts.Reverse(visit)
+	} else {
+		parts.Descend(string(span.End), visit)
+	}
+	return span
 }
 
 // Routes lists the routes of a span in key order, at most limit of them (0: all).
 func (m *Map) Routes(span keys.Span, limit int) []api.Route {
 	var out []api.Route
-	for _, p := range m.Tile(span) {
+	for p := range m.Pieces(span) {
 		if p.Hole() {
 			continue
 		}
@@ -256,20 +271,15 @@ func (m *Map) NearlyFull() map[ids.StoreID]*locuspb.NodeInfo { return m.load().f
 
 // Keyspaces lists the keyspaces by id, dropped ones included.
 func (m *Map) Keyspaces() []*locuspb.Keyspace {
-	s := m.load()
-	out := make([]*locuspb.Keyspace, 0, len(s.keyspaces))
-	for _, id := range slices.Sorted(maps.Keys(s.keyspaces)) {
-		out = append(out, s.keyspaces[id])
-	}
-	return out
+	return ordered.AsMap(&m.load().keyspaces.byID).Values()
 }
 
 // Keyspace finds a keyspace by name that has not been dropped. If the drop of an older keyspace of that name has not
 // arrived yet, the newest is returned.
 func (m *Map) Keyspace(name string) (*locuspb.Keyspace, bool) {
 	var newest *locuspb.Keyspace
-	for _, k := range m.load().keyspaces {
-		if k.Name == name && !k.Dropped && k.Id >= newest.GetId() {
+	for _, k := range m.load().keyspaces.named(name) {
+		if k.Id >= newest.GetId() {
 			newest = k
 		}
 	}
@@ -277,46 +287,39 @@ func (m *Map) Keyspace(name string) (*locuspb.Keyspace, bool) {
 }
 
 // NameOf is the name of a keyspace; empty if it is not known.
-func (m *Map) NameOf(id ids.KeyspaceID) string { return m.load().keyspaces[id].GetName() }
+func (m *Map) NameOf(id ids.KeyspaceID) string { return m.load().keyspaces.get(id).GetName() }
 
 // NamedAt returns the Keyspace.NamedAt of a keyspace; 0 if it is dropped or not known.
 func (m *Map) NamedAt(id ids.KeyspaceID) hlc.Timestamp {
-	if k := m.load().keyspaces[id]; k != nil && !k.Dropped {
+	if k := m.load().keyspaces.get(id); k != nil && !k.Dropped {
 		return hlc.Timestamp(k.NamedAt)
 	}
 	return 0
 }
 
 // LastNamed returns the highest NamedAt of all keyspaces.
-func (m *Map) LastNamed() hlc.Timestamp { return m.load().lastNamed }
+func (m *Map) LastNamed() hlc.Timestamp {
+	at, _, _ := ordered.AsMap(&m.load().keyspaces.namedAt).Max()
+	return hlc.Timestamp(at)
+}
 
 // LocksPausedUntil returns the timestamp below which the distributed locks of a keyspace must not change.
 func (m *Map) LocksPausedUntil(id ids.KeyspaceID) hlc.Timestamp {
-	return hlc.Timestamp(m.load().keyspaces[id].GetLocksPausedUntil())
+	return hlc.Timestamp(m.load().keyspaces.get(id).GetLocksPausedUntil())
 }
 
 // LeaseZone returns the zone in which a keyspace wants its leases; empty if it names none, or is not known.
-func (m *Map) LeaseZone(id ids.KeyspaceID) string { return m.load().keyspaces[id].GetLeaseZone() }
+func (m *Map) LeaseZone(id ids.KeyspaceID) string { return m.load().keyspaces.get(id).GetLeaseZone() }
 
 // Own reports whether a keyspace belongs to the cluster itself, beside the system keyspace: its name begins with "~". Users
 // can't access it.
-func (m *Map) Own(id ids.KeyspaceID) bool { return id != 0 && id == m.load().own }
-
-// ownKeyspace returns the keyspace that belongs to the cluster itself; 0 if there is none. There is one at most, the jobs'.
-func ownKeyspace(all map[ids.KeyspaceID]*locuspb.Keyspace) ids.KeyspaceID {
-	for id, k := range all {
-		if strings.HasPrefix(k.GetName(), "~") {
-			return id
-		}
-	}
-	return 0
-}
+func (m *Map) Own(id ids.KeyspaceID) bool { return id != 0 && id == m.load().keyspaces.own }
 
 // Gone reports whether a keyspace is known to have been dropped.
 func (m *Map) Gone(id ids.KeyspaceID) bool {
 	s := m.load()
-	k, ok := s.keyspaces[id]
-	return ok && k.Dropped || !ok && id <= s.maxKeyspaceID
+	k := s.keyspaces.get(id)
+	return k.GetDropped() || k == nil && id <= s.keyspaces.maxID
 }
 
 // Lost returns the span of the range with a key, if that range will never answer again: its keyspace has been dropped, and a
@@ -332,8 +335,8 @@ func (m *Map) Lost(key []byte) (keys.Span, bool) {
 
 // Living reports whether a keyspace is known and not dropped.
 func (m *Map) Living(id ids.KeyspaceID) bool {
-	k, ok := m.load().keyspaces[id]
-	return ok && !k.Dropped
+	k := m.load().keyspaces.get(id)
+	return k != nil && !k.Dropped
 }
 
 // Layout returns how keys of a keyspace are encoded; false if the keyspace is unknown or dropped.
@@ -344,8 +347,8 @@ func (m *Map) Layout(id ids.KeyspaceID) (keys.Layout, bool) {
 
 // Named is Layout together with the keyspace's name.
 func (m *Map) Named(id ids.KeyspaceID) (string, keys.Layout, bool) {
-	k, ok := m.load().keyspaces[id]
-	if !ok || k.Dropped {
+	k := m.load().keyspaces.get(id)
+	if k == nil || k.Dropped {
 		return "", keys.Layout{}, false
 	}
 	return k.Name, message.Layout(k), true
@@ -359,141 +362,6 @@ func (m *Map) FunctionsTag() uint64 { return m.load().functionsTag }
 
 // FunctionVersions are the registered versions of one function as of the last heartbeat.
 func (m *Map) FunctionVersions(name string) []*locuspb.FunctionInfo { return m.load().byName[name] }
-
-// merge takes over the routes that are newer than the known ones, rebuilds the pieces, and forgets ended ranges.
-func (s *state) merge(routes []api.Route) {
-	changed := false
-	for _, r := range routes {
-		if n, ok := newer(s.routes, r); ok {
-			if !changed {
-				s.routes = maps.Clone(s.routes)
-				if s.routes == nil {
-					s.routes = make(map[ids.RangeID]api.Route)
-				}
-			}
-			s.routes[n.Descriptor.ID] = n
-			changed = true
-		}
-	}
-	if !changed {
-		return
-	}
-	s.pieces = buildPieces(s.routes)
-	known := len(s.routes)
-	maps.DeleteFunc(s.routes, func(_ ids.RangeID, r api.Route) bool { return s.hasEnded(r.Descriptor) })
-	if len(s.routes) < known {
-		s.pieces = buildPieces(s.routes)
-	}
-}
-
-// hasEnded reports whether the pieces prove that a range has been merged into another.
-func (s *state) hasEnded(d *topology.Descriptor) bool {
-	i := firstEndingAfter(s.pieces, d.Span.Start)
-	return i < len(s.pieces) && s.pieces[i].Route.Descriptor.Supersedes(d)
-}
-
-// newer combines the known route of a range with another one. The descriptor is taken by its epoch and the
-// leaseholder by its term, independently of each other.
-func newer(known map[ids.RangeID]api.Route, heard api.Route) (api.Route, bool) {
-	if heard.Descriptor == nil {
-		return api.Route{}, false
-	}
-	k, ok := known[heard.Descriptor.ID]
-	if !ok {
-		return heard, true
-	}
-	out, changed := k, false
-	if heard.Descriptor.Epoch.Newer(k.Descriptor.Epoch) {
-		out.Descriptor, changed = heard.Descriptor, true
-	}
-	if heard.Leaseholder != 0 && (heard.Term > k.Term || heard.Term == k.Term && k.Leaseholder != heard.Leaseholder) {
-		out.Leaseholder, out.Term, changed = heard.Leaseholder, heard.Term, true
-	}
-	if heard.Bytes != 0 && heard.Bytes != k.Bytes {
-		out.Bytes, out.Records, changed = heard.Bytes, heard.Records, true
-	}
-	return out, changed
-}
-
-// buildPieces turns the descriptors into disjoint pieces in key order.
-func buildPieces(routes map[ids.RangeID]api.Route) []Piece {
-	all := make([]Piece, 0, len(routes))
-	for _, r := range routes {
-		if !r.Descriptor.Span.Empty() {
-			all = append(all, Piece{Span: r.Descriptor.Span, Route: r})
-		}
-	}
-	slices.SortFunc(all, func(a, b Piece) int {
-		return cmp.Or(bytes.Compare(a.Span.Start, b.Span.Start), cmp.Compare(a.Route.Descriptor.ID, b.Route.Descriptor.ID))
-	})
-	out := make([]Piece, 0, len(all))
-	for i := 0; i < len(all); {
-		// The pieces all[i:j] overlap, directly or through one another. Almost always there is only one.
-		j, end := i+1, all[i].Span.End
-		for j < len(all) && (end == nil || bytes.Compare(all[j].Span.Start, end) < 0) {
-			if end != nil && (all[j].Span.End == nil || bytes.Compare(all[j].Span.End, end) > 0) {
-				end = all[j].Span.End
-			}
-			j++
-		}
-		if j == i+1 {
-			out = append(out, all[i])
-		} else {
-			out = append(out, resolveOverlaps(all[i:j])...)
-		}
-		i = j
-	}
-	return out
-}
-
-// resolveOverlaps assigns each part of overlapping pieces to the descriptor with the highest bounds epoch.
-func resolveOverlaps(cluster []Piece) []Piece {
-	var bounds [][]byte
-	unbounded := false
-	for _, p := range cluster {
-		bounds = append(bounds, p.Span.Start)
-		if p.Span.End == nil {
-			unbounded = true
-		} else {
-			bounds = append(bounds, p.Span.End)
-		}
-	}
-	slices.SortFunc(bounds, bytes.Compare)
-	bounds = slices.CompactFunc(bounds, bytes.Equal)
-	if unbounded {
-		bounds = append(bounds, nil)
-	}
-	var out []Piece
-	for i := 0; i+1 < len(bounds); i++ {
-		part := keys.Span{Start: bounds[i], End: bounds[i+1]}
-		best := -1
-		for c, p := range cluster {
-			if p.Span.ContainsSpan(part) && (best < 0 || p.Route.Descriptor.Epoch.Bounds > cluster[best].Route.Descriptor.Epoch.Bounds) {
-				best = c
-			}
-		}
-		if best < 0 {
-			continue
-		}
-		if n := len(out); n > 0 && out[n-1].Route.Descriptor.ID == cluster[best].Route.Descriptor.ID && bytes.Equal(out[n-1].Span.End, part.Start) {
-			out[n-1].Span.End = part.End
-			continue
-		}
-		out = append(out, Piece{Span: part, Route: cluster[best].Route})
-	}
-	return out
-}
-
-// firstEndingAfter is the index of the first piece whose end is above key.
-func firstEndingAfter(pieces []Piece, key []byte) int {
-	i, _ := slices.BinarySearchFunc(pieces, key, func(p Piece, k []byte) int {
-		if p.Span.End == nil || bytes.Compare(p.Span.End, k) > 0 {
-			return 1
-		}
-		return -1
-	})
-	return i
-}
 
 func nearlyFull(nodes map[ids.StoreID]*locuspb.NodeInfo) map[ids.StoreID]*locuspb.NodeInfo {
 	var out map[ids.StoreID]*locuspb.NodeInfo
@@ -534,14 +402,6 @@ func functionsByName(list []*locuspb.FunctionInfo) map[string][]*locuspb.Functio
 		}
 		out[list[i].Name] = list[i:j:j]
 		i = j
-	}
-	return out
-}
-
-func keyspacesByID(list []*locuspb.Keyspace) map[ids.KeyspaceID]*locuspb.Keyspace {
-	out := make(map[ids.KeyspaceID]*locuspb.Keyspace, len(list))
-	for _, k := range list {
-		out[ids.KeyspaceID(k.GetId())] = k
 	}
 	return out
 }

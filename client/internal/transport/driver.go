@@ -24,7 +24,7 @@ type DriverOptions struct {
 	Local *onnode.Local
 	// FetchRoutes runs on a goroutine of its own when the core lacks routes. Unless it returns an error, it must pass
 	// the response to RoutesArrived.
-	FetchRoutes func(ctx context.Context, span keys.Span, limit uint64) error
+	FetchRoutes func(ctx context.Context, req *locuspb.RoutesRequest) error
 	// OnRetry is called for each retry of an operation that is awaited with ctx, once the operation has ended.
 	OnRetry func(ctx context.Context, at time.Time, reason api.Code)
 }
@@ -178,7 +178,7 @@ func (d *Driver) perform(e *clientcore.Effects) {
 			s.OnLink(link)
 		}
 		if e.Routes != nil && !d.closed {
-			d.fetchRoutes(*e.Routes, e.RoutesLimit)
+			d.fetchRoutes(&locuspb.RoutesRequest{Span: api.SpanToProto(*e.Routes), Limit: e.RoutesLimit, Last: e.RoutesLast})
 		}
 		if len(d.failed) == 0 {
 			break
@@ -188,7 +188,7 @@ func (d *Driver) perform(e *clientcore.Effects) {
 		}
 		var more clientcore.Effects
 		d.core.Take(&more)
-		e.Sends, e.Routes, e.RoutesLimit = more.Sends, more.Routes, more.RoutesLimit
+		e.Sends, e.Routes, e.RoutesLimit, e.RoutesLast = more.Sends, more.Routes, more.RoutesLimit, more.RoutesLast
 		e.Done = append(e.Done, more.Done...)
 	}
 	d.flush()
@@ -199,9 +199,9 @@ func (d *Driver) perform(e *clientcore.Effects) {
 }
 
 // fetchRoutes returns at once. After the client is closed it does nothing.
-func (d *Driver) fetchRoutes(span keys.Span, limit uint64) {
+func (d *Driver) fetchRoutes(req *locuspb.RoutesRequest) {
 	d.o.Conns.o.Spawn(func(ctx context.Context) {
-		if err := d.o.FetchRoutes(ctx, span, limit); err != nil {
+		if err := d.o.FetchRoutes(ctx, req); err != nil {
 			d.event(func(core *clientcore.Core, now clientcore.Instant) {
 				if errors.As(err, new(*ClusterReplacedError)) {
 					core.Close(now, err) // no node is left that could answer an operation (rule L25)

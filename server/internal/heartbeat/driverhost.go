@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/placement"
@@ -32,9 +33,9 @@ type DriverHost struct {
 	// Announce gossips the term in which the driver runs here; 0: it does not.
 	Announce func(term ids.Term)
 	Finder   *Finder
-	// KnownRanges returns the descriptors that this node has, and AskForRanges gets those that other nodes have.
-	KnownRanges    func() []*topology.Descriptor
-	AskForRanges   func(ctx context.Context)
+	// KnownRanges returns the descriptors of a span that this node has, and AskForRanges gets those that other nodes have.
+	KnownRanges    func(keys.Span) []*topology.Descriptor
+	AskForRanges   func(ctx context.Context, spans []keys.Span)
 	askedForRanges time.Time // used by Run only
 	// OnHeartbeat is called with each heartbeat that the driver has accepted, and may add to the response. It may be nil.
 	OnHeartbeat func(term *locuspb.Condition, req *locuspb.HeartbeatRequest, resp *locuspb.HeartbeatResponse)
@@ -102,7 +103,7 @@ func (h *DriverHost) reconcile() {
 	h.mu.Unlock()
 	if t != nil {
 		h.logStart(t.number)
-		t.Driver.Remember(h.KnownRanges())
+		t.Driver.Remember(h.KnownRanges(keys.Span{}))
 		t.Driver.Start()
 		h.Announce(t.number)
 	}
@@ -261,16 +262,22 @@ func (h *DriverHost) ConfirmDriver(ctx context.Context, d *placement.Driver) err
 const confirmTermTimeout = 500 * time.Millisecond
 
 // askRangesEvery is the interval between requests for other nodes' descriptors. They continue while any range has no
-// leader, which may be days, and each fetches every node's whole map.
+// leader, which may be days.
 const askRangesEvery = 10 * time.Second
+
+// askedSpans bounds the spans for which each node is asked then.
+const askedSpans = 16
 
 // findRanges gives the driver the descriptors of the other nodes, if no leader has reported some ranges.
 func (h *DriverHost) findRanges(ctx context.Context, d *placement.Driver) {
 	if now := time.Now(); now.Sub(h.askedForRanges) >= askRangesEvery && d.HasLeaderlessRanges() {
 		h.askedForRanges = now
 		h.wg.Go(func() {
-			h.AskForRanges(ctx)
-			d.Remember(h.KnownRanges())
+			holes := d.Holes(askedSpans)
+			h.AskForRanges(ctx, holes)
+			for _, span := range holes {
+				d.Remember(h.KnownRanges(span))
+			}
 		})
 	}
 }

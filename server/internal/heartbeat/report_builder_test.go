@@ -1,7 +1,9 @@
 package heartbeat
 
 import (
+	"cmp"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -14,12 +16,38 @@ import (
 	"github.com/locuskv/locus/server/internal/load"
 )
 
-// reportBench sends a node's reports to a simulated driver.
+// replicas is a store whose replicas a test sets. They are ordered by range id.
+type replicas struct {
+	ranges []raftstore.RangeInfo
+	visits int
+}
+
+func (s *replicas) find(id ids.RangeID) (int, bool) {
+	return slices.BinarySearchFunc(s.ranges, id, func(i raftstore.RangeInfo, id ids.RangeID) int { return cmp.Compare(i.Descriptor.ID, id) })
+}
+
+func (s *replicas) Range(id ids.RangeID) (raftstore.RangeInfo, bool) {
+	s.visits++
+	if at, ok := s.find(id); ok {
+		return s.ranges[at], true
+	}
+	return raftstore.RangeInfo{}, false
+}
+
+func (s *replicas) RangeIDs(after ids.RangeID, limit int) (out []ids.RangeID) {
+	at, _ := s.find(after + 1)
+	for _, info := range s.ranges[at:min(len(s.ranges), at+limit)] {
+		out = append(out, info.Descriptor.ID)
+	}
+	return out
+}
+
+// reportBench sends a node's reports to a simulated driver of a release that takes no pages.
 type reportBench struct {
-	t         *testing.T
-	l         reportBuilder
-	clock     uint64
-	ranges    []raftstore.RangeInfo
+	t     *testing.T
+	l     reportBuilder
+	clock uint64
+	replicas
 	proposals map[ids.RangeID]*locuspb.SplitWish
 	driver    driverSide
 }
@@ -55,13 +83,18 @@ func newReportBench(t *testing.T) *reportBench {
 	for id := range ids.RangeID(10) {
 		b.ranges = append(b.ranges, raftstore.RangeInfo{Descriptor: &topology.Descriptor{ID: id + 1}, Term: 5, Leaseholder: id%2 == 0})
 	}
+	b.restart()
 	return b
+}
+
+func (b *reportBench) restart() {
+	b.l = reportBuilder{store: &b.replicas, load: func(i raftstore.RangeInfo) loadReport { return loadReport{proposal: b.proposals[i.Descriptor.ID]} }}
 }
 
 func (b *reportBench) report() *locuspb.HeartbeatRequest {
 	b.clock++
 	req := &locuspb.HeartbeatRequest{Clock: b.clock}
-	b.l.build(req, b.ranges, func(i raftstore.RangeInfo) loadReport { return loadReport{proposal: b.proposals[i.Descriptor.ID]} })
+	b.l.build(req)
 	return req
 }
 
@@ -116,16 +149,17 @@ func TestReportsSayWhatChanged(t *testing.T) {
 	b.agreed()
 
 	b.ranges = b.ranges[:9] // a replica is removed
+	b.l.note(10, raftstore.RangeInfo{})
 	require.Zero(t, b.beat().Base)
 	b.agreed()
 
 	full := 0
-	for range 3 * fullReportEvery {
-		if b.beat().Base == 0 {
+	for range 3 * repeatEvery {
+		if len(b.beat().Leading) == 5 {
 			full++
 		}
 	}
-	require.Equal(t, 3, full, "now and then a report is full")
+	require.Equal(t, 3, full, "now and then a report repeats the ranges")
 }
 
 // TestReportsSurviveLoss: the driver gets every change, even if a report or an answer is lost.
@@ -157,7 +191,7 @@ func TestReportsSurviveRestarts(t *testing.T) {
 	require.Zero(t, b.beat().Base)
 	b.agreed()
 
-	b.l = reportBuilder{}
+	b.restart()
 	b.ranges[0].Leaseholder = false
 	require.Zero(t, b.beat().Base)
 	b.agreed()
@@ -168,13 +202,26 @@ func TestReportsSurviveRestarts(t *testing.T) {
 	require.Zero(t, b.report().Base)
 }
 
+// TestL34ReleasedDriverGetsOneFullReport: a driver that takes no pages must not take the first one for all replicas.
+func TestL34ReleasedDriverGetsOneFullReport(t *testing.T) {
+	b := newReportBench(t)
+	for id := ids.RangeID(11); id <= 10_000; id++ {
+		b.ranges = append(b.ranges, raftstore.RangeInfo{Descriptor: &topology.Descriptor{ID: id}})
+	}
+	require.True(t, b.beat().More)
+	require.Empty(t, b.driver.holding)
+	b.beat()
+	b.agreed()
+	require.Empty(t, b.beat().Holding, "later reports have the changes")
+}
+
 // TestReportedWorkIsCalm: if heartbeats had the average itself, each of them would differ from the last, noise would move
 // leases, and a cluster would never fall quiet after its last request (rule L11).
 func TestReportedWorkIsCalm(t *testing.T) {
 	now := time.Unix(0, 0)
 	l := load.NewTracker(load.DefaultMaxRequests, 1, 3*time.Second, func() time.Time { return now })
 	ranges := []raftstore.RangeInfo{{Descriptor: &topology.Descriptor{ID: 7}, Term: 5, Leaseholder: true}}
-	var builder reportBuilder
+	builder := reportBuilder{store: &replicas{ranges: ranges}, load: func(i raftstore.RangeInfo) loadReport { return loadReport{work: l.ReportedWork(i)} }}
 	var driver driverSide
 	clock := uint64(0)
 	// seconds returns how many incremental heartbeats had the range.
@@ -187,8 +234,8 @@ func TestReportedWorkIsCalm(t *testing.T) {
 			l.RollWindow(ranges)
 			clock++
 			req := &locuspb.HeartbeatRequest{Clock: clock}
-			builder.age = 0 // no full reports
-			builder.build(req, ranges, func(i raftstore.RangeInfo) loadReport { return loadReport{work: l.ReportedWork(i)} })
+			builder.round = 1 // nothing is repeated
+			builder.build(req)
 			builder.handleAnswer(req, driver.take(req))
 			changes += len(req.Leading)
 		}

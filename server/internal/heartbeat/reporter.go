@@ -34,13 +34,13 @@ const (
 
 // Store is the part of *raftstore.Store that a Reporter describes and changes.
 type Store interface {
-	rangeStore
+	replicaStore
 	holdStore
-	AppendRanges(out []raftstore.RangeInfo) []raftstore.RangeInfo
+	TakeChanged() []ids.RangeID
 	RunOperator(op *locuspb.Operator, done func(error))
 	RemoveReplica(id ids.RangeID, nextReplica ids.ReplicaID)
 	CheckWatchers()
-	RemoveEnded(owner func(key []byte) *topology.Descriptor)
+	RemoveIfEnded(id ids.RangeID, owner func(key []byte) *topology.Descriptor)
 }
 
 // Config holds the dependencies of a Reporter.
@@ -54,13 +54,10 @@ type Config struct {
 	Splitter   *split.Splitter
 	Interval   time.Duration
 	Log        *slog.Logger
-	// Changes returns a counter that rises whenever something that a heartbeat reports of the replicas may have
-	// changed; nil: it may change at any time. Checking 1,000 replicas ten times a second would cost more than
-	// everything else that an idle node does. NB: the counter does not rise when a leader steps down without a
-	// successor. The next regular heartbeat reports that.
-	Changes func() uint64
 	// OnNodes is called with the nodes of each answer that has any.
 	OnNodes func(nodes []*locuspb.NodeInfo)
+	// OnMap is called with each answer of the current driver, after Map has taken it over.
+	OnMap func(*locuspb.HeartbeatResponse)
 	// OnLeaseRenewed is called after each answer of the current driver that confirms the functions, with the time at
 	// which the heartbeat was sent (by boottime) and the duration for which the functions are valid. LeaseWanted
 	// reports whether the next heartbeat asks for that. OnFunctions is called with the registered functions.
@@ -81,8 +78,11 @@ type Config struct {
 // applies the cluster map, runs operators, and removes replicas that the driver has declared gone.
 type Reporter struct {
 	Config
-	holder        holdTracker
-	reportBuilder reportBuilder // used by Run only
+	holder holdTracker
+	mu     struct {
+		sync.Mutex
+		reportBuilder
+	}
 	// heartbeatFailures is used by Run only.
 	heartbeatFailures heartbeatFailures
 	// silences lists the unresponsive nodes reported by the last driver, to pass on to the next; used by Run only.
@@ -95,17 +95,10 @@ type Reporter struct {
 	next atomic.Pointer[chan struct{}]
 
 	kick      chan struct{}
-	checks    chan struct{}
 	operators chan struct{} // slots
 	wg        sync.WaitGroup
 	last      atomic.Int64 // time of the last answer, in nanoseconds since 1970; 0: none yet
 	running   sync.Map     // ids of ranges on which this node runs an operator
-
-	// lastCheck is used by checkChanges only: the value of changes, and whether it had just changed.
-	lastCheck struct {
-		at    uint64
-		again bool
-	}
 
 	refusals struct {
 		sync.Mutex
@@ -117,8 +110,9 @@ type Reporter struct {
 func NewReporter(store ids.StoreID, c Config) *Reporter {
 	r := &Reporter{
 		Config: c, OperatorLog: OperatorLog{store: store},
-		kick: make(chan struct{}, 1), checks: make(chan struct{}, 1), operators: make(chan struct{}, operatorsAtOnce), Left: make(chan struct{}),
+		kick: make(chan struct{}, 1), operators: make(chan struct{}, operatorsAtOnce), Left: make(chan struct{}),
 	}
+	r.mu.store, r.mu.load = c.Store, r.loadOf
 	r.next.Store(new(make(chan struct{})))
 	return r
 }
@@ -154,20 +148,26 @@ func (r *Reporter) Refresh() {
 	}
 }
 
-// CheckChanges requests a comparison of the replicas with the last heartbeat, if they may have changed. It is called
-// every DriverPeriod, and costs next to nothing while nothing changes.
+// CheckChanges adds the changes of this node's replicas to its map, and keeps them for the next heartbeats. Clients wait
+// for new leaders and descriptors, so for these it requests a heartbeat. It costs next to nothing while nothing changes.
 func (r *Reporter) CheckChanges() {
-	if r.Changes != nil {
-		now := r.Changes()
-		if now == r.lastCheck.at && !r.lastCheck.again {
-			return
-		}
-		r.lastCheck.again, r.lastCheck.at = now != r.lastCheck.at, now
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	waiting := len(r.mu.urgent.list)
+	if r.takeChanges(); len(r.mu.urgent.list) > waiting {
+		r.Refresh()
 	}
-	select {
-	case r.checks <- struct{}{}:
-	default:
+}
+
+// takeChanges is CheckChanges without the request. REQUIRES: r.mu is held.
+func (r *Reporter) takeChanges() {
+	var changed []raftstore.RangeInfo
+	for _, id := range r.Store.TakeChanged() {
+		info, _ := r.Store.Range(id)
+		r.mu.note(id, info)
+		changed = append(changed, info)
 	}
+	r.Map.Learn(RoutesOf(changed))
 }
 
 // SinceAnswer returns how long ago the driver last answered; false if it never did.
@@ -182,28 +182,14 @@ func (r *Reporter) SinceAnswer() (time.Duration, bool) {
 // Run sends heartbeats until ctx ends or the store has left, and then waits for the operators under way.
 func (r *Reporter) Run(ctx context.Context) {
 	defer r.wg.Wait()
-	var buffer []raftstore.RangeInfo // reused: no caller keeps the list
-	ranges := func() []raftstore.RangeInfo {
-		buffer = r.Store.AppendRanges(buffer[:0])
-		return buffer
-	}
-	n := changeDetector{ranges: ranges, changes: r.Changes}
 	for ctx.Err() == nil && !r.HasLeft() {
 		began, ended := time.Now(), *r.next.Swap(new(make(chan struct{})))
-		due := time.NewTimer(r.report(ctx, n.snapshot()))
+		due := time.NewTimer(r.report(ctx))
 		close(ended)
-		for waiting := true; waiting; {
-			select {
-			case <-ctx.Done():
-				waiting = false
-			case <-due.C:
-				waiting = false
-			case <-r.kick:
-				waiting = false
-			case <-r.checks:
-				// Clients wait for new leaders and descriptors, so these are reported at once.
-				waiting = !n.changed()
-			}
+		select {
+		case <-ctx.Done():
+		case <-due.C:
+		case <-r.kick:
 		}
 		due.Stop()
 		if early := minReport - time.Since(began); early > 0 {
@@ -212,47 +198,12 @@ func (r *Reporter) Run(ctx context.Context) {
 	}
 }
 
-// changeDetector detects whether routing information has changed since the last heartbeat.
-type changeDetector struct {
-	ranges  func() []raftstore.RangeInfo
-	changes func() uint64 // Config.Changes
-	seen    uint64        // the last value of changes
-	again   bool          // compare once more: the store may raise the counter before the change is visible
-	digest  uint64        // of the ranges in the last heartbeat
-}
-
-func (n *changeDetector) counted() uint64 {
-	if n.changes == nil {
-		return 0
-	}
-	return n.changes()
-}
-
-// snapshot returns the ranges for the next heartbeat.
-func (n *changeDetector) snapshot() []raftstore.RangeInfo {
-	now := n.counted() // read before the ranges, so that a change in between is checked
-	n.seen, n.again = now, n.again || now != n.seen
-	ranges := n.ranges()
-	n.digest = digestOf(ranges)
-	return ranges
-}
-
-// changed reports whether the ranges differ from those in the last heartbeat.
-func (n *changeDetector) changed() bool {
-	now := n.counted()
-	if n.changes != nil && now == n.seen && !n.again {
-		return false
-	}
-	n.again, n.seen = now != n.seen, now
-	return digestOf(n.ranges()) != n.digest
-}
-
 // report sends one heartbeat and acts on the answer. It returns the time until the next one is due.
-func (r *Reporter) report(ctx context.Context, ranges []raftstore.RangeInfo) time.Duration {
+func (r *Reporter) report(ctx context.Context) time.Duration {
 	began := boottime.Now()
-	r.Splitter.MeasureNextOf(ranges)
-	r.Loads.RollWindow(ranges)
-	req := r.request(ranges)
+	d := r.request()
+	req := d.HeartbeatRequest
+	r.Splitter.MeasureNextOf(d.led)
 	ctx, cancel := context.WithTimeout(ctx, max(r.Interval, kvclient.TryTimeout))
 	defer cancel()
 	resp, err := AskDriver(ctx, r.Finder, rpc.Heartbeats,
@@ -262,7 +213,10 @@ func (r *Reporter) report(ctx context.Context, ranges []raftstore.RangeInfo) tim
 		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.HeartbeatResponse, error) {
 			return locuspb.NewNodeClient(conn).Heartbeat(ctx, req)
 		})
-	r.reportBuilder.handleAnswer(req, resp)
+	r.mu.Lock()
+	r.mu.handleAnswer(req, resp)
+	hurries := r.mu.hurries()
+	r.mu.Unlock()
 	r.heartbeatFailures.note(boottime.Now(), err, r.Log)
 	if err != nil {
 		r.Log.Debug("heartbeat not answered", "error", err)
@@ -278,30 +232,28 @@ func (r *Reporter) report(ctx context.Context, ranges []raftstore.RangeInfo) tim
 	r.last.Store(time.Now().UnixNano())
 	r.keepSilences(resp.Silences)
 	r.handleAnswer(began, resp)
-	r.Store.RemoveEnded(r.Map.Owner) // rule M11
+	for _, id := range d.revisited {
+		r.Store.RemoveIfEnded(id, r.Map.Owner) // rule M11
+	}
+	if hurries {
+		return 0
+	}
 	if resp.NextMs > 0 {
 		return min(r.Interval, time.Duration(resp.NextMs)*time.Millisecond)
 	}
 	return r.Interval
 }
 
-func (r *Reporter) request(ranges []raftstore.RangeInfo) *locuspb.HeartbeatRequest {
-	req := &locuspb.HeartbeatRequest{Node: r.Self(), MapVersion: r.Map.Version(), Auth: r.Auth()}
-	idle, now := r.Splitter.Idle(), r.Clock.Wall()
-	load := func(i raftstore.RangeInfo) loadReport {
-		l := loadReport{cold: now.Sub(i.LastWrite) >= r.MergeAfter}
-		if !idle {
-			l.work, l.proposal = r.Loads.ReportedWork(i), r.Splitter.Proposal(i)
-		}
-		return l
-	}
-	for _, i := range ranges {
-		if i.Crowded {
-			req.Node.CrowdedRanges = append(req.Node.CrowdedRanges, uint64(i.Descriptor.ID))
-		}
-	}
-	r.Map.Learn(RoutesOf(r.reportBuilder.build(req, ranges, load)))
-	if req.Base == 0 {
+func (r *Reporter) request() *draft {
+	req := &locuspb.HeartbeatRequest{Node: r.Self(), MapVersion: r.Map.Version(), Position: r.Map.Position(), Auth: r.Auth()}
+	r.mu.Lock()
+	r.takeChanges()
+	r.mu.changed.add(r.rollLoads()...)
+	r.mu.changed.add(r.Splitter.Oversized()...)
+	d := r.mu.build(req)
+	req.Node.CrowdedRanges = r.mu.crowded()
+	r.mu.Unlock()
+	if req.Base == 0 || req.First {
 		req.Silences = r.silences // a new driver receives a full report from each node first
 	}
 	req.Refused, req.FunctionsUsed = r.takeRefusals(), r.LeaseWanted()
@@ -309,7 +261,27 @@ func (r *Reporter) request(ranges []raftstore.RangeInfo) *locuspb.HeartbeatReque
 	r.holder.report(req)
 	// The clock is read last, so that it orders consecutive heartbeats.
 	req.Clock = uint64(r.Clock.Now())
-	return req
+	return d
+}
+
+// rollLoads ends the window of the load measurements if it is due, and returns the ranges that had a load.
+func (r *Reporter) rollLoads() []ids.RangeID {
+	loaded, due := r.Loads.Due()
+	if !due {
+		return nil
+	}
+	ranges := make([]raftstore.RangeInfo, 0, len(loaded))
+	for _, id := range loaded {
+		if info, ok := r.Store.Range(id); ok {
+			ranges = append(ranges, info)
+		}
+	}
+	r.Loads.RollWindow(ranges)
+	return loaded
+}
+
+func (r *Reporter) loadOf(i raftstore.RangeInfo) loadReport {
+	return loadReport{work: r.Loads.ReportedWork(i), proposal: r.Splitter.Proposal(i), cold: r.Clock.Wall().Sub(i.LastWrite) >= r.MergeAfter}
 }
 
 func reportOf(i raftstore.RangeInfo) *locuspb.RangeReport {
@@ -347,6 +319,7 @@ func (r *Reporter) handleAnswer(began time.Duration, resp *locuspb.HeartbeatResp
 	r.OnAuth(resp)
 	known := r.Map.Version()
 	if r.Map.Apply(resp) {
+		r.OnMap(resp)
 		if resp.MapVersion != known { // the watchers of a dropped keyspace are told before its name can be used again
 			r.Store.CheckWatchers()
 		}
@@ -414,25 +387,4 @@ func (r *Reporter) takeRefusals() []*locuspb.RefusedOperator {
 	out := r.refusals.waiting
 	r.refusals.waiting = nil
 	return out
-}
-
-// digestOf returns a hash of the routing information: descriptors, terms and leaders.
-func digestOf(ranges []raftstore.RangeInfo) uint64 {
-	const prime = 1099511628211 // FNV-1a, over words
-	h := uint64(14695981039346656037)
-	mix := func(v uint64) { h = (h ^ v) * prime }
-	for _, i := range ranges {
-		if i.Descriptor == nil {
-			continue
-		}
-		mix(uint64(i.Descriptor.ID))
-		mix(i.Descriptor.Epoch.Conf)
-		mix(i.Descriptor.Epoch.Bounds)
-		mix(uint64(i.Term))
-		mix(uint64(i.Leader))
-		if i.Leaseholder {
-			mix(1)
-		}
-	}
-	return h
 }

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -165,8 +166,18 @@ func (l *Tracker) add(id ids.RangeID, key []byte, samples uint64, cost time.Dura
 	}
 }
 
-// RollWindow ends the current window if it is long enough, and computes the rates. ranges are all replicas of the store.
-// Those that it does not lead are forgotten, and so are those that have almost no work.
+// Due reports whether the current window is long enough, and then returns the ranges that have a load.
+func (l *Tracker) Due() (loaded []ids.RangeID, due bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.now().Sub(l.mu.windowStart) < loadWindow {
+		return nil, false
+	}
+	return slices.Sorted(maps.Keys(l.mu.ranges)), true
+}
+
+// RollWindow ends the current window if it is long enough, and computes the rates. ranges are the store's replicas of
+// those that Due returned. Those that it does not lead are forgotten, and so are those that have almost no work.
 func (l *Tracker) RollWindow(ranges []raftstore.RangeInfo) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

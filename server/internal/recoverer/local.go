@@ -1,27 +1,17 @@
 package recoverer
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"errors"
-	"io/fs"
 	"log/slog"
-	"slices"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/vfs"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/internal/datadir"
 )
-
-// keyspacesFile has the keyspaces of the last map, as a locuspb.ClusterFacts.
-const keyspacesFile = "keyspaces"
 
 // Local is one node's part of a recovery.
 type Local struct {
@@ -29,44 +19,7 @@ type Local struct {
 	Map   *clustermap.Map
 	Dir   *datadir.Dir
 	Log   *slog.Logger
-	saved []byte // the keyspaces that SaveKeyspaces wrote last
-}
-
-// SaveKeyspaces keeps the keyspaces of the map for a start without a quorum. It must not be called concurrently.
-func (l *Local) SaveKeyspaces() error {
-	f := &locuspb.ClusterFacts{Keyspaces: l.Map.Keyspaces()}
-	list, err := proto.Marshal(f)
-	if err != nil || bytes.Equal(list, l.saved) {
-		return err
-	}
-	f.MapVersion = l.Map.Version()
-	data, err := proto.Marshal(f)
-	if err == nil {
-		err = vfs.WriteFile(l.Dir.FS, l.Dir.File(keyspacesFile), data)
-	}
-	if err == nil {
-		l.saved = list
-	}
-	return err
-}
-
-// Keyspaces returns the keyspaces that the node finds on its disk, and the version of the map that they are from: the
-// saved ones, and newer ones in its replica of the system range.
-func (l *Local) Keyspaces() (_ []*locuspb.Keyspace, mapVersion uint64, err error) {
-	f := &locuspb.ClusterFacts{}
-	data, err := vfs.ReadFile(l.Dir.FS, l.Dir.File(keyspacesFile))
-	if err = cmp.Or(err, proto.Unmarshal(data, f)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		l.Log.Warn("the saved keyspaces can't be read", "error", err)
-		f.Reset()
-	}
-	var newest uint32
-	for _, k := range f.Keyspaces {
-		newest = max(newest, k.Id)
-	}
-	recorded, err := placement.RecordedKeyspaces(l.Store.ReadSystem)
-	all := append(f.Keyspaces, slices.DeleteFunc(recorded, func(k *locuspb.Keyspace) bool { return k.Id <= newest })...)
-	slices.SortFunc(all, func(a, b *locuspb.Keyspace) int { return cmp.Compare(a.Id, b.Id) })
-	return slices.DeleteFunc(all, (*locuspb.Keyspace).GetDropped), max(f.MapVersion, l.Map.Version()), err
+	saved savedKeyspaces
 }
 
 // Survey returns what the node has and knows, but for its own description and its cluster version.

@@ -2,7 +2,6 @@ package split
 
 import (
 	"math"
-	"slices"
 
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
@@ -22,10 +21,13 @@ type Limit struct {
 // that a node that has just started does not split large ranges.
 func LimitOf(p rangesize.Policy, m *clustermap.Map, gate *version.Gate) Limit {
 	return Limit{Least: p.Small, Of: func(id ids.KeyspaceID) uint64 {
-		pieces := m.Tile(keys.KeyspaceSpan(id))
-		k := rangesize.Keyspace{Ranges: len(pieces), Nodes: len(m.Nodes()), Upgraded: gate.Version() >= version.LargeRanges}
-		if slices.ContainsFunc(pieces, clustermap.Piece.Hole) {
-			k.Ranges = math.MaxInt
+		k := rangesize.Keyspace{Nodes: len(m.Nodes()), Upgraded: gate.Version() >= version.LargeRanges}
+		spread := k
+		spread.Ranges = math.MaxInt
+		for piece := range m.Pieces(keys.KeyspaceSpan(id)) {
+			if k.Ranges++; piece.Hole() || p.SplitAbove(k) == p.SplitAbove(spread) {
+				return p.SplitAbove(spread)
+			}
 		}
 		return p.SplitAbove(k)
 	}}

@@ -2,6 +2,8 @@ package split
 
 import (
 	"log/slog"
+	"maps"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -43,7 +45,7 @@ type Splitter struct {
 
 // Store is the part of the store that the splitter needs.
 type Store interface {
-	Ranges() []raftstore.RangeInfo
+	Range(id ids.RangeID) (raftstore.RangeInfo, bool)
 	Do(req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response))
 	MeasureRange(id ids.RangeID, boundsEpoch uint64, done func(raftstore.Measure, error))
 }
@@ -65,10 +67,20 @@ func New(s Store, layout func(ids.KeyspaceID) (keys.Layout, bool), limit Limit, 
 	return out
 }
 
-// measureNext starts to measure a range if one is due.
-func (s *Splitter) measureNext() { s.MeasureNextOf(s.store.Ranges()) }
+// Oversized returns the ranges that are above the limit.
+func (s *Splitter) Oversized() []ids.RangeID {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Sorted(maps.Keys(s.mu.ranges))
+}
 
+// MeasureNextOf starts to measure a range if one is due: one of those given, or one that was too large before.
 func (s *Splitter) MeasureNextOf(ranges []raftstore.RangeInfo) {
+	ranges = slices.Clip(ranges)
+	for _, id := range s.Oversized() {
+		info, _ := s.store.Range(id)
+		ranges = append(ranges, info)
+	}
 	if i, w := s.due(ranges); w != nil {
 		s.store.MeasureRange(i.Descriptor.ID, i.Descriptor.Epoch.Bounds, func(m raftstore.Measure, err error) {
 			s.measured(i, w.limit, m, err)
@@ -83,7 +95,7 @@ func (s *Splitter) due(ranges []raftstore.RangeInfo) (pick raftstore.RangeInfo, 
 	kept := make(map[ids.RangeID]*oversizedRange)
 	limits := make(map[ids.KeyspaceID]uint64)
 	for _, i := range ranges {
-		if !i.Leaseholder || i.Bytes <= s.limit.Least {
+		if !i.Leaseholder || i.Bytes <= s.limit.Least || kept[i.Descriptor.ID] != nil {
 			continue
 		}
 		l, ok := s.divisible(i)
@@ -177,7 +189,7 @@ func (s *Splitter) boundary(i raftstore.RangeInfo, m raftstore.Measure, rest []c
 // finishMeasure ends a measurement: with a key to split at, without one, or with an error. Then it starts the next
 // one.
 func (s *Splitter) finishMeasure(i raftstore.RangeInfo, m raftstore.Measure, key []byte, err error) {
-	defer s.measureNext()
+	defer s.MeasureNextOf(nil)
 	id := i.Descriptor.ID
 	s.mu.Lock()
 	w := s.mu.measuring
@@ -206,14 +218,6 @@ func (s *Splitter) finishMeasure(i raftstore.RangeInfo, m raftstore.Measure, key
 	case news:
 		s.log.Warn("range is too large and holds a single group, which is never split", "range", id, "bytes", m.Bytes, "limit", limit)
 	}
-}
-
-// Idle reports whether no range can be proposed for a split: none is too large, and none has had work
-// lately.
-func (s *Splitter) Idle() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.mu.ranges) == 0 && s.loads.Idle()
 }
 
 // Proposal returns where a range that is led here should be split; nil if it should not.

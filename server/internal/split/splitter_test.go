@@ -34,7 +34,14 @@ type rows struct {
 	measured int
 }
 
-func (r *rows) Ranges() []raftstore.RangeInfo { return r.ranges }
+func (r *rows) Range(id ids.RangeID) (raftstore.RangeInfo, bool) {
+	for _, info := range r.ranges {
+		if info.Descriptor.ID == id {
+			return info, true
+		}
+	}
+	return raftstore.RangeInfo{}, false
+}
 
 func (r *rows) MeasureRange(_ ids.RangeID, _ uint64, done func(raftstore.Measure, error)) {
 	r.measured++
@@ -111,7 +118,7 @@ func TestSplitter(t *testing.T) {
 		i := ledRange(7, tc.span, tc.counted)
 		tc.rows.ranges = []raftstore.RangeInfo{i}
 		for range 3 {
-			s.measureNext()
+			s.MeasureNextOf(tc.rows.ranges)
 		}
 		require.Equal(t, tc.want, s.Proposal(i).GetKey(), tc.name)
 		require.Equal(t, tc.measured, tc.rows.measured, tc.name)
@@ -120,7 +127,7 @@ func TestSplitter(t *testing.T) {
 	}
 	system := &rows{bytes: 900, ranges: []raftstore.RangeInfo{ledRange(ids.SystemRange, keys.KeyspaceSpan(0), 1000)}}
 	s := New(system, func(ids.KeyspaceID) (keys.Layout, bool) { return keys.Layout{}, true }, fixed(500), load.NewTracker(1, 1, time.Second, time.Now), func() {}, slog.Default())
-	s.measureNext()
+	s.MeasureNextOf(system.ranges)
 	require.Zero(t, system.measured)
 }
 
@@ -134,7 +141,7 @@ func TestSplitterMeasuresRarely(t *testing.T) {
 	look := func(counted uint64, want int) {
 		t.Helper()
 		r.ranges = []raftstore.RangeInfo{ledRange(7, l.All(), counted)}
-		s.measureNext()
+		s.MeasureNextOf(r.ranges)
 		require.Equal(t, want, r.measured)
 	}
 	look(1000, 1)
@@ -154,7 +161,7 @@ func TestSplitterMeasuresRarely(t *testing.T) {
 	// Another store leads the range for a while. Its content may have changed, so it is measured again.
 	r.ranges = []raftstore.RangeInfo{ledRange(7, l.All(), 1000)}
 	r.ranges[0].Leaseholder = false
-	s.measureNext()
+	s.MeasureNextOf(r.ranges)
 	look(1000, 5)
 }
 
@@ -170,13 +177,13 @@ func TestSplitterMeasuresOneAtATime(t *testing.T) {
 	b := ledRange(8, keys.Span{Start: l.Encode([]byte("m")), End: l.All().End}, 1000)
 	both := []raftstore.RangeInfo{a, b}
 	r.ranges = both
-	s.measureNext()
-	s.measureNext()
+	s.MeasureNextOf(r.ranges)
+	s.MeasureNextOf(r.ranges)
 	require.Len(t, done, 1)
 	split := *a.Descriptor
 	split.Epoch.Bounds++
 	both[0].Descriptor = &split
-	s.measureNext()
+	s.MeasureNextOf(r.ranges)
 	done[0](raftstore.Measure{Bytes: 900, Middle: l.Encode([]byte("c"))}, nil)
 	require.Nil(t, s.Proposal(a))
 	require.Nil(t, s.Proposal(both[0]))
@@ -204,7 +211,7 @@ func TestL28TheLimitFollowsTheMap(t *testing.T) {
 	s := New(r, func(ids.KeyspaceID) (keys.Layout, bool) { return l, true }, LimitOf(rangesize.Policy{Small: 500, Large: 4000}, &m, &gate),
 		load.NewTracker(1, 1, time.Second, time.Now), func() {}, slog.New(slog.DiscardHandler))
 	proposes := func() bool {
-		s.measureNext()
+		s.MeasureNextOf(r.ranges)
 		return s.Proposal(left) != nil
 	}
 	m.AddNodes([]*locuspb.NodeInfo{{StoreId: 1}, {StoreId: 2}})
