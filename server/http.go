@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/server/doors"
@@ -171,6 +172,21 @@ func (n *Node) awaitCatchUp(ctx context.Context) {
 		}
 	}
 	n.caughtUp.Store(true)
+}
+
+// ledUpTo goes on with the search for a range that has had no leader since the start, and sets led if there is none. It
+// takes and returns the last range that has had one.
+func (n *Node) ledUpTo(last ids.RangeID) ids.RangeID {
+	const step = 4096
+	next := n.store.RangeIDs(last, step)
+	for _, id := range next {
+		if info, ok := n.store.Range(id); ok && info.Leader == 0 {
+			return last
+		}
+		last = id
+	}
+	n.led.Store(last != 0 && len(next) < step)
+	return last
 }
 
 // leaders reports whether some range of this node has a known leader, and names one that has none.

@@ -144,7 +144,7 @@ type Node struct {
 	stopping atomic.Bool
 	ready    atomic.Bool
 	caughtUp atomic.Bool   // the replicas have applied what they missed before the start
-	led      atomic.Bool   // since the start, all ranges here have had a leader at the same time
+	led      atomic.Bool   // since the start, each range here has had a leader
 	failed   chan struct{} // closed after a failure that ends the node
 	stopped  chan struct{} // closed once Stop is done
 	mu       struct {
@@ -375,12 +375,12 @@ func (n *Node) startLoops(context.Context) error {
 	n.wg.Go(func() { n.tick(ticks) })
 	prober := &storeProber{options: n.dial, stores: n.silentStores, spawn: n.wg.Go, ctx: n.background, log: n.log}
 	n.wg.Go(func() {
+		var led ids.RangeID
 		n.driverHost.Run(n.background, func() {
 			n.reporter.CheckChanges()
 			prober.tick()
 			if !n.led.Load() {
-				some, lost := n.leaders()
-				n.led.Store(some && lost == "")
+				led = n.ledUpTo(led)
 			}
 		})
 	})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -78,6 +79,7 @@ type Checker struct {
 		running bool
 		ticked  bool
 		counts  map[locuspb.CheckResult]uint64
+		summary *summary // of ranges; nil if they may have changed since
 	}
 }
 
@@ -163,6 +165,7 @@ func (c *Checker) delay(d time.Duration) time.Duration {
 }
 
 func (c *Checker) noteRangesLocked(ranges []Range, now time.Duration) {
+	c.mu.summary = nil
 	for _, st := range c.mu.ranges {
 		st.Descriptor = nil
 	}
@@ -179,7 +182,9 @@ func (c *Checker) noteRangesLocked(ranges []Range, now time.Duration) {
 	maps.DeleteFunc(c.mu.ranges, func(_ ids.RangeID, st *rangeState) bool { return st.Descriptor == nil })
 }
 
+// rangeLocked returns the state of a range, for the caller to change.
 func (c *Checker) rangeLocked(id ids.RangeID, now time.Duration) *rangeState {
+	c.mu.summary = nil
 	st := c.mu.ranges[id]
 	if st == nil {
 		st = &rangeState{since: now}
@@ -349,27 +354,42 @@ const maxUnclear = 256
 func (c *Checker) State() *locuspb.Checks {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	out, now := &locuspb.Checks{}, c.o.Now()
+	if c.mu.summary == nil {
+		c.mu.summary = c.summarizeLocked()
+	}
+	s := c.mu.summary
+	return &locuspb.Checks{Equal: s.equal, Unchecked: s.unchecked, Unclear: s.unclear, OldestMs: max(0, c.o.Now()-s.oldest).Milliseconds()}
+}
+
+// summary is kept between the calls of State, which every heartbeat makes.
+type summary struct {
+	equal, unchecked uint64
+	unclear          []uint64
+	oldest           time.Duration // the lowest rangeState.since
+}
+
+func (c *Checker) summarizeLocked() *summary {
+	out := &summary{oldest: math.MaxInt64}
 	for id, st := range c.mu.ranges {
 		if !st.Leaseholder {
 			continue
 		}
 		if !st.comparable() {
-			out.Unchecked++
+			out.unchecked++
 			continue
 		}
 		switch st.result {
 		case locuspb.CheckResult_CHECK_RESULT_EQUAL:
-			out.Equal++
+			out.equal++
 		case locuspb.CheckResult_CHECK_RESULT_UNCLEAR:
-			out.Unclear = append(out.Unclear, uint64(id))
+			out.unclear = append(out.unclear, uint64(id))
 		case locuspb.CheckResult_CHECK_RESULT_UNCHECKED:
-			out.Unchecked++
+			out.unchecked++
 		}
-		out.OldestMs = max(out.OldestMs, (now - st.since).Milliseconds())
+		out.oldest = min(out.oldest, st.since)
 	}
-	slices.Sort(out.Unclear)
-	out.Unclear = out.Unclear[:min(len(out.Unclear), maxUnclear)]
+	slices.Sort(out.unclear)
+	out.unclear = out.unclear[:min(len(out.unclear), maxUnclear)]
 	return out
 }
 

@@ -381,3 +381,18 @@ func TestUnclearRangesAreListed(t *testing.T) {
 	f.run(time.Minute)
 	require.Empty(t, f.State().Unclear)
 }
+
+// TestStateVisitsNoRanges: every heartbeat calls State, so only the first call after a change may visit the ranges.
+func TestStateVisitsNoRanges(t *testing.T) {
+	f := newFake(time.Hour, []ids.StoreID{1, 2, 3})
+	f.run(time.Minute)
+	c := f.Checker
+	before := c.State()
+	require.EqualValues(t, 1, before.Equal+before.Unchecked)
+	ranges := c.mu.ranges
+	c.mu.ranges = nil
+	require.Equal(t, before.String(), c.State().String())
+	c.mu.ranges, f.ranges = ranges, nil
+	f.run(time.Minute)
+	require.Zero(t, c.State().Equal+c.State().Unchecked)
+}
