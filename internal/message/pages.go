@@ -39,7 +39,7 @@ func AllKeyspaces(req *locuspb.ListKeyspacesRequest, ask func(*locuspb.ListKeysp
 			return nil, err
 		}
 		for _, k := range m.Keyspaces {
-			if k.GetId() > req.AfterId && (req.Name == "" || k.GetName() == req.Name) {
+			if (req.AfterId == 0 || k.GetId() > req.AfterId) && (req.Name == "" || k.GetName() == req.Name) {
 				all = append(all, k)
 			}
 		}
