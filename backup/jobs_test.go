@@ -206,3 +206,29 @@ func TestFunctionVersionsOfRestoredJobs(t *testing.T) {
 		require.EqualValues(t, 1, statusOf(t, db, "second").Version)
 	})
 }
+
+func TestRestoredJobsKeepTheirOwners(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		idle := udf.ReadWrite("idle", func(context.Context, udf.Tx, any) (any, error) { return nil, nil })
+		c, r, ctx := locustest.New(t, locustest.Permissions(), locustest.Functions(idle)), openDir(t), t.Context()
+		users := make(map[string]*client.DB)
+		for _, name := range []string{"ann", "bob"} {
+			require.NoError(t, c.DB.CreateKeyspace(ctx, name, client.KeyspaceOptions{}))
+			db := c.User(t, name, client.Grant{Permission: client.PermissionExecute, Function: "idle", Keyspace: name})
+			_, err := db.CreateSchedule(ctx, "nightly", client.Schedule{Cron: "@daily", Run: "idle", Key: db.Keyspace(name).Key([]byte("n"))})
+			require.NoError(t, err)
+			users[name] = db
+		}
+		_, err := Create(ctx, c.DB, r, CreateOptions{})
+		require.NoError(t, err)
+		done, err := Restore(ctx, c.DB, r, "", RestoreOptions{Replace: true})
+		require.NoError(t, err)
+		require.Len(t, done.Jobs, 2, "%v", done.Omitted)
+		for _, j := range done.Jobs {
+			s := statusOf(t, c.DB, j.ID)
+			require.Equal(t, []string{j.Keyspace, j.Keyspace, "paused"}, []string{j.Owner, s.Owner, string(s.State)})
+			require.NoError(t, users[j.Owner].Job("nightly").Resume(ctx))
+		}
+	})
+}

@@ -206,6 +206,7 @@ func (n *Node) connectStore(s *raftstore.Store) {
 		Holds: &locusService{n: n}, Fresh: n.gateway.Fresh,
 		Layout: n.dispatcher.Layout, CreateKeyspace: n.createKeyspace, RefetchKeyspaces: n.refetchKeyspaces,
 	})
+	n.alerts.Watch(n.jobs.Usage)
 	n.jobsReady.Store(true)
 }
 

@@ -56,6 +56,7 @@ func TestPermissions(t *testing.T) {
 		simnet.Step(t, "suggested grants", s.testSuggestedGrants)
 		simnet.Step(t, "grants", s.testGrants)
 		simnet.Step(t, "remaining grants", s.testRemainingGrants)
+		simnet.Step(t, "owners of jobs", s.testOwnersOfJobs)
 		simnet.Step(t, "tokens", s.testTokens)
 		simnet.Step(t, "everyday commands", s.testEverydayCommands)
 		simnet.Step(t, "backup", s.testBackup)
@@ -168,6 +169,21 @@ func (s secured) testRemainingGrants(t *testing.T) {
 		assert.Equal(t, c.warning, succeeds(t, s.root, "revoke "+c.revoked+" --from ann").err, c)
 		succeeds(t, s.root, "user remove ann")
 	}
+}
+
+func (s secured) testOwnersOfJobs(t *testing.T) {
+	succeeds(t, s.root, "keyspace create nights")
+	owl := s.withToken(s.Token(t, "owl"))
+	succeeds(t, s.root, "grant execute counter -k nights --to owl")
+	require.Contains(t, succeeds(t, owl, "schedule create nightly counter 1 -k nights --cron @daily --key n").out, "owner     owl\n")
+	require.Regexp(t, `nightly .* owl\n`, succeeds(t, s.root, "job list --owner owl --unfinished").out)
+	require.JSONEq(t, "[]", succeeds(t, s.root, "job list --owner lark -o json").out)
+	require.Contains(t, succeeds(t, s.root, "user remove owl").err, `go on until "locus job cancel ID": nightly`)
+	locus(t, s.root, "job", "delete", "nightly").fails(t, "cancel it first")
+	succeeds(t, s.root, "job cancel nightly")
+	require.Regexp(t, `state     canceled\nby        \S`, succeeds(t, s.root, "job show nightly").out)
+	succeeds(t, s.root, "job delete nightly")
+	require.JSONEq(t, "[]", succeeds(t, s.root, "job list --owner owl -o json").out)
 }
 
 func (a answer) failsWith(t *testing.T, want string) {

@@ -76,6 +76,7 @@ type Catalog struct {
 
 	named   map[string][]*locuspb.Job // by name, without those that were set aside; the slices are never modified
 	ledgers map[limit]*share.Ledger   // of the unfinished jobs
+	usage   []share.Usage             // of the ledgers; nil: it has to be computed
 	history history
 }
 

@@ -102,6 +102,7 @@ func TestOneOwnerHasAThousandJobsAndLeavesRoom(t *testing.T) {
 	require.Equal(t, share.Usage{Name: "unfinished jobs", Used: 1056, Max: 1407, Top: "ann", TopUsed: 1056, TopMax: 1056}, usage)
 	put(t, c, finished("0", "ann", 0, 0))
 	require.NoError(t, c.Admits(ann, work))
+	require.EqualValues(t, 1055, c.Usage(nil)[0].Used)
 }
 
 // slowRanges are those of an earlier release. Each scan returns the next value of the channel.

@@ -43,6 +43,7 @@ func (c *Catalog) count(e *Entry, n int64) {
 		c.history.count(e, n)
 		return
 	}
+	c.usage = nil
 	for _, l := range limitsOf(e.Job.Work) {
 		ledger := c.ledger(l)
 		ledger.Add(e.Job.Owner, n)
@@ -72,10 +73,14 @@ func (c *Catalog) Admits(by share.Claimant, w *locuspb.JobWork) error {
 	return nil
 }
 
-// Usage returns the use of the cluster's limits, and that of the keyspace which is closest to its own.
+// Usage returns the use of the cluster's limits, and that of the keyspace which is closest to its own. It visits
+// the ledgers only after a job has changed. The caller must not modify the result.
 func (c *Catalog) Usage(nameOf func(ids.KeyspaceID) string) (all []share.Usage) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.usage != nil {
+		return c.usage
+	}
 	for _, l := range []share.Limit{bulkJobs, queryJobs, continuousJobs} {
 		all = append(all, c.ledger(limit{Limit: l}).Usage())
 	}
@@ -85,5 +90,6 @@ func (c *Catalog) Usage(nameOf func(ids.KeyspaceID) string) (all []share.Usage) 
 			fullest, fullest.Object = u, nameOf(l.keyspace)
 		}
 	}
-	return append(all, fullest)
+	c.usage = append(all, fullest)
+	return c.usage
 }

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/backup"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/sink"
@@ -177,14 +176,6 @@ func TestU18TeamsHaveTheirOwnJobNames(t *testing.T) {
 		same, err := schedule(t, c.DB, "nightly", a, "@daily")
 		require.NoError(t, err)
 		require.Equal(t, "nightly/ann", same.ID(), "another user's command with the same definition begins no second job")
-
-		repository, err := backup.Open(t.TempDir(), backup.Options{})
-		require.NoError(t, err)
-		_, err = backup.Create(ctx, c.DB, repository, backup.CreateOptions{Init: true})
-		require.NoError(t, err)
-		_, err = backup.Restore(ctx, c.DB, repository, "", backup.RestoreOptions{Replace: true})
-		require.NoError(t, err)
-		require.Equal(t, []string{"nightly/ann ann paused", both[1]}, listed(t, c.DB, client.JobFilter{}), "a restore keeps the owners")
 
 		require.NoError(t, c.DB.Job("nightly/ann").Cancel(ctx))
 		require.NoError(t, c.DB.Job("nightly/ann").Delete(ctx))
