@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -67,24 +68,30 @@ func exhaustedText(nodes []client.NodeInfo) string {
 	return Join(slices.Compact(out)...)
 }
 
-// limits warns of shared limits that are nearly reached.
+// limits warns of shared limits that are nearly reached. A limit that several nodes report has one line, with the highest use.
 func limits(nodes []client.NodeInfo) (lines []string) {
+	highest, reporters := make(map[string]client.LimitUse), make(map[string][]client.StoreID)
 	for _, n := range alerting(nodes) {
 		for _, l := range n.Alerts.Limits {
-			number := func(v int64) string { return fmt.Sprint(v) }
-			if strings.Contains(l.Name, "bytes") {
-				number = func(v int64) string { return units.Bytes(uint64(v)) }
-			}
 			name := l.Name
 			if l.Object != "" {
-				name += " of " + l.Object
+				name += " (" + l.Object + ")"
 			}
-			line := fmt.Sprintf("%s: %s of %s, reported by s%d", name, number(l.Used), number(l.Max), n.Store)
-			if l.TopUsed > 0 {
-				line += fmt.Sprintf(`; one user has %s and is refused above %s; "locus activity" shows the users`, number(l.TopUsed), number(l.TopMax))
+			if reporters[name] = append(reporters[name], n.Store); l.Used >= highest[name].Used {
+				highest[name] = l
 			}
-			lines = append(lines, line)
 		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(highest)) {
+		l, number := highest[name], func(v int64) string { return fmt.Sprint(v) }
+		if strings.Contains(l.Name, "bytes") {
+			number = func(v int64) string { return units.Bytes(uint64(v)) }
+		}
+		line := fmt.Sprintf("%s: %s of %s, reported by%s", name, number(l.Used), number(l.Max), names(reporters[name], " s%d"))
+		if l.TopUsed > 0 {
+			line += fmt.Sprintf(`; one owner has %s and is refused above %s; "locus activity" shows the owners`, number(l.TopUsed), number(l.TopMax))
+		}
+		lines = append(lines, line)
 	}
 	return lines
 }

@@ -31,11 +31,11 @@ func TestLimits(t *testing.T) {
 	nodes := []client.NodeInfo{{Store: 1, State: "up", Alerts: &client.NodeAlerts{Limits: []client.LimitUse{
 		{Name: "holds", Used: 720, Max: 960, TopUsed: 720, TopMax: 720},
 		{Name: "bytes", Object: "shop", Used: 2000, Max: 1000},
-	}}}}
+	}}}, {Store: 2, State: "up", Alerts: &client.NodeAlerts{Limits: []client.LimitUse{{Name: "holds", Used: 700, Max: 960}}}}}
 	require.Empty(t, Missing(healthy, nodes), "the other users go on")
 	require.Equal(t, []Warning{{"limits", []string{
-		`holds: 720 of 960, reported by s1; one user has 720 and is refused above 720; "locus activity" shows the users`,
-		"bytes of shop: 2.0 kB of 1.0 kB, reported by s1",
+		"bytes (shop): 2.0 kB of 1.0 kB, reported by s1",
+		`holds: 720 of 960, reported by s1 s2; one owner has 720 and is refused above 720; "locus activity" shows the owners`,
 	}}}, Warnings(healthy, nil, nodes))
 	nodes[0].Alerts.Limits[0].Used = 960
 	require.Equal(t, "the limit of holds is reached", Missing(healthy, nodes))

@@ -64,7 +64,7 @@ type jobPipeline struct {
 func (c jobCluster) Pipeline(job *locuspb.Job) (jobs.Pipeline, error) {
 	def := proto.CloneOf(api.JobPipeline(job.Work))
 	def.MapVersion = job.Version
-	run, err := pipeline.NewRun(c.host.Pipelines.options(""), api.JobName(job), def, hlc.Timestamp(job.Created))
+	run, err := pipeline.NewRun(c.host.Pipelines.options(job.Owner), api.JobName(job), def, hlc.Timestamp(job.Created))
 	if err != nil {
 		return nil, err
 	}
