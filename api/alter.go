@@ -6,6 +6,7 @@ const (
 	AlterZones     = "zones"
 	AlterLeaseZone = "lease_zone"
 	AlterMerge     = "merge"
+	AlterQuota     = "quota"
 	// A client pauses the distributed locks of a keyspace while it copies them to the keyspace that replaces it.
 	AlterPauseLocks  = "pause_locks"
 	AlterResumeLocks = "resume_locks"

@@ -173,14 +173,21 @@ func (e *OverloadedError) Error() string {
 }
 
 // DiskFullError says that a store with a replica of the range has less free disk space than it must keep. Until there
-// is room, puts and read-write calls are refused. Nothing was done.
+// is room, puts and read-write calls are refused. Nothing was done. A keyspace that is over its quota refuses the same
+// requests with the same error.
 type DiskFullError struct {
 	Store uint64
 	Free  int64 // bytes
-	Limit int64 // bytes that must stay free
+	Limit int64 // bytes that must stay free, or the quota
+	// Keyspace is the name of the keyspace that is over its quota. Store and Free are 0 then. Empty: a disk is nearly full.
+	Keyspace string
 }
 
 func (e *DiskFullError) Error() string {
+	if e.Keyspace != "" {
+		return fmt.Sprintf("locus: keyspace %s is over its quota of %s: delete records, or have an administrator of the cluster "+
+			"raise the quota (locus keyspace alter %[1]s --quota SIZE)", Text(e.Keyspace), units.Bytes(e.Limit))
+	}
 	return fmt.Sprintf("locus: the disk of store s%d is nearly full: %s are free, and %s must stay free (--min-free-bytes of that node)",
 		e.Store, units.Bytes(e.Free), units.Bytes(e.Limit))
 }

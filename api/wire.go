@@ -106,7 +106,7 @@ func requestError(err error) *locuspb.Error {
 	case *LimitError:
 		return &locuspb.Error{Code: uint32(CodeLimit), What: e.What, Limit: e.Limit, Got: e.Got, Value: []byte(e.Log), Message: e.Advice}
 	case *DiskFullError:
-		return &locuspb.Error{Code: uint32(CodeDiskFull), LeaseholderStore: e.Store, Limit: e.Limit, Got: e.Free}
+		return &locuspb.Error{Code: uint32(CodeDiskFull), LeaseholderStore: e.Store, Limit: e.Limit, Got: e.Free, Keyspace: e.Keyspace}
 	case *ContinuationError:
 		return &locuspb.Error{Code: uint32(CodeContinuation), Message: e.Reason}
 	case *UnavailableError:
@@ -317,7 +317,7 @@ func fromProto(m *locuspb.Error, causes int) error {
 	case CodeLimit:
 		return &LimitError{What: m.What, Limit: m.Limit, Got: m.Got, Log: Text(string(m.Value)), Advice: m.Message}
 	case CodeDiskFull:
-		return &DiskFullError{Store: m.LeaseholderStore, Free: m.Got, Limit: m.Limit}
+		return &DiskFullError{Store: m.LeaseholderStore, Free: m.Got, Limit: m.Limit, Keyspace: m.Keyspace}
 	case CodeContinuation:
 		return &ContinuationError{Reason: m.Message}
 	case CodeFunction:

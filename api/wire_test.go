@@ -97,6 +97,7 @@ var wire = []struct {
 	{26, &DeadlineError{Reason: "gave up", Canceled: true}, codes.Canceled},
 	{27, &RetryError{Reason: "base moved"}, codes.Aborted},
 	{28, &DiskFullError{Store: 3, Free: 5, Limit: 1 << 30}, codes.ResourceExhausted},
+	{28, &DiskFullError{Keyspace: "shop", Limit: 1 << 30}, codes.ResourceExhausted},
 	{29, &ContinuationError{Reason: "it has expired"}, codes.InvalidArgument},
 	{2, &EndedError{ID: "query-1f", By: "root"}, codes.InvalidArgument},
 	{30, &JobExistsError{ID: "users-v2"}, codes.AlreadyExists},

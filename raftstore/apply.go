@@ -278,6 +278,9 @@ func (a *applier) plan(it *applyItem) (outcome, []engine.Op, error) {
 			if be.Sweep != nil {
 				needs = version.Expiry
 			}
+			if be.Exact {
+				needs = version.Sharing
+			}
 			if err := a.raiseFormat(needs); err != nil {
 				return o, nil, err
 			}
@@ -390,6 +393,9 @@ func (a *applier) effects(r *Replica, be *entry.Batch, st *storefmt.AppliedState
 		buf = append(append(buf, storefmt.PrefixRecord), w.Key...)
 		ops = append(ops, engine.Op{Key: slices.Clip(buf[start:]), Value: w.Value, Delete: w.Value == nil})
 	}
+	if be.Exact {
+		st.Bytes = exactBytes(before.Bytes, be)
+	}
 	if be.Kind == entry.KindBatch {
 		return ops, nil
 	}
@@ -438,7 +444,7 @@ func (a *applier) publish(o *outcome, last bool) {
 	}
 	var current ids.Term
 	var woken feed.Woken
-	locksChanged := false
+	locksChanged, limited := false, o.accepted && (o.entry.Exact || o.desc != nil && a.s.hasQuota(o.desc))
 	r.update(func(s *replicaState) {
 		if o.applied.Index <= s.applied.Index || o.seq <= s.visible {
 			invariant.Fail("range %s: entry %d at sequence %d is published after entry %d at %d (D1)",
@@ -463,11 +469,20 @@ func (a *applier) publish(o *outcome, last bool) {
 		if o.child != nil || o.merge != 0 {
 			s.frozen = false
 		}
+		if o.child != nil && limited {
+			s.halveSize(s)
+		}
 		if o.accepted {
 			s.change.applied(o.entry.Kind)
 		}
+		if o.accepted && o.roughly() {
+			s.roughAt = o.applied.Count
+		}
 		current = s.term
 	})
+	if limited {
+		r.recountSoon()
+	}
 	if o.desc != nil {
 		a.s.reindex(r)
 		a.s.clocks.stale.Store(true)

@@ -291,6 +291,7 @@ func (b *batch) add(writes []entry.DataWrite) {
 			b.entry.Data[i] = w
 			delete(b.causes, i)
 		} else {
+			b.countReplaced(w.Key)
 			b.at[key] = len(b.entry.Data)
 			b.entry.Data, b.sealed = append(b.entry.Data, w), append(b.sealed, false)
 		}

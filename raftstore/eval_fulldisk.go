@@ -18,7 +18,8 @@ import (
 
 // Disks tells a store about the nearly full disks of the cluster. Its methods must not wait.
 type Disks interface {
-	// Full returns the error for a write that adds data at a key of a range; nil if all of the range's stores have room.
+	// Full returns the error for a write that adds data at a key of a range; nil if all of the range's stores have room
+	// and its keyspace is not over its quota.
 	Full(d *topology.Descriptor, key []byte) *api.DiskFullError
 	// Upkeep reports whether a call only keeps track of who works on existing data, or holds it.
 	Upkeep(call *locuspb.CallRequest) bool
@@ -40,6 +41,9 @@ func (b *batch) mayStore(req *locuspb.Request, resp *locuspb.Response, own []ent
 	var effect fulldisk.Effect
 	full := s.opts.Disks.Full(b.desc, message.RoutingKey(req))
 	if full != nil {
+		if full.Keyspace != "" {
+			b.q.r.recountSoon() // it may only seem to be over its quota
+		}
 		if len(b.sent) > 0 {
 			return s.refuseFor(full)
 		}
@@ -58,7 +62,7 @@ func (b *batch) mayStore(req *locuspb.Request, resp *locuspb.Response, own []ent
 		if len(p.grant.Sizes) != len(p.Writes) {
 			return &api.InternalError{Reason: "a range granted a lock on a full disk without the sizes of its records"}
 		}
-		if full == nil || theirs.Free < full.Free {
+		if full == nil || full.Keyspace != "" || theirs.Keyspace == "" && theirs.Free < full.Free {
 			full = theirs
 		}
 		for _, w := range others[i] {
@@ -176,9 +180,10 @@ func (s *Store) isUpkeep(req *locuspb.Request) bool {
 	return call != nil && s.opts.Disks.Upkeep(call)
 }
 
-// takeRoom counts bytes against an allowance, or returns the error of the disk.
+// takeRoom counts bytes against an allowance, or returns the error of the disk. Allowances bound the replaced versions
+// on a disk. A quota does not count those, so it needs none.
 func (s *Store) takeRoom(kind fulldisk.Kind, size int, full *api.DiskFullError) error {
-	if s.allowance.Take(kind, size, full.Free, s.opts.Retention, s.opts.Monotonic()) {
+	if full.Keyspace != "" || s.allowance.Take(kind, size, full.Free, s.opts.Retention, s.opts.Monotonic()) {
 		return nil
 	}
 	return s.refuseFor(full)
@@ -186,6 +191,8 @@ func (s *Store) takeRoom(kind fulldisk.Kind, size int, full *api.DiskFullError) 
 
 // refuseFor counts a refusal, and returns its error.
 func (s *Store) refuseFor(full *api.DiskFullError) error {
-	s.metrics.diskRefusals.Add(1)
+	if full.Keyspace == "" {
+		s.metrics.diskRefusals.Add(1)
+	}
 	return full
 }

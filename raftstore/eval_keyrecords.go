@@ -54,6 +54,7 @@ func (b *batch) addRecord(w entry.RecordWrite) {
 	if i, ok := b.recordsAt[k]; ok {
 		b.entry.Records[i] = w
 	} else {
+		b.countReplacedRecord(w.Key)
 		b.recordsAt[k] = len(b.entry.Records)
 		b.entry.Records = append(b.entry.Records, w)
 	}

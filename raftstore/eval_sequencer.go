@@ -475,6 +475,7 @@ func (q *sequencer) evaluate(cmds []*command, v *view, desc *topology.Descriptor
 		invariant.Check(commands == 1, "range %s: a descriptor change among %d commands (A2)", q.r.id, commands)
 		b.change(cmds[0])
 	} else {
+		b.entry.Exact = s.hasQuota(desc)
 		if q.sessions.Crowded() {
 			b.pruneSessions(commands)
 		}

@@ -181,6 +181,8 @@ type Options struct {
 	DiskNearlyFull func() bool
 	// Disks decides which ranges take only the writes that lead out of a full disk (rule A9). Default: none.
 	Disks Disks
+	// HasQuota reports whether the bytes of a keyspace must be counted exactly (rule A11). It must not wait. Default: none.
+	HasQuota func(ids.KeyspaceID) bool
 	// ReclaimKeys is the least number of deleted keys for which the store makes the engine rewrite its files, after the
 	// retention window has passed. A record counts once more for each 64 bytes. The records must also make up a quarter of
 	// the engine, unless the disk is nearly full. Default 100,000. If it is negative, the store never does this.

@@ -71,6 +71,8 @@ type Replica struct {
 
 	// leaseWanted: a read has used the lease since it was last renewed.
 	leaseWanted atomic.Bool
+	// awaitsRecount: it is in Store.quotaRecount.
+	awaitsRecount atomic.Bool
 	// settledAt is an index after which the log has only ordinary entries that were appended since the store started; 0:
 	// not known (store_coverage.go).
 	settledAt atomic.Uint64
@@ -87,6 +89,7 @@ type replicaState struct {
 	reservedBounds uint64 // the bounds epoch in that message; 0: not known
 	applied        storefmt.AppliedState
 	measured       measured
+	roughAt        uint64  // the count of the last entry that may have made the counted bytes wrong (rule A11)
 	visible        ids.Seq // the effects of applied.Index and of all entries before it are visible at this sequence
 	// closed is the highest timestamp that this replica has closed in memory (rule C11).
 	closed hlc.Timestamp

@@ -302,7 +302,9 @@ func (s *replicaState) maxMiscount(now hlc.Timestamp) uint64 {
 		return records + 1
 	}
 	changed := max(a.Count-min(a.Count, m.counted.Count), max(a.Records, m.counted.Records)-min(a.Records, m.counted.Records))
-	if changed <= records/recountShare {
+	// A few large records that are overwritten add more to the bytes than to the records.
+	grown := s.roughAt > m.counted.Count && a.Bytes > m.counted.Bytes+m.bytes/recountShare
+	if changed <= records/recountShare && !grown {
 		return 0
 	}
 	return changed
@@ -310,6 +312,7 @@ func (s *replicaState) maxMiscount(now hlc.Timestamp) uint64 {
 
 // recountDue measures one of some replicas, if a measurement is due. REQUIRES: the ticker.
 func (s *Store) recountDue(among []*Replica) {
+	s.recountForQuotas()
 	c := &s.recount
 	began := s.opts.Monotonic()
 	if c.running.Load() || began < time.Duration(c.notBefore.Load()) {
@@ -328,15 +331,20 @@ func (s *Store) recountDue(among []*Replica) {
 	c.running.Store(true)
 	// If the measurement fails, the range has changed or left this store.
 	s.MeasureRange(worst.id, bounds, func(m Measure, _ error) {
-		ended := s.opts.Monotonic()
-		read := time.Millisecond + time.Duration(m.Bytes)*time.Second/slowestRecount
-		c.notBefore.Store(int64(ended + recountPause*min(ended-began, read)))
+		c.notBefore.Store(int64(s.afterRecount(worst, m, began, recountPause)))
 		c.running.Store(false)
-		if m.Bytes >= costlyRecount {
-			s.checkpoints.wanted.Store(true)
-			worst.post(raftInput{run: worst.shareMeasured})
-		}
 	})
+}
+
+// afterRecount passes a measurement on, and returns the end of a pause of so many times its duration.
+func (s *Store) afterRecount(r *Replica, m Measure, began time.Duration, pause int) time.Duration {
+	if m.Bytes >= costlyRecount {
+		s.checkpoints.wanted.Store(true)
+		r.post(raftInput{run: r.shareMeasured})
+	}
+	ended := s.opts.Monotonic()
+	read := time.Millisecond + time.Duration(m.Bytes)*time.Second/slowestRecount
+	return ended + time.Duration(pause)*min(ended-began, read)
 }
 
 // shareMeasured sends the measurement to the followers of a quiesced range, which get no regular heartbeats. Otherwise

@@ -145,6 +145,10 @@ func (s *Store) openChild(parent *Replica, c *childRange) {
 	r.apply.lastWrite, r.mu.state.lastWrite = parent.apply.lastWrite, parent.apply.lastWrite
 	r.mu.state.damaged = from.damaged // the damage may be on either side
 	r.unread.Store(parent.unread.Load())
+	if s.hasQuota(from.desc) {
+		r.mu.state.halveSize(&from)
+		r.recountSoon()
+	}
 	lead := from.isLeader
 	s.addChild(c.desc.ID, r)
 	s.yield()

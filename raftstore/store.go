@@ -65,9 +65,11 @@ type Store struct {
 	transactions atomic.Int32
 	tries        atomic.Uint64
 	// allowance bounds the puts that this store's leaseholders admit to nearly full disks.
-	allowance   fulldisk.Allowance
-	lockWaiters lockWaiters
-	alarms      alarms
+	allowance fulldisk.Allowance
+
+	quotaRecount quotaRecounter
+	lockWaiters  lockWaiters
+	alarms       alarms
 	// contended has the keys that transactions reserve without asking for it.
 	contended    reserve.Contended
 	reservations reserve.Account

@@ -55,6 +55,8 @@ type Cluster struct {
 	gapRecords int
 	// tailBytes is how much of its newest entries a watched range keeps in memory.
 	tailBytes int64
+	// quotas says whether all keyspaces have a quota, so that their bytes are counted exactly.
+	quotas bool
 	// retention is the retention window of all stores.
 	retention time.Duration
 	// logBytes is how much of its log a store keeps for followers that are behind.

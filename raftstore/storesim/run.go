@@ -89,6 +89,7 @@ func Run(o Options) (Result, error) {
 	c.gapRecords = 1 + w.Rand.IntN(3)
 	c.pace = []int{0, 2}[o.Seed%2]
 	c.tailBytes = []int64{1, 2 << 10, 1 << 20}[w.Rand.IntN(3)]
+	c.quotas = o.Seed%2 == 1
 	c.onStop, c.onJoint, c.onMergeStep = r.storeStopped, r.isolateJointLeader, r.mergeStepped
 	err = r.guarded()
 	for _, n := range c.Nodes {

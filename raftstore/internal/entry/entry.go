@@ -50,6 +50,9 @@ type Batch struct {
 	Payload []byte
 	// Sweep is set if the entry deletes expired records, or ends a scan for them.
 	Sweep *Sweep
+	// Exact says that Replaced is the size of the keys and values that Data and Records replace or delete (rule A11).
+	Exact    bool
+	Replaced uint64
 }
 
 // LocalWrite sets one of the range's own records, or deletes it if Value is nil. Suffix is the record's key without the

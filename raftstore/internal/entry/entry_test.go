@@ -153,7 +153,7 @@ func TestUnknownContentIsRefused(t *testing.T) {
 		"format":             append(head(3, 1), 0),
 		"kind":               append(head(2, 5), 0),
 		"kind 0":             append(head(1, 0), 0, 0, 0),
-		"section":            append(head(2, 1), 1, 6, 1, 'x'),
+		"section":            append(head(2, 1), 1, 7, 1, 'x'),
 		"flag 4 in format 1": append(head(1, 1), 0, 1, 4, 1, 'k', 0, 0, 0, 0, 0, 0, 0, 1, 1, 'v', 0),
 		"flag 8 in format 2": append(head(2, 1), 1, 2, 6, 1, 8, 1, 'k', 1, 'v'),
 	} {

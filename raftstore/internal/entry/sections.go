@@ -13,6 +13,7 @@ const (
 	sectionRecords     = 3
 	sectionDescriptors = 4 // the payload
 	sectionSweep       = 5
+	sectionReplaced    = 6
 )
 
 // suffixSession begins the keys of sessions, the only records of a range that format 1 has.
@@ -39,7 +40,7 @@ func (e *UnknownEntryError) Error() string {
 //
 // Tests: in raftstore, TestR6OldFormatsWhereverTheySuffice.
 func (e *Batch) needsFormat2() bool {
-	if len(e.Records) > 0 || e.Sweep != nil {
+	if len(e.Records) > 0 || e.Sweep != nil || e.Exact {
 		return true
 	}
 	for i := range e.Local {
@@ -81,6 +82,9 @@ func appendSections(dst []byte, e *Batch) []byte {
 	if s := e.Sweep; s != nil {
 		add(sectionSweep, func(b []byte) []byte { return s.Left.Append(binary.AppendUvarint(b, s.Bytes)) })
 	}
+	if e.Exact {
+		add(sectionReplaced, func(b []byte) []byte { return binary.AppendUvarint(b, e.Replaced) })
+	}
 	return dst
 }
 
@@ -116,6 +120,8 @@ func (d *Decoder) sections(e *Batch) {
 			e.Payload = s.Take(uint64(s.Len()))
 		case tag == sectionSweep:
 			e.Sweep = &Sweep{Bytes: s.Uvarint(), Left: s.Expiries()}
+		case tag == sectionReplaced:
+			e.Exact, e.Replaced = true, s.Uvarint()
 		default:
 			d.FailWith(&UnknownEntryError{What: "section", Number: tag})
 			return
