@@ -47,11 +47,13 @@ type (
 	//	Reason string
 	OverloadedError = api.OverloadedError
 	// DiskFullError says that the disk of a store with a replica of the range is nearly full. Until there is room,
-	// the range refuses what adds data, while reads, deletes, locks and queue workers go on. Nothing was done.
+	// the range refuses what adds data, while reads, deletes, locks and queue workers go on. Nothing was done. A keyspace
+	// that is over its quota refuses the same requests with the same error.
 	//
 	//	Store uint64
-	//	Free int64  // bytes
-	//	Limit int64 // bytes that must stay free
+	//	Free int64      // bytes
+	//	Limit int64     // bytes that must stay free, or the quota
+	//	Keyspace string // that is over its quota; empty: a disk is nearly full
 	DiskFullError = api.DiskFullError
 	// NotOneGroupError says which key is not in the group, and how the keyspace defines groups. errors.Is(err,
 	// ErrNotOneGroup) holds.

@@ -69,3 +69,14 @@ func ExampleDB_ExplainRange() {
 	// add a replica: no other node is up and has room for it: add a node
 	// asked for
 }
+
+func ExampleDB_KeyspaceSizes() {
+	db, _ := newKeyspace("limited", client.KeyspaceOptions{Quota: 10 << 30})
+	var sizes []client.KeyspaceSize = must(db.KeyspaceSizes(ctx))
+	for _, k := range sizes {
+		if k.Quota > 0 {
+			fmt.Println(k.Name, "has", k.Bytes, "of", k.Quota, "bytes")
+		}
+	}
+	// Output: limited has 0 of 10737418240 bytes
+}

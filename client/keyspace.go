@@ -56,6 +56,8 @@ type KeyspaceOptions struct {
 	Replicas int
 	// Merge says which ranges merge automatically. 0: the default.
 	Merge MergePolicy
+	// Quota bounds the bytes of the keyspace; see KeyspaceChange.Quota. 0: no bound.
+	Quota uint64
 }
 
 // KeyspaceInfo describes a keyspace.
@@ -69,6 +71,8 @@ type KeyspaceInfo struct {
 	zones     string
 	LeaseZone string // where its leases should be; empty: anywhere
 	Merge     MergePolicy
+	Quota     uint64 // in bytes; 0: none
+	OverQuota bool   // writes that add data fail with *DiskFullError
 }
 
 // Zones returns the zones in which the keyspace's replicas should be; nil: all. DB.AlterKeyspace sets them.
@@ -84,7 +88,7 @@ func (k KeyspaceInfo) Zones() []string {
 // Options.Timeout.
 func (db *DB) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions) error {
 	req := &locuspb.CreateKeyspaceRequest{
-		Name: name, Partition: uint32(o.Partition), SplitAt: o.SplitAt, RequestId: rand.Uint64(),
+		Name: name, Partition: uint32(o.Partition), SplitAt: o.SplitAt, RequestId: rand.Uint64(), QuotaBytes: o.Quota,
 		SplitInto: uint32(max(o.SplitInto, 0)), Replicas: uint32(max(o.Replicas, 0)), Merge: uint32(o.Merge),
 		Group: &locuspb.GroupRule{
 			Delimiter: uint32(o.Group.Delimiter), Depth: uint32(o.Group.Depth), Length: uint32(o.Group.Length),
@@ -98,7 +102,10 @@ func (db *DB) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions
 	}
 	ctx, cancel := db.limitedTo(ctx, creation*db.o.Timeout)
 	defer cancel()
-	_, err := call(ctx, db, false, rpc(service.CreateKeyspace, req))
+	m, err := call(ctx, db, false, rpc(service.CreateKeyspace, req))
+	if err == nil && o.Quota != 0 && m.GetKeyspace().GetQuotaBytes() == 0 {
+		return errors.New("locus: the keyspace was created without its quota, because the nodes run an earlier release: upgrade them, and then set it")
+	}
 	return public(err, nil)
 }
 
@@ -168,6 +175,7 @@ func (db *DB) askKeyspaces(ctx context.Context, req *locuspb.ListKeyspacesReques
 func keyspaceInfo(k *locuspb.Keyspace) KeyspaceInfo {
 	return KeyspaceInfo{
 		Name: k.GetName(), ID: k.GetId(), Partition: Partition(k.GetPartition()), Replicas: int(max(k.GetReplicas(), 0)),
+		Quota: k.GetQuotaBytes(), OverQuota: k.GetOverQuota(),
 		zones: strings.Join(k.GetZones(), ","), LeaseZone: k.GetLeaseZone(), Merge: cmp.Or(MergePolicy(k.GetMerge()), MergeOff),
 		Group: GroupRule{
 			Delimiter: byte(k.GetGroup().GetDelimiter()), Depth: int(k.GetGroup().GetDepth()), Length: int(k.GetGroup().GetLength()),

@@ -12,7 +12,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// KeyspaceChange says where the replicas of a keyspace should be. nil and 0 leave a field as it is.
+// KeyspaceChange says where the replicas of a keyspace should be, and how large it may get. nil and 0 leave a field as it is.
 type KeyspaceChange struct {
 	// Replicas is the number of replicas of each range, as in KeyspaceOptions.
 	Replicas int
@@ -23,6 +23,10 @@ type KeyspaceChange struct {
 	LeaseZone *string
 	// Merge says which ranges merge automatically.
 	Merge MergePolicy
+	// Quota bounds KeyspaceSize.Bytes, and a quota of 0 removes the bound. A few seconds after the keyspace has grown above
+	// it, writes that add data fail with *DiskFullError. Only an administrator of the cluster may change it. The cluster
+	// must be at version 13.
+	Quota *uint64
 }
 
 // AlterKeyspace changes where the replicas and leases of a keyspace should be. It returns when the change is recorded; the
@@ -50,6 +54,9 @@ func (db *DB) AlterKeyspace(ctx context.Context, name string, c KeyspaceChange) 
 	}
 	if c.Merge != 0 {
 		req.Changes, req.Merge = append(req.Changes, api.AlterMerge), uint32(c.Merge)
+	}
+	if c.Quota != nil {
+		req.Changes, req.QuotaBytes = append(req.Changes, api.AlterQuota), *c.Quota
 	}
 	for _, zone := range c.Zones {
 		if err := keys.CheckZone(zone); err != nil {

@@ -47,6 +47,8 @@ type Status struct {
 	WantedReplicas uint64
 	// Full has details of the stores in NearlyFull. It is empty if the responding node runs an older release.
 	Full []FullStore
+	// Largest has the largest few keyspaces while a store is nearly full, the largest first.
+	Largest []KeyspaceSize
 	// WithoutRoom are stores that are not nearly full, but have no room for a replica that some range lacks. Their
 	// MinFreeBytes is what they would need for it.
 	WithoutRoom []FullStore
@@ -110,6 +112,7 @@ func (db *DB) Status(ctx context.Context) (Status, error) {
 	return Status{
 		CrowdedRanges: idsOf[RangeID](m.CrowdedRanges), FaultTolerance: faultTolerance(m.FaultTolerance),
 		Full: convert(m.Full, fullStore), WithoutRoom: convert(m.WithoutRoom, fullStore), NodesNeeded: m.NodesNeeded, LocalView: localView(m.LocalView),
+		Largest:    convert(m.Largest, keyspaceSize),
 		NearlyFull: idsOf[StoreID](m.NearlyFull), ClockOff: idsOf[StoreID](m.ClockOff),
 		ClusterID: m.ClusterId, NodeID: m.NodeId, Store: StoreID(m.StoreId), Version: m.Version, Ranges: m.Ranges,
 		UnderReplicated: m.Underreplicated, Unavailable: m.Unavailable, LiveNodes: m.LiveNodes, DeadNodes: m.DeadNodes, SuspectNodes: m.SuspectNodes,

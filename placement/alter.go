@@ -12,7 +12,7 @@ import (
 	"github.com/locuskv/locus/internal/version"
 )
 
-// AlterKeyspace changes the number of a keyspace's replicas, their zones, the zone of its leases, or its merge policy.
+// AlterKeyspace changes the number of a keyspace's replicas, their zones, the zone of its leases, its merge policy or its quota.
 // It calls done when every node that the driver hears from knows of the change; the ranges follow as if they had lost replicas. If the nodes can't keep
 // the new rules, the error is an *api.InvalidArgumentError that says what to do.
 func (d *Driver) AlterKeyspace(req *locuspb.AlterKeyspaceRequest, done func(*locuspb.Keyspace, error)) {
@@ -67,6 +67,12 @@ func (d *core) prepareAlter(req *locuspb.AlterKeyspaceRequest) (*locuspb.Keyspac
 				return nil, err
 			}
 			ks.Merge = req.Merge
+		case api.AlterQuota:
+			if err := d.checkQuota(req.QuotaBytes); err != nil {
+				return nil, err
+			}
+			ks.QuotaBytes = req.QuotaBytes
+			ks.OverQuota = d.exceedsQuota(ks)
 		case api.AlterPauseLocks, api.AlterResumeLocks:
 			if ks.Id != req.Id {
 				return nil, &api.KeyspaceExistsError{Name: req.Name}

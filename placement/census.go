@@ -153,6 +153,9 @@ func (d *core) classify(now time.Duration, r *rangeState) {
 	if d.cl.relist(r, next) {
 		d.cl.planSoon(r)
 	}
+	if id, ok := keys.KeyspaceOf(r.desc.Span.Start); ok {
+		d.noteSize(id)
+	}
 	d.cl.touched.tree.Delete(r.id)
 	d.census.scratch = next.in
 }

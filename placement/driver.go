@@ -3,6 +3,7 @@ package placement
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -64,11 +65,12 @@ type core struct {
 	writing bool
 	writes  *job // the job whose write is under way; nil: no write, or one that belongs to no job
 
-	pool        idPool
-	creations   map[ids.KeyspaceID]*creation
-	keyspaceGCs map[ids.KeyspaceID]*keyspaceGC
-	pending     []*pendingOperator
-	lost        lostRanges
+	pool      idPool
+	creations map[ids.KeyspaceID]*creation
+	erasure   erasure
+	quotas    quotas
+	pending   []*pendingOperator
+	lost      lostRanges
 
 	priorSilences *locuspb.Silences // the latest that an earlier driver told the nodes; nil: no node has reported any
 
@@ -77,7 +79,7 @@ type core struct {
 	// unconfirmed has, by hold id, the propagations of holds that some store has not confirmed yet.
 	unconfirmed  map[string]*propagation
 	propagations []*propagation // of the map, for AwaitMap
-	drops        []*keyspaceGC  // those with a propagation, by its version
+	drops        []*propagation // of the drops that some node has not learned of, by version
 	notices      notices
 	// unannounced is the state before the cluster version was raised, until every live node uses the new version.
 	unannounced *clusterVersion
@@ -92,7 +94,8 @@ func NewDriver(o Options) (*Driver, error) {
 	d := &Driver{}
 	d.core = core{
 		o: o.withDefaults(), cat: newCatalog(), cl: newCluster(), census: census{stores: map[ids.StoreID]storeFacts{}}, batch: defaultBatch,
-		running: map[ids.RangeID]*rangeState{}, creations: map[ids.KeyspaceID]*creation{}, keyspaceGCs: map[ids.KeyspaceID]*keyspaceGC{},
+		running: map[ids.RangeID]*rangeState{}, creations: map[ids.KeyspaceID]*creation{},
+		quotas:      quotas{due: map[ids.KeyspaceID]bool{}, near: map[ids.KeyspaceID]bool{}},
 		unconfirmed: map[string]*propagation{},
 	}
 	d.core.locked = func(f func()) { d.step(func(*core) { f() }) }
@@ -147,6 +150,7 @@ func (d *Driver) Tick() {
 			c.finishPropagations(now)
 			c.sweepNames(now)
 			c.eraseDropped(now)
+			c.judgeQuotas()
 			c.expire()
 			c.finishPreparing()
 			c.finishLeaves(now)
@@ -259,8 +263,8 @@ func (d *core) endTerm() {
 	for _, b := range d.creations {
 		b.answer(d, nil, notDriver)
 	}
-	for _, b := range d.keyspaceGCs {
-		b.propagation.answer(d, notDriver)
+	for _, p := range d.drops {
+		p.answer(d, notDriver)
 	}
 	for _, p := range d.unconfirmed {
 		p.answer(d, notDriver)
@@ -401,7 +405,7 @@ func (d *core) serve() {
 			d.creations[id] = &creation{}
 		}
 	}
-	for id, ks := range d.cat.dropped {
-		d.keyspaceGCs[id] = d.newKeyspaceGC(ks.Name, now)
+	for _, id := range slices.Sorted(maps.Keys(d.cat.dropped)) {
+		d.beginGC(d.cat.dropped[id], now)
 	}
 }

@@ -1,8 +1,8 @@
 package placement
 
 import (
-	"maps"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
@@ -10,88 +10,150 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// keyspaceGC deletes the data of a dropped keyspace in bounded steps. Its position is not recorded: the next driver
-// begins again at the first key, and passes the empty parts quickly.
+// Rule L37: Dropped data is deleted in parallel, and for at most half of the time.
+// The driver deletes in as many ranges at once as the cluster has live nodes, however many keyspaces were dropped. The
+// deletes are ordinary bulk writes, so replicas stay identical, holds and the retention window keep the old versions,
+// and a store under pressure slows them. After a burst of steps in a range, the driver pauses for as long as the burst
+// took. A range without a leaseholder holds up no other.
+//
+// Without it: a billion keys take hours, however large the cluster is. Or the thousand keyspaces that a restore has
+// replaced are all deleted at once, and the writes of users wait behind them.
+//
+// Tests: TestL37….
+
+const (
+	// A burst has up to eraseSteps steps, and none begins later than eraseBurst after the first.
+	eraseSteps = 10
+	eraseBurst = 50 * time.Millisecond
+	// maxErasers bounds the work of the driver's node, which sends all steps.
+	maxErasers = 64
+	// eraseRetry is the time after which a part is tried again if its range was not available.
+	eraseRetry = time.Second
+)
+
+// keyspaceGC is a dropped keyspace whose data is being deleted. Its progress is not recorded: the next driver begins
+// again at the first key, and passes the empty parts quickly.
 type keyspaceGC struct {
-	due  time.Duration // when the next step may begin
-	next []byte        // all keys of the keyspace below next have been deleted; nil: none yet
-	busy bool
-	// left is how many steps may follow each other directly before the next tick.
-	left int
-	// propagation tells the nodes of the drop; nil: all nodes know.
-	propagation *propagation
+	id    ids.KeyspaceID
+	parts int // that wait, or that an eraser has
 }
 
-func (d *core) newKeyspaceGC(name string, now time.Duration) *keyspaceGC {
-	g := &keyspaceGC{due: now + d.o.DropDelay, propagation: &propagation{name: name, version: d.mapVersion()}}
-	d.drops = append(d.drops, g)
-	return g
+// erasure is the deletion of all dropped keyspaces.
+type erasure struct {
+	waiting []erasePart // ordered by due
+	erasers [maxErasers]eraser
 }
 
-// eraseSteps is how many steps of a deletion follow each other in one tick. This deletes some 50,000 keys a second
-// beside the other work of the ranges' stores.
-const eraseSteps = 10
+// erasePart is a span of a dropped keyspace that may still have keys.
+type erasePart struct {
+	of   *keyspaceGC
+	span keys.Span
+	due  time.Duration
+}
 
-// eraseDropped begins the next steps of deletion for each dropped keyspace.
+// eraser deletes one part after another.
+type eraser struct {
+	part   *erasePart // nil: it has none
+	busy   bool       // a burst is under way
+	began  time.Duration
+	left   int           // steps of the burst
+	resume time.Duration // the end of the pause after the last burst
+}
+
+// beginGC has the data of a dropped keyspace deleted once the nodes have had time to learn of the drop.
+func (d *core) beginGC(ks *locuspb.Keyspace, now time.Duration) {
+	g := &keyspaceGC{id: ids.KeyspaceID(ks.Id)}
+	d.drops = append(d.drops, &propagation{name: ks.Name, version: d.mapVersion()})
+	d.addPart(g, keys.KeyspaceSpan(g.id), now+d.o.DropDelay)
+}
+
+func (d *core) addPart(g *keyspaceGC, span keys.Span, due time.Duration) {
+	w := d.erasure.waiting
+	at := sort.Search(len(w), func(i int) bool { return w[i].due > due })
+	d.erasure.waiting = slices.Insert(w, at, erasePart{g, span, due})
+	g.parts++
+}
+
+// eraseDropped begins a burst in each eraser that has rested.
 func (d *core) eraseDropped(now time.Duration) {
-	for _, id := range slices.Sorted(maps.Keys(d.keyspaceGCs)) {
-		if g := d.keyspaceGCs[id]; !g.busy && now >= g.due {
-			g.left = eraseSteps
-			d.erase(id, g)
+	for i := range min(max(1, d.cl.countNodes(Up)), maxErasers) {
+		if e := &d.erasure.erasers[i]; !e.busy && now >= e.resume {
+			e.busy, e.began, e.left = true, now, eraseSteps
+			d.erase(e, now)
 		}
 	}
 }
 
-// erase deletes some keys from the first range that may have any left.
-func (d *core) erase(id ids.KeyspaceID, g *keyspaceGC) {
-	span := keys.KeyspaceSpan(id)
-	if g.next != nil {
-		span.Start = g.next
-	}
-	if span.Empty() {
-		d.endGC(id, g)
-		return
-	}
-	t := d.cl.tile()
-	r, ok := t.at(span.Start)
-	if !ok {
-		return // a hole: the range's leader has not reported yet
-	}
-	part := span.Intersect(r.desc.Span)
-	g.busy = true
-	d.effect(func() {
-		d.o.Eraser.Erase(part, d.o.EraseLimit, func(more bool, err error) {
-			d.locked(func() { d.erased(id, g, part, more, err) })
+// erase begins the next step of a burst, or ends the burst.
+func (d *core) erase(e *eraser, now time.Duration) {
+	for d.phase == serving && e.left > 0 && now-e.began < eraseBurst && d.takePart(e, now) {
+		e.left--
+		p := e.part
+		r := d.cl.tile().find(p.span.Start)
+		if end := r.desc.Span.End; end != nil && p.span.Contains(end) { // other erasers can have the rest
+			d.addPart(p.of, keys.Span{Start: end, End: p.span.End}, now)
+			p.span.End = end
+		}
+		if r.source != reported || d.cl.leaseholder(r) == 0 {
+			d.giveBack(e, now+eraseRetry)
+			continue
+		}
+		span := p.span
+		d.effect(func() {
+			d.o.Eraser.Erase(span, d.o.EraseLimit, func(more bool, err error) {
+				d.locked(func() { d.erased(e, more, err) })
+			})
 		})
-	})
-}
-
-func (d *core) erased(id ids.KeyspaceID, g *keyspaceGC, part keys.Span, more bool, err error) {
-	g.busy = false
-	switch {
-	case err != nil:
-		g.due = d.o.Now() + time.Second // the range has moved or is unavailable: retry later
 		return
-	case !more:
-		g.next = part.End
 	}
-	if g.left--; g.left > 0 && d.keyspaceGCs[id] == g {
-		d.erase(id, g)
+	e.busy, e.resume = false, now+min(now-e.began, eraseRetry)
+	if e.part != nil {
+		d.giveBack(e, e.part.due) // it stays first, so that few ranges are half deleted
 	}
 }
 
-// endGC deletes the record of a dropped keyspace whose data is gone.
-func (d *core) endGC(id ids.KeyspaceID, g *keyspaceGC) {
-	g.busy = true
+// takePart gives an eraser the part that has waited longest, unless it has one. It returns false if none is due.
+func (d *core) takePart(e *eraser, now time.Duration) bool {
+	if w := d.erasure.waiting; e.part == nil && len(w) > 0 && w[0].due <= now {
+		e.part, d.erasure.waiting = new(w[0]), w[1:]
+	}
+	return e.part != nil
+}
+
+func (d *core) erased(e *eraser, more bool, err error) {
+	now := d.o.Now()
+	if err != nil {
+		d.giveBack(e, now+eraseRetry)
+	} else if !more {
+		d.endPart(e)
+	}
+	d.erase(e, now)
+}
+
+// giveBack makes the part of an eraser wait again.
+func (d *core) giveBack(e *eraser, due time.Duration) {
+	d.addPart(e.part.of, e.part.span, due)
+	d.endPart(e)
+}
+
+// endPart takes the part from an eraser. After the last part of a keyspace, it deletes the keyspace's record.
+func (d *core) endPart(e *eraser) {
+	g := e.part.of
+	if e.part, g.parts = nil, g.parts-1; g.parts > 0 {
+		return
+	}
 	d.enqueue(job{
 		prepare: func() ([]*locuspb.Mutation, error) {
-			return []*locuspb.Mutation{deleteKey(droppedKey(uint32(id)))}, nil
+			return []*locuspb.Mutation{deleteKey(droppedKey(uint32(g.id)))}, nil
 		},
 		commit: func() {
-			d.cat.erase(id)
-			delete(d.keyspaceGCs, id)
+			d.cat.erase(g.id)
 			d.cl.version++
 		},
-		done: func(error) { d.locked(func() { g.busy = false }) },
+		done: func(err error) {
+			if err != nil {
+				d.locked(func() { d.addPart(g, keys.KeyspaceSpan(g.id), d.o.Now()+eraseRetry) })
+			}
+		},
 	})
 }

@@ -71,7 +71,7 @@ func (d *Driver) LookupKeyspace(name string) (ks *locuspb.Keyspace, err error) {
 func (d *core) create(req *locuspb.CreateKeyspaceRequest, done func(*locuspb.Keyspace, error)) {
 	err := d.ready()
 	if err == nil {
-		err = cmp.Or(validateCreate(req), d.checkMergePolicy(req.Merge))
+		err = cmp.Or(validateCreate(req), d.checkMergePolicy(req.Merge), d.checkQuota(req.QuotaBytes))
 	}
 	if err != nil {
 		d.effect(func() { done(nil, err) })
@@ -141,7 +141,7 @@ func (d *core) prepareCreate(req *locuspb.CreateKeyspaceRequest) (*locuspb.Keysp
 // newKeyspace is the record of a keyspace that is to be created.
 func newKeyspace(req *locuspb.CreateKeyspaceRequest, id uint32) *locuspb.Keyspace {
 	ks := &locuspb.Keyspace{
-		Name: req.Name, Id: id, Partition: req.Partition, Replicas: req.Replicas, Creating: true,
+		Name: req.Name, Id: id, Partition: req.Partition, Replicas: req.Replicas, QuotaBytes: req.QuotaBytes, Creating: true,
 	}
 	if g := req.Group; g.GetDepth() > 0 || g.GetLength() > 0 {
 		ks.Group = proto.CloneOf(g)
@@ -286,7 +286,7 @@ func (d *core) commitDrop(ks *locuspb.Keyspace) {
 	id := ids.KeyspaceID(ks.Id)
 	d.cat.drop(ks)
 	d.cl.version++
-	d.keyspaceGCs[id] = d.newKeyspaceGC(ks.Name, d.o.Now())
+	d.beginGC(ks, d.o.Now())
 	if b := d.creations[id]; b != nil {
 		delete(d.creations, id)
 		b.answer(d, nil, &api.KeyspaceNotFoundError{Name: ks.Name})

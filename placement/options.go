@@ -63,7 +63,8 @@ type Options struct {
 	// DropDelay is the time between dropping a keyspace and deleting its data, in which nodes learn of the drop.
 	// Default 5 s.
 	DropDelay time.Duration
-	// EraseLimit is the largest number of keys that one step of deletion takes. Default 1,000.
+	// EraseLimit is the largest number of keys that one step of deletion takes. Default 4,096, which is
+	// the most that a range deletes in one command.
 	EraseLimit uint64
 	// IDBatch is how many range ids one record write reserves. Default 64.
 	IDBatch uint64
@@ -113,7 +114,7 @@ func (o Options) withDefaults() Options {
 	def(&o.PlanInterval, 100*time.Millisecond)
 	def(&o.BusyReportInterval, 100*time.Millisecond)
 	def(&o.DropDelay, 5*time.Second)
-	def(&o.EraseLimit, 1000)
+	def(&o.EraseLimit, 4096)
 	def(&o.IDBatch, 64)
 	o.Limits = o.Limits.withDefaults()
 	return o

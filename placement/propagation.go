@@ -49,9 +49,9 @@ func (p *propagation) answer(d *core, err error) {
 
 // propagationOf is the propagation of the newest drop of a name, or nil if none is under way.
 func (d *core) propagationOf(name string) *propagation {
-	for _, g := range slices.Backward(d.drops) {
-		if g.propagation.name == name {
-			return g.propagation
+	for _, p := range slices.Backward(d.drops) {
+		if p.name == name {
+			return p
 		}
 	}
 	return nil
@@ -61,9 +61,8 @@ func (d *core) propagationOf(name string) *propagation {
 // silent for SuspectAfter. The silence of a node that has not reported in this term counts from the beginning of the
 // term.
 func (d *core) finishPropagations(now time.Duration) {
-	for ; len(d.drops) > 0 && d.knownToAll(now, d.drops[0].propagation.version); d.drops = d.drops[1:] {
-		d.drops[0].propagation.answer(d, nil)
-		d.drops[0].propagation = nil
+	for ; len(d.drops) > 0 && d.knownToAll(now, d.drops[0].version); d.drops = d.drops[1:] {
+		d.drops[0].answer(d, nil)
 	}
 	d.propagations = slices.DeleteFunc(d.propagations, func(p *propagation) bool {
 		known := d.knownToAll(now, p.version)
@@ -134,5 +133,5 @@ func (d *core) mapAwaited(n *node) bool {
 			return true
 		}
 	}
-	return len(d.drops) > 0 && n.mapVersion < d.drops[len(d.drops)-1].propagation.version
+	return len(d.drops) > 0 && n.mapVersion < d.drops[len(d.drops)-1].version
 }

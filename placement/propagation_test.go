@@ -138,7 +138,7 @@ func TestDropThenCreate(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.drop("a")
-	if b.core.propagationOf("a") != b.core.keyspaceGCs[ids.KeyspaceID(second.Id)].propagation {
+	if b.core.propagationOf("a") != b.core.drops[len(b.core.drops)-1] || b.core.cat.dropped[ids.KeyspaceID(second.Id)] == nil {
 		t.Error("the propagation of the name is not the newest drop's")
 	}
 	for s := uint64(1); s <= 3; s++ {

@@ -105,12 +105,9 @@ func (d *core) prepareRename(req *locuspb.RenameKeyspaceRequest) (renamed, gone 
 	return renamed, gone, nil
 }
 
-// mostRenames keeps the write of a request within the limit of a command.
-const mostRenames = 1000
-
 func validateRenames(all []*locuspb.RenameKeyspaceRequest) error {
-	if len(all) > mostRenames {
-		return &api.LimitError{What: "keyspaces that are renamed together", Limit: mostRenames, Got: int64(len(all))}
+	if len(all) > keys.MaxRenames {
+		return &api.LimitError{What: "keyspaces that are renamed together", Limit: keys.MaxRenames, Got: int64(len(all))}
 	}
 	named := make(map[string]bool)
 	for i, req := range all {

@@ -126,7 +126,7 @@ func TestRenameReplaces(t *testing.T) {
 			if ks, err := b.LookupKeyspace(name); err != nil || ks.Id != 3 {
 				t.Errorf("the name leads to %v, %v", ks, err)
 			}
-			if b.core.keyspaceGCs[ids.KeyspaceID(id)] == nil {
+			if b.core.cat.dropped[ids.KeyspaceID(id)] == nil {
 				t.Error("the data of the old keyspace is not deleted")
 			}
 		})

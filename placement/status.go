@@ -120,6 +120,9 @@ func (d *core) status() *locuspb.StatusResponse {
 	}
 	s.FaultTolerance = d.faultTolerance()
 	d.describeDisks(s)
+	if len(s.NearlyFull) > 0 {
+		s.Largest = d.largestKeyspaces()
+	}
 	d.describeVersion(s)
 	d.describeDamage(s)
 	return s

@@ -123,8 +123,8 @@ func (n *Node) storeOptions() raftstore.Options {
 		Clock: n.clock, Monotonic: n.o.machine.Monotonic, Stopwatch: n.executor.Elapsed, TickInterval: n.o.TickInterval, Reads: n.o.readMode(), Executor: n.executor, Transport: n.raft, Logger: n.log, OnFatal: n.fail,
 		Retention: n.o.Retention, UnreadKept: n.o.unreadKept, CheckpointTicks: n.o.checkpointTicks,
 		ScanCacheBytes: n.o.ScanCacheBytes, DiskNearlyFull: func() bool { return n.disk.State().NearlyFull },
-		Disks: storeDisks{n.diskAdmission, n.functions},
-		Rand:  rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
+		Disks: storeDisks{n.diskAdmission, n.functions}, HasQuota: n.cmap.HasQuota,
+		Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		// One range may fill a quarter of the commands' memory, and a sixteenth of that of the tails.
 		RowCacheBytes: plan.RowCache, MaxQueuedBytes: int(min(32<<20, plan.Commands/4)), TailBytes: plan.Tails / 16,
 		WaitingBytes: share.Each(plan.Waiting), ExpiryBytes: plan.Expiries,
@@ -194,6 +194,7 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	n.alerts.Watch(n.procedures.Usage)
 	n.alerts.Watch(n.pipelines.Usage)
 	n.alerts.Watch(n.driverHost.HoldUsage)
+	n.alerts.Watch(func() []share.Usage { return quotaUsage(n) })
 	n.dispatching.Store(true)
 	names := naming.Guard{Map: n.cmap, Clock: n.clock, Ranges: s}
 	n.runner = rangerun.New(naming.Store{Store: s, Guard: names}, n.clock, n.functions, n.loads, n.dispatcher.Layout)

@@ -181,7 +181,11 @@ func (s *locusService) allKeyspaces(ctx context.Context, req *locuspb.ListKeyspa
 func (s *locusService) keyspaces(ctx context.Context, req *locuspb.ListKeyspacesRequest) (*locuspb.ListKeyspacesResponse, error) {
 	return currentDriverCall(ctx, s.n,
 		func(_ context.Context, d *placement.Driver) (*locuspb.ListKeyspacesResponse, error) {
-			return d.KeyspacePage(req)
+			list, err := d.KeyspacePage(req)
+			if err == nil && req.Sizes {
+				list.Keyspaces, err = d.WithSizes(list.Keyspaces)
+			}
+			return list, err
 		},
 		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.ListKeyspacesResponse, error) {
 			return locuspb.NewLocusClient(conn).ListKeyspaces(ctx, req)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
@@ -28,6 +29,7 @@ func TestMetricReference(t *testing.T) {
 		n := startNode(t, testOptions(t, t.TempDir()))
 		_, err := newTestClient(t, one(n)).call(defaultLayout, "stray", "a", 1)
 		require.Error(t, err, "a failed call creates all series of a function")
+		time.Sleep(3 * time.Second) // until the placement driver knows the sizes of keyspaces
 
 		registry := prometheus.NewPedanticRegistry()
 		registry.MustRegister(newCollector(n), n.functions.Collector())

@@ -48,6 +48,7 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	}
 	ch <- requestDuration
 	ch <- rangeChecks
+	ch <- keyspaceBytes
 	ch <- stallCount
 	ch <- stallSeconds
 	ch <- limitUsed
@@ -70,6 +71,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	collectStalls(ch, s.flow.Stalls)
 	collectAlerts(ch, c.node)
+	collectKeyspaces(ch, c.node)
 	for number := range locuspb.CheckResult_name {
 		result := locuspb.CheckResult(number)
 		ch <- prometheus.MustNewConstMetric(rangeChecks, counter, float64(c.node.checks.Count(result)), checker.ResultName(result))

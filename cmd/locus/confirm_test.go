@@ -1,6 +1,7 @@
 package main
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -66,7 +67,8 @@ func TestShellAsksBeforeRemoving(t *testing.T) {
 			env := node(t)
 			require.Zero(t, locusWith(t, "keyspace create old\nput a 1\nput b 2", env, "shell").code)
 			state := func() string {
-				return locus(t, env, "scan", "-o", "json").out + locus(t, env, "keyspace", "list").out
+				names := regexp.MustCompile(`(?m)^\S+`).FindAllString(locus(t, env, "keyspace", "list").out, -1) // sizes lag behind
+				return locus(t, env, "scan", "-o", "json").out + strings.Join(names, " ")
 			}
 			p := spawnShell(t, []string{"TERM=" + term}, "--addr", env["LOCUS_ADDR"])
 			p.shows("default>")

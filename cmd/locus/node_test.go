@@ -36,11 +36,15 @@ func TestLifeOfNodes(t *testing.T) {
 		locus(t, env, "put", "-k", "orders", "e", "1").is(t, "")
 		prints(t, env, `version +zone\n +1 +up .* a\n`, "node", "list")
 
-		locus(t, env, "keyspace", "alter", "orders").fails(t, "needs --replicas, --zones, --lease-zone or --merge")
+		locus(t, env, "keyspace", "alter", "orders").fails(t, "needs --replicas, --zones, --lease-zone, --merge or --quota")
+		locus(t, env, "keyspace", "alter", "orders", "--quota", "much").fails(t, "expected a size")
+		prints(t, env, `size       \d+ B of 10.7 GB\n`, "keyspace", "alter", "orders", "--quota", "10GiB")
+		prints(t, env, `orders .* \d+ B of 10.7 GB\n`, "keyspace", "list")
+		prints(t, env, `"bytes": ?\d+,\s*"quota": ?10737418240`, "keyspace", "list", "-o", "json")
 		locus(t, env, "keyspace", "alter", "orders", "--replicas", "0").fails(t, "at least 1")
 		locus(t, env, "keyspace", "alter", "orders", "--replicas", "5").fails(t, "the cluster has 4 nodes")
 		locus(t, env, "keyspace", "alter", "orders", "--zones", "a,d").fails(t, `no node is in zone "d": the zones are a, b and c`)
-		prints(t, env, `replicas   3 in a,b,c, led from b\n`, "keyspace", "alter", "orders", "--zones", "c, a,b", "--lease-zone", "b")
+		prints(t, env, `replicas   3 in a,b,c, led from b\nmerge`, "keyspace", "alter", "orders", "--quota", "0", "--zones", "c, a,b", "--lease-zone", "b")
 		var ranges []admincmd.RangeJSON
 		require.Eventually(t, func() bool {
 			err := json.Unmarshal([]byte(locus(t, env, "range", "list", "-k", "orders", "-o", "json").out), &ranges)

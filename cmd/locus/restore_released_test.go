@@ -26,7 +26,7 @@ func TestReleasedBackup(t *testing.T) {
 				locus(t, env, "scan", "-k", "orders").is(t, "ann/1\tbook\nzoe/1\t\n")
 				require.Contains(t, locus(t, env, "get", "lasting", "-k", "sessions", "-o", "json").out, `"expires":"`+expires)
 				locus(t, env, "get", "lasting", "-k", "sessions").is(t, "yes\n")
-				require.Regexp(t, `orders +range +up to '/' number 1 +on\nsessions +hash`, locus(t, env, "keyspace", "list").out)
+				require.Regexp(t, `orders +range +up to '/' number 1 +on +[\d.]+ k?B\nsessions +hash`, locus(t, env, "keyspace", "list").out)
 				locus(t, env, "scan", "-k", "sessions").is(t, "lasting\tyes\n")
 				if commit == "4295ca58" {
 					require.Regexp(t, `cron +0 0 29 2 \*\nstate +paused`, locus(t, env, "job", "show", "daily").out)

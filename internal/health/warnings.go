@@ -72,6 +72,15 @@ func disks(s client.Status) (lines []string) {
 	for _, f := range s.Full {
 		lines = append(lines, fullDisk(f, s.NodesNeeded))
 	}
+	var largest []string
+	for _, k := range s.Largest[:min(len(s.Largest), 5)] {
+		if k.Bytes > 0 {
+			largest = append(largest, fmt.Sprintf("%s (%s)", k.Name, units.Bytes(k.Bytes)))
+		}
+	}
+	if len(largest) > 0 {
+		lines = append(lines, "the largest keyspaces are "+strings.Join(largest, ", ")+`; "locus keyspace list" has all sizes`)
+	}
 	for _, f := range s.WithoutRoom {
 		lines = append(lines, fmt.Sprintf("s%d has %s free and needs %s (--min-free-bytes and a margin) for a replica that ranges lack: make room on its disk, or add a node",
 			f.Store, units.Bytes(f.AvailableBytes), units.Bytes(f.MinFreeBytes)))

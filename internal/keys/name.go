@@ -67,3 +67,6 @@ func CheckZone(name string) error {
 func plainName(name string) bool {
 	return !slices.ContainsFunc([]byte(name), func(c byte) bool { return !letterOrDigit(c) && c != '-' && c != '_' && c != '.' })
 }
+
+// MaxRenames is the most keyspaces that can be renamed in one step. It keeps that write within the limit of a command.
+const MaxRenames = 1000

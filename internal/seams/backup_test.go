@@ -26,6 +26,7 @@ var backupRow = &row{
 		recovery:      endsWith("recover"),
 		rebuild:       endsWith("the cluster was replaced"),
 		fullDisk:      endsWith("nearly full"), // its hold would fill the disk further (rule O5)
+		quota:         goesOn,
 		rateLimit:     goesOn,
 		revokedGrant:  endsWith("permission"),
 		expiredToken:  endsWith("token.*expired"),

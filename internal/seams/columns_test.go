@@ -34,6 +34,8 @@ type column struct {
 	// refuses says that the requests of the rows' clients fail between begin and end; on a full disk, only those that add
 	// data. In all other columns they work until end is called.
 	refuses bool
+	// full says that only the requests that add data fail, and those of world.admin too.
+	full bool
 	// rewinds says that end undoes what was written since begin, and empties that it removes all data.
 	rewinds, empties bool
 }
@@ -128,7 +130,7 @@ const minFree = 1 << 40
 
 // fullDisk leaves less than --min-free-bytes on the disk for a while. It refuses the puts of world.admin too.
 var fullDisk = &column{
-	name: "full-disk", refuses: true,
+	name: "full-disk", refuses: true, full: true,
 	configure: func(w *world, o *server.Options) {
 		o.MinFreeBytes = minFree
 		w.host(o).SetFreeBytes(2 * minFree)
@@ -137,6 +139,19 @@ var fullDisk = &column{
 	end: func(w *world) {
 		time.Sleep(refusalTime - time.Since(w.begunAt))
 		w.setFreeBytes(2*minFree, false)
+	},
+}
+
+// quota gives the keyspace of each row a quota of one byte for a while.
+var quota = &column{
+	name: "quota", refuses: true, full: true,
+	begin: func(w *world) {
+		time.Sleep(3 * time.Second) // until the sizes are reported
+		w.setQuotas(1)
+	},
+	end: func(w *world) {
+		time.Sleep(refusalTime - time.Since(w.begunAt))
+		w.setQuotas(1 << 30)
 	},
 }
 
@@ -281,6 +296,12 @@ func (w *world) setFreeBytes(free uint64, refused bool) {
 		_, err := w.admin().Keyspace("default").Put(w.t.Context(), []byte("probe"), nil)
 		return errors.As(err, new(*client.DiskFullError)) == refused
 	}, patience, 100*time.Millisecond)
+}
+
+func (w *world) setQuotas(bytes uint64) {
+	for _, c := range w.cells {
+		require.NoError(w.t, w.admin().AlterKeyspace(w.t.Context(), c.row.name, client.KeyspaceChange{Quota: &bytes}))
+	}
 }
 
 func (w *world) limitRequests(perSecond uint64) {

@@ -33,6 +33,7 @@ var httpWatchRow = &row{
 		recovery:      endsWith("recover"),
 		rebuild:       endsWith("another cluster|does not exist"), // the latter until the restore has ended
 		fullDisk:      goesOn,
+		quota:         goesOn,
 		rateLimit:     goesOn,
 		revokedGrant:  endsWith("permission_denied"),
 		expiredToken:  endsWith("unauthenticated"),
@@ -74,7 +75,7 @@ func runHTTPWatch(c *cell) error {
 	require.NoError(c, delivered())
 	c.event(func() {
 		source.disconnect()
-		if c.column != fullDisk {
+		if !c.column.full {
 			write("meanwhile")
 		}
 		if !c.column.refuses {

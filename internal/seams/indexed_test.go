@@ -32,6 +32,7 @@ var tableRow = &row{
 		recovery:      goesOn,
 		rebuild:       endsWith("cluster was replaced"),
 		fullDisk:      goesOn,
+		quota:         goesOn,
 		rateLimit:     goesOn,
 		revokedGrant:  endsWith("lacks the permission"),
 		expiredToken:  endsWith("expired"),

@@ -19,6 +19,7 @@ func jobExpectations(restored, recovered expectation) expectations {
 		recovery:      recovered,
 		rebuild:       restored,
 		fullDisk:      goesOn,
+		quota:         goesOn,
 		rateLimit:     goesOn,
 		revokedGrant:  goesOn,
 		expiredToken:  goesOn,

@@ -44,6 +44,7 @@ var procedureRow = &row{
 		recovery:      goesOn,
 		rebuild:       endsWith("cluster was replaced"),
 		fullDisk:      goesOn,
+		quota:         goesOn,
 		rateLimit:     goesOn,
 		revokedGrant:  endsWith("lacks the permission"),
 		expiredToken:  endsWith("expired"),
@@ -133,7 +134,7 @@ func (c *cell) passes(err error) bool {
 	unanswered := errors.Is(err, context.DeadlineExceeded) || errors.As(err, new(*client.UnavailableError)) ||
 		errors.As(err, new(*client.AmbiguousError))
 	switch c.column {
-	case fullDisk:
+	case fullDisk, quota:
 		return errors.As(err, new(*client.DiskFullError))
 	case rateLimit:
 		return errors.As(err, new(*client.OverloadedError))

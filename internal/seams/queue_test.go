@@ -25,6 +25,7 @@ var queueRow = &row{
 		recovery:      goesOn,
 		rebuild:       endsWith("cluster was replaced"),
 		fullDisk:      goesOn,
+		quota:         goesOn,
 		rateLimit:     goesOn,
 		revokedGrant:  endsWith("lacks the permission"),
 		expiredToken:  endsWith("expired"),
@@ -85,14 +86,14 @@ func runQueue(c *cell) error {
 
 	enqueue("before", 0)
 	c.eventually("the first job is done", func() bool { return wasHandled("before") && drained() })
-	if c.column == fullDisk {
+	if c.column.full {
 		enqueue("meanwhile", time.Minute)
 	}
 	c.event(func() {
-		if c.column != fullDisk {
+		if !c.column.full {
 			enqueue("meanwhile", 0)
 		}
-		if c.column == fullDisk || !c.column.refuses {
+		if c.column.full || !c.column.refuses {
 			c.eventually("the queue is drained during the event", drained)
 		}
 	})

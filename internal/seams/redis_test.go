@@ -33,6 +33,7 @@ var redisRow = &row{
 		recovery:      goesOn,
 		rebuild:       goesOn,
 		fullDisk:      goesOn,
+		quota:         goesOn,
 		rateLimit:     goesOn,
 		revokedGrant:  endsWith("^NOPERM"),
 		expiredToken:  endsWith("^NOAUTH.*(expired at|has expired)"),
@@ -127,7 +128,9 @@ func dialRedis(c *cell, n *locustest.Node) redisConn {
 func (r redisConn) increment(n int) (done int) {
 	_, err := io.WriteString(r, strings.Repeat("INCR count\r\n", n))
 	require.NoError(r.c, err)
-	refusal := map[*column]string{fullDisk: "^OOM .*disk", rateLimit: "^(ERR try again:|TRYAGAIN) .*limit of 1 requests"}[r.c.column]
+	refusal := map[*column]string{
+		fullDisk: "^OOM .*disk", quota: "^OOM .*quota", rateLimit: "^(ERR try again:|TRYAGAIN) .*limit of 1 requests",
+	}[r.c.column]
 	for i := range n {
 		_, err := r.reply()
 		if err == nil {

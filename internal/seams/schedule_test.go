@@ -46,9 +46,9 @@ func runSchedule(c *cell) error {
 	}
 	require.NoError(c, runsAgain())
 	c.event(func() {
-		if c.column == fullDisk {
+		if c.column.full {
 			c.eventually("the job says that it waits", func() bool { return len(c.jobStatus().WaitsFor) > 0 })
-			require.Contains(c, c.jobStatus().WaitsFor[0], "full")
+			require.Regexp(c, "full|quota", c.jobStatus().WaitsFor[0])
 		}
 	})
 	if err := runsAgain(); err != nil {
@@ -61,7 +61,7 @@ func runSchedule(c *cell) error {
 			gaps++
 		}
 	}
-	if outage := c.column == fullDisk || c.column == recovery || c.column == dayApart; gaps > 1 || gaps == 1 && !outage {
+	if outage := c.column.full || c.column == recovery || c.column == dayApart; gaps > 1 || gaps == 1 && !outage {
 		c.Errorf("the schedule has skipped due times: %v", periods[1:])
 	}
 	return nil

@@ -26,6 +26,7 @@ var sinkRow = &row{
 		recovery:      endsWith(`is paused until .*--existing.*recover`),
 		rebuild:       endsWith("the cluster was replaced"),
 		fullDisk:      goesOn,
+		quota:         goesOn,
 		rateLimit:     goesOn,
 		revokedGrant:  endsWith("permission"),
 		expiredToken:  endsWith("token.*expired"),
@@ -75,7 +76,7 @@ func runSink(c *cell) error {
 	change("before")
 	require.NoError(c, delivered())
 	c.event(func() {
-		if c.column == fullDisk {
+		if c.column.full {
 			change("-")
 		} else {
 			change("meanwhile")

@@ -27,7 +27,7 @@ var rows = []*row{
 
 var columns = []*column{
 	restore, rename, recreate, flush, recovery, rebuild, fullDisk, rateLimit, revokedGrant, expiredToken, merge, dayApart,
-	endedActivity,
+	endedActivity, quota,
 }
 
 var (

@@ -44,7 +44,7 @@ func runTrigger(c *cell) error {
 	}
 	require.NoError(c, change("before"))
 	c.event(func() {
-		if c.column != fullDisk {
+		if !c.column.full {
 			require.NoError(c, change("meanwhile"))
 		}
 	})

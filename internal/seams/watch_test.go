@@ -21,6 +21,7 @@ var watchRow = &row{
 		recovery:      endsWith("recover"),
 		rebuild:       endsWith("cluster was replaced"),
 		fullDisk:      goesOn,
+		quota:         goesOn,
 		rateLimit:     goesOn,
 		revokedGrant:  endsWith("permission"),
 		expiredToken:  endsWith("expired"),
@@ -73,7 +74,7 @@ func runWatch(c *cell) error {
 	write("before")
 	require.NoError(c, follow())
 	c.event(func() {
-		if c.column != fullDisk {
+		if !c.column.full {
 			write("meanwhile")
 		}
 	})

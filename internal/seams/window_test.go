@@ -42,7 +42,7 @@ func runWindow(c *cell) error {
 	require.NoError(c, counted())
 	put()
 	c.event(func() {
-		if c.column != fullDisk {
+		if !c.column.full {
 			put()
 		}
 	})

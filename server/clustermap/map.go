@@ -311,6 +311,20 @@ func (m *Map) LocksPausedUntil(id ids.KeyspaceID) hlc.Timestamp {
 // LeaseZone returns the zone in which a keyspace wants its leases; empty if it names none, or is not known.
 func (m *Map) LeaseZone(id ids.KeyspaceID) string { return m.load().keyspaces.get(id).GetLeaseZone() }
 
+// HasQuota reports whether a keyspace has a quota, and is not dropped.
+func (m *Map) HasQuota(id ids.KeyspaceID) bool {
+	k := m.load().keyspaces.get(id)
+	return k.GetQuotaBytes() > 0 && !k.GetDropped()
+}
+
+// OverQuota returns the error for a write that adds data to a keyspace; nil unless the keyspace is over its quota.
+func (m *Map) OverQuota(id ids.KeyspaceID) *api.DiskFullError {
+	if k := m.load().keyspaces.get(id); k.GetOverQuota() && !k.Dropped {
+		return &api.DiskFullError{Keyspace: k.Name, Limit: int64(k.QuotaBytes)}
+	}
+	return nil
+}
+
 // Own reports whether a keyspace belongs to the cluster itself, beside the system keyspace: its name begins with "~". Users
 // can't access it.
 func (m *Map) Own(id ids.KeyspaceID) bool { return id != 0 && id == m.load().keyspaces.own }

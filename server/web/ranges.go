@@ -31,6 +31,7 @@ type replica struct {
 type keyspace struct {
 	Name     string   `json:"name"`
 	Hash     bool     `json:"hash"`
+	Quota    uint64   `json:"quota"` // in bytes; 0: none
 	ID       []uint64 `json:"id"`    // 0: a part of the keyspace of which no range is known
 	Start    []string `json:"start"` // empty: the start of the keyspace
 	Bytes    []uint64 `json:"bytes"`
@@ -73,7 +74,7 @@ func mapOf(in *facts) ([]*keyspace, [][]replica) {
 		}
 		first := i == 0 || in.ranges[i-1].Keyspace != r.Keyspace
 		if first {
-			k = &keyspace{Name: r.Keyspace, Hash: options[r.Keyspace].Partition == client.PartitionHash}
+			k = &keyspace{Name: r.Keyspace, Hash: options[r.Keyspace].Partition == client.PartitionHash, Quota: options[r.Keyspace].Quota}
 			out = append(out, k)
 		}
 		var before []byte // where this range should begin

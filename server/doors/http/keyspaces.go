@@ -2,7 +2,9 @@ package httpdoor
 
 import (
 	"cmp"
+	"math"
 	"net/http"
+	"strconv"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/server/doors"
@@ -19,6 +21,9 @@ type keyspaceInfo struct {
 	Zones      []string `json:"zones,omitempty"`
 	LeaseZone  string   `json:"lease_zone,omitempty"`
 	Merge      string   `json:"merge"`
+	Bytes      uint64   `json:"bytes"`
+	Quota      uint64   `json:"quota,omitempty"`
+	OverQuota  bool     `json:"over_quota,omitempty"`
 	Size       *size    `json:"size,omitempty"` // not in lists
 }
 
@@ -32,10 +37,11 @@ type size struct {
 // defaultReplicas is what 0 replicas stand for in the client.
 const defaultReplicas = 3
 
-func keyspaceInfoOf(k client.KeyspaceInfo) keyspaceInfo {
+func keyspaceInfoOf(k client.KeyspaceSize) keyspaceInfo {
 	out := keyspaceInfo{
 		Name: k.Name, Partition: "range", GroupDepth: k.Group.Depth, GroupLen: k.Group.Length,
 		Replicas: cmp.Or(k.Replicas, defaultReplicas), Zones: k.Zones(), LeaseZone: k.LeaseZone, Merge: k.Merge.String(),
+		Bytes: k.Bytes, Quota: k.Quota, OverQuota: k.OverQuota,
 	}
 	if k.Partition == client.PartitionHash {
 		out.Partition = "hash"
@@ -50,7 +56,7 @@ func listKeyspaces(db *client.DB, w http.ResponseWriter, r *http.Request) error 
 	if err := parametersOf(r).end(); err != nil {
 		return err
 	}
-	all, err := db.Keyspaces(r.Context())
+	all, err := db.KeyspaceSizes(r.Context())
 	if err == nil {
 		writeJSON(w, map[string]any{"keyspaces": convert(all, keyspaceInfoOf)})
 	}
@@ -70,12 +76,13 @@ func showKeyspace(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out := keyspaceInfoOf(info)
+	out := keyspaceInfoOf(client.KeyspaceSize{KeyspaceInfo: info})
 	out.Size = &size{Ranges: len(ranges)}
 	for _, each := range ranges {
 		out.Size.Records += each.Records
 		out.Size.Bytes += each.Bytes
 	}
+	out.Bytes = out.Size.Bytes
 	writeJSON(w, out)
 	return nil
 }
@@ -103,6 +110,9 @@ func keyspaceOptionsOf(o *object) client.KeyspaceOptions {
 	k := client.KeyspaceOptions{
 		Group: groupRuleOf(o), SplitAt: o.keys("split_at", maxKeys), SplitInto: o.count("split_into", 1),
 		Replicas: o.count("replicas", 1), Merge: mergePolicyOf(o),
+	}
+	if quota := quotaOf(o); quota != nil {
+		k.Quota = *quota
 	}
 	if hashed {
 		k.Partition = client.PartitionHash
@@ -134,6 +144,19 @@ func mergePolicyOf(o *object) client.MergePolicy {
 	return mergePolicies[o.choice("merge", "off", "on", "all")]
 }
 
+// quotaOf returns nil if the field is not given.
+func quotaOf(o *object) *uint64 {
+	value := o.take("quota")
+	if value == nil {
+		return nil
+	}
+	n, err := strconv.ParseFloat(string(value), 64)
+	if err != nil || n != math.Trunc(n) || n < 0 || n > 1<<53 {
+		o.must("quota", "a number of bytes from 0 to 2^53")
+	}
+	return new(uint64(n))
+}
+
 func (d *Door) alterKeyspace(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 	o, release, err := d.object(w, r)
 	defer release()
@@ -141,9 +164,9 @@ func (d *Door) alterKeyspace(db *client.DB, w http.ResponseWriter, r *http.Reque
 		return err
 	}
 	if len(o.fields) == 0 {
-		return invalid("the body must have at least one of replicas, zones, lease_zone and merge")
+		return invalid("the body must have at least one of replicas, zones, lease_zone, merge and quota")
 	}
-	change := client.KeyspaceChange{Replicas: o.count("replicas", 1), Zones: o.texts("zones"), Merge: mergePolicyOf(o)}
+	change := client.KeyspaceChange{Replicas: o.count("replicas", 1), Zones: o.texts("zones"), Merge: mergePolicyOf(o), Quota: quotaOf(o)}
 	if zone, given := o.text("lease_zone"); given {
 		change.LeaseZone = &zone
 	}

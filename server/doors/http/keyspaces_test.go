@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -23,9 +24,9 @@ func TestKeyspaces(t *testing.T) {
 		node := start(t)
 		const path = " /v1/keyspaces/managed"
 		for options, want := range map[string]string{
-			``: `"partition":"range","replicas":3,"merge":"on","size":{"ranges":1,`,
-			`{"split_at":["d/","k/"],"group_delim":"/","group_depth":1,"replicas":1}`: `"range","group_delim":"/","group_depth":1,"replicas":1,"merge":"on","size":{"ranges":3,`,
-			`{"partition":"hash","split_into":2,"group_len":4,"merge":"all"}`:         `"hash","group_len":4,"replicas":3,"merge":"all","size":{"ranges":2,`,
+			``: `"partition":"range","replicas":3,"merge":"on","bytes":0,"size":{"ranges":1,`,
+			`{"split_at":["d/","k/"],"group_delim":"/","group_depth":1,"replicas":1}`: `"range","group_delim":"/","group_depth":1,"replicas":1,"merge":"on","bytes":0,"size":{"ranges":3,`,
+			`{"partition":"hash","split_into":2,"group_len":4,"merge":"all"}`:         `"hash","group_len":4,"replicas":3,"merge":"all","bytes":0,"size":{"ranges":2,`,
 		} {
 			node.expect(t, http.StatusCreated, "PUT"+path, options)
 			require.Contains(t, node.expect(t, http.StatusConflict, "PUT"+path, options), `"keyspace_exists"`)
@@ -34,11 +35,24 @@ func TestKeyspaces(t *testing.T) {
 			node.expect(t, http.StatusNoContent, "PUT /v1/kv/managed?key=a", "1")
 
 			node.expect(t, http.StatusNoContent, "PATCH"+path, `{"merge":"off","replicas":1,"zones":[],"lease_zone":""}`)
-			require.Regexp(t, `{"name":"managed",[^}]*"replicas":1,"merge":"off"}`, node.expect(t, http.StatusOK, "GET /v1/keyspaces", ""))
+			require.Regexp(t, `{"name":"managed",[^}]*"replicas":1,"merge":"off","bytes":\d+}`, node.expect(t, http.StatusOK, "GET /v1/keyspaces", ""))
 
 			node.expect(t, http.StatusNoContent, "DELETE"+path, "")
 			require.NotContains(t, node.expect(t, http.StatusOK, "GET /v1/keyspaces", ""), `"managed"`)
 		}
+		node.expect(t, http.StatusCreated, "PUT"+path, `{"quota":1e10}`)
+		require.Contains(t, node.expect(t, http.StatusOK, "GET"+path, ""), `"quota":10000000000,`)
+		node.expect(t, http.StatusNoContent, "PUT /v1/kv/managed?key=a", "12345")
+		time.Sleep(5 * time.Second)
+		node.expect(t, http.StatusNoContent, "PATCH"+path, `{"quota":4}`)
+		require.Contains(t, node.expect(t, http.StatusOK, "GET /v1/keyspaces", ""), `"bytes":10,"quota":4,"over_quota":true}`)
+		require.Regexp(t, `"disk_full".*over its quota of 4 B`, node.expect(t, http.StatusInsufficientStorage, "PUT /v1/kv/managed?key=b", "1"))
+		for _, bad := range []string{`-1`, `1.5`, `"1GB"`, `1e30`} {
+			node.expect(t, http.StatusBadRequest, "PATCH"+path, `{"quota":`+bad+`}`)
+		}
+		node.expect(t, http.StatusNoContent, "PATCH"+path, `{"quota":0}`)
+		node.expect(t, http.StatusNoContent, "PUT /v1/kv/managed?key=b", "1")
+		node.expect(t, http.StatusNoContent, "DELETE"+path, "")
 		for method, body := range map[string]string{"GET": "", "DELETE": "", "PATCH": `{"merge":"on"}`} {
 			require.Contains(t, node.expect(t, http.StatusNotFound, method+path, body), `"keyspace_not_found"`)
 		}

@@ -175,7 +175,7 @@ type Store interface {
 }
 
 // Admission decides whether a range that is led here may accept new data: every store with a replica of it would
-// have to write the data.
+// have to write the data, and its keyspace must not be over its quota (rule A10).
 type Admission struct {
 	Self    ids.StoreID
 	Disk    *Disk
@@ -185,11 +185,8 @@ type Admission struct {
 }
 
 // Check refuses work that would add data to a range with *api.DiskFullError, if a store with a replica is nearly
-// full. If this store does not lead the range, the work passes, and raftstore refuses it.
+// full or its keyspace is over its quota. If this store does not lead the range, the work passes, and raftstore refuses it.
 func (r *Admission) Check(id ids.RangeID) error {
-	if !r.anyFull() {
-		return nil
-	}
 	i, ok := r.Store.Range(id)
 	if !ok || !i.Leaseholder {
 		return nil
@@ -198,19 +195,23 @@ func (r *Admission) Check(id ids.RangeID) error {
 		r.Refused.Add(1)
 		return full
 	}
+	keyspace, _ := keys.KeyspaceOf(i.Descriptor.Span.Start)
+	if over := r.Map.OverQuota(keyspace); over != nil {
+		return over
+	}
 	return nil
 }
 
 // Full implements a part of raftstore.Disks. The cluster's own keyspaces are never full: their records are small, the
 // driver needs them to move ranges off a full disk, and without them no job could delete anything.
 func (r *Admission) Full(d *topology.Descriptor, key []byte) *api.DiskFullError {
-	if !r.anyFull() {
-		return nil
+	id, _ := keys.KeyspaceOf(key)
+	if r.anyFull() && id != kvclient.SystemKeyspace && !r.Map.Own(id) {
+		if full := r.fullReplica(d); full != nil { // it comes first, because a disk refuses more than a quota
+			return full
+		}
 	}
-	if id, _ := keys.KeyspaceOf(key); id == kvclient.SystemKeyspace || r.Map.Own(id) {
-		return nil
-	}
-	return r.fullReplica(d)
+	return r.Map.OverQuota(id)
 }
 
 func (r *Admission) anyFull() bool { return r.Disk.State().NearlyFull || len(r.Map.NearlyFull()) > 0 }

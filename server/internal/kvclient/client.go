@@ -213,7 +213,7 @@ func appendRecords(out []placement.Record, scan *locuspb.ScanResponse) ([]placem
 func (s *Client) Write(ctx context.Context, key []byte, w *locuspb.WriteRequest) (more bool, err error) {
 	p := s.session.Begin()
 	defer s.session.End(p)
-	resp, err := s.Do(ctx, key, &locuspb.Request{Session: p, Op: &locuspb.Request_Write{Write: w}})
+	resp, err := s.Do(ctx, key, &locuspb.Request{Session: p, Bulk: w.DeleteSpan, Op: &locuspb.Request_Write{Write: w}})
 	return resp.GetWrite().GetMore(), err
 }
 

@@ -167,7 +167,7 @@ function renderMap() {
     const placed = view.placements.map((replicas) => replicas.some((r) => r.store === node));
     map.update(k, at, node, (i) => k.leader[i] === node || (k.leader[i] === 0 && placed[k.placed[i]]));
     show(map.head, h("h3", {}, userText(k.title)), h("span", {},
-      [plural(rangesIn([k]), "range"), bytes(k.size), k.load && rate(k.load), k.hash && "by hash"].filter(Boolean).join(" · "),
+      [plural(rangesIn([k]), "range"), bytes(k.size) + (k.quota ? ` of a quota of ${bytes(k.quota)}` : ""), k.load && rate(k.load), k.hash && "by hash"].filter(Boolean).join(" · "),
       trouble(k, at, unserved, "without a leaseholder"), trouble(k, at, differing, "whose replicas differ"), trouble(k, at, fewReplicas, "with too few replicas")));
     show(map.details, ...(map.selected < 0 ? [] : details(k, map.selected)));
   });

@@ -27,7 +27,7 @@
 /**
  * The page adds title, own, load and size.
  * @typedef {Record<"id" | "bytes" | "records" | "requests" | "leader" | "placed" | "state", number[]>
- *   & {name: string, hash: boolean, start: string[], title: string, own: boolean, load: number, size: number}} Keyspace
+ *   & {name: string, hash: boolean, start: string[], title: string, own: boolean, load: number, size: number, quota: number}} Keyspace
  */
 
 /**

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +15,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/querycmd"
 	"github.com/locuskv/locus/internal/health"
+	"github.com/locuskv/locus/internal/units"
 )
 
 // KeyspaceCommand returns "locus keyspace".
@@ -35,6 +35,7 @@ type keyspaceFlags struct {
 	splitInto int
 	replicas  int
 	merge     mergeFlag
+	quota     cli.SizeFlag
 }
 
 func keyspaceCreate(env *cli.Env) *cobra.Command {
@@ -60,6 +61,7 @@ key is a group.`,
 	c.Flags().IntVar(&f.splitInto, "split-into", 0, "initial number of ranges (hash partitioning)")
 	c.Flags().IntVar(&f.replicas, "replicas", defaultReplicas, "replicas of each range, up to 7")
 	c.Flags().Var(&f.merge, "merge", mergeUsage+" (default on)")
+	c.Flags().Var(&f.quota, "quota", quotaUsage)
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
 		o, err := f.options(env.Keys())
 		return func(ctx context.Context, db *client.DB) error {
@@ -88,7 +90,7 @@ func explainMissingReplicas(ctx context.Context, env *cli.Env, db *client.DB, er
 
 // options validates the flags and translates them to the client's options.
 func (f *keyspaceFlags) options(keys output.Keys) (client.KeyspaceOptions, error) {
-	o := client.KeyspaceOptions{SplitInto: f.splitInto, Merge: client.MergePolicy(f.merge)}
+	o := client.KeyspaceOptions{SplitInto: f.splitInto, Merge: client.MergePolicy(f.merge), Quota: uint64(f.quota)}
 	if f.replicas < 1 {
 		return o, errNoReplicas
 	}
@@ -142,14 +144,13 @@ func (f *keyspaceFlags) options(keys output.Keys) (client.KeyspaceOptions, error
 
 func keyspaceList(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "list", Short: "List the keyspaces", Example: "  locus keyspace list", Args: cli.ExactArgs(0),
+		Use: "list", Short: "List the keyspaces with their sizes", Example: "  locus keyspace list", Args: cli.ExactArgs(0),
 	}
 	c.RunE = env.WithDeadline(cli.Plain(func(ctx context.Context, db *client.DB) error {
-		spaces, err := db.Keyspaces(ctx)
+		spaces, err := db.KeyspaceSizes(ctx)
 		if err != nil {
 			return err
 		}
-		slices.SortFunc(spaces, func(a, b client.KeyspaceInfo) int { return strings.Compare(a.Name, b.Name) })
 		if env.JSON() {
 			out := make([]keyspaceJSON, 0, len(spaces))
 			for _, k := range spaces {
@@ -158,13 +159,13 @@ func keyspaceList(env *cli.Env) *cobra.Command {
 			return output.JSON(env.Out, out)
 		}
 		headings := []string{"name", "partition", "group"}
-		if slices.ContainsFunc(spaces, hasRules) {
+		if slices.ContainsFunc(spaces, func(k client.KeyspaceSize) bool { return hasRules(k.KeyspaceInfo) }) {
 			headings = append(headings, "replicas")
 		}
-		t := output.NewTable(append(headings, "merge")...)
+		t := output.NewTable(append(headings, "merge", "size")...)
 		for _, k := range spaces {
-			cells := []string{k.Name, partitionName(k.Partition), groupText(k.Group), replicasText(k)}[:len(headings)]
-			t.Row(append(cells, k.Merge.String())...)
+			cells := []string{k.Name, partitionName(k.Partition), groupText(k.Group), replicasText(k.KeyspaceInfo)}[:len(headings)]
+			t.Row(append(cells, k.Merge.String(), sizeText(k))...)
 		}
 		return t.Write(env.Out, "")
 	}))
@@ -213,13 +214,17 @@ type keyspaceJSON struct {
 	Zones      []string    `json:"zones,omitempty"`
 	LeaseZone  string      `json:"lease_zone,omitempty"`
 	Merge      string      `json:"merge"`
+	Bytes      uint64      `json:"bytes"`
+	Quota      uint64      `json:"quota,omitempty"`
+	OverQuota  bool        `json:"over_quota,omitempty"`
 	Ranges     []RangeJSON `json:"ranges,omitempty"`
 }
 
-func toKeyspaceJSON(k client.KeyspaceInfo) keyspaceJSON {
+func toKeyspaceJSON(k client.KeyspaceSize) keyspaceJSON {
 	out := keyspaceJSON{
 		Name: k.Name, Partition: partitionName(k.Partition), GroupDepth: k.Group.Depth, GroupLen: k.Group.Length,
 		Replicas: cmp.Or(k.Replicas, defaultReplicas), Zones: k.Zones(), LeaseZone: k.LeaseZone, Merge: k.Merge.String(),
+		Bytes: k.Bytes, Quota: k.Quota, OverQuota: k.OverQuota,
 	}
 	if k.Group.Depth > 0 {
 		out.GroupDelim = string([]byte{k.Group.Delimiter})
@@ -238,8 +243,12 @@ func showKeyspace(ctx context.Context, env *cli.Env, db *client.DB, name string)
 	if err != nil {
 		return err
 	}
+	size := client.KeyspaceSize{KeyspaceInfo: info}
+	for _, r := range ranges {
+		size.Bytes += r.Bytes
+	}
 	if env.JSON() {
-		out := toKeyspaceJSON(info)
+		out := toKeyspaceJSON(size)
 		out.Ranges = toRangesJSON(env, ranges)
 		return output.JSON(env.Out, out)
 	}
@@ -247,11 +256,25 @@ func showKeyspace(ctx context.Context, env *cli.Env, db *client.DB, name string)
 	if hasRules(info) {
 		rules = "replicas   " + replicasText(info) + "\n"
 	}
+	if info.Quota > 0 {
+		rules += "size       " + sizeText(size) + "\n"
+	}
 	if _, err := fmt.Fprintf(env.Out, "keyspace   %s\npartition  %s\ngroup      %s\n%smerge      %s\nranges     %d\n",
 		info.Name, partitionName(info.Partition), groupText(info.Group), rules, info.Merge, len(ranges)); err != nil {
 		return err
 	}
 	return rangeTable(env, ranges).Write(env.Out, "  ")
+}
+
+// sizeText describes the size of a keyspace and its quota.
+func sizeText(k client.KeyspaceSize) string {
+	switch {
+	case k.OverQuota:
+		return fmt.Sprintf("%s, over its quota of %s", units.Bytes(k.Bytes), units.Bytes(k.Quota))
+	case k.Quota > 0:
+		return fmt.Sprintf("%s of %s", units.Bytes(k.Bytes), units.Bytes(k.Quota))
+	}
+	return units.Bytes(k.Bytes)
 }
 
 func partitionName(p client.Partition) string {

@@ -95,9 +95,17 @@ var methods = map[string]rule{
 	locuspb.Locus_ReportSink_FullMethodName: {check: checkSink, free: true},
 }
 
-var keyspaceAdministration = rule{
-	check:   on(func(s *scope, r interface{ GetName() string }) { s.named(api.PermissionAdmin, r.GetName()) }),
-	audited: true,
+var keyspaceAdministration = rule{check: on(checkKeyspaceChange), audited: true}
+
+// checkKeyspaceChange lets the administrators of a keyspace change everything but its quota.
+func checkKeyspaceChange(s *scope, req interface{ GetName() string }) {
+	create, _ := req.(*locuspb.CreateKeyspaceRequest)
+	alter, _ := req.(*locuspb.AlterKeyspaceRequest)
+	if create.GetQuotaBytes() != 0 || slices.Contains(alter.GetChanges(), api.AlterQuota) {
+		s.adminOnly()
+		return
+	}
+	s.named(api.PermissionAdmin, req.GetName())
 }
 
 // on adapts a check of one type of request.
