@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -50,8 +51,8 @@ const (
 	atOnce = 4
 	// smallAtOnce is the same for ranges of at most a page, which take round trips but little memory or work.
 	smallAtOnce = 64
-	// keyspacesAtOnce is how many keyspaces are examined at a time.
-	keyspacesAtOnce = 8
+	// fewKeyspaces is the number up to which a backup asks for the ranges of each keyspace, and not for all ranges.
+	fewKeyspaces = 8
 )
 
 // pace says how long and how often a backup does what it does all the time.
@@ -216,20 +217,41 @@ func (c *creator) write(ctx context.Context) error {
 // divide makes a part of each range. A split that happens meanwhile changes nothing: each part ends where the next
 // begins, whatever ranges its records are in when they are read.
 func (c *creator) divide(ctx context.Context) error {
-	parts := make([][]part, len(c.plan.Keyspaces))
-	err := parallel.Limited(ctx, len(parts), keyspacesAtOnce, func(ctx context.Context, i int) error {
-		k := c.plan.Keyspaces[i]
-		ranges, err := c.db.Keyspace(k.Name).Ranges(ctx)
-		if dropped := (*client.KeyspaceNotFoundError)(nil); errors.As(err, &dropped) {
-			ranges, err = make([]client.RangeInfo, 1), nil // complete decides what that means for the backup
+	ranges, err := c.ranges(ctx)
+	if err != nil {
+		return err
+	}
+	parts := make(map[string][]part)
+	for _, r := range ranges {
+		parts[r.Keyspace] = append(parts[r.Keyspace], part{Start: r.Start, Bytes: r.Bytes})
+	}
+	for _, k := range c.plan.Keyspaces {
+		// The ranges that a node knows can have gaps and overlaps. A keyspace that was dropped has none, and complete
+		// decides what that means for the backup.
+		own := append(parts[k.Name], part{})
+		slices.SortStableFunc(own, func(a, b part) int { return bytes.Compare(a.Start, b.Start) })
+		for _, p := range slices.CompactFunc(own, func(a, b part) bool { return bytes.Equal(a.Start, b.Start) }) {
+			p.Keyspace = k.ID
+			c.plan.Parts = append(c.plan.Parts, p)
 		}
-		for _, r := range ranges {
-			parts[i] = append(parts[i], part{Keyspace: k.ID, Start: r.Start, Bytes: r.Bytes})
+	}
+	c.plan.index()
+	return nil
+}
+
+// ranges lists the ranges of the backup's keyspaces, and possibly others.
+func (c *creator) ranges(ctx context.Context) ([]client.RangeInfo, error) {
+	if len(c.plan.Keyspaces) > fewKeyspaces {
+		return c.db.Ranges(ctx)
+	}
+	lists := make([][]client.RangeInfo, len(c.plan.Keyspaces))
+	err := parallel.Each(ctx, len(lists), func(ctx context.Context, i int) (err error) {
+		if lists[i], err = c.db.Keyspace(c.plan.Keyspaces[i].Name).Ranges(ctx); errors.As(err, new(*client.KeyspaceNotFoundError)) {
+			return nil
 		}
 		return err
 	})
-	c.plan.Parts = slices.Concat(parts...)
-	return err
+	return slices.Concat(lists...), err
 }
 
 // run reads all parts and completes the backup.
@@ -329,14 +351,14 @@ func (c *creator) newManifest(ctx context.Context) (*manifest, error) {
 	}
 	m.Keyspaces, m.Parts = nil, nil
 	for _, k := range c.plan.Keyspaces {
-		if slices.Contains(dropped, k.ID) {
+		if dropped[k.ID] {
 			m.Dropped = append(m.Dropped, k.Name)
 		} else {
 			m.Keyspaces = append(m.Keyspaces, k)
 		}
 	}
 	for i, p := range c.plan.Parts {
-		if slices.Contains(dropped, p.Keyspace) {
+		if dropped[p.Keyspace] {
 			continue
 		}
 		if p.Files = c.files[i]; p.Files == nil {

@@ -24,37 +24,42 @@ import (
 func (s *restorer) fill(ctx context.Context) error {
 	info := s.manifest.info()
 	s.done.Backup = info
-	total := int64(0)
-	for _, t := range s.targets {
-		for _, f := range s.filesOf(t) {
-			total += f.Bytes
-		}
+	total, fillers := int64(0), make([]*filler, len(s.targets))
+	for i, t := range s.targets {
+		fillers[i] = &filler{restorer: s, target: t, files: t.files()}
+		total += sizeOfFiles(fillers[i].files)
+	}
+	each := func(do func(*filler) error) error {
+		return eachBySize(ctx, fillers, 1, (*filler).size, func(f *filler) error { return f.named(do(f)) })
 	}
 	written := newCounter(s.o.Progress, total)
-	fillers := make([]*filler, len(s.targets))
-	for i, t := range s.targets {
-		fillers[i] = &filler{restorer: s, target: t, files: s.filesOf(t)}
-		if err := fillers[i].write(ctx, written); err != nil {
-			return fmt.Errorf("keyspace %q: %w", t.Name, err)
-		}
+	if err := each(func(f *filler) error { return f.create(ctx, s.db.CreateKeyspace) }); err != nil {
+		return err
+	}
+	if len(fillers) > fewKeyspaces {
+		_, _ = s.db.Ranges(ctx) // otherwise the client finds the routes of one keyspace after another
+	}
+	if err := each(func(f *filler) error { return f.write(ctx, written) }); err != nil {
+		return err
 	}
 	checked := newCounter(s.o.Checked, total)
-	for i, t := range s.targets {
-		if err := fillers[i].compare(ctx, checked); err != nil {
-			return fmt.Errorf("keyspace %q: %w", t.Name, err)
-		}
-	}
-	return nil
+	return each(func(f *filler) error { return f.compare(ctx, checked) })
 }
 
-// filesOf returns the files of a keyspace. Together they have all its records, in its order.
-func (s *restorer) filesOf(t *target) (all []file) {
-	for _, p := range s.manifest.Parts {
-		if p.Keyspace == t.ID {
-			all = append(all, p.Files...)
-		}
+// files returns the files of a keyspace. Together they have all its records, in its order.
+func (t *target) files() (all []file) {
+	for _, p := range t.parts {
+		all = append(all, p.Files...)
 	}
 	return all
+}
+
+// named adds the name of the keyspace to an error, which may be nil.
+func (t *target) named(err error) error {
+	if err != nil {
+		err = fmt.Errorf("keyspace %q: %w", t.Name, err)
+	}
+	return err
 }
 
 // filler restores one keyspace.
@@ -69,6 +74,9 @@ type filler struct {
 	records, bytes, expired atomic.Int64
 	clock                   expiry.Clock
 }
+
+// size counts each range as some data, so that a keyspace with many ranges is created by itself.
+func (f *filler) size() int64 { return sizeOfFiles(f.files) + int64(len(f.parts))*pageBytes/16 }
 
 // content is the count and the SHA-256 of the records of a file that never expire.
 type content struct {
@@ -91,12 +99,12 @@ const attempts = 3
 // Tests: TestPausedRestoreWakesUp.
 func (f *filler) create(ctx context.Context, createKeyspace func(context.Context, string, client.KeyspaceOptions) error) (err error) {
 	o := client.KeyspaceOptions{
-		Group: client.GroupRule{Delimiter: f.Delimiter, Depth: f.Depth, Length: f.Length}, Replicas: f.Replicas,
+		Group: client.GroupRule{Delimiter: f.Delimiter, Depth: f.Depth, Length: f.Length}, Replicas: f.Replicas, Quota: f.quota,
 	}
 	if f.version >= jobsAndMerges {
 		o.Merge = client.MergePolicy(f.Merge)
 	}
-	starts := f.manifest.starts(f.ID)
+	starts := f.starts()
 	if f.Hashed {
 		o.Partition, o.SplitInto = client.PartitionHash, min(len(starts)+1, maxRanges)
 	} else {
@@ -122,9 +130,9 @@ const (
 )
 
 // starts returns where the ranges of a keyspace began, but for the first.
-func (m *manifest) starts(id uint32) (starts [][]byte) {
-	for _, p := range m.Parts {
-		if p.Keyspace == id && len(p.Start) > 0 {
+func (t *target) starts() (starts [][]byte) {
+	for _, p := range t.parts {
+		if len(p.Start) > 0 {
 			starts = append(starts, p.Start)
 		}
 	}
@@ -149,11 +157,8 @@ func thinOut(starts [][]byte) [][]byte {
 	}
 }
 
-// write creates the keyspace and writes its records.
+// write writes the records of the keyspace.
 func (f *filler) write(ctx context.Context, progress *counter) (err error) {
-	if err := f.create(ctx, f.db.CreateKeyspace); err != nil {
-		return err
-	}
 	f.result = RestoredKeyspace{Name: f.name, From: f.Name}
 	f.sums, f.expiring = make([]content, len(f.files)), make([]bool, len(f.files))
 	ks := f.db.Keyspace(f.filling)

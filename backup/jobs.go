@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/locuskv/locus/client"
@@ -13,7 +12,7 @@ import (
 
 // Omission names something that a backup does not have, or that a restore has not brought back.
 type Omission struct {
-	Kind     string `json:"kind"`               // "sink", "trigger", "schedule", "window", "job", "tasks", "jobs" for all of them, "function", "users", "locks" or "atomicity"
+	Kind     string `json:"kind"`               // "sink", "trigger", "schedule", "window", "job", "tasks", "jobs" for all of them, "function", "users", "locks", "quota" or "atomicity"
 	Name     string `json:"name,omitempty"`     // the id of a job, or the name of a function
 	Keyspace string `json:"keyspace,omitempty"` // its name in the backup
 	Reason   string `json:"reason"`
@@ -107,12 +106,12 @@ func (c *creator) jobs(ctx context.Context) (*savedJobs, error) {
 	}
 	saved := new(savedJobs)
 	for _, d := range cluster.jobs {
-		if slices.ContainsFunc(c.plan.Keyspaces, func(k keyspace) bool { return k.ID == d.Keyspace || k.ID == d.Into }) {
+		if c.plan.byID[d.Keyspace].Name != "" || c.plan.byID[d.Into].Name != "" {
 			saved.add(d, cluster)
 		}
 	}
 	has := make([]bool, len(c.plan.Keyspaces))
-	err = parallel.Limited(ctx, len(has), keyspacesAtOnce, func(ctx context.Context, i int) (err error) {
+	err = parallel.Limited(ctx, len(has), smallAtOnce, func(ctx context.Context, i int) (err error) {
 		name := c.plan.Keyspaces[i].Name
 		if has[i], err = hasTasks(ctx, c.db.Keyspace(name)); err != nil {
 			return fmt.Errorf("keyspace %q: %w", name, err)

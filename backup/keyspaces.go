@@ -84,7 +84,7 @@ func (c *creator) freshFor(ctx context.Context, chosen []keyspace) (client.ReadO
 		return client.AtTimestamp(all.Timestamp()), nil
 	}
 	fresh := make([]client.Timestamp, len(chosen)+1)
-	err := parallel.Limited(ctx, len(chosen), keyspacesAtOnce, func(ctx context.Context, i int) (err error) {
+	err := parallel.Limited(ctx, len(chosen), smallAtOnce, func(ctx context.Context, i int) (err error) {
 		ks := c.db.Keyspace(chosen[i].Name)
 		if fresh[i], err = ks.Fresh(ctx, ks.All()); errors.As(err, new(*client.KeyspaceNotFoundError)) {
 			return nil // the next list of the keyspaces shows that it was dropped
@@ -133,28 +133,27 @@ func (c *creator) choose(ctx context.Context) (found choice, err error) {
 //
 // It is an error if another keyspace has got the name of one, or if a restore has given a keyspace its real name. The
 // backup would have neither the old nor the new one, and seem to have all.
-func (c *creator) dropped(ctx context.Context) (gone []uint32, err error) {
+func (c *creator) dropped(ctx context.Context) (gone map[uint32]bool, err error) {
 	all, err := c.db.Keyspaces(ctx)
 	if err != nil {
 		return nil, err
 	}
-	exist := make(map[uint32]string)
+	gone, exist, taken := make(map[uint32]bool), make(map[uint32]string), make(map[string]bool)
 	for _, k := range all {
-		exist[k.ID] = k.Name
+		exist[k.ID], taken[k.Name] = k.Name, true
 		if len(c.plan.Selected) == 0 && !slices.Contains(c.plan.Excluded, k.Name) && slices.Contains(c.plan.Unfinished, k.ID) && !keys.ForRestores(k.Name) {
 			return nil, &KeyspaceChangedError{Name: k.Name, Again: true}
 		}
 	}
 	for _, k := range c.plan.Keyspaces {
-		taken := slices.ContainsFunc(all, func(other client.KeyspaceInfo) bool { return other.Name == k.Name })
 		switch {
 		case exist[k.ID] == k.Name:
-		case taken || exist[k.ID] != "":
+		case taken[k.Name] || exist[k.ID] != "":
 			return nil, &KeyspaceChangedError{Name: k.Name, Again: true}
 		case len(c.plan.Selected) > 0:
 			return nil, &KeyspaceChangedError{Name: k.Name}
 		default:
-			gone = append(gone, k.ID)
+			gone[k.ID] = true
 		}
 	}
 	return gone, nil

@@ -43,6 +43,8 @@ type plan struct {
 	// Parts are the spans of the keyspaces that are read by themselves. Those of a keyspace follow each other in the
 	// order of its keys, and each ends where the next begins.
 	Parts []part `json:"parts"`
+
+	byID map[uint32]keyspace // see index
 }
 
 // manifest says what a backup has. It is written last, and a backup is complete only if it exists.
@@ -67,6 +69,7 @@ type keyspace struct {
 	Length    int    `json:"group_length,omitempty"`
 	Replicas  int    `json:"replicas"`
 	Merge     uint32 `json:"merge,omitempty"` // a client.MergePolicy; 0: the default
+	Quota     uint64 `json:"quota,omitempty,string"`
 }
 
 // part is a part of a keyspace: what was one range when the backup began.
@@ -92,6 +95,14 @@ type file struct {
 	Bytes   int64  `json:"bytes"` // of keys and values
 }
 
+// sizeOfFiles returns the size of the keys and values in files.
+func sizeOfFiles(files []file) (n int64) {
+	for _, f := range files {
+		n += f.Bytes
+	}
+	return n
+}
+
 // stored says which content a file has.
 type stored struct {
 	Sum    []byte `json:"sha256"` // the checksum in its header
@@ -115,7 +126,7 @@ type function struct {
 func newKeyspace(k client.KeyspaceInfo) keyspace {
 	return keyspace{
 		Name: k.Name, ID: k.ID, Hashed: k.Partition == client.PartitionHash, Replicas: k.Replicas, Merge: uint32(k.Merge),
-		Delimiter: k.Group.Delimiter, Depth: k.Group.Depth, Length: k.Group.Length,
+		Delimiter: k.Group.Delimiter, Depth: k.Group.Depth, Length: k.Group.Length, Quota: k.Quota,
 	}
 }
 
@@ -145,6 +156,7 @@ func (p *plan) check(cluster, id string) error {
 			return err
 		}
 	}
+	p.index()
 	known := make(map[uint32]bool)
 	for _, k := range p.Keyspaces {
 		if err := keys.CheckName(k.Name); err != nil {
@@ -202,14 +214,21 @@ func (p *plan) end(i int) []byte {
 	return nil
 }
 
+// index prepares a plan for keyspace.
+func (p *plan) index() {
+	p.byID = make(map[uint32]keyspace, len(p.Keyspaces))
+	for _, k := range p.Keyspaces {
+		p.byID[k.ID] = k
+	}
+}
+
 // keyspace returns the keyspace of a part.
 func (p *plan) keyspace(i int) keyspace {
-	for _, k := range p.Keyspaces {
-		if k.ID == p.Parts[i].Keyspace {
-			return k
-		}
+	k, ok := p.byID[p.Parts[i].Keyspace]
+	if !ok {
+		panic(fmt.Sprintf("backup: part %d has no keyspace", i)) // check has refused it
 	}
-	panic(fmt.Sprintf("backup: part %d has no keyspace", i)) // check has refused it
+	return k
 }
 
 func (m *manifest) check(cluster, id string) error {

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/hlc"
@@ -63,6 +62,9 @@ func (w *partWriter) save(ctx context.Context, part int) ([]file, error) {
 	}
 	if err = cmp.Or(w.await(), err); err != nil {
 		return nil, w.unlessDropped(ctx, k, err)
+	}
+	if len(w.plan.Parts) > smallAtOnce && sizeOfFiles(w.done) <= pageBytes { // rule O19
+		return w.done, nil
 	}
 	name := w.place.file(fmt.Sprintf("%s/%d-%s", partFolder, part, w.process))
 	return w.done, w.repo.write(ctx, partFile, name, partRecord{Part: part, Files: w.done})
@@ -184,7 +186,7 @@ func (w *partWriter) unlessDropped(ctx context.Context, k keyspace, err error) e
 	if known := (*KeyspaceChangedError)(nil); errors.As(changed, &known) {
 		return changed
 	}
-	if slices.Contains(dropped, k.ID) {
+	if dropped[k.ID] {
 		return nil
 	}
 	return err

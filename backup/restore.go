@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/locuskv/locus/client"
@@ -63,6 +64,7 @@ type RestoredKeyspace struct {
 //
 // An empty keyspace "default" in the backup is left out unless the options name it, because each cluster has one.
 // The distributed locks in the backup are left out too, and a keyspace that is replaced passes on its own.
+// It also passes on its quota. Otherwise a keyspace gets the quota that it had in the backup, even if its data exceeds that.
 // Functions are registered unless the cluster has one of the same name.
 //
 // Finally the triggers, schedules and window jobs of the keyspaces are created, paused (see client.DB.RestoreJob). Each
@@ -75,7 +77,7 @@ func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o Res
 	if err := s.choose(ctx); err != nil {
 		return Restored{}, err
 	}
-	s.done.Omitted = slices.Clone(s.manifest.Omitted)
+	s.done.Omitted = append(slices.Clone(s.manifest.Omitted), s.done.Omitted...)
 	if err := s.chooseUsers(ctx); err != nil {
 		return Restored{}, err
 	}
@@ -93,8 +95,8 @@ func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o Res
 	return s.done, err
 }
 
-// jobsAndMerges is the cluster version from which jobs and merge policies can be restored.
-const jobsAndMerges = 9
+// The cluster versions from which jobs and merge policies, and quotas, can be restored.
+const jobsAndMerges, quotas = 9, 13
 
 // restorer is one restore.
 type restorer struct {
@@ -111,7 +113,9 @@ type restorer struct {
 
 // target is a keyspace that is being restored.
 type target struct {
-	keyspace        // as it was
+	keyspace // as it was
+	parts    []part
+	quota    uint64 // that it gets
 	name     string // the new name
 	replaces uint32 // id of the keyspace that has the name; 0: none
 	filling  string // the name until the keyspace is complete
@@ -130,13 +134,19 @@ func (s *restorer) choose(ctx context.Context) error {
 			return fmt.Errorf("backup %s has no keyspace %q", s.place.id, name)
 		}
 	}
-	taken := make(map[string]bool)
+	taken, byName, parts := make(map[string]bool), make(map[string]client.KeyspaceInfo), make(map[uint32][]part)
+	for _, k := range existing {
+		byName[k.Name] = k
+	}
+	for _, p := range s.manifest.Parts {
+		parts[p.Keyspace] = append(parts[p.Keyspace], p)
+	}
 	for _, k := range s.manifest.Keyspaces {
 		as := s.o.As[k.Name]
 		if !s.wanted(k.Name) || k.Name == "default" && len(s.o.Keyspaces) == 0 && as == "" && s.manifest.isEmpty(k.ID) {
 			continue
 		}
-		t := &target{keyspace: k, name: cmp.Or(as, k.Name)}
+		t := &target{keyspace: k, parts: parts[k.ID], name: cmp.Or(as, k.Name)}
 		if err := keys.CheckName(t.name); err != nil {
 			return err
 		}
@@ -147,10 +157,10 @@ func (s *restorer) choose(ctx context.Context) error {
 			return fmt.Errorf("two keyspaces would be restored as %q", t.name)
 		}
 		taken[t.name] = true
-		for _, other := range existing {
-			if other.Name == t.name {
-				t.replaces = other.ID
-			}
+		t.replaces, t.quota = byName[t.name].ID, cmp.Or(byName[t.name].Quota, k.Quota)
+		if t.quota > 0 && s.version < quotas {
+			reason := fmt.Sprintf("a quota of %d bytes needs cluster version %d: see locus upgrade", t.quota, quotas)
+			t.quota, s.done.Omitted = 0, append(s.done.Omitted, Omission{Kind: "quota", Keyspace: k.Name, Reason: reason})
 		}
 		if free, err := s.isFree(ctx, t); err != nil {
 			return err
@@ -213,18 +223,17 @@ func (s *restorer) register(ctx context.Context) error {
 // markComplete renames the keyspaces from Unfinished to Unnamed. Until then nobody can give them any other name (rule O8),
 // because nothing else tells a keyspace that is half full from a complete one.
 func (s *restorer) markComplete(ctx context.Context) error {
-	for _, t := range s.targets {
+	return eachBySize(ctx, s.targets, 1, noSize, func(t *target) error {
 		t.complete = keys.RestoredName(t.filling)
 		err := s.db.RenameKeyspace(ctx, t.filling, t.complete, client.RenameOptions{})
 		if exists := (*client.KeyspaceExistsError)(nil); errors.As(err, &exists) {
 			t.complete = "" // that keyspace is another restore's
 		}
-		if err != nil {
-			return fmt.Errorf("keyspace %q: %w", t.Name, err)
-		}
-	}
-	return nil
+		return t.named(err)
+	})
 }
+
+func noSize(*target) int64 { return 0 }
 
 // rename gives the keyspaces their names.
 //
@@ -259,18 +268,23 @@ func (s *restorer) rename(ctx context.Context) (failed error) {
 	if together == nil {
 		return failed
 	}
-	for _, t := range ready { // to name those that can be named, and to learn which cannot
-		err := together
-		if len(ready) > 1 {
-			err = s.renameTogether(ctx, []*target{t})
-		}
-		if err != nil {
-			fail(t, err)
+	// Halves name those that can be named, and show which cannot, in few steps. There may also have been too many.
+	var inHalves func(targets []*target, err error)
+	inHalves = func(targets []*target, err error) {
+		switch {
+		case err == nil:
+		case len(targets) == 1:
+			fail(targets[0], err)
+		case len(targets) > 1:
+			for half := range slices.Chunk(targets, (len(targets)+1)/2) {
+				inHalves(half, s.renameTogether(ctx, half))
+			}
 		}
 	}
+	inHalves(ready, together)
 	if failed == nil && slices.ContainsFunc(ready, func(t *target) bool { return t.replaces != 0 }) {
 		s.done.Omitted = append(s.done.Omitted, Omission{Kind: "atomicity", Reason: fmt.Sprintf(
-			"the keyspaces were replaced one by one, so check data that running programs keep in several, such as tables: %v", together)})
+			"the keyspaces were replaced in several steps, so check data that running programs keep in several, such as tables: %v", together)})
 	}
 	return failed
 }
@@ -288,6 +302,9 @@ func (s *restorer) rename(ctx context.Context) (failed error) {
 //
 // Tests: TestRenameTogether, TestTransactionsWaitForARename, TestO18ReadsWaitForARename, TestTable.
 func (s *restorer) renameTogether(ctx context.Context, targets []*target) error {
+	if len(targets) > keys.MaxRenames { // the cluster would say so only after it has paused all locks
+		return &client.LimitError{What: "keyspaces that are renamed together", Limit: keys.MaxRenames, Got: int64(len(targets))}
+	}
 	var renames []client.Rename
 	for _, t := range targets {
 		renames = append(renames, client.Rename{From: t.complete, To: t.name, Options: client.RenameOptions{Replace: t.replaces}})
@@ -319,23 +336,27 @@ func (e *UnnamedError) Error() string {
 
 func (e *UnnamedError) Unwrap() error { return e.Cause }
 
-// dropTime bounds the attempt to drop the keyspaces of a restore that has failed.
+// dropTime bounds the attempt to drop smallAtOnce keyspaces of a restore that has failed.
 const dropTime = 30 * time.Second
 
 // abandon drops the keyspaces that a failed restore has filled, and returns its error with the names of those that remain.
 func (s *restorer) abandon(ctx context.Context, cause error) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), dropTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), dropTime*time.Duration(1+len(s.targets)/smallAtOnce))
 	defer cancel()
-	for _, t := range s.targets {
+	var mu sync.Mutex
+	_ = eachBySize(context.WithoutCancel(ctx), s.targets, 1, noSize, func(t *target) error { // cause has the errors
 		for _, name := range []string{t.filling, t.complete} { // in this order, because a late rename may still take effect
 			if name == "" {
 				continue
 			}
 			missing := (*client.KeyspaceNotFoundError)(nil)
 			if err := s.db.DropKeyspace(ctx, name); err != nil && !errors.As(err, &missing) {
+				mu.Lock()
 				cause = fmt.Errorf("%w (keyspace %s is left over: drop it)", cause, name)
+				mu.Unlock()
 			}
 		}
-	}
+		return nil
+	})
 	return cause
 }

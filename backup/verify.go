@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/packed"
 )
@@ -106,10 +104,13 @@ func (r *Repository) Verify(ctx context.Context, id string, o VerifyOptions) (In
 	}
 	info := m.info()
 	read := newCounter(o.Progress, info.Stored)
-	group, working := errgroup.WithContext(ctx)
-	group.SetLimit(atOnce)
+	type check struct {
+		stored, bytes int64
+		run           func() ([]byte, error)
+	}
+	var checks []check
 	for _, f := range m.Functions {
-		group.Go(func() error { defer read.advance(f.Stored); _, err := r.module(working, p, f); return err })
+		checks = append(checks, check{f.Stored, maxModule, func() ([]byte, error) { return r.module(ctx, p, f) }})
 	}
 	for i := range m.Parts {
 		layout := m.keyspace(i).layout()
@@ -118,17 +119,14 @@ func (r *Repository) Verify(ctx context.Context, id string, o VerifyOptions) (In
 			if j+1 < len(m.Parts[i].Files) {
 				end = m.Parts[i].Files[j+1].First
 			}
-			group.Go(func() error {
-				defer read.advance(f.Stored)
-				_, err := r.records(working, p, f, layout, end)
-				return err
-			})
-			if working.Err() != nil {
-				return info, group.Wait()
-			}
+			checks = append(checks, check{f.Stored, f.Bytes, func() ([]byte, error) { return r.records(ctx, p, f, layout, end) }})
 		}
 	}
-	return info, group.Wait()
+	return info, eachBySize(ctx, checks, atOnce, func(c check) int64 { return c.bytes }, func(c check) error {
+		defer read.advance(c.stored)
+		_, err := c.run()
+		return err
+	})
 }
 
 // stored returns the content of a file that a manifest describes.

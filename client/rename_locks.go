@@ -44,20 +44,22 @@ type lockMove struct {
 // lockProbeTime is how long the ranges of a keyspace may take to answer before they count as unavailable.
 const lockProbeTime = 10 * time.Second
 
+// needed reports whether the rename gives a keyspace its final name. No other one moves locks.
+func (m lockMove) needed() bool {
+	return strings.HasPrefix(m.rename.From, keys.RestoredPrefix) && !keys.ForRestores(m.rename.To)
+}
+
 // prepare does all that needs no pause: it finds out whether the old keyspace is available, and searches both for locks.
-func (m *lockMove) prepare(ctx context.Context, keyspaces []*locuspb.Keyspace) error {
+func (m *lockMove) prepare(ctx context.Context, byName map[string]*locuspb.Keyspace) error {
 	r := m.rename
-	if !strings.HasPrefix(r.From, keys.RestoredPrefix) || keys.ForRestores(r.To) {
+	if !m.needed() {
 		return nil
 	}
-	for _, k := range keyspaces {
-		switch l := message.Layout(k); {
-		case k.Dropped:
-		case k.Name == r.From:
-			m.next = &lockFinder{ks: m.db.Keyspace(k.Name), layout: &l}
-		case k.Name == r.To && k.Id == r.Replace:
-			m.old = &lockFinder{ks: m.db.Keyspace(k.Name), layout: &l}
-		}
+	if k := byName[r.From]; k != nil {
+		m.next = &lockFinder{ks: m.db.Keyspace(k.Name), layout: new(message.Layout(k))}
+	}
+	if k := byName[r.To]; k != nil && k.Id == r.Replace {
+		m.old = &lockFinder{ks: m.db.Keyspace(k.Name), layout: new(message.Layout(k))}
 	}
 	if m.next == nil { // the placement driver refuses the rename, or has made it already
 		m.old = nil
@@ -189,11 +191,14 @@ func (m *lockMove) abandon(ctx context.Context) {
 }
 
 // locksMovedAtOnce bounds the keyspaces whose locks are being copied at a time.
-const locksMovedAtOnce = 8
+const locksMovedAtOnce = 32
 
 // moveLocks prepares all moves, and then runs them. Keyspaces whose locks are in use come last, because their holders cannot
 // renew their leases until the rename.
 func (db *DB) moveLocks(ctx context.Context, moves []lockMove) error {
+	if !slices.ContainsFunc(moves, lockMove.needed) {
+		return nil
+	}
 	defer func() {
 		for _, m := range moves {
 			m.next.close()
@@ -201,8 +206,14 @@ func (db *DB) moveLocks(ctx context.Context, moves []lockMove) error {
 		}
 	}()
 	list, err := db.listKeyspaces(ctx)
+	byName := make(map[string]*locuspb.Keyspace)
+	for _, k := range list.GetKeyspaces() {
+		if !k.Dropped {
+			byName[k.Name] = k
+		}
+	}
 	if err == nil {
-		err = parallel.Limited(ctx, len(moves), locksMovedAtOnce, func(ctx context.Context, i int) error { return moves[i].prepare(ctx, list.Keyspaces) })
+		err = parallel.Limited(ctx, len(moves), locksMovedAtOnce, func(ctx context.Context, i int) error { return moves[i].prepare(ctx, byName) })
 	}
 	var busy, idle []*lockMove
 	for i := range moves {
