@@ -58,10 +58,10 @@ type Watchdog struct {
 	}
 }
 
-// probe pings a peer until it answers. All calls that wait for the peer share it.
+// probe pings a peer for as long as calls wait for it, or until a silent peer answers. All those calls share it.
 type probe struct {
 	silent chan struct{} // closed if the answer is overdue
-	ended  chan struct{}
+	calls  int           // that wait; guarded by Watchdog.mu
 }
 
 // New returns a watchdog that uses ping to ask a peer for a sign of life. A ping returns nil if the peer has answered.
@@ -97,7 +97,7 @@ func (w *Watchdog) Check(address string) error {
 }
 
 // Suspect pings the peer at an address. It is for callers that have a timeout of their own, and use Check.
-func (w *Watchdog) Suspect(address string) { w.probeOf(address) }
+func (w *Watchdog) Suspect(address string) { w.probeOf(address, 0) }
 
 // errSilent is the cause with which the context of a call is canceled.
 var errSilent = errors.New("watchdog: the peer is silent")
@@ -136,50 +136,60 @@ func (c watchedConn) Invoke(ctx context.Context, method string, req, reply any, 
 
 func unresponsive(address string) string { return "the node at " + address + " is unresponsive" }
 
-// watch has a peer pinged until the context of a call ends, and cancels the call if the peer falls silent.
+// watch has a peer pinged until the context of a call ends, and cancels the call if the peer falls silent. It does not wake
+// while the peer answers, because a node may have thousands of calls that wait for minutes.
 func (w *Watchdog) watch(ctx context.Context, address string, cancel context.CancelCauseFunc) {
-	for ctx.Err() == nil {
-		p := w.probeOf(address)
-		if p == nil {
-			return
-		}
-		select {
-		case <-p.silent:
-			cancel(errSilent)
-		case <-p.ended:
-		case <-ctx.Done():
-		}
+	p := w.probeOf(address, 1)
+	if p == nil {
+		return
 	}
+	select {
+	case <-p.silent:
+		cancel(errSilent)
+	case <-ctx.Done():
+	}
+	w.mu.Lock()
+	p.calls--
+	w.mu.Unlock()
 }
 
-// probeOf returns the probe of an address, which it starts if necessary; nil once the watchdog is closed.
-func (w *Watchdog) probeOf(address string) *probe {
+// probeOf returns the probe of an address, which it starts if necessary, and adds to its calls. It returns nil once the
+// watchdog is closed.
+func (w *Watchdog) probeOf(address string, calls int) *probe {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	p := w.mu.probes[address]
-	if p == nil && w.life.Err() == nil {
-		p = &probe{silent: make(chan struct{}), ended: make(chan struct{})}
-		w.mu.probes[address] = p
-		w.probing.Go(func() { w.run(address, p) })
+	if w.life.Err() != nil {
+		return nil
 	}
+	p := w.mu.probes[address]
+	if p == nil {
+		p = &probe{silent: make(chan struct{})}
+		w.mu.probes[address] = p
+		w.probing.Go(func() {
+			for w.round(address, p) {
+			}
+		})
+	}
+	p.calls += calls
 	return p
 }
 
-// run runs a probe. It outlives the call that started it, so that calls with short timeouts lead to a verdict too.
-func (w *Watchdog) run(address string, p *probe) {
+// round pings a peer until it answers, and reports whether the probe goes on. It outlives the call that started it, so that
+// calls with short timeouts lead to a verdict too.
+func (w *Watchdog) round(address string, p *probe) (again bool) {
 	ctx, cancel := context.WithTimeout(w.life, probeLife)
 	defer cancel()
 	overdue := time.AfterFunc(silentAfter, func() { close(p.silent) })
 	for !w.answers(ctx, address) && ctx.Err() == nil {
 		_ = retry.Sleep(ctx, pingAfter/5)
 	}
-	if overdue.Stop() {
-		_ = retry.Sleep(ctx, pingAfter) // the answer stands for all calls until then
-	}
+	again = overdue.Stop() && retry.Sleep(ctx, pingAfter) == nil // the answer stands for all calls until then
 	w.mu.Lock()
-	delete(w.mu.probes, address)
-	w.mu.Unlock()
-	close(p.ended)
+	defer w.mu.Unlock()
+	if again = again && p.calls > 0; !again {
+		delete(w.mu.probes, address)
+	}
+	return again
 }
 
 func (w *Watchdog) answers(ctx context.Context, address string) bool {

@@ -96,3 +96,21 @@ func TestAProbeOutlivesItsCallButEnds(t *testing.T) {
 		require.NoError(t, w.Check("a"))
 	})
 }
+
+// One probe lasts as long as calls wait. If they had to wake for each ping, every idle job would do so twice a second.
+func TestWaitingCallsKeepOneProbe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := (&peer{}).watchdog(t)
+		probes := make(map[*probe]bool)
+		require.NoError(t, w.Call(t.Context(), "a", func(context.Context) error {
+			for range 60 {
+				time.Sleep(time.Second + time.Millisecond)
+				w.mu.RLock()
+				probes[w.mu.probes["a"]] = true
+				w.mu.RUnlock()
+			}
+			return nil
+		}))
+		require.Len(t, probes, 1)
+	})
+}
