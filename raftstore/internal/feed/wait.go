@@ -1,6 +1,7 @@
 package feed
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -99,6 +100,8 @@ type Watched struct {
 	// used and led are times on the store's monotonic clock: of the last request, and at which the replica was last known to
 	// lead. led is 0 if that is not known.
 	used, led atomic.Int64
+	// due is a time on that clock before which no parked request ends its wait.
+	due atomic.Int64
 	// applied is the timestamp of the newest entry that the ticker has seen.
 	applied hlc.Timestamp
 }
@@ -175,13 +178,21 @@ func (q *request) wait(w *Watched, empty *page) {
 	fs.parked.Add(1)
 	fs.parkedBytes.Add(q.weight())
 	fs.o.Store.Yield()
+	until := q.until // a parked request belongs to whoever wakes it
 	if !w.tail.Park(q, q.span, q.from) {
 		fs.unpark(q)
 		q.start()
 		return
 	}
+	w.dueBy(until)
 	if fs.o.Store.Stopped() != nil { // since serve has looked
 		fs.Refuse()
+	}
+}
+
+// dueBy lowers due to a time.
+func (w *Watched) dueBy(at time.Duration) {
+	for due := w.due.Load(); int64(at) < due && !w.due.CompareAndSwap(due, int64(at)); due = w.due.Load() {
 	}
 }
 
@@ -214,11 +225,21 @@ func (fs *Feeds) Tick(thorough bool) {
 	}
 	now := fs.o.Monotonic()
 	for _, w := range all {
+		if !thorough && now < time.Duration(w.due.Load()) {
+			continue
+		}
 		cutOff := thorough && w.r.CutOff()
 		if cutOff {
 			w.led.Store(0)
 		}
-		woken, left := w.tail.Take(func(q *request) bool { return q.until <= now || cutOff || thorough && q.check() != nil })
+		w.due.Store(math.MaxInt64) // before Take, which sees each request whose dueBy this undoes
+		woken, left := w.tail.Take(func(q *request) bool {
+			wakes := q.until <= now || cutOff || thorough && q.check() != nil
+			if !wakes {
+				w.dueBy(q.until)
+			}
+			return wakes
+		})
 		if woken.Unchanged != w.applied && !cutOff {
 			w.applied = woken.Unchanged
 			w.led.Store(int64(now))
