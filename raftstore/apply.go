@@ -485,6 +485,7 @@ func (a *applier) publish(o *outcome, last bool) {
 	}
 	if o.desc != nil {
 		a.s.reindex(r)
+		r.noteLeaseChange()
 		a.s.clocks.stale.Store(true)
 	}
 	if o.absorbed != nil {

@@ -441,6 +441,7 @@ func (r *Replica) stopServing(term ids.Term) {
 	r.dueQueue.end()
 	r.wakeAllWaiters()
 	r.closeFeed()
+	r.noteLeaseChange()
 }
 
 // maybeBecomeLeaseholder makes a leader the leaseholder once it has applied an entry of its own term, and has passed
@@ -459,6 +460,7 @@ func (r *Replica) maybeBecomeLeaseholder() {
 	if became {
 		r.seq.start(term)
 		r.dueQueue.begin()
+		r.noteLeaseChange()
 		r.raft.reads.kick(r)
 	}
 }

@@ -43,22 +43,23 @@ type Store struct {
 	// started is the time at which the store was opened, on its monotonic clock.
 	started time.Duration
 	// incarnation identifies this process to other stores. It is never 0.
-	incarnation uint64
-	liveness    storeLiveness
-	excluded    exclusions
-	clocks      clockWatch
-	logged      logged
-	reclaim     reclaimer
-	flow        flowControl
-	restart     restart
-	recount     recounter
-	deadRounds  recounter // of counting dead tasks
-	dueQueues   dueQueues
-	waiters     taskWaiters
-	feeds       *feed.Feeds
-	digests     digests
-	changed     changedRanges
-	surveying   atomic.Bool // the frontiers of triggers are being read
+	incarnation  uint64
+	liveness     storeLiveness
+	excluded     exclusions
+	clocks       clockWatch
+	logged       logged
+	reclaim      reclaimer
+	flow         flowControl
+	restart      restart
+	recount      recounter
+	deadRounds   recounter // of counting dead tasks
+	dueQueues    dueQueues
+	waiters      taskWaiters
+	feeds        *feed.Feeds
+	digests      digests
+	leaseChanges leaseChanges
+	changed      changedRanges
+	surveying    atomic.Bool // the frontiers of triggers are being read
 	// handlers act on key records that are due. Records of other kinds are never due.
 	handlers map[keyrecord.Kind]dueHandler
 	// transactions counts those over several ranges that the store coordinates, and tries all their attempts so far.

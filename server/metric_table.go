@@ -183,7 +183,7 @@ var metricTable = []struct {
 	{"locus_reservations_lost_total", "Reservations that expired, or were taken by another transaction or write.", counter, func(s *sample) float64 { return float64(s.store.ReservationsLost) }},
 	{"locus_locks_abandoned_total", "Locks released because their transaction's coordinator was gone.", counter, func(s *sample) float64 { return float64(s.store.LocksAbandoned) }},
 	{"locus_transactions_old", "Transactions that have had a lock or an undelivered write for more than 10 s in ranges led here; at most 100.", gauge, func(s *sample) float64 { return float64(len(s.old.GetAttempts())) }},
-	{"locus_watch_changes_total", "Changes sent to watchers and triggers.", counter, func(s *sample) float64 { return float64(s.store.Changes) }},
+	{"locus_watch_changes_total", "Changes sent to watchers, triggers and the coordinators of jobs.", counter, func(s *sample) float64 { return float64(s.store.Changes) }},
 	{"locus_watch_waiting", "Requests of watchers and triggers that wait for a change; a watch has one in each of its ranges.", gauge, func(s *sample) float64 { return float64(s.watchers) }},
 	{"locus_lease_reads_total", "Reads that a lease confirmed, without asking a quorum.", counter, func(s *sample) float64 { return float64(s.store.LeaseReads) }},
 	{"locus_row_cache_hits_total", "Point reads that the row cache answered.", counter, func(s *sample) float64 { return float64(s.store.RowCache.Hits) }},

@@ -51,7 +51,9 @@ func RunSchedule(ctx context.Context, r Range, job *locuspb.Job) error {
 			return err
 		}
 		for due := next(last); r.Now() < due; {
-			if retry.Sleep(ctx, min(due.Sub(r.Now())+time.Millisecond, longestSleep)) != nil {
+			// All schedules look at the same moments, so that an idle node wakes once for all of them.
+			look := time.Until(time.Now().Truncate(longestSleep).Add(longestSleep))
+			if retry.Sleep(ctx, min(due.Sub(r.Now())+time.Millisecond, look)) != nil {
 				return ctx.Err()
 			}
 		}

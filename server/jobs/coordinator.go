@@ -16,6 +16,11 @@ import (
 const (
 	grantTime  = 30 * time.Second
 	renewAfter = 10 * time.Second
+	// AskBefore is the time before the end of its grant from which a node that takes steps asks for a new one. It is a
+	// second less than the coordinator allows, whose clock may be behind.
+	AskBefore = grantTime - renewAfter - time.Second
+	// restTime is how long a node keeps an order for a job that needs no grant, before it responds.
+	restTime = 2 * time.Minute
 )
 
 // maxCounts is the number of attempts to count what a job has done at one timestamp. A job that was canceled ends after
@@ -44,7 +49,9 @@ type Coordinator struct {
 	run       uint64       // 0: the job is not claimed yet
 	maxOffset time.Duration
 
-	done, forgotten spans
+	// asked is set if a node may need a grant that is newer than the last one (rule J4).
+	asked           bool
+	done, forgotten Spans
 	// confirmed are the nodes that take no steps since the job was told to stop.
 	confirmed map[ids.StoreID]bool
 	failure   *locuspb.JobReport
@@ -68,7 +75,7 @@ type counting struct {
 
 // NewCoordinator makes a coordinator for a job, as its record describes it.
 func NewCoordinator(job *locuspb.Job, maxOffset time.Duration) *Coordinator {
-	return &Coordinator{job: job, maxOffset: maxOffset, idle: make(map[ids.StoreID]bool)}
+	return &Coordinator{job: job, maxOffset: maxOffset, asked: true, idle: make(map[ids.StoreID]bool)}
 }
 
 // Ended reports whether a job in this state stays in it for ever.
@@ -85,6 +92,9 @@ func Stuck(j *locuspb.Job) bool {
 func (c *Coordinator) Saved(job *locuspb.Job) {
 	if c.run == 0 {
 		c.run = job.Run
+	}
+	if job.Deadline > c.job.Deadline {
+		c.asked = false
 	}
 	c.job = job
 }
@@ -126,7 +136,7 @@ func (c *Coordinator) Next(now hlc.Timestamp, nodes int) Action {
 		return c.stop(now, nodes)
 	case c.failure != nil:
 		return c.fail()
-	case c.done.cover(spanOf(j)):
+	case c.done.Cover(spanOf(j)):
 		return c.end(now, locuspb.JobState_JOB_STATE_SUCCEEDED)
 	case hasPipeline(j) && c.rows == nil:
 		return Action{Make: true, Lost: c.lost}
@@ -135,7 +145,7 @@ func (c *Coordinator) Next(now hlc.Timestamp, nodes int) Action {
 			n, keySum := c.rows.totals()
 			j.Rows, j.KeySum, j.Summary = &n, keySum, c.rows.Summary
 		})
-	case hlc.Timestamp(j.Deadline) < now.Add(grantTime-renewAfter):
+	case c.renewalDue(now):
 		return c.save(func(j *locuspb.Job) { j.Deadline = uint64(now.Add(grantTime)) })
 	}
 	c.confirmed = nil
@@ -143,10 +153,29 @@ func (c *Coordinator) Next(now hlc.Timestamp, nodes int) Action {
 	if c.rows != nil {
 		o.Rows = c.rows.Outputs
 	}
+	if api.Standing(j.Work) {
+		o.RestMs = restTime.Milliseconds()
+	}
 	if j.Rate > 0 {
 		o.Rate = max(1, j.Rate/uint64(max(1, nodes-len(c.idle))))
 	}
 	return Action{Order: o}
+}
+
+// renewalDue reports whether the job needs a new grant.
+//
+// Rule J4: An idle job holds no job lease.
+// The grant of a continuous job is renewed only if a node asks for it. Each node keeps the order to work, and with it the
+// job's parked requests and timers, beyond the deadline. When it has a step to take, it asks by responding to the order,
+// and waits for the next one (server/internal/jobhost/lease.go). Every response that does not say "resting" asks. Steps
+// still need a grant, so rules R12 and R13 are unaffected.
+//
+// Without it: each idle job costs a write and a round of orders every ten seconds, and the ranges of the jobs' records
+// never quiesce.
+//
+// Tests: TestJ4AnIdleJobIsNotRenewed; in server, TestJ4IdleJobsWriteNothing, TestJ4AnIdleJobWakes.
+func (c *Coordinator) renewalDue(now hlc.Timestamp) bool {
+	return (c.asked || !api.Standing(c.job.Work)) && hlc.Timestamp(c.job.Deadline) < now.Add(grantTime-renewAfter)
 }
 
 // outside is Next for a job that a process outside the cluster does. It has no grants and no progress in ranges, so its state
@@ -247,7 +276,7 @@ func (c *Coordinator) forget(now hlc.Timestamp) Action {
 		})
 	case now <= c.lastStep():
 		return Action{Wait: c.lastStep().Sub(now) + time.Millisecond}
-	case c.forgotten.cover(spanOf(c.job)):
+	case c.forgotten.Cover(spanOf(c.job)):
 		return c.save(func(j *locuspb.Job) { j.Forgotten = true })
 	}
 	return Action{Order: c.order(locuspb.JobOrder_FORGET)}
@@ -258,12 +287,13 @@ func (c *Coordinator) forget(now hlc.Timestamp) Action {
 func (c *Coordinator) Reported(o *locuspb.JobOrder, from ids.StoreID, r *locuspb.JobReport) bool {
 	switch o.Kind {
 	case locuspb.JobOrder_WORK:
+		c.asked = c.asked || !r.Resting
 		if r.Error != nil {
 			c.failure = r
 			return true
 		}
 		for _, p := range r.Parts {
-			c.done.add(api.SpanFromProto(p.Span))
+			c.done.Add(api.SpanFromProto(p.Span))
 		}
 		if r.Lost != nil {
 			c.rows, c.lost = nil, ids.StoreID(r.Lost.Store)
@@ -275,7 +305,7 @@ func (c *Coordinator) Reported(o *locuspb.JobOrder, from ids.StoreID, r *locuspb
 		} else {
 			c.idle[from] = true
 		}
-		return c.done.cover(spanOf(c.job)) || c.job.Rate > 0 && len(c.idle) != before
+		return c.done.Cover(spanOf(c.job)) || c.job.Rate > 0 && len(c.idle) != before
 	case locuspb.JobOrder_STOP:
 		if c.confirmed == nil {
 			c.confirmed = make(map[ids.StoreID]bool)
@@ -294,9 +324,9 @@ func (c *Coordinator) Reported(o *locuspb.JobOrder, from ids.StoreID, r *locuspb
 		return c.counted()
 	case locuspb.JobOrder_FORGET:
 		for _, p := range r.Parts {
-			c.forgotten.add(api.SpanFromProto(p.Span))
+			c.forgotten.Add(api.SpanFromProto(p.Span))
 		}
-		return c.forgotten.cover(spanOf(c.job))
+		return c.forgotten.Cover(spanOf(c.job))
 	}
 	return false
 }

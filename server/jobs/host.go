@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // Cluster is what a Host needs of its node.
@@ -33,8 +34,8 @@ type Cluster interface {
 	EndPipeline(ctx context.Context, job *locuspb.Job)
 }
 
-// retryPause is the pause after an order that some node did not carry out.
-const retryPause = 200 * time.Millisecond
+// reclaimPause is how long a host waits before it takes a job back from another coordinator.
+const reclaimPause = time.Second
 
 // Host runs the coordinators of the jobs whose records lie on this node.
 type Host struct {
@@ -42,14 +43,16 @@ type Host struct {
 	maxOffset time.Duration
 	log       *slog.Logger
 	wg        sync.WaitGroup
-	running   map[string]*hosted // used by Update only
+	nodes     nodeWatch
+	// running has the jobs that need a coordinator, and counts counts them. Only Set and Update use them.
+	running map[string]*hosted
+	counts  Counts
 }
 
 type hosted struct {
 	cancel  context.CancelFunc
 	changed chan record // the newest record; it has room for one
 	last    record      // the last value of changed
-	ended   chan struct{}
 }
 
 // record is the record of a job with its stored value. Neither is changed.
@@ -65,67 +68,77 @@ type Counts struct {
 	NotReading int64 // paused triggers, window jobs and sinks: the changes that they have not read are kept for an hour
 }
 
-func (c *Counts) add(j *locuspb.Job) {
+func (c *Counts) add(j *locuspb.Job) { c.change(j, 1) }
+
+func (c *Counts) change(j *locuspb.Job, by int64) {
 	if !Ended(j.State) {
-		c.Unfinished++
+		c.Unfinished += by
 	}
 	if Stuck(j) {
-		c.Stuck++
+		c.Stuck += by
 	}
 	if j.State == locuspb.JobState_JOB_STATE_PAUSED && (api.ReadsChanges(j.Work) || j.GetWork().GetOptions().GetSink() != nil) {
-		c.NotReading++
+		c.NotReading += by
 	}
 }
 
 // NewHost makes a host without coordinators.
 func NewHost(c Cluster, maxOffset time.Duration, log *slog.Logger) *Host {
-	return &Host{cluster: c, maxOffset: maxOffset, log: log, running: make(map[string]*hosted)}
+	h := &Host{cluster: c, maxOffset: maxOffset, log: log, running: make(map[string]*hosted)}
+	h.nodes.other, h.nodes.probes = make(chan struct{}), make(map[ids.StoreID]chan struct{})
+	return h
 }
 
-// Update tells the host all jobs whose records lie on this node, with the values of the records. It starts and ends
-// coordinators accordingly, and counts the jobs. Only one goroutine may call it.
+// Update is Set for all jobs whose records lie on this node, followed by CheckNodes and Counts.
 func (h *Host) Update(ctx context.Context, records map[string][]byte) (counts Counts) {
-	for id, r := range h.running {
-		select {
-		case <-r.ended:
-			delete(h.running, id)
-			continue
-		default:
-		}
+	for id := range h.running {
 		if _, here := records[id]; !here {
-			r.cancel()
+			h.Set(ctx, id, nil)
 		}
 	}
 	for id, raw := range records {
-		r := h.running[id]
-		if r != nil && bytes.Equal(r.last.raw, raw) {
-			counts.add(r.last.job)
-			continue
-		}
-		rec, ok := h.decode(id, raw)
-		if !ok {
-			continue
-		}
-		counts.add(rec.job)
-		if r != nil && r.last.job.Created != rec.job.Created { // another job has got the id
+		h.Set(ctx, id, raw)
+	}
+	h.CheckNodes()
+	return h.counts
+}
+
+// Set tells the host the value of a job's record; nil if the record does not lie on this node any more. It starts or ends
+// the job's coordinator accordingly. It returns the job, which the caller must not modify; nil if the record is gone or
+// damaged. Only one goroutine may call Set, Update and Counts.
+func (h *Host) Set(ctx context.Context, id string, raw []byte) *locuspb.Job {
+	var rec record
+	if raw != nil {
+		rec, _ = h.decode(id, raw)
+	}
+	r := h.running[id]
+	if r != nil {
+		h.counts.change(r.last.job, -1)
+		delete(h.running, id)
+		if rec.job == nil || rec.job.Created != r.last.job.Created { // another job may have got the id
 			r.cancel()
 			r = nil
-			delete(h.running, id)
-		}
-		switch {
-		case r != nil:
-			select { // replace a record that was not read yet
-			case <-r.changed:
-			default:
-			}
-			r.changed <- rec
-			r.last = rec
-		case !Ended(rec.job.State) || !rec.job.Forgotten:
-			h.start(ctx, id, rec)
 		}
 	}
-	return counts
+	if r != nil {
+		select { // replace a record that was not read yet
+		case <-r.changed:
+		default:
+		}
+		r.changed <- rec
+	}
+	if rec.job != nil && !finished(rec.job) { // the coordinator of a finished job ends by itself
+		if r == nil {
+			r = h.start(ctx, id, rec)
+		}
+		r.last, h.running[id] = rec, r
+		h.counts.add(rec.job)
+	}
+	return rec.job
 }
+
+// Counts counts the jobs whose records lie on this node.
+func (h *Host) Counts() Counts { return h.counts }
 
 // decode decodes a job's record, and logs one that is damaged.
 func (h *Host) decode(id string, raw []byte) (record, bool) {
@@ -138,16 +151,18 @@ func (h *Host) decode(id string, raw []byte) (record, bool) {
 }
 
 // start starts the coordinator of a job.
-func (h *Host) start(ctx context.Context, id string, rec record) {
-	r := &hosted{changed: make(chan record, 1), last: rec, ended: make(chan struct{})}
+func (h *Host) start(ctx context.Context, id string, rec record) *hosted {
+	r := &hosted{changed: make(chan record, 1)}
 	ctx, r.cancel = context.WithCancel(ctx)
-	h.running[id] = r
 	h.wg.Go(func() {
-		defer close(r.ended)
 		defer r.cancel()
 		s := &shell{Host: h, id: id, raw: rec.raw, changed: r.changed, c: NewCoordinator(rec.job, h.maxOffset)}
-		s.run(ctx)
+		// Another coordinator may be one that has lost the record's range, and is about to end.
+		for s.run(ctx); s.replaced(rec.job) && retry.Sleep(ctx, reclaimPause) == nil; s.run(ctx) {
+			s.c = NewCoordinator(s.c.job, h.maxOffset)
+		}
 	})
+	return r
 }
 
 // Wait waits for all coordinators, whose context must have ended.
@@ -167,6 +182,7 @@ type shell struct {
 
 func (s *shell) run(ctx context.Context) {
 	defer s.closePipeline()
+	backoff := retry.Backoff{First: retryPause, Longest: longestPause}
 	for ctx.Err() == nil {
 		s.notice()
 		s.tendPipeline(ctx)
@@ -179,7 +195,11 @@ func (s *shell) run(ctx context.Context) {
 				s.wait(ctx, retryPause)
 			}
 		case a.Order != nil:
-			if !s.order(ctx, a.Order) {
+			switch {
+			case s.order(ctx, a.Order):
+			case Ended(s.c.job.State): // nobody waits for the job, and its ranges may be unavailable for long
+				s.wait(ctx, backoff.Next())
+			default:
 				s.wait(ctx, retryPause)
 			}
 		case a.Make:
@@ -191,6 +211,15 @@ func (s *shell) run(ctx context.Context) {
 		}
 	}
 }
+
+// replaced reports whether another coordinator has claimed a job that still needs one.
+func (s *shell) replaced(first *locuspb.Job) bool {
+	j := s.c.job
+	return j.Run != s.c.run && j.Created == first.Created && !finished(j)
+}
+
+// finished reports whether a job needs no coordinator.
+func finished(j *locuspb.Job) bool { return Ended(j.State) && j.Forgotten }
 
 // notice takes over a change of the record, if there is one.
 func (s *shell) notice() {
@@ -242,53 +271,6 @@ func (s *shell) save(ctx context.Context, job *locuspb.Job) bool {
 	}
 	s.log.Debug("writing the record of a job failed", "job", s.id, "error", err)
 	return false
-}
-
-// order sends an order to all nodes, and waits for their answers, or until one of them or a change of the record makes
-// another action necessary. It returns false if there should be a pause before the next one.
-func (s *shell) order(ctx context.Context, o *locuspb.JobOrder) bool {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	type answer struct {
-		from   ids.StoreID
-		report *locuspb.JobReport
-		err    error
-	}
-	nodes := s.cluster.Nodes()
-	answers := make(chan answer, len(nodes))
-	for _, n := range nodes {
-		go func() {
-			r, err := s.cluster.Order(ctx, n, o)
-			answers <- answer{n, r, err}
-		}()
-	}
-	answered := 0
-	for waiting := len(nodes); waiting > 0; {
-		select {
-		case a := <-answers:
-			waiting--
-			if a.err != nil {
-				s.log.Debug("a node is not running its part of a job", "job", s.id, "store", a.from, "order", o.Kind, "error", a.err)
-				if s.c.Unreached(o, a.from) {
-					return true
-				}
-				continue
-			}
-			answered++
-			if s.c.Reported(o, a.from, a.report) {
-				return true
-			}
-		case rec := <-s.changed:
-			before := s.c.job.Revision
-			if s.take(rec); s.c.job.Revision != before {
-				return true
-			}
-		case <-ctx.Done():
-			return false
-		}
-	}
-	s.c.Answered(o)
-	return o.Kind == locuspb.JobOrder_STOP && answered == len(nodes)
 }
 
 // Encode returns the value of a job's record. If that would be too long, it leaves out the summary and the last skipped keys:

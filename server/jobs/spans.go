@@ -3,6 +3,7 @@ package jobs
 import (
 	"bytes"
 	"slices"
+	"sort"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -10,20 +11,18 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// spans is a set of keys, as disjoint spans in order.
-type spans []keys.Span
+// Spans is a set of keys, as spans in order that neither overlap nor touch. The zero value is empty.
+type Spans []keys.Span
 
-// add adds the keys of a span.
-func (s *spans) add(span keys.Span) {
+// Add adds the keys of a span.
+func (s *Spans) Add(span keys.Span) {
 	if span.Empty() {
 		return
 	}
-	var out spans
-	for _, o := range *s {
-		if apart(o, span) {
-			out = append(out, o)
-			continue
-		}
+	first := s.reaching(span.Start)
+	end := first
+	for ; end < len(*s) && (span.End == nil || bytes.Compare((*s)[end].Start, span.End) <= 0); end++ {
+		o := (*s)[end]
 		if bytes.Compare(o.Start, span.Start) < 0 {
 			span.Start = o.Start
 		}
@@ -31,19 +30,18 @@ func (s *spans) add(span keys.Span) {
 			span.End = o.End
 		}
 	}
-	out = append(out, span)
-	slices.SortFunc(out, func(a, b keys.Span) int { return bytes.Compare(a.Start, b.Start) })
-	*s = out
+	*s = slices.Replace(*s, first, end, span)
 }
 
-// apart reports whether two spans neither overlap nor touch.
-func apart(a, b keys.Span) bool {
-	return a.End != nil && bytes.Compare(a.End, b.Start) < 0 || b.End != nil && bytes.Compare(b.End, a.Start) < 0
+// Cover reports whether all keys of a span are in the set.
+func (s Spans) Cover(span keys.Span) bool {
+	i := s.reaching(span.Start)
+	return span.Empty() || i < len(s) && s[i].ContainsSpan(span)
 }
 
-// cover reports whether all keys of a span are in the set.
-func (s spans) cover(span keys.Span) bool {
-	return span.Empty() || slices.ContainsFunc(s, func(o keys.Span) bool { return o.ContainsSpan(span) })
+// reaching returns the index of the first span that does not end before a key.
+func (s Spans) reaching(key []byte) int {
+	return sort.Search(len(s), func(i int) bool { return s[i].End == nil || bytes.Compare(s[i].End, key) >= 0 })
 }
 
 // Total is the sum of parts that lie one behind the other.
@@ -70,7 +68,12 @@ type Total struct {
 // Tests: TestV3AWatermarkNeedsTheWholeSpan, TestV3TheWatermarkNeverFalls, TestV3Surveys.
 func Sum(parts []*locuspb.JobPart, span keys.Span) Total {
 	t := Total{Rest: span, Frontier: hlc.Max, Begun: true}
+	starting := make(map[string][]*locuspb.JobPart, len(parts))
+	for _, p := range parts {
+		starting[string(p.Span.GetStart())] = append(starting[string(p.Span.GetStart())], p)
+	}
 	for !t.Rest.Empty() {
+		parts := starting[string(t.Rest.Start)]
 		i := nextPart(parts, t.Rest)
 		if i < 0 {
 			t.Frontier, t.Begun = 0, false // the part that is missing may be behind (rule V3)
@@ -124,9 +127,9 @@ func KeepFirstSkipped(parts []*locuspb.JobPart) {
 
 // Covered reports whether some parts cover a span together.
 func Covered(parts []*locuspb.JobPart, span keys.Span) bool {
-	var s spans
+	var s Spans
 	for _, p := range parts {
-		s.add(api.SpanFromProto(p.Span))
+		s.Add(api.SpanFromProto(p.Span))
 	}
-	return s.cover(span)
+	return s.Cover(span)
 }

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"math/rand/v2"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -19,5 +20,29 @@ func TestJ3CountsSurviveMerges(t *testing.T) {
 		total := Sum(parts, merged)
 		require.EqualValues(t, 7, total.Visited)
 		require.True(t, total.Rest.Empty())
+	}
+}
+
+// TestSpans compares a set of spans with a set of keys. The key 10 stands for the end of all keys.
+func TestSpans(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 1))
+	pick := func() (span keys.Span, bits uint) {
+		from := rng.IntN(10)
+		to := min(from+rng.IntN(4), 10)
+		if span.Start = []byte{byte(from)}; to < 10 {
+			span.End = []byte{byte(to)}
+		}
+		return span, 1<<to - 1<<from
+	}
+	for range 500 {
+		var s Spans
+		var added uint
+		for range 8 {
+			span, bits := pick()
+			s.Add(span)
+			added |= bits
+			span, bits = pick()
+			require.Equal(t, bits&^added == 0, s.Cover(span), "%v in %v", span, s)
+		}
 	}
 }

@@ -32,7 +32,12 @@ const (
 	Functions               // parts of range functions: they may use up all concurrent calls of a connection (maxStreams)
 	Heartbeats              // heartbeats: calls on Control may wait for a heartbeat, so they must not be able to block it
 	tunnels                 // connections to a third node that the peer forwards (rule L30)
+	// JobOrders is for orders to work on jobs, which stay open for minutes. Each class above it is a further connection for them.
+	JobOrders
 )
+
+// MaxCalls is the number of calls that one connection can have open. Further calls wait.
+const MaxCalls = maxStreams
 
 // Pool keeps one connection per address and class. Make it with NewPool, end it with Close.
 type Pool struct {

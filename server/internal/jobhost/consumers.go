@@ -1,7 +1,6 @@
 package jobhost
 
 import (
-	"context"
 	"sync"
 	"time"
 
@@ -11,11 +10,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/retry"
 )
-
-// consumerScan is the interval at which Consumers is updated.
-const consumerScan = 5 * time.Second
 
 // Consumers describes the continuous jobs that this node coordinates, for alerts about those that stop without pausing.
 type Consumers struct {
@@ -29,65 +24,68 @@ type Consumers struct {
 // needed any more.
 const orphanedFor = time.Hour
 
-// consumerSurvey has the job records that lie on this node, and the last result for them.
+// consumerSurvey has what Consumers needs of the records that lie on this node. Its maps are by job ID.
 type consumerSurvey struct {
 	sync.Mutex
-	records map[string][]byte // replaced, never modified
-	result  Consumers
+	sinks     map[string]hlc.Timestamp // running ones, with their creation
+	positions map[string]sinkPosition  // of all sinks
+	failed    map[string]failedJob     // continuous ones, for orphanedFor
 }
 
-func (s *consumerSurvey) set(records map[string][]byte) {
+type sinkPosition struct{ created, oldest hlc.Timestamp }
+
+type failedJob struct {
+	keyspace string
+	ended    time.Time
+}
+
+// setJob takes over the record of a job; nil if it is gone.
+func (s *consumerSurvey) setJob(id string, j *locuspb.Job) {
 	s.Lock()
 	defer s.Unlock()
-	s.records = records
-}
-
-// Consumers returns the result of the last survey.
-func (h *Host) Consumers() Consumers {
-	h.survey.Lock()
-	defer h.survey.Unlock()
-	return h.survey.result
-}
-
-// watchConsumers updates Consumers until ctx ends.
-func (h *Host) watchConsumers(ctx context.Context) {
-	for retry.Sleep(ctx, consumerScan) == nil {
-		h.survey.Lock()
-		records := h.survey.records
-		h.survey.Unlock()
-		result, err := h.surveyConsumers(ctx, records)
-		if err != nil {
-			h.Log.Debug("reading the positions of sinks failed", "error", err)
-			continue
-		}
-		h.survey.Lock()
-		h.survey.result = result
-		h.survey.Unlock()
+	delete(s.sinks, id)
+	delete(s.failed, id)
+	switch {
+	case j == nil:
+		delete(s.positions, id)
+	case j.Id != id || j.Deleted || !api.Standing(j.Work):
+	case j.State == locuspb.JobState_JOB_STATE_FAILED:
+		s.failed[id] = failedJob{j.Keyspace, time.UnixMilli(j.EndedMs)}
+	case j.State == locuspb.JobState_JOB_STATE_RUNNING && isSink(j):
+		s.sinks[id] = hlc.Timestamp(j.Created)
 	}
 }
 
-func (h *Host) surveyConsumers(ctx context.Context, records map[string][]byte) (c Consumers, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, consumerScan)
-	defer cancel()
-	for id, raw := range records {
-		j := new(locuspb.Job)
-		switch {
-		case proto.Unmarshal(raw, j) != nil || j.Id != id || j.Deleted || !api.Standing(j.Work):
-		case j.State == locuspb.JobState_JOB_STATE_FAILED:
-			if _, exists := h.Map.Keyspace(j.Keyspace); exists && time.Since(time.UnixMilli(j.EndedMs)) < orphanedFor {
-				c.Orphaned++
-			}
-		case j.State == locuspb.JobState_JOB_STATE_RUNNING && isSink(j):
-			state, _, err := h.loadSinkState(ctx, j)
-			if err != nil {
-				return c, err
-			}
-			at := hlc.Timestamp(j.Created)
-			if f, err := frontier.Decode(state.Position); err == nil {
-				at = max(at, f.Oldest())
-			}
-			c.SinkLag = max(c.SinkLag, h.Clock.Now().Sub(at))
+// setState takes over the record of a sink's state.
+func (s *consumerSurvey) setState(id string, raw []byte) {
+	state := new(locuspb.SinkState)
+	if proto.Unmarshal(raw, state) != nil {
+		return
+	}
+	if f, err := frontier.Decode(state.Position); err == nil {
+		s.Lock()
+		defer s.Unlock()
+		s.positions[id] = sinkPosition{hlc.Timestamp(state.Created), f.Oldest()}
+	}
+}
+
+// Consumers describes the jobs that this node coordinates. It reads no record.
+func (h *Host) Consumers() (c Consumers) {
+	s, now := &h.survey, h.Clock.Wall()
+	s.Lock()
+	defer s.Unlock()
+	for id, at := range s.sinks {
+		if p := s.positions[id]; p.created == at {
+			at = max(at, p.oldest)
+		}
+		c.SinkLag = max(c.SinkLag, now.Sub(at))
+	}
+	for id, j := range s.failed {
+		if time.Since(j.ended) >= orphanedFor {
+			delete(s.failed, id)
+		} else if _, exists := h.Map.Keyspace(j.keyspace); exists {
+			c.Orphaned++
 		}
 	}
-	return c, nil
+	return c
 }

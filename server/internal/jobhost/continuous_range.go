@@ -23,7 +23,6 @@ import (
 // runContinuous runs a continuous job in one range, until another node leads it or the run ends.
 func (r *jobRun) runContinuous(i raftstore.RangeInfo) {
 	id := i.Descriptor.ID
-	defer r.change(func() { delete(r.mu.active, id) })
 	s := &continuousRange{rangeReader: rangeReader{w: r.w, desc: i.Descriptor, layout: r.layout}, run: r}
 	defer s.Behind(0)
 	var err error
@@ -61,12 +60,12 @@ func (w *jobWorker) results(ctx context.Context, job *locuspb.Window) (keys.Layo
 }
 
 func (s *continuousRange) Follow(f *raftstore.Follow) (raftstore.Followed, error) {
-	f.Job, f.Span, f.Deadline = s.run.name, s.run.span, s.run.deadline()
+	f.Job, f.Span, f.Deadline = s.run.name, s.run.span, s.run.awaitLease()
 	return awaitStep(s.run, f.Deadline, func(done func(raftstore.Followed, error)) { s.w.Store.Follow(s.desc.ID, f, done) })
 }
 
 func (s *continuousRange) Fire(t *raftstore.Tick) (hlc.Timestamp, error) {
-	t.Job, t.Deadline = s.run.name, s.run.deadline()
+	t.Job, t.Deadline = s.run.name, s.run.awaitLease()
 	return awaitStep(s.run, t.Deadline, func(done func(hlc.Timestamp, error)) { s.w.Store.Fire(s.desc.ID, t, done) })
 }
 

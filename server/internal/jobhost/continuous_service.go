@@ -197,6 +197,9 @@ func (h *Host) SurveyWindows(ctx context.Context, name string) (watermark hlc.Ti
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(h.life, cancel)()
+	if h.worker.stillPaused(name) {
+		return 0, false
+	}
 	id, _, _ := strings.Cut(name, "@")
 	j, _, err := h.Records.Job(ctx, id)
 	switch {
@@ -205,6 +208,7 @@ func (h *Host) SurveyWindows(ctx context.Context, name string) (watermark hlc.Ti
 	case j == nil || api.JobName(j) != name || jobs.Ended(j.State):
 		return 0, true
 	case j.State == locuspb.JobState_JOB_STATE_PAUSED:
+		h.worker.notePaused(ctx, j)
 		return 0, false // its windows keep asking, and each count would cost every range of the job an entry
 	}
 	sum, _, _ := h.CountJob(ctx, j, h.Clock.Now())

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +18,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/gateway"
@@ -53,26 +56,58 @@ func (c jobCluster) Nodes() (out []ids.StoreID) {
 }
 
 func (c jobCluster) Order(ctx context.Context, to ids.StoreID, o *locuspb.JobOrder) (*locuspb.JobReport, error) {
-	limit := quickOrder
+	o = proto.CloneOf(o)
+	if c.host.Gate.Version() < version.Sharing {
+		o.RestMs = 0 // an older node that got an order without a job lease would take jobPoll to ask for one
+	}
+	limit, class := quickOrder, rpc.Functions
 	if o.Kind == locuspb.JobOrder_WORK {
-		limit += jobPoll
+		lane := c.host.lanes.enter(to)
+		defer c.host.lanes.leave(to, lane)
+		limit, class = limit+pollOf(o), rpc.JobOrders+rpc.Class(lane)
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if to == c.host.Self {
 		return c.host.worker.order(ctx, o)
 	}
-	conn, err := c.host.Peers.ConnectOn(to, rpc.Functions)
+	conn, err := c.host.Peers.ConnectOn(to, class)
 	if err != nil {
 		return nil, err
 	}
-	o = proto.CloneOf(o)
 	o.Clock = uint64(c.host.Clock.Hint())
 	resp, err := locuspb.NewNodeClient(conn).Job(ctx, o)
 	if err != nil {
 		return nil, kvclient.AsRetryable(ctx, err)
 	}
 	return resp, c.host.Clock.Update(hlc.Timestamp(resp.Clock))
+}
+
+// lanes spreads the orders to work over connections, because an order to a node must not wait for those of idle jobs.
+type lanes struct {
+	mu   sync.Mutex
+	open map[ids.StoreID][]int // the orders on each connection
+}
+
+// enter returns the number of the first connection to a node that has room for another order.
+func (l *lanes) enter(to ids.StoreID) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	lane := slices.IndexFunc(l.open[to], func(orders int) bool { return orders < rpc.MaxCalls })
+	if lane < 0 {
+		if l.open == nil {
+			l.open = make(map[ids.StoreID][]int)
+		}
+		lane, l.open[to] = len(l.open[to]), append(l.open[to], 0)
+	}
+	l.open[to][lane]++
+	return lane
+}
+
+func (l *lanes) leave(to ids.StoreID, lane int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.open[to][lane]--
 }
 
 // Config holds the dependencies of a Host.
@@ -118,24 +153,20 @@ type Host struct {
 	coordinators *jobs.Host
 	worker       *jobWorker
 	catalog      *jobcatalog.Catalog
-	// read has the records of each range, and how much the range had applied when they were read.
-	read map[ids.RangeID]jobRange
+	lanes        lanes
+	// read has the ranges of records that this node leads. Only look uses it.
+	read map[ids.RangeID]*recordRange
 	// These are the jobs.Counts of the jobs whose records lie here.
 	unfinished, stuck, notReading atomic.Int64
 	survey                        consumerSurvey
 }
 
-type jobRange struct {
-	term    ids.Term
-	applied ids.Index
-	records map[string][]byte
-}
-
 // New returns a host whose background work ends with life. It coordinates no job until Run is called.
 func New(life context.Context, c Config) *Host {
 	invariant.Check(c.Pipelines.host == nil, "jobhost: the pipelines already belong to a host")
-	h := &Host{Config: c, life: life, Records: Records{c.Map, c.KV}, read: make(map[ids.RangeID]jobRange)}
+	h := &Host{Config: c, life: life, Records: Records{c.Map, c.KV}, read: make(map[ids.RangeID]*recordRange)}
 	h.catalog = jobcatalog.New(c.KV)
+	h.survey = consumerSurvey{sinks: map[string]hlc.Timestamp{}, positions: map[string]sinkPosition{}, failed: map[string]failedJob{}}
 	h.coordinators = jobs.NewHost(h.Cluster(), c.Clock.MaxOffset(), c.Log)
 	h.worker = &jobWorker{Config: c, life: life, records: h.Records, skipped: h.countSkipped}
 	c.Pipelines.host = h
@@ -165,80 +196,26 @@ func (h *Host) countSkipped(ctx context.Context, j *locuspb.Job) (skipped uint64
 	return sum.Skipped, len(h.Map.Nodes()), err
 }
 
-// Run looks for new and changed records until ctx ends. Then it waits for the coordinators and for the steps of jobs.
+// Run looks for changes of records, leases and nodes until ctx ends. Then it waits for the coordinators and for the steps
+// of jobs.
 func (h *Host) Run(ctx context.Context) {
-	h.worker.wg.Go(func() { h.watchConsumers(ctx) })
-	timer := time.NewTimer(jobScan)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			h.coordinators.Wait()
-			h.worker.wg.Wait()
+	defer h.worker.wg.Wait()
+	defer h.coordinators.Wait()
+	l, err := h.Records.Layout() // the keyspace is never dropped
+	for ; err != nil; l, err = h.Records.Layout() {
+		if retry.Sleep(ctx, noJobScan) != nil {
 			return
-		case <-timer.C:
-			pause := jobScan
-			if _, err := h.Records.Layout(); err != nil {
-				pause = noJobScan
-			}
-			h.look(ctx)
-			timer.Reset(pause)
 		}
 	}
-}
-
-func (h *Host) look(ctx context.Context) {
-	l, err := h.Records.Layout()
-	if err != nil {
-		return
-	}
-	all := keys.KeyspaceSpan(l.ID)
-	next, changed := make(map[ids.RangeID]jobRange), false
-	for _, p := range h.Map.Tile(all) { // a node may have many other ranges
-		if p.Hole() {
-			continue
+	h.worker.wg.Go(func() { // a look may wait for a quorum, which must not delay the other ranges' jobs
+		for range retry.Pace(ctx, jobScan) {
+			h.worker.wakeRuns()
+			h.coordinators.CheckNodes()
 		}
-		i, here := h.Store.Range(p.Route.Descriptor.ID)
-		if !here || !i.Leaseholder {
-			continue
-		}
-		known, ok := h.read[i.Descriptor.ID]
-		if !ok || known.term != i.Term || known.applied != i.Applied {
-			records, err := h.scan(ctx, l, i.Descriptor.Span.Intersect(all))
-			if err != nil {
-				h.Log.Debug("reading the records of jobs failed", "range", i.Descriptor.ID, "error", err)
-				if !ok {
-					continue
-				}
-				records = known.records
-				i.Applied = 0
-			}
-			known, changed = jobRange{term: i.Term, applied: i.Applied, records: records}, true
-		}
-		next[i.Descriptor.ID] = known
+	})
+	for range retry.Pace(ctx, jobScan) {
+		h.look(ctx, l)
 	}
-	if !changed && len(next) == len(h.read) {
-		return
-	}
-	h.read = next
-	records := make(map[string][]byte)
-	for _, r := range next {
-		for id, raw := range r.records {
-			records[id] = raw
-		}
-	}
-	h.survey.set(records)
-	counts := h.coordinators.Update(ctx, records)
-	h.unfinished.Store(counts.Unfinished)
-	h.stuck.Store(counts.Stuck)
-	h.notReading.Store(counts.NotReading)
-}
-
-// scan reads the records in a span.
-func (h *Host) scan(ctx context.Context, l keys.Layout, span keys.Span) (map[string][]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, quickOrder)
-	defer cancel()
-	return h.Records.scan(ctx, l, span)
 }
 
 // jobBuckets is the initial number of ranges of the jobs' keyspace, so that coordinators spread over the nodes.

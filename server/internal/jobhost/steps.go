@@ -16,7 +16,6 @@ import (
 // visit runs job steps in one range until nothing is left to do there, or until another node leads it.
 func (r *jobRun) visit(i raftstore.RangeInfo) {
 	id := i.Descriptor.ID
-	defer r.change(func() { delete(r.mu.active, id) })
 	work, err := workOf(r.job, r.layout)
 	if err != nil {
 		r.fail(nil, err)
@@ -55,7 +54,10 @@ func (r *jobRun) visit(i raftstore.RangeInfo) {
 		case out.Err != nil:
 			r.pause(id, jobPause, out.Err)
 		case out.Next == nil:
-			r.change(func() { r.mu.done = append(r.mu.done, &locuspb.JobPart{Span: api.SpanToProto(out.Span)}) })
+			r.change(func() {
+				r.mu.done = append(r.mu.done, &locuspb.JobPart{Span: api.SpanToProto(out.Span)})
+				r.mu.covered.Add(out.Span)
+			})
 			return
 		}
 		seen = out.Progress

@@ -27,15 +27,14 @@ const (
 	jobPoll = 8 * time.Second
 	// jobRanges bounds the ranges of one job in which a node runs steps concurrently.
 	jobRanges = 4
-	// jobPause is the polling interval for the ranges that this node leads.
+	// jobPause is the pause before a step that has failed is repeated.
 	jobPause = 50 * time.Millisecond
-	// continuousPause replaces jobPause for continuous jobs.
-	continuousPause = 250 * time.Millisecond
 )
 
 // Store is the part of *raftstore.Store that works on jobs.
 type Store interface {
-	AppendRanges(out []raftstore.RangeInfo) []raftstore.RangeInfo
+	RangesIn(span keys.Span) []raftstore.RangeInfo
+	LeaseChanges() []keys.Span
 	Range(id ids.RangeID) (raftstore.RangeInfo, bool)
 	Retention() time.Duration
 	Step(id ids.RangeID, step *raftstore.Step, done func(raftstore.StepResult, error))
@@ -56,6 +55,7 @@ type jobWorker struct {
 	skipped func(ctx context.Context, j *locuspb.Job) (skipped uint64, nodes int, err error)
 	life    context.Context // of the node
 	wg      sync.WaitGroup
+	runs    runIndex
 
 	mu struct {
 		sync.Mutex
@@ -73,6 +73,9 @@ type jobLease struct {
 	run      *jobRun
 	// unsure is the deadline of the last step with an ambiguous outcome, which may still be applied.
 	unsure hlc.Timestamp
+	// pausedRevision is the revision at which a survey has found the job paused, at the time pausedSeen.
+	pausedRevision uint64
+	pausedSeen     time.Time
 }
 
 var errOldOrder = &api.InvalidArgumentError{Reason: "the coordinator's request is older than the job's record"}
@@ -84,6 +87,7 @@ func (w *jobWorker) order(ctx context.Context, o *locuspb.JobOrder) (*locuspb.Jo
 	}
 	switch o.Kind {
 	case locuspb.JobOrder_COUNT:
+		w.doubtPause(o.Job)
 		return w.count(ctx, o), nil
 	case locuspb.JobOrder_FORGET:
 		return w.forget(ctx, o), nil
@@ -103,9 +107,7 @@ func (w *jobWorker) order(ctx context.Context, o *locuspb.JobOrder) (*locuspb.Jo
 // lease returns what is known of a job. When this node first hears of it, it reads the record: the order may come from a
 // coordinator that was paused, after the job was canceled (rule R12).
 func (w *jobWorker) lease(ctx context.Context, j *locuspb.Job) (*jobLease, error) {
-	w.mu.Lock()
-	g := w.mu.jobs[api.JobName(j)]
-	w.mu.Unlock()
+	g := w.known(api.JobName(j))
 	if g != nil {
 		return g, nil
 	}
@@ -126,6 +128,13 @@ func (w *jobWorker) lease(ctx context.Context, j *locuspb.Job) (*jobLease, error
 		w.mu.jobs[api.JobName(j)] = g
 	}
 	return g, nil
+}
+
+// known returns what is known of the job with a name; nil if this node has not heard of it.
+func (w *jobWorker) known(name string) *jobLease {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.mu.jobs[name]
 }
 
 // hear stores a job's record, unless a newer one is known.
@@ -163,7 +172,7 @@ func (w *jobWorker) stop(ctx context.Context, g *jobLease, j *locuspb.Job) (*loc
 }
 
 // work lets this node take steps until the deadline of the job's record. It answers when the node has nothing left to do
-// that the coordinator doesn't know of, when the job can't go on, or after jobPoll.
+// that the coordinator doesn't know of, when the job can't go on or needs a job lease, or after pollOf(o).
 func (w *jobWorker) work(ctx context.Context, g *jobLease, o *locuspb.JobOrder) (*locuspb.JobReport, error) {
 	g.mu.Lock()
 	if !g.hear(o.Job) {
@@ -171,7 +180,7 @@ func (w *jobWorker) work(ctx context.Context, g *jobLease, o *locuspb.JobOrder) 
 		return nil, errOldOrder
 	}
 	r := g.run
-	if r != nil && (r.over() || r.job.Version != o.Job.Version || !slices.EqualFunc(r.rows, o.Rows, sameOutput)) {
+	if r != nil && (r.over() || !sameSettings(r.job, o.Job) || !slices.EqualFunc(r.rows, o.Rows, sameOutput)) {
 		r.cancel()
 		g.mu.Unlock()
 		select {
@@ -188,27 +197,34 @@ func (w *jobWorker) work(ctx context.Context, g *jobLease, o *locuspb.JobOrder) 
 			return nil, errOldOrder
 		}
 	}
-	if r = g.run; r == nil {
-		r = newJobRun(w, g, o.Job)
-		r.rows = o.Rows
-		g.run = r
+	begins := g.run == nil
+	if begins {
+		g.run = newJobRun(w, g, o.Job)
+		g.run.rows = o.Rows
+	}
+	r = g.run
+	r.renew(o)
+	if o.RestMs > 0 {
+		defer r.keep()()
+	}
+	if begins {
 		w.wg.Go(r.loop)
 	}
 	g.mu.Unlock()
-	r.renew(o)
-	return r.report(ctx, o.Job.Revision), nil
+	return r.report(ctx, o), nil
+}
+
+// sameSettings reports whether two records of a job agree in all that a resume can change. The run of an idle job gets no
+// order to stop, so it may outlive a pause.
+func sameSettings(a, b *locuspb.Job) bool {
+	return a.Version == b.Version && a.Restart == b.Restart && a.RestartExisting == b.RestartExisting && a.Restored == b.Restored
 }
 
 func sameOutput(a, b *locuspb.Output) bool { return a.Id == b.Id }
 
 // led lists the parts of a span that this node leads.
-func (w *jobWorker) led(span keys.Span) (out []raftstore.RangeInfo) {
-	for _, i := range w.Store.AppendRanges(nil) {
-		if i.Leaseholder && i.Descriptor.Span.Overlaps(span) {
-			out = append(out, i)
-		}
-	}
-	return out
+func (w *jobWorker) led(span keys.Span) []raftstore.RangeInfo {
+	return slices.DeleteFunc(w.Store.RangesIn(span), func(i raftstore.RangeInfo) bool { return !i.Leaseholder })
 }
 
 // each calls f for each range of a span that this node leads, several concurrently, and collects the parts. A range for
@@ -271,9 +287,7 @@ func (w *jobWorker) count(ctx context.Context, o *locuspb.JobOrder) *locuspb.Job
 
 // waitsFor says what the work of this node on a job waits for; "": nothing.
 func (w *jobWorker) waitsFor(j *locuspb.Job) string {
-	w.mu.Lock()
-	g := w.mu.jobs[api.JobName(j)]
-	w.mu.Unlock()
+	g := w.known(api.JobName(j))
 	if g == nil {
 		return ""
 	}
@@ -325,9 +339,17 @@ type jobRun struct {
 	mu struct {
 		sync.Mutex
 		deadline hlc.Timestamp
+		// asks: a step needs a later deadline. keepers counts the orders that keep the run beyond its deadline, and
+		// keptUntil is when the effect of the last one ends (rule J4).
+		asks      bool
+		keepers   int
+		keptUntil hlc.Timestamp
+		// stale: the ranges that this node leads in the span may have changed.
+		stale    bool
 		news     chan struct{} // closed when something below changes
 		active   map[ids.RangeID]bool
 		done     []*locuspb.JobPart
+		covered  jobs.Spans // by done
 		working  bool
 		failure  *locuspb.JobReport
 		waitsFor map[ids.RangeID]string // why the work in a range pauses; under 0, why all work does
@@ -350,9 +372,12 @@ func (r *jobRun) over() bool { return r.ctx.Err() != nil }
 
 // renew applies the deadline and the rate of an order.
 func (r *jobRun) renew(o *locuspb.JobOrder) {
-	r.mu.Lock()
-	r.mu.deadline = max(r.mu.deadline, hlc.Timestamp(o.Job.Deadline))
-	r.mu.Unlock()
+	r.change(func() {
+		if deadline := hlc.Timestamp(o.Job.Deadline); deadline > r.mu.deadline {
+			r.mu.deadline, r.mu.asks = deadline, false
+		}
+		r.mu.stale = true
+	})
 	if o.Rate == 0 {
 		r.limiter.SetLimit(rate.Inf)
 	} else {
@@ -366,21 +391,31 @@ func (r *jobRun) change(f func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f()
+	r.announceLocked()
+}
+
+func (r *jobRun) announceLocked() {
 	close(r.mu.news)
 	r.mu.news = make(chan struct{})
 }
 
+// pollOf returns how long a node may keep an order to work before it responds.
+func pollOf(o *locuspb.JobOrder) time.Duration {
+	return max(jobPoll, time.Duration(o.RestMs)*time.Millisecond)
+}
+
 // report waits until there is something to report.
-func (r *jobRun) report(ctx context.Context, revision uint64) *locuspb.JobReport {
-	timer := time.NewTimer(jobPoll)
+func (r *jobRun) report(ctx context.Context, o *locuspb.JobOrder) *locuspb.JobReport {
+	timer := time.NewTimer(pollOf(o))
 	defer timer.Stop()
-	late := false
+	late, revision, rests := false, o.Job.Revision, o.RestMs > 0
 	for {
 		r.mu.Lock()
 		news := r.mu.news
 		idle := !r.mu.working && (r.mu.told != revision || r.mu.toldDone != len(r.mu.done))
-		if r.mu.failure != nil || idle || late || r.over() {
+		if r.mu.failure != nil || idle || late || r.over() || rests && r.mu.asks {
 			out := &locuspb.JobReport{Parts: slices.Clone(r.mu.done), Working: r.mu.working, Clock: uint64(r.w.Clock.Hint())}
+			out.Resting = rests && !r.mu.asks
 			if f := r.mu.failure; f != nil {
 				out.Error, out.FailedKey, out.Lost = f.Error, f.FailedKey, f.Lost
 			}
@@ -393,6 +428,7 @@ func (r *jobRun) report(ctx context.Context, revision uint64) *locuspb.JobReport
 		r.mu.Unlock()
 		select {
 		case <-news:
+		case <-r.ctx.Done():
 		case <-timer.C:
 			late = true
 		case <-ctx.Done():
@@ -401,7 +437,7 @@ func (r *jobRun) report(ctx context.Context, revision uint64) *locuspb.JobReport
 	}
 }
 
-// loop works in all ranges of the span that this node leads, also in those that it begins to lead, until the deadline.
+// loop works in all ranges of the span that this node leads, also in those that it begins to lead, until the run expires.
 func (r *jobRun) loop() {
 	defer close(r.ended)
 	defer r.cancel()
@@ -411,51 +447,62 @@ func (r *jobRun) loop() {
 		return
 	}
 	defer release()
+	defer r.w.runs.add(r)()
 	var steps sync.WaitGroup
 	defer steps.Wait()
-	defer r.cancel() // before the wait, because steps may wait for changes
-	visit, most, pause := r.visit, jobRanges, jobPause
-	if api.Standing(r.job.Work) {
-		visit, most, pause = r.runContinuous, math.MaxInt, continuousPause
-	}
+	defer r.cancel()               // before the wait, because steps may wait for changes
+	var left []raftstore.RangeInfo // led here, and not done
 	for !r.over() {
-		if r.w.Clock.Now() > r.deadline() {
+		r.mu.Lock()
+		news, stale, remains := r.mu.news, r.mu.stale, r.remainsLocked()
+		r.mu.stale = false
+		r.mu.Unlock()
+		if remains < 0 {
 			return
 		}
 		if r.w.Map.Gone(r.keyspace()) {
 			r.fail(nil, &api.KeyspaceNotFoundError{Name: r.job.Keyspace})
 			return
 		}
-		left := 0
-		for _, i := range r.w.led(r.span) {
-			part := i.Descriptor.Span.Intersect(r.span)
-			r.mu.Lock()
-			done := jobs.Covered(r.mu.done, part)
-			start := !done && !r.mu.active[i.Descriptor.ID] && len(r.mu.active) < most
-			if start {
-				r.mu.active[i.Descriptor.ID] = true
-			}
-			r.mu.Unlock()
-			if !done {
-				left++
-			}
-			if start {
-				steps.Go(func() { visit(i) })
-			}
+		if stale {
+			left = r.w.led(r.span)
 		}
-		r.mu.Lock()
-		changed, news := r.mu.working != (left > 0), r.mu.news
-		r.mu.Unlock()
-		if changed {
-			r.change(func() { r.mu.working = left > 0 })
-			continue
-		}
+		left = r.start(left, &steps)
 		select {
 		case <-r.ctx.Done():
 		case <-news:
-		case <-time.After(pause):
+		case <-time.After(min(remains, time.Hour) + time.Millisecond):
 		}
 	}
+}
+
+// start begins the work in as many ranges as may be active, and returns those that are not done.
+func (r *jobRun) start(ranges []raftstore.RangeInfo, steps *sync.WaitGroup) []raftstore.RangeInfo {
+	visit, most := r.visit, jobRanges
+	if api.Standing(r.job.Work) {
+		visit, most = r.runContinuous, math.MaxInt
+	}
+	doneLocked := func(i raftstore.RangeInfo) bool { return r.mu.covered.Cover(i.Descriptor.Span.Intersect(r.span)) }
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	ranges = slices.DeleteFunc(ranges, doneLocked)
+	for _, i := range ranges {
+		if id := i.Descriptor.ID; !r.mu.active[id] && len(r.mu.active) < most {
+			r.mu.active[id] = true
+			steps.Go(func() {
+				visit(i)
+				r.change(func() {
+					delete(r.mu.active, id)
+					r.mu.stale = r.mu.stale || !doneLocked(i)
+				})
+			})
+		}
+	}
+	if working := len(ranges) > 0; working != r.mu.working {
+		r.mu.working = working
+		r.announceLocked()
+	}
+	return ranges
 }
 
 func (r *jobRun) keyspace() ids.KeyspaceID {

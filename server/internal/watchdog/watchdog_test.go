@@ -112,5 +112,6 @@ func TestWaitingCallsKeepOneProbe(t *testing.T) {
 			return nil
 		}))
 		require.Len(t, probes, 1)
+		require.False(t, probes[nil])
 	})
 }
