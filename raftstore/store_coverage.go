@@ -16,23 +16,22 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/roster"
 )
 
 // logged is what a store knows about the entries of all its ranges, for StoreClock.
 type logged struct {
 	// highest is at or above the timestamp of every ordinary entry that was appended since the store started.
 	highest atomic.Uint64
-	// changes counts the descriptor changes and snapshots that were appended, and the calls of reindex.
-	changes atomic.Uint64
+	// changed has the ranges that have appended a descriptor change or a snapshot, or were reindexed, since the last report.
+	changed roster.Set
 
 	mu struct {
 		sync.Mutex
-		// report was computed after logged.changes had the value changes. It leaves out the replicas in unsettled, which
-		// were last checked at the time at of the monotonic clock.
-		report    *coverage.Report
-		unsettled []*Replica
+		settled coverage.Builder
+		// unsettled has the other replicas. They were last checked at the time at of the monotonic clock.
+		unsettled roster.Set
 		at        time.Duration
-		changes   uint64
 	}
 }
 
@@ -64,32 +63,27 @@ func (s *Store) coverage() *coverage.Report {
 	l := &s.logged
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	changes, now := l.changes.Load(), s.opts.Monotonic()
-	if l.mu.report != nil && l.mu.changes == changes {
-		if now-l.mu.at < s.opts.TickInterval {
-			return l.mu.report
-		}
-		if l.mu.at = now; !slices.ContainsFunc(l.mu.unsettled, func(r *Replica) bool { return r.settled() != nil }) {
-			return l.mu.report
-		}
+	check := l.changed.Take()
+	if now := s.opts.Monotonic(); now-l.mu.at >= s.opts.TickInterval {
+		l.mu.at, check = now, append(check, l.mu.unsettled.Members()...)
 	}
-	var settled []*topology.Descriptor
-	l.mu.unsettled = nil
-	for _, r := range s.allReplicas() {
-		if d := r.settled(); d != nil {
-			settled = append(settled, d)
-		} else {
-			l.mu.unsettled = append(l.mu.unsettled, r)
+	s.visits.Add(uint64(len(check)))
+	for _, id := range check {
+		var d *topology.Descriptor
+		r := s.replica(id)
+		if r != nil {
+			d = r.settled()
 		}
+		l.mu.settled.Put(id, d)
+		l.mu.unsettled.Put(id, r != nil && d == nil)
 	}
-	l.mu.report, l.mu.at, l.mu.changes = coverage.NewReport(settled), now, changes
-	return l.mu.report
+	return l.mu.settled.Report()
 }
 
 // settled returns the replica's descriptor if it belongs in the store's report, and raises logged.highest for it.
 // Otherwise it returns nil.
 func (r *Replica) settled() *topology.Descriptor {
-	// NB: the index is read first. An entry that raises it later also raises changes.
+	// NB: the index is read first. An entry that raises it later also adds the range to logged.changed.
 	settledAt, st := ids.Index(r.settledAt.Load()), r.snapshot()
 	if settledAt == 0 || st.applied.Index < settledAt || st.desc == nil || st.desc.Joint() ||
 		st.ingesting || st.gone || st.damaged || st.applied.Merge.Frozen() ||
@@ -104,7 +98,7 @@ func (r *Replica) settled() *topology.Descriptor {
 func (r *Replica) noteAppend(entries []*raftpb.Entry, snapshot *raftpb.Snapshot) {
 	unsettle := func(index uint64) {
 		r.settledAt.Store(index)
-		r.store.logged.changes.Add(1)
+		r.store.logged.changed.Put(r.id, true)
 	}
 	if snapshot != nil {
 		unsettle(snapshot.GetMetadata().GetIndex())

@@ -152,7 +152,7 @@ func (s *Store) reindexLocked(r *Replica) {
 		s.unread.Put(r.id, true)
 	}
 	s.checkpoints.changed.Put(r.id, true)
-	s.logged.changes.Add(1)
+	s.logged.changed.Put(r.id, true)
 }
 
 // Ranges returns information about this store's replicas, ordered by range id.

@@ -119,6 +119,13 @@ func TestWorkDoesNotGrowWithTheStore(t *testing.T) {
 			c.ok(firstIdle+7, put(idleKey(7), "v"))
 			ask()
 		}},
+		{"store clock after a split", func(t *testing.T, c *testCluster) {
+			c.split(firstIdle+5, idleKey(5)+"m", 8000)
+			resp, err := c.node(2).StoreClock(&locuspb.StoreClockRequest{})
+			require.NoError(t, err)
+			require.Len(t, resp.Coverage[0].Spans, 1)
+			c.tick(60)
+		}},
 		{"a range wakes and quiesces", func(t *testing.T, c *testCluster) {
 			c.ok(firstIdle+7, put(idleKey(7), "v"))
 			c.tick(60)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
@@ -32,8 +33,48 @@ func descriptor(from, to int, voters ...ids.StoreID) *topology.Descriptor {
 	return d
 }
 
+func reportOf(settled ...*topology.Descriptor) *Report {
+	var b Builder
+	for i, d := range settled {
+		b.Put(ids.RangeID(i), d)
+	}
+	return b.Report()
+}
+
+// After any changes, a report has exactly the keys of the settled descriptors, in as few spans as possible. The
+// descriptors may overlap, as they do during a split.
+func TestReportFollowsChanges(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 1))
+	var b Builder
+	var settled [4]*topology.Descriptor
+	for range 2000 {
+		id, from := rng.IntN(len(settled)), rng.IntN(letters)
+		if settled[id] = nil; rng.IntN(3) > 0 {
+			settled[id] = descriptor(from, from+1+rng.IntN(letters-from), 1, ids.StoreID(2+rng.IntN(2)))
+		}
+		b.Put(ids.RangeID(id), settled[id])
+		want, got := map[string]bool{}, map[string]bool{}
+		for at := range letters {
+			for _, d := range settled {
+				if d != nil && d.Span.Contains(letter(at)) {
+					want[fmt.Sprint(at, d.Replicas[1].Store)] = true
+				}
+			}
+			for _, c := range b.Report().Coverage {
+				for i, s := range c.Spans {
+					require.True(t, i == 0 || string(c.Spans[i-1].End) < string(s.Start), "%v", c)
+					if api.SpanFromProto(s).Contains(letter(at)) {
+						got[fmt.Sprint(at, ids.StoreID(c.Voters[1]))] = true
+					}
+				}
+			}
+		}
+		require.Equal(t, want, got)
+	}
+}
+
 func answer(store ids.StoreID, settled ...*topology.Descriptor) *locuspb.StoreClockResponse {
-	r := NewReport(settled)
+	r := reportOf(settled...)
 	return &locuspb.StoreClockResponse{StoreId: uint64(store), Clock: uint64(store), Digest: r.Digest, Coverage: r.Coverage}
 }
 
@@ -65,7 +106,7 @@ func TestC13AMajorityOfOneSetOfVoters(t *testing.T) {
 			for at := range letters {
 				for _, d := range opinions[store] {
 					if d.Span.Contains(letter(at)) {
-						name := fmt.Sprint(at, NewReport([]*topology.Descriptor{d}).Coverage[0].Voters)
+						name := fmt.Sprint(at, reportOf(d).Coverage[0].Voters)
 						votes[name]++
 						covered[at] = covered[at] || 2*votes[name] > len(d.Replicas)
 					}
