@@ -102,7 +102,8 @@ type Options struct {
 	// negative, they never do.
 	QuiesceTicks int
 	// PacedReplicas bounds the quiesced replicas that one tick wakes, and those that one round of housekeeping visits. More
-	// replace a lost leader sooner, and leave less CPU for requests meanwhile. Default 256.
+	// replace a lost leader sooner, and leave less CPU for requests meanwhile. While more are awake, they do not wait for
+	// QuiesceTicks. Default 256.
 	PacedReplicas int
 
 	// commitAtOnce: followers learn of a commit before it is visible on the leaseholder. Tests set it to check the

@@ -23,7 +23,7 @@ import (
 //   - Every replica is responsive and has acknowledged the whole log, unless its store is absent (rule D9).
 //   - Every entry is applied, and the last timestamp is closed (rule C5).
 //   - No command, read, lock, snapshot, descriptor change, merge or leadership transfer is pending.
-//   - The lease has expired (rule D3), so the next linearizable read must contact a quorum, which wakes the followers.
+//   - The lease has ended (rule D3), so the next linearizable read must contact a quorum, which wakes the followers.
 //
 // It announces this in a final heartbeat. A follower quiesces only if its term, leader, commit index and last index
 // match that heartbeat. A follower that misses the heartbeat keeps ticking, and its vote request wakes the others.
@@ -62,25 +62,19 @@ func (r *Replica) countQuiesceTicks(progress []ReplicaProgress) {
 		r.raft.quiesceTicks = 0
 		return
 	}
-	r.raft.quiesceTicks++
+	if r.raft.quiesceTicks++; r.raft.brief || r.store.crowded.Load() {
+		r.raft.quiesceTicks = r.store.opts.QuiesceTicks // rule D10
+	}
 }
-
-// briefTicks replaces Options.QuiesceTicks for a leader that has had no proposal and no read since it woke. It is enough
-// for one round of heartbeats.
-func (o *Options) briefTicks() int { return min(o.QuiesceTicks, o.HeartbeatTicks+1) }
 
 // quiesceLeader quiesces a range whose leader has been idle for long enough. It runs at the end of a step, because any
 // message that Raft sends after it would wake the followers again.
 func (r *Replica) quiesceLeader() {
-	ticks := r.store.opts.QuiesceTicks
-	if r.raft.brief {
-		ticks = r.store.opts.briefTicks()
-	}
-	if r.raft.stopped || r.raft.quiesced || r.raft.quiesceTicks < ticks || r.raft.quiesceTicks == 0 {
+	if r.raft.stopped || r.raft.quiesced || r.raft.quiesceTicks < r.store.opts.QuiesceTicks || r.raft.quiesceTicks == 0 {
 		return
 	}
 	s := r.snapshot()
-	if !s.leaseholder || s.applied.Index != r.raft.lastAppended || !r.seq.idle() || !r.raft.reads.idle() || s.leaseUntil > r.store.opts.Monotonic() {
+	if !s.leaseholder || s.applied.Index != r.raft.lastAppended || !r.seq.idle() || !r.raft.reads.idle() || r.needsLease(&s) {
 		r.raft.quiesceTicks = 0 // there was activity since the tick
 		return
 	}
@@ -104,9 +98,14 @@ func (r *Replica) quiesceLeader() {
 			r.store.metrics.leftBehind.Add(1)
 		}
 	}
-	r.update(func(s *replicaState) { s.progress = progress })
+	r.update(func(s *replicaState) { s.progress, s.leaseUntil = progress, 0 })
 	r.store.dueQueues.sweeper.schedule(r)
 	r.quiesce(groups...)
+}
+
+// needsLease reports whether a leader has a lease that further reads are likely to use.
+func (r *Replica) needsLease(s *replicaState) bool {
+	return s.leaseUntil > r.store.lastTick() && (!r.raft.brief || r.leaseWanted.Load())
 }
 
 // upToDate reports whether a follower is responsive and has acknowledged the leader's whole log.
@@ -150,7 +149,7 @@ func (r *Replica) canQuiesce(s *replicaState, progress []ReplicaProgress) bool {
 		return false
 	case s.applied.Index != last || s.committed > last || s.applied.Closed < s.applied.TS || s.locks != nil || !r.seq.idle():
 		return false
-	case !r.raft.reads.idle() || s.leaseUntil > r.store.opts.Monotonic():
+	case !r.raft.reads.idle() || r.needsLease(s):
 		return false
 	case len(progress) != len(s.desc.Replicas) || s.applied.Merge.Active():
 		return false
@@ -186,10 +185,13 @@ func (r *Replica) quiesce(groups ...tickGroup) {
 	r.store.tickGroups.Put(r.id, groups...)
 }
 
-// wake restarts the clock of a quiesced replica for work that more may follow.
+// wake restarts the clock of a quiesced replica for a proposal, a read or an operator. On a crowded store, the replica
+// expects more work only if this is not the first within Options.QuiesceTicks.
 func (r *Replica) wake() {
 	r.wakeBriefly()
-	r.raft.brief = false
+	now := int(r.store.ticks.Load())
+	r.raft.brief = r.raft.brief && r.store.crowded.Load() && now >= r.raft.usedUntil
+	r.raft.usedUntil = now + r.store.opts.QuiesceTicks
 }
 
 // wakeBriefly restarts the clock of a quiesced replica for an election or a catch-up.
@@ -209,6 +211,9 @@ func (r *Replica) wakes(m *raftpb.Message) bool {
 // silent. Raft would wait for a random time in addition, which is needed only if replicas don't know which of them
 // should campaign.
 func (r *Replica) checkLeaderStore() {
+	if r.raft.unheard <= r.store.opts.HeartbeatTicks {
+		return // this spares most ticks the reading of the clock
+	}
 	s := r.snapshot()
 	if s.isLeader || s.leader == 0 || s.desc == nil || r.boundByLease() {
 		return

@@ -85,7 +85,7 @@ const keptInputs = 8
 func (r *Replica) drive() {
 	r.inbox.Lock()
 	inputs := r.inbox.inputs
-	r.inbox.inputs, r.inbox.scheduled = r.raft.done, false
+	r.inbox.inputs, r.inbox.scheduled, r.inbox.ticking = r.raft.done, false, false
 	r.inbox.Unlock()
 	r.raft.done = nil
 	if r.raft.stopped {
@@ -582,13 +582,18 @@ func (r *Replica) tick() {
 // followers returns a leader's view of the replicas of its group. A replica is active if the leader has heard from it
 // within an election timeout. The result is valid until the next call.
 func (r *Replica) followers() []ReplicaProgress {
+	if r.raft.node.BasicStatus().RaftState != raft.StateLeader {
+		clear(r.raft.silent)
+		r.raft.unled++
+		return nil
+	}
 	out, heard := r.raft.progress[:0], r.raft.spare
 	if heard == nil {
 		heard = make(map[ids.ReplicaID]int)
 	}
 	r.raft.node.WithProgress(func(id uint64, kind raft.ProgressType, pr trackerProgress) {
 		rep := ids.ReplicaID(id)
-		silent := r.raft.silent[rep] + 1
+		silent := r.raft.silent[rep] + r.raft.unled + 1
 		if pr.RecentActive || rep == r.self {
 			silent = 0
 		}
@@ -599,7 +604,7 @@ func (r *Replica) followers() []ReplicaProgress {
 		})
 	})
 	clear(r.raft.silent)
-	r.raft.silent, r.raft.spare, r.raft.progress = heard, r.raft.silent, out
+	r.raft.silent, r.raft.spare, r.raft.progress, r.raft.unled = heard, r.raft.silent, out, 0
 	return out
 }
 

@@ -18,11 +18,14 @@ import (
 // most Options.PacedReplicas, less those that have yet to handle an earlier wake. After a start, replicas with nothing to
 // replay wait in such a group too. While no other store is heard, the store wakes nothing, because nobody can be elected.
 //
-// A replica that is due to wake does so at once if it refuses a request or is asked for its vote. A range that has woken
-// without a proposal or a read quiesces again after briefTicks.
+// A replica that is due to wake does so at once if it refuses a request or is asked for its vote.
 //
-// Without it: a node with 10,000 ranges restarts. All its replicas ask for votes within a second, which wakes them on all
-// nodes. Their heartbeats take all processors, so leaders lose their quorums and the elections repeat.
+// A range that has woken without a proposal or a read quiesces at its first idle tick. So does every range while more than
+// PacedReplicas are awake, and one that has had only a single read then gives up its lease. A replica that has yet to
+// handle a tick gets no further one, so Raft's timeouts grow with the delay of its messages.
+//
+// Without it: a node with 10,000 ranges restarts, or a client reads a key in each of them. They wake on all nodes, and
+// their ticks and heartbeats take all processors. Leaders lose their quorums, and the elections keep the ranges awake.
 //
 // Tests: TestD10…, TestQuiescedRangesNoticeALostStore; the simulation, in half of its seeds.
 
@@ -50,11 +53,12 @@ const (
 // are due, and returns the replicas that are awake.
 func (s *Store) tickQuiesced() []*Replica {
 	now := s.opts.Monotonic()
-	if now-s.ticked > 3*s.opts.TickInterval {
+	if now-s.lastTick() > 3*s.opts.TickInterval {
 		s.resumed.Store(int64(now))
 	}
-	s.ticked = now
+	s.ticked.Store(int64(now))
 	ticking := s.awakeReplicas()
+	s.crowded.Store(len(ticking) > s.opts.PacedReplicas)
 	groups := s.tickGroups.Names()
 	slices.SortStableFunc(groups, func(a, b tickGroup) int { return cmp.Compare(a.kind, b.kind) })
 	room := s.opts.PacedReplicas - int(s.waking.Load())
@@ -81,6 +85,9 @@ func (s *Store) tickQuiesced() []*Replica {
 	}
 	return ticking
 }
+
+// lastTick returns the time of the last tick on the monotonic clock. Unlike that clock, it needs no system call.
+func (s *Store) lastTick() time.Duration { return time.Duration(s.ticked.Load()) }
 
 // awakeReplicas returns the replicas that tick, in the order of their range ids.
 func (s *Store) awakeReplicas() []*Replica {
@@ -217,5 +224,5 @@ func (s *Store) absentAfter() time.Duration {
 
 // absent reports whether another store is down or cut off from this one.
 func (s *Store) absent(store ids.StoreID) bool {
-	return store != s.opts.StoreID && s.liveness.silent(store, s.opts.Monotonic()-s.absentAfter())
+	return store != s.opts.StoreID && s.liveness.silent(store, s.lastTick()-s.absentAfter())
 }

@@ -17,6 +17,8 @@ func TestIdleRangeMutations(t *testing.T) {
 		{"a voter does not ask its leader", "raft_wake.go", "} else {\n\t\tr.queryMembership(&s)\n", "", "TestD9OneCutLink"},
 		{"a store wakes ranges while it is alone", "raft_wake.go", "\t\troom = 0\n", "", "TestD10ARestartOfAll"},
 		{"a request waits for its turn", "replica.go", "r.post(raftInput{run: r.wakeIfDue})", "", "TestD10ARequest"},
+		{"ticks pile up", "replica.go", "in.tick && r.inbox.ticking", "false", "TestD10Ticks"},
+		{"a quiesced leader keeps its lease", "raft_quiesce.go", "= progress, 0 }", "= progress, s.leaseUntil }", "TestD10OneRead"},
 		{"expiry waits for housekeeping", "gc_expiry.go", "w.agenda.Put(r.id, next)", "", "TestAQuiescedRangeDeletes"},
 		{"records count for any checkpoint", "store_checkpoint.go", " && ranges[0].Index == checkpoint.Seq", "", "TestE13Records"},
 		{"each request has a checkpoint", "store_checkpoint.go", "c.running || ", "", "TestM13"},

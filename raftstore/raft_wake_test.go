@@ -196,3 +196,38 @@ func TestAQuiescedRangeDeletesExpiredRecordsInTime(t *testing.T) {
 	c.tick(25)
 	c.wantStored("")
 }
+
+// A client that reads each of many ranges once must not keep them all awake. A range that is read again keeps its lease.
+func TestD10OneReadWakesARangeBriefly(t *testing.T) {
+	const n = 10 * testPace
+	c := idleCluster(t, n)
+	c.tick(40)
+	ofRanges, _ := c.count()
+	for i := range n {
+		c.ok(firstIdle+ids.RangeID(i), get(idleKey(i)))
+		if i%testPace == 0 {
+			c.tick(1)
+		}
+	}
+	last := firstIdle + n - 1
+	c.tick(2)
+	require.True(t, c.node(1).quiesced(last))
+	require.False(t, c.node(1).leased(last), "rule D8")
+	c.ok(last, get(idleKey(n-1)))
+	c.tick(5)
+	require.True(t, c.node(1).leased(last))
+	c.awaitQuiesced(50)
+	require.Less(t, *ofRanges/n, 30, "messages for each range")
+}
+
+// A store that is short of processor time drops ticks. If they piled up, a follower would handle an election timeout of
+// them between two heartbeats, and a leader would step down before it has seen the answers to its own.
+func TestD10TicksDoNotPileUp(t *testing.T) {
+	c := newTestCluster(t, 3)
+	c.ok(testRange, put("x", "1"))
+	c.node(1).exec.hold(true, QueueRaft)
+	c.tick(30, 1)
+	c.node(1).exec.hold(false, QueueRaft)
+	c.settle()
+	require.True(t, c.info(testRange, 1).Leaseholder)
+}

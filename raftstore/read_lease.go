@@ -133,6 +133,7 @@ func (r *Replica) renewLease() {
 	s := r.snapshot()
 	if s.leaseholder && !s.leaseVoid && s.leaseUntil-r.store.opts.Monotonic() < r.store.opts.leaseLength()/2 {
 		r.leaseWanted.Store(false)
+		r.raft.brief = false
 		r.raft.reads.begin(r)
 	}
 }

@@ -44,6 +44,7 @@ type Replica struct {
 		sync.Mutex
 		inputs             []raftInput
 		started, scheduled bool
+		ticking            bool // inputs has a tick
 	}
 	raft raftState
 
@@ -297,6 +298,7 @@ type raftState struct {
 	// the next tick (see followers).
 	silent, spare map[ids.ReplicaID]int
 	progress      []ReplicaProgress
+	unled         int // ticks since this replica last led, at which the counts in silent begin
 	// lastAppended is the last index that was passed to the log writer.
 	lastAppended ids.Index
 	// logged has the term and the vote that were passed to the log writer last. commitWaits is a commit index that no
@@ -312,9 +314,10 @@ type raftState struct {
 	heardAt time.Duration
 	unheard int
 	// quiesced: the replica does not tick (see raft_quiesce.go). quiesceTicks counts the consecutive ticks for which a
-	// leader had nothing to do. brief: the replica has had no proposal and no read since it woke.
-	quiesced, brief bool
-	quiesceTicks    int
+	// leader had nothing to do. brief: the replica expects no more work than what it has woken for. Until the store's tick
+	// usedUntil, another proposal or read ends that expectation (see wake).
+	quiesced, brief         bool
+	quiesceTicks, usedUntil int
 	// late has, by receiver, append messages without entries that only report a commit. They wait for the next tick.
 	// While promptTicks is above 0, such messages are sent at once; it is decremented on each tick.
 	late            map[uint64]*raftpb.Message
@@ -364,7 +367,10 @@ func (r *Replica) enqueue(in raftInput) bool {
 	if in.message != nil && len(r.inbox.inputs) >= maxInbox && in.message.GetFrom() != uint64(r.self) && !raft.IsLocalMsg(in.message.GetType()) {
 		return false
 	}
-	r.inbox.inputs = append(r.inbox.inputs, in)
+	if in.tick && r.inbox.ticking {
+		return false // rule D10
+	}
+	r.inbox.inputs, r.inbox.ticking = append(r.inbox.inputs, in), r.inbox.ticking || in.tick
 	return r.claimScheduleLocked()
 }
 

@@ -125,6 +125,8 @@ type Store struct {
 	// resumed is the time, on the monotonic clock, of the last tick that came much later than the one before it: the
 	// process or the machine had been suspended.
 	resumed atomic.Int64
+	ticked  atomic.Int64 // see lastTick
+	crowded atomic.Bool  // more than Options.PacedReplicas were awake at the last tick
 	// tickGroups says which replicas tick, and what the others wait for. waking counts the wakes that ticks have posted
 	// and replicas have not handled yet.
 	tickGroups roster.Groups[tickGroup]
@@ -137,7 +139,6 @@ type Store struct {
 	housekept, leftovers rotation
 
 	// The fields from here on are accessed by the ticker only.
-	ticked            time.Duration
 	ticks             atomic.Int32 // calls of Tick; written by it only
 	sinceCheckpoint   int
 	checkpointedBytes uint64
