@@ -42,6 +42,8 @@
 //   - An operator of the cluster gets one notice for each event, however often the driver moves (notices.go).
 //   - Balancing terminates: a move or transfer begins only where it gives a range a better score (rules.go), or
 //     lowers the sum of the squares of the stores' replicas or weights, with all operators under way counted as done.
+//   - A tick or a request classifies and plans a bounded number of ranges. Counts and sums are kept incrementally
+//     (census.go), and a plan has a sample of the ranges with the loads of all (window.go).
 //
 // Rules L1 to L24 cover the lifecycle of nodes, the driver's decisions, and how clients choose a cluster and a replica.
 // Those that the driver enforces stand in this package's source; docs/internals/invariants.md leads to the others.

@@ -3,7 +3,6 @@ package placement
 import (
 	"fmt"
 	"runtime"
-	"slices"
 	"testing"
 	"time"
 
@@ -23,7 +22,6 @@ type large struct {
 	tail   *locuspb.RangeReport
 	clocks map[uint64]uint64
 	silent uint64 // a store that does not report
-	ops    []*locuspb.Operator
 }
 
 const largeBatch = 8
@@ -56,18 +54,17 @@ func newLarge(t testing.TB, keyspaces, batch int) *large {
 func (l *large) info(store uint64) *locuspb.NodeInfo {
 	return &locuspb.NodeInfo{
 		StoreId: store, NodeId: fmt.Sprint("n", store), Address: fmt.Sprint("a", store), Zone: fmt.Sprint("z", store),
-		Supports: uint32(version.Supported), Ready: uint32(version.Supported), Draining: store == 3,
+		Supports: uint32(version.Supported), Ready: uint32(version.Supported), Draining: store >= 3, // so that it gets nothing for balance
 	}
 }
 
 func (l *large) send(store uint64, reports []*locuspb.RangeReport) {
-	resp, err := l.Heartbeat(&locuspb.HeartbeatRequest{
+	_, err := l.Heartbeat(&locuspb.HeartbeatRequest{
 		Node: l.info(store), Base: l.clocks[store], Clock: l.clocks[store] + 1, Leading: reports,
-		MapVersion: l.core.mapVersion() + 1<<20, // the answer has no routes
+		MapVersion: l.core.mapVersion(),
 	})
 	require.NoError(l.t, err)
 	l.clocks[store]++
-	l.ops = append(l.ops, resp.Operators...)
 }
 
 // run lets seconds pass, each with ten ticks and a heartbeat of each store.
@@ -120,12 +117,7 @@ func TestL36WorkDoesNotGrow(t *testing.T) {
 		name string
 		do   func(*large)
 	}{
-		{"ticks", func(l *large) {
-			for range 100 {
-				l.now += 10 * time.Millisecond
-				l.Tick()
-			}
-		}},
+		{"ticks and heartbeats", func(l *large) { l.run(2) }},
 		{"status", func(l *large) { l.status() }},
 		{"node status", func(l *large) { l.nodeStatus(1); l.nodeStatus(3) }},
 		{"nodes", func(l *large) { _, _ = l.Nodes() }},
@@ -191,7 +183,7 @@ func TestL35StoreWaitsForTheCount(t *testing.T) {
 	l := newLarge(t, n, largeBatch)
 	l.core.cat.putStore(l.info(4))
 	l.core.cl.admit(l.now, l.info(4))
-	l.send(4, nil)
+	l.run(2)
 	l.core.setLeave(4, &locuspb.Leave{StoreId: 4})
 	for id := range l.core.cl.ranges {
 		l.core.cl.touch(l.core.cl.ranges[id])
@@ -208,19 +200,27 @@ func TestL36RepairPassesRangesThatAreStuck(t *testing.T) {
 	l.core.o.Limits.Replicas = 4
 	l.silent = 3
 	l.run(45)
-	l.ops = nil
 	l.AlterKeyspace(&locuspb.AlterKeyspaceRequest{Name: "k200", Changes: []string{api.AlterReplicas}, Replicas: 2}, func(*locuspb.Keyspace, error) {})
-	l.run(1)
-	require.True(t, slices.ContainsFunc(l.ops, func(op *locuspb.Operator) bool { return op.RangeId == 202 && len(removedBy(op)) == 1 }), l.ops)
+	l.now += l.core.o.PlanInterval
+	l.Tick()
+	require.Contains(t, l.core.running, ids.RangeID(202))
+	require.Equal(t, []uint64{3}, removedBy(l.core.running[202].op.op))
 }
 
-// BenchmarkMillionRanges measures a second of a driver with a dead store, which includes a request for the status.
-func BenchmarkMillionRanges(b *testing.B) {
-	l := newLarge(b, 1_000_000, defaultBatch)
-	l.silent = 3
-	l.run(45)
-	for b.Loop() {
-		l.run(1)
-		l.status()
+// BenchmarkDeadStore measures a second of a driver that has nowhere to put the replicas of a dead store. In that time it
+// plans as if ranges had changed, and answers a request for the status.
+func BenchmarkDeadStore(b *testing.B) {
+	for _, n := range []int{10_000, 1_000_000} {
+		b.Run(fmt.Sprint(n), func(b *testing.B) {
+			l := newLarge(b, n, defaultBatch)
+			l.silent = 3
+			l.run(45)
+			l.status()
+			for b.Loop() {
+				l.core.replan = true
+				l.run(1)
+				l.status()
+			}
+		})
 	}
 }
