@@ -3,11 +3,12 @@ package replicacheck
 import (
 	"cmp"
 	"log/slog"
-	"maps"
-	"math"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/tidwall/btree"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
@@ -18,8 +19,9 @@ import (
 // Host is the node on which a Checker runs. Its methods don't block, except for Save. A callback is called once, on any
 // goroutine, unless the node stops.
 type Host interface {
-	// Ranges returns the replicas of this node's store.
-	Ranges() []Range
+	// Ranges returns a page of the replicas of this node's store: the first ones with an id above after. next is the
+	// highest id that the page covers, or 0 if it is the last page.
+	Ranges(after ids.RangeID) (page []Range, next ids.RangeID)
 	// ClosedTimestamp gives a range's descriptor, and a timestamp above another that is closed on this node's store.
 	ClosedTimestamp(id ids.RangeID, above hlc.Timestamp, done func(*topology.Descriptor, hlc.Timestamp, error))
 	// Ask sends a request to a store, which may be this node's own. The Host bounds the time until the answer.
@@ -73,19 +75,25 @@ type Checker struct {
 
 	mu struct {
 		sync.Mutex
-		ranges map[ids.RangeID]*rangeState // of the replicas here, as of the last Tick
-		stores map[ids.StoreID]*storeState
+		ranges btree.Map[ids.RangeID, *rangeState] // of the replicas here, each as of the last Tick that had its page
+		// cursor is where the next page begins. paged says that the last round had several pages.
+		cursor ids.RangeID
+		paged  bool
+		due    []*rangeState // the most urgent ones of the earlier pages
+		// counting is the State of this round's pages so far, and counted that of the last round.
+		counting, counted *locuspb.Checks
+		stores            map[ids.StoreID]*storeState
 		// running: the check that Tick has begun has not ended.
 		running bool
 		ticked  bool
 		counts  map[locuspb.CheckResult]uint64
-		summary *summary // of ranges; nil if they may have changed since
 	}
 }
 
 // rangeState is what a Checker knows of one range. All times are of Options.Now.
 type rangeState struct {
 	Range
+	id ids.RangeID
 	// result is the last verdict; UNCHECKED if there is none. A check without a verdict does not replace it.
 	result locuspb.CheckResult
 	// since is when the check with that verdict began, or else when the range was first seen here.
@@ -95,6 +103,7 @@ type rangeState struct {
 	// failures counts the checks since the last EQUAL or DAMAGED. The next one does not begin before retryAt.
 	failures int
 	retryAt  time.Duration
+	urgency  urgency // as of the last rankLocked
 }
 
 // storeState is what a Checker knows of one store.
@@ -122,25 +131,29 @@ func New(o Options) *Checker {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	c := &Checker{o: o}
-	c.mu.ranges = make(map[ids.RangeID]*rangeState)
+	c.mu.counting, c.mu.counted = &locuspb.Checks{}, &locuspb.Checks{}
 	c.mu.stores = make(map[ids.StoreID]*storeState)
 	c.mu.counts = make(map[locuspb.CheckResult]uint64)
 	return c
 }
 
 // Tick begins the check of the range that is most urgent, if one is due and no check of an earlier Tick runs. nodes are
-// the cluster's nodes as this one knows them. It returns the time after which it should be called again.
+// the cluster's nodes as this one knows them. It returns the time after which it should be called again. Each call
+// reads one page of the replicas.
 func (c *Checker) Tick(nodes []*locuspb.NodeInfo) time.Duration {
-	ranges := c.o.Host.Ranges()
+	c.mu.Lock()
+	after := c.mu.cursor
+	c.mu.Unlock()
+	ranges, upTo := c.o.Host.Ranges(after)
 	c.mu.Lock()
 	now := c.o.Now()
-	c.noteRangesLocked(ranges, now)
+	page := c.noteRangesLocked(ranges, after, upTo, now)
+	c.countLocked(page, after, upTo, now)
 	c.noteNodesLocked(nodes, now)
 	running := c.mu.running
 	var next ids.RangeID
-	if !running && c.o.Period > 0 {
-		next = c.chooseLocked(now)
-		c.mu.running = next != 0
+	if c.rankLocked(page, now); !running && c.o.Period > 0 && len(c.mu.due) > 0 {
+		next, c.mu.running = c.mu.due[0].id, true
 	}
 	c.mu.Unlock()
 	if next != 0 {
@@ -150,7 +163,7 @@ func (c *Checker) Tick(nodes []*locuspb.NodeInfo) time.Duration {
 			c.mu.running = false
 		})
 	}
-	if running || next != 0 {
+	if running || next != 0 || upTo != 0 {
 		return c.delay(busyPause)
 	}
 	return c.delay(idlePause)
@@ -164,14 +177,19 @@ func (c *Checker) delay(d time.Duration) time.Duration {
 	return min(d, c.o.Period/4)
 }
 
-func (c *Checker) noteRangesLocked(ranges []Range, now time.Duration) {
-	c.mu.summary = nil
-	for _, st := range c.mu.ranges {
-		st.Descriptor = nil
-	}
+// noteRangesLocked takes a page of the replicas, forgets those that it lacks, and returns the states of the others.
+func (c *Checker) noteRangesLocked(ranges []Range, after, upTo ids.RangeID, now time.Duration) (page []*rangeState) {
+	var before []*rangeState
+	c.mu.ranges.Ascend(after+1, func(id ids.RangeID, st *rangeState) bool {
+		if upTo != 0 && id > upTo {
+			return false
+		}
+		st.Range, before = Range{}, append(before, st)
+		return true
+	})
 	for _, r := range ranges {
 		st := c.rangeLocked(r.Descriptor.ID, now)
-		st.Range = r
+		st.Range, page = r, append(page, st)
 		present := func(id uint64) bool { _, ok := r.Descriptor.Replica(ids.ReplicaID(id)); return ok }
 		if st.result == locuspb.CheckResult_CHECK_RESULT_DAMAGED && !slices.ContainsFunc(st.damaged, present) {
 			// The range was repaired. It is checked again once the new replica has had time to catch up.
@@ -179,16 +197,27 @@ func (c *Checker) noteRangesLocked(ranges []Range, now time.Duration) {
 			st.failures, st.retryAt = 1, now+c.delay(restartDelay)
 		}
 	}
-	maps.DeleteFunc(c.mu.ranges, func(_ ids.RangeID, st *rangeState) bool { return st.Descriptor == nil })
+	for _, st := range before {
+		if st.Descriptor == nil {
+			c.mu.ranges.Delete(st.id)
+		}
+	}
+	return page
 }
 
-// rangeLocked returns the state of a range, for the caller to change.
+// countLocked adds a page to the State of its round, and moves the cursor behind it.
+func (c *Checker) countLocked(page []*rangeState, after, upTo ids.RangeID, now time.Duration) {
+	count(c.mu.counting, page, now)
+	if c.mu.cursor, c.mu.paged = upTo, after != 0 || upTo != 0; upTo == 0 {
+		c.mu.counted, c.mu.counting = c.mu.counting, &locuspb.Checks{}
+	}
+}
+
 func (c *Checker) rangeLocked(id ids.RangeID, now time.Duration) *rangeState {
-	c.mu.summary = nil
-	st := c.mu.ranges[id]
+	st, _ := c.mu.ranges.Get(id)
 	if st == nil {
-		st = &rangeState{since: now}
-		c.mu.ranges[id] = st
+		st = &rangeState{id: id, since: now}
+		c.mu.ranges.Set(id, st)
 	}
 	return st
 }
@@ -240,18 +269,21 @@ const (
 	markIsLost // the range has a damaged replica, and a voter's store has restarted
 )
 
-// chooseLocked returns the most urgent range, and of equally urgent ones that with the oldest verdict; 0: none is due.
-func (c *Checker) chooseLocked(now time.Duration) ids.RangeID {
-	var best ids.RangeID
-	var most urgency
-	var since time.Duration
-	for id, st := range c.mu.ranges {
-		u := c.urgencyLocked(st, now)
-		if u != notDue && cmp.Or(cmp.Compare(most, u), cmp.Compare(st.since, since), cmp.Compare(id, best)) < 0 {
-			best, most, since = id, u, st.since
-		}
-	}
-	return best
+// mostDue bounds the ranges that are kept as due from one page to the next.
+const mostDue = 256
+
+// rankLocked adds a page to the ranges that are due. The most urgent one comes first, and of equally urgent ones that with
+// the oldest verdict.
+func (c *Checker) rankLocked(page []*rangeState, now time.Duration) {
+	due := slices.DeleteFunc(append(c.mu.due, page...), func(st *rangeState) bool {
+		st.urgency = c.urgencyLocked(st, now)
+		return st.urgency == notDue
+	})
+	slices.SortFunc(due, func(a, b *rangeState) int {
+		return cmp.Or(cmp.Compare(b.urgency, a.urgency), cmp.Compare(a.since, b.since), cmp.Compare(a.id, b.id))
+	})
+	due = slices.Compact(due)
+	c.mu.due = due[:min(len(due), mostDue)]
 }
 
 func (c *Checker) urgencyLocked(st *rangeState, now time.Duration) urgency {
@@ -351,46 +383,39 @@ const maxUnclear = 256
 
 // State returns what is known of the ranges that the store led at the last Tick. It leaves out Checks.damaged, which the
 // store knows. A range with one voter counts as unchecked, but not for the age: no check could ever end that.
+// Of a store with several pages it returns what the last round has found.
 func (c *Checker) State() *locuspb.Checks {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.summary == nil {
-		c.mu.summary = c.summarizeLocked()
+	if c.mu.paged {
+		return proto.CloneOf(c.mu.counted)
 	}
-	s := c.mu.summary
-	return &locuspb.Checks{Equal: s.equal, Unchecked: s.unchecked, Unclear: s.unclear, OldestMs: max(0, c.o.Now()-s.oldest).Milliseconds()}
+	out := &locuspb.Checks{}
+	count(out, c.mu.ranges.Values(), c.o.Now())
+	return out
 }
 
-// summary is kept between the calls of State, which every heartbeat makes.
-type summary struct {
-	equal, unchecked uint64
-	unclear          []uint64
-	oldest           time.Duration // the lowest rangeState.since
-}
-
-func (c *Checker) summarizeLocked() *summary {
-	out := &summary{oldest: math.MaxInt64}
-	for id, st := range c.mu.ranges {
+// count adds ranges, which are ordered by id, to a State.
+func count(out *locuspb.Checks, ranges []*rangeState, now time.Duration) {
+	for _, st := range ranges {
 		if !st.Leaseholder {
 			continue
 		}
 		if !st.comparable() {
-			out.unchecked++
+			out.Unchecked++
 			continue
 		}
 		switch st.result {
 		case locuspb.CheckResult_CHECK_RESULT_EQUAL:
-			out.equal++
+			out.Equal++
 		case locuspb.CheckResult_CHECK_RESULT_UNCLEAR:
-			out.unclear = append(out.unclear, uint64(id))
+			out.Unclear = append(out.Unclear, uint64(st.id))
 		case locuspb.CheckResult_CHECK_RESULT_UNCHECKED:
-			out.unchecked++
+			out.Unchecked++
 		}
-		out.oldest = min(out.oldest, st.since)
+		out.OldestMs = max(out.OldestMs, (now - st.since).Milliseconds())
 	}
-	slices.Sort(out.unclear)
-	out.unclear = out.unclear[:min(len(out.unclear), maxUnclear)]
-	return out
+	out.Unclear = out.Unclear[:min(len(out.Unclear), maxUnclear)]
 }
 
 // Count returns the number of checks that have ended with a result.

@@ -32,6 +32,7 @@ type fakeCluster struct {
 	now      time.Duration
 	ts       hlc.Timestamp
 	ranges   []Range
+	page     int // 0: there is only one
 	nodes    []*locuspb.NodeInfo
 	replicas map[place]*fakeReplica
 	// before is called with each request, and may fail it.
@@ -85,7 +86,37 @@ func (f *fakeCluster) fill() {
 	}
 }
 
-func (f *fakeCluster) Ranges() []Range { return f.ranges }
+func (f *fakeCluster) Ranges(after ids.RangeID) ([]Range, ids.RangeID) {
+	rest := slices.DeleteFunc(slices.Clone(f.ranges), func(r Range) bool { return r.Descriptor.ID <= after })
+	if f.page == 0 || len(rest) <= f.page {
+		return rest, 0
+	}
+	return rest[:f.page], rest[f.page-1].Descriptor.ID
+}
+
+// A Tick reads one page. Nevertheless each range is checked, counted, and forgotten when its replica is removed.
+func TestRangesAreReadInPages(t *testing.T) {
+	const n = 100
+	f := newFake(DefaultPeriod, slices.Repeat([][]ids.StoreID{{1, 2, 3}}, n)...)
+	f.page = 10
+	tick := func(times int) {
+		for range times {
+			f.now += f.Tick(f.nodes)
+		}
+	}
+	tick(1)
+	require.Equal(t, f.page, f.mu.ranges.Len())
+	tick(9)
+	require.EqualValues(t, n, f.State().Unchecked)
+	f.now += firstDelay
+	tick(n + 20)
+	require.Len(t, f.begun, n)
+	require.EqualValues(t, n, f.State().Equal)
+	f.ranges = slices.Delete(f.ranges, 15, 45)
+	tick(20)
+	require.EqualValues(t, n-30, f.State().Equal)
+	require.Equal(t, n-30, f.mu.ranges.Len())
+}
 
 func (f *fakeCluster) ClosedTimestamp(id ids.RangeID, above hlc.Timestamp, done func(*topology.Descriptor, hlc.Timestamp, error)) {
 	if above == 0 {
@@ -380,19 +411,4 @@ func TestUnclearRangesAreListed(t *testing.T) {
 	f.data(2)["a"] = "1"
 	f.run(time.Minute)
 	require.Empty(t, f.State().Unclear)
-}
-
-// TestStateVisitsNoRanges: every heartbeat calls State, so only the first call after a change may visit the ranges.
-func TestStateVisitsNoRanges(t *testing.T) {
-	f := newFake(time.Hour, []ids.StoreID{1, 2, 3})
-	f.run(time.Minute)
-	c := f.Checker
-	before := c.State()
-	require.EqualValues(t, 1, before.Equal+before.Unchecked)
-	ranges := c.mu.ranges
-	c.mu.ranges = nil
-	require.Equal(t, before.String(), c.State().String())
-	c.mu.ranges, f.ranges = ranges, nil
-	f.run(time.Minute)
-	require.Zero(t, c.State().Equal+c.State().Unchecked)
 }

@@ -85,12 +85,12 @@ func (c *Cluster) nodeInfos() []*locuspb.NodeInfo {
 	return infos
 }
 
-func (h checkHost) Ranges() []replicacheck.Range {
+func (h checkHost) Ranges(ids.RangeID) ([]replicacheck.Range, ids.RangeID) {
 	var out []replicacheck.Range
 	for _, i := range h.n.Store.Ranges() {
 		out = append(out, replicacheck.Range{Descriptor: i.Descriptor, Leaseholder: i.Leaseholder})
 	}
-	return out
+	return out, 0
 }
 
 func (h checkHost) ClosedTimestamp(id ids.RangeID, above hlc.Timestamp, done func(*topology.Descriptor, hlc.Timestamp, error)) {

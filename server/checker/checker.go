@@ -29,6 +29,13 @@ type Host interface {
 	Save(*Report) (file string, err error)
 }
 
+// Pager is a Host that lists its replicas in pages. The Checker then reads one page at each Tick, and never calls Ranges.
+type Pager interface {
+	// RangesAfter returns the first replicas with an id above after, in order. next is the highest id that the page
+	// covers, or 0 if it is the last page.
+	RangesAfter(after ids.RangeID) (page []Range, next ids.RangeID)
+}
+
 // Range is a replica on the Checker's store.
 type Range struct {
 	Descriptor  *topology.Descriptor
@@ -108,11 +115,17 @@ func ResultName(r locuspb.CheckResult) string { return replicacheck.ResultName(r
 // sharedHost is a Host as a replicacheck.Host.
 type sharedHost struct{ Host }
 
-func (h sharedHost) Ranges() (out []replicacheck.Range) {
-	for _, r := range h.Host.Ranges() {
+func (h sharedHost) Ranges(after ids.RangeID) (out []replicacheck.Range, next ids.RangeID) {
+	var page []Range
+	if p, ok := h.Host.(Pager); ok {
+		page, next = p.RangesAfter(after)
+	} else {
+		page = h.Host.Ranges()
+	}
+	for _, r := range page {
 		out = append(out, replicacheck.Range(r))
 	}
-	return out
+	return out, next
 }
 
 func (h sharedHost) Save(r *replicacheck.Report) (string, error) {
