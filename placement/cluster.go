@@ -258,6 +258,9 @@ func (c *cluster) updateLeader(now time.Duration, r *rangeState, from ids.StoreI
 	r.reportedWork = time.Duration(min(m.WorkUs, uint64(time.Hour/time.Microsecond))) * time.Microsecond
 	r.leader, r.term, r.applied = from, term, ids.Index(m.Applied)
 	r.bytes, r.records = m.ApproxBytes, m.ApproxRecords
+	if m.Cold && !r.cold {
+		c.planSoon(r) // its left neighbour may be waiting to merge with it
+	}
 	r.split, r.cold = m.Split, m.Cold
 	r.progress = make([]Progress, 0, len(m.Progress))
 	for _, g := range m.Progress {

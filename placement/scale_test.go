@@ -24,7 +24,10 @@ type large struct {
 	silent uint64 // a store that does not report
 }
 
-const largeBatch = 8
+const (
+	largeBatch      = 8
+	secondOfDefault = 1 << 30 // the right neighbour of range 2
+)
 
 func newLarge(t testing.TB, keyspaces, batch int) *large {
 	l := &large{bench: started(t, newTable()), clocks: map[uint64]uint64{}}
@@ -37,7 +40,11 @@ func newLarge(t testing.TB, keyspaces, batch int) *large {
 	}
 	next := keyspaces + 2
 	l.tail = report(3, keys.Span{Start: keys.KeyspacePrefix(ids.KeyspaceID(next))}, 1, 1, 5, 1, 2, 3)
-	led := [2][]*locuspb.RangeReport{{report(1, systemSpan, 1, 1, 5, 1, 2, 3), report(2, defaultSpan, 1, 1, 5, 1, 2, 3), l.tail}}
+	first, right := splitDefault()
+	led := [2][]*locuspb.RangeReport{{report(1, systemSpan, 1, 1, 5, 1, 2, 3), l.tail}, {
+		report(2, api.SpanFromProto(first[1].Descriptor_.Span), 1, 2, 5, 1, 2, 3),
+		report(secondOfDefault, api.SpanFromProto(right.Descriptor_.Span), 1, 2, 5, 1, 2, 3),
+	}}
 	for id := 2; id < next; id++ {
 		l.core.cat.putSpace(&locuspb.Keyspace{Id: uint32(id), Name: fmt.Sprint("k", id)})
 		r := report(ids.RangeID(id+2), keys.KeyspaceBounds(ids.KeyspaceID(id)), 1, 1, 5, 1, 2, 3)
@@ -122,7 +129,10 @@ func TestL36WorkDoesNotGrow(t *testing.T) {
 		{"node status", func(l *large) { l.nodeStatus(1); l.nodeStatus(3) }},
 		{"nodes", func(l *large) { _, _ = l.Nodes() }},
 		{"explain", func(l *large) { _, _ = l.ExplainRange(20) }},
-		{"merge", func(l *large) { _, _ = l.MergeRange(&locuspb.MergeRangeRequest{RangeId: 20}) }},
+		{"merge", func(l *large) {
+			_, err := l.MergeRange(&locuspb.MergeRangeRequest{RangeId: 2, Right: l.core.cl.ranges[secondOfDefault].wire})
+			require.NoError(t, err)
+		}},
 		{"alter", func(l *large) {
 			l.AlterKeyspace(&locuspb.AlterKeyspaceRequest{Name: "k9", Changes: []string{api.AlterMerge}, Merge: uint32(api.MergeOn)}, func(*locuspb.Keyspace, error) {})
 			l.Tick()
@@ -172,9 +182,9 @@ func TestL35StatusIsExactAtOnce(t *testing.T) {
 	l.send(3, nil)
 	require.False(t, l.core.counted(), "the heartbeats have classified all ranges")
 	s := l.status()
-	require.EqualValues(t, []uint64{n + 3, n + 3, n / 2, n + 1}, []uint64{s.Ranges, s.Underreplicated, s.Unavailable, s.Keyspaces})
+	require.EqualValues(t, []uint64{n + 4, n + 4, n/2 + 2, n + 1}, []uint64{s.Ranges, s.Underreplicated, s.Unavailable, s.Keyspaces})
 	require.Zero(t, s.FaultTolerance.Nodes)
-	require.EqualValues(t, n+3, l.nodeStatus(3).UnsafeRanges)
+	require.EqualValues(t, n+4, l.nodeStatus(3).UnsafeRanges)
 }
 
 // Many ranges wait to be classified, and only the last one has a replica on the leaving store.
@@ -205,6 +215,21 @@ func TestL36RepairPassesRangesThatAreStuck(t *testing.T) {
 	l.Tick()
 	require.Contains(t, l.core.running, ids.RangeID(202))
 	require.Equal(t, []uint64{3}, removedBy(l.core.running[202].op.op))
+}
+
+// The left range has been cold for long. Neither is in the samples of the plan that follows when the right one becomes cold.
+func TestL36APlanHasBothRangesOfAMerge(t *testing.T) {
+	l := newLarge(t, 40*largeBatch, largeBatch)
+	for _, id := range []ids.RangeID{2, secondOfDefault} {
+		l.run(10)
+		require.Empty(t, l.core.running)
+		r := report(id, l.core.cl.ranges[id].desc.Span, 1, 2, 5, 1, 2, 3)
+		r.Cold, l.core.cat.byID[1].Merge = true, uint32(api.MergeOn)
+		l.now += l.core.o.PlanInterval
+		l.send(2, []*locuspb.RangeReport{r})
+	}
+	require.Contains(t, l.core.running, ids.RangeID(2))
+	require.EqualValues(t, secondOfDefault, l.core.running[2].op.op.GetMerge().GetRangeId())
 }
 
 // BenchmarkDeadStore measures a second of a driver that has nowhere to put the replicas of a dead store. In that time it
