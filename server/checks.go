@@ -25,6 +25,7 @@ import (
 	"github.com/locuskv/locus/server/internal/datadir"
 	"github.com/locuskv/locus/server/internal/heartbeat"
 	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/replicas"
 )
 
 const (
@@ -76,8 +77,15 @@ func (c *checks) info() *locuspb.Checks {
 }
 
 // Ranges implements checker.Host.
-func (c *checks) Ranges() []checker.Range {
-	all := c.store.Ranges()
+func (c *checks) Ranges() []checker.Range { return checkedRanges(c.store.Ranges()) }
+
+// RangesAfter implements checker.Pager.
+func (c *checks) RangesAfter(after ids.RangeID) ([]checker.Range, ids.RangeID) {
+	page, next := replicas.Page(c.store, after)
+	return checkedRanges(page), next
+}
+
+func checkedRanges(all []raftstore.RangeInfo) []checker.Range {
 	out := make([]checker.Range, len(all))
 	for i := range all {
 		out[i] = checker.Range{Descriptor: all[i].Descriptor, Leaseholder: all[i].Leaseholder}

@@ -54,7 +54,7 @@ func (s *nodeService) History(context.Context, *locuspb.HistoryRequest) (*locusp
 	return history.ToProto(s.n.history.Samples(), time.Now()), nil
 }
 
-// takeReading reads the counters for the history. Unlike takeSample, it does not visit the ranges.
+// takeReading reads the counters for the history. Unlike takeSample, it visits no replica.
 func takeReading(n *Node) history.Reading {
 	r := history.Reading{
 		Requests: n.dispatcher.Received(), Stalled: make(map[string]time.Duration), DiskBytes: n.usedBytes(), MemoryBytes: history.MemoryBytes(),

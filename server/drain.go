@@ -17,7 +17,6 @@ import (
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/internal/topology"
-	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/heartbeat"
 	"github.com/locuskv/locus/server/rpc"
 )
@@ -138,11 +137,9 @@ func (n *Node) drainWhenAsked(ctx context.Context) {
 		case <-n.drain.wake:
 		}
 		h := n.newHandOver("the node is draining", drainRetry)
-		var ranges []raftstore.RangeInfo
 		for n.drain.asked.Load() && !n.drain.stopping.Load() && ctx.Err() == nil {
-			ranges = n.store.AppendRanges(ranges[:0])
 			pause := drainPoll
-			if h.step(time.Now(), ranges); h.underWay() {
+			if h.stepPage(time.Now(), n.store); h.underWay() {
 				pause = handOverPoll
 			}
 			_ = retry.Sleep(ctx, pause)
@@ -162,7 +159,7 @@ func (n *Node) handOverToStop(ctx context.Context, limit time.Duration) error {
 		n.reporter.AwaitReport(ctx, announceWait)
 	}
 	h := n.newHandOver("the node is stopping", limit)
-	for h.step(time.Now(), n.store.Ranges()) && retry.Sleep(ctx, handOverPoll) == nil {
+	for h.stepPage(time.Now(), n.store) && retry.Sleep(ctx, handOverPoll) == nil {
 	}
 	return ctx.Err()
 }

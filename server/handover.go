@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/replicas"
 )
 
 // successorLag is how many entries a voter may be behind the leaseholder and still get the lease. The range takes no writes
@@ -18,7 +19,7 @@ import (
 const successorLag = 256
 
 // handOver transfers the leases of a store to others. It needs no placement driver, and never waits. One goroutine
-// calls step again and again.
+// calls stepPage again and again.
 //
 // Rule L2: A draining node spreads its leases evenly.
 // Each lease goes to the up-to-date voter whose store has received the fewest, in the keyspace's lease zone if it has
@@ -48,6 +49,9 @@ type handOver struct {
 	received  map[ids.StoreID]int // leases that were transferred, or are being transferred
 	transfers map[ids.RangeID]*transfer
 	offered   map[offer]time.Time // within the last retry
+	// cursor is where the next page of replicas begins. unfinished says that a step of this round wanted to go on.
+	cursor     ids.RangeID
+	unfinished bool
 }
 
 type offer struct {
@@ -69,7 +73,21 @@ var (
 	errNotTakenOver  = &api.UnavailableError{Reason: "the other replica did not take over"}
 )
 
-// step ends the transfers that have succeeded or failed, and begins new ones. ranges are all replicas of the store. It
+// stepPage takes a step with the next page of a store's replicas. It returns false after a whole round without a reason to
+// go on.
+func (h *handOver) stepPage(now time.Time, s replicas.Store) (more bool) {
+	page, next := replicas.Page(s, h.cursor)
+	for id := range h.transfers {
+		if info, ok := s.Range(id); ok && (id <= h.cursor || next != 0 && id > next) {
+			page = append(page, info)
+		}
+	}
+	more = h.step(now, page) || h.unfinished
+	h.cursor, h.unfinished = next, more && next != 0
+	return more || next != 0
+}
+
+// step ends the transfers that have succeeded or failed, and begins new ones. ranges include all that have a transfer. It
 // reports whether to go on: a transfer is under way, or a voter is about to be ready for one.
 func (h *handOver) step(now time.Time, ranges []raftstore.RangeInfo) (more bool) {
 	if h.received == nil {

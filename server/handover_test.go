@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/heartbeat"
+	"github.com/locuskv/locus/server/internal/replicas"
 )
 
 // handOverRig is store 1, which leads idle ranges with voters on stores 1 to 3.
@@ -54,6 +55,34 @@ func newHandOverRig(ranges int) *handOverRig {
 func (r *handOverRig) after(d time.Duration) bool {
 	r.now = r.now.Add(d)
 	return r.step(r.now, r.ranges)
+}
+
+func (r *handOverRig) RangeIDs(after ids.RangeID, limit int) (out []ids.RangeID) {
+	for _, info := range r.ranges[after:min(int(after)+limit, len(r.ranges))] {
+		out = append(out, info.Descriptor.ID)
+	}
+	return out
+}
+
+func (r *handOverRig) Range(id ids.RangeID) (raftstore.RangeInfo, bool) { return r.ranges[id-1], true }
+
+// A step reads one page, and does not forget the transfers on other pages.
+func TestLeasesAreHandedOverInPages(t *testing.T) {
+	const pages = 3
+	r := newHandOverRig(pages*replicas.PageSize - 1)
+	require.True(t, r.stepPage(r.now, r))
+	require.Len(t, r.asked, replicas.PageSize)
+	for range 2*pages - 1 {
+		require.True(t, r.stepPage(r.now, r))
+	}
+	require.Len(t, r.transfers, len(r.ranges))
+	require.Len(t, r.asked, len(r.ranges))
+	for i := range r.ranges {
+		r.ranges[i].Leader = r.asked[i]
+	}
+	for page := range pages {
+		require.Equal(t, page < pages-1, r.stepPage(r.now, r))
+	}
 }
 
 // TestLeasesAreHandedOverEvenly: in an idle cluster all logs are equally long, and the first voter would get every lease

@@ -23,6 +23,7 @@ import (
 	"github.com/locuskv/locus/server/doors"
 	httpdoor "github.com/locuskv/locus/server/doors/http"
 	"github.com/locuskv/locus/server/internal/catchup"
+	"github.com/locuskv/locus/server/internal/replicas"
 	"github.com/locuskv/locus/server/web"
 )
 
@@ -166,37 +167,32 @@ func (n *Node) unready() string {
 // awaitCatchUp sets caughtUp. A rolling restart that went on earlier would leave ranges without a current majority.
 func (n *Node) awaitCatchUp(ctx context.Context) {
 	t := catchup.Tracker{Self: n.ident.StoreID, Do: n.peers.Do}
-	for t.Behind(ctx, n.store.Ranges()) > 0 {
-		if retry.Sleep(ctx, n.o.TickInterval) != nil {
+	for after, more := ids.RangeID(0), true; more; {
+		if page, next := replicas.Page(n.store, after); t.Behind(ctx, page) == 0 {
+			after, more = next, next != 0
+		} else if retry.Sleep(ctx, n.o.TickInterval) != nil {
 			return
 		}
 	}
 	n.caughtUp.Store(true)
 }
 
-// ledUpTo goes on with the search for a range that has had no leader since the start, and sets led if there is none. It
-// takes and returns the last range that has had one.
-func (n *Node) ledUpTo(last ids.RangeID) ids.RangeID {
-	const step = 4096
-	next := n.store.RangeIDs(last, step)
-	for _, id := range next {
-		if info, ok := n.store.Range(id); ok && info.Leader == 0 {
-			return last
-		}
-		last = id
-	}
-	n.led.Store(last != 0 && len(next) < step)
-	return last
-}
-
 // leaders reports whether some range of this node has a known leader, and names one that has none.
 func (n *Node) leaders() (some bool, lost string) {
-	for _, r := range n.store.Ranges() {
-		if r.Leader != 0 {
-			some = true
-		} else {
-			lost = fmt.Sprintf("range %s has no known leader", r.Descriptor.ID)
-		}
+	t := n.replicaCounter.Totals(n.store)
+	if t.Leaderless > 0 {
+		lost = fmt.Sprintf("range %s has no known leader", t.Unled)
 	}
-	return some, lost
+	return t.Replicas > t.Leaderless, lost
+}
+
+// countReplicas counts a page of the store's replicas once a second, and at each call until all have had a leader.
+func (n *Node) countReplicas() {
+	if n.led.Load() {
+		n.replicaCounter.Step(n.store, time.Second)
+		return
+	}
+	n.replicaCounter.Step(n.store, 0)
+	some, lost := n.leaders()
+	n.led.Store(some && lost == "")
 }

@@ -107,17 +107,8 @@ func takeSample(n *Node) *sample {
 		old: n.oldTransactions.Load(), flow: n.store.FlowStats(), tree: n.engine.CompactionStats(), scrub: n.engine.ScrubStats(), memory: n.o.Memory,
 		auth: n.authority.Stats(), procedures: n.procedures.Stats(),
 	}
-	for _, r := range n.store.Ranges() {
-		s.replicas++
-		if r.Leaseholder {
-			s.leases++
-			s.deadTasks += r.DeadTasks
-			s.sessions = max(s.sessions, r.Sessions)
-		}
-		if r.Leader == 0 {
-			s.leaderless++
-		}
-	}
+	t := n.replicaCounter.Totals(n.store)
+	s.replicas, s.leases, s.leaderless, s.deadTasks, s.sessions = t.Replicas, t.Leases, t.Leaderless, t.DeadTasks, t.Sessions
 	s.held.count, s.held.age = n.store.Held()
 	if d, err := n.driverHost.Driver(); err == nil {
 		s.driver, s.driverHeld = true, heldBy(d, n.clock.Wall())

@@ -52,6 +52,7 @@ import (
 	"github.com/locuskv/locus/server/internal/procedure"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/internal/recoverer"
+	"github.com/locuskv/locus/server/internal/replicas"
 	"github.com/locuskv/locus/server/internal/split"
 	"github.com/locuskv/locus/server/internal/tracing"
 	"github.com/locuskv/locus/server/rpc"
@@ -141,10 +142,12 @@ type Node struct {
 	wg         sync.WaitGroup
 	ticking    context.CancelFunc
 
+	replicaCounter replicas.Counter
+
 	stopping atomic.Bool
 	ready    atomic.Bool
 	caughtUp atomic.Bool   // the replicas have applied what they missed before the start
-	led      atomic.Bool   // since the start, each range here has had a leader
+	led      atomic.Bool   // since the start, a round of replicaCounter has found a leader for each range
 	failed   chan struct{} // closed after a failure that ends the node
 	stopped  chan struct{} // closed once Stop is done
 	mu       struct {
@@ -375,13 +378,10 @@ func (n *Node) startLoops(context.Context) error {
 	n.wg.Go(func() { n.tick(ticks) })
 	prober := &storeProber{options: n.dial, stores: n.silentStores, spawn: n.wg.Go, ctx: n.background, log: n.log}
 	n.wg.Go(func() {
-		var led ids.RangeID
 		n.driverHost.Run(n.background, func() {
 			n.reporter.CheckChanges()
 			prober.tick()
-			if !n.led.Load() {
-				led = n.ledUpTo(led)
-			}
+			n.countReplicas()
 		})
 	})
 	n.wg.Go(func() { n.reporter.Run(n.background) })
