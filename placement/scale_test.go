@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
 	"testing"
@@ -19,9 +20,10 @@ import (
 // them. The stores report only what has changed, and execute no operators.
 type large struct {
 	*bench
-	tail   *locuspb.RangeReport
-	clocks map[uint64]uint64
-	silent uint64 // a store that does not report
+	tail    *locuspb.RangeReport
+	answers map[uint64]*locuspb.HeartbeatResponse // the last of each store
+	clocks  map[uint64]uint64
+	silent  uint64 // a store that does not report
 }
 
 const (
@@ -30,7 +32,7 @@ const (
 )
 
 func newLarge(t testing.TB, keyspaces, batch int) *large {
-	l := &large{bench: started(t, newTable()), clocks: map[uint64]uint64{}}
+	l := &large{bench: started(t, newTable()), clocks: map[uint64]uint64{}, answers: map[uint64]*locuspb.HeartbeatResponse{}}
 	l.core.cat.version.at = version.Supported
 	l.core.batch = batch
 	l.core.o.OnNotice = func(Notice) {}
@@ -66,12 +68,14 @@ func (l *large) info(store uint64) *locuspb.NodeInfo {
 }
 
 func (l *large) send(store uint64, reports []*locuspb.RangeReport) {
-	_, err := l.Heartbeat(&locuspb.HeartbeatRequest{
+	last := l.answers[store]
+	resp, err := l.Heartbeat(&locuspb.HeartbeatRequest{
 		Node: l.info(store), Base: l.clocks[store], Clock: l.clocks[store] + 1, Leading: reports,
-		MapVersion: l.core.mapVersion(),
+		MapVersion: last.GetMapVersion(), Position: cmp.Or(last.GetPage().GetPosition(), &locuspb.MapPosition{}),
 	})
 	require.NoError(l.t, err)
 	l.clocks[store]++
+	l.answers[store] = resp
 }
 
 // run lets seconds pass, each with ten ticks and a heartbeat of each store.
@@ -145,11 +149,10 @@ func TestL36WorkDoesNotGrow(t *testing.T) {
 		{"create", func(l *large) {
 			id := ids.KeyspaceID(l.core.cat.nextKeyspace)
 			l.CreateKeyspace(&locuspb.CreateKeyspaceRequest{Name: "new"}, func(*locuspb.Keyspace, error) {})
-			l.step(func(c *core) {
-				c.cl.report(l.now, 1, report(3, keys.KeyspaceBounds(id), 1, 2, 5, 1, 2, 3))
-				c.cl.report(l.now, 1, report(1<<40, keys.Span{Start: keys.KeyspacePrefix(id + 1)}, 1, 2, 5, 1, 2, 3))
+			l.send(1, []*locuspb.RangeReport{
+				report(3, keys.KeyspaceBounds(id), 1, 2, 5, 1, 2, 3), report(1<<40, keys.Span{Start: keys.KeyspacePrefix(id + 1)}, 1, 2, 5, 1, 2, 3),
 			})
-			l.Tick()
+			l.send(2, nil)
 			require.False(t, l.core.cat.spaces["new"].Creating)
 		}},
 	}
