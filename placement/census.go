@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/internal/rangesize"
 	"github.com/locuskv/locus/internal/topology"
 )
@@ -135,7 +136,7 @@ func (d *Driver) whenCounted(f func(*core) error) (err error) {
 				err = f(c)
 				return
 			}
-			again, err = steps*batchesPerStep*c.batch < 3*c.cl.tiles.tree.Len(), errCounting
+			again, err = steps*batchesPerStep*c.batch < 3*c.cl.tiles.len(), errCounting
 		})
 	}
 	return err
@@ -156,7 +157,7 @@ func (d *core) classify(now time.Duration, r *rangeState) {
 	if id, ok := keys.KeyspaceOf(r.desc.Span.Start); ok {
 		d.noteSize(id)
 	}
-	d.cl.touched.tree.Delete(r.id)
+	ordered.AsMap(&d.cl.touched.tree).Delete(r.id)
 	d.census.scratch = next.in
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 )
 
 // checkCensus compares the driver's tiling and lists with a count from the beginning.
@@ -54,7 +55,7 @@ func (d *core) checkCensus(now time.Duration) error {
 		}
 		var got sums
 		if l := d.cl.lists[key.kind][key.of]; l != nil {
-			got = sums{l.tree.Keys(), l.bytes, l.weight}
+			got = sums{ordered.AsMap(&l.tree).Keys(), l.bytes, l.weight}
 		}
 		if slices.Sort(s.ranges); !slices.Equal(got.ranges, s.ranges) || got.bytes != s.bytes || got.weight != s.weight {
 			return fmt.Errorf("list %v is %v, and a recount gives %v", key, got, s)

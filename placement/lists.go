@@ -3,9 +3,8 @@ package placement
 import (
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/ordered"
 )
 
 // listKind is a property of tiles. For most kinds there is one list for each store, or each value of a number.
@@ -55,7 +54,7 @@ type listKey struct {
 
 // rangeList is a set of tiles in the order of their ids, with their sums. A nil list is empty.
 type rangeList struct {
-	tree   btree.Map[ids.RangeID, *rangeState]
+	tree   ordered.Map[ids.RangeID, *rangeState]
 	bytes  uint64
 	weight int
 	cursor ids.RangeID // where the next sample begins
@@ -89,7 +88,7 @@ func (c *cluster) relist(r *rangeState, next listing) (changed bool) {
 		if slices.Contains(next.in, key) {
 			continue
 		}
-		if l.tree.Delete(r.id); l.len() == 0 {
+		if ordered.AsMap(&l.tree).Delete(r.id); l.len() == 0 {
 			delete(c.lists[key.kind], key.of)
 		}
 	}
@@ -101,7 +100,7 @@ func (c *cluster) relist(r *rangeState, next listing) (changed bool) {
 		}
 		l.bytes, l.weight = l.bytes+next.bytes, l.weight+next.weight
 		if !slices.Contains(old.in, key) {
-			l.tree.Set(r.id, r)
+			ordered.AsMap(&l.tree).Set(r.id, r)
 		}
 	}
 	changed = !slices.Equal(old.in, next.in)
@@ -112,14 +111,14 @@ func (c *cluster) relist(r *rangeState, next listing) (changed bool) {
 // unlist takes a range that has left the tiling out of all lists.
 func (c *cluster) unlist(r *rangeState) {
 	c.relist(r, listing{})
-	c.touched.tree.Delete(r.id)
-	c.unplanned.tree.Delete(r.id)
+	ordered.AsMap(&c.touched.tree).Delete(r.id)
+	ordered.AsMap(&c.unplanned.tree).Delete(r.id)
 }
 
 // touch notes that a range has changed, and may belong in other lists.
 func (c *cluster) touch(r *rangeState) {
 	if r != nil && r.placed {
-		c.touched.tree.Set(r.id, r)
+		ordered.AsMap(&c.touched.tree).Set(r.id, r)
 	}
 }
 
@@ -127,7 +126,7 @@ func (l *rangeList) len() int {
 	if l == nil {
 		return 0
 	}
-	return l.tree.Len()
+	return ordered.AsMap(&l.tree).Len()
 }
 
 func (l *rangeList) size() uint64 {
@@ -141,7 +140,7 @@ func (l *rangeList) size() uint64 {
 func (l *rangeList) from(id ids.RangeID, n int) (out []*rangeState) {
 	n = min(n, l.len())
 	for ; len(out) < n; id = 0 {
-		l.tree.Ascend(id, func(_ ids.RangeID, r *rangeState) bool {
+		ordered.AsMap(&l.tree).Ascend(id, func(_ ids.RangeID, r *rangeState) bool {
 			out = append(out, r)
 			return len(out) < n
 		})

@@ -108,7 +108,7 @@ func (d *core) noticeStores(now time.Duration, kind NoticeKind, stores []ids.Sto
 }
 
 func (d *core) noticeMajorities(now time.Duration) bool {
-	lost, all := d.cl.list(listSilenced).len(), d.cl.tiles.tree.Len()-d.cl.list(listUnknown).len()
+	lost, all := d.cl.list(listSilenced).len(), d.cl.tiles.len()-d.cl.list(listUnknown).len()
 	n := Notice{Kind: LostMajority, Ranges: lost - d.notices.lost, Lost: lost, All: all}
 	if n.Ranges < 0 {
 		n.Kind, n.Ranges = RegainedMajority, -n.Ranges

@@ -131,7 +131,7 @@ func (c *catalog) page(req *locuspb.ListKeyspacesRequest) *locuspb.ListKeyspaces
 		return list
 	}
 	var budget page.Budget
-	c.live.Ascend(ids.KeyspaceID(req.AfterId), func(id ids.KeyspaceID) bool {
+	ordered.AsMap(&c.live).Ascend(ids.KeyspaceID(req.AfterId), func(id ids.KeyspaceID, _ struct{}) bool {
 		if budget.Full() {
 			list.ResumeAfter = list.Keyspaces[len(list.Keyspaces)-1].Id
 			return false

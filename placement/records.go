@@ -7,13 +7,13 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/tidwall/btree"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/placement/internal/holdtable"
 )
@@ -114,10 +114,10 @@ type catalog struct {
 	repairs []*locuspb.Repair
 	version clusterVersion
 
-	live       btree.Set[ids.KeyspaceID]            // the keys of byID
-	own        map[ids.KeyspaceID]bool              // those that belong to the cluster itself
-	unfinished map[ids.KeyspaceID]*locuspb.Keyspace // those that are being created or renamed
-	changed    []ids.KeyspaceID                     // since the last recount
+	live       ordered.Map[ids.KeyspaceID, struct{}] // the keys of byID
+	own        map[ids.KeyspaceID]bool               // those that belong to the cluster itself
+	unfinished map[ids.KeyspaceID]*locuspb.Keyspace  // those that are being created or renamed
+	changed    []ids.KeyspaceID                      // since the last recount
 
 	// log has the changes of keyspaces for the nodes (pages.go). A node that has read no further than logBegins needs all.
 	log       changeLog[ids.KeyspaceID]
@@ -227,7 +227,7 @@ func (c *catalog) putStore(info *locuspb.NodeInfo) {
 func (c *catalog) putSpace(ks *locuspb.Keyspace) {
 	id := ids.KeyspaceID(ks.Id)
 	c.spaces[ks.Name], c.byID[id], c.changed = ks, ks, append(c.changed, id)
-	c.live.Insert(id)
+	ordered.AsMap(&c.live).Set(id, struct{}{})
 	c.log.note(id)
 	if IsOwn(ks.Name) {
 		c.own[id] = true
@@ -247,7 +247,7 @@ func (c *catalog) drop(ks *locuspb.Keyspace) {
 	delete(c.spaces, ks.Name)
 	delete(c.byID, id)
 	delete(c.unfinished, id)
-	c.live.Delete(id)
+	ordered.AsMap(&c.live).Delete(id)
 	c.log.note(id)
 	c.dropped[id], c.changed = ks, append(c.changed, id)
 }
@@ -255,7 +255,7 @@ func (c *catalog) drop(ks *locuspb.Keyspace) {
 // in returns up to n of the keyspaces that overlap a span.
 func (c *catalog) in(span keys.Span, n int) (out []*locuspb.Keyspace) {
 	first, _ := keys.KeyspaceOf(span.Start)
-	c.live.Ascend(first, func(id ids.KeyspaceID) bool {
+	ordered.AsMap(&c.live).Ascend(first, func(id ids.KeyspaceID, _ struct{}) bool {
 		if len(out) == n || !span.Overlaps(keys.KeyspaceSpan(id)) {
 			return false
 		}

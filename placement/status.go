@@ -89,7 +89,7 @@ func (d *core) status() *locuspb.StatusResponse {
 	needed := d.cl.countNeeded(replicas) - replaced
 	s := &locuspb.StatusResponse{
 		ClusterId:      d.o.ClusterID,
-		Ranges:         uint64(d.cl.tiles.tree.Len() - d.lost.among(&d.cl.tiles)),
+		Ranges:         uint64(d.cl.tiles.len() - d.lost.among(&d.cl.tiles)),
 		Unavailable:    uint64(d.cl.list(listUnavailable).len()),
 		Misplaced:      uint64(d.cl.list(listMisplaced).len()),
 		LiveNodes:      uint64(d.cl.countNodes(Up)),

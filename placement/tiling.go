@@ -6,10 +6,9 @@ import (
 	"math"
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -24,7 +23,7 @@ const (
 
 // tiling divides the whole key space into tiles that do not overlap. The parts that no leader has reported are holes.
 type tiling struct {
-	tree  *btree.BTreeG[tile]
+	tree  *ordered.Set[tile]
 	holes int    // tiles that are not reported
 	gaps  uint64 // unknown tiles so far; their ids count down from the highest
 }
@@ -36,14 +35,16 @@ type tile struct {
 
 func newTiling() tiling {
 	less := func(a, b tile) bool { return bytes.Compare(a.start, b.start) < 0 }
-	return tiling{tree: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
+	return tiling{tree: ordered.NewSet(less)}
 }
 
 func (c *cluster) tile() *tiling { return &c.tiles }
 
+func (t *tiling) len() int { return ordered.AsSet(t.tree).Len() }
+
 // find returns the tile that holds a key.
 func (t *tiling) find(key []byte) (r *rangeState) {
-	t.tree.Descend(tile{start: key}, func(x tile) bool { r = x.rangeState; return false })
+	ordered.AsSet(t.tree).Descend(tile{start: key}, func(x tile) bool { r = x.rangeState; return false })
 	return r
 }
 
@@ -55,7 +56,7 @@ func (t *tiling) at(key []byte) (*rangeState, bool) {
 
 // before returns the tile that ends at a key, or nil.
 func (t *tiling) before(key []byte) (r *rangeState) {
-	t.tree.Descend(tile{start: key}, func(x tile) bool {
+	ordered.AsSet(t.tree).Descend(tile{start: key}, func(x tile) bool {
 		if len(key) > 0 && equalKey(x.desc.Span.End, key) {
 			r = x.rangeState
 		}
@@ -67,7 +68,7 @@ func (t *tiling) before(key []byte) (r *rangeState) {
 // walk yields the tiles that overlap a span, in key order. The tiling must not change meanwhile.
 func (t *tiling) walk(span keys.Span) iter.Seq[*rangeState] {
 	return func(yield func(*rangeState) bool) {
-		t.tree.Ascend(tile{start: t.find(span.Start).desc.Span.Start}, func(x tile) bool {
+		ordered.AsSet(t.tree).Ascend(tile{start: t.find(span.Start).desc.Span.Start}, func(x tile) bool {
 			return x.desc.Span.Overlaps(span) && yield(x.rangeState)
 		})
 	}
@@ -133,7 +134,7 @@ func (c *cluster) addGap(span keys.Span) {
 		span.Start = left.desc.Span.Start
 		c.removeTile(left)
 	}
-	if right, ok := c.tiles.tree.Get(tile{start: span.End}); ok && span.End != nil && right.source == unknown {
+	if right, ok := ordered.AsSet(c.tiles.tree).Get(tile{start: span.End}); ok && span.End != nil && right.source == unknown {
 		span.End = right.desc.Span.End
 		c.removeTile(right.rangeState)
 	}
@@ -142,7 +143,7 @@ func (c *cluster) addGap(span keys.Span) {
 }
 
 func (c *cluster) addTile(r *rangeState) {
-	c.tiles.tree.Set(tile{r.desc.Span.Start, r})
+	ordered.AsSet(c.tiles.tree).Set(tile{r.desc.Span.Start, r})
 	delete(c.outdated, r.id)
 	if r.placed = true; r.source != reported {
 		c.tiles.holes++
@@ -154,7 +155,7 @@ func (c *cluster) addTile(r *rangeState) {
 }
 
 func (c *cluster) removeTile(r *rangeState) {
-	c.tiles.tree.Delete(tile{start: r.desc.Span.Start})
+	ordered.AsSet(c.tiles.tree).Delete(tile{start: r.desc.Span.Start})
 	delete(c.remembered, r.id)
 	if r.placed = false; r.source != reported {
 		c.tiles.holes--

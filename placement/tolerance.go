@@ -5,6 +5,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -32,7 +33,7 @@ func (d *core) faultTolerance() *locuspb.FaultTolerance {
 		if spare < 0 {
 			t.WithoutMajority += uint64(l.len())
 		}
-		if _, has := l.tree.Get(ids.SystemRange); has {
+		if _, has := ordered.AsMap(&l.tree).Get(ids.SystemRange); has {
 			system = int(spare)
 		}
 		if int(spare) < least {

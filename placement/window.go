@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/ordered"
 )
 
 // Rule L36: A plan has a bounded number of ranges, and the loads of all.
@@ -25,7 +26,7 @@ const leastSample = 8
 // planSoon makes one of the next plans consider a tile.
 func (c *cluster) planSoon(r *rangeState) {
 	if r.source == reported && r.placed {
-		c.unplanned.tree.Set(r.id, r)
+		ordered.AsMap(&c.unplanned.tree).Set(r.id, r)
 	}
 }
 
@@ -95,7 +96,7 @@ func (d *core) pass(now time.Duration, w window) {
 		if r.placed {
 			d.classify(now, r)
 		}
-		d.cl.unplanned.tree.Delete(id)
+		ordered.AsMap(&d.cl.unplanned.tree).Delete(id)
 	}
 }
 

@@ -7,12 +7,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tidwall/btree"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -75,7 +75,7 @@ type Checker struct {
 
 	mu struct {
 		sync.Mutex
-		ranges btree.Map[ids.RangeID, *rangeState] // of the replicas here, each as of the last Tick that had its page
+		ranges ordered.Map[ids.RangeID, *rangeState] // of the replicas here, each as of the last Tick that had its page
 		// cursor is where the next page begins. paged says that the last round had several pages.
 		cursor ids.RangeID
 		paged  bool
@@ -180,7 +180,7 @@ func (c *Checker) delay(d time.Duration) time.Duration {
 // noteRangesLocked takes a page of the replicas, forgets those that it lacks, and returns the states of the others.
 func (c *Checker) noteRangesLocked(ranges []Range, after, upTo ids.RangeID, now time.Duration) (page []*rangeState) {
 	var before []*rangeState
-	c.mu.ranges.Ascend(after+1, func(id ids.RangeID, st *rangeState) bool {
+	ordered.AsMap(&c.mu.ranges).Ascend(after+1, func(id ids.RangeID, st *rangeState) bool {
 		if upTo != 0 && id > upTo {
 			return false
 		}
@@ -199,7 +199,7 @@ func (c *Checker) noteRangesLocked(ranges []Range, after, upTo ids.RangeID, now 
 	}
 	for _, st := range before {
 		if st.Descriptor == nil {
-			c.mu.ranges.Delete(st.id)
+			ordered.AsMap(&c.mu.ranges).Delete(st.id)
 		}
 	}
 	return page
@@ -214,10 +214,10 @@ func (c *Checker) countLocked(page []*rangeState, after, upTo ids.RangeID, now t
 }
 
 func (c *Checker) rangeLocked(id ids.RangeID, now time.Duration) *rangeState {
-	st, _ := c.mu.ranges.Get(id)
+	st, _ := ordered.AsMap(&c.mu.ranges).Get(id)
 	if st == nil {
 		st = &rangeState{id: id, since: now}
-		c.mu.ranges.Set(id, st)
+		ordered.AsMap(&c.mu.ranges).Set(id, st)
 	}
 	return st
 }
@@ -391,7 +391,7 @@ func (c *Checker) State() *locuspb.Checks {
 		return proto.CloneOf(c.mu.counted)
 	}
 	out := &locuspb.Checks{}
-	count(out, c.mu.ranges.Values(), c.o.Now())
+	count(out, ordered.AsMap(&c.mu.ranges).Values(), c.o.Now())
 	return out
 }
 

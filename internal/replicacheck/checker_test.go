@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -105,7 +106,7 @@ func TestRangesAreReadInPages(t *testing.T) {
 		}
 	}
 	tick(1)
-	require.Equal(t, f.page, f.mu.ranges.Len())
+	require.Equal(t, f.page, ordered.AsMap(&f.mu.ranges).Len())
 	tick(9)
 	require.EqualValues(t, n, f.State().Unchecked)
 	f.now += firstDelay
@@ -115,7 +116,7 @@ func TestRangesAreReadInPages(t *testing.T) {
 	f.ranges = slices.Delete(f.ranges, 15, 45)
 	tick(20)
 	require.EqualValues(t, n-30, f.State().Equal)
-	require.Equal(t, n-30, f.mu.ranges.Len())
+	require.Equal(t, n-30, ordered.AsMap(&f.mu.ranges).Len())
 }
 
 func (f *fakeCluster) ClosedTimestamp(id ids.RangeID, above hlc.Timestamp, done func(*topology.Descriptor, hlc.Timestamp, error)) {
