@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 )
 
 // held returns how many holds were made, and how many of them were not released.
@@ -222,5 +224,48 @@ func TestAHeldStreamFailsOver(t *testing.T) {
 		made, left := f.held()
 		require.Equal(t, 1, made)
 		require.Zero(t, left)
+	})
+}
+
+// refuseHolds makes the cluster answer requests for holds with an error, or grant them again.
+func (f *fake) refuseHolds(err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.noHolds = err
+}
+
+func TestWatchesAndSinksReportARefusedHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var answered atomic.Bool
+		f, ks := feedFake(t, func(op *locuspb.ChangesRequest) *locuspb.Response {
+			if answered.Swap(true) {
+				return nil
+			}
+			return emptyPage(op, uint64(hlc.FromTime(time.Now())))
+		})
+		ks.db.watchHoldEvery = time.Second
+		w, err := ks.Watch(ctx, ks.All(), From(100), Hold(time.Hour))
+		require.NoError(t, err)
+		defer w.Close()
+		full := &LimitError{What: "the number of holds"}
+		f.refuseHolds(full)
+		go func() { _, _ = w.next() }()
+		time.Sleep(5 * time.Second)
+		require.Equal(t, full, w.HoldError())
+		process := func() *Sink {
+			s := &Sink{ks: ks, id: "crm", created: 7, lease: time.Minute, saved: w.Position()}
+			s.holdSaved(ctx)
+			return s
+		}
+		require.Equal(t, full, process().notHeld)
+
+		f.refuseHolds(nil)
+		time.Sleep(5 * time.Second)
+		require.NoError(t, errors.Join(w.HoldError(), process().notHeld, process().notHeld))
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		for _, h := range f.holds[len(f.holds)-2:] {
+			require.Equal(t, "crm/7", h.Name, "each process of a sink replaces the hold of the one before")
+		}
 	})
 }

@@ -68,7 +68,6 @@ func (s *locusService) EndActivity(ctx context.Context, req *locuspb.EndActivity
 		}
 	}
 	if resp.Silent = found.Silent; len(order.Ids) > 0 {
-		ctx = context.WithoutCancel(ctx) // the caller may end its own connection
 		_, silent := askOthers(ctx, s.n, func(ctx context.Context, c locuspb.LocusClient) (*locuspb.EndActivityResponse, error) {
 			return c.EndActivity(ctx, order)
 		})

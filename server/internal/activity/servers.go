@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
@@ -30,8 +31,12 @@ func (t trackingCredentials) ServerHandshake(raw net.Conn) (net.Conn, credential
 	if err != nil {
 		return conn, info, err
 	}
-	return trackedConn{conn, t.r.Open("grpc", raw.RemoteAddr().String(), func(error) { _ = raw.Close() })}, info, nil
+	stop := func(error) { time.AfterFunc(closeDelay, func() { _ = raw.Close() }) }
+	return trackedConn{conn, t.r.Open("grpc", raw.RemoteAddr().String(), stop)}, info, nil
 }
+
+// closeDelay lets a caller who ends its own connection get the response.
+const closeDelay = 100 * time.Millisecond
 
 // trackedConn has its Conn in its local address, because gRPC reveals nothing else of a connection to a call.
 type trackedConn struct {

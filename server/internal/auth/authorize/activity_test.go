@@ -119,13 +119,16 @@ func TestU20EndingActivities(t *testing.T) {
 		simnet.Step(t, "connection", func(t *testing.T) {
 			before := activities(t, c.DB, "ann", client.ActivityConnection)
 			require.NotZero(t, before[0].Requests)
-			_, err := c.DB.EndActivities(ctx, before[0].ID)
-			require.NoError(t, err)
+			for _, a := range before { // one of them carries the request
+				r, err := db.EndActivities(ctx, a.ID)
+				require.NoError(t, err)
+				require.Equal(t, []string{a.ID}, r.Ended)
+			}
 			time.Sleep(time.Second)
 			for _, a := range activities(t, c.DB, "ann", client.ActivityConnection) {
 				require.NotEqual(t, before[0].ID, a.ID)
 			}
-			_, err = ks.Get(ctx, []byte("a1"))
+			_, err := ks.Get(ctx, []byte("a1"))
 			require.NoError(t, err)
 		})
 
