@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -61,14 +60,15 @@ const (
 type sweeper struct {
 	budget sweep.Budget
 	tasks  sweep.Scheduler
-	// agenda says when each range has something to do, so that a quiesced one need not wait for its turn in housekeeping.
-	agenda roster.Agenda
+	// listed and unlisted say when each range has listed records to delete and when it needs a scan, so that a quiesced
+	// one need not wait for its turn in housekeeping. They are separate because many ranges may be waiting for a scan.
+	listed, unlisted roster.Agenda
 	// scans counts the scans that were begun, and deleted the expired records that this store's replicas have deleted.
 	scans, deleted atomic.Uint64
 }
 
-// schedule returns what there is to do in a range, and enters it in the agenda. A range's first scan is not urgent, so it
-// is left out of the agenda.
+// schedule returns what there is to do in a range, and enters it in the agendas. A range's first scan is not urgent, so it
+// is left out.
 func (w *sweeper) schedule(r *Replica) sweep.Due {
 	d := sweep.Due{Listed: hlc.Max, Scan: hlc.Max}
 	if x := r.seq.expiring.Load(); x != nil {
@@ -79,20 +79,26 @@ func (w *sweeper) schedule(r *Replica) sweep.Due {
 		size, _ := st.size()
 		d = x.Due(size)
 	}
-	if next := min(d.Listed, cmp.Or(d.Scan, hlc.Max)); next == hlc.Max {
-		w.agenda.Put(r.id, 0)
-	} else {
-		w.agenda.Put(r.id, next)
-	}
+	w.listed.Put(r.id, unlessNever(d.Listed))
+	w.unlisted.Put(r.id, unlessNever(d.Scan))
 	return d
 }
 
-// plan finds the ranges that are due among some replicas and in the agenda, and starts the first tasks.
+// unlessNever returns a time, or 0 for hlc.Max.
+func unlessNever(at hlc.Timestamp) hlc.Timestamp {
+	if at == hlc.Max {
+		return 0
+	}
+	return at
+}
+
+// plan finds the ranges that are due among some replicas and in the agendas, and starts the first tasks.
 func (w *sweeper) plan(s *Store, among []*Replica) {
 	now := s.clock.Wall()
-	overdue := w.agenda.Due(now, s.opts.PacedReplicas)
-	for _, id := range overdue {
-		w.agenda.Put(id, 0) // the replica may have been removed
+	overdue := append(w.listed.Due(now, s.opts.PacedReplicas), w.unlisted.Due(now, s.opts.PacedReplicas)...)
+	for _, id := range overdue { // the replica may have been removed
+		w.listed.Put(id, 0)
+		w.unlisted.Put(id, 0)
 	}
 	var due []sweep.Range
 	for _, r := range distinct(append(s.replicasOf(overdue), among...)) {

@@ -189,6 +189,7 @@ func (r *Replica) quiesce(groups ...tickGroup) {
 // expects more work only if this is not the first within Options.QuiesceTicks.
 func (r *Replica) wake() {
 	r.wakeBriefly()
+	r.raft.quiesceTicks = 0 // the same step may have handled the last idle tick
 	now := int(r.store.ticks.Load())
 	r.raft.brief = r.raft.brief && r.store.crowded.Load() && now >= r.raft.usedUntil
 	r.raft.usedUntil = now + r.store.opts.QuiesceTicks

@@ -19,7 +19,7 @@ func TestIdleRangeMutations(t *testing.T) {
 		{"a request waits for its turn", "replica.go", "r.post(raftInput{run: r.wakeIfDue})", "", "TestD10ARequest"},
 		{"ticks pile up", "replica.go", "in.tick && r.inbox.ticking", "false", "TestD10Ticks"},
 		{"a quiesced leader keeps its lease", "raft_quiesce.go", "= progress, 0 }", "= progress, s.leaseUntil }", "TestD10OneRead"},
-		{"expiry waits for housekeeping", "gc_expiry.go", "w.agenda.Put(r.id, next)", "", "TestAQuiescedRangeDeletes"},
+		{"expiry waits for housekeeping", "gc_expiry.go", "w.listed.Put(r.id, unlessNever(d.Listed))", "", "TestAQuiescedRangeDeletes"},
 		{"records count for any checkpoint", "store_checkpoint.go", " && ranges[0].Index == checkpoint.Seq", "", "TestE13Records"},
 		{"each request has a checkpoint", "store_checkpoint.go", "c.running || ", "", "TestM13"},
 	} {

@@ -7,7 +7,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/raftstore/internal/sweep"
 )
 
 // tickUntilLed ticks until all replicas of the running stores are quiesced and know a leader on a running store. It
@@ -230,4 +232,80 @@ func TestD10TicksDoNotPileUp(t *testing.T) {
 	c.node(1).exec.hold(false, QueueRaft)
 	c.settle()
 	require.True(t, c.info(testRange, 1).Leaseholder)
+}
+
+// A transfer that arrives in the same step as the last idle tick keeps the leader awake. Only ticks end a transfer that
+// has failed, and the range evaluates no command until then.
+func TestATransferBehindTheLastIdleTickEnds(t *testing.T) {
+	for name, silence := range map[string]int{"begun": 0, "pending": 8} {
+		t.Run(name, func(t *testing.T) {
+			c := quiescedCluster(t)
+			c.lose = func(l testMessage) bool {
+				return l.env.RangeId == uint64(testRange) && l.env.Message != nil && messageType(t, l) == "MsgTimeoutNow"
+			}
+			c.elapse(time.Duration(silence) * testTick)
+			r := c.node(1).replica(testRange)
+			r.post(raftInput{run: r.wakeBriefly})
+			r.post(raftInput{tick: true})
+			if silence == 0 {
+				c.node(1).HandleRaft(2, nil)
+			}
+			err := c.beginTransfer(testRange, 2)
+			c.tick(30)
+			require.NoError(t, *err)
+			c.ok(testRange, put("x", "2"))
+		})
+	}
+}
+
+// Ranges that wait for a scan do not keep a quiesced range from deleting the records that it has listed.
+func TestPendingScansDelayNoListedRecord(t *testing.T) {
+	const n = 20 * testPace
+	c := idleCluster(t, n)
+	c.tick(10 * n / testPace) // the first scans
+	for i := range 2 * testPace {
+		c.ok(firstIdle+ids.RangeID(i), putFor(idleKey(i), "v", 10*time.Second))
+	}
+	c.node(1).crash(true) // the next leaseholder has not listed these records
+	tasks := &c.node(2).dueQueues.sweeper.tasks
+	c.tickUntilLed(60)
+	tasks.Plan(1, []sweep.Range{{ID: 9000, Due: sweep.Due{Listed: hlc.Max}}, {ID: 9001, Due: sweep.Due{Listed: hlc.Max}}})
+	for range 2 {
+		_, begun := tasks.Next() // long scans take both turns
+		require.True(t, begun)
+	}
+	for _, i := range []int{n / 4, n / 2, n - 1} {
+		c.ok(firstIdle+ids.RangeID(i), putFor(idleKey(i), "v", 12*time.Second))
+	}
+	c.tick(145)
+	stored := c.node(2).storedKeys()
+	require.Greater(t, len(stored), testPace, "records that wait for a scan")
+	require.Less(t, stored[len(stored)-1], idleKey(2*testPace))
+}
+
+// Neighboring ranges that quiesce before their turn to be measured do not each wait for another round of housekeeping.
+func TestQuiescedRangesAreMeasuredOneAfterAnother(t *testing.T) {
+	const n = 20 * testPace
+	c := idleCluster(t, n)
+	c.tickUntil("all ranges are measured", func() bool {
+		c.tick(100)
+		return c.node(1).miscounted() == 0
+	})
+	c.node(1).recount.running.Store(true)
+	c.writeAll(testPace)
+	c.awaitQuiesced(100)
+	require.Equal(t, testPace, c.node(1).miscounted())
+	c.node(1).recount.running.Store(false)
+	c.tick(housekeepingTicks * (n/testPace + 2*testPace))
+	require.Zero(t, c.node(1).miscounted())
+}
+
+// miscounted returns the number of ranges that the store has yet to measure.
+func (n *testNode) miscounted() (sum int) {
+	for _, r := range n.allReplicas() {
+		if st := r.snapshot(); st.maxMiscount(n.clock.Wall()) > 0 {
+			sum++
+		}
+	}
+	return sum
 }

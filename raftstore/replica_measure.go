@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -288,6 +289,8 @@ const (
 type recounter struct {
 	running   atomic.Bool
 	notBefore atomic.Int64 // no measurement begins before this time on the monotonic clock
+	// waiting has the most miscounted of the ranges that housekeeping has visited, in descending order. It belongs to the ticker.
+	waiting []*Replica
 }
 
 // maxMiscount returns an upper bound for the records that may have been miscounted since the range was measured, as far
@@ -310,30 +313,34 @@ func (s *replicaState) maxMiscount(now hlc.Timestamp) uint64 {
 	return changed
 }
 
-// recountDue measures one of some replicas, if a measurement is due. REQUIRES: the ticker.
+// recountDue measures one of some replicas or of those that wait, if a measurement is due. REQUIRES: the ticker.
 func (s *Store) recountDue(among []*Replica) {
 	s.recountForQuotas()
 	c := &s.recount
+	c.waiting = mostMiscounted(distinct(append(c.waiting, among...)), s.clock.Wall(), s.opts.PacedReplicas)
 	began := s.opts.Monotonic()
-	if c.running.Load() || began < time.Duration(c.notBefore.Load()) {
+	if len(c.waiting) == 0 || c.running.Load() || began < time.Duration(c.notBefore.Load()) {
 		return
 	}
-	var worst *Replica
-	bounds, most, now := uint64(0), uint64(0), s.clock.Wall()
-	for _, r := range among {
-		if st := r.snapshot(); st.maxMiscount(now) > most {
-			worst, bounds, most = r, st.desc.Epoch.Bounds, st.maxMiscount(now)
-		}
-	}
-	if worst == nil {
-		return
-	}
+	worst := c.waiting[0]
 	c.running.Store(true)
 	// If the measurement fails, the range has changed or left this store.
-	s.MeasureRange(worst.id, bounds, func(m Measure, _ error) {
+	s.MeasureRange(worst.id, worst.snapshot().desc.Epoch.Bounds, func(m Measure, _ error) {
 		c.notBefore.Store(int64(s.afterRecount(worst, m, began, recountPause)))
 		c.running.Store(false)
 	})
+}
+
+// mostMiscounted returns up to limit replicas that are worth measuring, the most miscounted first. It modifies among.
+func mostMiscounted(among []*Replica, now hlc.Timestamp, limit int) []*Replica {
+	miscounts := make(map[*Replica]uint64)
+	among = slices.DeleteFunc(among, func(r *Replica) bool {
+		st := r.snapshot()
+		miscounts[r] = st.maxMiscount(now)
+		return miscounts[r] == 0
+	})
+	slices.SortStableFunc(among, func(a, b *Replica) int { return cmp.Compare(miscounts[b], miscounts[a]) })
+	return slices.Clone(among[:min(limit, len(among))])
 }
 
 // afterRecount passes a measurement on, and returns the end of a pause of so many times its duration.
