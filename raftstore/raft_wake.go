@@ -44,7 +44,7 @@ const (
 	awake      groupKind = iota // they tick
 	following                   // quiesced followers wake when the process with their leader sends no liveness messages
 	leading                     // quiesced leaders with other voters wake when this store's clock is off (rule C4)
-	opened                      // replicas that have not ticked since the store started wake in any case
+	opened                      // replicas that have not ticked since the store started wake after an election timeout
 	aheadOf                     // quiesced leaders wake when the store of a follower that they left behind is heard (rule D9)
 	followedBy                  // quiesced leaders never wake for this, but need liveness messages sent to the store
 )
@@ -107,10 +107,12 @@ func (s *Store) mustWake(g tickGroup) bool {
 		return !s.liveness.alive(g.store, g.incarnation, s.opts.Monotonic()-s.opts.electionTimeout())
 	case leading:
 		return s.clocks.off.Load()
+	case opened:
+		return s.lastTick() >= s.started+s.opts.electionTimeout() // until then they could not vote (rule D3)
 	case aheadOf:
 		return !s.absent(g.store)
 	}
-	return g.kind == opened
+	return false
 }
 
 // dueGroup returns a group of the replica that must wake; false if it has none.
@@ -136,6 +138,12 @@ func (r *Replica) wakeIfDue() {
 	case leading:
 		r.giveUpLeadership()
 	case opened:
+		// A replica whose last vote was for itself has probably led. If it campaigns at once, the range need not tick
+		// through a random timeout, and the leases stay as balanced as they were.
+		if r.raft.logged.vote == uint64(r.self) {
+			r.raft.campaigns = eagerCampaigns
+			r.campaign()
+		}
 		r.queryMembership(&s) // a quiesced leader answers without waking
 	}
 }

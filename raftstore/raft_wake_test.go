@@ -158,7 +158,10 @@ func TestD10ARestartOfAllIsPaced(t *testing.T) {
 	require.LessOrEqual(t, len(c.node(1).awakeReplicas()), testPace)
 	c.node(2).start()
 	c.node(3).start()
-	require.Less(t, c.tickUntilLed(n/testPace+100), n*2/3)
+	require.Less(t, c.tickUntilLed(n/testPace+100), n/3)
+	for i := range ids.RangeID(n - 20*testPace) { // the other stores give no votes in their first second
+		require.EqualValues(t, 1, c.leaseholder(firstIdle+n-1-i).id, "the former leader")
+	}
 }
 
 func TestD10ARequestGoesFirst(t *testing.T) {
