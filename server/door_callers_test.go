@@ -138,6 +138,8 @@ func (f *frontends) testRoutes(t *testing.T) {
 		{"GET /v1/functions", "GET /v1/functions", everyUser},
 		{"GET /v1/functions/{function}", "GET /v1/functions/f", everyUser},
 		{"DELETE /v1/functions/{function}", "DELETE /v1/functions/f", "admin"},
+		{"GET /v1/activity", "GET /v1/activity", everyUser},
+		{"DELETE /v1/activity", "DELETE /v1/activity?id=query-1", everyUser},
 		{"GET /v1/openapi.json", "GET /v1/openapi.json", everyUser},
 		{"", "GET /", everyUser},
 		{"", "GET /cluster.json", everyUser},
@@ -174,10 +176,11 @@ func (f *frontends) testMonitoring(t *testing.T) {
 		require.Contains(t, text, `locus_limit_used{limit="bytes of users, grants and tokens"`, user)
 		require.Equal(t, want, [2]bool{strings.Contains(text, `function="peek"`), strings.Contains(text, `function="sizes"`)}, user)
 	}
-	for _, request := range []string{"GET /", "GET /cluster.json", "GET /history.json", "GET /v1/keyspaces"} {
+	for _, request := range []string{"GET /", "GET /cluster.json", "GET /history.json", "GET /v1/keyspaces", "GET /v1/activity"} {
 		require.Equal(t, http.StatusOK, f.ask(t, c, request, f.bearer("scraper")).StatusCode, request)
 	}
-	for _, request := range []string{"GET /v1/kv/default?key=k", "PUT /v1/kv/default?key=h", "PUT /v1/keyspaces/new", "GET /debug/pprof/heap"} {
+	for _, request := range []string{"GET /v1/kv/default?key=k", "PUT /v1/kv/default?key=h", "PUT /v1/keyspaces/new", "GET /debug/pprof/heap",
+		"DELETE /v1/activity?id=query-1"} {
 		require.Equal(t, http.StatusForbidden, f.ask(t, c, request, f.bearer("scraper")).StatusCode, request)
 	}
 	redis := f.redis(t, nil)
