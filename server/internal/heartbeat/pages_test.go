@@ -349,7 +349,7 @@ func TestPagesSurviveLoss(t *testing.T) {
 // TestL33KeyspacesTakeEffectTogether: while pages of keyspaces follow, a node neither confirms a drop nor takes the
 // keyspaces that it has yet to get for dropped ones.
 func TestL33KeyspacesTakeEffectTogether(t *testing.T) {
-	const spaces = 40
+	const spaces = 80
 	c := newPagedCluster(t, 3, 12)
 	c.addKeyspaces(spaces, page.Bytes/10)
 	c.settle()
@@ -367,7 +367,7 @@ func TestL33KeyspacesTakeEffectTogether(t *testing.T) {
 		}
 		require.Less(t, rounds, 20)
 	}
-	require.Greater(t, rounds, 3)
+	require.Greater(t, rounds, 7)
 	for _, n := range c.nodes {
 		require.True(t, n.cmap.Gone(2))
 	}
@@ -381,7 +381,7 @@ func TestL33KeyspacesTakeEffectTogether(t *testing.T) {
 	whole, err := c.driver.ListKeyspaces()
 	require.NoError(t, err)
 	require.True(t, proto.Equal(whole, list))
-	require.Equal(t, 4, pages)
+	require.Equal(t, 8, pages)
 }
 
 // TestL33VersionDoesNotWaitForRoutes: a drop is confirmed long before a restarted node has a large map.
