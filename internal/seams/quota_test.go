@@ -53,7 +53,7 @@ func TestA10AKeyspaceStaysNearItsQuota(t *testing.T) {
 		require.NoError(t, err)
 		nodes, err := db.Nodes(ctx)
 		require.NoError(t, err)
-		require.Regexp(t, `quota of shop: 1\d\d kB of 100 kB`, fmt.Sprint(health.Warnings(status, nil, nodes)))
+		require.Regexp(t, `quota \(shop\): 1\d\d kB of 100 kB`, fmt.Sprint(health.Warnings(status, nil, nodes)))
 
 		for _, n := range c.Nodes {
 			n.Crash()
