@@ -13,7 +13,6 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/placement/internal/holdtable"
 )
 
@@ -61,16 +60,6 @@ func (d *Driver) Holds() (all []*locuspb.Hold, err error) {
 		}
 	})
 	return all, err
-}
-
-// HoldUsage returns how much of the limit of holds is in use; nothing unless the driver serves.
-func (d *Driver) HoldUsage() (u []share.Usage) {
-	d.step(func(c *core) {
-		if c.ready() == nil {
-			u = append(u, c.cat.holds.Usage())
-		}
-	})
-	return u
 }
 
 func (d *core) hold(req *locuspb.HoldRequest, done func(*locuspb.HoldResponse, error)) {

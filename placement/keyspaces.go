@@ -113,7 +113,7 @@ func (d *core) prepareCreate(req *locuspb.CreateKeyspaceRequest) (*locuspb.Keysp
 	if old := d.cat.spaces[req.Name]; old != nil {
 		same := newKeyspace(req, old.Id)
 		same.Merge = initialMerge(req.Merge, d.cat.version.at)
-		same.CreatedBy, same.NamedAt = old.CreatedBy, old.NamedAt
+		same.CreatedBy, same.NamedAt, same.Creator, same.InitialRanges = old.CreatedBy, old.NamedAt, old.Creator, old.InitialRanges
 		if req.RequestId != 0 && req.RequestId == old.CreatedBy || old.Creating && proto.Equal(old, same) {
 			return old, nil, nil
 		}
@@ -127,7 +127,10 @@ func (d *core) prepareCreate(req *locuspb.CreateKeyspaceRequest) (*locuspb.Keysp
 	if d.cat.version.at >= version.Expiry { // an older driver would take the id for a part of the definition
 		ks.CreatedBy = req.RequestId
 	}
-	var err error
+	err := d.admitCreator(ks, req.Creator)
+	if err != nil {
+		return nil, nil, err
+	}
 	if ks.NamedAt, err = d.namedAtOfNew(ks.Name); err != nil {
 		return nil, nil, err
 	}

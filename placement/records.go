@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/ordered"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/placement/internal/holdtable"
 )
@@ -110,6 +111,7 @@ type catalog struct {
 	dropped map[ids.KeyspaceID]*locuspb.Keyspace
 	freed   map[string]hlc.Timestamp // by name
 	holds   *holdtable.Table
+	created share.Ledger // of createdRanges
 	leaves  map[ids.StoreID]*locuspb.Leave
 	repairs []*locuspb.Repair
 	version clusterVersion
@@ -130,8 +132,8 @@ func newCatalog() catalog {
 		spaces: map[string]*locuspb.Keyspace{}, byID: map[ids.KeyspaceID]*locuspb.Keyspace{},
 		dropped: map[ids.KeyspaceID]*locuspb.Keyspace{}, freed: map[string]hlc.Timestamp{},
 		holds: holdtable.New(), leaves: map[ids.StoreID]*locuspb.Leave{},
-		version: clusterVersion{at: version.First},
-		own:     map[ids.KeyspaceID]bool{}, unfinished: map[ids.KeyspaceID]*locuspb.Keyspace{},
+		version: clusterVersion{at: version.First}, created: share.Ledger{Limit: createdRanges},
+		own: map[ids.KeyspaceID]bool{}, unfinished: map[ids.KeyspaceID]*locuspb.Keyspace{},
 	}
 }
 
@@ -226,6 +228,7 @@ func (c *catalog) putStore(info *locuspb.NodeInfo) {
 
 func (c *catalog) putSpace(ks *locuspb.Keyspace) {
 	id := ids.KeyspaceID(ks.Id)
+	c.recount(c.byID[id], ks)
 	c.spaces[ks.Name], c.byID[id], c.changed = ks, ks, append(c.changed, id)
 	ordered.AsMap(&c.live).Set(id, struct{}{})
 	c.log.note(id)
@@ -244,6 +247,7 @@ func (c *catalog) rename(from string, renamed *locuspb.Keyspace) {
 
 func (c *catalog) drop(ks *locuspb.Keyspace) {
 	id := ids.KeyspaceID(ks.Id)
+	c.recount(c.byID[id], nil)
 	delete(c.spaces, ks.Name)
 	delete(c.byID, id)
 	delete(c.unfinished, id)

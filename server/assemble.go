@@ -193,7 +193,7 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	n.alerts.Watch(n.dispatcher.Usage)
 	n.alerts.Watch(n.procedures.Usage)
 	n.alerts.Watch(n.pipelines.Usage)
-	n.alerts.Watch(n.driverHost.HoldUsage)
+	n.alerts.Watch(n.driverHost.Usage)
 	n.alerts.Watch(func() []share.Usage { return quotaUsage(n) })
 	n.dispatching.Store(true)
 	names := naming.Guard{Map: n.cmap, Clock: n.clock, Ranges: s}

@@ -129,6 +129,11 @@ func (s *locusService) CreateKeyspace(ctx context.Context, req *locuspb.CreateKe
 	if placement.IsOwn(req.Name) && !s.n.guard.FromNode(ctx) {
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("keyspace name %q is reserved for internal use", req.Name)}
 	}
+	if caller := authorize.CallerOf(ctx); caller != nil { // only a node is believed when it names somebody
+		if req.Creator = caller.Name(); caller.RequireAdmin() == nil {
+			req.Creator = ""
+		}
+	}
 	resp, err := s.n.createKeyspace(ctx, req)
 	if err == nil {
 		s.n.propagate(ctx)

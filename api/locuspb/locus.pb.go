@@ -7,11 +7,12 @@
 package locuspb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -3953,6 +3954,7 @@ type CreateKeyspaceRequest struct {
 	RequestId     uint64 `protobuf:"fixed64,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Merge         uint32 `protobuf:"varint,8,opt,name=merge,proto3" json:"merge,omitempty"`                              // values of api.MergePolicy; 0: the default
 	QuotaBytes    uint64 `protobuf:"varint,30,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"` // 0: none
+	Creator       string `protobuf:"bytes,31,opt,name=creator,proto3" json:"creator,omitempty"`                          // as in Keyspace; the node that receives the request sets it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4048,6 +4050,13 @@ func (x *CreateKeyspaceRequest) GetQuotaBytes() uint64 {
 		return x.QuotaBytes
 	}
 	return 0
+}
+
+func (x *CreateKeyspaceRequest) GetCreator() string {
+	if x != nil {
+		return x.Creator
+	}
+	return ""
 }
 
 type CreateKeyspaceResponse struct {
@@ -7064,7 +7073,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"^\n" +
 	"\x16LookupKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\x12\x14\n" +
-	"\x05clock\x18\x02 \x01(\x04R\x05clock\"\xa0\x02\n" +
+	"\x05clock\x18\x02 \x01(\x04R\x05clock\"\xba\x02\n" +
 	"\x15CreateKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12)\n" +
@@ -7077,7 +7086,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"request_id\x18\a \x01(\x06R\trequestId\x12\x14\n" +
 	"\x05merge\x18\b \x01(\rR\x05merge\x12\x1f\n" +
 	"\vquota_bytes\x18\x1e \x01(\x04R\n" +
-	"quotaBytes\"H\n" +
+	"quotaBytes\x12\x18\n" +
+	"\acreator\x18\x1f \x01(\tR\acreator\"H\n" +
 	"\x16CreateKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"\xb0\x01\n" +
 	"\x14ListKeyspacesRequest\x12\x14\n" +

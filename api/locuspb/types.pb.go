@@ -7,11 +7,12 @@
 package locuspb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -308,7 +309,10 @@ type Keyspace struct {
 	QuotaBytes       uint64 `protobuf:"varint,30,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"` // of keys and values; 0: there is no quota
 	OverQuota        bool   `protobuf:"varint,31,opt,name=over_quota,json=overQuota,proto3" json:"over_quota,omitempty"`    // its ranges behave as on a nearly full disk (placement/quota.go)
 	// The size of its keys and values. It is set only in responses that say so, and never in records or in the map.
-	Bytes         *uint64 `protobuf:"varint,32,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`
+	Bytes *uint64 `protobuf:"varint,32,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`
+	// The user who has created it, and with how many ranges. Both are unset if that was an administrator.
+	Creator       string `protobuf:"bytes,33,opt,name=creator,proto3" json:"creator,omitempty"`
+	InitialRanges uint32 `protobuf:"varint,34,opt,name=initial_ranges,json=initialRanges,proto3" json:"initial_ranges,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -465,6 +469,20 @@ func (x *Keyspace) GetOverQuota() bool {
 func (x *Keyspace) GetBytes() uint64 {
 	if x != nil && x.Bytes != nil {
 		return *x.Bytes
+	}
+	return 0
+}
+
+func (x *Keyspace) GetCreator() string {
+	if x != nil {
+		return x.Creator
+	}
+	return ""
+}
+
+func (x *Keyspace) GetInitialRanges() uint32 {
+	if x != nil {
+		return x.InitialRanges
 	}
 	return 0
 }
@@ -1852,7 +1870,7 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\tGroupRule\x12\x1c\n" +
 	"\tdelimiter\x18\x01 \x01(\rR\tdelimiter\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x16\n" +
-	"\x06length\x18\x03 \x01(\rR\x06length\"\x9f\x04\n" +
+	"\x06length\x18\x03 \x01(\rR\x06length\"\xe0\x04\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x1c\n" +
@@ -1876,7 +1894,9 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"quotaBytes\x12\x1d\n" +
 	"\n" +
 	"over_quota\x18\x1f \x01(\bR\toverQuota\x12\x19\n" +
-	"\x05bytes\x18  \x01(\x04H\x00R\x05bytes\x88\x01\x01B\b\n" +
+	"\x05bytes\x18  \x01(\x04H\x00R\x05bytes\x88\x01\x01\x12\x18\n" +
+	"\acreator\x18! \x01(\tR\acreator\x12%\n" +
+	"\x0einitial_ranges\x18\" \x01(\rR\rinitialRangesB\b\n" +
 	"\x06_bytes\"\x9f\x02\n" +
 	"\x05Route\x129\n" +
 	"\n" +

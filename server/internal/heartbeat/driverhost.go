@@ -177,10 +177,10 @@ func (h *DriverHost) Driver() (*placement.Driver, error) {
 	return h.mu.term.Driver, nil
 }
 
-// HoldUsage returns how much of the limit of holds is in use, if the driver runs here.
-func (h *DriverHost) HoldUsage() []share.Usage {
+// Usage returns the use of the limits that the driver enforces, if the driver runs here.
+func (h *DriverHost) Usage() []share.Usage {
 	if d, err := h.Driver(); err == nil {
-		return d.HoldUsage()
+		return d.Usage()
 	}
 	return nil
 }
