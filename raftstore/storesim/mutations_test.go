@@ -400,7 +400,7 @@ var mutations = []mutant{
 		{"../server/internal/datadir/directory.go", "\treturn d.writeFormatLocked(to)\n", "\td.format.Number = to\n\treturn d.writeFormatLocked(to)\n"},
 	}},
 	{name: "DeleteSpan returns before its timestamp is closed (J2)", byHand: "../server TestJ2DeletingBeginsAtAClosedTimestamp", edits: []edit{
-		{"../server/internal/jobhost/service.go", "== \"\" && !jobs.Ended(job.State) {", "== \"\" && false {"},
+		{"../server/internal/jobhost/service.go", "== \"\" && !jobs.Ended(job.State):", "== \"\" && false:"},
 	}},
 	{name: "a result's expiry is not compared with the clock (K5)", byHand: "../server TestRememberedResults", edits: []edit{
 		{"../server/internal/rangerun/accumulate.go", "if a.mayHaveExpired(known.Expires) {", "if false {"},
