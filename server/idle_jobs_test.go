@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -140,6 +141,27 @@ func TestJ4AnIdleJobWakes(t *testing.T) {
 		s, err := yearly.Status(e.ctx)
 		require.NoError(t, err)
 		require.Equal(t, client.JobFailed, s.State)
+	})
+}
+
+// Rules J4 and R12: an idle job is paused and canceled without an order to stop, so its run still sees the next change.
+func TestJ4AStoppedIdleJobTakesNoStep(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		e := newEventsTest(t, 1)
+		e.ctx = t.Context()
+		job := e.trigger("notes", client.Trigger{On: e.on.Prefix([]byte("m/k")), Run: "note"})
+		logAfter := func(change func(context.Context) error, value string) string {
+			require.NoError(t, change(e.ctx))
+			e.put("m/k", value)
+			time.Sleep(time.Second)
+			return e.value(e.on, "m/log")
+		}
+		time.Sleep(leaseExpires)
+		require.Empty(t, logAfter(job.Pause, "1"))
+		require.Equal(t, "1 2 ", logAfter(func(ctx context.Context) error { return job.Resume(ctx) }, "2"))
+		time.Sleep(leaseExpires)
+		require.Equal(t, "1 2 ", logAfter(job.Cancel, "3"))
 	})
 }
 

@@ -2,17 +2,21 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/internal/jobcatalog"
 	"github.com/locuskv/locus/server/jobs"
@@ -112,6 +116,45 @@ func TestOutdatedJobsAreRemovedInBatches(t *testing.T) {
 		c.finish(t, "kept", time.Now().Add(-6*24*time.Hour))
 		for _, left := range []int{301 - 256, 1} {
 			require.Eventually(t, func() bool { return c.refresh(t)[1] == left }, 2*time.Minute, 400*time.Millisecond)
+		}
+	})
+}
+
+// Rule U18: a user gets one job with a name, although the id that it would have changes during its creation.
+func TestU18ConcurrentCreationsOfOneName(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		h, ctx := newCountedCatalog(t).n.jobs, t.Context()
+		var meanwhile func()
+		fresh := h.Fresh // a creation calls it between choosing an id and writing the record
+		h.Fresh = func(ctx context.Context, span keys.Span, token hlc.Timestamp) (hlc.Timestamp, error) {
+			if f := meanwhile; f != nil {
+				meanwhile = nil
+				f()
+			}
+			return fresh(ctx, span, token)
+		}
+		create := func(user, name, prefix string) error {
+			work := &locuspb.JobWork{Span: addWork(prefix).Span}
+			api.SetJobOptions(work, &locuspb.JobOptions{Sink: &locuspb.Sink{}})
+			_, err := h.CreateJob(ctx, jobcatalog.Caller{Claimant: share.Claimant{Owner: user}}, &locuspb.CreateJobRequest{Id: name, Work: work})
+			return err
+		}
+		remove := func(id string) error {
+			time.Sleep(time.Second) // the coordinator claims the job
+			raw, err := h.Records.Load(ctx, id)
+			return errors.Join(err, h.Records.Replace(ctx, id, raw, nil))
+		}
+		require.NoError(t, create("bob", "freed", "b/"))
+		for name, others := range map[string]func() error{
+			"free":  func() error { return create("ann", "free", "a/") },
+			"freed": func() error { return errors.Join(remove("freed"), create("ann", "freed", "a/")) },
+			"taken": func() error {
+				return errors.Join(create("bob", "taken", "b/"), create("ann", "taken", "a/"), remove("taken"))
+			},
+		} {
+			meanwhile = func() { require.NoError(t, others()) }
+			assert.ErrorAs(t, create("ann", name, "other/"), new(*api.JobExistsError), name)
 		}
 	})
 }
