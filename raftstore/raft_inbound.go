@@ -71,6 +71,9 @@ func (s *Store) HandleRaft(from ids.StoreID, envs []*locuspb.RaftEnvelope) {
 		if err != nil {
 			if _, overlaps := errors.AsType[*api.RetryError](err); overlaps {
 				s.removeEndedBy(env)
+				if m.GetType() == raftpb.MsgHeartbeat {
+					s.early.keep(ids.RangeID(env.RangeId), m)
+				}
 			}
 			// The sender may be a replica that was removed long ago and that writes to a replica which is gone as well.
 			// The current replica of the range must tell it of its removal. Otherwise it keeps its span, and its store

@@ -157,7 +157,10 @@ func (s *Store) openChild(parent *Replica, c *childRange) {
 		extra: raftlog.Batch{Groups: []raftlog.Write{{Group: r.id, Create: &raftlog.Create{
 			Position: raftlog.Position{Index: initialIndex, Term: initialTerm}, Meta: meta.Encode(),
 		}}}},
-		durable: func() { r.start(lead) },
+		durable: func() {
+			s.early.deliver(r)
+			r.start(lead)
+		},
 	})
 }
 

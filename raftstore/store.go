@@ -45,6 +45,7 @@ type Store struct {
 	// incarnation identifies this process to other stores. It is never 0.
 	incarnation  uint64
 	liveness     storeLiveness
+	early        earlyHeartbeats
 	excluded     exclusions
 	clocks       clockWatch
 	logged       logged
