@@ -89,7 +89,7 @@ func TestJ6ACatalogReadsOnlyWhatHasChanged(t *testing.T) {
 			raw := c.finish(t, "new", time.Now())
 			require.Equal(t, [2]int{1, size + 1}, c.refresh(t))
 			require.NoError(t, c.n.jobs.Records.Replace(t.Context(), "new", raw, nil))
-			require.Equal(t, [2]int{2, size}, c.refresh(t), "the deletes of the record and of a state")
+			require.Equal(t, [2]int{3, size}, c.refresh(t), "the deletes of the record, of a state and of a guard")
 		}
 
 		time.Sleep(2 * c.n.store.Retention())
@@ -121,6 +121,7 @@ func TestOutdatedJobsAreRemovedInBatches(t *testing.T) {
 }
 
 // Rule U18: a user gets one job with a name, although the id that it would have changes during its creation.
+// Two users who create the same job at once get one job.
 func TestU18ConcurrentCreationsOfOneName(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -156,5 +157,10 @@ func TestU18ConcurrentCreationsOfOneName(t *testing.T) {
 			meanwhile = func() { require.NoError(t, others()) }
 			assert.ErrorAs(t, create("ann", name, "other/"), new(*api.JobExistsError), name)
 		}
+
+		meanwhile = func() { require.NoError(t, create("bob", "free", "same/")) }
+		require.NoError(t, create("carl", "free", "same/"))
+		_, err := h.FindJob(ctx, jobcatalog.Caller{}, "free/carl", 0)
+		require.ErrorAs(t, err, new(*api.JobNotFoundError))
 	})
 }

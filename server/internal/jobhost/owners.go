@@ -121,11 +121,28 @@ type place struct {
 	values map[string][]byte
 	// other is the id that the owner's job would have otherwise. Its record must not change meanwhile (rule U18).
 	other string
+	// guard requires that no user has created a job with the name meanwhile. It is nil unless the owner is a user.
+	guard *locuspb.Condition
+}
+
+// guardOf returns place.guard. It must be read before the jobs of the name.
+func (h *Host) guardOf(ctx context.Context, name, owner string) (*locuspb.Condition, error) {
+	l, err := h.Records.Layout()
+	if err != nil || !share.IsUser(owner) {
+		return nil, err
+	}
+	key := l.Encode([]byte(name + nameGuard))
+	value, err := h.Records.get(ctx, key)
+	return hasValue(key, value), err
 }
 
 // placeJob returns the job that a request has created before, or else the place for a new one. A job with the same name
 // and definition is the same job whoever owns it, so that two users who repeat one command do not do its work twice.
 func (h *Host) placeJob(ctx context.Context, by jobcatalog.Caller, req *locuspb.CreateJobRequest) (*locuspb.Job, place, error) {
+	guard, err := h.guardOf(ctx, req.Id, by.Owner)
+	if err != nil {
+		return nil, place{}, err
+	}
 	named, values, err := h.Records.named(ctx, req.Id)
 	if err != nil {
 		return nil, place{}, err
@@ -134,7 +151,7 @@ func (h *Host) placeJob(ctx context.Context, by jobcatalog.Caller, req *locuspb.
 		return j.Deleted || jobs.Ended(j.State) && api.Standing(j.Work) && api.Standing(req.Work)
 	}
 	long := jobcatalog.LongID(req.Id, by.Owner)
-	p := place{id: req.Id, ended: by.Own(named), values: values, other: long}
+	p := place{id: req.Id, ended: by.Own(named), values: values, other: long, guard: guard}
 	firstIsTaken := values[req.Id] != nil
 	if firstIsTaken && !share.IsUser(by.Owner) { // only users have long ids
 		p.ended = named[0]

@@ -43,6 +43,10 @@ const (
 	jobState = "/state"
 )
 
+// nameGuard ends the key of a record that changes whenever a user creates a job with a name. A write can't require that
+// the jobs of all other users are absent, so it requires that this record is unchanged. It is deleted with any of the jobs.
+const nameGuard = "/guard"
+
 func (r Records) Key(id string) ([]byte, error) {
 	l, err := r.Layout()
 	if err != nil {
@@ -57,6 +61,11 @@ func (r Records) Load(ctx context.Context, id string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	return r.get(ctx, key)
+}
+
+// get returns nil if a key does not exist.
+func (r Records) get(ctx context.Context, key []byte) ([]byte, error) {
 	resp, err := r.system.Do(ctx, key, &locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}}})
 	if err != nil || !resp.GetGet().GetFound() {
 		return nil, err
@@ -75,28 +84,30 @@ func (r Records) Job(ctx context.Context, id string) (*locuspb.Job, []byte, erro
 
 // Replace implements jobs.Cluster. Without an old value the record must not exist; without a new one it is deleted.
 func (r Records) Replace(ctx context.Context, id string, old, next []byte) error {
-	return r.replaceIf(ctx, id, old, next)
+	return r.replaceWith(ctx, id, old, next, &locuspb.WriteRequest{})
 }
 
-// condition requires that the record of a job has a value or, if that is nil, does not exist.
-func (r Records) condition(id string, value []byte) (*locuspb.Condition, error) {
-	key, err := r.Key(id)
+// hasValue requires that a key has a value or, if that is nil, does not exist.
+func hasValue(key, value []byte) *locuspb.Condition {
 	if value == nil {
-		return &locuspb.Condition{Key: key, Kind: locuspb.Condition_ABSENT}, err
+		return &locuspb.Condition{Key: key, Kind: locuspb.Condition_ABSENT}
 	}
-	return &locuspb.Condition{Key: key, Kind: locuspb.Condition_VALUE, Value: value}, err
+	return &locuspb.Condition{Key: key, Kind: locuspb.Condition_VALUE, Value: value}
 }
 
-// replaceIf is Replace with further conditions, on jobs of the same name.
-func (r Records) replaceIf(ctx context.Context, id string, old, next []byte, also ...*locuspb.Condition) error {
-	c, err := r.condition(id, old)
+// replaceWith is Replace as a part of a write to other records of the same name.
+func (r Records) replaceWith(ctx context.Context, id string, old, next []byte, w *locuspb.WriteRequest) error {
+	l, err := r.Layout()
 	if err != nil {
 		return err
 	}
-	key := c.Key
-	w := &locuspb.WriteRequest{Mutations: []*locuspb.Mutation{{Key: key, Value: next, Delete: next == nil}}, Conditions: append(also, c)}
+	key := l.Encode([]byte(id + jobHead))
+	w.Conditions = append(w.Conditions, hasValue(key, old))
+	w.Mutations = append(w.Mutations, &locuspb.Mutation{Key: key, Value: next, Delete: next == nil})
 	if next == nil {
-		w.Mutations = append(w.Mutations, &locuspb.Mutation{Key: slices.Concat(key[:len(key)-len(jobHead)], []byte(jobState)), Delete: true})
+		for _, other := range []string{id + jobState, jobcatalog.Name(id) + nameGuard} {
+			w.Mutations = append(w.Mutations, &locuspb.Mutation{Key: l.Encode([]byte(other)), Delete: true})
+		}
 	}
 	_, err = r.system.Write(ctx, key, w)
 	return err

@@ -134,11 +134,16 @@ func (h *Host) writeNewJob(ctx context.Context, job *locuspb.Job, at place) erro
 	if err != nil {
 		return err
 	}
-	unchanged, err := h.Records.condition(at.other, at.values[at.other])
+	other, err := h.Records.Key(at.other)
 	if err != nil {
 		return err
 	}
-	return h.Records.replaceIf(ctx, at.id, at.values[at.id], raw, unchanged)
+	w := &locuspb.WriteRequest{Conditions: []*locuspb.Condition{hasValue(other, at.values[at.other])}}
+	if at.guard != nil {
+		w.Conditions = append(w.Conditions, at.guard)
+		w.Mutations = append(w.Mutations, &locuspb.Mutation{Key: at.guard.Key, Value: []byte(api.JobName(job))})
+	}
+	return h.Records.replaceWith(ctx, at.id, at.values[at.id], raw, w)
 }
 
 // checkWork checks a job's definition, and returns the version of the function that is to run.
