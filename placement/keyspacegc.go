@@ -14,10 +14,13 @@ import (
 // The driver deletes in as many ranges at once as the cluster has live nodes, however many keyspaces were dropped. The
 // deletes are ordinary bulk writes, so replicas stay identical, holds and the retention window keep the old versions,
 // and a store under pressure slows them. After a burst of steps in a range, the driver pauses for as long as the burst
-// took. A range without a leaseholder holds up no other.
+// took. A range without a leaseholder holds up no other. A step fails if its range was split without the driver's
+// knowledge, and is repeated.
 //
 // Without it: a billion keys take hours, however large the cluster is. Or the thousand keyspaces that a restore has
 // replaced are all deleted at once, and the writes of users wait behind them.
+//
+// Also enforced in package kvclient (attempt).
 //
 // Tests: TestL37….
 

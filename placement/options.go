@@ -26,7 +26,7 @@ type Records interface {
 // Eraser deletes the data of dropped keyspaces.
 type Eraser interface {
 	// Erase deletes up to limit keys of a span, and says whether keys are left. As far as the driver knows, the span
-	// lies in one range. The rules for done are those of Records.
+	// lies in one range. If it does not, Erase must fail. The rules for done are those of Records.
 	Erase(span keys.Span, limit uint64, done func(more bool, err error))
 }
 

@@ -132,6 +132,10 @@ func (s *Client) attempt(ctx context.Context, key []byte, attempt int, req *locu
 	if !ok {
 		return nil, &api.UnavailableError{Reason: "no range is known for the key of an internal request"}
 	}
+	// The range would delete its own part, and then say that no keys are left (rule L37).
+	if w, d := req.GetWrite(), route.Descriptor; w.GetDeleteSpan() && !d.Span.ContainsSpan(api.SpanFromProto(w.Span)) {
+		return nil, &api.InvalidArgumentError{Reason: "the span to delete reaches beyond range " + d.ID.String()}
+	}
 	to := route.Leaseholder
 	if voters := route.Descriptor.Voters(); to == 0 || attempt%2 == 1 {
 		if len(voters) == 0 {

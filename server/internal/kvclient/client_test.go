@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
@@ -75,4 +76,28 @@ func TestCarry(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A range deletes only its own part of a span, and then says that no keys are left. If the placement driver has not heard
+// of a split, it must not conclude from this that the right half of a dropped keyspace's range is empty.
+func TestL37ASpanBeyondItsRangeIsNotReportedEmpty(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := scriptedNode{responses: make(chan *locuspb.Response, 2)}
+		p := &Peers{Self: 1, Clock: hlc.NewClock(time.Now, 0), Map: &clustermap.Map{}, Local: node}
+		whole := &topology.Descriptor{
+			ID: 1, Span: keys.Span{Start: []byte("a"), End: []byte("z")}, Replicas: []topology.Replica{{ID: 1, Store: 1, Role: topology.Voter}},
+		}
+		left := whole.Clone()
+		left.Span.End, left.Epoch.Bounds = []byte("m"), 1
+		p.Map.Learn([]api.Route{{Leaseholder: 1, Descriptor: whole}})
+		node.responses <- ErrorResponse(&api.EpochMismatchError{Range: 1, Routes: []api.Route{{Leaseholder: 1, Descriptor: left}}})
+		node.responses <- &locuspb.Response{Result: &locuspb.Response_Write{Write: &locuspb.WriteResponse{}}}
+		s := New(t.Context(), p, noRanges{}, func() {})
+		erase := func(span keys.Span) error {
+			_, err := s.Write(t.Context(), span.Start, &locuspb.WriteRequest{DeleteSpan: true, Span: api.SpanToProto(span), Limit: 1})
+			return err
+		}
+		require.ErrorContains(t, erase(whole.Span), "reaches beyond")
+		require.NoError(t, erase(left.Span))
+	})
 }
