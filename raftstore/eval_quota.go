@@ -15,7 +15,8 @@ import (
 // Rule A11: The bytes of a keyspace with a quota are counted exactly.
 // The leaseholder looks up what each write replaces or deletes, and the entry carries the sum, so that all replicas
 // subtract it. Other keyspaces do without these reads. A split shares the range's size equally between both sides. A
-// range that was split or merged, or that has rough counts from before the quota, is then measured out of turn.
+// range that was split or merged, or that may have rough counts from before the quota, is measured out of turn: after a
+// write, and while the keyspace is over its quota.
 //
 // Without it: a keyspace of 1 MB that is overwritten a thousand times between two measurements is refused for a quota of
 // 1 GB. Or it stays refused after its largest records were deleted.
@@ -116,8 +117,14 @@ func (r *Replica) recountSoon() {
 	}
 }
 
-// recountForQuotas measures the next range that waits for it and is led here. REQUIRES: the ticker.
-func (s *Store) recountForQuotas() {
+// recountForQuotas measures the next range that waits for it and is led here. Those of some replicas whose keyspace is over
+// its quota begin to wait, because no write may ever reach them. REQUIRES: the ticker.
+func (s *Store) recountForQuotas(among []*Replica) {
+	for _, r := range among {
+		if st := r.snapshot(); st.leaseholder && st.isRough() && s.hasQuota(st.desc) && s.opts.Disks.Full(st.desc, st.desc.Span.Start) != nil {
+			r.recountSoon()
+		}
+	}
 	c, began := &s.quotaRecount, s.opts.Monotonic()
 	for !c.running.Load() && began >= time.Duration(c.notBefore.Load()) {
 		r := c.next()

@@ -101,6 +101,43 @@ func TestA11RoughCountsAreMeasured(t *testing.T) {
 	require.InDelta(t, 1000, b.shownBytes(testRange), 100)
 }
 
+// The delete of one large record among many small ones is no reason for an ordinary measurement. If it precedes the quota,
+// the keyspace would stay refused although it is far below the quota.
+func TestA11ADeleteBeforeTheQuotaIsFound(t *testing.T) {
+	for _, after := range []string{"nothing", "a restart", "a snapshot"} {
+		t.Run(after, func(t *testing.T) {
+			q := &testQuota{}
+			c := newTestCluster(t, 1, func(o *Options) {
+				o.Gate = &version.Gate{}
+				o.Gate.Raise(version.Sharing)
+				o.Disks, o.HasQuota = q, func(ids.KeyspaceID) bool { return q.set }
+			})
+			for i := range 200 {
+				c.ok(testRange, put(fmt.Sprint(i), "v"))
+			}
+			c.ok(testRange, put("large", strings.Repeat("v", 100_000)))
+			c.measure(testRange)
+			c.ok(testRange, write(&locuspb.Mutation{Key: key("large"), Delete: true}))
+			switch after {
+			case "a restart":
+				c.node(1).takeCheckpoint()
+				c.node(1).powerCycle()
+				c.awaitLeaseholder(testRange)
+			case "a snapshot":
+				c.addVoter(testRange, c.addNode().id)
+				c.tick(2)
+				c.beginTransfer(testRange, 2)
+				c.tickUntil("the transfer", func() bool { return c.info(testRange, 2).Leaseholder })
+			}
+			c.tick(3 * housekeepingTicks)
+			require.Greater(t, c.shownBytes(testRange), uint64(100_000))
+			q.set, q.over = true, true // the writes that are refused go to other ranges
+			c.tick(3 * housekeepingTicks)
+			require.Less(t, c.shownBytes(testRange), uint64(10_000))
+		})
+	}
+}
+
 // One large record that is overwritten among many small ones hardly changes the number of records.
 func TestOverwrittenBytesAreRecounted(t *testing.T) {
 	c := newTestCluster(t, 1)

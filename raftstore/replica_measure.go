@@ -315,7 +315,7 @@ func (s *replicaState) maxMiscount(now hlc.Timestamp) uint64 {
 
 // recountDue measures one of some replicas or of those that wait, if a measurement is due. REQUIRES: the ticker.
 func (s *Store) recountDue(among []*Replica) {
-	s.recountForQuotas()
+	s.recountForQuotas(among)
 	c := &s.recount
 	c.waiting = mostMiscounted(distinct(append(c.waiting, among...)), s.clock.Wall(), s.opts.PacedReplicas)
 	began := s.opts.Monotonic()

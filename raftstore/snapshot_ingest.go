@@ -270,7 +270,7 @@ func (g *ingest) finish() {
 		st.desc, st.applied, st.visible, st.ingesting = g.desc, g.applied, seq, false
 		st.gen, st.change = a.s.gens.Add(1), lastChangeOf(g.applied)
 		st.locks, st.locksSince = held, seq
-		st.lastWrite = lastWrite
+		st.lastWrite, st.roughAt = lastWrite, g.applied.Count
 		st.reserved = keys.Span{}
 		st.damaged = false // nothing of the old data is left
 		r.mu.Unlock()

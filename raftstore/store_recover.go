@@ -281,6 +281,7 @@ func (s *Store) openReplica(id ids.RangeID, seq ids.Seq, saved *locuspb.AppliedI
 	r.mu.state.locks, r.mu.state.locksSince = held, max(version, seq)
 	r.mu.state.desc, r.mu.state.applied, r.mu.state.visible = desc, st, max(version, seq)
 	r.mu.state.change = lastChangeOf(st)
+	r.mu.state.roughAt = st.Count // it is not recorded which entries were exact (rule A11)
 	r.apply.lastWrite = cmp.Or(hlc.Timestamp(saved.GetLastWrite()), st.TS)
 	r.mu.state.lastWrite = r.apply.lastWrite
 	s.holds.RaiseMergeFloor(h.MergeFloor())
