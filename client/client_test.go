@@ -218,6 +218,37 @@ func TestSplitRange(t *testing.T) {
 	})
 }
 
+// SplitRange lists the other ranges only if the cluster can't describe a single one.
+func TestSplitRangeListsNoOtherRanges(t *testing.T) {
+	for _, old := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFake(t, 1)
+			f.nodes[0].old = old
+			for i := range 30 {
+				f.split(keys.Layout{ID: 1}.Encode(fmt.Appendf(nil, "z%02d", i)))
+			}
+			db := f.open()
+			ks := db.Keyspace("default")
+			for _, key := range []string{"a", "b"} {
+				_, err := ks.Put(ctx, []byte(key), nil)
+				require.NoError(t, err)
+			}
+			ranges, err := ks.Ranges(ctx)
+			require.NoError(t, err)
+			listed := func() int {
+				f.mu.Lock()
+				defer f.mu.Unlock()
+				return f.listed
+			}
+			before := listed()
+			split, err := db.SplitRange(ctx, ranges[0].ID)
+			require.NoError(t, err)
+			require.Equal(t, "b", string(split.Key))
+			require.Equal(t, old, listed() > before)
+		})
+	}
+}
+
 func TestSampleFindsTheMiddle(t *testing.T) {
 	for _, n := range []int{1, 2, 3, 511, 512, 513, 10_000, 100_003} {
 		var s sample

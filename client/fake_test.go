@@ -49,6 +49,7 @@ type fake struct {
 	applied   map[string]int // mutations by global key
 	calls     map[ids.StoreID]int
 	frames    int
+	listed    int // routes in answers to Routes
 	requests  int
 	// intercept, if set, may return a response itself, or false to lose the request.
 	intercept func(store ids.StoreID, r *locuspb.Request) (*locuspb.Response, bool)
@@ -496,7 +497,30 @@ func (n *fakeNode) Routes(_ context.Context, r *locuspb.RoutesRequest) (*locuspb
 		n.f.young--
 		out.Clock = 0
 	}
+	n.f.listed += len(out.Routes)
 	return out, nil
+}
+
+func (n *fakeNode) ExplainRange(ctx context.Context, r *locuspb.ExplainRangeRequest) (*locuspb.ExplainRangeResponse, error) {
+	n.f.mu.Lock()
+	defer n.f.mu.Unlock()
+	if n.old {
+		return n.UnimplementedLocusServer.ExplainRange(ctx, r)
+	}
+	for _, route := range api.RoutesToProto(n.f.routes(keys.Span{}, 0)) {
+		if route.Descriptor_.RangeId != r.RangeId {
+			continue
+		}
+		out := &locuspb.ExplainRangeResponse{Route: route}
+		id, _ := keys.KeyspaceOf(route.Descriptor_.Span.Start)
+		for _, k := range n.f.keyspaces {
+			if k.Id == uint32(id) && !k.Dropped {
+				out.Keyspace = k.Name
+			}
+		}
+		return out, nil
+	}
+	return nil, api.ToStatus(&api.InvalidArgumentError{Reason: "no leader has reported the range"})
 }
 
 func (n *fakeNode) LookupKeyspace(_ context.Context, r *locuspb.LookupKeyspaceRequest) (*locuspb.LookupKeyspaceResponse, error) {

@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -43,23 +44,37 @@ func (k *Keyspace) Split(ctx context.Context, key []byte) (Split, error) {
 // the range, without values. If the range has no two groups, or belongs to no keyspace, the error is
 // *InvalidArgumentError.
 func (db *DB) SplitRange(ctx context.Context, id RangeID) (Split, error) {
-	ranges, err := db.Ranges(ctx)
+	r, err := db.findRange(ctx, id)
 	if err != nil {
 		return Split{}, err
 	}
-	i := slices.IndexFunc(ranges, func(r RangeInfo) bool { return r.ID == id })
-	if i < 0 {
-		return Split{}, &InvalidArgumentError{Reason: fmt.Sprintf("range %s is not known", ids.RangeID(id))}
-	}
-	if ranges[i].Keyspace == "" || ranges[i].Keyspace == systemName {
+	if r.Keyspace == "" || r.Keyspace == systemName {
 		return Split{}, &InvalidArgumentError{Reason: fmt.Sprintf("range %s does not belong to a keyspace and can't be split", ids.RangeID(id))}
 	}
-	ks := db.Keyspace(ranges[i].Keyspace)
-	key, err := ks.middle(ctx, ranges[i])
+	ks := db.Keyspace(r.Keyspace)
+	key, err := ks.middle(ctx, r)
 	if err != nil {
 		return Split{}, err
 	}
 	return ks.Split(ctx, key)
+}
+
+// findRange describes one range. It lists all only if the placement driver can't explain that one: the driver may be of
+// an earlier release, or may not have heard of a split yet.
+func (db *DB) findRange(ctx context.Context, id RangeID) (RangeInfo, error) {
+	e, err := db.ExplainRange(ctx, id)
+	if !errors.As(err, new(*InvalidArgumentError)) {
+		return e.Range, err
+	}
+	ranges, err := db.Ranges(ctx)
+	if err != nil {
+		return RangeInfo{}, err
+	}
+	i := slices.IndexFunc(ranges, func(r RangeInfo) bool { return r.ID == id })
+	if i < 0 {
+		return RangeInfo{}, &InvalidArgumentError{Reason: fmt.Sprintf("range %s is not known", ids.RangeID(id))}
+	}
+	return ranges[i], nil
 }
 
 // middle is a key in the middle of a range, in a group that does not begin the range.
