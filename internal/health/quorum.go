@@ -55,13 +55,18 @@ func withoutQuorum(s client.Status) bool {
 // quorum warns of lost majorities, and of a cluster of two nodes.
 func quorum(s client.Status, ranges []client.RangeInfo, nodes []client.NodeInfo) []Warning {
 	var lines, silent []string
-	if lost := lostMajorities(ranges, nodes); lost != "" {
-		lines = append(lines, lost)
-	}
+	down := map[client.StoreID]bool{}
 	for _, n := range nodes {
 		if n.State != "up" {
-			silent = append(silent, fmt.Sprint(uint64(n.Store)))
+			silent, down[n.Store] = append(silent, fmt.Sprint(uint64(n.Store))), true
 		}
+	}
+	lost := lostMajorities(ranges, nodes)
+	if t := s.FaultTolerance; t != nil && len(ranges) == 0 {
+		lost = lostBy(int(t.WithoutMajority), down, nodes)
+	}
+	if lost != "" {
+		lines = append(lines, lost)
 	}
 	switch {
 	case len(silent) > 0 && (len(lines) > 0 || s.FaultTolerance != nil && s.FaultTolerance.WithoutMajority > 0):

@@ -21,7 +21,8 @@ type Warning struct {
 }
 
 // Warnings lists what is wrong with a cluster and what to do about it, the most urgent first. ranges and nodes may be
-// nil; without them no warning says which nodes would bring lost majorities back, and none is about certificates or locks.
+// nil. Without ranges, all silent nodes count as needed for lost majorities. Without nodes, no warning names those, and
+// none is about certificates or locks.
 func Warnings(s client.Status, ranges []client.RangeInfo, nodes []client.NodeInfo) []Warning {
 	out := slices.Concat(quorum(s, ranges, nodes), damage(s, nodes), stalls(nodes), oldTransactions(nodes), warning("disks", disks(s)), warning("limits", limits(nodes)))
 	if len(s.ClockOff) > 0 {
@@ -112,21 +113,16 @@ func fullDisk(f client.FullStore, nodes uint64) string {
 	return text + "its replicas move to other nodes; make room on its disk, and they come back"
 }
 
+// NeedsRanges reports whether the list of all ranges is worth fetching for Warnings.
+func NeedsRanges(s client.Status) bool {
+	const mostListed = 10_000 // about two pages
+	return s.Unavailable > 0 && s.Ranges <= mostListed
+}
+
 // lostMajorities tells of the ranges that have lost the majority of their replicas, and of the nodes that they need. It is
 // empty if there are none.
 func lostMajorities(ranges []client.RangeInfo, nodes []client.NodeInfo) string {
-	up, address, successor := Up(nodes), map[client.StoreID]string{}, map[string]client.StoreID{}
-	with := map[client.StoreID]string{}
-	for _, n := range nodes {
-		address[n.Store] = n.Address
-		if hasEnded(n.Certificate) {
-			with[n.Store] = ", with a new certificate"
-		}
-		if up[n.Store] {
-			successor[n.Address] = n.Store
-		}
-	}
-	lost, needed := 0, map[client.StoreID]bool{}
+	up, lost, needed := Up(nodes), 0, map[client.StoreID]bool{}
 	for i, r := range ranges {
 		if r.Keyspace == "" && i < len(ranges)-1 {
 			continue // its keyspace was dropped; the last one is for keyspaces to come
@@ -138,8 +134,23 @@ func lostMajorities(ranges []client.RangeInfo, nodes []client.NodeInfo) string {
 			}
 		}
 	}
-	if lost == 0 {
+	return lostBy(lost, needed, nodes)
+}
+
+// lostBy tells of a number of ranges without a majority that need some stores. It is empty if either is missing.
+func lostBy(lost int, needed map[client.StoreID]bool, nodes []client.NodeInfo) string {
+	if lost == 0 || len(needed) == 0 {
 		return ""
+	}
+	address, successor, with := map[client.StoreID]string{}, map[string]client.StoreID{}, map[client.StoreID]string{}
+	for _, n := range nodes {
+		address[n.Store] = n.Address
+		if hasEnded(n.Certificate) {
+			with[n.Store] = ", with a new certificate"
+		}
+		if n.State == "up" {
+			successor[n.Address] = n.Store
+		}
 	}
 	var back []string
 	for _, id := range slices.Sorted(maps.Keys(needed)) {

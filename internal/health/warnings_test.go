@@ -126,3 +126,13 @@ func TestTimestampsAhead(t *testing.T) {
 	nodes[0].TimestampsAhead = 59 * time.Minute
 	require.Contains(t, Warnings(client.Status{}, nil, nodes)[0].Lines[0], "timestamps are 59m0s ahead")
 }
+
+// In a large cluster, the warning of lost majorities does without the list of all ranges.
+func TestLostMajoritiesOfALargeCluster(t *testing.T) {
+	s := client.Status{Ranges: 100, Unavailable: 7, FaultTolerance: &client.FaultTolerance{WithoutMajority: 7}}
+	require.True(t, NeedsRanges(s))
+	s.Ranges = 100_000
+	require.False(t, NeedsRanges(s))
+	nodes := []client.NodeInfo{{Store: 1, State: "up"}, {Store: 2, State: "suspect", Address: "b:1"}, {Store: 3, State: "dead", Address: "c:1"}}
+	require.Equal(t, "lost by 7 ranges: start s2 (b:1) or s3 (c:1) again", Warnings(s, nil, nodes)[0].Lines[0])
+}

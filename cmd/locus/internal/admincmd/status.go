@@ -120,7 +120,7 @@ func StatusCommand(env *cli.Env) *cobra.Command {
 		// If these requests fail, the status says so, and does without the lines that need them.
 		var ranges []client.RangeInfo
 		nodes, err := db.Nodes(ctx)
-		if st.Unavailable > 0 && err == nil {
+		if health.NeedsRanges(st) && err == nil {
 			ranges, _ = db.Ranges(ctx)
 		}
 		failed := health.Failed("the list of nodes", err)
