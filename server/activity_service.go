@@ -108,5 +108,9 @@ func trackRedis(r *activity.Registry) func(string, func()) (func(doors.Caller), 
 	}
 }
 
-// countHTTP implements httpdoor.Options.OnRequest.
-func countHTTP(ctx context.Context, by doors.Caller) { activity.Count(ctx, by.(doorCaller).Caller) }
+// httpCounter is the httpdoor.Observer that counts the requests of each connection.
+type httpCounter struct{}
+
+func (httpCounter) Request(ctx context.Context, by doors.Caller) {
+	activity.Count(ctx, by.(doorCaller).Caller)
+}

@@ -40,8 +40,8 @@ func OnlyAdmin(next http.Handler) http.Handler {
 // guard admits a request, and serves it in a context that has its caller and ends with the caller's permissions.
 func (d *Door) guard(w http.ResponseWriter, r *http.Request, serve func(*http.Request) error) {
 	caller, err := authenticate(d.o.Client, r)
-	if d.o.OnRequest != nil {
-		d.o.OnRequest(r.Context(), caller)
+	if d.o.Observer != nil {
+		d.o.Observer.Request(r.Context(), caller)
 	}
 	switch tokens := d.o.Client.AcceptsTokens(); {
 	case tokens && fromOtherSite(r):

@@ -41,8 +41,14 @@ type Options struct {
 	MaxBodyBytes int64
 	// Stall is how long a client may send nothing in the middle of a body. Default: doors.Stall.
 	Stall time.Duration
-	// OnRequest, if not nil, is told the context and the caller of each request, even of one that is refused.
-	OnRequest func(context.Context, doors.Caller)
+	// Observer may be nil.
+	Observer Observer
+}
+
+// Observer is told the context and the caller of each request, even of one that is refused. It is an interface, and not a
+// function, so that Options can be compared.
+type Observer interface {
+	Request(context.Context, doors.Caller)
 }
 
 func (o Options) withDefaults() Options {
