@@ -34,6 +34,17 @@ func TestLostMajorities(t *testing.T) {
 	require.NotEmpty(t, lostMajorities([]client.RangeInfo{on(1), dropped}, nodes), "no keyspace can be created")
 }
 
+func TestLargestKeyspaces(t *testing.T) {
+	largest := []client.KeyspaceSize{
+		{KeyspaceInfo: client.KeyspaceInfo{Name: "locks"}, Bytes: 2000},
+		{KeyspaceInfo: client.KeyspaceInfo{Name: "queues"}, Bytes: 1000},
+		{KeyspaceInfo: client.KeyspaceInfo{Name: "empty"}},
+	}
+	require.Equal(t, []Warning{{"disks", []string{
+		`the largest keyspaces are locks (2.0 kB), queues (1.0 kB); "locus keyspace list" has all sizes`,
+	}}}, Warnings(client.Status{Largest: largest}, nil, nil))
+}
+
 // TestFullDisk: the text about a node whose disk is nearly full matches the state of its replicas.
 func TestFullDisk(t *testing.T) {
 	full := func(f client.FullStore) string {

@@ -3,7 +3,6 @@ package seams
 import (
 	"context"
 	"errors"
-	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/health"
 	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/lock"
 	"github.com/locuskv/locus/locustest"
@@ -68,7 +66,9 @@ func TestAFullDiskLetsPeopleOut(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		status, err := db.Status(ctx)
 		require.NoError(t, err)
-		assert.Regexp(t, `the largest keyspaces are locks \(.*\), queues `, fmt.Sprint(health.Warnings(status, nil, nil)))
+		require.GreaterOrEqual(t, len(status.Largest), 2)
+		assert.Equal(t, []string{"locks", "queues"}, []string{status.Largest[0].Name, status.Largest[1].Name})
+		assert.Positive(t, status.Largest[1].Bytes)
 		refused("an overwrite", errorOf(ks.Put(ctx, []byte("k"), []byte("2"))))
 		refused("a function that overwrites", errorOf(set.Call(ctx, ks.Key([]byte("k")), "2")))
 		refused("a new job", errorOf(q.Enqueue(ctx, nil)))

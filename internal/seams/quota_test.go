@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/health"
 	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/locustest"
 )
@@ -49,11 +48,16 @@ func TestA10AKeyspaceStaysNearItsQuota(t *testing.T) {
 		require.NoError(t, err)
 		require.True(t, sizes[1].OverQuota)
 		require.InEpsilon(t, written*value, sizes[1].Bytes, 0.02)
-		status, err := db.Status(ctx)
-		require.NoError(t, err)
 		nodes, err := db.Nodes(ctx)
 		require.NoError(t, err)
-		require.Regexp(t, `quota \(shop\): 1\d\d kB of 100 kB`, fmt.Sprint(health.Warnings(status, nil, nodes)))
+		var reported []client.LimitUse
+		for _, n := range nodes {
+			if n.Alerts != nil {
+				reported = append(reported, n.Alerts.Limits...)
+			}
+		}
+		require.Len(t, reported, 1)
+		require.Equal(t, client.LimitUse{Name: "bytes in the quota", Object: "shop", Used: int64(sizes[1].Bytes), Max: quota}, reported[0])
 
 		for _, n := range c.Nodes {
 			n.Crash()
