@@ -129,6 +129,7 @@ type (
 	//	Version uint32 // 0: any
 	//	Node string    // the node that does not have it; empty: the whole cluster
 	//	Inactive bool  // it has versions, and none of them is active
+	//	Removed bool   // the version has existed, and was removed or pruned
 	FunctionNotFoundError = api.FunctionNotFoundError
 	// InvalidArgumentError says what is wrong with a request.
 	//
