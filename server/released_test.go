@@ -29,13 +29,14 @@ import (
 // message that has arrived. format3 also has a schedule, a trigger with a dead task, and a window that has a result.
 // format4 also has the rules of a keyspace, and a store that has left. format5 has instead the job of a query, and
 // format6 transactions that were under way. format7 has records that expire, format8 a procedure, format9 merged
-// ranges, format10 a user, and format11 and format12 jobs with the extended query language.
+// ranges, format10 a user, and format11 and format12 jobs with the extended query language. format13
+// has a quota, owners and a pattern.
 func TestOpensReleased(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{
 		"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed", "format5/killed", "format6/killed",
 		"format7/killed", "format8/killed", "format9/killed", "format10/killed", "format11/killed", "format11/4295ca58",
-		"format12/killed",
+		"format12/killed", "format13/killed",
 	} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
@@ -63,7 +64,10 @@ func TestOpensReleased(t *testing.T) {
 				require.NoError(t, err)
 				require.Len(t, f.Versions, 2)
 				latest := strings.HasPrefix(how, "format13")
-				if latest || strings.HasPrefix(how, "format12") || strings.HasPrefix(how, "format11") {
+				if latest {
+					requireFormat13(ctx, t, db)
+				}
+				if strings.HasPrefix(how, "format12") || strings.HasPrefix(how, "format11") {
 					requireFormat11(ctx, t, db)
 				}
 				if strings.HasPrefix(how, "format10") {
@@ -107,6 +111,21 @@ func TestOpensReleased(t *testing.T) {
 			})
 		})
 	}
+}
+
+// requireFormat13 checks the quota, the owners of jobs and the user in the directory of cluster version 13.
+func requireFormat13(ctx context.Context, t *testing.T, db *client.DB) {
+	_, err := db.Keyspace("small").Put(ctx, []byte("c"), []byte("x"))
+	require.ErrorAs(t, err, new(*client.DiskFullError))
+	status, err := db.Job("daily").Status(ctx)
+	require.NoError(t, err)
+	require.Equal(t, "@127.0.0.1", status.Owner)
+	_, err = db.Job("deleted").Status(ctx)
+	require.ErrorAs(t, err, new(*client.JobNotFoundError))
+	policy, err := db.Auth().Policy(ctx)
+	require.NoError(t, err)
+	require.Equal(t, "shop-*", policy.Users[0].Grants[0].Keyspace)
+	require.True(t, policy.Users[0].Tokens[0].Monitor)
 }
 
 // requireFormat11 checks that the window in the directory of cluster version 11 continues from its stored values, and that the

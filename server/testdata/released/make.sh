@@ -13,7 +13,8 @@
 # make.sh BINARY ../format10 has instead a user with a grant and a token. make.sh BINARY ../format11 has instead a window with
 # exact aggregates, and the paused job of a query with a condition on groups. format11/4295ca58 is the killed directory
 # of the same run with the binary of that release. make.sh BINARY ../format12 has the same content, because version 12
-# stores nothing new.
+# stores nothing new. make.sh BINARY ../format13 has instead a keyspace above its quota, a deleted job, and a user with a
+# pattern and a token for monitoring.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -62,7 +63,7 @@ for how in stopped killed; do
 		run put -k sales other none
 		run fn apply counter 1 -k sales --job stuck || true # at the key "other"
 	fi
-	if [[ ${2:-} == *format[3-9] || ${2:-} == *format1[0-2] ]]; then
+	if [[ ${2:-} == *format[3-9] || ${2:-} == *format1[0-3] ]]; then
 		run keyspace create visits
 		run keyspace create days
 		run schedule create daily counter 1 -k sales --key days --cron @daily
@@ -133,6 +134,17 @@ for how in stopped killed; do
 		until run get -k sizes 2020-01-02T00:00:00Z | grep -q '"spread":3'; do sleep 0.2; done
 		run query -k flights --group origin --having 'count() > 2' --into busy --into-key '{origin}' --job busy --rate 1 --detach
 		run job pause busy
+	fi
+	if [[ ${2:-} == *format13 ]]; then
+		run keyspace create small --quota 1MiB
+		run put -k small a "$(head -c 100000 /dev/zero | tr '\0' x)"
+		run keyspace alter small --quota 1KiB
+		while run put -k small b x; do sleep 0.2; done
+		run delete -k small --prefix none/ --job deleted
+		run job delete deleted
+		run user create shop
+		run grant admin -k 'shop-*' --to shop
+		run token create --user shop --monitor --ttl 0 >/dev/null
 	fi
 	if [[ $how == stopped ]]; then kill -TERM $pid; else kill -9 $pid; fi
 	wait || true
