@@ -248,7 +248,7 @@ func (c *cluster) updateLeader(now time.Duration, r *rangeState, from ids.StoreI
 	if term < r.term || (term == r.term && r.leader == from && ids.Index(m.Applied) < r.applied) {
 		return
 	}
-	if r.leader != from {
+	if r.leader != from || r.term != term { // nodes may know of another leader in a term between
 		c.change(r)
 	}
 	if r.term != term {

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
@@ -344,6 +345,20 @@ func TestPagesSurviveLoss(t *testing.T) {
 		c.settle()
 		c.agreed()
 	}
+}
+
+// TestALeaseThatReturnsReachesAllMaps: a node may have heard of a leaseholder in between that the driver has missed. No
+// whole map follows that would correct it.
+func TestALeaseThatReturnsReachesAllMaps(t *testing.T) {
+	c := newPagedCluster(t, 3, 12)
+	c.settle()
+	c.moveLease(1)
+	between := c.nodes[0].ranges[1]
+	c.nodes[0].cmap.Learn([]api.Route{{Descriptor: between.Descriptor, Leaseholder: between.Leader, Term: between.Term}})
+	c.moveLease(1)
+	c.moveLease(1)
+	c.settle()
+	c.agreed()
 }
 
 // TestL33KeyspacesTakeEffectTogether: while pages of keyspaces follow, a node neither confirms a drop nor takes the
