@@ -20,7 +20,8 @@ const (
 	// userRuns bounds the queries and range functions. The others' wait for a worker grows with their number.
 	userRuns = 256
 	// userChanges bounds the changes of keyspaces and holds, which wait in the placement driver's queue of 1,024.
-	userChanges = 64
+	// A restore has 64 under way.
+	userChanges = 128
 )
 
 // Shares has the pools of a node. It is safe for concurrent use.
