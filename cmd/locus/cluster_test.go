@@ -95,12 +95,12 @@ func TestKeyspacesAndRanges(t *testing.T) {
 		require.Zero(t, do("keyspace create users --group-len 4").code)
 		require.Zero(t, do("keyspace create sessions --partition hash --split-into 4").code)
 		do("keyspace list").is(t, ""+
-			"name      partition  group               merge\n"+
-			"default   range      each key            on\n"+
-			"flights   range      each key            on\n"+
-			"orders    range      up to '/' number 1  on\n"+
-			"sessions  hash       each key            on\n"+
-			"users     range      first 4 bytes       on\n")
+			"name      partition  group               merge  size\n"+
+			"default   range      each key            on     0 B\n"+
+			"flights   range      each key            on     0 B\n"+
+			"orders    range      up to '/' number 1  on     0 B\n"+
+			"sessions  hash       each key            on     0 B\n"+
+			"users     range      first 4 bytes       on     0 B\n")
 
 		var shown struct {
 			Name   string

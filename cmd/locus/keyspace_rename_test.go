@@ -3,6 +3,7 @@ package main
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -48,9 +49,10 @@ func TestRenameKeyspace(t *testing.T) {
 		require.Zero(t, do("keyspace create restoring-5").code)
 		do("keyspace rename restoring-5 sales").fails(t, "keyspace restoring-5 may lack records: a restore is filling it, or was interrupted. If none is running, drop it")
 		do("keyspace drop restoring-5").is(t, "")
+		time.Sleep(5 * time.Second) // sizes are a few seconds old
 		do("keyspace list").is(t, ""+
-			"name     partition  group     merge\n"+
-			"default  range      each key  on\n"+
-			"orders   range      each key  on\n")
+			"name     partition  group     merge  size\n"+
+			"default  range      each key  on     15 B\n"+
+			"orders   range      each key  on     15 B\n")
 	})
 }
