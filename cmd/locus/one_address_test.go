@@ -132,7 +132,7 @@ func TestTunnelLimits(t *testing.T) {
 		for i := 0; i < 2*limit && failure == ""; i++ {
 			failure = open(held, 1)
 		}
-		require.Contains(t, failure, fmt.Sprintf("already forwards %d connections", limit))
+		require.Contains(t, failure, fmt.Sprintf("the limit of %d forwarded connections", limit))
 		release()
 		require.Eventually(t, func() bool { return open(t.Context(), 1) == "" }, time.Minute, 100*time.Millisecond)
 	})
