@@ -308,7 +308,7 @@ func TestNewest(t *testing.T) {
 
 	// The map learns of a split between two reads of it.
 	f, asked = one()
-	f.change(kroute(1, "", "g", 2, 1), kroute(2, "g", "", 1, 2))
+	f.change(kroute(1, "", "g", 2, 1), kroute(2, "g", "", 2, 2))
 	split := &splitting{fake: f}
 	require.GreaterOrEqual(t, runOn(split, f, Options{Parallel: 2}, as).Timestamp, uint64(1000))
 	for _, at := range *asked {
@@ -322,7 +322,7 @@ func TestNewest(t *testing.T) {
 	require.Len(t, *asked, 2)
 
 	f, asked = one()
-	f.change(kroute(1, "", "g", 2, 1), kroute(2, "g", "", 1, 2))
+	f.change(kroute(1, "", "g", 2, 1), kroute(2, "g", "", 2, 2))
 	require.GreaterOrEqual(t, run(f, Options{Parallel: 1}, as).Timestamp, uint64(1000))
 	require.Len(t, *asked, 3)
 	require.Equal(t, uint64(0), (*asked)[0])
