@@ -28,7 +28,7 @@ func TestKilledBackup(t *testing.T) {
 	t.Parallel()
 	env, repo := node(t), filepath.Join(t.TempDir(), "repo")
 	var splits []string
-	for i := 100; i < 200; i++ {
+	for i := 100; i < 160; i++ { // a backup of more than 64 parts does not record the small ones (rule O19)
 		splits = append(splits, fmt.Sprint(i))
 	}
 	locus(t, env, "keyspace", "create", "many", "--split-at", strings.Join(splits, ","))
@@ -40,7 +40,8 @@ func TestKilledBackup(t *testing.T) {
 	var all []backupcmd.BackupJSON
 	killed := func(flags ...string) {
 		all = nil
-		create := exec.Command(os.Args[0], append([]string{"backup", "create", repo}, flags...)...)
+		// With a rate, the parts are read a few at a time, and not all at once.
+		create := exec.Command(os.Args[0], append([]string{"backup", "create", repo, "--rate", "100"}, flags...)...)
 		create.Env = append(os.Environ(), asLocus+"=1", "LOCUS_ADDR="+env["LOCUS_ADDR"])
 		require.NoError(t, create.Start())
 		require.Eventually(t, func() bool {
@@ -86,7 +87,7 @@ func TestKilledBackup(t *testing.T) {
 	got := locus(t, env, "backup", "create", repo, "--resume", all[0].ID, "-o", "json")
 	require.NoError(t, json.Unmarshal([]byte(got.out), &done), got.err)
 	require.Equal(t, all[0].ID, done.ID)
-	require.EqualValues(t, 100, done.Records)
+	require.EqualValues(t, len(splits), done.Records)
 	require.Zero(t, locus(t, nil, "backup", "verify", repo, all[0].ID).code)
 }
 
