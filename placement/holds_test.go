@@ -444,6 +444,14 @@ func TestACrashLoopLeavesRoomForHolds(t *testing.T) {
 	if u := table.Usage(); u.Top != "root" || u.TopUsed != 1024 || u.Fullness() < 1 {
 		t.Fatalf("usage: %+v", u)
 	}
+	named := func(id int) *locuspb.Hold { return &locuspb.Hold{Id: holdID(id), Holder: "root", Name: "w"} }
+	table.Put(named(0))
+	if err := table.Admit(named(5000), nil); err != nil {
+		t.Fatalf("a hold that replaces another: %v", err)
+	}
+	if table.Put(named(1)); table.Admit(named(5000), nil) == nil {
+		t.Fatal("a third hold of one name was admitted above the limit")
+	}
 	if err := errors.Join(add("ann", false, "watch", nil), add("root", true, "snapshot", nil)); err != nil {
 		t.Fatalf("another user, and the backup of a released client: %v", err)
 	}

@@ -114,11 +114,14 @@ func account(h *locuspb.Hold) string {
 }
 
 // Admit returns an error unless there is room for a new hold. Only backups get the reserve, and not the other holds
-// of an administrator, whose watch can be in a crash loop like any other.
+// of an administrator, whose watch can be in a crash loop like any other. A hold that replaces one namesake counts for
+// no owner, because both exist only until the stores have confirmed it.
 func (t *Table) Admit(h *locuspb.Hold, by *locuspb.Holder) error {
 	c := share.Claimant{Owner: account(h)}
 	if h.GetBackup() && (by == nil || by.Admin) {
 		c.Class = share.System
+	} else if len(t.Namesakes(h)) == 1 {
+		return Limit.Check(int64(len(t.byTime)), 0, 1, share.Claimant{Owner: c.Owner, Class: share.Admin})
 	}
 	return Limit.Check(int64(len(t.byTime)), t.counts[c.Owner], 1, c)
 }
