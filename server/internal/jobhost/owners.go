@@ -138,6 +138,7 @@ func (h *Host) guardOf(ctx context.Context, name, owner string) (*locuspb.Condit
 
 // placeJob returns the job that a request has created before, or else the place for a new one. A job with the same name
 // and definition is the same job whoever owns it, so that two users who repeat one command do not do its work twice.
+// Sinks are the exception: their processes may deliver to different places.
 func (h *Host) placeJob(ctx context.Context, by jobcatalog.Caller, req *locuspb.CreateJobRequest) (*locuspb.Job, place, error) {
 	guard, err := h.guardOf(ctx, req.Id, by.Owner)
 	if err != nil {
@@ -165,7 +166,7 @@ func (h *Host) placeJob(ctx context.Context, by jobcatalog.Caller, req *locuspb.
 		}
 		return nil, p, &api.JobExistsError{ID: req.Id}
 	}
-	if i := slices.IndexFunc(named, func(j *locuspb.Job) bool { return !replaceable(j) && sameJob(j.Work, req.Work) }); i >= 0 {
+	if i := slices.IndexFunc(named, func(j *locuspb.Job) bool { return !replaceable(j) && !isSink(j) && sameJob(j.Work, req.Work) }); i >= 0 {
 		return named[i], p, nil
 	}
 	if p.ended.GetId() == long || p.ended == nil && firstIsTaken {

@@ -109,7 +109,6 @@ func TestU17ASinkFailsIfAnotherUserCancelsIt(t *testing.T) {
 		ann, reader := team(t, c, "ann", ks), c.User(t, "reader", grant("read", ks, ""))
 		ended := runSink(t, ann, ks)
 		requireDenied(t, reader.Job("crm").Cancel(ctx), client.PermissionAdmin)
-		requireDenied(t, sink.Run(ctx, reader.Keyspace(ks), reader.Keyspace(ks).All(), discard{}, sink.Options{Name: "crm"}), client.PermissionAdmin)
 		require.NoError(t, c.DB.Job("crm").Cancel(ctx))
 		require.EqualError(t, <-ended, `locus: job "crm" has failed: user "`+locustest.Admin+`" has canceled it`)
 
@@ -228,5 +227,19 @@ func TestOneUserLeavesRoomForOtherJobs(t *testing.T) {
 		require.ErrorContains(t, err, "sinks in one keyspace of reader is 69, more than the limit of 68")
 		_, err = schedule(t, team(t, c, "ann", name), "nightly", name, "@daily")
 		require.NoError(t, err)
+	})
+}
+
+// The definition of a sink does not say where its process delivers, so equal definitions are not the same work.
+func TestU18TeamsHaveTheirOwnSinks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := ownersCluster(t)
+		name := grouped(t, c, client.KeyspaceOptions{}).Name()
+		for _, db := range []*client.DB{c.User(t, "reader", grant("read", name, "")), c.DB, team(t, c, "ann", name)} {
+			ks := db.Keyspace(name)
+			_, err := ks.OpenSink(t.Context(), "crm", ks.All(), client.SinkOptions{Target: discard{}.Target()})
+			require.NoError(t, err)
+		}
+		require.Len(t, listed(t, c.DB, client.JobFilter{}), 3)
 	})
 }
