@@ -38,6 +38,7 @@ type Entry struct {
 	Size  int
 
 	key    []byte // global
+	work   int64  // the size of the job's definition
 	weight int64  // in the history, if the job has ended
 }
 
@@ -50,7 +51,7 @@ func newEntry(id string, key, value []byte) (*Entry, error) {
 		return nil, err
 	}
 	j.SkippedKeys, j.Summary = nil, nil
-	e := &Entry{ID: id, Job: j, Size: proto.Size(j), key: key}
+	e := &Entry{ID: id, Job: j, Size: proto.Size(j), key: key, work: int64(proto.Size(j.Work))}
 	if len(j.Work.GetArgument()) > longestArgument {
 		j.Work.Argument, e.Short = nil, true
 	}

@@ -132,3 +132,21 @@ func TestJ6CallersShareOnlyARefreshThatBeginsAfterThem(t *testing.T) {
 		require.Len(t, c.Named("new"), 1)
 	})
 }
+
+func TestUnfinishedJobsAreLimitedInBytes(t *testing.T) {
+	c, work, ann := New(nil), &locuspb.JobWork{Argument: make([]byte, 250_000)}, share.Claimant{Owner: "ann"}
+	n := 0
+	for ; n < 100 && c.Admits(ann, work) == nil; n++ {
+		put(t, c, &locuspb.Job{Id: fmt.Sprint(n), Owner: "ann", State: locuspb.JobState_JOB_STATE_RUNNING, Work: work})
+	}
+	require.ErrorContains(t, c.Admits(ann, work), "bytes of unfinished jobs of ann")
+	require.Equal(t, 29, n)
+	require.NoError(t, c.Admits(share.Claimant{Owner: "bob"}, work))
+	put(t, c, finished("0", "ann", 0, 0))
+	require.NoError(t, c.Admits(ann, work))
+
+	for restore := (share.Claimant{Owner: "ann", Class: share.System}); n < 70; n++ {
+		require.NoError(t, c.Admits(restore, work), "the backup of an earlier release can have 16 MiB")
+		put(t, c, &locuspb.Job{Id: fmt.Sprint(n), Owner: "ann", State: locuspb.JobState_JOB_STATE_PAUSED, Work: work})
+	}
+}

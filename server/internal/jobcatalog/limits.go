@@ -1,6 +1,8 @@
 package jobcatalog
 
 import (
+	"google.golang.org/protobuf/proto"
+
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
@@ -18,6 +20,10 @@ var (
 	continuousJobs = share.Limit{Name: "continuous jobs", Max: 15_000, Cure: cure}
 	keyspaceJobs   = share.Limit{Name: "triggers, schedules, windows and sinks in one keyspace", Max: 96, Cure: cure}
 )
+
+// jobBytes bounds the definitions of unfinished jobs. Each coordinator that takes over rewrites its job's record, and
+// released clients read all of them in one response. A restore is exempt, because earlier releases had no such limit.
+var jobBytes = share.Limit{Name: "bytes of unfinished jobs", Max: 10 << 20, Cure: cure}
 
 // limit is a limit of the cluster or, if keyspace is not 0, of one keyspace.
 type limit struct {
@@ -45,11 +51,16 @@ func (c *Catalog) count(e *Entry, n int64) {
 	}
 	c.usage = nil
 	for _, l := range limitsOf(e.Job.Work) {
-		ledger := c.ledger(l)
-		ledger.Add(e.Job.Owner, n)
-		if c.ledgers[l] = ledger; n < 0 && ledger.Total() == 0 {
-			delete(c.ledgers, l)
-		}
+		c.add(l, e.Job.Owner, n)
+	}
+	c.add(limit{Limit: jobBytes}, e.Job.Owner, n*e.work)
+}
+
+func (c *Catalog) add(l limit, owner string, n int64) {
+	ledger := c.ledger(l)
+	ledger.Add(owner, n)
+	if c.ledgers[l] = ledger; ledger.Total() == 0 {
+		delete(c.ledgers, l)
 	}
 }
 
@@ -70,7 +81,10 @@ func (c *Catalog) Admits(by share.Claimant, w *locuspb.JobWork) error {
 			return err
 		}
 	}
-	return nil
+	if by.Class == share.System {
+		return nil
+	}
+	return c.ledger(limit{Limit: jobBytes}).Admits(by, int64(proto.Size(w)))
 }
 
 // Usage returns the use of the cluster's limits, and that of the keyspace which is closest to its own. It visits
@@ -81,7 +95,7 @@ func (c *Catalog) Usage(nameOf func(ids.KeyspaceID) string) (all []share.Usage) 
 	if c.usage != nil {
 		return c.usage
 	}
-	for _, l := range []share.Limit{bulkJobs, queryJobs, continuousJobs} {
+	for _, l := range []share.Limit{bulkJobs, queryJobs, continuousJobs, jobBytes} {
 		all = append(all, c.ledger(limit{Limit: l}).Usage())
 	}
 	fullest := keyspaceJobs.Usage(0, "", 0)

@@ -1,6 +1,7 @@
 package jobhost
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -82,15 +83,24 @@ func (p *page) sizeOf(e *jobcatalog.Entry) int {
 	return e.Size + presentedBytes
 }
 
-func (p *page) size() (bytes int) {
+// dropOldest removes finished jobs until the page fits in one response, and returns its size.
+func (p *page) dropOldest() (bytes int) {
 	for _, e := range p.entries {
 		bytes += p.sizeOf(e)
 	}
+	slices.SortStableFunc(p.entries, func(a, b *jobcatalog.Entry) int { return cmp.Compare(a.Job.EndedMs, b.Job.EndedMs) })
+	p.entries = slices.DeleteFunc(p.entries, func(e *jobcatalog.Entry) bool {
+		drop := bytes > wholeListBytes && jobs.Ended(e.Job.State)
+		if drop {
+			bytes -= p.sizeOf(e)
+		}
+		return drop
+	})
 	return bytes
 }
 
 // pageOf takes the first page of the visible entries. A request without a limit gets all of them. If they are too large,
-// it gets only the long arguments that a backup saves.
+// it gets only the long arguments that a backup saves, and only the most recent of the finished jobs.
 func pageOf(entries []*jobcatalog.Entry, req *locuspb.ListJobsRequest, visible func(*jobcatalog.Entry) bool) (*page, error) {
 	p, bytes := &page{whole: func(*locuspb.Job) bool { return !req.Brief }}, 0
 	for _, e := range entries {
@@ -104,7 +114,7 @@ func pageOf(entries []*jobcatalog.Entry, req *locuspb.ListJobsRequest, visible f
 	}
 	if bytes > wholeListBytes {
 		p.whole = func(j *locuspb.Job) bool { return !req.Brief && api.Standing(j.Work) && !jobs.Ended(j.State) }
-		if bytes = p.size(); bytes > wholeListBytes {
+		if bytes = p.dropOldest(); bytes > wholeListBytes {
 			return nil, &api.LimitError{
 				What: "the size of the list of jobs", Limit: wholeListBytes, Got: int64(bytes), Advice: "a newer client reads it in pages",
 			}
