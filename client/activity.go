@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/parallel"
 )
 
 // ActivityKind says what an Activity is.
@@ -70,6 +71,8 @@ type ActivityFilter struct {
 	Owner string
 	Kind  ActivityKind
 	Limit int // at most MaxActivities
+	// NoJobs leaves out jobs and their counts, so that the report does not depend on the ranges that have their records.
+	NoJobs bool
 }
 
 // ActivityReport says who uses a cluster, and what is running.
@@ -114,8 +117,14 @@ func (db *DB) Activities(ctx context.Context, f ActivityFilter) (ActivityReport,
 	if !m.HasHolds {
 		r.Missing = append(r.Missing, "holds are not listed, because no placement driver has answered")
 	}
-	ctx, cancel := context.WithTimeout(ctx, activityJobsTime)
-	defer cancel()
+	if f.NoJobs {
+		return r, nil
+	}
+	if f.Kind != ActivityJob {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, activityJobsTime)
+		defer cancel()
+	}
 	jobs, err := db.ListJobs(ctx, JobFilter{Unfinished: true, Brief: true, Owner: f.Owner})
 	if err != nil {
 		r.Missing = append(r.Missing, "jobs are not listed: "+strings.TrimPrefix(err.Error(), "locus: "))
@@ -161,6 +170,24 @@ func (r *ActivityReport) addJobs(jobs []JobStatus, f ActivityFilter) {
 // endChunk is how many activities one request ends. The release of each hold is a write, and all must fit into an attempt.
 const endChunk = 64
 
+// cancelsAtOnce is how many jobs are canceled at the same time. Each cancellation waits for the job's coordinator.
+const cancelsAtOnce = 16
+
+// cancelJobs cancels jobs by the ids that they have as activities, and returns those that it has canceled.
+func (db *DB) cancelJobs(ctx context.Context, ids []string) ([]string, error) {
+	canceled := make([]string, len(ids))
+	err := parallel.Limited(ctx, len(ids), cancelsAtOnce, func(ctx context.Context, i int) error {
+		err := db.Job(strings.TrimPrefix(ids[i], jobPrefix)).Cancel(ctx)
+		if err == nil {
+			canceled[i] = ids[i]
+		} else if errors.As(err, new(*JobNotFoundError)) {
+			return nil
+		}
+		return err
+	})
+	return slices.DeleteFunc(canceled, func(id string) bool { return id == "" }), err
+}
+
 // EndedActivities is the result of DB.EndActivities.
 type EndedActivities struct {
 	// Ended has the ids that were found. The others were over already, belong to another user, or are on a silent node.
@@ -177,15 +204,17 @@ type EndedActivities struct {
 // their owner from beginning others: a client reconnects, and a snapshot's next renewal makes its hold again.
 func (db *DB) EndActivities(ctx context.Context, ids ...string) (EndedActivities, error) {
 	r, others := EndedActivities{Ended: []string{}, Silent: []StoreID{}}, []string(nil)
+	var jobs []string
 	for _, id := range ids {
-		job, isJob := strings.CutPrefix(id, jobPrefix)
-		if !isJob {
+		if strings.HasPrefix(id, jobPrefix) {
+			jobs = append(jobs, id)
+		} else {
 			others = append(others, api.Text(id))
-		} else if err := db.Job(job).Cancel(ctx); err == nil {
-			r.Ended = append(r.Ended, id)
-		} else if !errors.As(err, new(*JobNotFoundError)) {
-			return r, err
 		}
+	}
+	canceled, err := db.cancelJobs(ctx, jobs)
+	if r.Ended = append(r.Ended, canceled...); err != nil {
+		return r, err
 	}
 	for chunk := range slices.Chunk(others, endChunk) {
 		m, err := callNew(ctx, db, "ending activities", rpc(service.EndActivity, &locuspb.EndActivityRequest{Ids: chunk}))

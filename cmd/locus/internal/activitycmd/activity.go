@@ -126,7 +126,7 @@ func endCommand(env *cli.Env) *cobra.Command {
 }
 
 func endAll(ctx context.Context, env *cli.Env, db *client.DB, f client.ActivityFilter) error {
-	f.Limit = client.MaxActivities
+	f.Limit, f.NoJobs = client.MaxActivities, f.Kind != client.ActivityJob
 	r, err := list(ctx, env, db, f)
 	if err != nil {
 		return err

@@ -190,3 +190,18 @@ func TestU19WhoSeesAndEndsActivities(t *testing.T) {
 		require.Regexp(t, `"user":"ann".*"EndActivity".*`+ids[0]+`.*succeeded`, string(log))
 	})
 }
+
+func TestActivitiesWithoutJobs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := ownersCluster(t)
+		ks := grouped(t, c, client.KeyspaceOptions{}).Name()
+		ann := team(t, c, "ann", ks)
+		_, err := schedule(t, ann, "nightly", ks, "@daily")
+		require.NoError(t, err)
+		for noJobs, want := range map[bool]int{false: 1, true: 0} {
+			r, err := ann.Activities(t.Context(), client.ActivityFilter{Kind: client.ActivityJob, NoJobs: noJobs})
+			require.NoError(t, err)
+			require.Len(t, r.Activities, want)
+		}
+	})
+}
