@@ -19,6 +19,7 @@ import (
 // lockFinder finds the distributed locks of a keyspace. The caller must call close.
 type lockFinder struct {
 	ks     *Keyspace
+	atOnce int // see lockRequestsAtOnce
 	layout *keys.Layout
 	// names has all locks that have a record at the timestamp at, and perhaps some that had one before.
 	names   map[string]bool
@@ -47,7 +48,7 @@ func (f *lockFinder) update(ctx context.Context) error {
 	if f.at != 0 && f.layout.Partition == keys.PartitionHash {
 		err = f.follow(ctx, at, add)
 	} else {
-		err = scanPrefix(ctx, f.ks, f.layout, at, []byte(lockqueue.KeyPrefix), func(item Item) { add(item.Key, item.Value) })
+		err = scanPrefix(ctx, f.ks, f.layout, at, f.atOnce, []byte(lockqueue.KeyPrefix), func(item Item) { add(item.Key, item.Value) })
 	}
 	if err == nil {
 		f.at = at
@@ -97,7 +98,7 @@ func (f *lockFinder) queues(ctx context.Context) (map[string][]byte, error) {
 
 // scanPrefix calls f, possibly concurrently, for the records that have a prefix. In a hash-partitioned keyspace they can be in
 // any bucket, so it seeks to the prefix in each bucket that has records.
-func scanPrefix(ctx context.Context, ks *Keyspace, l *keys.Layout, at Timestamp, prefix []byte, f func(Item)) error {
+func scanPrefix(ctx context.Context, ks *Keyspace, l *keys.Layout, at Timestamp, atOnce int, prefix []byte, f func(Item)) error {
 	scan := func(ctx context.Context, span keys.Span, f func(Item), opts ...ReadOption) error {
 		s := scanner{ks: ks, layout: l, o: readOptionsOf(append(opts, AtTimestamp(at)))}
 		return s.runIn(ctx, span, func(item Item, _ error) bool { f(item); return true })
@@ -128,7 +129,7 @@ func scanPrefix(ctx context.Context, ks *Keyspace, l *keys.Layout, at Timestamp,
 	// Each round halves what is left, so an empty keyspace takes one request, and a full one few round trips.
 	for round := []buckets{{0, 1 << 16}}; len(round) > 0; {
 		left := make([]buckets, len(round))
-		if err := parallel.Limited(ctx, len(round), ks.db.lockRequestsAtOnce(), func(ctx context.Context, i int) (err error) {
+		if err := parallel.Limited(ctx, len(round), atOnce, func(ctx context.Context, i int) (err error) {
 			left[i], err = visit(ctx, round[i])
 			return err
 		}); err != nil {
@@ -148,7 +149,7 @@ func scanPrefix(ctx context.Context, ks *Keyspace, l *keys.Layout, at Timestamp,
 type buckets struct{ from, to int }
 
 // lockRequestsAtOnce bounds the requests for the locks of one keyspace. Each move searches two keyspaces, and all moves
-// together leave half of the client's queue free.
-func (db *DB) lockRequestsAtOnce() int {
-	return max(1, cmp.Or(max(db.o.MaxInFlight, 0), clientcore.DefaultMaxOps)/4/locksMovedAtOnce)
+// together leave half of the client's queue free. A few moves count as eight, so that they leave more.
+func (db *DB) lockRequestsAtOnce(moves int) int {
+	return max(1, cmp.Or(max(db.o.MaxInFlight, 0), clientcore.DefaultMaxOps)/4/min(max(moves, 8), locksMovedAtOnce))
 }

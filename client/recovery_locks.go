@@ -39,7 +39,7 @@ func (db *DB) retireTokens(ctx context.Context, plan RecoveryPlan, began Timesta
 		has := func(key []byte) bool {
 			return recovered(keys.Span{Start: l.Encode(key), End: keys.Next(l.Encode(key))})
 		}
-		found := lockFinder{ks: ks, layout: &l}
+		found := lockFinder{ks: ks, layout: &l, atOnce: ks.db.lockRequestsAtOnce(1)}
 		err := found.update(ctx)
 		for name := range found.names {
 			if err == nil && (has(lockqueue.QueueKey(name)) || has(lockqueue.HolderKey(name))) {

@@ -68,7 +68,7 @@ func (db *DB) ReplaceKeyspaces(ctx context.Context, renames ...Rename) ([]Replac
 			}
 		}
 		requests[i] = &locuspb.RenameKeyspaceRequest{From: r.From, To: r.To, Replace: r.Options.Replace}
-		moves[i] = lockMove{db: db, rename: requests[i]}
+		moves[i] = lockMove{db: db, rename: requests[i], atOnce: db.lockRequestsAtOnce(len(renames))}
 	}
 	ctx, cancel := db.limitedTo(ctx, creation*db.o.Timeout)
 	defer cancel()

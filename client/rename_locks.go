@@ -39,6 +39,7 @@ type lockMove struct {
 	next, old *lockFinder
 	asked     bool  // the locks may have been paused
 	lost      error // see Replacement.LocksLost
+	atOnce    int   // see lockRequestsAtOnce
 }
 
 // lockProbeTime is how long the ranges of a keyspace may take to answer before they count as unavailable.
@@ -56,10 +57,10 @@ func (m *lockMove) prepare(ctx context.Context, byName map[string]*locuspb.Keysp
 		return nil
 	}
 	if k := byName[r.From]; k != nil {
-		m.next = &lockFinder{ks: m.db.Keyspace(k.Name), layout: new(message.Layout(k))}
+		m.next = &lockFinder{ks: m.db.Keyspace(k.Name), layout: new(message.Layout(k)), atOnce: m.atOnce}
 	}
 	if k := byName[r.To]; k != nil && k.Id == r.Replace {
-		m.old = &lockFinder{ks: m.db.Keyspace(k.Name), layout: new(message.Layout(k))}
+		m.old = &lockFinder{ks: m.db.Keyspace(k.Name), layout: new(message.Layout(k)), atOnce: m.atOnce}
 	}
 	if m.next == nil { // the placement driver refuses the rename, or has made it already
 		m.old = nil
@@ -160,7 +161,7 @@ func (m *lockMove) write(ctx context.Context, queues map[string][]byte) error {
 	if until := m.rename.LocksPausedUntil; until != 0 {
 		source = lockqueue.Pause{Keyspace: m.rename.Replace, Until: until}
 	}
-	err := parallel.Limited(ctx, len(names), m.db.lockRequestsAtOnce(), func(ctx context.Context, i int) error {
+	err := parallel.Limited(ctx, len(names), m.atOnce, func(ctx context.Context, i int) error {
 		reply, err := lockFunction.Call(ctx, ks.Keys(lockqueue.QueueKey(names[i]), lockqueue.HolderKey(names[i])),
 			lockqueue.Request{Op: lockqueue.Copy, Value: queues[names[i]], Source: source})
 		if err == nil && !reply.Found || errors.As(err, new(*FunctionNotFoundError)) {
