@@ -158,8 +158,13 @@ func TestU18ConcurrentCreationsOfOneName(t *testing.T) {
 			assert.ErrorAs(t, create("ann", name, "other/"), new(*api.JobExistsError), name)
 		}
 
-		meanwhile = func() { require.NoError(t, create("bob", "free", "same/")) }
-		require.NoError(t, create("carl", "free", "same/"))
+		createSame := func(user string) { // sinks are never shared
+			by, req := jobcatalog.Caller{Claimant: share.Claimant{Owner: user}}, &locuspb.CreateJobRequest{Id: "free", Work: addWork("same/")}
+			_, err := h.CreateJob(ctx, by, req)
+			require.NoError(t, err)
+		}
+		meanwhile = func() { createSame("bob") }
+		createSame("carl")
 		_, err := h.FindJob(ctx, jobcatalog.Caller{}, "free/carl", 0)
 		require.ErrorAs(t, err, new(*api.JobNotFoundError))
 	})
