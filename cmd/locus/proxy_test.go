@@ -137,7 +137,7 @@ func TestExpose(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "port")
 	socat(t, container, "UNIX-LISTEN:"+socket, "TCP4:10.0.0.2:7400")
 	socat(t, host, "TCP4-LISTEN:7500,bind=127.0.0.1", "UNIX-CONNECT:"+socket)
-	p := spawnIn(t, container, "", nil, "start", "--data", t.TempDir(), "--insecure", "--expose", "--output", "json", "--min-free-bytes", "1")
+	p := spawnIn(t, container, "", nil, "start", "--data", t.TempDir(), "--insecure", "--expose", "--output", "json")
 	p.serves(t)
 	for _, a := range listeners(t, p.Process.Pid) {
 		require.Equal(t, a.Port() != 7400, a.Addr().IsLoopback(), a)

@@ -34,7 +34,7 @@ func (d *disaster) grow(nodes int) {
 	for range nodes {
 		address := testport.Reserve(d.t)
 		args := []string{"start", "--insecure", "--output", "json", "--listen", address, "--http-listen", "127.0.0.1:0",
-			"--gossip-listen", "127.0.0.1:0", "--data", d.t.TempDir(), "--min-free-bytes", "1"}
+			"--gossip-listen", "127.0.0.1:0", "--data", d.t.TempDir()}
 		if d.env == nil {
 			d.env = map[string]string{"LOCUS_ADDR": address}
 		} else {

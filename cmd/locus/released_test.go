@@ -24,7 +24,7 @@ func TestReleasedNodes(t *testing.T) {
 	released, ca := clustertest.Released(t), clustertest.NewAuthority(t)
 	certificate, client := ca.Node(t, "127.0.0.1"), environment(ca.Client(t, "alice"))
 	start := func(binary, data, join string) *process {
-		args := []string{"start", "--output", "json", "--listen", "127.0.0.1:0", "--data", data, "--min-free-bytes", "1",
+		args := []string{"start", "--output", "json", "--listen", "127.0.0.1:0", "--data", data,
 			"--gossip-key", base64.StdEncoding.EncodeToString(make([]byte, 32))}
 		if join != "" {
 			args = append(args, "--join", join)

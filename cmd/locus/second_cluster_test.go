@@ -55,7 +55,7 @@ func (o *isolatedCluster) start(node int, args ...string) *process {
 	o.t.Helper()
 	return spawnIn(o.t, o.network, "", o.ca.Node(o.t, fmt.Sprint("10.0.0.", node)), append([]string{
 		"start", "--output", "json", "--data", o.data(node), "--listen", o.address(node), "--http-listen", "127.0.0.1:0",
-		"--min-free-bytes", "1", "--gossip-key", base64.StdEncoding.EncodeToString(make([]byte, 32)),
+		"--gossip-key", base64.StdEncoding.EncodeToString(make([]byte, 32)),
 	}, args...)...)
 }
 

@@ -40,6 +40,9 @@ func spawnIn(t *testing.T, network *clustertest.Network, bin string, env []strin
 		bin, err = os.Executable()
 		require.NoError(t, err)
 	}
+	if len(args) > 0 && args[0] == "start" { // so that the free space of the machine does not matter
+		args = append([]string{"start", "--min-free-bytes", "1"}, args[1:]...)
+	}
 	p := &process{Cmd: exec.Command(bin, args...)}
 	p.Env = append(append(os.Environ(), asLocus+"=1"), env...)
 	p.Stderr = &p.err
