@@ -31,8 +31,11 @@ func TestReleasedAndBack(t *testing.T) {
 }
 
 func releasedAndBack(t *testing.T, release clustertest.Release) {
-	released := release.Binary(t)
-	c, rng := newCluster(t), newRand(t)
+	released, data := release.Binary(t), ""
+	if release.Version == 1 {
+		data = clustertest.RoomyDir(t)
+	}
+	c, rng := newClusterIn(t, data), newRand(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	defer cancel()
 	programs := map[bool]string{true: released, false: ""}

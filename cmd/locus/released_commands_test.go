@@ -25,7 +25,7 @@ func TestUpgradeOfReleasedNodes(t *testing.T) {
 func TestRangeCheckBesideAReleasedNode(t *testing.T) {
 	t.Parallel()
 	start := func(binary string, more ...string) string {
-		args := []string{"start", "--insecure", "--output", "json", "--listen", "127.0.0.1:0", "--data", filepath.Join(t.TempDir(), "data")}
+		args := []string{"start", "--insecure", "--output", "json", "--listen", "127.0.0.1:0", "--data", filepath.Join(clustertest.RoomyDir(t), "data")}
 		return spawnIn(t, nil, binary, nil, append(args, more...)...).serves(t).Address
 	}
 	old := start(clustertest.Released(t))

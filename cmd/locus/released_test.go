@@ -31,7 +31,7 @@ func TestReleasedNodes(t *testing.T) {
 		}
 		return spawnIn(t, nil, binary, certificate, args...)
 	}
-	dir, address := t.TempDir(), ""
+	dir, address := clustertest.RoomyDir(t), ""
 	var addresses []string
 	for i, program := range []string{released, "", released} {
 		address = start(program, filepath.Join(dir, string(rune('a'+i))), address).serves(t).Address

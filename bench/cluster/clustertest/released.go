@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"syscall"
 	"testing"
 )
 
@@ -20,6 +21,26 @@ func Releases() []Release { return []Release{{"7b1e193", 1}, {"8f724f84", 6}, {"
 func Released(t testing.TB) string {
 	t.Helper()
 	return Releases()[0].Binary(t)
+}
+
+// RoomyDir returns a temporary directory for the data of a cluster with nodes of the first release. The placement driver
+// of that release gives no replica to a node with less than 5% of its disk free, whatever the flags say. If the disk is
+// about that full, the directory is in memory; without such a place, the test is skipped.
+func RoomyDir(t testing.TB) string {
+	t.Helper()
+	const margin = 4 << 30 // for what this test and those beside it write
+	for _, parent := range []string{os.TempDir(), "/dev/shm"} {
+		var fs syscall.Statfs_t
+		if syscall.Statfs(parent, &fs) != nil || fs.Bavail < fs.Blocks/20+margin/uint64(fs.Bsize) {
+			continue
+		}
+		dir, err := os.MkdirTemp(parent, "locus-data-")
+		check(t, err)
+		t.Cleanup(func() { check(t, os.RemoveAll(dir)) })
+		return dir
+	}
+	t.Skip("nodes of the first release need a disk with 5% and 4 GiB free")
+	return ""
 }
 
 // Binary returns the path of the release's locus binary. It is built once from the repository's history, and kept in
