@@ -25,11 +25,7 @@ func TestLockCommand(t *testing.T) {
 	require.Regexp(t, `^input \d+\n$`, out)
 
 	lease, err := lock.NewMutex(c.DB.Keyspace("default"), "job", lock.Options{}).TryLock(t.Context())
-	require.NoError(t, err)
-	for _, wait := range []string{"0", "3s"} {
-		status, _ = run("job", "--wait", wait, "--", "true")
-		require.Equal(t, cli.StatusCondition, status)
-	}
+	require.NoError(t, err, "the command has released the lock")
 	require.NoError(t, lease.Unlock(t.Context()))
 
 	for _, args := range [][]string{{"--", "nice", "true"}, {"", "--", "true"}} { // an unset variable
@@ -46,4 +42,18 @@ func TestLockCommand(t *testing.T) {
 	require.Eventually(t, func() bool { _, err := os.Stat(started); return err == nil }, time.Minute, time.Millisecond)
 	require.NoError(t, c.Nodes[0].Stop(t.Context()))
 	require.Equal(t, 1, <-ended)
+}
+
+// The status depends on whether the node answers within --wait, so the test runs in fake time. No command is started.
+func TestLockCommandGivesUp(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		c := locustest.New(t)
+		lease, err := lock.NewMutex(c.DB.Keyspace("default"), "job", lock.Options{}).TryLock(t.Context())
+		require.NoError(t, err)
+		for _, wait := range []string{"0", "3s"} {
+			got := locus(t, nil, "lock", "--addr", c.Addrs()[0], "job", "--wait", wait, "--", "true")
+			require.Equal(t, cli.StatusCondition, got.code, got.err)
+		}
+		require.NoError(t, lease.Unlock(t.Context()))
+	})
 }
