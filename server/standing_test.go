@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -28,11 +29,17 @@ func (e *eventsTest) rangeOf(n *Node) raftstore.RangeInfo {
 
 // outdate writes until the store has dropped the versions of everything that was written before.
 func (e *eventsTest) outdate() {
-	n := e.cluster.nodes()[0]
-	before := n.clock.Now().Add(time.Second) // a store keeps versions for up to a second longer than it guarantees
+	e.put("z/k", "")
+	before := client.Timestamp(e.db.Token())
+	read := func() error {
+		_, err := e.on.Get(e.ctx, []byte("z/k"), client.AtTimestamp(before))
+		return err
+	}
+	require.NoError(e, read())
+	// What the store guarantees is no sign: it drops the versions only after its next checkpoint.
 	eventually(e, "old versions are dropped", func() bool {
 		e.put("z/k", "")
-		return n.store.Retain(nil) > before.Add(time.Second)
+		return errors.As(read(), new(*client.TimestampUnavailableError))
 	})
 }
 
