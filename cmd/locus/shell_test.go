@@ -276,7 +276,7 @@ func TestShellOutlivesItsNode(t *testing.T) {
 	t.Parallel()
 	start := func(o server.Options) *server.Node {
 		o.Insecure, o.Logger, o.Data = true, slog.New(slog.DiscardHandler), cmp.Or(o.Data, t.TempDir())
-		o.GossipListen, o.HTTPListen = testport.Any, testport.Any
+		o.GossipListen, o.HTTPListen, o.MinFreeBytes = testport.Any, testport.Any, 1
 		n, err := server.Start(t.Context(), o)
 		require.NoError(t, err)
 		return n
