@@ -1,8 +1,11 @@
 package client
 
 import (
+	"bytes"
 	"iter"
+	"time"
 
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -83,6 +86,34 @@ func (p portableTx) Add(keyspace string, key []byte, n int64) error {
 func (p portableTx) Delete(keyspace string, key []byte) error {
 	p.tx.Delete(p.key(keyspace, key))
 	return p.failure()
+}
+
+// Write implements txn.Writer.
+func (p portableTx) Write(w txn.Write) error {
+	m := &locuspb.Mutation{Delete: w.Delete, ByTable: w.ByTable}
+	if !w.Delete {
+		m.Value = bytes.Clone(w.Value)
+	}
+	var opts []WriteOption
+	if w.TTL != 0 {
+		opts = append(opts, TTL(w.TTL))
+	}
+	if !w.Expires.IsZero() {
+		opts = append(opts, ExpiresAt(w.Expires))
+	}
+	p.tx.mu.Lock()
+	defer p.tx.mu.Unlock()
+	p.tx.fail(p.tx.write(p.key(w.Keyspace, w.Key), m, opts))
+	return p.tx.failed
+}
+
+// Expiry implements txn.Writer.
+func (p portableTx) Expiry(keyspace string, key []byte) (time.Time, error) {
+	items, err := p.tx.GetMany(p.key(keyspace, key))
+	if err != nil || items[0].Expires == 0 {
+		return time.Time{}, err
+	}
+	return items[0].Expires.Time(), nil
 }
 
 func (p portableTx) failure() error {

@@ -63,8 +63,8 @@ func TestOpensReleased(t *testing.T) {
 				f, err := db.DescribeFunction(ctx, "area")
 				require.NoError(t, err)
 				require.Len(t, f.Versions, 2)
-				latest := strings.HasPrefix(how, "format13")
-				if latest {
+				latest := strings.HasPrefix(how, "format14")
+				if strings.HasPrefix(how, "format13") {
 					requireFormat13(ctx, t, db)
 				}
 				if strings.HasPrefix(how, "format12") || strings.HasPrefix(how, "format11") {

@@ -158,3 +158,18 @@ func TestUnsupportedTypesAreNamed(t *testing.T) {
 		require.Panics(t, func() { tuple.MustPack(e) })
 	}
 }
+
+func TestCut(t *testing.T) {
+	elements := []any{nil, true, 0, -300, uint64(math.MaxUint64), 1.5, time.Unix(1, 0), tuple.UUID{0, 1}, []byte{0, 1}, "a\x00\x01", ""}
+	packed := tuple.MustPack(elements...)
+	for n := range len(elements) + 1 {
+		want := tuple.MustPack(elements[:n]...)
+		first, rest, ok := tuple.Cut(packed, n)
+		require.True(t, ok)
+		require.Equal(t, []string{string(want), string(packed[len(want):])}, []string{string(first), string(rest)})
+		for short := range len(want) {
+			_, _, ok = tuple.Cut(packed[:short], n)
+			require.False(t, ok, "%d elements in %d bytes", n, short)
+		}
+	}
+}

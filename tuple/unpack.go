@@ -30,6 +30,44 @@ func Unpack(b []byte) (Tuple, error) {
 	return t, nil
 }
 
+// Cut divides a packed tuple after its first n elements, without decoding them. If b does not begin with n complete
+// elements, it returns b, nil and false.
+func Cut(b []byte, n int) (first, rest []byte, ok bool) {
+	at := 0
+	for range n {
+		size := elementLen(b[at:])
+		if size == 0 || size > len(b)-at {
+			return b, nil, false
+		}
+		at += size
+	}
+	return b[:at:at], b[at:], true
+}
+
+// elementLen returns the length that the element at the start of b has according to its tag or its end mark, or 0.
+func elementLen(b []byte) int {
+	if len(b) == 0 {
+		return 0
+	}
+	switch tag := b[0]; {
+	case tag == tagNil || tag == tagFalse || tag == tagTrue:
+		return 1
+	case tagZero-8 <= tag && tag <= tagZero+8:
+		return 1 + max(int(tag)-tagZero, tagZero-int(tag))
+	case tag == tagFloat:
+		return 1 + 8
+	case tag == tagTime:
+		return 1 + 12
+	case tag == tagUUID:
+		return 1 + 16
+	case tag == tagBytes || tag == tagString:
+		if end := bytes.Index(b, []byte{0, markEnd}); end >= 0 {
+			return end + 2
+		}
+	}
+	return 0
+}
+
 // decode returns the element that has the given tag and whose payload begins b.
 func decode(tag byte, b []byte) (_ any, ok bool) {
 	switch {

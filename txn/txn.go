@@ -13,7 +13,11 @@
 // depends only on the standard library.
 package txn
 
-import "iter"
+import (
+	"errors"
+	"iter"
+	"time"
+)
 
 // Tx is one run of a strictly serializable transaction. Its reads see its own writes. After a conflict the code runs
 // again with a new Tx, so it must have no other side effects.
@@ -45,6 +49,62 @@ type Reader interface {
 	// Scan yields the records of a span in key order. An error ends the sequence. The body of the loop may use the
 	// transaction, but the scan does not see the writes that it makes.
 	Scan(keyspace string, span Span) iter.Seq2[Record, error]
+}
+
+// Writer is a Tx whose writes can have options. The transactions of clients and procedures implement it.
+type Writer interface {
+	// Write is Put or Delete with options.
+	Write(Write) error
+	// Expiry reads a key like Get, and returns when its record expires, rounded down to a millisecond. It returns the
+	// zero time if the record never expires or does not exist.
+	Expiry(keyspace string, key []byte) (time.Time, error)
+}
+
+// Write is a put or a delete with its options.
+type Write struct {
+	Keyspace   string
+	Key, Value []byte
+	Delete     bool
+	// TTL lets the record expire this long after the commit, and Expires at this time. At most one of them is set.
+	TTL     time.Duration
+	Expires time.Time
+	// ByTable declares that the transaction also maintains the indexes of the table that the key belongs to. Package
+	// table sets it. Other code that does so can corrupt a protected table.
+	ByTable bool
+}
+
+// PutTTL is tx.Put for a record that expires after ttl, which must be at least a millisecond. It returns
+// errors.ErrUnsupported if tx is not a Writer.
+func PutTTL(tx Tx, keyspace string, key, value []byte, ttl time.Duration) error {
+	w, ok := tx.(Writer)
+	if !ok {
+		return errors.ErrUnsupported
+	}
+	return w.Write(Write{Keyspace: keyspace, Key: key, Value: value, TTL: ttl})
+}
+
+// Sender is a Tx that can send messages. The transactions of clients and procedures implement it.
+type Sender interface {
+	// Send calls a function shortly after the transaction has committed, exactly once.
+	Send(Message) error
+}
+
+// Message is an asynchronous call of a read-write function on a key, or of a procedure with this home key.
+type Message struct {
+	Keyspace string
+	Key      []byte
+	Function string
+	Argument []byte // JSON, unless Raw is set
+	Raw      bool
+}
+
+// Send is the method of Sender for any Tx. It returns errors.ErrUnsupported if tx is not a Sender.
+func Send(tx Tx, m Message) error {
+	s, ok := tx.(Sender)
+	if !ok {
+		return errors.ErrUnsupported
+	}
+	return s.Send(m)
 }
 
 // Key is a key with the name of its keyspace.

@@ -1588,7 +1588,10 @@ type Mutation struct {
 	Delete bool                   `protobuf:"varint,3,opt,name=delete,proto3" json:"delete,omitempty"`
 	TtlMs  int64                  `protobuf:"varint,4,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"` // 0: never expires
 	// The Unix time at which the record expires. If it is above 0, ttl_ms is only for nodes that don't know this field.
-	ExpiresMs     int64 `protobuf:"varint,5,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	ExpiresMs int64 `protobuf:"varint,5,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	// The mutation is part of a write to a table, which also maintains the table's indexes. A protected keyspace accepts
+	// no other mutations.
+	ByTable       bool `protobuf:"varint,6,opt,name=by_table,json=byTable,proto3" json:"by_table,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1656,6 +1659,13 @@ func (x *Mutation) GetExpiresMs() int64 {
 		return x.ExpiresMs
 	}
 	return 0
+}
+
+func (x *Mutation) GetByTable() bool {
+	if x != nil {
+		return x.ByTable
+	}
+	return false
 }
 
 type Condition struct {
@@ -6843,14 +6853,15 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\abatches\x18\x01 \x03(\fR\abatches\x12\x16\n" +
 	"\x06resume\x18\x02 \x01(\fR\x06resume\x12\x18\n" +
 	"\arecords\x18\x03 \x01(\x04R\arecords\x12%\n" +
-	"\x0eread_timestamp\x18\x04 \x01(\x04R\rreadTimestamp\"\x80\x01\n" +
+	"\x0eread_timestamp\x18\x04 \x01(\x04R\rreadTimestamp\"\x9b\x01\n" +
 	"\bMutation\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x16\n" +
 	"\x06delete\x18\x03 \x01(\bR\x06delete\x12\x15\n" +
 	"\x06ttl_ms\x18\x04 \x01(\x03R\x05ttlMs\x12\x1d\n" +
 	"\n" +
-	"expires_ms\x18\x05 \x01(\x03R\texpiresMs\"\xad\x01\n" +
+	"expires_ms\x18\x05 \x01(\x03R\texpiresMs\x12\x19\n" +
+	"\bby_table\x18\x06 \x01(\bR\abyTable\"\xad\x01\n" +
 	"\tCondition\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12,\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x18.locus.v1.Condition.KindR\x04kind\x12\x14\n" +

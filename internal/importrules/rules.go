@@ -28,7 +28,7 @@ var components = []component{
 		because: "api has the messages and errors that nodes and clients share: it knows only leaf packages",
 	},
 	{
-		path: leaf, knows: nil,
+		path: leaf, knows: []string{"tuple", "txn"},
 		because: "a leaf package knows no component, so that every component may know it",
 	},
 	{
@@ -342,8 +342,8 @@ var components = []component{
 	},
 }
 
-// with lists some components and the leaf packages, including the public one, txn.
-func with(components ...string) []string { return append(components, leaf, "internal/share", "txn") }
+// with lists some components and the leaf packages, including the public ones, tuple and txn.
+func with(components ...string) []string { return append(components, leaf, "internal/share", "tuple", "txn") }
 
 // owner says which components may import some external modules.
 type owner struct {

@@ -83,11 +83,14 @@ const (
 	LargeRanges = Ceilings
 	// Sharing adds the owners of jobs and holds, quotas, grants with patterns, and tokens for monitoring.
 	Sharing Number = 13
+	// Applications adds protected keyspaces, groups by tuple elements, idempotency keys, and procedures that send
+	// messages, run with their caller's grants, or run in the background.
+	Applications Number = 14
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Sharing
+const Supported = Applications
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.
