@@ -123,7 +123,7 @@ func TestUniqueIndexOverDuplicates(t *testing.T) {
 		require.NoError(t, put(db, old, append(manyUsers(0, 100), user{ID: 100, Email: "user3"})...))
 		err := users.AddIndex(ctx, run, "by-email")
 		require.ErrorAs(t, err, new(*table.DuplicateError))
-		require.ErrorContains(t, err, `duplicate [user3] in the unique index "by-email" of `+name+": records [3] and [100]")
+		require.ErrorContains(t, err, `duplicate ("user3") in the unique index "by-email" of `+name+": records (3) and (100)")
 		require.Equal(t, map[string]table.IndexState{"by-email": table.Building}, must(view(db, old.Indexes)))
 		_, err = list(db, users, table.Query{Index: "by-email"})
 		require.ErrorIs(t, err, table.ErrIndexNotReady)

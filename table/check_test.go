@@ -53,7 +53,7 @@ func TestCheckAndRepair(t *testing.T) {
 			"delete": {raw: map[int]string{2: "delete"}, left: []user{ann},
 				found: []string{"orphaned entry at [1 bob 2]", "orphaned entry at [2 Rome 2]"}},
 			"not records": {raw: map[int]string{3: "", 4: `{"id":"4"}`, 5: huge, 6: huge, 7: huge, 8: huge}, left: []user{ann, bob}, quarantine: []int{3, 4, 5, 6, 7, 8},
-				found: []string{"bad record at [3]: the value is not a JSON object", "bad record at [4]: json: cannot unmarshal string", "bad", "bad", "bad", "bad"}},
+				found: []string{"bad record at (3): the value is not a JSON object", "bad record at [4]: json: cannot unmarshal string", "bad", "bad", "bad", "bad"}},
 			"too long": {raw: map[int]string{2: long}, left: []user{ann}, quarantine: []int{2},
 				found: []string{"stale entry at [2 Rome 2]", `bad record at [2]: the entry of the index "by-city" has`}},
 			"duplicate": {raw: map[int]string{0: `{"id":0,"email":"bob"}`}, left: []user{ann, bob}, quarantine: []int{0},
@@ -153,7 +153,7 @@ func TestUseBeforeRepair(t *testing.T) {
 		rawPut(t, db, name, 3, "text")
 		_, err := list(db, users, table.Query{})
 		require.ErrorAs(t, err, new(*table.RecordError))
-		require.ErrorContains(t, err, "bad record at [3]: the value is not a JSON object")
+		require.ErrorContains(t, err, "bad record at (3): the value is not a JSON object")
 	})
 }
 
@@ -165,7 +165,7 @@ func TestRepairSparesRecordsOfBuildingIndex(t *testing.T) {
 		users := define[user](name, byEmail)
 		all := []user{{ID: 1, Email: strings.Repeat("x", 5000)}, {ID: 2}, {ID: 3}}
 		require.NoError(t, put(db, old, all...))
-		require.ErrorContains(t, users.AddIndex(ctx, run, "by-email"), `bad record at [1]: the entry of the index "by-email" has`)
+		require.ErrorContains(t, users.AddIndex(ctx, run, "by-email"), `bad record at (1): the entry of the index "by-email" has`)
 		require.Empty(t, problems(t, db, users.Repair))
 		require.Equal(t, all, scan(t, db, users, table.Query{}))
 	})
@@ -182,7 +182,7 @@ func TestAdoptKeyspace(t *testing.T) {
 		}
 		users := define[user](name, byEmail)
 		require.NoError(t, tabledb.Create(ctx, db, users))
-		require.ErrorContains(t, users.AddIndex(ctx, run, "by-email"), `bad record at "user0": its primary key is [0]`)
+		require.ErrorContains(t, users.AddIndex(ctx, run, "by-email"), `bad record at "user0": its primary key is (0)`)
 		require.Len(t, problems(t, db, users.Repair), 20)
 		require.NoError(t, users.AddIndex(ctx, run, "by-email"))
 		require.ElementsMatch(t, manyUsers(0, 20), scan(t, db, users, table.Query{Index: "by-email"}))

@@ -25,8 +25,8 @@ func Example() {
 		fmt.Println(elements, bytes.Compare(start, key) <= 0 && bytes.Compare(key, end) < 0)
 	}
 	// Output:
-	// [ann -1] true
-	// [ann 9] true
-	// [ann 10] true
-	// [anna 1] false
+	// ("ann", -1) true
+	// ("ann", 9) true
+	// ("ann", 10) true
+	// ("anna", 1) false
 }
