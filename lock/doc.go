@@ -8,4 +8,6 @@
 // therefore takes one Raft log entry if both records are in one range.
 //
 // The records of a lock begin with Prefix(name). A user needs read and write permission on them.
+//
+// In a WebAssembly module, the package has only Require, Token, Prefix and the errors, and does not link the client.
 package lock

@@ -1,6 +1,10 @@
 package lock
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/locuskv/locus/internal/lockqueue"
+)
 
 var (
 	// ErrLocked means that somebody else holds the lock.
@@ -11,7 +15,7 @@ var (
 	// ErrReleased is the cause with which the context of a lease ends after Unlock or Resign.
 	ErrReleased = errors.New("lock: the lock was released")
 	// ErrNotHeld means that a token does not belong to the current holder.
-	ErrNotHeld = errors.New("lock: the token does not hold the lock")
+	ErrNotHeld = lockqueue.ErrNotHeld
 	// ErrNoLeader is returned by Election.Leader if there is no leader.
 	ErrNoLeader = errors.New("lock: the election has no leader")
 )

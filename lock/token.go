@@ -1,7 +1,6 @@
 package lock
 
 import (
-	"encoding/json"
 	"fmt"
 	"strconv"
 
@@ -40,15 +39,7 @@ func (t *Token) UnmarshalText(text []byte) (err error) {
 // A holder whose TTL has passed is removed by the next operation on the lock, before anyone can acquire the lock or
 // see that it is free. Its token is valid until then.
 func Require(tx txn.Reader, keyspace, name string, token Token) error {
-	value, found, err := tx.Get(keyspace, lockqueue.HolderKey(name))
-	if err != nil {
-		return err
-	}
-	var h lockqueue.Holder
-	if !found || json.Unmarshal(value, &h) != nil || Token(h.Token) != token {
-		return ErrNotHeld
-	}
-	return nil
+	return lockqueue.Require(tx, keyspace, name, uint64(token))
 }
 
 // Prefix returns the prefix of the keys of a lock or an election: "lock/", the name escaped as a URL path segment, and

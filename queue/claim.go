@@ -1,3 +1,5 @@
+//go:build !wasip1
+
 package queue
 
 import (
@@ -85,7 +87,7 @@ func (q *Queue) claim(ctx context.Context) (*Job, time.Duration, error) {
 	calls, cancel := retry.Outlast(ctx, grace)
 	defer cancel()
 	request := queuefmt.Request{
-		Op: queuefmt.Claim, Millis: millis(q.options.VisibilityTimeout), MaxDeliveries: uint32(q.options.MaxDeliveries),
+		Op: queuefmt.Claim, Millis: queuefmt.Millis(q.options.VisibilityTimeout), MaxDeliveries: uint32(q.options.MaxDeliveries),
 	}
 	for ctx.Err() == nil {
 		if q.waiters.isClosed() {

@@ -1,3 +1,5 @@
+//go:build !wasip1
+
 package queue
 
 import (
@@ -6,7 +8,6 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/queuefmt"
-	"github.com/locuskv/locus/txn"
 )
 
 // Job is one delivery of a job. The delivery owns the job until it is acknowledged or released, or until a claim
@@ -18,13 +19,6 @@ type Job struct {
 	Deliveries int
 
 	q *Queue
-}
-
-// Receipt identifies a delivery. It can be passed to a native procedure as JSON.
-type Receipt struct {
-	Queue Ref
-	ID    string // of the job; the same in all of its deliveries
-	Token uint64 // differs between the deliveries of the job, also across a restore
 }
 
 // Ack deletes the job, because its work is done.
@@ -48,29 +42,5 @@ func (j *Job) Release(ctx context.Context, delay time.Duration, reason string) e
 }
 
 func (j *Job) settle(ctx context.Context, op queuefmt.Op, d time.Duration, data []byte) error {
-	return j.q.change(ctx, j.ID, queuefmt.Request{Op: op, Token: j.Token, Millis: millis(d)}, data, ErrNotOwner)
-}
-
-// AckTx deletes the job if the transaction commits, which it then does only while this delivery owns the job. The
-// transaction must return the error of AckTx, such as ErrNotOwner. Its writes then happen exactly once for the job.
-func (r Receipt) AckTx(tx txn.Tx) error {
-	id, err := queuefmt.ParseID(r.ID)
-	if err != nil {
-		return invalid("%v", err)
-	}
-	keys := queuefmt.KeysOf(r.Queue.Name)
-	record, _, err := tx.Get(r.Queue.Keyspace, keys.Position(r.Token))
-	if err != nil {
-		return err
-	}
-	d, owns := queuefmt.DeliveryOf(id, record)
-	if !owns {
-		return ErrNotOwner
-	}
-	for _, key := range [][]byte{keys.Position(r.Token), keys.Timer(d.Due, id), keys.Payload(id)} {
-		if err := tx.Delete(r.Queue.Keyspace, key); err != nil {
-			return err
-		}
-	}
-	return nil
+	return j.q.change(ctx, j.ID, queuefmt.Request{Op: op, Token: j.Token, Millis: queuefmt.Millis(d)}, data, ErrNotOwner)
 }

@@ -1,22 +1,10 @@
-// Package queue is a work queue for workers that run outside the cluster.
-//
-// A producer enqueues a job. A worker claims it, which hides it from other workers for a visibility timeout, and
-// acknowledges it when the work is done. A job that is released, or whose timeout expires, is delivered again, and
-// becomes a dead letter after too many deliveries.
-//
-// Jobs are delivered at least once, roughly in the order in which they became ready. Both enqueuing (Ref.EnqueueTx)
-// and acknowledging (Receipt.AckTx) can be part of a transaction, and writes that commit with the acknowledgement
-// happen exactly once. Delays and timeouts are measured by the cluster's clock.
-//
-// A queue is one group of a keyspace that CreateKeyspace has created. Errors of the cluster are those of package
-// client. docs/guide/queues.md has more.
+//go:build !wasip1
+
 package queue
 
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -27,25 +15,6 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// Limits, in bytes. A longer name or payload is refused with *client.LimitError, and a longer reason is truncated.
-const (
-	MaxNameLen    = 255
-	MaxPayloadLen = 256 << 10
-	MaxReasonLen  = 1 << 10
-)
-
-var (
-	// ErrNotOwner means that a delivery has ended: the job was acknowledged or released, or its visibility timeout
-	// expired and a claim has taken it back.
-	ErrNotOwner = errors.New("queue: this delivery does not own the job: it timed out, or was already acknowledged or released")
-	// ErrNoJob is returned by TryClaim if no job is ready.
-	ErrNoJob = errors.New("queue: no job is ready")
-	// ErrNoDeadLetter is returned by Retry and Discard if the job is not a dead letter.
-	ErrNoDeadLetter = errors.New("queue: there is no dead letter with this ID")
-	// ErrClosed is returned by Claim, TryClaim and Work after Close.
-	ErrClosed = errors.New("queue: the queue is closed")
-)
-
 // Options configure the claims of one Queue. They are not stored in the cluster.
 type Options struct {
 	// VisibilityTimeout is how long a claimed job is hidden from other workers, unless the delivery is extended. A
@@ -54,12 +23,6 @@ type Options struct {
 	// MaxDeliveries is the number of deliveries after which a job that was not acknowledged becomes a dead letter.
 	// The default is 10.
 	MaxDeliveries int
-}
-
-// Ref names a queue. It needs no client, so a native procedure can use it to enqueue jobs.
-type Ref struct {
-	Keyspace string
-	Name     string // any text of 1 to MaxNameLen bytes
 }
 
 // Queue is a handle to a queue. It is safe for concurrent use. The workers of a process should share one, so that
@@ -112,8 +75,8 @@ func Open(ctx context.Context, db *client.DB, keyspace, name string, o Options) 
 	o.VisibilityTimeout = cmp.Or(o.VisibilityTimeout, 30*time.Second)
 	o.MaxDeliveries = min(cmp.Or(o.MaxDeliveries, 10), math.MaxInt32)
 	q := &Queue{ref: Ref{keyspace, name}, db: db, ks: db.Keyspace(keyspace), keys: queuefmt.KeysOf(name), options: o}
-	if err := q.ref.check(nil); err != nil {
-		return nil, err
+	if err := queuefmt.Check(name, nil); err != nil {
+		return nil, public(err)
 	}
 	if err := checkKeyspace(ctx, q.ks); err != nil {
 		return nil, err
@@ -143,18 +106,10 @@ func (q *Queue) Close() { q.waiters.close() }
 // Ref returns the name of the queue.
 func (q *Queue) Ref() Ref { return q.ref }
 
-// An EnqueueOption is an option of Enqueue and EnqueueTx.
-type EnqueueOption func(*enqueueOptions)
-
-type enqueueOptions struct{ delay time.Duration }
-
-// Delay hides a job for d after it is committed. A negative delay counts as none.
-func Delay(d time.Duration) EnqueueOption { return func(o *enqueueOptions) { o.delay = d } }
-
 // Enqueue adds a job and returns its ID. After a *client.AmbiguousError the job may have been added, with that ID.
 func (q *Queue) Enqueue(ctx context.Context, payload []byte, opts ...EnqueueOption) (string, error) {
-	if err := q.ref.check(payload); err != nil {
-		return "", err
+	if err := queuefmt.Check(q.ref.Name, payload); err != nil {
+		return "", public(err)
 	}
 	job := newJob(opts)
 	_, _, err := q.call(ctx, queuefmt.Request{Op: queuefmt.Enqueue, ID: job.ID, Millis: job.Delay}, payload)
@@ -164,61 +119,8 @@ func (q *Queue) Enqueue(ctx context.Context, payload []byte, opts ...EnqueueOpti
 // EnqueueTx adds a job if the transaction commits, and returns its ID, which differs in each attempt. It only writes
 // new keys, so it causes no conflicts.
 func (q *Queue) EnqueueTx(tx txn.Tx, payload []byte, opts ...EnqueueOption) (string, error) {
-	return q.ref.enqueueTx(tx, payload, opts)
-}
-
-// EnqueueTx is like Queue.EnqueueTx. It fails unless the queue has been opened at least once, by any process, because
-// otherwise a wrong name would leave the job where no worker can claim it.
-func (r Ref) EnqueueTx(tx txn.Tx, payload []byte, opts ...EnqueueOption) (string, error) {
-	if err := r.check(payload); err != nil {
-		return "", err
-	}
-	_, opened, err := tx.Get(r.Keyspace, queuefmt.KeysOf(r.Name).Opened())
-	if err != nil {
-		return "", err
-	}
-	if !opened {
-		return "", invalid("the queue %q in keyspace %q has never been opened: check the names, or call queue.Open first", r.Name, r.Keyspace)
-	}
-	return r.enqueueTx(tx, payload, opts)
-}
-
-func (r Ref) enqueueTx(tx txn.Tx, payload []byte, opts []EnqueueOption) (string, error) {
-	if err := r.check(payload); err != nil {
-		return "", err
-	}
-	job, keys := newJob(opts), queuefmt.KeysOf(r.Name)
-	if err := tx.Put(r.Keyspace, keys.Payload(job.ID), payload); err != nil {
-		return "", err
-	}
-	return job.ID.String(), tx.Put(r.Keyspace, keys.Incoming(job.ID), queuefmt.Encode(job, nil))
-}
-
-func (r Ref) check(payload []byte) error {
-	switch {
-	case r.Name == "":
-		return invalid("the name of a queue must not be empty")
-	case len(r.Name) > MaxNameLen:
-		return &client.LimitError{What: "bytes in the name of a queue", Limit: MaxNameLen, Got: int64(len(r.Name))}
-	case len(payload) > MaxPayloadLen:
-		return &client.LimitError{What: "bytes in the payload of a job", Limit: MaxPayloadLen, Got: int64(len(payload))}
-	}
-	return nil
-}
-
-// clock is the producer's clock. Tests replace it.
-var clock = time.Now
-
-// newJob chooses an ID. It begins with the producer's time, which only orders the jobs that one sweep finds.
-func newJob(opts []EnqueueOption) queuefmt.Incoming {
-	var o enqueueOptions
-	for _, opt := range opts {
-		opt(&o)
-	}
-	job := queuefmt.Incoming{Delay: millis(o.delay)}
-	binary.BigEndian.PutUint64(job.ID[:8], uint64(clock().UnixNano()))
-	_, _ = rand.Read(job.ID[8:]) // it never fails
-	return job
+	job := newJob(opts)
+	return enqueued(job, queuefmt.PutJob(tx, q.ref.Keyspace, q.ref.Name, job, payload))
 }
 
 var function = client.NewFunc[[]byte, []byte](queuefmt.Function, client.Raw)
@@ -246,14 +148,17 @@ func (q *Queue) change(ctx context.Context, id string, r queuefmt.Request, data 
 	return err
 }
 
-// millis rounds up to milliseconds.
-func millis(d time.Duration) int64 {
-	if d <= 0 {
-		return 0
-	}
-	return (d - 1).Milliseconds() + 1
-}
-
 func invalid(format string, args ...any) error {
 	return &client.InvalidArgumentError{Reason: fmt.Sprintf(format, args...)}
+}
+
+// public converts a refusal of package queuefmt into the error of package client. It returns other errors unchanged.
+func public(err error) error {
+	switch e := err.(type) {
+	case queuefmt.InvalidError:
+		return invalid("%s", e)
+	case *queuefmt.LimitError:
+		return &client.LimitError{What: e.What, Limit: e.Limit, Got: e.Got}
+	}
+	return err
 }

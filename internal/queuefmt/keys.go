@@ -1,5 +1,5 @@
-// Package queuefmt defines the stored form of a work queue and the messages of its built-in function. The public
-// package queue and the function in udf/queue share it.
+// Package queuefmt defines the stored form of a work queue, the messages of its built-in function, and the operations
+// that transactions perform on it. The public package queue and the function in udf/queue share it.
 //
 // A queue is one group, whose prefix is its escaped name and a slash. Numbers in keys are 16 hexadecimal digits.
 //
