@@ -134,13 +134,19 @@ func (h *Home) Span() keys.Span { return h.batch.desc.Span }
 // Timestamp returns the timestamp of the run's writes.
 func (h *Home) Timestamp() hlc.Timestamp { return h.batch.entry.TS }
 
-// Get reads a key, which it does not retain. The caller owns the value.
-func (h *Home) Get(key []byte) (value []byte, found bool, err error) {
+// Get reads a key, which it does not retain. The caller owns the value, which is nil if there is no record. expires is 0
+// if the record never expires.
+func (h *Home) Get(key []byte) (value []byte, expires hlc.Timestamp, err error) {
 	if h.enter(h.Span().Contains(key)) != nil || h.stop(h.batch.mayGet(key)) != nil {
-		return nil, false, h.stopped
+		return nil, 0, h.stopped
 	}
 	r, found, err := h.batch.view.get(key)
-	return r.Value, found, h.stop(h.batch.fail(err))
+	if !found {
+		r = record{}
+	} else if r.Value == nil {
+		r.Value = []byte{}
+	}
+	return r.Value, r.Expires, h.stop(h.batch.fail(err))
 }
 
 // Scan calls f with the records of a span until it returns false. The slices are valid during the call only.
@@ -159,14 +165,13 @@ func (h *Home) Claim(key []byte) error {
 	return h.stop(h.batch.mayWrite(key))
 }
 
-// Write puts a record, or deletes it if value is nil. Nobody may modify the slices afterwards.
-func (h *Home) Write(key, value []byte) error {
-	w := entry.DataWrite{Key: key, Value: value, Delete: value == nil}
-	h.bytes += len(key) + len(value) + keys.WriteOverhead
-	fits := checkRecord(key, value) == nil && h.bytes+keys.WriteOverhead <= h.batch.q.r.store.opts.MaxCommandBytes
-	if h.enter(fits) != nil || h.Claim(key) != nil {
+// Write makes a mutation. It retains the key and the value, which nobody may modify afterwards, but not m.
+func (h *Home) Write(m *locuspb.Mutation) error {
+	h.bytes += len(m.Key) + len(m.Value) + keys.WriteOverhead
+	fits := checkRecord(m.Key, m.Value) == nil && h.bytes+keys.WriteOverhead <= h.batch.q.r.store.opts.MaxCommandBytes
+	if h.enter(fits) != nil || h.Claim(m.Key) != nil {
 		return h.stopped
 	}
-	h.writes = append(h.writes, w)
+	h.writes = append(h.writes, h.batch.writeOf(m))
 	return nil
 }

@@ -27,7 +27,7 @@ func appending(to ...string) procedureFunc {
 		for _, k := range to {
 			old, _, _ := h.Get(key(k))
 			result = string(old) + "x"
-			_ = h.Write(key(k), []byte(result))
+			_ = h.Write(&locuspb.Mutation{Key: key(k), Value: []byte(result)})
 		}
 		return result, nil
 	}
@@ -92,7 +92,7 @@ func TestOnlyLongRunsAtHomeAreSlow(t *testing.T) {
 			runs = append(runs, b.atHome(1+number, "h", func(h *Home) (string, error) {
 				b.elapse(took)
 				h.ShareVersions()
-				return "", h.Write(key("a"), nil)
+				return "", h.Write(&locuspb.Mutation{Key: key("a"), Delete: true})
 			}))
 		}
 		b.node(1).exec.hold(false, QueueEval)
@@ -152,7 +152,7 @@ func TestT28RunsWaitForLocks(t *testing.T) {
 		"scan": func(h *Home) (string, error) {
 			return "", h.Scan(h.Span(), true, func(_, _ []byte) bool { return true })
 		},
-		"write": func(h *Home) (string, error) { return "", h.Write(key("p"), nil) },
+		"write": func(h *Home) (string, error) { return "", h.Write(&locuspb.Mutation{Key: key("p"), Delete: true}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBank(t)
@@ -183,7 +183,7 @@ func TestT28AFullDiskIsNotAnOutcome(t *testing.T) {
 	b := newBank(t, func(o *Options) { o.Disks = full })
 	full[testRange] = true
 	want[*api.DiskFullError](t, "a put", b.atHome(1, "h", appending("b")).err())
-	b.returned(b.atHome(2, "h", func(h *Home) (string, error) { return "", h.Write(key("a"), nil) }), "")
+	b.returned(b.atHome(2, "h", func(h *Home) (string, error) { return "", h.Write(&locuspb.Mutation{Key: key("a"), Delete: true}) }), "")
 	clear(full)
 	b.returned(b.atHome(1, "h", appending("b")), "x")
 }

@@ -20,6 +20,7 @@ import (
 //	// Commutative says that the order of calls on one key does not change the outcome.
 //	Commutative bool
 //	Keyspaces []Keyspace // Keyspace{Name string, ReadOnly bool}: the only ones that a procedure may access
+//	AsCaller bool        // each access of a procedure also needs the grants of its caller
 type Capabilities = shape.Capabilities
 
 // Rule I13: Functions read only what they have permission to read.

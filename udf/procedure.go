@@ -26,8 +26,12 @@ func Keyspaces(names ...string) Option { return shape.KeyspacesOption(names, fal
 // ReadKeyspaces is like Keyspaces, but does not allow writes or GetForUpdate.
 func ReadKeyspaces(names ...string) Option { return shape.KeyspacesOption(names, true) }
 
-// CallInfo describes the call of the procedure that ctx was passed to. Key is the home key, and Timestamp is a time
-// before the commit. For other contexts it returns the zero Info.
+// AsCaller lets a procedure do only what its caller could do in a transaction of its own. Without it, the grant to
+// execute the procedure is enough for all that the procedure does, whichever keys the argument names.
+func AsCaller() Option { return shape.AsCaller }
+
+// CallInfo describes the call of the procedure that ctx was passed to. Key is the home key, Caller is the user, and
+// Timestamp is a time before the commit. For other contexts it returns the zero Info.
 func CallInfo(ctx context.Context) Info { return shape.InfoOf(ctx) }
 
 // ProcedureCaller is a Runnable that can run procedures. Native and WebAssembly functions implement it.

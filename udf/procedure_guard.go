@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/locuskv/locus/internal/fulltx"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
@@ -14,7 +15,7 @@ import (
 //
 // Invariant: I13. A denied access never reaches the transaction.
 type ProcedureGuard struct {
-	tx    txn.Tx
+	tx    fulltx.Tx
 	rules Guard // checks prefixes and limits; it has no store
 
 	mu     sync.Mutex // guards the fields below, and serializes the use of tx
@@ -24,11 +25,11 @@ type ProcedureGuard struct {
 	entered time.Time
 }
 
-var _ txn.Tx = (*ProcedureGuard)(nil)
+var _ fulltx.Tx = (*ProcedureGuard)(nil)
 
 // NewProcedureGuard returns a guard for a transaction. The limits are those of NewGuard.
 func NewProcedureGuard(function string, can *Capabilities, tx txn.Tx, maxReads, maxWrites uint64) *ProcedureGuard {
-	return &ProcedureGuard{tx: tx, rules: NewGuard(function, can, nil, nil, maxReads, maxWrites)}
+	return &ProcedureGuard{tx: fulltx.Of(tx), rules: NewGuard(function, can, nil, nil, maxReads, maxWrites)}
 }
 
 // End waits for an access in progress, makes later ones fail, and returns the first error of the run.
@@ -65,6 +66,17 @@ func (g *ProcedureGuard) get(denial error, get func(txn.Tx, string, []byte) ([]b
 		return nil, false, err
 	}
 	return value, found, nil
+}
+
+// Expiry implements txn.Writer for a key that the procedure may read.
+func (g *ProcedureGuard) Expiry(keyspace string, key []byte) (at time.Time, err error) {
+	err = g.access(g.mayRead(keyspace, key), func() (err error) {
+		if at, err = g.tx.Expiry(keyspace, key); err != nil {
+			return g.locate(err, keyspace)
+		}
+		return g.countRead(len(key))
+	})
+	return at, err
 }
 
 // GetMany reads keys if the procedure may read all of them.
@@ -131,6 +143,21 @@ func (g *ProcedureGuard) Add(keyspace string, key []byte, n int64) error {
 // Delete deletes a key that the procedure may write.
 func (g *ProcedureGuard) Delete(keyspace string, key []byte) error {
 	return g.write(keyspace, key, 0, func() error { return g.tx.Delete(keyspace, key) })
+}
+
+// Write implements txn.Writer for a key that the procedure may write.
+func (g *ProcedureGuard) Write(w txn.Write) error {
+	return g.write(w.Keyspace, w.Key, len(w.Value), func() error { return g.tx.Write(w) })
+}
+
+// Send implements txn.Sender for a function that the procedure may send to, in a keyspace that it may write. The
+// message counts as written.
+func (g *ProcedureGuard) Send(m txn.Message) error {
+	denial := g.mayUse("write", m.Keyspace)
+	if denial == nil {
+		denial = g.rules.maySend(m.Function, len(m.Key)+len(m.Argument))
+	}
+	return g.access(denial, func() error { return g.locate(g.tx.Send(m), m.Keyspace) })
 }
 
 func (g *ProcedureGuard) write(keyspace string, key []byte, valueBytes int, f func() error) error {

@@ -54,7 +54,8 @@ func (t *storeTx) Send(keyspace string, key []byte, function string, codec Codec
 	return t.failed
 }
 
-// Sends restricts the functions that a read-write function may call by Send to these. Without any, it may send nothing.
+// Sends restricts the functions that a read-write function or a procedure may send messages to. Without any, it may
+// send nothing.
 func Sends(functions ...string) Option { return func(o *shape.Options) { o.Sends.Restrict(functions) } }
 
 // Send sends a call that the function may send. Its size counts as written.
@@ -63,6 +64,13 @@ func (g *Guard) Send(keyspace string, key []byte, function string, codec Codec, 
 	if !ok {
 		return errNoSender
 	}
+	if err := g.maySend(function, len(key)+len(argument)); err != nil {
+		return err
+	}
+	return s.Send(keyspace, key, function, codec, argument)
+}
+
+func (g *Guard) maySend(function string, n int) error {
 	if !g.can.Sends.Allows(function) {
 		e := &api.PermissionError{Function: g.function, Action: "send", Key: []byte(function[:min(len(function), maxDeniedKey)])}
 		for _, f := range g.can.Sends.Functions {
@@ -70,8 +78,5 @@ func (g *Guard) Send(keyspace string, key []byte, function string, codec Codec, 
 		}
 		return e
 	}
-	if err := g.count("written", &g.writes, g.maxWrites, len(key)+len(argument)); err != nil {
-		return err
-	}
-	return s.Send(keyspace, key, function, codec, argument)
+	return g.count("written", &g.writes, g.maxWrites, n)
 }

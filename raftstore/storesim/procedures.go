@@ -27,7 +27,7 @@ func (p listProcedure) Run(home *raftstore.Home) (*locuspb.CallResponse, error) 
 		home.ShareVersions()
 	}
 	old, _, _ := home.Get(p.call.Key)
-	_ = home.Write(p.call.Key, slices.Concat(old, p.call.Argument))
+	_ = home.Write(&locuspb.Mutation{Key: p.call.Key, Value: slices.Concat(old, p.call.Argument)})
 	return result, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/fulltx"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/sequenced"
@@ -48,7 +49,7 @@ func (p *Procedure) Run(ctx context.Context, tx txn.Tx) (udf.Outcome, error) {
 		ctx = limited
 	}
 	p.Log.Context = ctx
-	out, err := f.CallProcedure(&p.Log, countingTx{tx, &p.Used}, p.Info, p.Codec, p.Argument)
+	out, err := f.CallProcedure(&p.Log, countingTx{fulltx.Of(tx), &p.Used}, p.Info, p.Codec, p.Argument)
 	if p.Sequenced && ctx.Err() != nil {
 		err = ctx.Err()
 	}
@@ -57,7 +58,7 @@ func (p *Procedure) Run(ctx context.Context, tx txn.Tx) (udf.Outcome, error) {
 
 // countingTx records the usage of a transaction.
 type countingTx struct {
-	tx   txn.Tx
+	tx   fulltx.Tx
 	used *Usage
 }
 
@@ -118,3 +119,14 @@ func (t countingTx) Delete(keyspace string, key []byte) error {
 	t.wrote(len(key))
 	return t.tx.Delete(keyspace, key)
 }
+
+func (t countingTx) Write(w txn.Write) error {
+	t.wrote(len(w.Key) + len(w.Value))
+	return t.tx.Write(w)
+}
+
+func (t countingTx) Expiry(keyspace string, key []byte) (time.Time, error) {
+	return t.tx.Expiry(keyspace, key)
+}
+
+func (t countingTx) Send(m txn.Message) error { return t.tx.Send(m) }

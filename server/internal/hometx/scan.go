@@ -65,7 +65,7 @@ func (t *Tx) open(keyspace string, span txn.Span) (*scan, error) {
 			if err := t.charge(w.Key, w.Value); err != nil {
 				return nil, err
 			}
-			s.own = append(s.own, w)
+			s.own = append(s.own, w.record)
 		}
 	}
 	slices.SortFunc(s.own, s.compare)

@@ -7,7 +7,10 @@ package hometx
 
 import (
 	"bytes"
+	"time"
 
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/raftstore"
@@ -39,7 +42,7 @@ type Tx struct {
 	layout   keys.Layout
 	left     int // of MaxBytes
 	// own has the last write of each key. The map at has the position in own of each user key.
-	own []record
+	own []write
 	at  map[string]int
 	// scratch holds the global key of the current access.
 	scratch []byte
@@ -48,7 +51,13 @@ type Tx struct {
 // record has a user key. Its value is nil if the key is deleted.
 type record = txn.Record
 
-var _ txn.Tx = (*Tx)(nil)
+// write is a record that the run has written.
+type write struct {
+	record
+	expires hlc.Timestamp
+}
+
+var _ txn.Writer = (*Tx)(nil)
 
 // New returns a transaction on a range, which belongs to a keyspace with this name and layout.
 func New(home *raftstore.Home, keyspace string, layout keys.Layout) *Tx {
@@ -57,18 +66,30 @@ func New(home *raftstore.Home, keyspace string, layout keys.Layout) *Tx {
 
 // Get implements txn.Tx.
 func (t *Tx) Get(keyspace string, key []byte) (value []byte, found bool, err error) {
+	value, _, err = t.get(keyspace, key)
+	return value, value != nil, err
+}
+
+// Expiry implements txn.Writer.
+func (t *Tx) Expiry(keyspace string, key []byte) (time.Time, error) {
+	_, expires, err := t.get(keyspace, key)
+	if err != nil || expires == 0 {
+		return time.Time{}, err
+	}
+	return expires.Time(), nil
+}
+
+func (t *Tx) get(keyspace string, key []byte) (value []byte, expires hlc.Timestamp, err error) {
 	global, err := t.encode(keyspace, key)
 	if err != nil {
-		return nil, false, err
+		return nil, 0, err
 	}
 	if i, written := t.at[string(key)]; written {
-		value = bytes.Clone(t.own[i].Value)
-	} else if value, found, err = t.home.Get(global); err != nil {
-		return nil, false, err
-	} else if found && value == nil {
-		value = []byte{}
+		value, expires = bytes.Clone(t.own[i].Value), t.own[i].expires
+	} else if value, expires, err = t.home.Get(global); err != nil {
+		return nil, 0, err
 	}
-	return value, value != nil, t.charge(key, value)
+	return value, expires, t.charge(key, value)
 }
 
 // GetForUpdate implements txn.Tx. It stops a run that has to wait for the key before more of its work is wasted.
@@ -96,14 +117,13 @@ func (t *Tx) GetMany(wanted ...txn.Key) (values [][]byte, err error) {
 
 // Put implements txn.Tx.
 func (t *Tx) Put(keyspace string, key, value []byte) error {
-	if value == nil {
-		value = []byte{}
-	}
-	return t.write(keyspace, key, value)
+	return t.Write(txn.Write{Keyspace: keyspace, Key: key, Value: value})
 }
 
 // Delete implements txn.Tx.
-func (t *Tx) Delete(keyspace string, key []byte) error { return t.write(keyspace, key, nil) }
+func (t *Tx) Delete(keyspace string, key []byte) error {
+	return t.Write(txn.Write{Keyspace: keyspace, Key: key, Delete: true})
+}
 
 // Add implements txn.Tx. An invalid sum is left to the loop, in which a later write of the key may still replace it.
 func (t *Tx) Add(keyspace string, key []byte, n int64) error {
@@ -115,35 +135,45 @@ func (t *Tx) Add(keyspace string, key []byte, n int64) error {
 	if err != nil {
 		return raftstore.ErrLeftHome
 	}
-	return t.write(keyspace, key, sum)
+	return t.Put(keyspace, key, sum)
 }
 
-// write puts a record, or deletes it if value is nil.
-func (t *Tx) write(keyspace string, key, value []byte) error {
-	global, err := t.encode(keyspace, key)
+// Write implements txn.Writer. An expiry that is invalid, or not in the future, is left to the loop.
+func (t *Tx) Write(w txn.Write) error {
+	global, err := t.encode(w.Keyspace, w.Key)
 	if err == nil {
-		err = t.charge(key, value)
+		err = t.charge(w.Key, w.Value)
 	}
 	if err != nil {
 		return err
 	}
 	n := len(global)
-	both := append(append(make([]byte, 0, n+len(value)), global...), value...)
-	w := record{Key: both[n-len(key) : n : n]}
-	if value != nil {
-		w.Value = both[n:]
+	both := append(append(make([]byte, 0, n+len(w.Value)), global...), w.Value...)
+	m := locuspb.Mutation{Key: both[:n:n], Delete: w.Delete, ByTable: w.ByTable, TtlMs: w.TTL.Milliseconds()}
+	if !w.Delete {
+		m.Value = both[n:]
 	}
-	if err := t.home.Write(both[:n:n], w.Value); err != nil {
+	own := write{record: record{Key: both[n-len(w.Key) : n : n], Value: m.Value}}
+	if now := t.home.Timestamp(); w.TTL != 0 || !w.Expires.IsZero() {
+		if own.expires = now.AddMillis(max(m.TtlMs, 0)); w.TTL == 0 {
+			m.ExpiresMs = w.Expires.UnixMilli()
+			own.expires = hlc.Timestamp(0).AddMillis(max(m.ExpiresMs, 0))
+		}
+		if w.Delete || own.expires <= now || w.TTL != 0 && !w.Expires.IsZero() {
+			return raftstore.ErrLeftHome
+		}
+	}
+	if err := t.home.Write(&m); err != nil {
 		return err
 	}
-	if i, written := t.at[string(key)]; written {
-		t.own[i] = w
+	if i, written := t.at[string(w.Key)]; written {
+		t.own[i] = own
 		return nil
 	}
 	if t.at == nil {
 		t.at = make(map[string]int)
 	}
-	t.at[string(key)], t.own = len(t.own), append(t.own, w)
+	t.at[string(w.Key)], t.own = len(t.own), append(t.own, own)
 	return nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/fulltx"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/onnode"
@@ -159,7 +160,7 @@ func (c *call) run(ctx context.Context, tx *client.Tx, home []byte) error {
 	c.memory.release()
 	timeline.From(ctx).Enter(timeline.Function)
 	c.prepare(home, udf.Timestamp(c.r.Local.Clock()))
-	err := c.runOn(ctx, meteredTx{tx.Portable(), &c.memory})
+	err := c.runOn(ctx, meteredTx{fulltx.Of(tx.Portable()), &c.memory})
 	c.runs++
 	if err != nil && ctx.Err() != nil {
 		return ctx.Err() // the interruption may have caused the error (rule T25)

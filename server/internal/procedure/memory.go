@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/fulltx"
 	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/txn"
 )
@@ -63,7 +64,7 @@ func (a *account) release() {
 
 // meteredTx charges an account for the data that a transaction reads and writes.
 type meteredTx struct {
-	tx txn.Tx
+	tx fulltx.Tx
 	*account
 }
 
@@ -113,6 +114,19 @@ func (m meteredTx) Add(keyspace string, key []byte, n int64) error {
 
 func (m meteredTx) Delete(keyspace string, key []byte) error {
 	return m.after(m.tx.Delete(keyspace, key), key, nil)
+}
+
+func (m meteredTx) Write(w txn.Write) error { return m.after(m.tx.Write(w), w.Key, w.Value) }
+
+func (m meteredTx) Expiry(keyspace string, key []byte) (time.Time, error) {
+	if _, _, err := m.Get(keyspace, key); err != nil { // the transaction keeps the value too
+		return time.Time{}, err
+	}
+	return m.tx.Expiry(keyspace, key)
+}
+
+func (m meteredTx) Send(sent txn.Message) error {
+	return m.after(m.tx.Send(sent), sent.Key, sent.Argument)
 }
 
 // after charges for an operation unless it has failed with err.

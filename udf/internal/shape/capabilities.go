@@ -15,6 +15,8 @@ type Capabilities struct {
 	Commutative bool
 	// Keyspaces are the only keyspaces that a procedure may access. Other kinds have none.
 	Keyspaces []Keyspace
+	// AsCaller says that each access of a procedure also needs the grants of its caller.
+	AsCaller bool
 }
 
 // Access is a set of keys.
@@ -104,6 +106,9 @@ func appendCapabilities(dst []byte, c Capabilities) []byte {
 	if c.Commutative {
 		dst = append(dst, "commutative\n"...)
 	}
+	if c.AsCaller {
+		dst = append(dst, "as-caller\n"...)
+	}
 	return dst
 }
 
@@ -170,6 +175,8 @@ func (e *Entry) capability(words []string) (reason string) {
 		return e.limit(words)
 	case "column":
 		return e.column(words)
+	case "as-caller":
+		return e.asCaller(words)
 	}
 	switch {
 	case len(words) != 1:

@@ -66,6 +66,21 @@ func (e *Entry) keyspace(words []string) (reason string) {
 	return ""
 }
 
+// asCaller parses the line "as-caller". reason says what is wrong with it, or is "".
+func (e *Entry) asCaller(words []string) (reason string) {
+	switch {
+	case e.Kind != KindProcedure:
+		return e.Name + " is " + e.Kind.String() + "; only a procedure can run with its caller's grants"
+	case len(words) != 1:
+		return "a line that begins with as-caller has more words"
+	}
+	e.AsCaller = true
+	return ""
+}
+
+// AsCaller is the option that sets Capabilities.AsCaller.
+func AsCaller(o *Options) { o.AsCaller = true }
+
 type infoKey struct{}
 
 // WithInfo returns the context of a procedure, in which InfoOf calls info.

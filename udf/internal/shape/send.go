@@ -52,8 +52,8 @@ func appendTargets(dst []byte, t Targets) []byte {
 func (e *Entry) sends(words []string) (reason string) {
 	t := &e.Sends
 	switch {
-	case e.Kind != KindReadWrite:
-		return e.Name + " is " + e.Kind.String() + "; only a read-write function can send calls"
+	case !e.writes():
+		return e.Name + " is " + e.Kind.String() + "; only a read-write function or a procedure can send calls"
 	case len(words) > 2:
 		return "a line is not \"sends FUNCTION\""
 	case t.Restricted && (len(words) == 1 || len(t.Functions) == 0):

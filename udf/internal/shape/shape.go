@@ -96,6 +96,9 @@ type Info struct {
 	Key []byte
 	// Keys are those of a call on several keys, as the caller has named them; Key is the first. Other calls have none.
 	Keys [][]byte
+	// Caller is the name of the user who has called a procedure. It is empty for other kinds of functions, and in a
+	// cluster without permissions.
+	Caller string
 }
 
 // Span is the half-open interval [Start, End) of keys. An empty End means the end of the key space.
