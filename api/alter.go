@@ -7,6 +7,7 @@ const (
 	AlterLeaseZone = "lease_zone"
 	AlterMerge     = "merge"
 	AlterQuota     = "quota"
+	AlterProtected = "protected"
 	// A client pauses the distributed locks of a keyspace while it copies them to the keyspace that replaces it.
 	AlterPauseLocks  = "pause_locks"
 	AlterResumeLocks = "resume_locks"

@@ -67,6 +67,7 @@ type keyspace struct {
 	Delimiter byte   `json:"group_delimiter,omitempty"`
 	Depth     int    `json:"group_depth,omitempty"`
 	Length    int    `json:"group_length,omitempty"`
+	Elements  int    `json:"group_elements,omitempty"`
 	Replicas  int    `json:"replicas"`
 	Merge     uint32 `json:"merge,omitempty"` // a client.MergePolicy; 0: the default
 	Quota     uint64 `json:"quota,omitempty,string"`
@@ -126,12 +127,12 @@ type function struct {
 func newKeyspace(k client.KeyspaceInfo) keyspace {
 	return keyspace{
 		Name: k.Name, ID: k.ID, Hashed: k.Partition == client.PartitionHash, Replicas: k.Replicas, Merge: uint32(k.Merge),
-		Delimiter: k.Group.Delimiter, Depth: k.Group.Depth, Length: k.Group.Length, Quota: k.Quota,
+		Delimiter: k.Group.Delimiter, Depth: k.Group.Depth, Length: k.Group.Length, Elements: k.Group.Elements, Quota: k.Quota,
 	}
 }
 
 func (k keyspace) layout() keys.Layout {
-	l := keys.Layout{ID: ids.KeyspaceID(k.ID), Group: keys.GroupRule{Delimiter: k.Delimiter, Depth: k.Depth, Length: k.Length}}
+	l := keys.Layout{ID: ids.KeyspaceID(k.ID), Group: keys.GroupRule{Delimiter: k.Delimiter, Depth: k.Depth, Length: k.Length, Elements: k.Elements}}
 	if k.Hashed {
 		l.Partition = keys.PartitionHash
 	}

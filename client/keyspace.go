@@ -32,7 +32,7 @@ const (
 
 // GroupRule defines the groups of a keyspace by a prefix of their keys. The keys of a group are never split apart, so
 // that one Batch or one function call can change them atomically. The zero rule makes each key a group of its own.
-// Set either Delimiter and Depth, or Length.
+// Set either Delimiter and Depth, or Length, or Elements.
 type GroupRule struct {
 	// With Depth above 0 the group is the prefix up to and including the Depth-th Delimiter. With '/' and 1, the keys
 	// "orders/7" and "orders/8" are in the group "orders/". A Delimiter with Depth 0 has no effect.
@@ -40,6 +40,9 @@ type GroupRule struct {
 	Depth     int
 	// With Length above 0 the group is the first Length bytes of the key.
 	Length int
+	// With Elements above 0 the group is the first Elements elements of a key that package tuple has packed. A key with
+	// fewer is a group of its own. This needs PartitionRange and cluster version 14.
+	Elements int
 }
 
 // KeyspaceOptions configure a new keyspace. The zero value is partitioned by range, makes each key a group, and
@@ -58,6 +61,8 @@ type KeyspaceOptions struct {
 	Merge MergePolicy
 	// Quota bounds the bytes of the keyspace; see KeyspaceChange.Quota. 0: no bound.
 	Quota uint64
+	// Protected lets only tables write to the keyspace; see KeyspaceChange.Protected.
+	Protected bool
 }
 
 // KeyspaceInfo describes a keyspace.
@@ -73,6 +78,7 @@ type KeyspaceInfo struct {
 	Merge     MergePolicy
 	Quota     uint64 // in bytes; 0: none
 	OverQuota bool   // writes that add data fail with *DiskFullError
+	Protected bool   // only tables write to it
 }
 
 // Zones returns the zones in which the keyspace's replicas should be; nil: all. DB.AlterKeyspace sets them.
@@ -89,9 +95,10 @@ func (k KeyspaceInfo) Zones() []string {
 func (db *DB) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions) error {
 	req := &locuspb.CreateKeyspaceRequest{
 		Name: name, Partition: uint32(o.Partition), SplitAt: o.SplitAt, RequestId: rand.Uint64(), QuotaBytes: o.Quota,
-		SplitInto: uint32(max(o.SplitInto, 0)), Replicas: uint32(max(o.Replicas, 0)), Merge: uint32(o.Merge),
+		SplitInto: uint32(max(o.SplitInto, 0)), Replicas: uint32(max(o.Replicas, 0)), Merge: uint32(o.Merge), Protected: o.Protected,
 		Group: &locuspb.GroupRule{
 			Delimiter: uint32(o.Group.Delimiter), Depth: uint32(o.Group.Depth), Length: uint32(o.Group.Length),
+			Elements: uint32(o.Group.Elements),
 		},
 	}
 	if err := checkName(name); err != nil {
@@ -103,6 +110,15 @@ func (db *DB) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions
 	ctx, cancel := db.limitedTo(ctx, creation*db.o.Timeout)
 	defer cancel()
 	m, err := call(ctx, db, false, rpc(service.CreateKeyspace, req))
+	if k := keyspaceInfo(m.GetKeyspace()); err == nil && (o.Protected && !k.Protected || k.Group.Elements != o.Group.Elements) {
+		// An earlier release has ignored the fields (rule R3), and a group rule can't be added afterwards.
+		_, err = call(ctx, db, false, rpc(service.DropKeyspace, &locuspb.DropKeyspaceRequest{Name: name, Id: &k.ID}))
+		reason := "protection and groups of tuple elements need cluster version 14: upgrade all nodes, and run locus upgrade finish"
+		if err != nil {
+			reason += "; drop keyspace " + name + ", which was created without them"
+		}
+		return &InvalidArgumentError{Reason: reason}
+	}
 	if err == nil && o.Quota != 0 && m.GetKeyspace().GetQuotaBytes() == 0 {
 		return errors.New("locus: the keyspace was created without its quota, because the nodes run an earlier release: upgrade them, and then set it")
 	}
@@ -177,9 +193,7 @@ func keyspaceInfo(k *locuspb.Keyspace) KeyspaceInfo {
 		Name: k.GetName(), ID: k.GetId(), Partition: Partition(k.GetPartition()), Replicas: int(max(k.GetReplicas(), 0)),
 		Quota: k.GetQuotaBytes(), OverQuota: k.GetOverQuota(),
 		zones: strings.Join(k.GetZones(), ","), LeaseZone: k.GetLeaseZone(), Merge: cmp.Or(MergePolicy(k.GetMerge()), MergeOff),
-		Group: GroupRule{
-			Delimiter: byte(k.GetGroup().GetDelimiter()), Depth: int(k.GetGroup().GetDepth()), Length: int(k.GetGroup().GetLength()),
-		},
+		Group: GroupRule(message.Layout(k).Group), Protected: k.GetProtected(),
 	}
 }
 

@@ -27,6 +27,10 @@ type KeyspaceChange struct {
 	// it, writes that add data fail with *DiskFullError. Only an administrator of the cluster may change it. The cluster
 	// must be at version 13.
 	Quota *uint64
+	// Protected makes the nodes refuse all writes of records, except those of package table, which maintain the indexes.
+	// It also keeps the keyspace from being dropped. The two keyspaces of a table must both have it, or neither. The
+	// cluster must be at version 14.
+	Protected *bool
 }
 
 // AlterKeyspace changes where the replicas and leases of a keyspace should be. It returns when the change is recorded; the
@@ -57,6 +61,9 @@ func (db *DB) AlterKeyspace(ctx context.Context, name string, c KeyspaceChange) 
 	}
 	if c.Quota != nil {
 		req.Changes, req.QuotaBytes = append(req.Changes, api.AlterQuota), *c.Quota
+	}
+	if c.Protected != nil {
+		req.Changes, req.Protected = append(req.Changes, api.AlterProtected), *c.Protected
 	}
 	for _, zone := range c.Zones {
 		if err := keys.CheckZone(zone); err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/locuskv/locus/internal/version"
 )
 
-// AlterKeyspace changes the number of a keyspace's replicas, their zones, the zone of its leases, its merge policy or its quota.
+// AlterKeyspace changes the number of a keyspace's replicas, their zones, the zone of its leases, its merge policy, its quota or its protection.
 // It calls done when every node that the driver hears from knows of the change; the ranges follow as if they had lost replicas. If the nodes can't keep
 // the new rules, the error is an *api.InvalidArgumentError that says what to do.
 func (d *Driver) AlterKeyspace(req *locuspb.AlterKeyspaceRequest, done func(*locuspb.Keyspace, error)) {
@@ -73,6 +73,12 @@ func (d *core) prepareAlter(req *locuspb.AlterKeyspaceRequest) (*locuspb.Keyspac
 			}
 			ks.QuotaBytes = req.QuotaBytes
 			ks.OverQuota = d.exceedsQuota(ks)
+		case api.AlterProtected:
+			if ks.Protected = req.Protected; ks.Protected {
+				if err := d.needVersion(version.Applications); err != nil {
+					return nil, err
+				}
+			}
 		case api.AlterPauseLocks, api.AlterResumeLocks:
 			if ks.Id != req.Id {
 				return nil, &api.KeyspaceExistsError{Name: req.Name}

@@ -73,6 +73,9 @@ func (d *core) create(req *locuspb.CreateKeyspaceRequest, done func(*locuspb.Key
 	if err == nil {
 		err = cmp.Or(validateCreate(req), d.checkMergePolicy(req.Merge), d.checkQuota(req.QuotaBytes))
 	}
+	if err == nil && (req.Protected || req.Group.GetElements() > 0) {
+		err = d.needVersion(version.Applications)
+	}
 	if err != nil {
 		d.effect(func() { done(nil, err) })
 		return
@@ -145,8 +148,9 @@ func (d *core) prepareCreate(req *locuspb.CreateKeyspaceRequest) (*locuspb.Keysp
 func newKeyspace(req *locuspb.CreateKeyspaceRequest, id uint32) *locuspb.Keyspace {
 	ks := &locuspb.Keyspace{
 		Name: req.Name, Id: id, Partition: req.Partition, Replicas: req.Replicas, QuotaBytes: req.QuotaBytes, Creating: true,
+		Protected: req.Protected,
 	}
-	if g := req.Group; g.GetDepth() > 0 || g.GetLength() > 0 {
+	if g := req.Group; g.GetDepth() > 0 || g.GetLength() > 0 || g.GetElements() > 0 {
 		ks.Group = proto.CloneOf(g)
 	}
 	ks.SplitAt = splitPoints(message.Layout(ks), req)
@@ -189,6 +193,9 @@ func validateCreate(req *locuspb.CreateKeyspaceRequest) error {
 	case keys.PartitionRange:
 		return validateSplitAt(req)
 	case keys.PartitionHash:
+		if g.GetElements() > 0 { // clients of earlier releases would hash whole keys, and look for records in the wrong buckets
+			return invalid("groups of tuple elements need a range-partitioned keyspace")
+		}
 		if len(req.SplitAt) > 0 {
 			return invalid("a hash-partitioned keyspace is split into a number of ranges, not at keys")
 		}

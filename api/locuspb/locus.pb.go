@@ -3960,10 +3960,12 @@ type CreateKeyspaceRequest struct {
 	Replicas  uint32                 `protobuf:"varint,6,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	// A random number that is the same in all attempts of a request, so that a retry recognizes the keyspace that an earlier
 	// attempt created. If it is 0, the node that receives the request chooses one.
-	RequestId     uint64 `protobuf:"fixed64,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Merge         uint32 `protobuf:"varint,8,opt,name=merge,proto3" json:"merge,omitempty"`                              // values of api.MergePolicy; 0: the default
-	QuotaBytes    uint64 `protobuf:"varint,30,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"` // 0: none
-	Creator       string `protobuf:"bytes,31,opt,name=creator,proto3" json:"creator,omitempty"`                          // as in Keyspace; the node that receives the request sets it
+	RequestId  uint64 `protobuf:"fixed64,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Merge      uint32 `protobuf:"varint,8,opt,name=merge,proto3" json:"merge,omitempty"`                              // values of api.MergePolicy; 0: the default
+	QuotaBytes uint64 `protobuf:"varint,30,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"` // 0: none
+	Creator    string `protobuf:"bytes,31,opt,name=creator,proto3" json:"creator,omitempty"`                          // as in Keyspace; the node that receives the request sets it
+	// Earlier releases ignore protected and group.elements, which the keyspace in the response shows.
+	Protected     bool `protobuf:"varint,32,opt,name=protected,proto3" json:"protected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4066,6 +4068,13 @@ func (x *CreateKeyspaceRequest) GetCreator() string {
 		return x.Creator
 	}
 	return ""
+}
+
+func (x *CreateKeyspaceRequest) GetProtected() bool {
+	if x != nil {
+		return x.Protected
+	}
+	return false
 }
 
 type CreateKeyspaceResponse struct {
@@ -7083,7 +7092,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"^\n" +
 	"\x16LookupKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\x12\x14\n" +
-	"\x05clock\x18\x02 \x01(\x04R\x05clock\"\xba\x02\n" +
+	"\x05clock\x18\x02 \x01(\x04R\x05clock\"\xd8\x02\n" +
 	"\x15CreateKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12)\n" +
@@ -7097,7 +7106,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05merge\x18\b \x01(\rR\x05merge\x12\x1f\n" +
 	"\vquota_bytes\x18\x1e \x01(\x04R\n" +
 	"quotaBytes\x12\x18\n" +
-	"\acreator\x18\x1f \x01(\tR\acreator\"H\n" +
+	"\acreator\x18\x1f \x01(\tR\acreator\x12\x1c\n" +
+	"\tprotected\x18  \x01(\bR\tprotected\"H\n" +
 	"\x16CreateKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"\xb0\x01\n" +
 	"\x14ListKeyspacesRequest\x12\x14\n" +

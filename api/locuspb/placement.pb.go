@@ -509,6 +509,7 @@ type AlterKeyspaceRequest struct {
 	// The changes "pause_locks" and "resume_locks" apply only if the keyspace has this id.
 	Id            uint32 `protobuf:"varint,7,opt,name=id,proto3" json:"id,omitempty"`
 	QuotaBytes    uint64 `protobuf:"varint,8,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"` // 0: none
+	Protected     bool   `protobuf:"varint,9,opt,name=protected,proto3" json:"protected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -597,6 +598,13 @@ func (x *AlterKeyspaceRequest) GetQuotaBytes() uint64 {
 		return x.QuotaBytes
 	}
 	return 0
+}
+
+func (x *AlterKeyspaceRequest) GetProtected() bool {
+	if x != nil {
+		return x.Protected
+	}
+	return false
 }
 
 type AlterKeyspaceResponse struct {
@@ -1599,7 +1607,7 @@ const file_locus_v1_placement_proto_rawDesc = "" +
 	"\x0ewaiting_ranges\x18\r \x01(\x04R\rwaitingRanges\"=\n" +
 	"\bObstacle\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xdc\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xfa\x01\n" +
 	"\x14AlterKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\achanges\x18\x02 \x03(\tR\achanges\x12\x1a\n" +
@@ -1610,7 +1618,8 @@ const file_locus_v1_placement_proto_rawDesc = "" +
 	"\x05merge\x18\x06 \x01(\rR\x05merge\x12\x0e\n" +
 	"\x02id\x18\a \x01(\rR\x02id\x12\x1f\n" +
 	"\vquota_bytes\x18\b \x01(\x04R\n" +
-	"quotaBytes\"G\n" +
+	"quotaBytes\x12\x1c\n" +
+	"\tprotected\x18\t \x01(\bR\tprotected\"G\n" +
 	"\x15AlterKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"_\n" +
 	"\x11MergeRangeRequest\x12\x19\n" +

@@ -230,6 +230,7 @@ type GroupRule struct {
 	Delimiter     uint32                 `protobuf:"varint,1,opt,name=delimiter,proto3" json:"delimiter,omitempty"`
 	Depth         uint32                 `protobuf:"varint,2,opt,name=depth,proto3" json:"depth,omitempty"`
 	Length        uint32                 `protobuf:"varint,3,opt,name=length,proto3" json:"length,omitempty"`
+	Elements      uint32                 `protobuf:"varint,4,opt,name=elements,proto3" json:"elements,omitempty"` // of a tuple
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -285,6 +286,13 @@ func (x *GroupRule) GetLength() uint32 {
 	return 0
 }
 
+func (x *GroupRule) GetElements() uint32 {
+	if x != nil {
+		return x.Elements
+	}
+	return 0
+}
+
 type Keyspace struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -312,6 +320,7 @@ type Keyspace struct {
 	// The user who has created it, and with how many ranges. Both are unset if that was an administrator.
 	Creator       string `protobuf:"bytes,33,opt,name=creator,proto3" json:"creator,omitempty"`
 	InitialRanges uint32 `protobuf:"varint,34,opt,name=initial_ranges,json=initialRanges,proto3" json:"initial_ranges,omitempty"`
+	Protected     bool   `protobuf:"varint,35,opt,name=protected,proto3" json:"protected,omitempty"` // it holds tables, and accepts only mutations with by_table
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -484,6 +493,13 @@ func (x *Keyspace) GetInitialRanges() uint32 {
 		return x.InitialRanges
 	}
 	return 0
+}
+
+func (x *Keyspace) GetProtected() bool {
+	if x != nil {
+		return x.Protected
+	}
+	return false
 }
 
 // Route says where a range can be reached, as far as the sender knows.
@@ -1865,11 +1881,12 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\fbounds_epoch\x18\x04 \x01(\x04R\vboundsEpoch\x12-\n" +
 	"\breplicas\x18\x05 \x03(\v2\x11.locus.v1.ReplicaR\breplicas\x12&\n" +
 	"\x0fnext_replica_id\x18\x06 \x01(\x04R\rnextReplicaId\x12\x16\n" +
-	"\x06pinned\x18\a \x01(\bR\x06pinned\"W\n" +
+	"\x06pinned\x18\a \x01(\bR\x06pinned\"s\n" +
 	"\tGroupRule\x12\x1c\n" +
 	"\tdelimiter\x18\x01 \x01(\rR\tdelimiter\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x16\n" +
-	"\x06length\x18\x03 \x01(\rR\x06length\"\xe0\x04\n" +
+	"\x06length\x18\x03 \x01(\rR\x06length\x12\x1a\n" +
+	"\belements\x18\x04 \x01(\rR\belements\"\xfe\x04\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x1c\n" +
@@ -1895,7 +1912,8 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"over_quota\x18\x1f \x01(\bR\toverQuota\x12\x19\n" +
 	"\x05bytes\x18  \x01(\x04H\x00R\x05bytes\x88\x01\x01\x12\x18\n" +
 	"\acreator\x18! \x01(\tR\acreator\x12%\n" +
-	"\x0einitial_ranges\x18\" \x01(\rR\rinitialRangesB\b\n" +
+	"\x0einitial_ranges\x18\" \x01(\rR\rinitialRanges\x12\x1c\n" +
+	"\tprotected\x18# \x01(\bR\tprotectedB\b\n" +
 	"\x06_bytes\"\x9f\x02\n" +
 	"\x05Route\x129\n" +
 	"\n" +

@@ -50,6 +50,11 @@ func TestGroupOf(t *testing.T) {
 		{GroupRule{Length: 3}, "abc", "abc", true},
 		{GroupRule{Length: 3}, "abcd", "abc", true},
 		{GroupRule{Delimiter: '/', Length: 3}, "a/bcd", "a/b", true},
+		{GroupRule{Elements: 1}, "Aacme\x00\x01Aseats\x00\x01", "Aacme\x00\x01", true},
+		{GroupRule{Elements: 1}, "Aacme\x00\x01", "Aacme\x00\x01", true},
+		{GroupRule{Elements: 1}, "Aacme", "Aacme", false},
+		{GroupRule{Elements: 2}, "\x01\x18Aseats\x00\x01", "\x01\x18", true},
+		{GroupRule{Elements: 2}, "\x01", "\x01", false},
 	} {
 		require.Equal(t, tc.want, string(tc.rule.Of([]byte(tc.key))), "%+v %q", tc.rule, tc.key)
 		require.Equal(t, tc.oneGroup, tc.rule.OneGroup([]byte(tc.key)), "%+v %q", tc.rule, tc.key)
@@ -73,7 +78,7 @@ func TestGroupRuleValidate(t *testing.T) {
 		require.NoError(t, good.Validate(), "%+v", good)
 	}
 	for _, bad := range []GroupRule{
-		{Depth: -1}, {Length: -1}, {Length: MaxKeyLen + 1}, {Depth: 1, Length: 1},
+		{Depth: -1}, {Length: -1}, {Length: MaxKeyLen + 1}, {Depth: 1, Length: 1}, {Elements: -1}, {Elements: 1, Length: 1},
 	} {
 		require.Error(t, bad.Validate(), "%+v", bad)
 	}

@@ -16,7 +16,9 @@ func Layout(ks *locuspb.Keyspace) keys.Layout {
 	return keys.Layout{
 		ID:        ids.KeyspaceID(ks.GetId()),
 		Partition: keys.Partition(ks.GetPartition()),
-		Group:     keys.GroupRule{Delimiter: byte(g.GetDelimiter()), Depth: int(g.GetDepth()), Length: int(g.GetLength())},
+		Group: keys.GroupRule{
+			Delimiter: byte(g.GetDelimiter()), Depth: int(g.GetDepth()), Length: int(g.GetLength()), Elements: int(g.GetElements()),
+		},
 	}
 }
 

@@ -12,19 +12,21 @@ import (
 
 // keyspaceInfo is a keyspace in an answer, with the fields of "locus keyspace list --output json".
 type keyspaceInfo struct {
-	Name       string   `json:"name"`
-	Partition  string   `json:"partition"`
-	GroupDelim string   `json:"group_delim,omitempty"`
-	GroupDepth int      `json:"group_depth,omitempty"`
-	GroupLen   int      `json:"group_len,omitempty"`
-	Replicas   int      `json:"replicas"`
-	Zones      []string `json:"zones,omitempty"`
-	LeaseZone  string   `json:"lease_zone,omitempty"`
-	Merge      string   `json:"merge"`
-	Bytes      uint64   `json:"bytes"`
-	Quota      uint64   `json:"quota,omitempty"`
-	OverQuota  bool     `json:"over_quota,omitempty"`
-	Size       *size    `json:"size,omitempty"` // not in lists
+	Name          string   `json:"name"`
+	Partition     string   `json:"partition"`
+	GroupDelim    string   `json:"group_delim,omitempty"`
+	GroupDepth    int      `json:"group_depth,omitempty"`
+	GroupLen      int      `json:"group_len,omitempty"`
+	GroupElements int      `json:"group_elements,omitempty"`
+	Protected     bool     `json:"protected,omitempty"`
+	Replicas      int      `json:"replicas"`
+	Zones         []string `json:"zones,omitempty"`
+	LeaseZone     string   `json:"lease_zone,omitempty"`
+	Merge         string   `json:"merge"`
+	Bytes         uint64   `json:"bytes"`
+	Quota         uint64   `json:"quota,omitempty"`
+	OverQuota     bool     `json:"over_quota,omitempty"`
+	Size          *size    `json:"size,omitempty"` // not in lists
 }
 
 // size is the sum over the ranges of a keyspace.
@@ -41,7 +43,7 @@ func keyspaceInfoOf(k client.KeyspaceSize) keyspaceInfo {
 	out := keyspaceInfo{
 		Name: k.Name, Partition: "range", GroupDepth: k.Group.Depth, GroupLen: k.Group.Length,
 		Replicas: cmp.Or(k.Replicas, defaultReplicas), Zones: k.Zones(), LeaseZone: k.LeaseZone, Merge: k.Merge.String(),
-		Bytes: k.Bytes, Quota: k.Quota, OverQuota: k.OverQuota,
+		Bytes: k.Bytes, Quota: k.Quota, OverQuota: k.OverQuota, GroupElements: k.Group.Elements, Protected: k.Protected,
 	}
 	if k.Partition == client.PartitionHash {
 		out.Partition = "hash"
@@ -125,7 +127,7 @@ func keyspaceOptionsOf(o *object) client.KeyspaceOptions {
 
 func groupRuleOf(o *object) client.GroupRule {
 	text, delimited := o.text("group_delim")
-	g := client.GroupRule{Depth: o.count("group_depth", 1), Length: o.count("group_len", 1)}
+	g := client.GroupRule{Depth: o.count("group_depth", 1), Length: o.count("group_len", 1), Elements: o.count("group_elements", 1)}
 	switch delimiter := []rune(text); {
 	case delimited && (len(delimiter) != 1 || delimiter[0] > 0x7f):
 		o.must("group_delim", "one ASCII character")

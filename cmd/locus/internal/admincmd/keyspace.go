@@ -31,6 +31,7 @@ type keyspaceFlags struct {
 	delimiter string
 	depth     int
 	length    int
+	elements  int
 	splitAt   []string
 	splitInto int
 	replicas  int
@@ -46,8 +47,8 @@ func keyspaceCreate(env *cli.Env) *cobra.Command {
 
 A range-partitioned keyspace keeps its keys in order. A hash-partitioned one distributes them evenly, and scans
 return them in the order of their hashes. A group rule says which keys always stay in the same range, so that they can be
-written together: those with the same prefix up to the N-th delimiter, or with the same first N bytes. Without a rule, each
-key is a group.`,
+written together: those with the same prefix up to the N-th delimiter, or with the same first N bytes or tuple elements.
+Without a rule, each key is a group.`,
 		Example: "  locus keyspace create flights --split-at D,K,O\n" +
 			"  locus keyspace create orders --group-delim / --group-depth 1\n" +
 			"  locus keyspace create sessions --partition hash --split-into 8",
@@ -57,6 +58,7 @@ key is a group.`,
 	c.Flags().StringVar(&f.delimiter, "group-delim", "", "delimiter that ends a group's prefix, one byte")
 	c.Flags().IntVar(&f.depth, "group-depth", 0, "how many delimiters a group's prefix has")
 	c.Flags().IntVar(&f.length, "group-len", 0, "length of a group's prefix in bytes")
+	c.Flags().IntVar(&f.elements, "group-elements", 0, "how many tuple elements a group's prefix has")
 	c.Flags().StringSliceVar(&f.splitAt, "split-at", nil, "keys at which ranges begin, KEY,... (range partitioning)")
 	c.Flags().IntVar(&f.splitInto, "split-into", 0, "initial number of ranges (hash partitioning)")
 	c.Flags().IntVar(&f.replicas, "replicas", defaultReplicas, "replicas of each range, up to 7")
@@ -122,7 +124,7 @@ func (f *keyspaceFlags) options(keys output.Keys) (client.KeyspaceOptions, error
 	if f.length < 0 || f.splitInto < 0 {
 		return o, errors.New("--group-len and --split-into can't be negative")
 	}
-	o.Group.Length = f.length
+	o.Group.Length, o.Group.Elements = f.length, f.elements
 	if len(f.splitAt) > 0 && o.Partition == client.PartitionHash {
 		return o, errors.New("--split-at is for range partition; a hash-partitioned keyspace takes --split-into")
 	}
@@ -165,6 +167,9 @@ func keyspaceList(env *cli.Env) *cobra.Command {
 		t := output.NewTable(append(headings, "merge", "size")...)
 		for _, k := range spaces {
 			cells := []string{k.Name, partitionName(k.Partition), groupText(k.Group), replicasText(k.KeyspaceInfo)}[:len(headings)]
+			if k.Protected {
+				cells[0] += " (protected)"
+			}
 			t.Row(append(cells, k.Merge.String(), sizeText(k))...)
 		}
 		return t.Write(env.Out, "")
@@ -205,26 +210,28 @@ off from the cluster does not learn of the drop before its lease ends.`,
 
 // keyspaceJSON is a keyspace in --output json.
 type keyspaceJSON struct {
-	Name       string      `json:"name"`
-	Partition  string      `json:"partition"`
-	GroupDelim string      `json:"group_delim,omitempty"`
-	GroupDepth int         `json:"group_depth,omitempty"`
-	GroupLen   int         `json:"group_len,omitempty"`
-	Replicas   int         `json:"replicas"`
-	Zones      []string    `json:"zones,omitempty"`
-	LeaseZone  string      `json:"lease_zone,omitempty"`
-	Merge      string      `json:"merge"`
-	Bytes      uint64      `json:"bytes"`
-	Quota      uint64      `json:"quota,omitempty"`
-	OverQuota  bool        `json:"over_quota,omitempty"`
-	Ranges     []RangeJSON `json:"ranges,omitempty"`
+	Name          string      `json:"name"`
+	Partition     string      `json:"partition"`
+	GroupDelim    string      `json:"group_delim,omitempty"`
+	GroupDepth    int         `json:"group_depth,omitempty"`
+	GroupLen      int         `json:"group_len,omitempty"`
+	GroupElements int         `json:"group_elements,omitempty"`
+	Protected     bool        `json:"protected,omitempty"`
+	Replicas      int         `json:"replicas"`
+	Zones         []string    `json:"zones,omitempty"`
+	LeaseZone     string      `json:"lease_zone,omitempty"`
+	Merge         string      `json:"merge"`
+	Bytes         uint64      `json:"bytes"`
+	Quota         uint64      `json:"quota,omitempty"`
+	OverQuota     bool        `json:"over_quota,omitempty"`
+	Ranges        []RangeJSON `json:"ranges,omitempty"`
 }
 
 func toKeyspaceJSON(k client.KeyspaceSize) keyspaceJSON {
 	out := keyspaceJSON{
 		Name: k.Name, Partition: partitionName(k.Partition), GroupDepth: k.Group.Depth, GroupLen: k.Group.Length,
 		Replicas: cmp.Or(k.Replicas, defaultReplicas), Zones: k.Zones(), LeaseZone: k.LeaseZone, Merge: k.Merge.String(),
-		Bytes: k.Bytes, Quota: k.Quota, OverQuota: k.OverQuota,
+		Bytes: k.Bytes, Quota: k.Quota, OverQuota: k.OverQuota, GroupElements: k.Group.Elements, Protected: k.Protected,
 	}
 	if k.Group.Depth > 0 {
 		out.GroupDelim = string([]byte{k.Group.Delimiter})
@@ -255,6 +262,9 @@ func showKeyspace(ctx context.Context, env *cli.Env, db *client.DB, name string)
 	rules := ""
 	if hasRules(info) {
 		rules = "replicas   " + replicasText(info) + "\n"
+	}
+	if info.Protected {
+		rules += "protected  only tables write to it\n"
 	}
 	if info.Quota > 0 {
 		rules += "size       " + sizeText(size) + "\n"
@@ -291,6 +301,8 @@ func groupText(g client.GroupRule) string {
 		return fmt.Sprintf("up to %q number %d", g.Delimiter, g.Depth)
 	case g.Length > 0:
 		return fmt.Sprintf("first %d bytes", g.Length)
+	case g.Elements > 0:
+		return fmt.Sprintf("up to tuple element %d", g.Elements)
 	}
 	return "each key"
 }
