@@ -188,7 +188,7 @@ func TestLargeTable(t *testing.T) {
 			require.Equal(t, id, u.ID)
 		}
 		rawPut(t, db, name, size, fmt.Sprintf(`{"id":%d}`, size))
-		require.Equal(t, []string{fmt.Sprintf(`missing entry at [%d] in the index "by-city"`, size)}, problems(t, db, users.Repair))
+		require.Equal(t, []string{fmt.Sprintf(`missing entry at (%d) in the index "by-city"`, size)}, problems(t, db, users.Repair))
 		require.NoError(t, users.DropIndex(ctx, run, "by-city"))
 		require.Equal(t, 1, countRecords(t, db, name+"-indexes"))
 	})

@@ -47,23 +47,23 @@ func TestCheckAndRepair(t *testing.T) {
 			quarantine []int
 		}{
 			"insert": {raw: map[int]string{3: `{"id":3,"email":"cy","city":"Rome"}`}, left: []user{ann, bob, {3, "cy", "Rome"}},
-				found: []string{`missing entry at [3] in the index "by-email"`, `missing entry at [3] in the index "by-city"`}},
+				found: []string{`missing entry at (3) in the index "by-email"`, `missing entry at (3) in the index "by-city"`}},
 			"change": {raw: map[int]string{2: `{"id":2,"email":"bob","city":"Bern"}`}, left: []user{ann, {2, "bob", "Bern"}},
-				found: []string{"stale entry at [2 Rome 2]", "missing entry at [2]"}},
+				found: []string{`stale entry at (2, "Rome", 2)`, "missing entry at (2)"}},
 			"delete": {raw: map[int]string{2: "delete"}, left: []user{ann},
-				found: []string{"orphaned entry at [1 bob 2]", "orphaned entry at [2 Rome 2]"}},
+				found: []string{`orphaned entry at (1, "bob", 2)`, `orphaned entry at (2, "Rome", 2)`}},
 			"not records": {raw: map[int]string{3: "", 4: `{"id":"4"}`, 5: huge, 6: huge, 7: huge, 8: huge}, left: []user{ann, bob}, quarantine: []int{3, 4, 5, 6, 7, 8},
-				found: []string{"bad record at (3): the value is not a JSON object", "bad record at [4]: json: cannot unmarshal string", "bad", "bad", "bad", "bad"}},
+				found: []string{"bad record at (3): the value is not a JSON object", "bad record at (4): json: cannot unmarshal string", "bad", "bad", "bad", "bad"}},
 			"too long": {raw: map[int]string{2: long}, left: []user{ann}, quarantine: []int{2},
-				found: []string{"stale entry at [2 Rome 2]", `bad record at [2]: the entry of the index "by-city" has`}},
+				found: []string{`stale entry at (2, "Rome", 2)`, `bad record at (2): the entry of the index "by-city" has`}},
 			"duplicate": {raw: map[int]string{0: `{"id":0,"email":"bob"}`}, left: []user{ann, bob}, quarantine: []int{0},
-				found: []string{`unique violation at [0] in the index "by-email"`}},
+				found: []string{`unique violation at (0) in the index "by-email"`}},
 			"new duplicates": {raw: map[int]string{3: `{"id":3,"email":"cy"}`, 4: `{"id":4,"email":"cy"}`}, left: []user{ann, bob, {3, "cy", ""}}, quarantine: []int{4},
-				found: []string{"missing entry at [3]", "missing entry at [3]", "unique violation at [4]"}},
+				found: []string{"missing entry at (3)", "missing entry at (3)", "unique violation at (4)"}},
 			"no key field": {raw: map[int]string{7: `{"email":"cy"}`, 8: `{"id":null}`}, left: []user{ann, bob}, quarantine: []int{7, 8},
-				found: []string{`bad record at [7]: it lacks the key field "id"`, "bad record at [8]"}},
+				found: []string{`bad record at (7): it lacks the key field "id"`, "bad record at (8)"}},
 			"wrong keys": {raw: map[int]string{7: `{"id":3,"email":"cy"}`, 8: `{"id":1}`, 9: `{"id":4,"email":"ann"}`}, left: []user{ann, bob, {3, "cy", ""}}, quarantine: []int{8, 9},
-				found: []string{"wrong key at [7]: its primary key is [3]", "wrong key at [8]", "wrong key at [9]"}},
+				found: []string{"wrong key at (7): its primary key is (3)", "wrong key at (8)", "wrong key at (9)"}},
 		} {
 			simnet.Step(t, name, func(t *testing.T) {
 				users, name := create[user](t, db, byEmail, byCity)
@@ -85,7 +85,7 @@ func TestCheckAndRepair(t *testing.T) {
 				}
 				var want []string
 				for _, id := range c.quarantine {
-					want = append(want, fmt.Sprint([]int{id}, c.raw[id]))
+					want = append(want, fmt.Sprintf("(%d)%s", id, c.raw[id]))
 				}
 				require.ElementsMatch(t, want, quarantined(t, db, users))
 				require.Equal(t, 1+2*len(c.left), countRecords(t, db, name+"-indexes"))

@@ -50,7 +50,7 @@ func Example() {
 		}))
 	}
 	// Output:
-	// table: duplicate [A-1] in the unique index "by-invoice" of orders: records [1] and [6]
+	// table: duplicate ("A-1") in the unique index "by-invoice" of orders: records (1) and (6)
 	// {2 A-2 bob 5}
 	// [{4 A-4 ann 120} {5 A-5 ann 45}]
 	// [{1 A-1 ann 30}]
@@ -97,5 +97,5 @@ func ExampleTable_Repair() {
 	check(refunds.Repair(ctx, tabledb.Runner(db), func(p table.Problem) { fmt.Println("repaired:", p) }))
 	check(refunds.Check(ctx, tabledb.Runner(db), func(p table.Problem) { fmt.Println("left:", p) }))
 	// Output:
-	// repaired: missing entry at [7] in the index "by-total"
+	// repaired: missing entry at (7) in the index "by-total"
 }

@@ -264,7 +264,7 @@ func testProcedure(t *testing.T, db *client.DB, name string) {
 	require.NoError(t, err)
 	require.Equal(t, []user{bob, ann}, neighbors)
 	_, err = move.Call(ctx, home, user{3, "ann", "Rome"})
-	require.ErrorContains(t, err, `duplicate [ann] in the unique index "by-email"`)
+	require.ErrorContains(t, err, `duplicate ("ann") in the unique index "by-email"`)
 	require.Equal(t, []user{ann, bob}, scan(t, db, users, table.Query{Index: "by-city"}))
 	require.Empty(t, problems(t, db, users.Check))
 }
