@@ -76,10 +76,11 @@ func (n *Node) assemble(context.Context) error {
 		Node: n.ident.NodeID, Native: n.o.Functions.With(append(operators.Functions(), redisfunc.Function(), queuefunc.Function(), lockfunc.Function())...),
 		Compiler: compiler, Limit: n.o.maxCompiled, Map: n.cmap, Store: n.ident.StoreID,
 		FS: n.dir.FS, Dir: n.dir.File(datadir.ModuleDir),
-		NeedRecords:    func() error { return n.gate.Refuse(version.Records) },
-		NeedProcedures: func() error { return n.gate.Refuse(version.Procedures) },
-		NeedColumns:    func() error { return n.gate.Refuse(version.Columns) },
-		List:           n.versionsOf, Clock: boottime.Now, Refresh: n.refreshMap,
+		NeedRecords:      func() error { return n.gate.Refuse(version.Records) },
+		NeedProcedures:   func() error { return n.gate.Refuse(version.Procedures) },
+		NeedApplications: func() error { return n.gate.Refuse(version.Applications) },
+		NeedColumns:      func() error { return n.gate.Refuse(version.Columns) },
+		List:             n.versionsOf, Clock: boottime.Now, Refresh: n.refreshMap,
 		Fetch: func(ctx context.Context, hash string) ([]byte, error) { return n.catalog.Module(ctx, hash) },
 		Exempt: func(ctx context.Context, req *locuspb.KeepVersionRequest) error {
 			_, err := (&nodeService{n: n}).KeepVersion(ctx, req)

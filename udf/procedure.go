@@ -26,6 +26,10 @@ func Keyspaces(names ...string) Option { return shape.KeyspacesOption(names, fal
 // ReadKeyspaces is like Keyspaces, but does not allow writes or GetForUpdate.
 func ReadKeyspaces(names ...string) Option { return shape.KeyspacesOption(names, true) }
 
+// Tables is Keyspaces for the records and the indexes of tables, such as "orders" or "box:seats". Partitioned tables
+// share their keyspaces, so the procedure can also access the other tables there.
+func Tables(names ...string) Option { return shape.TablesOption(names) }
+
 // AsCaller lets a procedure do only what its caller could do in a transaction of its own. Without it, the grant to
 // execute the procedure is enough for all that the procedure does, whichever keys the argument names.
 func AsCaller() Option { return shape.AsCaller }

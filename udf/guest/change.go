@@ -1,7 +1,7 @@
 package guest
 
-// Change is the argument of a trigger's function: one write of one key. Such a function is an ordinary read-write function in
-// the JSON codec:
+// Change is the argument of a trigger's function: one write of one key. Such a function is an ordinary read-write function or
+// procedure in the JSON codec:
 //
 //	guest.ReadWrite("index", func(_ context.Context, tx guest.Tx, c guest.Change) (any, error) { ... })
 type Change struct {

@@ -32,5 +32,6 @@ func Send[In any](tx Tx, keyspace string, key []byte, function string, in In, op
 	return s.Send(keyspace, key, function, codec, argument)
 }
 
-// Sends restricts the functions that a read-write function may call by Send to these. Without any, it may send nothing.
+// Sends restricts the functions that a read-write function or a procedure may send messages to. Without any, it may
+// send nothing.
 func Sends(functions ...string) Option { return func(o *shape.Options) { o.Sends.Restrict(functions) } }

@@ -21,24 +21,29 @@ func (r *runner) procedure(ctx context.Context) error {
 		return err
 	}
 	data := memstore.Keyspaces{}
+	tx := data.Begin()
+	tx.Now = r.o.Now
 	for keyspace, records := range r.o.Keyspaces {
 		for _, record := range records {
 			if err := check(record.Key, record.Value); err != nil {
 				return err
 			}
 			data.Of(keyspace)[string(record.Key)] = string(record.Value)
+			if at, ok := r.o.Expires[string(record.Key)]; ok {
+				tx.TTL[memstore.ID{Keyspace: keyspace, Key: string(record.Key)}] = at.Sub(tx.Now)
+			}
 		}
 	}
-	tx := data.Begin()
 	p := &host.Procedure{
-		Function: r.f, Info: udf.Info{Timestamp: udf.Timestamp(r.now()), Key: r.o.Home}, Codec: r.f.Codec(), Argument: r.o.Argument,
+		Function: r.f, Info: udf.Info{Timestamp: udf.Timestamp(r.now()), Key: r.o.Home, Caller: r.o.Caller},
+		Codec: r.f.Codec(), Argument: r.o.Argument,
 	}
-	out, err := p.Run(ctx, &limitedTx{tx: tx, got: make(map[[2]string]bool)})
-	r.report.Result, r.report.Fuel, r.report.Logs = out.Result, out.Fuel, p.Log.Lines()
+	out, err := p.Run(ctx, &limitedTx{Txn: tx, got: make(map[[2]string]bool)})
+	r.report.Result, r.report.Fuel, r.report.Logs, r.report.Sent = out.Result, out.Fuel, p.Log.Lines(), tx.Sent
 	for _, keyspace := range slices.Sorted(maps.Keys(tx.Writes)) {
 		for _, key := range slices.Sorted(maps.Keys(tx.Writes[keyspace])) {
-			value := tx.Writes[keyspace][key]
-			r.report.Writes = append(r.report.Writes, Write{Keyspace: keyspace, Key: []byte(key), Value: value, Deleted: value == nil})
+			value, ttl := tx.Writes[keyspace][key], tx.TTL[memstore.ID{Keyspace: keyspace, Key: key}]
+			r.report.Writes = append(r.report.Writes, Write{Keyspace: keyspace, Key: []byte(key), Value: value, Deleted: value == nil, TTL: ttl})
 		}
 	}
 	return err
@@ -46,7 +51,7 @@ func (r *runner) procedure(ctx context.Context) error {
 
 // limitedTx enforces the limits of a transaction that do not depend on the cluster's ranges.
 type limitedTx struct {
-	tx               *memstore.Txn
+	*memstore.Txn
 	got              map[[2]string]bool // by keyspace and key; a repeated get counts once
 	reads, readBytes int64
 	writes           keys.WriteSet
@@ -78,7 +83,7 @@ func (t *limitedTx) Get(keyspace string, key []byte) ([]byte, bool, error) {
 		}
 		t.got[id] = true
 	}
-	return t.tx.Get(keyspace, key)
+	return t.Txn.Get(keyspace, key)
 }
 
 func (t *limitedTx) GetForUpdate(keyspace string, key []byte) ([]byte, bool, error) {
@@ -101,7 +106,7 @@ func (t *limitedTx) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, e
 			yield(txn.Record{}, err)
 			return
 		}
-		for r, err := range t.tx.Scan(keyspace, span) {
+		for r, err := range t.Txn.Scan(keyspace, span) {
 			if err = cmp.Or(err, t.admitRead(r.Key)); !yield(r, err) || err != nil {
 				return
 			}
@@ -110,15 +115,23 @@ func (t *limitedTx) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, e
 }
 
 func (t *limitedTx) Put(keyspace string, key, value []byte) error {
-	return cmp.Or(t.admitWrite(key, value), t.tx.Put(keyspace, key, value))
+	return t.Write(txn.Write{Keyspace: keyspace, Key: key, Value: value})
 }
 
 func (t *limitedTx) Add(keyspace string, key []byte, n int64) error {
-	return cmp.Or(t.admitWrite(key, nil), invalid(t.tx.Add(keyspace, key, n)))
+	return cmp.Or(t.admitWrite(key, nil), invalid(t.Txn.Add(keyspace, key, n)))
 }
 
 func (t *limitedTx) Delete(keyspace string, key []byte) error {
-	return cmp.Or(t.admitWrite(key, nil), t.tx.Delete(keyspace, key))
+	return t.Write(txn.Write{Keyspace: keyspace, Key: key, Delete: true})
+}
+
+func (t *limitedTx) Write(w txn.Write) error {
+	return cmp.Or(t.admitWrite(w.Key, w.Value), invalid(t.Txn.Write(w)))
+}
+
+func (t *limitedTx) Send(m txn.Message) error {
+	return cmp.Or(check(m.Key, m.Argument), t.Txn.Send(m))
 }
 
 // invalid gives an error of package memstore the type that it has in a cluster.

@@ -45,6 +45,8 @@ type Options struct {
 	// Keyspaces takes the place of Records for a procedure, and has the records of each keyspace. All other keyspaces
 	// exist and are empty.
 	Keyspaces map[string][]Record
+	// Caller is the name of the user who calls a procedure. No grants are checked.
+	Caller string
 }
 
 // Report is the outcome of a run.

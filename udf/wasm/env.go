@@ -196,6 +196,8 @@ func (e *env) emit(output []byte) {
 func (e *env) send(keyspace string, key []byte, function string, codec uint32, argument []byte) {
 	switch {
 	case e.failed != nil:
+	case e.procedure != nil:
+		e.deny("use send: use tx_send")
 	case e.tx == nil:
 		e.deny("send calls to other keys")
 	case codec > uint32(udf.CodecProto):

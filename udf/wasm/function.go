@@ -24,8 +24,8 @@ type Function struct {
 	index    int // position of the entry in the manifest
 	pool     *pool
 	schema   *colbatch.Schema // nil unless the entry declares columns
-	// These say that some entry of the manifest declares columns, or is a procedure.
-	hasColumns, hasProcedures bool
+	// These say that some entry of the manifest declares columns, is a procedure, or needs version.Applications.
+	hasColumns, hasProcedures, declaresApplications bool
 }
 
 // Name returns the name that the function was compiled under.
@@ -45,12 +45,7 @@ func (f *Function) Capabilities() udf.Capabilities { return f.entry.Capabilities
 
 // Sends reports whether the module can send calls to other keys. Nodes of Locus without that can't run it.
 func (f *Function) Sends() bool {
-	for _, d := range f.compiled.ImportedFunctions() {
-		if module, name, _ := d.Import(); module == moduleLocus && name == importSend {
-			return true
-		}
-	}
-	return f.entry.Sends.Restricted
+	return f.entry.Sends.Restricted || f.imports(func(name string) bool { return name == importSend })
 }
 
 // HasColumns reports whether any function of the module declares columns. Older nodes refuse such a module.

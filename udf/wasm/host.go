@@ -28,7 +28,7 @@ type hostSpec struct {
 
 // hostFunctions is the complete interface of a guest to the node. Each function takes its arguments from the stack
 // and leaves its result there.
-var hostFunctions = []hostSpec{
+var hostFunctions = append([]hostSpec{
 	{"get", sig([]wasm.ValueType{i32, i32, i32, i32}, i64), hostGet},
 	{"get_many", sig([]wasm.ValueType{i32, i32, i32, i32}, i64), hostGetMany},
 	{"scan_open", sig([]wasm.ValueType{i32, i32, i32, i32}, i32), hostScanOpen},
@@ -50,6 +50,14 @@ var hostFunctions = []hostSpec{
 	{"tx_put", sig([]wasm.ValueType{i32, i32, i32, i32, i32, i32}, i32), hostTxPut},
 	{"tx_add", sig([]wasm.ValueType{i32, i32, i32, i32, i64}, i32), hostTxAdd},
 	{"tx_delete", sig([]wasm.ValueType{i32, i32, i32, i32}, i32), hostTxDelete},
+}, applicationFunctions...)
+
+// applicationFunctions are the host functions that need version.Applications.
+var applicationFunctions = []hostSpec{
+	{"tx_write", sig([]wasm.ValueType{i32, i32, i32, i32, i32, i32, i64, i64, i32}, i32), hostTxWrite},
+	{"tx_expiry", sig([]wasm.ValueType{i32, i32, i32, i32}, i64), hostTxExpiry},
+	{"tx_send", sig([]wasm.ValueType{i32, i32, i32, i32, i32, i32, i32, i32, i32}, i32), hostTxSend},
+	{"caller", sig([]wasm.ValueType{i32, i32}, i64), hostCaller},
 }
 
 func hostFunction(name string) *hostSpec {
@@ -281,6 +289,10 @@ func hostCallID(e *env, m memory, stack []uint64) {
 }
 
 func hostKey(e *env, m memory, stack []uint64) { stack[0] = m.copyIn(stack[0], stack[1], e.info.Key) }
+
+func hostCaller(e *env, m memory, stack []uint64) {
+	stack[0] = m.copyIn(stack[0], stack[1], []byte(e.info.Caller))
+}
 
 func hostRandom(e *env, m memory, stack []uint64) {
 	b := m.view(stack[0], stack[1])

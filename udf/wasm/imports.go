@@ -103,8 +103,10 @@ var (
 	// exportCallKeys serves calls on several keys if the module exports it. An import for the keys would be in every guest
 	// in Go, and nodes that don't know an import refuse the module. They ignore an export.
 	exportCallKeys = exportSpec{"locus_call_keys", sig([]api.ValueType{i32, i32, i32, i32}, i64)}
+	// exportCallAs serves procedures with the name of their caller if the module exports it, for the same reason.
+	exportCallAs = exportSpec{"locus_call_as", exportCallKeys.signature}
 
-	exportsOptional = []exportSpec{exportSetup, exportCallKeys}
+	exportsOptional = []exportSpec{exportSetup, exportCallKeys, exportCallAs}
 	exportsOfAll    = []exportSpec{exportVersion, exportDescribe, exportAlloc}
 	exportsOfCalls  = []exportSpec{exportCall}
 	exportsOfRange  = []exportSpec{exportInit, exportAdd, exportMerge, exportEncode, exportResult}

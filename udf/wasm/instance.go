@@ -200,6 +200,8 @@ func (i *instance) serve(ctx context.Context, arg []byte) (uint64, error) {
 		for _, key := range keys {
 			input = append(binary.LittleEndian.AppendUint32(input, uint32(len(key))), key...)
 		}
+	} else if i.env.procedure != nil && i.exports[exportCallAs.name] != nil {
+		spec, input = &exportCallAs, append(slices.Clip(arg), i.env.info.Caller...)
 	}
 	ptr, _, err := i.copyIn(ctx, input)
 	if err != nil {

@@ -46,6 +46,10 @@ var importBuffers = map[string][]buffer{
 	"tx_put":       {{ptr: 0, len: 1}, {ptr: 2, len: 3}, {ptr: 4, len: 5}},
 	"tx_add":       {{ptr: 0, len: 1}, {ptr: 2, len: 3}},
 	"tx_delete":    {{ptr: 0, len: 1}, {ptr: 2, len: 3}},
+	"tx_write":     {{ptr: 0, len: 1}, {ptr: 2, len: 3}, {ptr: 4, len: 5}},
+	"tx_expiry":    {{ptr: 0, len: 1}, {ptr: 2, len: 3}},
+	"tx_send":      {{ptr: 0, len: 1}, {ptr: 2, len: 3}, {ptr: 4, len: 5}, {ptr: 7, len: 8}},
+	"caller":       {{ptr: 0, len: 1}},
 }
 
 // callsImport returns a guest that calls an import once with constant arguments. It is a map function for emit, and a

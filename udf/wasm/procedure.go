@@ -11,13 +11,34 @@ import (
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/sequenced"
+	"github.com/locuskv/locus/udf/internal/shape"
 )
 
 // HasProcedures reports whether the module declares a procedure or has an import for one. Older nodes refuse such a module.
 func (f *Function) HasProcedures() bool {
-	return f.hasProcedures || slices.ContainsFunc(f.compiled.ImportedFunctions(), func(d wasm.FunctionDefinition) bool {
+	return f.hasProcedures || f.imports(func(name string) bool { return strings.HasPrefix(name, "tx_") })
+}
+
+// NeedsApplications reports whether the module has an import or a manifest line that nodes before version.Applications
+// refuse.
+func (f *Function) NeedsApplications() bool {
+	return f.declaresApplications || f.imports(func(name string) bool {
+		return slices.ContainsFunc(applicationFunctions, func(h hostSpec) bool { return h.name == name })
+	})
+}
+
+// declaresApplications reports whether a manifest has a line that needs version.Applications.
+func declaresApplications(manifest string, entries []shape.Entry) bool {
+	return strings.Contains(manifest, "\ntable ") || slices.ContainsFunc(entries, func(e shape.Entry) bool {
+		return e.AsCaller || e.Kind == udf.KindProcedure && e.Sends.Restricted
+	})
+}
+
+// imports reports whether the module imports a host function whose name matches.
+func (f *Function) imports(matches func(name string) bool) bool {
+	return slices.ContainsFunc(f.compiled.ImportedFunctions(), func(d wasm.FunctionDefinition) bool {
 		module, name, _ := d.Import()
-		return module == moduleLocus && strings.HasPrefix(name, "tx_")
+		return module == moduleLocus && matches(name)
 	})
 }
 

@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/locuskv/locus/internal/packed"
 	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
 
@@ -17,19 +19,19 @@ func (m memory) txKey(stack []uint64) (keyspace string, key []byte) {
 	return string(m.read(stack[0], stack[1])), bytes.Clone(m.read(stack[2], stack[3]))
 }
 
-// hasFlag reports whether an import's only flag is set. Any other flag fails the call.
-func (e *env) hasFlag(flags uint64, flag uint32) bool {
-	if unknown := uint32(flags) &^ flag; unknown != 0 {
+// flags returns the flags of an import. Any that is not among known fails the call.
+func (e *env) flags(flags uint64, known uint32) uint32 {
+	if unknown := uint32(flags) &^ known; unknown != 0 {
 		e.fail(e.misuse("it passed the unknown flags %#x", unknown))
 	}
-	return uint32(flags) == flag
+	return uint32(flags)
 }
 
 func hostTxGet(e *env, m memory, stack []uint64) {
 	keyspace, key := m.txKey(stack)
 	m.view(stack[5], stack[6])
 	get := txn.Tx.Get
-	if e.hasFlag(stack[4], shape.GetForUpdate) {
+	if e.flags(stack[4], shape.GetForUpdate) != 0 {
 		get = txn.Tx.GetForUpdate
 	}
 	var value []byte
@@ -104,6 +106,50 @@ func hostTxDelete(e *env, m memory, stack []uint64) {
 	stack[0] = e.answer()
 }
 
+func hostTxWrite(e *env, m memory, stack []uint64) {
+	flags := e.flags(stack[8], shape.WriteDelete|shape.WriteByTable)
+	w := txn.Write{Value: m.read(stack[4], stack[5]), Delete: flags&shape.WriteDelete != 0, ByTable: flags&shape.WriteByTable != 0}
+	w.Keyspace, w.Key = m.txKey(stack)
+	if millis := int64(stack[7]); millis != 0 {
+		w.Expires = time.UnixMilli(millis)
+	}
+	e.transact(func(txn.Tx) (err error) {
+		if w.TTL, err = ttlOf(e.function, int64(stack[6])); err != nil {
+			return err
+		}
+		return e.procedure.tx.Write(w)
+	})
+	stack[0] = e.answer()
+}
+
+func hostTxExpiry(e *env, m memory, stack []uint64) {
+	keyspace, key := m.txKey(stack)
+	var at time.Time
+	ok := e.transact(func(txn.Tx) (err error) {
+		at, err = e.procedure.tx.Expiry(keyspace, key)
+		return err
+	})
+	switch {
+	case !ok:
+		stack[0] = failed()
+	case at.IsZero():
+		stack[0] = 0
+	default:
+		stack[0] = uint64(at.UnixMilli())
+	}
+}
+
+func hostTxSend(e *env, m memory, stack []uint64) {
+	codec := uint32(stack[6])
+	message := txn.Message{Function: string(m.read(stack[4], stack[5])), Argument: m.read(stack[7], stack[8]), Raw: codec == uint32(udf.CodecRaw)}
+	message.Keyspace, message.Key = m.txKey(stack)
+	if codec > uint32(udf.CodecJSON) {
+		e.fail(e.misuse("it sent a message with codec %d; 0 is raw, 1 json", codec))
+	}
+	e.transact(func(tx txn.Tx) error { return txn.Send(tx, message) })
+	stack[0] = e.answer()
+}
+
 // procedureScan is an open scan of a procedure. Its batches have one record, because the transaction would conflict on
 // records that were read ahead, even if the guest never looked at them.
 type procedureScan struct {
@@ -125,7 +171,7 @@ func hostTxScanOpen(e *env, m memory, stack []uint64) {
 	keyspace, start := m.txKey(stack)
 	span := txn.Span{
 		Start: start, End: bytes.Clone(m.read(stack[4], stack[5])),
-		Limit: int(int32(stack[6])), Reverse: e.hasFlag(stack[7], shape.ScanReverse),
+		Limit: int(int32(stack[6])), Reverse: e.flags(stack[7], shape.ScanReverse) != 0,
 	}
 	ok := e.transact(func(tx txn.Tx) error {
 		handle := slices.Index(e.procedure.scans[:], nil)

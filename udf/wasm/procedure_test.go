@@ -61,6 +61,7 @@ func checkout(ctx context.Context, f *Function, tx txn.Tx, customer string) (udf
 func TestCheckoutInEveryLanguage(t *testing.T) {
 	inEveryLanguage(t, "checkout", func(t *testing.T, f *Function) {
 		require.True(t, f.HasProcedures())
+		require.False(t, f.NeedsApplications(), "the SDK must not add new imports to a module that does not use them")
 		var reserved []string
 		tx := &watchedTx{Txn: shopData().Begin(), forUpdate: func(key string) error { reserved = append(reserved, key); return nil }}
 		out, err := checkout(ctx, f, tx, "ann")
@@ -91,6 +92,17 @@ func TestCheckoutInEveryLanguage(t *testing.T) {
 // TestOtherGuestsLackProcedureImports: older nodes would refuse them.
 func TestOtherGuestsLackProcedureImports(t *testing.T) {
 	inEveryLanguage(t, "transfer", func(t *testing.T, f *Function) { require.False(t, f.HasProcedures()) })
+}
+
+func TestNewImportsAndLinesNeedApplications(t *testing.T) {
+	r := newRuntime(t, Options{})
+	for _, h := range applicationFunctions {
+		require.True(t, compile(t, r, "f", callsImport(&h, make([]uint64, len(h.params))).bytes()).NeedsApplications(), h.name)
+	}
+	for line, want := range map[string]bool{"reads": false, "as-caller": true, "sends": true, "table box:seats": true} {
+		g := plainGuest().describe("locus 1\nfunction f pure raw\nfunction p procedure raw\nkeyspace a\n" + line + "\n")
+		require.Equal(t, want, compile(t, r, "f", g.bytes()).NeedsApplications(), line)
+	}
 }
 
 func TestProcedureWaitsWithoutFuelOrTime(t *testing.T) {
@@ -174,6 +186,13 @@ func TestProcedureImportsAreChecked(t *testing.T) {
 		{"tx_put", "limit writes 10\n", []uint64{at, 5, at, 1, 0, 4}, "bytes written"},
 		{"tx_add", "keyspace lo* read-only\n", []uint64{at, 4, at, 1, 1}, `may not write the keyspace "locu"`},
 		{"tx_delete", "writes\n", []uint64{at, 5, at, 1}, "may not write the key"},
+		{"tx_write", "writes\n", []uint64{at, 5, at, 1, 0, 0, 0, 0, 0}, "may not write the key"},
+		{"tx_write", "", []uint64{at, 5, at, 1, 0, 0, 0, 0, 4}, "unknown flags 0x4"},
+		{"tx_write", "", []uint64{at, 5, at, 1, 0, 0, 1 << 62, 0, 0}, "out of range"},
+		{"tx_expiry", "reads\n", []uint64{at, 5, at, 1}, "may not read the key"},
+		{"tx_send", "sends f\n", []uint64{at, 5, at, 1, at, 2, 1, 0, 0}, `"lo"`},
+		{"tx_send", "", []uint64{at, 5, at, 1, at, 2, 2, 0, 0}, "codec 2"},
+		{"send", "", []uint64{at, 5, at, 1, at, 2, 1, 0, 0}, "use tx_send"},
 		{"get", "", []uint64{at, 1, 0, 0}, "use tx_get"},
 		{"delete", "", []uint64{at, 1}, "use tx_put"},
 	} {

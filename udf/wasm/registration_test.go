@@ -35,7 +35,7 @@ func TestRegistrationFaults(t *testing.T) {
 		"a kind that is not built": {plainGuest().describe("locus 1\nfunction f trigger raw\n"),
 			"its manifest \"locus 1\\nfunction f trigger raw\\n\" can't be read: line 2: kind \"trigger\" is not built yet; this version has pure, read-only, read-write, procedure, range and map"},
 		"an unknown word": {plainGuest().describe("locus 1\nfunction f pure raw\nneeds luck\n"),
-			"its manifest \"locus 1\\nfunction f pure raw\\nneeds luck\\n\" can't be read: line 3: it begins with \"needs\", not with function, reads, writes, sends, keyspace, limit, commutative, as-caller or column"},
+			"its manifest \"locus 1\\nfunction f pure raw\\nneeds luck\\n\" can't be read: line 3: it begins with \"needs\", not with function, reads, writes, sends, keyspace, table, limit, commutative, as-caller or column"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := r.Compile(ctx, "f", c.module.bytes())

@@ -239,6 +239,7 @@ func (i *instance) describe(ctx context.Context) (entries []shape.Entry, err err
 	if entries, err = shape.ParseManifest(string(text)); err != nil {
 		return nil, fmt.Errorf("its manifest %q can't be read: %w", clip(text), err)
 	}
+	i.f.declaresApplications = declaresApplications(string(text), entries)
 	return entries, nil
 }
 

@@ -46,6 +46,11 @@ func (f *Manager) Inspect(ctx context.Context, name string, module []byte, check
 			return nil, err
 		}
 	}
+	if a, ok := fn.Runnable.(interface{ NeedsApplications() bool }); ok && a.NeedsApplications() {
+		if err := f.NeedApplications(); err != nil {
+			return nil, err
+		}
+	}
 	info.Kind, info.Codec = fn.Runnable.Kind().String(), fn.Runnable.Codec().String()
 	return info, nil
 }

@@ -43,6 +43,8 @@ type Config struct {
 	NeedColumns func() error
 	// NeedProcedures is the same for programs that cannot run procedures.
 	NeedProcedures func() error
+	// NeedApplications is the same for programs whose procedures lack tables, TTLs, messages and callers.
+	NeedApplications func() error
 	Limit          int // of compiled modules; 0: maxCompiled
 	Store          ids.StoreID
 	// Clock is the monotonic clock of the lease; if it is nil, the lease never expires.

@@ -7,8 +7,8 @@ import (
 	"github.com/locuskv/locus/udf/internal/shape"
 )
 
-// Change is the argument of a trigger's function: one write of one key. Such a function has KindReadWrite and CodecJSON, and
-// calls DecodeChange.
+// Change is the argument of a trigger's function: one write of one key. Such a function has CodecJSON, and calls
+// DecodeChange.
 type Change struct {
 	Key []byte
 	// Value is nil for a delete. An empty value is empty and not nil.

@@ -42,13 +42,28 @@ func alloc(n int32) unsafe.Pointer {
 }
 
 //go:wasmexport locus_call
-func callEntry(index, ptr, n int32) int64 { return serve(index, wasmHost{}, take(ptr, n)) }
+func callEntry(index, ptr, n int32) int64 {
+	if f := entry(index); f != nil && f.Kind == shape.KindProcedure {
+		return serve(index, &infoHost{caller: unknownCaller}, take(ptr, n))
+	}
+	return serve(index, wasmHost{}, take(ptr, n))
+}
+
+// unknownCaller is the caller of a procedure on a node that does not know locus_call_as. It is no user's name, and
+// differs from the empty name of a cluster without permissions, so a procedure that checks its caller refuses it.
+const unknownCaller = "?"
+
+//go:wasmexport locus_call_as
+func callAsEntry(index, ptr, n, callerLen int32) int64 {
+	all := take(ptr, n+callerLen)
+	return serve(index, &infoHost{caller: string(all[n:])}, all[:n:n])
+}
 
 //go:wasmexport locus_call_keys
 func callKeysEntry(index, ptr, n, keysLen int32) int64 {
 	all := take(ptr, n+keysLen)
 	keys := cutValues(nil, append([]byte(nil), all[n:]...)) // a copy, as Info.Key is
-	return serve(index, &keysHost{keys: keys}, all[:n:n])
+	return serve(index, &infoHost{keys: keys}, all[:n:n])
 }
 
 func serve(index int32, h Host, arg []byte) int64 {

@@ -211,15 +211,16 @@ func (wasmHost) Info() (info shape.Info) {
 	return info
 }
 
-// keysHost is the Host of a call on several keys.
-type keysHost struct {
+// infoHost is the Host of a call whose export has received its keys or its caller.
+type infoHost struct {
 	wasmHost
-	keys [][]byte
+	keys   [][]byte
+	caller string
 }
 
-func (h *keysHost) Info() shape.Info {
+func (h *infoHost) Info() shape.Info {
 	info := h.wasmHost.Info()
-	info.Keys = h.keys
+	info.Keys, info.Caller = h.keys, h.caller
 	return info
 }
 

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"math"
 	"slices"
+	"time"
 	"unsafe"
 
 	"github.com/locuskv/locus/txn"
@@ -31,9 +32,19 @@ func hostTxAdd(keyspace string, key unsafe.Pointer, keyLen int32, n int64) int32
 //go:wasmimport locus tx_delete
 func hostTxDelete(keyspace string, key unsafe.Pointer, keyLen int32) int32
 
+//go:wasmimport locus tx_write
+func hostTxWrite(keyspace string, key unsafe.Pointer, keyLen int32, value unsafe.Pointer, valueLen int32, ttl, expires int64, flags int32) int32
+
+//go:wasmimport locus tx_expiry
+func hostTxExpiry(keyspace string, key unsafe.Pointer, keyLen int32) int64
+
+//go:wasmimport locus tx_send
+func hostTxSend(keyspace string, key unsafe.Pointer, keyLen int32, function string, codec int32, argument unsafe.Pointer, argumentLen int32) int32
+
 // wasmTx is the transaction of a procedure. The host remembers its errors, so call.failed is set only when the call ends.
 //
 // NB: only HandleProcedure may refer to it. The linker then omits its imports from other modules, which older nodes accept.
+// It also omits each method that no code calls, so nothing in the SDK may call those of txn.Writer or txn.Sender.
 type wasmTx struct{ call *Tx }
 
 func importedTx(call *Tx) txn.Tx { return wasmTx{call} }
@@ -143,4 +154,49 @@ func (t wasmTx) Delete(keyspace string, key []byte) error {
 	}
 	k, kn := at(key)
 	return answer(hostTxDelete(keyspace, k, kn))
+}
+
+func (t wasmTx) Write(w txn.Write) error {
+	if t.call.failed != nil {
+		return t.call.failed
+	}
+	var expires int64
+	if !w.Expires.IsZero() {
+		expires = max(1, w.Expires.UnixMilli())
+	}
+	var flags int32
+	if w.Delete {
+		flags |= shape.WriteDelete
+	}
+	if w.ByTable {
+		flags |= shape.WriteByTable
+	}
+	k, kn := at(w.Key)
+	v, vn := at(w.Value)
+	return answer(hostTxWrite(w.Keyspace, k, kn, v, vn, shape.TTLMillis(w.TTL), expires, flags))
+}
+
+func (t wasmTx) Expiry(keyspace string, key []byte) (time.Time, error) {
+	if t.call.failed != nil {
+		return time.Time{}, t.call.failed
+	}
+	k, kn := at(key)
+	millis := hostTxExpiry(keyspace, k, kn)
+	if millis <= 0 {
+		return time.Time{}, answer(int32(millis))
+	}
+	return time.UnixMilli(millis), nil
+}
+
+func (t wasmTx) Send(m txn.Message) error {
+	if t.call.failed != nil {
+		return t.call.failed
+	}
+	codec := CodecJSON
+	if m.Raw {
+		codec = CodecRaw
+	}
+	k, kn := at(m.Key)
+	a, an := at(m.Argument)
+	return answer(hostTxSend(m.Keyspace, k, kn, m.Function, int32(codec), a, an))
 }

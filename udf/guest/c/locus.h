@@ -109,6 +109,7 @@ LOCUS_IMPORT(log)        void    locus_log(const char *line, uint32_t len);
 LOCUS_IMPORT(timestamp)  uint64_t locus_timestamp(void); /* milliseconds since 1970 << 16 | counter */
 LOCUS_IMPORT(call_id)    void    locus_call_id(void *buf24);
 LOCUS_IMPORT(key)        int64_t locus_key(void *buf, uint32_t cap);
+LOCUS_IMPORT(caller)     int64_t locus_caller(void *buf, uint32_t cap); /* the name of the user who has called a procedure */
 LOCUS_IMPORT(random)     void    locus_random(void *buf, uint32_t len);
 
 /* A procedure is served by locus_call, and accesses the keyspaces of its manifest with these functions instead
@@ -126,6 +127,14 @@ LOCUS_IMPORT(tx_put)       int32_t locus_tx_put(const char *keyspace, uint32_t k
                                                 const void *value, uint32_t value_len);
 LOCUS_IMPORT(tx_add)       int32_t locus_tx_add(const char *keyspace, uint32_t keyspace_len, const void *key, uint32_t key_len, int64_t n);
 LOCUS_IMPORT(tx_delete)    int32_t locus_tx_delete(const char *keyspace, uint32_t keyspace_len, const void *key, uint32_t key_len);
+/* A put that expires after ttl_ms, or at expires_ms since 1970. At least one of them is 0, and so is flags. */
+LOCUS_IMPORT(tx_write)     int32_t locus_tx_write(const char *keyspace, uint32_t keyspace_len, const void *key, uint32_t key_len,
+                                                  const void *value, uint32_t value_len, int64_t ttl_ms, int64_t expires_ms, uint32_t flags);
+/* When a record expires, in milliseconds since 1970. 0: never, or there is no record. */
+LOCUS_IMPORT(tx_expiry)    int64_t locus_tx_expiry(const char *keyspace, uint32_t keyspace_len, const void *key, uint32_t key_len);
+/* Like locus_send, with the codec LOCUS_RAW or LOCUS_JSON. */
+LOCUS_IMPORT(tx_send)      int32_t locus_tx_send(const char *keyspace, uint32_t keyspace_len, const void *key, uint32_t key_len,
+                                                 const char *function, uint32_t function_len, int32_t codec, const void *arg, uint32_t arg_len);
 
 /* The result of locus_call, locus_range_encode, locus_range_result and locus_map. */
 static inline uint64_t locus_bytes(const void *p, uint32_t len) {
@@ -303,7 +312,7 @@ static inline uint32_t locus_digits(char *to, int64_t v) {
     return len;
 }
 
-/* The argument of a trigger's function, which is declared "read-write json": one write of one key. */
+/* The argument of a trigger's function, which is declared "read-write json" or "procedure json": one write of one key. */
 typedef struct {
     const unsigned char *key;
     const unsigned char *value;    /* 0 for a delete, but not for an empty value */

@@ -11,6 +11,7 @@ package guesttest
 import (
 	"encoding/binary"
 	"errors"
+	"maps"
 	"time"
 
 	"github.com/locuskv/locus/txn"
@@ -24,17 +25,20 @@ import (
 type Host struct {
 	store *memstore.Store
 	// Info is what Call of a Reader or Tx returns. Host.Call sets its keys and, if the ID is zero, gives each call one of its
-	// own. Set the ID to draw the same random numbers again.
+	// own. Set the ID to draw the same random numbers again, and Caller to call procedures as a user.
 	Info  shape.Info
 	calls uint64
+	sent  []Message
 	// keyspaces has the records of procedures.
 	keyspaces memstore.Keyspaces
+	ttl       map[memstore.ID]time.Duration
+	protected map[string]bool
 }
 
 // New returns a host with the given records.
 func New(records map[string]string) *Host {
 	return &Host{
-		store: memstore.New(records), keyspaces: memstore.Keyspaces{},
+		store: memstore.New(records), keyspaces: memstore.Keyspaces{}, protected: make(map[string]bool),
 		Info: shape.Info{Timestamp: shape.Timestamp(time.Now().UnixMilli()) << 16},
 	}
 }
@@ -52,6 +56,27 @@ func (h *Host) Keyspace(name string) map[string]string { return h.keyspaces.Of(n
 // TTL returns the time to live with which a function has written a key; 0 if it never expires. Records don't expire here.
 func (h *Host) TTL(key string) time.Duration { return h.store.TTL[key] }
 
+// KeyspaceTTL is TTL for a record that a procedure has written.
+func (h *Host) KeyspaceTTL(keyspace, key string) time.Duration {
+	return h.ttl[memstore.ID{Keyspace: keyspace, Key: key}]
+}
+
+// Transact runs f as a transaction on the keyspaces of procedures, for example to fill a table or to read it. Its writes
+// take effect only if it returns no error.
+func (h *Host) Transact(f func(txn.Tx) error) error {
+	tx := h.keyspaces.Begin()
+	tx.Now, tx.Protected = h.Info.Timestamp.Time(), h.protected
+	maps.Copy(tx.TTL, h.ttl)
+	err := f(tx)
+	if err == nil {
+		err = tx.Commit()
+	}
+	if err == nil {
+		h.ttl, h.sent = tx.TTL, append(h.sent, tx.Sent...)
+	}
+	return err
+}
+
 // Message is a call that a function has sent to another key:
 //
 //	Keyspace string
@@ -62,7 +87,7 @@ func (h *Host) TTL(key string) time.Duration { return h.store.TTL[key] }
 type Message = shape.Message
 
 // Sent returns the calls that functions have sent to other keys, in order. They are not run: pass them to Call.
-func (h *Host) Sent() []Message { return h.store.Sent }
+func (h *Host) Sent() []Message { return h.sent }
 
 // Call runs a function on a key, or a procedure with that home key. arg and result are encoded in the function's codec.
 // The writes take effect only if the function returns no error.
@@ -83,19 +108,21 @@ func (h *Host) CallKeys(name string, keys []string, arg string) (result string, 
 }
 
 func (h *Host) call(name string, key []byte, keys [][]byte, arg string) (result string, err error) {
-	c := &call{Store: h.store.Clone(), info: h.Info, tx: h.keyspaces.Begin()}
+	c := &call{Store: h.store.Clone(), info: h.Info}
 	c.info.Key, c.info.Keys = key, keys
 	if h.calls++; c.info.ID == (shape.CallID{}) {
 		binary.BigEndian.PutUint64(c.info.ID[:], h.calls)
 	}
-	b, err := bare.Invoke(name, c, []byte(arg))
-	if err == nil {
-		err = c.tx.Commit()
-	}
+	var b []byte
+	err = h.Transact(func(tx txn.Tx) (err error) {
+		c.tx = tx
+		b, err = bare.Invoke(name, c, []byte(arg))
+		return err
+	})
 	if err != nil {
 		return "", err
 	}
-	h.store = c.Store
+	h.store, h.sent, c.Sent = c.Store, append(h.sent, c.Sent...), nil
 	return string(b), nil
 }
 
@@ -154,7 +181,7 @@ func (h *Host) Map(name, arg string) (outputs []string, err error) {
 type call struct {
 	*memstore.Store
 	info shape.Info
-	tx   *memstore.Txn
+	tx   txn.Tx
 }
 
 func (c *call) Transaction() txn.Tx { return c.tx }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf/internal/shape"
@@ -27,13 +28,23 @@ type Txn struct {
 	data Keyspaces
 	// Writes has the last write by keyspace and key. The value of a delete is nil.
 	Writes map[string]map[string][]byte
-	failed error
+	// Sent has the messages, in order.
+	Sent []shape.Message
+	// TTL has the time from Now until a record expires. The caller may fill in that of existing records.
+	TTL map[ID]time.Duration
+	Now time.Time
+	// Protected has the keyspaces that accept only the writes of tables.
+	Protected map[string]bool
+	failed    error
 }
 
-var _ txn.Tx = (*Txn)(nil)
+// ID identifies a record.
+type ID struct{ Keyspace, Key string }
 
 // Begin returns a transaction that changes k only when it commits.
-func (k Keyspaces) Begin() *Txn { return &Txn{data: k, Writes: make(map[string]map[string][]byte)} }
+func (k Keyspaces) Begin() *Txn {
+	return &Txn{data: k, Writes: make(map[string]map[string][]byte), TTL: make(map[ID]time.Duration), Now: time.Now()}
+}
 
 // Commit applies the writes, unless an operation has failed.
 func (t *Txn) Commit() error {
@@ -109,13 +120,49 @@ func (t *Txn) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, error] 
 
 // Put writes a value.
 func (t *Txn) Put(keyspace string, key, value []byte) error {
-	t.write(keyspace, key, append([]byte{}, value...))
-	return nil
+	return t.Write(txn.Write{Keyspace: keyspace, Key: key, Value: value})
 }
 
 // Delete removes a key.
 func (t *Txn) Delete(keyspace string, key []byte) error {
-	t.write(keyspace, key, nil)
+	return t.Write(txn.Write{Keyspace: keyspace, Key: key, Delete: true})
+}
+
+// Write is Put or Delete with options.
+func (t *Txn) Write(w txn.Write) error {
+	if w.TTL != 0 && (w.TTL < time.Millisecond || !w.Expires.IsZero()) {
+		return t.fail("the TTL of key %s must be at least 1ms, and cannot be combined with an expiry time", shape.QuotedKey(w.Key))
+	}
+	if !w.Expires.IsZero() {
+		w.TTL = w.Expires.Sub(t.Now)
+		w.Delete = w.Delete || w.TTL <= 0
+	}
+	id := ID{w.Keyspace, string(w.Key)}
+	delete(t.TTL, id)
+	if w.Delete {
+		return t.write(id, nil, w.ByTable)
+	}
+	if w.TTL > 0 {
+		t.TTL[id] = w.TTL
+	}
+	return t.write(id, append([]byte{}, w.Value...), w.ByTable)
+}
+
+// Expiry returns when a record expires, or the zero time.
+func (t *Txn) Expiry(keyspace string, key []byte) (at time.Time, err error) {
+	if ttl, ok := t.TTL[ID{keyspace, string(key)}]; ok {
+		at = t.Now.Add(ttl).Truncate(time.Millisecond)
+	}
+	return at, nil
+}
+
+// Send notes a message.
+func (t *Txn) Send(m txn.Message) error {
+	codec := shape.CodecJSON
+	if m.Raw {
+		codec = shape.CodecRaw
+	}
+	t.Sent = append(t.Sent, shape.Message{Keyspace: m.Keyspace, Key: slices.Clone(m.Key), Function: m.Function, Codec: codec, Argument: slices.Clone(m.Argument)})
 	return nil
 }
 
@@ -130,15 +177,18 @@ func (t *Txn) Add(keyspace string, key []byte, n int64) (err error) {
 	if (old+n > old) != (n > 0) {
 		return t.fail("cannot add to key %s: the sum of %d and %d overflows 64 bits", shape.QuotedKey(key), old, n)
 	}
-	t.write(keyspace, key, strconv.AppendInt(nil, old+n, 10))
-	return nil
+	return t.write(ID{keyspace, string(key)}, strconv.AppendInt(nil, old+n, 10), false)
 }
 
-func (t *Txn) write(keyspace string, key, value []byte) {
-	if t.Writes[keyspace] == nil {
-		t.Writes[keyspace] = make(map[string][]byte)
+func (t *Txn) write(id ID, value []byte, byTable bool) error {
+	if t.Protected[id.Keyspace] && !byTable {
+		return t.fail("keyspace %q is protected: write to it through its table, which maintains the indexes", id.Keyspace)
 	}
-	t.Writes[keyspace][string(key)] = value
+	if t.Writes[id.Keyspace] == nil {
+		t.Writes[id.Keyspace] = make(map[string][]byte)
+	}
+	t.Writes[id.Keyspace][id.Key] = value
+	return nil
 }
 
 func (t *Txn) fail(format string, args ...any) error {

@@ -169,6 +169,8 @@ func (e *Entry) capability(words []string) (reason string) {
 		return e.access(&e.Writes, words, e.writes())
 	case "keyspace":
 		return e.keyspace(words)
+	case "table":
+		return e.table(words)
 	case "sends":
 		return e.sends(words)
 	case "limit":

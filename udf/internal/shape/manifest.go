@@ -94,13 +94,13 @@ func parseLine(entries []Entry, s string) (_ []Entry, reason string) {
 			reason = "it declares more than 64 functions"
 		}
 		return append(entries, e), reason
-	case "reads", "writes", "sends", "keyspace", "limit", "commutative", "as-caller", "column":
+	case "reads", "writes", "sends", "keyspace", "table", "limit", "commutative", "as-caller", "column":
 		if len(entries) == 0 {
 			return nil, "it begins with " + words[0] + " and stands before the first function"
 		}
 		return entries, entries[len(entries)-1].capability(words)
 	}
-	return nil, "it begins with " + strconv.Quote(words[0]) + ", not with function, reads, writes, sends, keyspace, limit, commutative, as-caller or column"
+	return nil, "it begins with " + strconv.Quote(words[0]) + ", not with function, reads, writes, sends, keyspace, table, limit, commutative, as-caller or column"
 }
 
 func find(entries []Entry, name string) bool {

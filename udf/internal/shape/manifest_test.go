@@ -60,7 +60,7 @@ func TestParseManifestRefuses(t *testing.T) {
 		"locus 1\n":                       "it declares no function",
 		"locus 1\nfunction a pure raw":    "line 2: it does not end with a line feed",
 		"locus 1\nfunction a pure\n":      "line 2: it is not \"function NAME KIND CODEC\"",
-		"locus 1\nfunktion a pure raw\n":  "line 2: it begins with \"funktion\", not with function, reads, writes, sends, keyspace, limit, commutative, as-caller or column",
+		"locus 1\nfunktion a pure raw\n":  "line 2: it begins with \"funktion\", not with function, reads, writes, sends, keyspace, table, limit, commutative, as-caller or column",
 		"locus 1\nfunction a  pure raw\n": "line 2: it is not \"function NAME KIND CODEC\"",
 		"locus 1\nfunction  pure raw\n":   "line 2: a function's name is empty",
 		"locus 1\nfunction a! pure raw\n": "line 2: a function's name may hold letters, digits, '-', '_' and '.' only, and begins with a letter or digit",
@@ -80,8 +80,8 @@ func TestParseManifestRefuses(t *testing.T) {
 	}
 	// Each of these lines follows the line of a read-write function.
 	for line, want := range map[string]string{
-		"read a":                         `it begins with "read", not with function, reads, writes, sends, keyspace, limit, commutative, as-caller or column`,
-		"":                               `it begins with "", not with function, reads, writes, sends, keyspace, limit, commutative, as-caller or column`,
+		"read a":                         `it begins with "read", not with function, reads, writes, sends, keyspace, table, limit, commutative, as-caller or column`,
+		"":                               `it begins with "", not with function, reads, writes, sends, keyspace, table, limit, commutative, as-caller or column`,
 		"reads a b":                      `a line is not "reads PREFIX": write a space in a prefix as %20`,
 		"reads ":                         `a prefix of reads is empty; without a line, all keys are allowed`,
 		"reads é":                        `the prefix "é" is not written as it must be: visible ASCII characters, every other byte and % as %XX with capital digits`,
@@ -173,4 +173,16 @@ func TestManifestOfTheDocs(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, entries, 3)
 	require.Equal(t, Access{true, []string{"accounts/"}}, entries[2].Writes)
+}
+
+func TestTablesStandForTheirKeyspaces(t *testing.T) {
+	want := []Keyspace{{Name: "orders"}, {Name: "orders-indexes"}, {Name: "box"}, {Name: "box-indexes"}}
+	require.Equal(t, want, Collect([]Option{TablesOption([]string{"orders", "box:seats", "box:shows"})}).Keyspaces)
+	entries, err := ParseManifest("locus 1\nfunction p procedure raw\ntable orders\ntable box:seats\ntable box:shows\n")
+	require.NoError(t, err)
+	require.Equal(t, want, entries[0].Keyspaces)
+	for _, lines := range []string{"procedure raw\ntable", "procedure raw\ntable :seats", "procedure raw\ntable a*", "pure raw\ntable a"} {
+		_, err := ParseManifest("locus 1\nfunction p " + lines + "\n")
+		require.ErrorContains(t, err, "line 3", lines)
+	}
 }

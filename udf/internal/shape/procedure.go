@@ -2,6 +2,7 @@ package shape
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -26,6 +27,25 @@ func KeyspacesOption(names []string, readOnly bool) Option {
 	return func(o *Options) {
 		for _, name := range names {
 			o.Keyspaces = append(o.Keyspaces, Keyspace{Name: name, ReadOnly: readOnly})
+		}
+	}
+}
+
+// TablesOption returns the option that declares both keyspaces of each table.
+func TablesOption(names []string) Option {
+	return func(o *Options) {
+		for _, name := range names {
+			o.addTable(name)
+		}
+	}
+}
+
+// addTable adds the keyspaces of a table that c lacks. Partitioned tables, such as "box:seats", share theirs.
+func (c *Capabilities) addTable(name string) {
+	records, _, _ := strings.Cut(name, ":")
+	for _, k := range []Keyspace{{Name: records}, {Name: records + "-indexes"}} {
+		if !slices.Contains(c.Keyspaces, k) {
+			c.Keyspaces = append(c.Keyspaces, k)
 		}
 	}
 }
@@ -66,6 +86,21 @@ func (e *Entry) keyspace(words []string) (reason string) {
 	return ""
 }
 
+// table parses a line "table NAME". reason says what is wrong with it, or is "".
+func (e *Entry) table(words []string) (reason string) {
+	if len(words) != 2 {
+		return `a line is not "table NAME"`
+	}
+	var both Capabilities
+	both.addTable(words[1])
+	for _, k := range both.Keyspaces {
+		if reason == "" && !slices.Contains(e.Keyspaces, k) {
+			reason = e.keyspace([]string{"keyspace", k.Name})
+		}
+	}
+	return reason
+}
+
 // asCaller parses the line "as-caller". reason says what is wrong with it, or is "".
 func (e *Entry) asCaller(words []string) (reason string) {
 	switch {
@@ -100,6 +135,8 @@ func InfoOf(ctx context.Context) Info {
 const (
 	GetForUpdate = 1 // of tx_get
 	ScanReverse  = 1 // of tx_scan_open
+	WriteDelete  = 1 // of tx_write
+	WriteByTable = 2 // of tx_write
 )
 
 // AddBytes is the size of an addition's operand in limits and statistics.

@@ -656,7 +656,7 @@ pub mod entry {
 /// The time to live that keeps the expiry of the existing record.
 pub const KEEP_TTL: i64 = -1;
 
-/// The argument of a trigger's function, which is declared `read-write json`: one write of one key.
+/// The argument of a trigger's function, which is declared `read-write json` or `procedure json`: one write of one key.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Change<'a> {
     pub key: &'a [u8],

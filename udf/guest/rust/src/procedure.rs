@@ -1,6 +1,6 @@
 //! The transaction of a procedure. A procedure is served by [`call!`](crate::call), and accesses data only through this module.
 
-use crate::{copied, done, Keys, Result, Scan, Values};
+use crate::{copied, done, Codec, Error, Keys, Result, Scan, Values};
 
 mod host {
     #[link(wasm_import_module = "locus")]
@@ -13,10 +13,26 @@ mod host {
         pub fn tx_put(ks: *const u8, ks_len: usize, key: *const u8, key_len: usize, value: *const u8, value_len: usize) -> i32;
         pub fn tx_add(ks: *const u8, ks_len: usize, key: *const u8, key_len: usize, n: i64) -> i32;
         pub fn tx_delete(ks: *const u8, ks_len: usize, key: *const u8, key_len: usize) -> i32;
+        pub fn tx_write(
+            ks: *const u8, ks_len: usize, key: *const u8, key_len: usize, value: *const u8, value_len: usize, ttl_ms: i64, expires_ms: i64,
+            flags: u32,
+        ) -> i32;
+        pub fn tx_expiry(ks: *const u8, ks_len: usize, key: *const u8, key_len: usize) -> i64;
+        pub fn tx_send(
+            ks: *const u8, ks_len: usize, key: *const u8, key_len: usize, function: *const u8, function_len: usize, codec: i32,
+            arg: *const u8, arg_len: usize,
+        ) -> i32;
+        pub fn caller(buf: *mut u8, cap: usize) -> i64;
     }
 }
 
 const FOR_UPDATE: u32 = 1;
+
+/// The name of the user who has called the procedure, copied to buf. It is empty in a cluster without permissions.
+pub fn caller(buf: &mut [u8]) -> Result<&[u8]> {
+    let n = unsafe { host::caller(buf.as_mut_ptr(), buf.len()) };
+    Ok(copied(n, buf)?.unwrap_or(&[]))
+}
 
 /// A keyspace that the manifest declares, by its name.
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +79,35 @@ impl Keyspace<'_> {
     /// Writes a value.
     pub fn put(self, key: &[u8], value: &[u8]) -> Result<()> {
         done(unsafe { host::tx_put(self.0.as_ptr(), self.0.len(), key.as_ptr(), key.len(), value.as_ptr(), value.len()) })
+    }
+
+    /// Writes a value that expires ttl_ms after the commit.
+    pub fn put_ttl(self, key: &[u8], value: &[u8], ttl_ms: i64) -> Result<()> {
+        self.write(key, value, ttl_ms, 0)
+    }
+
+    /// Writes a value that expires at a time in milliseconds since 1970, or never if it is 0.
+    pub fn put_until(self, key: &[u8], value: &[u8], expires_ms: i64) -> Result<()> {
+        self.write(key, value, 0, expires_ms)
+    }
+
+    fn write(self, key: &[u8], value: &[u8], ttl: i64, expires: i64) -> Result<()> {
+        done(unsafe { host::tx_write(self.0.as_ptr(), self.0.len(), key.as_ptr(), key.len(), value.as_ptr(), value.len(), ttl, expires, 0) })
+    }
+
+    /// When a record expires, in milliseconds since 1970. It is 0 if the record never expires or does not exist.
+    pub fn expiry(self, key: &[u8]) -> Result<i64> {
+        let ms = unsafe { host::tx_expiry(self.0.as_ptr(), self.0.len(), key.as_ptr(), key.len()) };
+        if ms < 0 { Err(Error::Host) } else { Ok(ms) }
+    }
+
+    /// Calls a function on a key after the commit, exactly once. The codec is `Raw` or `Json`.
+    pub fn send(self, key: &[u8], function: &str, codec: Codec, arg: &[u8]) -> Result<()> {
+        done(unsafe {
+            host::tx_send(
+                self.0.as_ptr(), self.0.len(), key.as_ptr(), key.len(), function.as_ptr(), function.len(), codec as i32, arg.as_ptr(), arg.len(),
+            )
+        })
     }
 
     /// Adds to a decimal integer at the commit, without a conflict. A missing record counts as 0.
