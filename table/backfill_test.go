@@ -38,17 +38,16 @@ func failingAfter(db *client.DB, n int) table.Runner {
 	}}
 }
 
-// TestOldWriterCannotCommitLate: a write that began before an index was added would otherwise leave no entry.
-func TestOldWriterCannotCommitLate(t *testing.T) {
+// TestOldWriterMaintainsNewIndex: a write that began before an index was added would otherwise leave no entry.
+func TestOldWriterMaintainsNewIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, run := start(t)
 		old, name := create[user](t, db)
 		current := define[user](name, byCity)
 		err := overtaken(db, func(tx txn.Tx) error { return old.Put(tx, user{1, "ann", "Oslo"}) },
 			func() { require.NoError(t, current.AddIndex(ctx, run, "by-city")) })
-		require.ErrorIs(t, err, table.ErrMismatch)
-		require.ErrorContains(t, err, `the index "by-city" (city string), which this program does not declare`)
-		require.Empty(t, scan(t, db, old, table.Query{}), "an old program can still read")
+		require.NoError(t, err)
+		require.Len(t, scan(t, db, old, table.Query{Index: "by-city", Equal: []any{"Oslo"}}), 1)
 	})
 }
 
@@ -94,7 +93,7 @@ func TestAddIndexAmongWriters(t *testing.T) {
 					if err == nil && rand.IntN(4) == 0 {
 						err = run.Transact(ctx, func(tx txn.Tx) error { return program.Delete(tx, id) })
 					}
-					if program == old && errors.Is(err, table.ErrMismatch) || !errors.Is(err, table.ErrNotFound) && !assert.NoError(t, err) {
+					if !errors.Is(err, table.ErrNotFound) && !assert.NoError(t, err) {
 						return
 					}
 				}
@@ -111,7 +110,6 @@ func TestAddIndexAmongWriters(t *testing.T) {
 		all := scan(t, db, users, table.Query{})
 		require.ElementsMatch(t, all, scan(t, db, users, table.Query{Index: "by-city"}))
 		require.Equal(t, 1+2*len(all), countRecords(t, db, name+"-indexes"))
-		require.ErrorIs(t, put(db, old, user{}), table.ErrMismatch)
 	})
 }
 

@@ -56,18 +56,19 @@ func Example() {
 	// [{1 A-1 ann 30}]
 }
 
-// A new version of a program adds an index. From then on, the old version cannot write.
+// A new version of a program adds an index. The old version goes on writing, and maintains that index too.
 func ExampleTable_AddIndex() {
 	cluster := must(locustest.Start(ctx))
 	defer cluster.Close()
 	db := cluster.DB
 	v1 := table.MustDefine[Order]("sales", []string{"id"})
 	check(tabledb.Create(ctx, db, v1))
-	write := func(tx *client.Tx) error { return v1.Put(tx.Portable(), Order{ID: 1, Total: 30}) }
-	must(db.Transact(ctx, write))
+	must(db.Transact(ctx, func(tx *client.Tx) error { return v1.Put(tx.Portable(), Order{ID: 1, Total: 30}) }))
 
 	v2 := table.MustDefine[Order]("sales", []string{"id"}, table.Index{Name: "by-total", Fields: []string{"total"}})
 	check(v2.AddIndex(ctx, tabledb.Runner(db), "by-total"))
+	must(db.Transact(ctx, func(tx *client.Tx) error { return v1.Put(tx.Portable(), Order{ID: 2, Total: 25}) }))
+
 	must(db.View(ctx, func(tx *client.ReadTx) error {
 		for o, err := range v2.Scan(tx.Portable(), table.Query{Index: "by-total", After: 20}) {
 			if err != nil {
@@ -77,12 +78,9 @@ func ExampleTable_AddIndex() {
 		}
 		return nil
 	}))
-
-	_, err := db.Transact(ctx, write)
-	fmt.Println(err)
 	// Output:
+	// 2 25
 	// 1 30
-	// table: definition mismatch: sales: the table has the index "by-total" (total integer), which this program does not declare
 }
 
 // A put that bypasses the table leaves its index incomplete.

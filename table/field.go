@@ -1,7 +1,6 @@
 package table
 
 import (
-	"bytes"
 	"cmp"
 	"encoding"
 	"encoding/json"
@@ -13,39 +12,66 @@ import (
 	"strings"
 	"time"
 
+	"github.com/locuskv/locus/internal/tables"
 	"github.com/locuskv/locus/tuple"
 )
 
-// field is a field of a record that is part of the primary key or of an index.
+// field is a field of a struct that can be part of the primary key or of an index. It implements tables.Codec.
 type field struct {
-	name  string       // the JSON names on the way to it, joined by dots
-	path  []int        // for reflect.Value.FieldByIndex
-	typ   reflect.Type // without the pointer, if the field is one
-	class string       // the type of its tuple element
-	// nullable is set if the field is a pointer, or is reached through one. pointer is set only in the first case.
-	nullable, pointer bool
+	tables.Field
+	path []int        // for reflect.Value.FieldByIndex
+	typ  reflect.Type // without the pointer, if the field is one
+	// opaque is set if the stored description of the field does not say how its value follows from the JSON.
+	opaque bool
 }
 
-func resolveField(record reflect.Type, name string) (field, error) {
-	f := field{name: name, typ: record}
+func resolveField(record reflect.Type, name string) (*field, error) {
+	f := &field{Field: tables.Field{Name: name}, typ: record}
+	var pointer, parentIsPointer bool
 	for part := range strings.SplitSeq(name, ".") {
 		path := findMember(f.typ, part)
 		if path == nil {
-			return f, fmt.Errorf("%v does not store exactly one field with the JSON name %q", record, name)
+			return nil, fmt.Errorf("%v does not store exactly one field with the JSON name %q", record, name)
 		}
 		for _, i := range path {
-			f.typ = f.typ.Field(i).Type
-			if f.pointer = f.typ.Kind() == reflect.Pointer; f.pointer {
-				f.typ, f.nullable = f.typ.Elem(), true
+			member := f.typ.Field(i)
+			_, options, _ := strings.Cut(member.Tag.Get("json"), ",")
+			f.opaque = f.opaque || decodesItself(f.typ) || slices.Contains(strings.Split(options, ","), "string")
+			parentIsPointer, f.typ = pointer && len(path) == 1, member.Type
+			if pointer = f.typ.Kind() == reflect.Pointer; pointer {
+				f.typ, f.Missing = f.typ.Elem(), tables.NullByParent
 			}
 		}
 		f.path = append(f.path, path...)
 	}
-	if f.class = classOf(f.typ); f.class == "" {
-		return f, fmt.Errorf("the field %q has the type %v, which cannot be part of a key; use a string, a number, a bool, "+
+	if f.Type = classOf(f.typ); f.Type == "" {
+		return nil, fmt.Errorf("the field %q has the type %v, which cannot be part of a key; use a string, a number, a bool, "+
 			"[]byte, [16]byte or time.Time, or a pointer to one of them if it is optional", name, f.typ)
 	}
+	if pointer {
+		f.Missing = tables.Null
+	}
+	f.opaque = f.opaque || f.Missing == tables.NullByParent && !parentIsPointer || !f.isStandard()
 	return f, nil
+}
+
+func decodesItself(t reflect.Type) bool {
+	p := reflect.PointerTo(t)
+	return p.Implements(reflect.TypeFor[json.Unmarshaler]()) || p.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
+}
+
+// isStandard reports whether the field's type has the usual JSON for its class. The UUID packages have methods for that.
+func (f *field) isStandard() bool {
+	switch {
+	case f.Type == "time":
+		return f.typ == reflect.TypeFor[time.Time]()
+	case f.Type == "uuid" && decodesItself(f.typ):
+		sample, value := tuple.UUID{0xab, 6: 0x4c, 8: 0x8d, 15: 1}, reflect.New(f.typ)
+		value.Elem().Set(reflect.ValueOf(sample).Convert(f.typ))
+		text, err := json.Marshal(value.Interface())
+		return err == nil && string(text) == `"`+sample.String()+`"`
+	}
+	return !decodesItself(f.typ)
 }
 
 // findMember returns the path to the least deeply embedded field with a JSON name, or nil if there is not exactly one.
@@ -104,28 +130,21 @@ func classOf(t reflect.Type) string {
 	return ""
 }
 
-// of returns the field's value in a record, which is nil if a pointer on the way is nil.
-func (f field) of(record reflect.Value) any {
-	v, err := record.FieldByIndexErr(f.path)
-	if err != nil || f.pointer && v.IsNil() {
+// Of returns the field's value in a pointer to a record, which is nil if a pointer on the way is nil.
+func (f *field) Of(record any) any {
+	v, err := reflect.ValueOf(record).Elem().FieldByIndexErr(f.path)
+	if err != nil || f.Missing == tables.Null && v.IsNil() {
 		return nil
 	}
 	return reflect.Indirect(v).Interface()
 }
 
-// empty reports whether a value of the field keeps a record out of a sparse index.
-func (f field) empty(value any) bool {
-	return value == nil || !f.pointer && sameElement(value, reflect.Zero(f.typ).Interface())
-}
-
-func sameElement(a, b any) bool { return bytes.Equal(tuple.MustPack(a), tuple.MustPack(b)) }
-
-// convert turns a caller's value into the field's type, or says why it cannot.
-func (f field) convert(value any) (any, error) {
+// Convert turns a caller's value into the field's type, or says why it cannot.
+func (f *field) Convert(value any) (any, error) {
 	v := reflect.Indirect(reflect.ValueOf(value))
 	if !v.IsValid() {
-		if !f.nullable {
-			return nil, fmt.Errorf("the field %q cannot be nil", f.name)
+		if f.Missing == tables.Zero {
+			return nil, fmt.Errorf("the field %q cannot be nil", f.Name)
 		}
 		return nil, nil
 	}
@@ -140,15 +159,15 @@ func (f field) convert(value any) (any, error) {
 			return c.Interface(), nil
 		}
 	case v.CanFloat(): // NaN, which JSON cannot store, or a field that is not a number
-	case classOf(v.Type()) == f.class && v.CanConvert(f.typ):
+	case classOf(v.Type()) == f.Type && v.CanConvert(f.typ):
 		return v.Convert(f.typ).Interface(), nil
 	case v.Kind() == reflect.String && parses:
 		if err := text.UnmarshalText([]byte(v.String())); err != nil {
-			return nil, fmt.Errorf("the field %q: %w", f.name, err)
+			return nil, fmt.Errorf("the field %q: %w", f.Name, err)
 		}
 		return target.Elem().Interface(), nil
 	}
-	return nil, fmt.Errorf("the field %q has the type %v, and cannot hold the %T %v", f.name, f.typ, value, v)
+	return nil, fmt.Errorf("the field %q has the type %v, and cannot hold the %T %v", f.Name, f.typ, value, v)
 }
 
 // numberOf returns the exact value of a number, and nil for NaN and for other types.
@@ -164,8 +183,8 @@ func numberOf(v reflect.Value) *big.Float {
 	return nil
 }
 
-// stored returns what a value of the field's type is after a round trip through JSON.
-func (f field) stored(value any) (any, error) {
+// Stored returns what a value of the field's type is after a round trip through JSON.
+func (f *field) Stored(value any) (any, error) {
 	if value == nil {
 		return nil, nil
 	}
@@ -176,7 +195,7 @@ func (f field) stored(value any) (any, error) {
 		err = json.Unmarshal(b, after.Interface())
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the field %q: %w", f.name, err)
+		return nil, fmt.Errorf("the field %q: %w", f.Name, err)
 	}
 	return after.Elem().Interface(), nil
 }

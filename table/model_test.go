@@ -92,6 +92,7 @@ func (m model) query(q table.Query) (selected []item) {
 		switch {
 		case q.Index == "code" && i.Code == "", slices.CompareFunc(v[:n], q.Equal, compare) != 0:
 		case q.From != nil && compare(v[n], q.From) < 0, q.After != nil && compare(v[n], q.After) <= 0:
+		case (q.Through != nil || q.Before != nil) && v[n] == nil:
 		case q.Through != nil && compare(v[n], q.Through) > 0, q.Before != nil && compare(v[n], q.Before) >= 0:
 		default:
 			selected = append(selected, i)
@@ -152,16 +153,28 @@ func randomQuery(rng *rand.Rand) table.Query {
 // TestModel compares random writes and queries with a table in memory. Refused writes share their transactions with
 // others, which commit.
 func TestModel(t *testing.T) {
+	t.Run("plain", func(t *testing.T) { testModel(t, newName()) })
+	t.Run("partitioned", func(t *testing.T) { testModel(t, "shops:items") })
+}
+
+func testModel(t *testing.T, name string) {
 	synctest.Test(t, func(t *testing.T) {
 		db, run := start(t)
 		seed := rand.Uint64()
 		t.Log("seed", seed)
 		rng, m := rand.New(rand.NewPCG(seed, 0)), model{}
-		items := table.MustDefine[item](newName(), []string{"shop", "n"},
+		items := table.MustDefine[item](name, []string{"shop", "n"},
 			table.Index{Name: "code", Fields: []string{"code"}, Unique: true, Sparse: true},
 			table.Index{Name: "price", Fields: []string{"shop", "price"}},
 			table.Index{Name: "since", Fields: []string{"stock.since"}})
 		require.NoError(t, tabledb.Create(ctx, db, items))
+		for _, other := range []string{"shops:a", "shops:items2"} { // their keys lie between those of a partitioned table
+			neighbor := table.MustDefine[item](other, []string{"shop", "n"}, table.Index{Name: "price", Fields: []string{"shop", "price"}})
+			require.NoError(t, tabledb.Create(ctx, db, neighbor))
+			for range 20 {
+				require.NoError(t, put(db, neighbor, randomItem(rng)))
+			}
+		}
 
 		for range 150 {
 			var next model

@@ -1,26 +1,23 @@
 package table
 
 import (
-	"errors"
-	"fmt"
+	"encoding/json"
 	"reflect"
 	"slices"
-	"strings"
+	"sync"
+	"time"
+
+	"github.com/locuskv/locus/internal/tables"
 )
 
 // Primary stands for the primary key where the name of an index is expected.
 const Primary = ""
 
-const (
-	maxIndexes  = 16   // so that a write stays within the 64 ranges of a transaction
-	maxKeyBytes = 4096 // the longest key that Locus stores
-	indexSuffix = "-indexes"
-)
-
 // Index declares a secondary index.
 type Index struct {
 	Name string
-	// Fields are the JSON names of the indexed fields, in sort order. A nested field is written "address.city".
+	// Fields are the JSON names of the indexed fields, in sort order. A nested field is written "address.city". In a
+	// partitioned table, an index that begins with the partition's field is local.
 	Fields []string
 	// Unique refuses two records with the same values. Nil counts as a value, unless the index is sparse.
 	Unique bool
@@ -28,47 +25,41 @@ type Index struct {
 	Sparse bool
 }
 
-// Table is a program's definition of a table with records of the struct type T. It holds no connection or cache, and is
-// safe for concurrent use.
-type Table[T any] struct {
-	name    string
-	key     []field
-	indexes []*index
-}
+// Table is a program's definition of a table with records of the struct type T. It holds no connection, and is safe for
+// concurrent use.
+type Table[T any] struct{ handle }
 
-// index is a declared index with its fields resolved.
-type index struct {
-	Index
-	fields []field
-}
+type handle = tables.Handle
 
 // Define describes a table, given its name and the JSON names of the fields of its primary key. Keys and indexes can
 // have fields of the types that package tuple supports, and pointers to them.
+//
+// A name with a colon, such as "shop:orders", stands for a partitioned table. All tables of "shop" keep the records that
+// have the same value in the first field of the key together in one range.
 func Define[T any](name string, key []string, indexes ...Index) (*Table[T], error) {
-	t := &Table[T]{name: name}
-	switch record := reflect.TypeFor[T](); {
-	case name == "" || strings.HasSuffix(name, indexSuffix):
-		return nil, fmt.Errorf("%w: the table name %q is empty or ends with %q", ErrInvalid, name, indexSuffix)
-	case record.Kind() != reflect.Struct:
-		return nil, t.errorf(ErrInvalid, "the record type %v is not a struct", record)
-	case len(indexes) > maxIndexes:
-		return nil, t.errorf(ErrInvalid, "%d indexes are declared, and the limit is %d", len(indexes), maxIndexes)
+	t, err := tables.Open(name)
+	if err != nil {
+		return nil, err
 	}
-	var err error
-	if t.key, err = resolveFields(reflect.TypeFor[T](), key); err != nil {
-		return nil, t.errorf(ErrInvalid, "primary key: %w", err)
+	record, spec := reflect.TypeFor[T](), tables.Spec{Protected: t.Partitioned()}
+	if record.Kind() != reflect.Struct {
+		return nil, t.Errorf(ErrInvalid, "the record type %v is not a struct", record)
 	}
-	for _, declared := range indexes {
-		if _, err := t.declared(declared.Name); err == nil || declared.Name == Primary {
-			return nil, t.errorf(ErrInvalid, "the index name %q is empty or used twice", declared.Name)
-		}
-		fields, err := resolveFields(reflect.TypeFor[T](), declared.Fields)
+	if spec.Key, err = declareFields(&spec, record, key); err != nil {
+		return nil, t.Errorf(ErrInvalid, "primary key: %w", err)
+	}
+	for _, x := range indexes {
+		fields, err := declareFields(&spec, record, x.Fields)
 		if err != nil {
-			return nil, t.errorf(ErrInvalid, "index %q: %w", declared.Name, err)
+			return nil, t.Errorf(ErrInvalid, "index %q: %w", x.Name, err)
 		}
-		t.indexes = append(t.indexes, &index{declared, fields})
+		spec.Indexes = append(spec.Indexes, tables.Index{Name: x.Name, Fields: fields, Unique: x.Unique, Sparse: x.Sparse})
 	}
-	return t, nil
+	if err := t.Validate(spec); err != nil {
+		return nil, err
+	}
+	view := &tables.View{Spec: spec, Decode: decode[T], Codec: codecsOf(record), KeepUnknown: keepUnknown[T]}
+	return &Table[T]{tables.NewHandle(t.WithView(view))}, nil
 }
 
 // MustDefine is like Define, but panics on an error. It is meant for package-level variables.
@@ -80,28 +71,46 @@ func MustDefine[T any](name string, key []string, indexes ...Index) *Table[T] {
 	return t
 }
 
+// WithTTL returns the same table, but the records that are written through the result expire after ttl, together with
+// their index entries. The table must allow that; see tabledb.SetTTL.
+func (t *Table[T]) WithTTL(ttl time.Duration) *Table[T] {
+	return &Table[T]{tables.NewHandle(tables.Of(t).WithTTL(ttl))}
+}
+
 // Keyspaces returns the keyspace of the records and that of the indexes. A procedure must declare both.
-func (t *Table[T]) Keyspaces() []string { return []string{t.name, t.indexKeyspace()} }
+func (t *Table[T]) Keyspaces() []string { return tables.Of(t).Keyspaces() }
 
-func (t *Table[T]) indexKeyspace() string { return t.name + indexSuffix }
-
-func resolveFields(record reflect.Type, names []string) (fields []field, err error) {
-	if len(names) == 0 {
-		return nil, errors.New("no fields are given")
-	}
-	fields = make([]field, len(names))
-	for i, name := range names {
-		if fields[i], err = resolveField(record, name); err != nil {
+// declareFields describes fields of a record type, and notes the opaque ones in a definition.
+func declareFields(spec *tables.Spec, record reflect.Type, names []string) (fields []tables.Field, _ error) {
+	for _, name := range names {
+		f, err := resolveField(record, name)
+		if err != nil {
 			return nil, err
+		}
+		if fields = append(fields, f.Field); f.opaque && !slices.Contains(spec.Opaque, name) {
+			spec.Opaque = append(spec.Opaque, name)
 		}
 	}
 	return fields, nil
 }
 
-func (t *Table[T]) declared(name string) (*index, error) {
-	i := slices.IndexFunc(t.indexes, func(x *index) bool { return x.Name == name })
-	if i < 0 {
-		return nil, t.errorf(ErrInvalid, "this program declares no index %q", name)
+// codecsOf returns the tables.View.Codec of a record type. It also serves indexes that the program does not declare.
+func codecsOf(record reflect.Type) func(tables.Field) tables.Codec {
+	var known sync.Map // by name; nil if the type has no such field
+	return func(stored tables.Field) tables.Codec {
+		found, ok := known.Load(stored.Name)
+		if !ok {
+			found, _ = resolveField(record, stored.Name)
+			known.Store(stored.Name, found)
+		}
+		if f := found.(*field); f != nil && f.Field == stored {
+			return f
+		}
+		return nil
 	}
-	return t.indexes[i], nil
+}
+
+func decode[T any](value []byte) (any, error) {
+	record := new(T)
+	return record, json.Unmarshal(value, record)
 }

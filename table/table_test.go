@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -76,6 +77,7 @@ func TestDefineErrors(t *testing.T) {
 	on := func(fields ...string) table.Index { return table.Index{Name: "x", Fields: fields} }
 	_, pointer := table.Define[*record]("t", []string{"id"})
 	for want, err := range map[string]error{
+		"after its colon":         define("t:"),
 		"is not a struct":         pointer,
 		`ends with "-indexes"`:    define("t-indexes"),
 		`the JSON name "ID"`:      define("t", on("ID")),
@@ -83,7 +85,7 @@ func TestDefineErrors(t *testing.T) {
 		"has the type []string":   define("t", on("tags")),
 		"no fields":               define("t", on()),
 		`"x" is empty or used tw`: define("t", on("id"), on("id")),
-		"the limit is 16":         define("t", make([]table.Index, 17)...),
+		"the limit is 16":         define("t", slices.Repeat([]table.Index{on("id")}, 17)...),
 	} {
 		require.ErrorIs(t, err, table.ErrInvalid, want)
 		require.ErrorContains(t, err, want)
@@ -107,7 +109,7 @@ func TestInvalidArguments(t *testing.T) {
 				"cannot be nil":                 get(users.Get(tx, nil)),
 				"but 2 values are given":        get(users.Get(tx, 1, 2)),
 				"needs a unique index":          get(users.GetBy(tx, "by-city", "Oslo")),
-				`declares no index "by-age"`:    query(table.Query{Index: "by-age"}),
+				`has no index "by-age"`:         query(table.Query{Index: "by-age"}),
 				"at most 5000":                  query(table.Query{Limit: 5001}),
 				"negative":                      query(table.Query{Limit: -1}),
 				"at most one lower":             query(table.Query{From: 1, After: 1}),
@@ -128,7 +130,7 @@ func TestInvalidArguments(t *testing.T) {
 		err := put(db, table.MustDefine[user](name, []string{"email"}), ann)
 		require.ErrorIs(t, err, table.ErrMismatch)
 		require.ErrorContains(t, err, "the primary key is (id integer), but this program declares (email string)")
-		err = put(db, define[user](name, byEmail, table.Index{Name: "by-city", Fields: []string{"city"}, Unique: true}), ann)
+		_, err = list(db, define[user](name, table.Index{Name: "by-city", Fields: []string{"city"}, Unique: true}), table.Query{Index: "by-city"})
 		require.ErrorContains(t, err, `"by-city" is (city string), but this program declares (city string) unique`)
 		require.ErrorContains(t, put(db, table.MustDefine[user](name, []string{"email"}), user{Email: "\xff"}), "JSON changes the key field")
 	})
@@ -162,6 +164,7 @@ func TestCreate(t *testing.T) {
 		hashed, foreign, bare := newName(), newName(), newName()
 		require.NoError(t, db.CreateKeyspace(ctx, hashed, client.KeyspaceOptions{Partition: client.PartitionHash}))
 		require.ErrorContains(t, tabledb.Create(ctx, db, define[user](hashed)), "partitioned by hash")
+		require.NoError(t, db.CreateKeyspace(ctx, hashed+"-indexes", client.KeyspaceOptions{}))
 		require.ErrorIs(t, put(db, define[user](hashed), user{}), table.ErrNotCreated)
 
 		require.NoError(t, db.CreateKeyspace(ctx, foreign+"-indexes", client.KeyspaceOptions{}))
@@ -173,7 +176,8 @@ func TestCreate(t *testing.T) {
 			go func() { errs <- tabledb.Create(ctx, db, define[user](bare, byCity)) }()
 		}
 		require.NoError(t, errors.Join(<-errs, <-errs, <-errs))
-		require.ErrorIs(t, tabledb.Create(ctx, db, define[user](bare)), table.ErrMismatch)
+		require.NoError(t, tabledb.Create(ctx, db, define[user](bare)), "an older program starts")
+		require.ErrorIs(t, tabledb.Create(ctx, db, define[user](bare, table.Index{Name: "by-city", Fields: []string{"email"}})), table.ErrMismatch)
 	})
 }
 

@@ -4,26 +4,28 @@ import (
 	"bytes"
 	"encoding/json"
 	"strings"
+
+	"github.com/locuskv/locus/internal/tables"
 )
 
 // keepUnknown returns the JSON of an updated row, with the fields of the old row that T does not have. Otherwise an
 // older program would erase the fields that a newer one has added.
-func (t *Table[T]) keepUnknown(old, updated *row[T]) []byte {
-	known, err := json.Marshal(&old.record)
+func keepUnknown[T any](old, updated *tables.Row) []byte {
+	known, err := json.Marshal(old.Record)
 	if err != nil {
-		return updated.json
+		return updated.JSON
 	}
-	merged := mergeJSON(old.json, known, updated.json)
-	if bytes.Equal(merged, updated.json) {
+	merged := mergeJSON(old.JSON, known, updated.JSON)
+	if bytes.Equal(merged, updated.JSON) {
 		return merged
 	}
 	// An UnmarshalJSON method may read fields that are never written, such as former names. They must not undo the update.
-	if r, err := t.decode(merged); err == nil {
-		if again, err := json.Marshal(&r.record); err == nil && bytes.Equal(again, updated.json) {
+	if record, err := decode[T](merged); err == nil {
+		if again, err := json.Marshal(record); err == nil && bytes.Equal(again, updated.JSON) {
 			return merged
 		}
 	}
-	return updated.json
+	return updated.JSON
 }
 
 type object map[string]json.RawMessage
@@ -63,15 +65,4 @@ func objectOf(value []byte) (o object) {
 		return nil
 	}
 	return o
-}
-
-// hasField reports whether a JSON object has a field other than null. Like package json, it ignores case.
-func hasField(value []byte, path string) bool {
-	first, rest, nested := strings.Cut(path, ".")
-	for name, member := range objectOf(value) {
-		if strings.EqualFold(name, first) && string(member) != "null" && (!nested || hasField(member, rest)) {
-			return true
-		}
-	}
-	return false
 }

@@ -93,12 +93,16 @@ var components = []component{
 		because: "keys are encoded in the same way in clients, nodes and WebAssembly modules",
 	},
 	{
-		path: "table", knows: []string{"tuple", "txn"}, tests: []string{"client", "internal/simnet", "locustest", "udf"}, never: []string{"net", "os"},
+		path: "table", knows: []string{"internal/tables", "tuple", "txn"}, tests: []string{"client", "internal/simnet", "locustest", "udf"}, never: []string{"net", "os"},
 		because: "the same tables work in clients, nodes and WebAssembly modules",
 	},
 	{
-		path: "table/tabledb", knows: []string{"client", "table", "txn"},
+		path: "table/tabledb", knows: with("client", "internal/tableclient", "table"),
 		because: "only this part of tables needs a client",
+	},
+	{
+		path: "internal/tableclient", knows: with("client"), tests: []string{"backup", "locustest", "table"},
+		because: "Go programs, commands and the HTTP API manage tables in one way, with their user's rights",
 	},
 	{
 		path: "internal/version", knows: with("api"), never: []string{"net", "os"},

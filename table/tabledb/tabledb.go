@@ -1,56 +1,48 @@
-// Package tabledb connects package table to a client: it creates tables, and runs their maintenance transactions.
+// Package tabledb connects package table to a client: it creates and alters tables, and runs their transactions.
 package tabledb
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"slices"
+	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/tableclient"
+	"github.com/locuskv/locus/internal/tables"
 	"github.com/locuskv/locus/table"
-	"github.com/locuskv/locus/txn"
 )
 
-// Create creates a table and its keyspaces, and is safe to repeat. If the table exists, it only checks that this program
-// can write to it; use Table.AddIndex to add an index.
+// Create creates a table and its keyspaces, and is safe to repeat. If the table exists, it only checks that the
+// declaration agrees with it; use Table.AddIndex to add an index. A partitioned table is protected, and any other only
+// after Protect.
 //
-// For other keyspace options than the defaults, create the keyspaces first. They must be partitioned by range.
+// For other keyspace options than the defaults, create the keyspaces first. They must be partitioned by range, and the
+// first keyspace of a partitioned table needs the group rule client.GroupRule{Elements: 1}.
 func Create[T any](ctx context.Context, db *client.DB, t *table.Table[T]) error {
-	// The longer name comes first, so that nothing is created if it is too long.
-	for _, name := range slices.Backward(t.Keyspaces()) {
-		if err := ensureKeyspace(ctx, db, name); err != nil {
-			return fmt.Errorf("table: creating the keyspace %s: %w", name, err)
-		}
-	}
-	return Runner(db).Transact(ctx, t.Create)
+	return tableclient.Create(ctx, db, tables.Of(t), tables.Of(t).Declared())
 }
 
-// ensureKeyspace looks before it creates, so that users who may not create keyspaces can open an existing table.
-func ensureKeyspace(ctx context.Context, db *client.DB, name string) error {
-	info, err := db.Keyspace(name).Info(ctx)
-	if errors.As(err, new(*client.KeyspaceNotFoundError)) {
-		if err = db.CreateKeyspace(ctx, name, client.KeyspaceOptions{}); !errors.As(err, new(*client.KeyspaceExistsError)) {
-			return err
-		}
-		info, err = db.Keyspace(name).Info(ctx)
+// Protect makes the nodes refuse all writes that would bypass the table's indexes, including those of programs that were
+// built with a release without Protect. It then checks the table, and fails if that needs Table.Repair. It is safe to
+// repeat, and needs cluster version 14.
+func Protect[T any](ctx context.Context, db *client.DB, t *table.Table[T]) error {
+	return tableclient.Protect(ctx, db, tables.Of(t))
+}
+
+// SetTTL lets the records of a protected table expire. Each later write gives its record the time to live of
+// Table.WithTTL, or else ttl. With a ttl of 0, only writes through WithTTL do.
+func SetTTL[T any](ctx context.Context, db *client.DB, t *table.Table[T], ttl time.Duration) error {
+	text := tables.PerRecord
+	if ttl != 0 {
+		text = ttl.String()
 	}
-	if err == nil && info.Partition != client.PartitionRange {
-		return fmt.Errorf("%w: it exists and is partitioned by hash, but a table needs its keys in order", table.ErrInvalid)
-	}
-	return err
+	return tableclient.SetTTL(ctx, db, tables.Of(t), text)
+}
+
+// Drop deletes a table with its records. After an error, call it again to continue. The keyspaces of a partitioned table
+// remain.
+func Drop[T any](ctx context.Context, db *client.DB, t *table.Table[T]) error {
+	return tableclient.Drop(ctx, db, tables.Of(t))
 }
 
 // Runner returns a table.Runner that uses db.
-func Runner(db *client.DB) table.Runner {
-	return table.Runner{
-		Transact: func(ctx context.Context, f func(txn.Tx) error) error {
-			_, err := db.Transact(ctx, func(tx *client.Tx) error { return f(tx.Portable()) })
-			return err
-		},
-		View: func(ctx context.Context, f func(txn.Reader) error) error {
-			_, err := db.View(ctx, func(tx *client.ReadTx) error { return f(tx.Portable()) })
-			return err
-		},
-	}
-}
+func Runner(db *client.DB) table.Runner { return table.Runner(tableclient.Runner(db)) }

@@ -1,4 +1,4 @@
-package table
+package tables
 
 import (
 	"context"
@@ -6,12 +6,10 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// Runner gives access to a cluster to the operations that need many transactions. tabledb.Runner returns one for a client.
+// Runner is table.Runner, which has the documentation.
 type Runner struct {
-	// Transact runs f as one transaction, and runs it again after a conflict.
 	Transact func(ctx context.Context, f func(txn.Tx) error) error
-	// View runs f once on a fresh snapshot.
-	View func(ctx context.Context, f func(txn.Reader) error) error
+	View     func(ctx context.Context, f func(txn.Reader) error) error
 }
 
 // stepKeys is roughly how many scattered keys a maintenance transaction uses. Each may be in a range of its own, and a

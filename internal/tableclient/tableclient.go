@@ -1,0 +1,180 @@
+// Package tableclient does for tables what needs a client: it manages their keyspaces, and runs their transactions.
+package tableclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/txn"
+)
+
+// partitionRule makes a group of each partition.
+var partitionRule = client.GroupRule{Elements: 1}
+
+// Runner returns a tables.Runner that uses db.
+func Runner(db *client.DB) tables.Runner {
+	return tables.Runner{
+		Transact: func(ctx context.Context, f func(txn.Tx) error) error {
+			_, err := db.Transact(ctx, func(tx *client.Tx) error { return f(tx.Portable()) })
+			return err
+		},
+		View: func(ctx context.Context, f func(txn.Reader) error) error {
+			_, err := db.View(ctx, func(tx *client.ReadTx) error { return f(tx.Portable()) })
+			return err
+		},
+	}
+}
+
+// Create creates a table and its keyspaces, and is safe to repeat. If the table exists, Create changes neither its
+// indexes nor its settings, and only compares them with s as tables.Table.Create does.
+func Create(ctx context.Context, db *client.DB, t *tables.Table, s tables.Spec) error {
+	if err := t.Validate(s); err != nil {
+		return err
+	}
+	found, err := lookUp(ctx, db, t)
+	if err != nil {
+		return err
+	}
+	_, err = Describe(ctx, db, t)
+	exists := err == nil
+	if !exists && !errors.Is(err, tables.ErrNotCreated) {
+		return err
+	}
+	protect := s.Protected
+	if exists && found[1] != nil {
+		protect = found[1].Protected // for a first keyspace that an interrupted Drop has removed
+	} else if protect && !t.Partitioned() {
+		if err := checkEmpty(ctx, db, t, found); err != nil {
+			return err
+		}
+	}
+	// The longer name comes first, so that nothing is created if it is too long.
+	for i, name := range slices.Backward(t.Keyspaces()) {
+		o := client.KeyspaceOptions{Protected: protect}
+		if i == 0 && t.Partitioned() {
+			o.Group = partitionRule
+		}
+		var err error
+		if found[i] == nil {
+			err = db.CreateKeyspace(ctx, name, o)
+		} else if protect && !exists && !found[i].Protected {
+			err = db.AlterKeyspace(ctx, name, client.KeyspaceChange{Protected: new(true)})
+		}
+		if errors.As(err, new(*client.KeyspaceExistsError)) { // a concurrent call has created it
+			return Create(ctx, db, t, s)
+		} else if err != nil {
+			return fmt.Errorf("table: creating the keyspace %s: %w", name, err)
+		}
+	}
+	return Runner(db).Transact(ctx, func(tx txn.Tx) error { return t.Create(tx, s) })
+}
+
+// lookUp returns the keyspaces of a table, with nil for a missing one, unless they cannot hold such a table. Looking before
+// creating lets users who may not create keyspaces open an existing table.
+func lookUp(ctx context.Context, db *client.DB, t *tables.Table) (found [2]*client.KeyspaceInfo, _ error) {
+	for i, name := range t.Keyspaces() {
+		info, err := db.Keyspace(name).Info(ctx)
+		switch partitions := info.Group == partitionRule; {
+		case errors.As(err, new(*client.KeyspaceNotFoundError)):
+			continue
+		case errors.As(err, new(*client.DeniedError)) && i == 1 && found[0] != nil && t.Partitioned():
+			info = client.KeyspaceInfo{Name: name, Protected: true} // a tenant needs no grant on it
+		case err != nil:
+			return found, err
+		case info.Partition != client.PartitionRange:
+			return found, t.Errorf(tables.ErrInvalid, "the keyspace %s is partitioned by hash, but a table needs its keys in order", name)
+		case i == 0 && partitions && !t.Partitioned():
+			return found, t.Errorf(tables.ErrInvalid, "the keyspace %s is for partitioned tables, whose names are %s:TABLE", name, name)
+		case i == 0 && !partitions && t.Partitioned():
+			return found, t.Errorf(tables.ErrInvalid, "the keyspace %s exists, and was not created for partitioned tables", name)
+		}
+		found[i] = &info
+	}
+	return found, nil
+}
+
+// checkEmpty keeps a new table from protecting a keyspace that other programs are using.
+func checkEmpty(ctx context.Context, db *client.DB, t *tables.Table, found [2]*client.KeyspaceInfo) error {
+	for _, info := range found {
+		if info == nil || info.Protected {
+			continue
+		}
+		ks := db.Keyspace(info.Name)
+		for _, err := range ks.Scan(ctx, ks.All(), client.Limit(1)) {
+			if err != nil {
+				return err
+			}
+			return t.Errorf(tables.ErrInvalid, "the keyspace %s has records; to make a table of them, create it unprotected, "+
+				"repair it, add its indexes, and then protect it", info.Name)
+		}
+	}
+	return nil
+}
+
+// Describe returns the definition of a table, or an error that wraps tables.ErrNotCreated.
+func Describe(ctx context.Context, db *client.DB, t *tables.Table) (s tables.Spec, err error) {
+	err = Runner(db).View(ctx, func(r txn.Reader) error {
+		s, err = t.Describe(r)
+		return err
+	})
+	return s, Explain(t, err)
+}
+
+// Explain turns the error about a missing keyspace of a table into one that also wraps tables.ErrNotCreated. It returns
+// other errors unchanged.
+func Explain(t *tables.Table, err error) error {
+	if e, ok := errors.AsType[*client.KeyspaceNotFoundError](err); ok && slices.Contains(t.Keyspaces(), e.Name) {
+		return t.Errorf(tables.ErrNotCreated, "%w", err)
+	}
+	return err
+}
+
+// Described is a table in a list. Its Spec is empty while it is being dropped.
+type Described struct {
+	Name string `json:"name"`
+	tables.Spec
+}
+
+// List returns the tables whose definitions the user may read, in the order of their keyspaces.
+func List(ctx context.Context, db *client.DB) (all []Described, _ error) {
+	keyspaces, err := db.Keyspaces(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, k := range keyspaces {
+		name, ofIndexes := strings.CutSuffix(k.Name, tables.IndexSuffix)
+		if !ofIndexes && k.Group != partitionRule {
+			continue
+		}
+		err := Runner(db).View(ctx, func(r txn.Reader) (err error) {
+			names := []string{name}
+			if !ofIndexes {
+				if names, err = tables.PartitionedTables(r, name); err != nil {
+					return err
+				}
+			}
+			for _, name := range names {
+				t, err := tables.Open(name)
+				if err != nil {
+					continue
+				}
+				switch s, err := t.Describe(r); {
+				case err == nil, errors.Is(err, tables.ErrNotCreated) && !ofIndexes:
+					all = append(all, Described{name, s})
+				case !errors.Is(err, tables.ErrNotCreated) && !errors.Is(err, tables.ErrMismatch):
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil && !errors.As(err, new(*client.DeniedError)) && !errors.As(err, new(*client.KeyspaceNotFoundError)) {
+			return nil, err
+		}
+	}
+	return all, nil
+}

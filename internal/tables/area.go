@@ -1,0 +1,175 @@
+package tables
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/locuskv/locus/tuple"
+	"github.com/locuskv/locus/txn"
+)
+
+// The second element of a key in a partition is one of these tags, or the name of a table.
+const (
+	copyTag  = 0
+	entryTag = 1
+)
+
+// afterAll sorts after all elements.
+var afterAll = []byte{0xff}
+
+// area is the part of a keyspace that holds one kind of keys of a table. It stores a logical key behind a mark or, if it
+// is local, with the mark inserted after the first element. A local area is therefore spread over all partitions.
+type area struct {
+	keyspace string
+	mark     []byte
+	local    bool
+	first    []byte // where a pass over the area begins
+}
+
+func (t *Table) records() area {
+	if t.Partitioned() {
+		return t.localArea(t.member)
+	}
+	return area{keyspace: t.keyspace}
+}
+
+func (t *Table) copies() area { return t.localArea(copyTag, t.member) }
+
+func (t *Table) localArea(mark ...any) area {
+	return area{t.keyspace, tuple.MustPack(mark...), true, slices.Concat(noPartition, afterAll)}
+}
+
+// shared returns the table's part of its second keyspace.
+func (t *Table) shared() area {
+	a := area{keyspace: t.keyspace + IndexSuffix}
+	if t.Partitioned() {
+		return a.within(t.member)
+	}
+	return a
+}
+
+// entries returns the area of all local indexes, or of all others.
+func (t *Table) entries(local bool) area {
+	if local {
+		return t.localArea(entryTag, t.member)
+	}
+	a := t.shared()
+	a.first = a.place(tuple.MustPack(1)) // the lowest ID of an index
+	return a
+}
+
+// within returns the part of an area whose mark goes on with elements.
+func (a area) within(elements ...any) area {
+	if a.mark = slices.Concat(a.mark, tuple.MustPack(elements...)); !a.local {
+		a.first = a.mark
+	}
+	return a
+}
+
+// place returns where a logical key is stored. It also places a prefix of whole elements.
+func (a area) place(logical []byte) []byte {
+	if !a.local {
+		return slices.Concat(a.mark, logical)
+	}
+	partition, rest, ok := tuple.Cut(logical, 1)
+	if !ok {
+		return nil
+	}
+	return slices.Concat(partition, a.mark, rest)
+}
+
+// split returns the parts of a stored key before and after the mark, and whether the key is in the area.
+func (a area) split(key []byte) (partition, rest []byte, ok bool) {
+	if a.local {
+		partition, key, _ = tuple.Cut(key, 1)
+	}
+	rest, ok = bytes.CutPrefix(key, a.mark)
+	return partition, rest, ok
+}
+
+func (a area) contains(key []byte) bool {
+	_, _, ok := a.split(key)
+	return ok
+}
+
+// logical is the inverse of place.
+func (a area) logical(key []byte) []byte {
+	partition, rest, _ := a.split(key)
+	return slices.Concat(partition, rest)
+}
+
+// page reads up to s.Limit keys of a span, and returns those in the area. If more is set, rest has yet to be read, even
+// if the page is empty. It leaves out the keys that lie between the area's parts in two partitions.
+func (a area) page(r txn.Reader, s txn.Span) (found []txn.Record, rest txn.Span, more bool, err error) {
+	if found, err = collect(r, a.keyspace, s); err != nil {
+		return nil, s, false, err
+	}
+	if more = len(found) == s.Limit; more {
+		s = a.beyond(s, found[len(found)-1].Key)
+	}
+	return slices.DeleteFunc(found, func(r txn.Record) bool { return !a.contains(r.Key) }), s, more, nil
+}
+
+// from is page for a pass over the whole area. An empty start begins the pass. It returns where to continue, or nil at
+// the end.
+func (a area) from(r txn.Reader, start []byte, limit int) (found []txn.Record, next []byte, err error) {
+	s := txn.Span{Start: start, Limit: limit}
+	if len(start) == 0 {
+		s.Start = a.first
+	}
+	if !a.local {
+		s.End = txn.Prefix(a.mark).End
+	}
+	found, rest, more, err := a.page(r, s)
+	if more {
+		next = rest.Start
+	}
+	return found, next, err
+}
+
+// beyond returns the part of a span that a scan of the area has yet to read after a key.
+func (a area) beyond(s txn.Span, key []byte) txn.Span {
+	partition, _, whole := tuple.Cut(key, 1)
+	own := slices.Concat(partition, a.mark)
+	switch inside, below := !a.local || !whole || a.contains(key), bytes.Compare(key, own) < 0; {
+	case inside && s.Reverse:
+		s.End = key
+	case inside:
+		s.Start = slices.Concat(key, []byte{0})
+	case s.Reverse && below:
+		s.End = partition
+	case s.Reverse:
+		s.End = slices.Concat(own, afterAll)
+	case below:
+		s.Start = own
+	default:
+		s.Start = slices.Concat(partition, afterAll)
+	}
+	return s
+}
+
+// collect reads a span, which must have a limit. No value in the result is nil.
+func collect(r txn.Reader, keyspace string, s txn.Span) (records []txn.Record, _ error) {
+	// A scan refuses a bound that is longer than any key. The next shorter one divides the keys in the same way.
+	if len(s.End) > maxKeyBytes {
+		s.End = txn.Prefix(s.End[:maxKeyBytes]).End
+	}
+	if len(s.Start) > maxKeyBytes {
+		if s.Start = txn.Prefix(s.Start[:maxKeyBytes]).End; s.Start == nil {
+			return nil, nil
+		}
+	}
+	if len(s.End) > 0 && bytes.Compare(s.Start, s.End) >= 0 {
+		return nil, nil
+	}
+	for record, err := range r.Scan(keyspace, s) {
+		if err != nil {
+			return nil, err
+		}
+		if record.Value == nil {
+			record.Value = []byte{}
+		}
+		records = append(records, record)
+	}
+	return records, nil
+}

@@ -1,0 +1,300 @@
+package tables
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/locuskv/locus/tuple"
+	"github.com/locuskv/locus/txn"
+)
+
+const definitionFormat = 1
+
+// stored is the record of a definition. It is written rarely, because each write conflicts with all transactions that
+// are using the table. Released programs know only the first four fields, and cannot write to a protected table.
+type stored struct {
+	Format    int           `json:"format"`
+	Key       string        `json:"key"`
+	LastID    int64         `json:"last_id"` // IDs are never reused
+	Indexes   []storedIndex `json:"indexes"`
+	TTL       string        `json:"ttl,omitempty"`
+	Protected bool          `json:"protected,omitempty"`
+	Opaque    []string      `json:"opaque,omitempty"`
+	Dropping  bool          `json:"dropping,omitempty"` // the records of a partitioned table are being deleted
+}
+
+type storedIndex struct {
+	ID    int64      `json:"id"`
+	Name  string     `json:"name"`
+	Shape string     `json:"shape"`
+	State IndexState `json:"state"`
+}
+
+func (s *stored) find(name string) *storedIndex {
+	if i := slices.IndexFunc(s.Indexes, func(x storedIndex) bool { return x.Name == name }); i >= 0 {
+		return &s.Indexes[i]
+	}
+	return nil
+}
+
+func (s *stored) add(x Index, state IndexState) {
+	s.LastID++
+	s.Indexes = append(s.Indexes, storedIndex{s.LastID, x.Name, x.Shape(), state})
+}
+
+// markOpaque adds the names of those of the fields that are in opaque, and reports whether any was new.
+func (s *stored) markOpaque(opaque []string, fields []Field) (changed bool) {
+	for _, f := range fields {
+		if slices.Contains(opaque, f.Name) && !slices.Contains(s.Opaque, f.Name) {
+			s.Opaque, changed = append(s.Opaque, f.Name), true
+		}
+	}
+	return changed
+}
+
+// definition is a parsed definition. It is shared, and must not be modified.
+type definition struct {
+	stored
+	raw        []byte
+	spec       Spec
+	defaultTTL time.Duration
+	indexes    []*index // in the order of stored.Indexes
+	live       []*index // those that writers maintain
+}
+
+// index is a stored index.
+type index struct {
+	Index
+	id      int64
+	entries area // has the keys (values..., primary key...)
+}
+
+// edit returns a copy that can be changed and stored.
+func (d *definition) edit() *stored {
+	s := d.stored
+	s.Indexes, s.Opaque = slices.Clone(s.Indexes), slices.Clone(s.Opaque)
+	return &s
+}
+
+// expiring reports whether records can have a time to live.
+func (d *definition) expiring() bool { return d.TTL != "" }
+
+func (d *definition) index(name string) *index {
+	if i := slices.IndexFunc(d.indexes, func(x *index) bool { return x.Name == name }); i >= 0 {
+		return d.indexes[i]
+	}
+	return nil
+}
+
+// parse returns the definition in a record, after checking its primary key against the view.
+func (t *Table) parse(raw []byte) (*definition, error) {
+	d := lastSeen.get(t.name)
+	if d == nil || string(d.raw) != string(raw) {
+		if d = t.parseAnew(raw); d == nil {
+			return nil, t.Errorf(ErrMismatch, "the stored definition is damaged, or was written by a newer release")
+		}
+		lastSeen.put(t.name, d)
+	}
+	if t.view != nil && !slices.Equal(d.spec.Key, t.view.Spec.Key) {
+		return nil, t.Errorf(ErrMismatch, "the primary key is %s, but this program declares %s", d.Key, shapeOf(t.view.Spec.Key))
+	}
+	return d, nil
+}
+
+func (t *Table) parseAnew(raw []byte) *definition {
+	d := &definition{raw: raw}
+	err := json.Unmarshal(raw, &d.stored)
+	key, ok := parseShape(d.Key)
+	if err != nil || !ok || d.Format != definitionFormat {
+		return nil
+	}
+	if d.defaultTTL, err = parseTTL(d.TTL); err != nil {
+		return nil
+	}
+	d.spec = Spec{Key: key.Fields, TTL: d.TTL, Protected: d.Protected, Opaque: d.Opaque}
+	for _, s := range d.Indexes {
+		described, ok := parseShape(s.Shape)
+		if !ok {
+			return nil
+		}
+		described.Name, described.State, described.Local = s.Name, s.State, t.isLocal(key.Fields, &described)
+		x := &index{described, s.ID, t.entries(described.Local).within(s.ID)}
+		d.spec.Indexes, d.indexes = append(d.spec.Indexes, described), append(d.indexes, x)
+		if s.State != Dropping {
+			d.live = append(d.live, x)
+		}
+	}
+	return d
+}
+
+func (t *Table) isLocal(key []Field, x *Index) bool { return t.Partitioned() && x.Fields[0] == key[0] }
+
+// definitionKey returns where the definition is stored. That of a partitioned table is beside its copies, so that a user
+// with a grant on one partition can read it.
+func (t *Table) definitionKey() (keyspace string, key []byte) {
+	if t.Partitioned() {
+		return t.keyspace, t.copies().place(noPartition)
+	}
+	return t.keyspace + IndexSuffix, tuple.MustPack(0, "definition")
+}
+
+// loadAny reads the definition. It returns nil if there is none, and also returns one that is being dropped.
+func (t *Table) loadAny(r txn.Reader) (*definition, error) {
+	raw, found, err := r.Get(t.definitionKey())
+	if err != nil || !found {
+		return nil, err
+	}
+	return t.parse(raw)
+}
+
+// load reads the definition of a table that exists.
+func (t *Table) load(r txn.Reader) (*definition, error) {
+	d, err := t.loadAny(r)
+	switch keyspace, _ := t.definitionKey(); {
+	case err != nil:
+		return nil, err
+	case d == nil:
+		return nil, t.Errorf(ErrNotCreated, "the keyspace %s has no definition of it; run locus table create, or call tabledb.Create", keyspace)
+	case d.Dropping:
+		return nil, t.Errorf(ErrNotCreated, "it is being dropped; if that was interrupted, run locus table drop again")
+	}
+	return d, nil
+}
+
+func (t *Table) store(tx txn.Tx, s *stored) error {
+	raw, err := json.Marshal(s)
+	if err != nil {
+		return err
+	}
+	keyspace, key := t.definitionKey()
+	return write(tx, txn.Write{Keyspace: keyspace, Key: key, Value: raw})
+}
+
+// Describe returns the stored definition. The caller must not modify its slices.
+func (t *Table) Describe(r txn.Reader) (Spec, error) {
+	d, err := t.load(r)
+	if err != nil {
+		return Spec{}, err
+	}
+	return d.spec, nil
+}
+
+// Create stores the definition of a new table, whose keyspaces must exist. Its indexes are ready at once, unless there
+// are records already: then each needs AddIndex. If the table exists, Create only checks that s has the same key, and
+// that indexes with the same name are the same.
+func (t *Table) Create(tx txn.Tx, s Spec) error {
+	if err := t.Validate(s); err != nil {
+		return err
+	}
+	d, err := t.loadAny(tx)
+	if err != nil {
+		return err
+	}
+	if d != nil {
+		return t.reconcile(tx, s)
+	}
+	state, err := t.initialState(tx)
+	if err != nil {
+		return err
+	}
+	if state == Building && s.Protected {
+		return t.Errorf(ErrInvalid, "the keyspace %s has records, so the table must be created unprotected, and be repaired first", t.keyspace)
+	}
+	created := &stored{Format: definitionFormat, Key: shapeOf(s.Key), TTL: s.TTL, Protected: s.Protected, Opaque: s.Opaque}
+	for _, x := range s.Indexes {
+		created.add(x, state)
+	}
+	return t.store(tx, created)
+}
+
+// initialState returns the state of the indexes of a new table.
+func (t *Table) initialState(r txn.Reader) (IndexState, error) {
+	if t.Partitioned() { // its keyspaces are protected, and Drop removes the definition last
+		return Ready, nil
+	}
+	foreign, err := collect(r, t.keyspace+IndexSuffix, txn.Span{Limit: 1})
+	if err != nil {
+		return "", err
+	}
+	if len(foreign) > 0 { // Repair would delete them as orphaned entries
+		return "", t.Errorf(ErrInvalid, "the keyspace %s has records, but no table definition; drop it, or rename the table", t.keyspace+IndexSuffix)
+	}
+	records, err := collect(r, t.keyspace, txn.Span{Limit: 1})
+	if len(records) > 0 {
+		return Building, err
+	}
+	return Ready, err
+}
+
+// reconcile compares a declaration with the stored definition, and marks the opaque fields that a released program has
+// left unmarked.
+func (t *Table) reconcile(tx txn.Tx, s Spec) error {
+	d, err := t.load(tx)
+	if err != nil {
+		return err
+	}
+	if !slices.Equal(d.spec.Key, s.Key) {
+		return t.Errorf(ErrMismatch, "the table exists with the primary key %s, not %s", d.Key, shapeOf(s.Key))
+	}
+	next := d.edit()
+	changed := next.markOpaque(s.Opaque, s.Key)
+	for _, x := range d.live {
+		if err := t.match(x, findIndex(s.Indexes, x.Name)); err != nil {
+			return err
+		}
+		changed = next.markOpaque(s.Opaque, x.Fields) || changed
+	}
+	if !changed || t.Partitioned() {
+		return nil
+	}
+	return t.store(tx, next)
+}
+
+// match returns ErrMismatch if a stored index differs from its declaration, which may be nil.
+func (t *Table) match(x *index, declared *Index) error {
+	if declared != nil && declared.Shape() != x.Shape() {
+		return t.Errorf(ErrMismatch, "the index %q is %s, but this program declares %s", x.Name, x.Shape(), declared.Shape())
+	}
+	return nil
+}
+
+// Alter lets change set the TTL and Protected of the definition. A table with a TTL always keeps one, because some of its
+// records may expire.
+func (t *Table) Alter(ctx context.Context, run Runner, change func(*Spec)) error {
+	err := run.Transact(ctx, func(tx txn.Tx) error {
+		d, err := t.load(tx)
+		if err != nil {
+			return err
+		}
+		s, next := d.spec, d.edit()
+		if change(&s); s.TTL == "" && d.TTL != "" {
+			s.TTL = PerRecord
+		}
+		if err := t.Validate(s); err != nil || s.TTL == d.TTL && s.Protected == d.Protected {
+			return err
+		}
+		next.TTL, next.Protected = s.TTL, s.Protected
+		return t.store(tx, next)
+	})
+	if err != nil {
+		return err
+	}
+	return t.refreshCopies(ctx, run)
+}
+
+// PartitionedTables returns the names of the partitioned tables in a keyspace, including those that are being dropped.
+func PartitionedTables(r txn.Reader, keyspace string) (names []string, _ error) {
+	for record, err := range r.Scan(keyspace, txn.Prefix(tuple.MustPack(nil, copyTag))) {
+		if err != nil {
+			return nil, err
+		}
+		if key := unpacked(record.Key); len(key) == 3 {
+			if member, ok := key[2].(string); ok {
+				names = append(names, keyspace+":"+member)
+			}
+		}
+	}
+	return names, nil
+}

@@ -1,0 +1,24 @@
+// Package tables is the one implementation of tables: JSON records with a primary key and secondary indexes. Package
+// table is its typed view for Go programs, and package txops offers it to other languages.
+//
+// All keys are tuples. A plain table, such as "users", has two keyspaces of its own:
+//
+//	users           (primary key...)                          the record
+//	users-indexes   (0, ...)                                  the definition, backfill positions, the quarantine
+//	                (index ID, values..., primary key...)     an index entry
+//
+// A partitioned table, such as "box:seats", shares its keyspaces with other tables. The first field of its primary key is
+// the partition p, whose keys form a group. An index that begins with this field is local:
+//
+//	box             (p, "seats", rest of the primary key...)  the record
+//	                (p, 0, "seats")                           the partition's copy of the definition
+//	                (p, 1, "seats", index ID, ...)            an entry of a local index
+//	                (nil, 0, "seats")                         the definition
+//	box-indexes     ("seats", ...)                            the rest, as in a plain table
+//
+// A write changes the record and its entries in the caller's transaction. It reads the stored definition there too, so
+// it is ordered before or after the addition of an index: the backfill sees the earlier writes, and the later ones
+// maintain the index. copies.go explains how a partition gets by with its copy.
+//
+// "locus fn new" copies this package into projects, so it must not depend on the client. Start with table.go.
+package tables

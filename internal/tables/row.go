@@ -1,0 +1,249 @@
+package tables
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/locuskv/locus/tuple"
+)
+
+// Row is a record. Its key and its index entries are always derived from its JSON.
+type Row struct {
+	JSON   []byte
+	Record any    // what View.Decode has made of the JSON; nil without a view
+	key    []byte // the packed primary key
+}
+
+// Key returns the primary key of a row that was read.
+func (r *Row) Key() tuple.Tuple { return unpacked(r.key) }
+
+// scope is a table with the definition that applies to one operation.
+type scope struct {
+	*Table
+	*definition
+	// writing is set in the write of a user, who may lack the permission to read other partitions.
+	writing bool
+}
+
+// valueOf returns the tuple element of a field of a row.
+func (t *Table) valueOf(r *Row, f Field) (any, error) {
+	if c := t.codec(f); c != nil {
+		return c.Of(r.Record), nil
+	}
+	return f.in(r.JSON)
+}
+
+// pack returns the packed values of fields of a row, and whether a sparse index leaves them out.
+func (t *Table) pack(r *Row, fields []Field, sparse bool) (packed []byte, omitted bool, _ error) {
+	for _, f := range fields {
+		v, err := t.valueOf(r, f)
+		if err != nil {
+			return nil, false, err
+		}
+		omitted = omitted || sparse && f.empty(v)
+		if packed, err = tuple.Append(packed, v); err != nil {
+			return nil, false, err
+		}
+	}
+	return packed, omitted, nil
+}
+
+// entry returns the key of a row's entry in an index, or nil if the index leaves the row out. Its error says why the
+// row cannot be in the index.
+func (t *Table) entry(r *Row, x *index) ([]byte, error) {
+	values, omitted, err := t.pack(r, x.Fields, x.Sparse)
+	if err != nil || omitted {
+		return nil, err
+	}
+	entry := x.entries.place(append(values, r.key...))
+	if len(entry) > maxKeyBytes {
+		return nil, fmt.Errorf("the entry of the index %q has %d bytes, and the limit is %d", x.Name, len(entry), maxKeyBytes)
+	}
+	return entry, nil
+}
+
+// storedEntry returns the entry that a stored row should have, or nil if the row is nil or cannot have one.
+func (t *Table) storedEntry(r *Row, x *index) []byte {
+	if r == nil {
+		return nil
+	}
+	entry, _ := t.entry(r, x)
+	return entry
+}
+
+// entriesOf returns a row's entry in each index, after checking that the row and its entries can be stored.
+func (t *Table) entriesOf(r *Row, indexes []*index) (entries [][]byte, err error) {
+	if err := checkKeyLen(t.records().place(r.key)); err != nil {
+		return nil, err
+	}
+	entries = make([][]byte, len(indexes))
+	for i, x := range indexes {
+		if entries[i], err = t.entry(r, x); err != nil {
+			return nil, err
+		}
+	}
+	return entries, nil
+}
+
+func checkKeyLen(key []byte) error {
+	if len(key) > maxKeyBytes {
+		return fmt.Errorf("the primary key has %d bytes, and the limit is %d", len(key), maxKeyBytes)
+	}
+	return nil
+}
+
+// recordKey returns the stored key of the record that an entry refers to, or nil if the entry is malformed.
+func (t *Table) recordKey(x *index, entry []byte) []byte {
+	if _, key, _ := tuple.Cut(x.entries.logical(entry), len(x.Fields)); len(key) > 0 {
+		return t.records().place(key)
+	}
+	return nil
+}
+
+// opaqueField returns one of the fields that this handle cannot read, or "".
+func (s scope) opaqueField(fields []Field) string {
+	for _, f := range fields {
+		if slices.Contains(s.Opaque, f.Name) && s.codec(f) == nil {
+			return f.Name
+		}
+	}
+	return ""
+}
+
+// checkWritable returns an error unless this handle can derive the key and all entries of a record.
+func (s scope) checkWritable() error {
+	name := s.opaqueField(s.spec.Key)
+	for i := 0; name == "" && i < len(s.live); i++ {
+		name = s.opaqueField(s.live[i].Fields)
+	}
+	if name != "" {
+		return s.Errorf(ErrMismatch, "a Go program decodes the indexed field %q in its own way, so only programs with that field can write", name)
+	}
+	return nil
+}
+
+var errNotObject = errors.New("the value is not a JSON object")
+
+// decodeJSON returns a row without its key.
+func (t *Table) decodeJSON(value []byte) (r *Row, err error) {
+	if !bytes.HasPrefix(bytes.TrimSpace(value), []byte("{")) {
+		return nil, errNotObject
+	}
+	r = &Row{JSON: value}
+	if t.view != nil {
+		r.Record, err = t.view.Decode(value)
+	} else if !json.Valid(value) {
+		err = errNotObject
+	}
+	if err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// Encode returns the row that a Go program's record is stored as. record has the type of Row.Record.
+func (t *Table) Encode(record any) (*Row, error) {
+	b, err := json.Marshal(record)
+	if err != nil {
+		return nil, t.Errorf(ErrInvalid, "%w", err)
+	}
+	r, err := t.decodeJSON(b)
+	if err != nil {
+		return nil, t.Errorf(ErrInvalid, "the record could not be read back: %w", err)
+	}
+	for _, f := range t.view.Spec.Key {
+		// Otherwise records with different keys could overwrite each other.
+		if given, stored := t.codec(f).Of(record), t.codec(f).Of(r.Record); !sameElement(given, stored) {
+			return nil, t.Errorf(ErrInvalid, "JSON changes the key field %q from %#v to %#v", f.Name, given, stored)
+		}
+	}
+	for _, x := range t.view.Spec.Indexes {
+		for _, f := range x.Fields {
+			if c := t.codec(f); f.empty(c.Of(r.Record)) && !f.empty(c.Of(record)) {
+				return nil, t.Errorf(ErrInvalid, "JSON drops the field %q of the index %q", f.Name, x.Name)
+			}
+		}
+	}
+	return r, nil
+}
+
+// NewRow returns the row for the JSON of a caller who has no view.
+func (t *Table) NewRow(record []byte) (*Row, error) {
+	var compact bytes.Buffer
+	switch err := json.Compact(&compact, record); {
+	case err != nil:
+		return nil, t.Errorf(ErrInvalid, "the record is not valid JSON: %w", err)
+	case compact.Bytes()[0] != '{':
+		return nil, t.Errorf(ErrInvalid, "the record is not a JSON object")
+	case !utf8.Valid(record):
+		return nil, t.Errorf(ErrInvalid, "the record is not valid UTF-8")
+	}
+	return &Row{JSON: compact.Bytes()}, nil
+}
+
+// checkGiven refuses the records of a caller without a view that would be stored under keys which it does not expect.
+func (s scope) checkGiven(r *Row) error {
+	check := func(fields []Field, required bool) error {
+		for _, f := range fields {
+			switch at, _ := lookup(r.JSON, f.Name); { // entriesOf reports the errors
+			case at.ambiguous:
+				return fmt.Errorf("the record has the field %q twice, if case is ignored", f.Name)
+			case required && at.raw == nil && f.Missing == Zero:
+				return fmt.Errorf("the record lacks the key field %q", f.Name)
+			}
+		}
+		return nil
+	}
+	err := check(s.spec.Key, true)
+	for i := 0; err == nil && i < len(s.live); i++ {
+		err = check(s.live[i].Fields, false)
+	}
+	return err
+}
+
+// decode returns the row of a stored value, wherever that is stored.
+func (s scope) decode(value []byte) (*Row, error) {
+	r, err := s.decodeJSON(value)
+	if err == nil {
+		r.key, _, err = s.pack(r, s.spec.Key, false)
+	}
+	return r, err
+}
+
+// decodeAt decodes the value that was read at a stored key. It fails with ErrNotFound or a *RecordError.
+func (s scope) decodeAt(key, value []byte) (*Row, error) {
+	logical := s.records().logical(key)
+	if value == nil {
+		return nil, s.Errorf(ErrNotFound, "%s", FormatKey(logical))
+	}
+	r, err := s.decode(value)
+	if r != nil && s.opaqueField(s.spec.Key) != "" {
+		r.key, err = logical, nil
+	}
+	if err == nil && !bytes.Equal(r.key, logical) {
+		err = fmt.Errorf("its primary key is %s", FormatKey(r.key))
+	}
+	if err != nil {
+		return nil, &RecordError{s.name, key, err}
+	}
+	return r, nil
+}
+
+// rowAt is decodeAt for callers that treat a bad record like a missing one.
+func (s scope) rowAt(key, value []byte) *Row {
+	if value == nil {
+		return nil
+	}
+	r, _ := s.decodeAt(key, value)
+	return r
+}
+
+// unpacked decodes a key that this package has packed.
+func unpacked(key []byte) tuple.Tuple {
+	elements, _ := tuple.Unpack(key)
+	return elements
+}

@@ -1,0 +1,210 @@
+package tables
+
+import (
+	"bytes"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/locuskv/locus/tuple"
+)
+
+// This file reads fields from JSON as encoding/json reads them into a struct, so that all writers of a table derive the
+// same keys from a record.
+
+// found is the result of looking for a field in a record.
+type found struct {
+	raw       []byte // nil if the field is missing or null
+	orphan    bool   // an enclosing object is missing or null
+	ambiguous bool   // several members have its name, if case is ignored
+}
+
+// lookup finds a field in a valid JSON object. It prefers a member with the exact name to one that differs in case.
+func lookup(object []byte, name string) (f found, _ error) {
+	f.raw = object
+	for part := range strings.SplitSeq(name, ".") {
+		if f.orphan = f.raw == nil; f.orphan {
+			break
+		}
+		if f.raw[0] != '{' {
+			return f, fmt.Errorf("the field %q is inside %s, which is not an object", name, clip(f.raw))
+		}
+		var value []byte
+		exact := false
+		for member, v := range members(f.raw) {
+			if same := string(member) == part; same || bytes.EqualFold(member, []byte(part)) {
+				if f.ambiguous = f.ambiguous || value != nil; same || !exact {
+					value, exact = v, same
+				}
+			}
+		}
+		if f.raw = value; string(value) == "null" {
+			f.raw = nil
+		}
+	}
+	return f, nil
+}
+
+// members yields the names and values of a valid JSON object.
+func members(object []byte) iter.Seq2[[]byte, []byte] {
+	return func(yield func(name, value []byte) bool) {
+		var name []byte
+		for i, depth, start := 0, 0, 0; i < len(object); i++ {
+			switch c := object[i]; {
+			case c == '"':
+				begin := i
+				for i++; object[i] != '"'; i++ {
+					if object[i] == '\\' {
+						i++
+					}
+				}
+				if name == nil {
+					name = unquote(object[begin : i+1])
+				}
+			case c == '{' || c == '[':
+				depth++
+			case depth == 1 && c == ':':
+				start = i + 1
+			case depth == 1 && (c == ',' || c == '}'):
+				if name == nil || !yield(name, bytes.TrimSpace(object[start:i])) {
+					return
+				}
+				name = nil
+			case c == '}' || c == ']':
+				depth--
+			}
+		}
+	}
+}
+
+// unquote decodes a valid JSON string. The result is never nil.
+func unquote(quoted []byte) []byte {
+	if inner := quoted[1 : len(quoted)-1]; bytes.IndexByte(inner, '\\') < 0 && utf8.Valid(inner) {
+		return inner
+	}
+	var s string
+	_ = json.Unmarshal(quoted, &s)
+	return append([]byte{}, s...)
+}
+
+// in returns the field's value in a valid JSON object.
+func (f Field) in(object []byte) (any, error) {
+	at, err := lookup(bytes.TrimSpace(object), f.Name)
+	switch {
+	case err != nil:
+		return nil, err
+	case at.raw != nil:
+		return f.decode(at.raw)
+	case f.Missing == Null || f.Missing == NullByParent && at.orphan:
+		return nil, nil
+	}
+	return zeros[f.Type], nil
+}
+
+var zeros = map[string]any{
+	"string": "", "integer": 0, "float64": 0.0, "float32": 0.0, "bool": false, "time": time.Time{}, "uuid": tuple.UUID{}, "bytes": []byte{},
+}
+
+var expected = map[string]string{
+	"string": "a string", "integer": "an integer of 64 bits without a fraction or an exponent", "float64": "a number",
+	"float32": "a number that fits into 32 bits", "bool": "true or false", "time": `a time such as "2030-01-31T12:00:00Z"`,
+	"uuid": "a UUID with hyphens", "bytes": "a string in base64",
+}
+
+// decode returns the tuple element for a valid JSON value other than null.
+func (f Field) decode(raw []byte) (v any, err error) {
+	switch quoted := raw[0] == '"'; {
+	case f.Type == "string" && quoted:
+		v = string(unquote(raw))
+	case f.Type == "integer" && raw[0] == '-':
+		v, err = strconv.ParseInt(string(raw), 10, 64)
+	case f.Type == "integer":
+		v, err = strconv.ParseUint(string(raw), 10, 64)
+	case f.Type == "float64":
+		v, err = strconv.ParseFloat(string(raw), 64)
+	case f.Type == "float32":
+		v, err = strconv.ParseFloat(string(raw), 32)
+	case f.Type == "bool":
+		v, err = unmarshal[bool](raw)
+	case f.Type == "time":
+		v, err = unmarshal[time.Time](raw)
+	case f.Type == "bytes":
+		v, err = unmarshal[[]byte](raw)
+	case f.Type == "uuid" && quoted:
+		v = parseUUID(string(unquote(raw)))
+	case f.Type == "uuid": // as encoding/json writes a [16]byte
+		if b, _ := unmarshal[[]byte](raw); len(b) == len(tuple.UUID{}) {
+			v = tuple.UUID(b)
+		}
+	}
+	if v == nil || err != nil {
+		return nil, fmt.Errorf("the field %q must be %s, but is %s", f.Name, expected[f.Type], clip(raw))
+	}
+	return v, nil
+}
+
+func unmarshal[T any](raw []byte) (v T, err error) {
+	err = json.Unmarshal(raw, &v)
+	return v, err
+}
+
+// parseUUID returns nil unless s is a UUID in its standard form.
+func parseUUID(s string) any {
+	b, _ := hex.DecodeString(strings.ReplaceAll(s, "-", ""))
+	if len(b) != len(tuple.UUID{}) || !strings.EqualFold(tuple.UUID(b).String(), s) {
+		return nil
+	}
+	return tuple.UUID(b)
+}
+
+// clip shortens a value for an error.
+func clip(raw []byte) string {
+	if len(raw) > 64 {
+		return strings.ToValidUTF8(string(raw[:64]), "") + "..."
+	}
+	return string(raw)
+}
+
+// Text is a value for a lookup as a command line or a URL has it: JSON, but without the quotes of a string.
+type Text string
+
+// JSON returns the value that a text stands for in a field. It may not be valid.
+func (f Field) JSON(text Text) json.RawMessage {
+	if f.Type == "integer" || f.Type == "bool" || strings.HasPrefix(f.Type, "float") {
+		if json.Valid([]byte(text)) {
+			return []byte(text)
+		}
+	}
+	quoted, _ := json.Marshal(text) // a string has no errors
+	return quoted
+}
+
+// convert returns the tuple element for a value of a lookup, which is a Text or anything that encodes as suitable JSON.
+func (f Field) convert(value any) (any, error) {
+	if text, ok := value.(Text); ok {
+		value = f.JSON(text)
+	}
+	raw, err := json.Marshal(value)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("the field %q: %w", f.Name, err)
+	case string(raw) != "null":
+		return f.decode(raw)
+	case f.Missing == Zero:
+		return nil, fmt.Errorf("the field %q cannot be null", f.Name)
+	}
+	return nil, nil
+}
+
+// empty reports whether a value of the field keeps a record out of a sparse index.
+func (f Field) empty(value any) bool {
+	return value == nil || f.Missing != Null && sameElement(value, zeros[f.Type])
+}
+
+// sameElement reports whether two values are equal as tuple elements.
+func sameElement(a, b any) bool { return bytes.Equal(tuple.MustPack(a), tuple.MustPack(b)) }

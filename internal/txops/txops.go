@@ -1,0 +1,174 @@
+// Package txops runs operations on tables, queues and locks that are written as JSON. HTTP transactions, the host call
+// of WebAssembly procedures and the built-in procedure locus.do share it, so no language needs a copy of their logic.
+//
+//	op             arguments                                        result
+//	table.insert   table, record, ttl                               null
+//	table.put      table, record, ttl                               null
+//	table.update   table, key, set (a JSON merge patch), ttl        the record
+//	table.delete   table, key                                       whether there was a record
+//	table.get      table, key; with index, the values in it         the record, or null
+//	table.list     table, index, equal, from, after, through,       {"records": [...], "next": CURSOR}
+//	               before, reverse, limit, cursor
+//	queue.enqueue  keyspace, queue, payload or payload_base64, delay  {"id": ID}
+//	queue.ack      keyspace, queue, receipt                         null
+//	lock.require   keyspace, lock, token                            null
+//
+// A key is an array with a value for each field. A payload that is not a string is stored as its JSON.
+package txops
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/locuskv/locus/txn"
+)
+
+// Procedure is the name of the built-in procedure that runs DoAll.
+const Procedure = "locus.do"
+
+// MaxOps bounds the operations of DoAll.
+const MaxOps = 1000
+
+// Op is one operation.
+type Op struct {
+	Op string `json:"op"`
+
+	Table   string            `json:"table,omitempty"`
+	Record  json.RawMessage   `json:"record,omitempty"`
+	Key     []json.RawMessage `json:"key,omitempty"`
+	Set     json.RawMessage   `json:"set,omitempty"`
+	TTL     string            `json:"ttl,omitempty"`
+	Index   string            `json:"index,omitempty"`
+	Equal   []json.RawMessage `json:"equal,omitempty"`
+	From    json.RawMessage   `json:"from,omitempty"`
+	After   json.RawMessage   `json:"after,omitempty"`
+	Through json.RawMessage   `json:"through,omitempty"`
+	Before  json.RawMessage   `json:"before,omitempty"`
+	Reverse bool              `json:"reverse,omitempty"`
+	Limit   int               `json:"limit,omitempty"`
+	Cursor  string            `json:"cursor,omitempty"`
+
+	Keyspace      string          `json:"keyspace,omitempty"`
+	Queue         string          `json:"queue,omitempty"`
+	Payload       json.RawMessage `json:"payload,omitempty"`
+	PayloadBase64 []byte          `json:"payload_base64,omitempty"`
+	Delay         string          `json:"delay,omitempty"`
+	Receipt       string          `json:"receipt,omitempty"`
+	Lock          string          `json:"lock,omitempty"`
+	Token         string          `json:"token,omitempty"`
+}
+
+// kind describes the operations with one name.
+type kind struct {
+	needs, allows []string // the JSON names of its arguments
+	writes        bool
+	run           func(txn.Tx, *Op) (json.RawMessage, error)
+}
+
+var kinds = map[string]kind{
+	"table.insert":  {[]string{"table", "record"}, []string{"ttl"}, true, onTable(insert)},
+	"table.put":     {[]string{"table", "record"}, []string{"ttl"}, true, onTable(put)},
+	"table.update":  {[]string{"table", "key", "set"}, []string{"ttl"}, true, onTable(update)},
+	"table.delete":  {[]string{"table", "key"}, nil, true, onTable(remove)},
+	"table.get":     {[]string{"table", "key"}, []string{"index"}, false, onTable(get)},
+	"table.list":    {[]string{"table"}, strings.Fields("index equal from after through before reverse limit cursor"), false, onTable(list)},
+	"queue.enqueue": {[]string{"keyspace", "queue"}, []string{"payload", "payload_base64", "delay"}, true, enqueue},
+	"queue.ack":     {[]string{"keyspace", "queue", "receipt"}, nil, true, acknowledge},
+	"lock.require":  {[]string{"keyspace", "lock", "token"}, nil, false, require},
+}
+
+// Known reports whether this package has an operation with a name.
+func Known(name string) bool { return kinds[name].run != nil }
+
+// Writes reports whether the operation can write.
+func (o *Op) Writes() bool { return kinds[o.Op].writes }
+
+// Parse decodes an Op or a list of them into v. Its error is a *Refusal.
+func Parse(text []byte, v any) error {
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(v); err != nil {
+		return invalid("the operation is malformed: %s", strings.TrimPrefix(err.Error(), "json: "))
+	}
+	if decoder.More() {
+		return invalid("the operation is followed by more text")
+	}
+	return nil
+}
+
+// arguments has the JSON name of each field of Op.
+var arguments = func() (names []string) {
+	for f := range reflect.TypeFor[Op]().Fields() {
+		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		names = append(names, name)
+	}
+	return names
+}()
+
+// Check returns a *Refusal unless the operation is known, and has the arguments that it takes.
+func (o *Op) Check() error {
+	k, ok := kinds[o.Op]
+	if !ok {
+		return invalid("the operation %q is none of %s", o.Op, strings.Join(slices.Sorted(maps.Keys(kinds)), ", "))
+	}
+	for i, name := range arguments[1:] {
+		switch given, needed := !reflect.ValueOf(o).Elem().Field(1+i).IsZero(), slices.Contains(k.needs, name); {
+		case needed && !given:
+			return invalid("%s needs the field %q", o.Op, name)
+		case given && !needed && !slices.Contains(k.allows, name):
+			return invalid("%s does not take the field %q", o.Op, name)
+		}
+	}
+	return nil
+}
+
+// Run runs the operation, and returns its result. After a *Refusal it has written nothing, and the transaction can go
+// on. Any other error is one of the transaction.
+func (o *Op) Run(tx txn.Tx) (json.RawMessage, error) {
+	if err := o.Check(); err != nil {
+		return nil, err
+	}
+	result, err := kinds[o.Op].run(tx, o)
+	if err != nil {
+		return nil, Refuse(err)
+	}
+	if result == nil {
+		return json.RawMessage("null"), nil
+	}
+	return result, nil
+}
+
+// Do is Run for the JSON of an operation.
+func Do(tx txn.Tx, text []byte) (json.RawMessage, error) {
+	var o Op
+	if err := Parse(text, &o); err != nil {
+		return nil, err
+	}
+	return o.Run(tx)
+}
+
+// DoAll runs operations in order, and stops at the first error. After one, the caller must not commit.
+func DoAll(tx txn.Tx, ops []Op) (results []json.RawMessage, err error) {
+	if len(ops) > MaxOps {
+		return nil, invalid("there are %d operations, and the limit is %d", len(ops), MaxOps)
+	}
+	results = make([]json.RawMessage, len(ops))
+	for i := range ops {
+		if results[i], err = ops[i].Run(tx); err != nil {
+			if r, ok := err.(*Refusal); ok {
+				r.Position = i
+			}
+			return nil, err
+		}
+	}
+	return results, nil
+}
+
+func invalid(format string, args ...any) error {
+	return &Refusal{Code: CodeInvalid, Message: fmt.Sprintf(format, args...)}
+}
