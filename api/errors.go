@@ -55,6 +55,7 @@ const (
 	CodeConflict             Code = 32
 	CodeUserExists           Code = 33
 	CodeUserNotFound         Code = 34
+	CodeKeyReused            Code = 35
 )
 
 // Sentinel errors, for errors.Is.
@@ -74,6 +75,8 @@ var (
 	// ErrResultNotKept: an earlier attempt of the command took effect, but its result was too large to be kept for a
 	// retry.
 	ErrResultNotKept = errors.New("locus: the command took effect at an earlier attempt, whose result was too large to keep")
+	// ErrKeyReused: a different request has had the same idempotency key and the same first key. Nothing was done.
+	ErrKeyReused = errors.New("locus: the idempotency key belongs to a different request, and nothing was done: each request needs its own key")
 )
 
 // NotOneGroupError says which key is not in the group of the write or call. errors.Is(err, ErrNotOneGroup) holds.

@@ -46,6 +46,7 @@ var grpcCodes = map[Code]codes.Code{
 	CodeJobNotFound:          codes.NotFound,
 	CodeUserExists:           codes.AlreadyExists,
 	CodeUserNotFound:         codes.NotFound,
+	CodeKeyReused:            codes.FailedPrecondition,
 }
 
 // ToStatus converts err into a gRPC error that carries it as a status detail, to be returned by handlers of unary

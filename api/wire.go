@@ -29,6 +29,7 @@ var sentinels = []struct {
 	{CodePermission, ErrPermission},
 	{CodeFuelExhausted, ErrFuelExhausted},
 	{CodeResultNotKept, ErrResultNotKept},
+	{CodeKeyReused, ErrKeyReused},
 }
 
 // ToProto converts an error into a message; nil stays nil. It uses the outermost typed error or sentinel that err is

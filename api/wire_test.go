@@ -110,6 +110,7 @@ var wire = []struct {
 	{10, &RateLimitError{User: "alice", Resource: "fuel", Limit: 5, RetryAfter: time.Second}, codes.ResourceExhausted},
 	{33, &UserExistsError{Name: "alice"}, codes.AlreadyExists},
 	{34, &UserNotFoundError{Name: "alice"}, codes.NotFound},
+	{35, ErrKeyReused, codes.FailedPrecondition},
 }
 
 // cross marshals a message and unmarshals it, as sender and receiver do.

@@ -29,6 +29,8 @@ var (
 	// ErrResultNotKept: an earlier attempt of the command took effect, but its result was too large to be kept for a
 	// retry.
 	ErrResultNotKept = api.ErrResultNotKept
+	// ErrKeyReused: a different request has had the same idempotency key and the same first key. Nothing was done.
+	ErrKeyReused = api.ErrKeyReused
 	// ErrClosed: the DB or the BulkWriter is closed.
 	ErrClosed = transport.ErrClosed
 )

@@ -209,6 +209,39 @@ func ExampleWithRequestID() {
 	// 2 <nil>
 }
 
+func ExampleWithIdempotencyKey() {
+	_, db := startNode()
+	counter := client.NewFunc[int64, int64]("counter")
+	sales := db.Keyspace("default").Key([]byte("example-sales"))
+
+	once := client.WithIdempotencyKey(ctx, "order-17")
+	fmt.Println(counter.Call(once, sales, 5))
+	fmt.Println(counter.Call(once, sales, 5)) // any process can repeat it
+	_, err := counter.Call(once, sales, 6)
+	fmt.Println(errors.Is(err, client.ErrKeyReused))
+	// Output:
+	// 5 <nil>
+	// 5 <nil>
+	// true
+}
+
+func ExampleTransactOnce() {
+	_, db := startNode()
+	tickets := db.Keyspace("default").Key([]byte("example-tickets"))
+	for _, order := range []string{"order-17", "order-17", "order-18"} {
+		number, _, err := client.TransactOnce(client.WithIdempotencyKey(ctx, order), tickets, func(tx *client.Tx) (string, error) {
+			tx.Add(tickets, 1)
+			item, err := tx.Get(tickets)
+			return string(item.Value), err
+		})
+		fmt.Println(order, number, err)
+	}
+	// Output:
+	// order-17 1 <nil>
+	// order-17 1 <nil>
+	// order-18 2 <nil>
+}
+
 func ExampleParseRequestID() {
 	id, err := client.ParseRequestID("000102030405060708090a0b0c0d0e0f0000018f00000001")
 	fmt.Println(id, err)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"math/rand/v2"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/idempotency"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
@@ -100,6 +102,9 @@ func (db *DB) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions
 			Delimiter: uint32(o.Group.Delimiter), Depth: uint32(o.Group.Depth), Length: uint32(o.Group.Length),
 			Elements: uint32(o.Group.Elements),
 		},
+	}
+	if k := idempotency.From(ctx); k != nil && k.Request != nil { // the keyspace's record keeps the ID
+		req.RequestId = binary.BigEndian.Uint64(idempotency.Sum([]byte(k.Name), k.Request()))
 	}
 	if err := checkName(name); err != nil {
 		return err

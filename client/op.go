@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,7 +31,7 @@ func (db *DB) run(ctx context.Context, ks *Keyspace, req *locuspb.Request, id *R
 }
 
 func (db *DB) runUntraced(ctx context.Context, ks *Keyspace, req *locuspb.Request, id *RequestID) (*locuspb.Response, error) {
-	if err := transport.CheckRequest(req); err != nil {
+	if err := cmp.Or(transport.CheckRequest(req), addIdempotency(ctx, req, nil)); err != nil {
 		return nil, err
 	}
 	op := clientcore.Op{Request: req, Deadline: budget(ctx, min(db.o.Timeout, unlimited)+message.Wait(req)), Token: tokenOf(ctx), Identity: id.identity()}

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client/internal/transport"
+	"github.com/locuskv/locus/internal/idempotency"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
@@ -51,12 +52,15 @@ const (
 // retries and waits stop after Options.Timeout.
 //
 // The other errors are those of Put. After an *AmbiguousError the transaction may have committed. To be able to repeat
-// it safely, even after a restart of the program, let it put a key of your own with IfAbsent.
+// it safely, even after a restart of the program, use TransactOnce.
 //
 // For keys that many transactions read and write, Tx.Add or a procedure (see Keyspace.Home) is faster.
 func (db *DB) Transact(ctx context.Context, f func(tx *Tx) error) (_ Timestamp, err error) {
 	if f == nil {
 		return 0, &InvalidArgumentError{Reason: "the transaction has no function"}
+	}
+	if idempotency.From(ctx) != nil {
+		return 0, &InvalidArgumentError{Reason: "a transaction with an idempotency key needs a home: use TransactOnce"}
 	}
 	ctx, trace := db.startTrace(ctx, "transact", nil, "")
 	defer func() { trace.end(err) }()

@@ -289,7 +289,7 @@ func (tx *Tx) write(key Key, m *locuspb.Mutation, opts []WriteOption) (err error
 	}
 	o := writeOptionsOf(opts)
 	if o.id != nil {
-		return &InvalidArgumentError{Reason: "a transaction does not accept a request id: to repeat it safely, let it put a key of your own with IfAbsent"}
+		return &InvalidArgumentError{Reason: "a transaction does not accept a request id: to repeat it safely, use TransactOnce, or let it put a key of your own with IfAbsent"}
 	}
 	if err := o.check(m.Delete); err != nil {
 		return err

@@ -101,9 +101,7 @@ func condition(c *locuspb.Condition) WriteOption {
 //
 // A range keeps the results of about 11,900 ids at a time, fewer if functions return large results, each for the
 // session window. When this space is full, further commands with an id wait until there is room or their time is up;
-// commands without an id are not affected. A service that issues more commands an hour can spread them over more
-// ranges. Or it can do without ids: a Batch that also writes a record of the request, with IfAbsent, takes effect only
-// once.
+// commands without an id are not affected. WithIdempotencyKey has no such limit.
 type RequestID struct {
 	session      clientcore.SessionID
 	firstAttempt hlc.Timestamp

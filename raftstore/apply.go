@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/feed"
+	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/merge"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -281,6 +282,9 @@ func (a *applier) plan(it *applyItem) (outcome, []engine.Op, error) {
 			if be.Exact {
 				needs = version.Sharing
 			}
+			if slices.ContainsFunc(be.Records, func(w entry.RecordWrite) bool { return keyrecord.Kind(w.Key[0]) == keyrecord.Outcome }) {
+				needs = version.Applications
+			}
 			if err := a.raiseFormat(needs); err != nil {
 				return o, nil, err
 			}
@@ -386,6 +390,9 @@ func (a *applier) effects(r *Replica, be *entry.Batch, st *storefmt.AppliedState
 		size := uint64(len(w.Key) + len(w.Value))
 		if w.Value == nil {
 			st.Bytes -= min(st.Bytes, size)
+			if keyrecord.Kind(w.Key[0]) == keyrecord.Outcome { // they are many, so the engine may have to free their space
+				o.deletes, o.deletedBytes = o.deletes+1, max(o.deletedBytes, be.Replaced)
+			}
 		} else {
 			st.Bytes += size
 		}

@@ -99,6 +99,10 @@ func (b *batch) command(c *command) {
 		// nor records one, because the real call may have the same number, before or after.
 		sess = nil
 	}
+	keyed := c.req.Idempotency != nil
+	if keyed && b.answerKeyed(c) {
+		return
+	}
 	if sess != nil && c.task == nil {
 		prior, err := b.q.sessions.Check(sess, b.entry.TS, &b.pending, b.isInternal(c.req))
 		if err != nil {
@@ -185,6 +189,9 @@ func (b *batch) command(c *command) {
 			}
 			b.recordResult(sess, session.Applied, resultOf(resp))
 		}
+	}
+	if keyed {
+		b.keepOutcome(c.req, resp, err == nil && (len(writes) > 0 || b.recordWrites > recorded))
 	}
 	b.addAnswer(c, resp)
 }

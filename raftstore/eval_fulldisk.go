@@ -165,11 +165,12 @@ func countWrites(mutations []*locuspb.Mutation, adds []*locuspb.Add) (puts, dele
 	return len(mutations) - deletes + len(adds), deletes
 }
 
-// checkOwnDisks refuses a transaction before it asks for locks, if its anchor would certainly refuse the commit.
+// checkOwnDisks refuses a transaction before it asks for locks, if its anchor would certainly refuse the commit. One
+// with an idempotency key goes on, because the anchor may have its outcome.
 func (t *transaction) checkOwnDisks(own *footprint.Part) error {
 	s := t.r.store
 	full := s.opts.Disks.Full(t.r.snapshot().desc, message.RoutingKey(t.req))
-	if full != nil && t.onFullDisk(own) == locuspb.LockRequest_REFUSE {
+	if full != nil && t.req.Idempotency == nil && t.onFullDisk(own) == locuspb.LockRequest_REFUSE {
 		return s.refuseFor(full)
 	}
 	return nil

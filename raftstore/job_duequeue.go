@@ -174,6 +174,12 @@ func (a *dueQueue) applied(writes []entry.RecordWrite) {
 		if keyrecord.Kind(w.Key[0]) == keyrecord.Task {
 			a.r.dead.mayHaveChanged()
 		}
+		if keyrecord.Kind(w.Key[0]) == keyrecord.Outcome {
+			if _, planned := a.mu.dueAt[outcomeScanKey]; !planned && w.Value != nil {
+				a.addLocked(outcomeScanKey, outcomeScan(a.r.store.clock.Wall().Add(outcomeScanEvery)))
+			}
+			continue
+		}
 		if w.Value == nil {
 			a.removeLocked(string(w.Key))
 			continue
@@ -226,6 +232,10 @@ func (a *dueQueue) readOn(v *readView, leads uint64, kind int, from []byte) {
 	held := int64(0)
 	at := s.storedView(v.seq)
 	err := at.records(keyrecord.Kinds[kind], keys.Span{Start: from, End: v.desc.Span.End}, func(r *keyrecord.Record) bool {
+		if r.Kind == keyrecord.Outcome { // the first one's expiry starts a scan even if the lease keeps moving
+			found = append(found, outcomeScan(min(r.Due, s.clock.Wall().Add(outcomeScanEvery))))
+			return false
+		}
 		if len(found) >= recordsPerScan && string(r.Key) != string(found[len(found)-1].key) {
 			next = r.Key
 			return false

@@ -25,7 +25,7 @@ import (
 type Measure struct {
 	Bytes   uint64 // of keys and values, including expired records, which still take space, and key records
 	Records uint64 // records that have not expired
-	// Middle is a key with about half of the bytes below it; nil if the range has fewer than two records.
+	// Middle is a key with about half of the data below it; nil if the range has fewer than two records.
 	Middle []byte
 }
 
@@ -122,6 +122,7 @@ type measuring struct {
 	done  func(Measure, error)
 	spans []keys.Span // engine spans that are not read yet: the data, then the key records
 	found Measure
+	data  uint64 // the bytes of found without key records, which the marks do not cover
 	grain uint64
 	marks []measureMark
 	now   hlc.Timestamp // records that have expired by then are not counted
@@ -214,6 +215,7 @@ func (m *measuring) add(key []byte, val engine.Value) {
 		m.marks = append(m.marks, measureMark{below: m.found.Bytes, key: append([]byte(nil), key...)})
 	}
 	m.found.Bytes += uint64(len(key) + len(val.Data))
+	m.data = m.found.Bytes
 	if val.Expired(m.now) {
 		return
 	}
@@ -249,7 +251,7 @@ func (m *measuring) stale() hlc.Timestamp {
 
 func (m *measuring) finish() {
 	m.v.release()
-	half := m.found.Bytes / 2
+	half := m.data / 2
 	best := uint64(1) << 63
 	for _, k := range m.marks {
 		if d := max(k.below, half) - min(k.below, half); d < best {

@@ -46,7 +46,7 @@ func Open(o Options) (*Store, error) {
 	s := &Store{opts: o, engine: o.Engine, log: o.Log, clock: o.Clock, exec: o.Executor, logger: o.Logger, started: o.Monotonic(), incarnation: o.Rand.Uint64() | 1}
 	s.handlers = map[keyrecord.Kind]dueHandler{
 		keyrecord.Task: s.runTask, keyrecord.Outbox: s.deliver, keyrecord.Receipt: s.settle,
-		keyrecord.Lock: s.settleLock, keyrecord.Exclusive: s.forgetWhenDue,
+		keyrecord.Lock: s.settleLock, keyrecord.Exclusive: s.forgetWhenDue, keyrecord.Outcome: s.scanOutcomes,
 	}
 	s.reservations.MaxBytes = o.WaitingBytes / 8
 	if o.RangeEnd == nil {

@@ -66,7 +66,7 @@ func (s *Store) DoWith(req *locuspb.Request, o RequestOptions, done func(*locusp
 	case *locuspb.Request_Call:
 		// Optimistic calls may take seconds, so they don't run as read-only calls. A retry goes to the sequencer, which
 		// knows the result of an earlier attempt: that may have run a version of the function that writes (rule B1).
-		if op.Call.ReadOnly && !op.Call.Optimistic && !req.Session.GetRetry() {
+		if op.Call.ReadOnly && !op.Call.Optimistic && !req.Session.GetRetry() && req.Idempotency == nil {
 			r.readCall(req, tl, reply)
 		} else {
 			s.command(r, req, tl, reply)
@@ -142,7 +142,7 @@ func (s *Store) command(r *Replica, req *locuspb.Request, tl *timeline.Timeline,
 		fail(err)
 		return
 	}
-	r.admit(st.desc, req, nil, size, tl, reply)
+	r.admit(st.desc, req, nil, size+req.Idempotency.SizeVT(), tl, reply)
 }
 
 // startCommand starts a command that was admitted. p is nil unless it runs a procedure at home.

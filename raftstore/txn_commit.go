@@ -295,11 +295,11 @@ func transactionSize(t *locuspb.TransactRequest, limit int) (int, error) {
 	return size + n*readWeight, nil
 }
 
-// transactionWriteSize checks the mutations and adds of a transaction, and estimates the size of their writes. Only a
-// procedure may have neither.
+// transactionWriteSize checks the mutations and adds of a transaction, and estimates the size of their writes. Only one
+// that stores an outcome at its anchor may have neither.
 func transactionWriteSize(t *locuspb.TransactRequest) (size int, err error) {
 	size = keys.WriteOverhead
-	if len(t.Mutations) > 0 || len(t.Adds) == 0 && t.Outcome == nil {
+	if len(t.Mutations) > 0 || len(t.Adds) == 0 && t.Outcome == nil && len(t.Anchor) == 0 {
 		size, err = writeSize(t.Mutations)
 	}
 	if err != nil || len(t.Adds) == 0 {

@@ -88,7 +88,7 @@ func (r *Replica) transact(req *locuspb.Request, size int, tl *timeline.Timeline
 	t := &transaction{r: r, req: req, size: size, reply: reply, timeline: tl, traceparent: tl.Traceparent()}
 	if own, others, err := t.divide(func([]byte) []byte { return nil }); err == nil && len(others) == 0 {
 		a := &try{transaction: t, own: own}
-		if isProcedure(req) {
+		if isProcedure(req) || req.Idempotency != nil {
 			reply = a.concluded
 		}
 		r.seq.submit(&command{req: req, try: a, bytes: size, arrived: s.arrival(), timeline: tl, done: reply})
@@ -224,7 +224,7 @@ func (a *try) locked(p *part, resp *locuspb.Response) {
 		if a.waiting--; a.waiting == 0 {
 			a.submit()
 		}
-	case code == api.CodeConflict || code == api.CodeConditionFailed:
+	case code == api.CodeConflict || code == api.CodeConditionFailed || code == api.CodeDiskFull && a.req.Idempotency != nil:
 		a.drop(p)
 		a.refusal = err
 		a.submit()

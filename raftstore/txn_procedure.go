@@ -39,8 +39,8 @@ func keepsRefusal(req *locuspb.Request, sess *locuspb.Session) bool {
 	return sess.GetRetry()
 }
 
-// concluded handles the sequencer's response to a run of a procedure that needed no locks. If it is the outcome of an
-// earlier run, that run may have written to other ranges (rule T9).
+// concluded handles the sequencer's response to a run of a procedure, or a commit with an idempotency key, that needed no
+// locks. If it is the outcome of an earlier run, that run may have written to other ranges (rule T9).
 func (a *try) concluded(resp *locuspb.Response) {
 	if a.commit != 0 || resp.Timestamp == 0 {
 		a.reply(resp)

@@ -168,7 +168,7 @@ func (x Condition_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Condition_Kind.Descriptor instead.
 func (Condition_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{13, 0}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{14, 0}
 }
 
 // OnFullDisk says what a range does with a request for exclusive locks while one of its disks is nearly full (rule A9).
@@ -218,7 +218,7 @@ func (x LockRequest_OnFullDisk) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockRequest_OnFullDisk.Descriptor instead.
 func (LockRequest_OnFullDisk) EnumDescriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{27, 0}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{28, 0}
 }
 
 type BatchRequest struct {
@@ -478,7 +478,8 @@ type Request struct {
 	Bulk bool `protobuf:"varint,8,opt,name=bulk,proto3" json:"bulk,omitempty"`
 	// The caller's span, as the traceparent header of W3C Trace Context. Nodes ignore it if it is malformed, or if they do
 	// not know the field.
-	Traceparent string `protobuf:"bytes,9,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	Traceparent string       `protobuf:"bytes,9,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	Idempotency *Idempotency `protobuf:"bytes,27,opt,name=idempotency,proto3" json:"idempotency,omitempty"` // a client sends it only together with `keyed`
 	// Types that are valid to be assigned to Op:
 	//
 	//	*Request_Get
@@ -498,6 +499,7 @@ type Request struct {
 	//	*Request_Reservation
 	//	*Request_TransactAdds
 	//	*Request_Procedure
+	//	*Request_Keyed
 	Op            isRequest_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -594,6 +596,13 @@ func (x *Request) GetTraceparent() string {
 		return x.Traceparent
 	}
 	return ""
+}
+
+func (x *Request) GetIdempotency() *Idempotency {
+	if x != nil {
+		return x.Idempotency
+	}
+	return nil
 }
 
 func (x *Request) GetOp() isRequest_Op {
@@ -756,6 +765,15 @@ func (x *Request) GetProcedure() *CallRequest {
 	return nil
 }
 
+func (x *Request) GetKeyed() *Request {
+	if x != nil {
+		if x, ok := x.Op.(*Request_Keyed); ok {
+			return x.Keyed
+		}
+	}
+	return nil
+}
+
 type isRequest_Op interface {
 	isRequest_Op()
 }
@@ -831,6 +849,11 @@ type Request_Procedure struct {
 	Procedure *CallRequest `protobuf:"bytes,26,opt,name=procedure,proto3,oneof"`
 }
 
+type Request_Keyed struct {
+	// Wraps the operation of a command with `idempotency`, which older nodes would ignore (rule R3). Only its `op` counts.
+	Keyed *Request `protobuf:"bytes,28,opt,name=keyed,proto3,oneof"`
+}
+
 func (*Request_Get) isRequest_Op() {}
 
 func (*Request_Scan) isRequest_Op() {}
@@ -865,6 +888,86 @@ func (*Request_TransactAdds) isRequest_Op() {}
 
 func (*Request_Procedure) isRequest_Op() {}
 
+func (*Request_Keyed) isRequest_Op() {}
+
+// Idempotency names a command by a key that its caller has chosen. The range of the command's first key keeps the
+// response for an hour, and returns it to all later commands with this ID.
+type Idempotency struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                                    // a hash of the key, 16 bytes; the node replaces it with one that only the user can produce
+	Request       []byte                 `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`                          // a hash of the request, 16 bytes; a command with the same ID and another hash is refused
+	OnlyWrites    bool                   `protobuf:"varint,3,opt,name=only_writes,json=onlyWrites,proto3" json:"only_writes,omitempty"` // the response is not kept if the command writes nothing
+	Result        []byte                 `protobuf:"bytes,4,opt,name=result,proto3" json:"result,omitempty"`                            // of a transaction: later commands get it in a CallResponse
+	UnboundId     []byte                 `protobuf:"bytes,5,opt,name=unbound_id,json=unboundId,proto3" json:"unbound_id,omitempty"`     // set by the node while an outcome may be from before permissions were enabled
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Idempotency) Reset() {
+	*x = Idempotency{}
+	mi := &file_locus_v1_locus_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Idempotency) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Idempotency) ProtoMessage() {}
+
+func (x *Idempotency) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Idempotency.ProtoReflect.Descriptor instead.
+func (*Idempotency) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Idempotency) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *Idempotency) GetRequest() []byte {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *Idempotency) GetOnlyWrites() bool {
+	if x != nil {
+		return x.OnlyWrites
+	}
+	return false
+}
+
+func (x *Idempotency) GetResult() []byte {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
+func (x *Idempotency) GetUnboundId() []byte {
+	if x != nil {
+		return x.UnboundId
+	}
+	return nil
+}
+
 // ReleaseSessionsRequest says that a range need not keep the results of these sessions any longer. A client that
 // closes sends it once to each range that it wrote to. It makes no log entry and may be lost, because sessions also
 // expire by themselves. Nodes that do not know this request refuse it as one without an operation, which does no
@@ -878,7 +981,7 @@ type ReleaseSessionsRequest struct {
 
 func (x *ReleaseSessionsRequest) Reset() {
 	*x = ReleaseSessionsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[5]
+	mi := &file_locus_v1_locus_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -890,7 +993,7 @@ func (x *ReleaseSessionsRequest) String() string {
 func (*ReleaseSessionsRequest) ProtoMessage() {}
 
 func (x *ReleaseSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[5]
+	mi := &file_locus_v1_locus_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -903,7 +1006,7 @@ func (x *ReleaseSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{5}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReleaseSessionsRequest) GetSessions() []*ReleasedSession {
@@ -924,7 +1027,7 @@ type ReleasedSession struct {
 
 func (x *ReleasedSession) Reset() {
 	*x = ReleasedSession{}
-	mi := &file_locus_v1_locus_proto_msgTypes[6]
+	mi := &file_locus_v1_locus_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -936,7 +1039,7 @@ func (x *ReleasedSession) String() string {
 func (*ReleasedSession) ProtoMessage() {}
 
 func (x *ReleasedSession) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[6]
+	mi := &file_locus_v1_locus_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -949,7 +1052,7 @@ func (x *ReleasedSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasedSession.ProtoReflect.Descriptor instead.
 func (*ReleasedSession) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{6}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReleasedSession) GetId() []byte {
@@ -1001,7 +1104,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_locus_v1_locus_proto_msgTypes[7]
+	mi := &file_locus_v1_locus_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1013,7 +1116,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[7]
+	mi := &file_locus_v1_locus_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1026,7 +1129,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{7}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Response) GetId() uint64 {
@@ -1274,7 +1377,7 @@ type GetRequest struct {
 
 func (x *GetRequest) Reset() {
 	*x = GetRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[8]
+	mi := &file_locus_v1_locus_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1286,7 +1389,7 @@ func (x *GetRequest) String() string {
 func (*GetRequest) ProtoMessage() {}
 
 func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[8]
+	mi := &file_locus_v1_locus_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1299,7 +1402,7 @@ func (x *GetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
 func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{8}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetRequest) GetKey() []byte {
@@ -1344,7 +1447,7 @@ type GetResponse struct {
 
 func (x *GetResponse) Reset() {
 	*x = GetResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[9]
+	mi := &file_locus_v1_locus_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1356,7 +1459,7 @@ func (x *GetResponse) String() string {
 func (*GetResponse) ProtoMessage() {}
 
 func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[9]
+	mi := &file_locus_v1_locus_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1369,7 +1472,7 @@ func (x *GetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
 func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{9}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetResponse) GetFound() bool {
@@ -1448,7 +1551,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[10]
+	mi := &file_locus_v1_locus_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1460,7 +1563,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[10]
+	mi := &file_locus_v1_locus_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1473,7 +1576,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{10}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ScanRequest) GetSpan() *Span {
@@ -1525,7 +1628,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[11]
+	mi := &file_locus_v1_locus_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1537,7 +1640,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[11]
+	mi := &file_locus_v1_locus_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1550,7 +1653,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{11}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ScanResponse) GetBatches() [][]byte {
@@ -1598,7 +1701,7 @@ type Mutation struct {
 
 func (x *Mutation) Reset() {
 	*x = Mutation{}
-	mi := &file_locus_v1_locus_proto_msgTypes[12]
+	mi := &file_locus_v1_locus_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1610,7 +1713,7 @@ func (x *Mutation) String() string {
 func (*Mutation) ProtoMessage() {}
 
 func (x *Mutation) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[12]
+	mi := &file_locus_v1_locus_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1623,7 +1726,7 @@ func (x *Mutation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mutation.ProtoReflect.Descriptor instead.
 func (*Mutation) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{12}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Mutation) GetKey() []byte {
@@ -1680,7 +1783,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_locus_v1_locus_proto_msgTypes[13]
+	mi := &file_locus_v1_locus_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1692,7 +1795,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[13]
+	mi := &file_locus_v1_locus_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1705,7 +1808,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{13}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Condition) GetKey() []byte {
@@ -1759,7 +1862,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[14]
+	mi := &file_locus_v1_locus_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1771,7 +1874,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[14]
+	mi := &file_locus_v1_locus_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1784,7 +1887,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{14}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WriteRequest) GetMutations() []*Mutation {
@@ -1869,7 +1972,7 @@ type WriteResponse struct {
 
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[15]
+	mi := &file_locus_v1_locus_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1881,7 +1984,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[15]
+	mi := &file_locus_v1_locus_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1894,7 +1997,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{15}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WriteResponse) GetMore() bool {
@@ -1947,7 +2050,7 @@ type CallRequest struct {
 
 func (x *CallRequest) Reset() {
 	*x = CallRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[16]
+	mi := &file_locus_v1_locus_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1959,7 +2062,7 @@ func (x *CallRequest) String() string {
 func (*CallRequest) ProtoMessage() {}
 
 func (x *CallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[16]
+	mi := &file_locus_v1_locus_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1972,7 +2075,7 @@ func (x *CallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRequest.ProtoReflect.Descriptor instead.
 func (*CallRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{16}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CallRequest) GetFunction() string {
@@ -2058,7 +2161,7 @@ type CallResponse struct {
 
 func (x *CallResponse) Reset() {
 	*x = CallResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[17]
+	mi := &file_locus_v1_locus_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2070,7 +2173,7 @@ func (x *CallResponse) String() string {
 func (*CallResponse) ProtoMessage() {}
 
 func (x *CallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[17]
+	mi := &file_locus_v1_locus_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2083,7 +2186,7 @@ func (x *CallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResponse.ProtoReflect.Descriptor instead.
 func (*CallResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{17}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CallResponse) GetResult() []byte {
@@ -2133,7 +2236,7 @@ type ClockRequest struct {
 
 func (x *ClockRequest) Reset() {
 	*x = ClockRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[18]
+	mi := &file_locus_v1_locus_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2145,7 +2248,7 @@ func (x *ClockRequest) String() string {
 func (*ClockRequest) ProtoMessage() {}
 
 func (x *ClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[18]
+	mi := &file_locus_v1_locus_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2158,7 +2261,7 @@ func (x *ClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockRequest.ProtoReflect.Descriptor instead.
 func (*ClockRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{18}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ClockRequest) GetSpan() *Span {
@@ -2184,7 +2287,7 @@ type ClockResponse struct {
 
 func (x *ClockResponse) Reset() {
 	*x = ClockResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[19]
+	mi := &file_locus_v1_locus_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2196,7 +2299,7 @@ func (x *ClockResponse) String() string {
 func (*ClockResponse) ProtoMessage() {}
 
 func (x *ClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[19]
+	mi := &file_locus_v1_locus_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2209,7 +2312,7 @@ func (x *ClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockResponse.ProtoReflect.Descriptor instead.
 func (*ClockResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{19}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ClockResponse) GetClock() uint64 {
@@ -2228,7 +2331,7 @@ type StoreClockRequest struct {
 
 func (x *StoreClockRequest) Reset() {
 	*x = StoreClockRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[20]
+	mi := &file_locus_v1_locus_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2240,7 +2343,7 @@ func (x *StoreClockRequest) String() string {
 func (*StoreClockRequest) ProtoMessage() {}
 
 func (x *StoreClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[20]
+	mi := &file_locus_v1_locus_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2253,7 +2356,7 @@ func (x *StoreClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreClockRequest.ProtoReflect.Descriptor instead.
 func (*StoreClockRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{20}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StoreClockRequest) GetKnown() []byte {
@@ -2276,7 +2379,7 @@ type StoreClockResponse struct {
 
 func (x *StoreClockResponse) Reset() {
 	*x = StoreClockResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	mi := &file_locus_v1_locus_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2288,7 +2391,7 @@ func (x *StoreClockResponse) String() string {
 func (*StoreClockResponse) ProtoMessage() {}
 
 func (x *StoreClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	mi := &file_locus_v1_locus_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2301,7 +2404,7 @@ func (x *StoreClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreClockResponse.ProtoReflect.Descriptor instead.
 func (*StoreClockResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{21}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StoreClockResponse) GetStoreId() uint64 {
@@ -2343,7 +2446,7 @@ type Coverage struct {
 
 func (x *Coverage) Reset() {
 	*x = Coverage{}
-	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	mi := &file_locus_v1_locus_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2355,7 +2458,7 @@ func (x *Coverage) String() string {
 func (*Coverage) ProtoMessage() {}
 
 func (x *Coverage) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	mi := &file_locus_v1_locus_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2368,7 +2471,7 @@ func (x *Coverage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Coverage.ProtoReflect.Descriptor instead.
 func (*Coverage) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{22}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Coverage) GetVoters() []uint64 {
@@ -2404,7 +2507,7 @@ type TransactRequest struct {
 
 func (x *TransactRequest) Reset() {
 	*x = TransactRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[23]
+	mi := &file_locus_v1_locus_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2416,7 +2519,7 @@ func (x *TransactRequest) String() string {
 func (*TransactRequest) ProtoMessage() {}
 
 func (x *TransactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[23]
+	mi := &file_locus_v1_locus_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2429,7 +2532,7 @@ func (x *TransactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
 func (*TransactRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{23}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TransactRequest) GetMutations() []*Mutation {
@@ -2499,7 +2602,7 @@ type Add struct {
 
 func (x *Add) Reset() {
 	*x = Add{}
-	mi := &file_locus_v1_locus_proto_msgTypes[24]
+	mi := &file_locus_v1_locus_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2511,7 +2614,7 @@ func (x *Add) String() string {
 func (*Add) ProtoMessage() {}
 
 func (x *Add) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[24]
+	mi := &file_locus_v1_locus_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2524,7 +2627,7 @@ func (x *Add) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Add.ProtoReflect.Descriptor instead.
 func (*Add) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{24}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Add) GetKey() []byte {
@@ -2552,7 +2655,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_locus_v1_locus_proto_msgTypes[25]
+	mi := &file_locus_v1_locus_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2564,7 +2667,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[25]
+	mi := &file_locus_v1_locus_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2577,7 +2680,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{25}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Outcome) GetResult() *CallResponse {
@@ -2610,7 +2713,7 @@ type Read struct {
 
 func (x *Read) Reset() {
 	*x = Read{}
-	mi := &file_locus_v1_locus_proto_msgTypes[26]
+	mi := &file_locus_v1_locus_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2622,7 +2725,7 @@ func (x *Read) String() string {
 func (*Read) ProtoMessage() {}
 
 func (x *Read) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[26]
+	mi := &file_locus_v1_locus_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2635,7 +2738,7 @@ func (x *Read) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Read.ProtoReflect.Descriptor instead.
 func (*Read) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{26}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Read) GetKey() []byte {
@@ -2689,7 +2792,7 @@ type LockRequest struct {
 
 func (x *LockRequest) Reset() {
 	*x = LockRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[27]
+	mi := &file_locus_v1_locus_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2701,7 +2804,7 @@ func (x *LockRequest) String() string {
 func (*LockRequest) ProtoMessage() {}
 
 func (x *LockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[27]
+	mi := &file_locus_v1_locus_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2714,7 +2817,7 @@ func (x *LockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
 func (*LockRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{27}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LockRequest) GetKey() []byte {
@@ -2832,7 +2935,7 @@ type LockResponse struct {
 
 func (x *LockResponse) Reset() {
 	*x = LockResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[28]
+	mi := &file_locus_v1_locus_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2844,7 +2947,7 @@ func (x *LockResponse) String() string {
 func (*LockResponse) ProtoMessage() {}
 
 func (x *LockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[28]
+	mi := &file_locus_v1_locus_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2857,7 +2960,7 @@ func (x *LockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResponse.ProtoReflect.Descriptor instead.
 func (*LockResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{28}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LockResponse) GetGranted() uint64 {
@@ -2934,7 +3037,7 @@ type AdvanceRequest struct {
 
 func (x *AdvanceRequest) Reset() {
 	*x = AdvanceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[29]
+	mi := &file_locus_v1_locus_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2946,7 +3049,7 @@ func (x *AdvanceRequest) String() string {
 func (*AdvanceRequest) ProtoMessage() {}
 
 func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[29]
+	mi := &file_locus_v1_locus_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2959,7 +3062,7 @@ func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{29}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AdvanceRequest) GetKey() []byte {
@@ -2985,7 +3088,7 @@ type AdvanceResponse struct {
 
 func (x *AdvanceResponse) Reset() {
 	*x = AdvanceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[30]
+	mi := &file_locus_v1_locus_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2997,7 +3100,7 @@ func (x *AdvanceResponse) String() string {
 func (*AdvanceResponse) ProtoMessage() {}
 
 func (x *AdvanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[30]
+	mi := &file_locus_v1_locus_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3010,7 +3113,7 @@ func (x *AdvanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{30}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AdvanceResponse) GetStore() uint64 {
@@ -3047,7 +3150,7 @@ type RunRequest struct {
 
 func (x *RunRequest) Reset() {
 	*x = RunRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[31]
+	mi := &file_locus_v1_locus_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3059,7 +3162,7 @@ func (x *RunRequest) String() string {
 func (*RunRequest) ProtoMessage() {}
 
 func (x *RunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[31]
+	mi := &file_locus_v1_locus_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3072,7 +3175,7 @@ func (x *RunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRequest.ProtoReflect.Descriptor instead.
 func (*RunRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{31}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RunRequest) GetFunction() string {
@@ -3197,7 +3300,7 @@ type RunResponse struct {
 
 func (x *RunResponse) Reset() {
 	*x = RunResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[32]
+	mi := &file_locus_v1_locus_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3209,7 +3312,7 @@ func (x *RunResponse) String() string {
 func (*RunResponse) ProtoMessage() {}
 
 func (x *RunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[32]
+	mi := &file_locus_v1_locus_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3222,7 +3325,7 @@ func (x *RunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunResponse.ProtoReflect.Descriptor instead.
 func (*RunResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{32}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RunResponse) GetClock() uint64 {
@@ -3339,7 +3442,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_locus_v1_locus_proto_msgTypes[33]
+	mi := &file_locus_v1_locus_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3351,7 +3454,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[33]
+	mi := &file_locus_v1_locus_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3364,7 +3467,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{33}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Plan) GetTimestamp() uint64 {
@@ -3423,7 +3526,7 @@ type PlannedRange struct {
 
 func (x *PlannedRange) Reset() {
 	*x = PlannedRange{}
-	mi := &file_locus_v1_locus_proto_msgTypes[34]
+	mi := &file_locus_v1_locus_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3435,7 +3538,7 @@ func (x *PlannedRange) String() string {
 func (*PlannedRange) ProtoMessage() {}
 
 func (x *PlannedRange) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[34]
+	mi := &file_locus_v1_locus_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3448,7 +3551,7 @@ func (x *PlannedRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedRange.ProtoReflect.Descriptor instead.
 func (*PlannedRange) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{34}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PlannedRange) GetRangeId() uint64 {
@@ -3513,7 +3616,7 @@ type RangeAccount struct {
 
 func (x *RangeAccount) Reset() {
 	*x = RangeAccount{}
-	mi := &file_locus_v1_locus_proto_msgTypes[35]
+	mi := &file_locus_v1_locus_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3525,7 +3628,7 @@ func (x *RangeAccount) String() string {
 func (*RangeAccount) ProtoMessage() {}
 
 func (x *RangeAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[35]
+	mi := &file_locus_v1_locus_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3538,7 +3641,7 @@ func (x *RangeAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeAccount.ProtoReflect.Descriptor instead.
 func (*RangeAccount) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{35}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RangeAccount) GetRangeId() uint64 {
@@ -3631,7 +3734,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_locus_v1_locus_proto_msgTypes[36]
+	mi := &file_locus_v1_locus_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3643,7 +3746,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[36]
+	mi := &file_locus_v1_locus_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3656,7 +3759,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{36}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Progress) GetRangesDone() uint64 {
@@ -3708,7 +3811,7 @@ type RoutesRequest struct {
 
 func (x *RoutesRequest) Reset() {
 	*x = RoutesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[37]
+	mi := &file_locus_v1_locus_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3720,7 +3823,7 @@ func (x *RoutesRequest) String() string {
 func (*RoutesRequest) ProtoMessage() {}
 
 func (x *RoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[37]
+	mi := &file_locus_v1_locus_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3733,7 +3836,7 @@ func (x *RoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesRequest.ProtoReflect.Descriptor instead.
 func (*RoutesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{37}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RoutesRequest) GetSpan() *Span {
@@ -3791,7 +3894,7 @@ type RoutesResponse struct {
 
 func (x *RoutesResponse) Reset() {
 	*x = RoutesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[38]
+	mi := &file_locus_v1_locus_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3803,7 +3906,7 @@ func (x *RoutesResponse) String() string {
 func (*RoutesResponse) ProtoMessage() {}
 
 func (x *RoutesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[38]
+	mi := &file_locus_v1_locus_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3816,7 +3919,7 @@ func (x *RoutesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesResponse.ProtoReflect.Descriptor instead.
 func (*RoutesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{38}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RoutesResponse) GetRoutes() []*Route {
@@ -3863,7 +3966,7 @@ type LookupKeyspaceRequest struct {
 
 func (x *LookupKeyspaceRequest) Reset() {
 	*x = LookupKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[39]
+	mi := &file_locus_v1_locus_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3875,7 +3978,7 @@ func (x *LookupKeyspaceRequest) String() string {
 func (*LookupKeyspaceRequest) ProtoMessage() {}
 
 func (x *LookupKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[39]
+	mi := &file_locus_v1_locus_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3888,7 +3991,7 @@ func (x *LookupKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*LookupKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{39}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LookupKeyspaceRequest) GetName() string {
@@ -3908,7 +4011,7 @@ type LookupKeyspaceResponse struct {
 
 func (x *LookupKeyspaceResponse) Reset() {
 	*x = LookupKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[40]
+	mi := &file_locus_v1_locus_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3920,7 +4023,7 @@ func (x *LookupKeyspaceResponse) String() string {
 func (*LookupKeyspaceResponse) ProtoMessage() {}
 
 func (x *LookupKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[40]
+	mi := &file_locus_v1_locus_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3933,7 +4036,7 @@ func (x *LookupKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*LookupKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{40}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LookupKeyspaceResponse) GetKeyspace() *Keyspace {
@@ -3972,7 +4075,7 @@ type CreateKeyspaceRequest struct {
 
 func (x *CreateKeyspaceRequest) Reset() {
 	*x = CreateKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[41]
+	mi := &file_locus_v1_locus_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3984,7 +4087,7 @@ func (x *CreateKeyspaceRequest) String() string {
 func (*CreateKeyspaceRequest) ProtoMessage() {}
 
 func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[41]
+	mi := &file_locus_v1_locus_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3997,7 +4100,7 @@ func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*CreateKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{41}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CreateKeyspaceRequest) GetName() string {
@@ -4086,7 +4189,7 @@ type CreateKeyspaceResponse struct {
 
 func (x *CreateKeyspaceResponse) Reset() {
 	*x = CreateKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[42]
+	mi := &file_locus_v1_locus_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4098,7 +4201,7 @@ func (x *CreateKeyspaceResponse) String() string {
 func (*CreateKeyspaceResponse) ProtoMessage() {}
 
 func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[42]
+	mi := &file_locus_v1_locus_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4111,7 +4214,7 @@ func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*CreateKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{42}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CreateKeyspaceResponse) GetKeyspace() *Keyspace {
@@ -4136,7 +4239,7 @@ type ListKeyspacesRequest struct {
 
 func (x *ListKeyspacesRequest) Reset() {
 	*x = ListKeyspacesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[43]
+	mi := &file_locus_v1_locus_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4148,7 +4251,7 @@ func (x *ListKeyspacesRequest) String() string {
 func (*ListKeyspacesRequest) ProtoMessage() {}
 
 func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[43]
+	mi := &file_locus_v1_locus_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4161,7 +4264,7 @@ func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesRequest.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{43}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListKeyspacesRequest) GetSizes() bool {
@@ -4218,7 +4321,7 @@ type ListKeyspacesResponse struct {
 
 func (x *ListKeyspacesResponse) Reset() {
 	*x = ListKeyspacesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[44]
+	mi := &file_locus_v1_locus_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4230,7 +4333,7 @@ func (x *ListKeyspacesResponse) String() string {
 func (*ListKeyspacesResponse) ProtoMessage() {}
 
 func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[44]
+	mi := &file_locus_v1_locus_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4243,7 +4346,7 @@ func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesResponse.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{44}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListKeyspacesResponse) GetKeyspaces() []*Keyspace {
@@ -4287,7 +4390,7 @@ type DropKeyspaceRequest struct {
 
 func (x *DropKeyspaceRequest) Reset() {
 	*x = DropKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[45]
+	mi := &file_locus_v1_locus_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4299,7 +4402,7 @@ func (x *DropKeyspaceRequest) String() string {
 func (*DropKeyspaceRequest) ProtoMessage() {}
 
 func (x *DropKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[45]
+	mi := &file_locus_v1_locus_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4312,7 +4415,7 @@ func (x *DropKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*DropKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{45}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DropKeyspaceRequest) GetName() string {
@@ -4337,7 +4440,7 @@ type DropKeyspaceResponse struct {
 
 func (x *DropKeyspaceResponse) Reset() {
 	*x = DropKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[46]
+	mi := &file_locus_v1_locus_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4349,7 +4452,7 @@ func (x *DropKeyspaceResponse) String() string {
 func (*DropKeyspaceResponse) ProtoMessage() {}
 
 func (x *DropKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[46]
+	mi := &file_locus_v1_locus_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4362,7 +4465,7 @@ func (x *DropKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*DropKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{46}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{47}
 }
 
 // RenameKeyspace names a restored keyspace, and can drop the one that has the name in the same step. It succeeds if the
@@ -4383,7 +4486,7 @@ type RenameKeyspaceRequest struct {
 
 func (x *RenameKeyspaceRequest) Reset() {
 	*x = RenameKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[47]
+	mi := &file_locus_v1_locus_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4395,7 +4498,7 @@ func (x *RenameKeyspaceRequest) String() string {
 func (*RenameKeyspaceRequest) ProtoMessage() {}
 
 func (x *RenameKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[47]
+	mi := &file_locus_v1_locus_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4408,7 +4511,7 @@ func (x *RenameKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*RenameKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{47}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RenameKeyspaceRequest) GetFrom() string {
@@ -4455,7 +4558,7 @@ type RenameKeyspaceResponse struct {
 
 func (x *RenameKeyspaceResponse) Reset() {
 	*x = RenameKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[48]
+	mi := &file_locus_v1_locus_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4467,7 +4570,7 @@ func (x *RenameKeyspaceResponse) String() string {
 func (*RenameKeyspaceResponse) ProtoMessage() {}
 
 func (x *RenameKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[48]
+	mi := &file_locus_v1_locus_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4480,7 +4583,7 @@ func (x *RenameKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*RenameKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{48}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RenameKeyspaceResponse) GetTogether() bool {
@@ -4509,7 +4612,7 @@ type HoldRequest struct {
 
 func (x *HoldRequest) Reset() {
 	*x = HoldRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[49]
+	mi := &file_locus_v1_locus_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4521,7 +4624,7 @@ func (x *HoldRequest) String() string {
 func (*HoldRequest) ProtoMessage() {}
 
 func (x *HoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[49]
+	mi := &file_locus_v1_locus_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4534,7 +4637,7 @@ func (x *HoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
 func (*HoldRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{49}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *HoldRequest) GetId() []byte {
@@ -4605,7 +4708,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_locus_v1_locus_proto_msgTypes[50]
+	mi := &file_locus_v1_locus_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4617,7 +4720,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[50]
+	mi := &file_locus_v1_locus_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4630,7 +4733,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{50}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Holder) GetOwner() string {
@@ -4660,7 +4763,7 @@ type HoldResponse struct {
 
 func (x *HoldResponse) Reset() {
 	*x = HoldResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	mi := &file_locus_v1_locus_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4672,7 +4775,7 @@ func (x *HoldResponse) String() string {
 func (*HoldResponse) ProtoMessage() {}
 
 func (x *HoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	mi := &file_locus_v1_locus_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4685,7 +4788,7 @@ func (x *HoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldResponse.ProtoReflect.Descriptor instead.
 func (*HoldResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{51}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *HoldResponse) GetDeadline() uint64 {
@@ -4720,7 +4823,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[52]
+	mi := &file_locus_v1_locus_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4732,7 +4835,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[52]
+	mi := &file_locus_v1_locus_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4745,7 +4848,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{52}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ReleaseRequest) GetId() []byte {
@@ -4770,7 +4873,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[53]
+	mi := &file_locus_v1_locus_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4782,7 +4885,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[53]
+	mi := &file_locus_v1_locus_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4795,7 +4898,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{53}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{54}
 }
 
 // Hold keeps a timestamp readable beyond the retention window.
@@ -4815,7 +4918,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_locus_v1_locus_proto_msgTypes[54]
+	mi := &file_locus_v1_locus_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4827,7 +4930,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[54]
+	mi := &file_locus_v1_locus_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4840,7 +4943,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{54}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Hold) GetId() []byte {
@@ -4910,7 +5013,7 @@ type SplitRangeRequest struct {
 
 func (x *SplitRangeRequest) Reset() {
 	*x = SplitRangeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[55]
+	mi := &file_locus_v1_locus_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4922,7 +5025,7 @@ func (x *SplitRangeRequest) String() string {
 func (*SplitRangeRequest) ProtoMessage() {}
 
 func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[55]
+	mi := &file_locus_v1_locus_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4935,7 +5038,7 @@ func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeRequest.ProtoReflect.Descriptor instead.
 func (*SplitRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{55}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SplitRangeRequest) GetRangeId() uint64 {
@@ -4970,7 +5073,7 @@ type SplitRangeResponse struct {
 
 func (x *SplitRangeResponse) Reset() {
 	*x = SplitRangeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[56]
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4982,7 +5085,7 @@ func (x *SplitRangeResponse) String() string {
 func (*SplitRangeResponse) ProtoMessage() {}
 
 func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[56]
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4995,7 +5098,7 @@ func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeResponse.ProtoReflect.Descriptor instead.
 func (*SplitRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{56}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SplitRangeResponse) GetLeft() uint64 {
@@ -5029,7 +5132,7 @@ type TransferRangeRequest struct {
 
 func (x *TransferRangeRequest) Reset() {
 	*x = TransferRangeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5041,7 +5144,7 @@ func (x *TransferRangeRequest) String() string {
 func (*TransferRangeRequest) ProtoMessage() {}
 
 func (x *TransferRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5054,7 +5157,7 @@ func (x *TransferRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRangeRequest.ProtoReflect.Descriptor instead.
 func (*TransferRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *TransferRangeRequest) GetRangeId() uint64 {
@@ -5079,7 +5182,7 @@ type TransferRangeResponse struct {
 
 func (x *TransferRangeResponse) Reset() {
 	*x = TransferRangeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5091,7 +5194,7 @@ func (x *TransferRangeResponse) String() string {
 func (*TransferRangeResponse) ProtoMessage() {}
 
 func (x *TransferRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5104,7 +5207,7 @@ func (x *TransferRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRangeResponse.ProtoReflect.Descriptor instead.
 func (*TransferRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
 }
 
 type ListNodesRequest struct {
@@ -5115,7 +5218,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5127,7 +5230,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5140,7 +5243,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
 }
 
 type ListNodesResponse struct {
@@ -5153,7 +5256,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5165,7 +5268,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5178,7 +5281,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -5203,7 +5306,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5215,7 +5318,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5228,7 +5331,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
 }
 
 type StatusResponse struct {
@@ -5271,7 +5374,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5283,7 +5386,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5296,7 +5399,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -5513,7 +5616,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5525,7 +5628,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5538,7 +5641,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Damage) GetRangeId() uint64 {
@@ -5570,7 +5673,7 @@ type FinishUpgradeRequest struct {
 
 func (x *FinishUpgradeRequest) Reset() {
 	*x = FinishUpgradeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5582,7 +5685,7 @@ func (x *FinishUpgradeRequest) String() string {
 func (*FinishUpgradeRequest) ProtoMessage() {}
 
 func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5595,7 +5698,7 @@ func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
 }
 
 type FinishUpgradeResponse struct {
@@ -5607,7 +5710,7 @@ type FinishUpgradeResponse struct {
 
 func (x *FinishUpgradeResponse) Reset() {
 	*x = FinishUpgradeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5619,7 +5722,7 @@ func (x *FinishUpgradeResponse) String() string {
 func (*FinishUpgradeResponse) ProtoMessage() {}
 
 func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5632,7 +5735,7 @@ func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *FinishUpgradeResponse) GetClusterVersion() *ClusterVersion {
@@ -5657,7 +5760,7 @@ type FullStore struct {
 
 func (x *FullStore) Reset() {
 	*x = FullStore{}
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5669,7 +5772,7 @@ func (x *FullStore) String() string {
 func (*FullStore) ProtoMessage() {}
 
 func (x *FullStore) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5682,7 +5785,7 @@ func (x *FullStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullStore.ProtoReflect.Descriptor instead.
 func (*FullStore) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *FullStore) GetStoreId() uint64 {
@@ -5740,7 +5843,7 @@ type RegisterFunctionRequest struct {
 
 func (x *RegisterFunctionRequest) Reset() {
 	*x = RegisterFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5752,7 +5855,7 @@ func (x *RegisterFunctionRequest) String() string {
 func (*RegisterFunctionRequest) ProtoMessage() {}
 
 func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5765,7 +5868,7 @@ func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RegisterFunctionRequest) GetName() string {
@@ -5812,7 +5915,7 @@ type RegisterFunctionResponse struct {
 
 func (x *RegisterFunctionResponse) Reset() {
 	*x = RegisterFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5824,7 +5927,7 @@ func (x *RegisterFunctionResponse) String() string {
 func (*RegisterFunctionResponse) ProtoMessage() {}
 
 func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5837,7 +5940,7 @@ func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RegisterFunctionResponse) GetFunction() *FunctionInfo {
@@ -5866,7 +5969,7 @@ type FunctionInfo struct {
 
 func (x *FunctionInfo) Reset() {
 	*x = FunctionInfo{}
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5878,7 +5981,7 @@ func (x *FunctionInfo) String() string {
 func (*FunctionInfo) ProtoMessage() {}
 
 func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5891,7 +5994,7 @@ func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionInfo.ProtoReflect.Descriptor instead.
 func (*FunctionInfo) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *FunctionInfo) GetName() string {
@@ -5980,7 +6083,7 @@ type ListFunctionsRequest struct {
 
 func (x *ListFunctionsRequest) Reset() {
 	*x = ListFunctionsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5992,7 +6095,7 @@ func (x *ListFunctionsRequest) String() string {
 func (*ListFunctionsRequest) ProtoMessage() {}
 
 func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6005,7 +6108,7 @@ func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsRequest.ProtoReflect.Descriptor instead.
 func (*ListFunctionsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ListFunctionsRequest) GetName() string {
@@ -6024,7 +6127,7 @@ type ListFunctionsResponse struct {
 
 func (x *ListFunctionsResponse) Reset() {
 	*x = ListFunctionsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6036,7 +6139,7 @@ func (x *ListFunctionsResponse) String() string {
 func (*ListFunctionsResponse) ProtoMessage() {}
 
 func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6049,7 +6152,7 @@ func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsResponse.ProtoReflect.Descriptor instead.
 func (*ListFunctionsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ListFunctionsResponse) GetFunctions() []*FunctionInfo {
@@ -6068,7 +6171,7 @@ type FetchModuleRequest struct {
 
 func (x *FetchModuleRequest) Reset() {
 	*x = FetchModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6080,7 +6183,7 @@ func (x *FetchModuleRequest) String() string {
 func (*FetchModuleRequest) ProtoMessage() {}
 
 func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6093,7 +6196,7 @@ func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleRequest.ProtoReflect.Descriptor instead.
 func (*FetchModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *FetchModuleRequest) GetHash() []byte {
@@ -6112,7 +6215,7 @@ type FetchModuleResponse struct {
 
 func (x *FetchModuleResponse) Reset() {
 	*x = FetchModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6124,7 +6227,7 @@ func (x *FetchModuleResponse) String() string {
 func (*FetchModuleResponse) ProtoMessage() {}
 
 func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6137,7 +6240,7 @@ func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleResponse.ProtoReflect.Descriptor instead.
 func (*FetchModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *FetchModuleResponse) GetModule() []byte {
@@ -6158,7 +6261,7 @@ type ActivateFunctionRequest struct {
 
 func (x *ActivateFunctionRequest) Reset() {
 	*x = ActivateFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6170,7 +6273,7 @@ func (x *ActivateFunctionRequest) String() string {
 func (*ActivateFunctionRequest) ProtoMessage() {}
 
 func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6183,7 +6286,7 @@ func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionRequest.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ActivateFunctionRequest) GetName() string {
@@ -6217,7 +6320,7 @@ type ActivateFunctionResponse struct {
 
 func (x *ActivateFunctionResponse) Reset() {
 	*x = ActivateFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6229,7 +6332,7 @@ func (x *ActivateFunctionResponse) String() string {
 func (*ActivateFunctionResponse) ProtoMessage() {}
 
 func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6242,7 +6345,7 @@ func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionResponse.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ActivateFunctionResponse) GetFunction() *FunctionInfo {
@@ -6269,7 +6372,7 @@ type RemoveFunctionRequest struct {
 
 func (x *RemoveFunctionRequest) Reset() {
 	*x = RemoveFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6281,7 +6384,7 @@ func (x *RemoveFunctionRequest) String() string {
 func (*RemoveFunctionRequest) ProtoMessage() {}
 
 func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6294,7 +6397,7 @@ func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RemoveFunctionRequest) GetName() string {
@@ -6320,7 +6423,7 @@ type RemoveFunctionResponse struct {
 
 func (x *RemoveFunctionResponse) Reset() {
 	*x = RemoveFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6332,7 +6435,7 @@ func (x *RemoveFunctionResponse) String() string {
 func (*RemoveFunctionResponse) ProtoMessage() {}
 
 func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6345,7 +6448,7 @@ func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *RemoveFunctionResponse) GetRemoved() []*FunctionInfo {
@@ -6364,7 +6467,7 @@ type DescribeFunctionRequest struct {
 
 func (x *DescribeFunctionRequest) Reset() {
 	*x = DescribeFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6376,7 +6479,7 @@ func (x *DescribeFunctionRequest) String() string {
 func (*DescribeFunctionRequest) ProtoMessage() {}
 
 func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6389,7 +6492,7 @@ func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionRequest.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *DescribeFunctionRequest) GetName() string {
@@ -6409,7 +6512,7 @@ type DescribeFunctionResponse struct {
 
 func (x *DescribeFunctionResponse) Reset() {
 	*x = DescribeFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6421,7 +6524,7 @@ func (x *DescribeFunctionResponse) String() string {
 func (*DescribeFunctionResponse) ProtoMessage() {}
 
 func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6434,7 +6537,7 @@ func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionResponse.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *DescribeFunctionResponse) GetVersions() []*FunctionInfo {
@@ -6464,7 +6567,7 @@ type FunctionOnNode struct {
 
 func (x *FunctionOnNode) Reset() {
 	*x = FunctionOnNode{}
-	mi := &file_locus_v1_locus_proto_msgTypes[80]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6476,7 +6579,7 @@ func (x *FunctionOnNode) String() string {
 func (*FunctionOnNode) ProtoMessage() {}
 
 func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[80]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6489,7 +6592,7 @@ func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionOnNode.ProtoReflect.Descriptor instead.
 func (*FunctionOnNode) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *FunctionOnNode) GetStoreId() uint64 {
@@ -6530,7 +6633,7 @@ type FunctionStatsRequest struct {
 
 func (x *FunctionStatsRequest) Reset() {
 	*x = FunctionStatsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[81]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6542,7 +6645,7 @@ func (x *FunctionStatsRequest) String() string {
 func (*FunctionStatsRequest) ProtoMessage() {}
 
 func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[81]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6555,7 +6658,7 @@ func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStatsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *FunctionStatsRequest) GetName() string {
@@ -6582,7 +6685,7 @@ type FunctionStatsResponse struct {
 
 func (x *FunctionStatsResponse) Reset() {
 	*x = FunctionStatsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[82]
+	mi := &file_locus_v1_locus_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6594,7 +6697,7 @@ func (x *FunctionStatsResponse) String() string {
 func (*FunctionStatsResponse) ProtoMessage() {}
 
 func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[82]
+	mi := &file_locus_v1_locus_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6607,7 +6710,7 @@ func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStatsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *FunctionStatsResponse) GetFunctions() []*FunctionStats {
@@ -6647,7 +6750,7 @@ type FunctionStats struct {
 
 func (x *FunctionStats) Reset() {
 	*x = FunctionStats{}
-	mi := &file_locus_v1_locus_proto_msgTypes[83]
+	mi := &file_locus_v1_locus_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6659,7 +6762,7 @@ func (x *FunctionStats) String() string {
 func (*FunctionStats) ProtoMessage() {}
 
 func (x *FunctionStats) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[83]
+	mi := &file_locus_v1_locus_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6672,7 +6775,7 @@ func (x *FunctionStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStats.ProtoReflect.Descriptor instead.
 func (*FunctionStats) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{83}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *FunctionStats) GetName() string {
@@ -6779,7 +6882,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\vConsistency\x120\n" +
 	"\x05level\x18\x01 \x01(\x0e2\x1a.locus.v1.ConsistencyLevelR\x05level\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12(\n" +
-	"\x10max_staleness_ms\x18\x03 \x01(\x03R\x0emaxStalenessMs\"\xb5\t\n" +
+	"\x10max_staleness_ms\x18\x03 \x01(\x03R\x0emaxStalenessMs\"\x99\n" +
+	"\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x19\n" +
 	"\brange_id\x18\x02 \x01(\x04R\arangeId\x12!\n" +
@@ -6790,7 +6894,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\asession\x18\x06 \x01(\v2\x11.locus.v1.SessionR\asession\x127\n" +
 	"\vconsistency\x18\a \x01(\v2\x15.locus.v1.ConsistencyR\vconsistency\x12\x12\n" +
 	"\x04bulk\x18\b \x01(\bR\x04bulk\x12 \n" +
-	"\vtraceparent\x18\t \x01(\tR\vtraceparent\x12(\n" +
+	"\vtraceparent\x18\t \x01(\tR\vtraceparent\x127\n" +
+	"\vidempotency\x18\x1b \x01(\v2\x15.locus.v1.IdempotencyR\vidempotency\x12(\n" +
 	"\x03get\x18\n" +
 	" \x01(\v2\x14.locus.v1.GetRequestH\x00R\x03get\x12+\n" +
 	"\x04scan\x18\v \x01(\v2\x15.locus.v1.ScanRequestH\x00R\x04scan\x12.\n" +
@@ -6808,8 +6913,17 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x06unlock\x18\x17 \x01(\v2\x10.locus.v1.UnlockH\x00R\x06unlock\x12@\n" +
 	"\vreservation\x18\x18 \x01(\v2\x1c.locus.v1.ReservationRequestH\x00R\vreservation\x12@\n" +
 	"\rtransact_adds\x18\x19 \x01(\v2\x19.locus.v1.TransactRequestH\x00R\ftransactAdds\x125\n" +
-	"\tprocedure\x18\x1a \x01(\v2\x15.locus.v1.CallRequestH\x00R\tprocedureB\x04\n" +
-	"\x02op\"O\n" +
+	"\tprocedure\x18\x1a \x01(\v2\x15.locus.v1.CallRequestH\x00R\tprocedure\x12)\n" +
+	"\x05keyed\x18\x1c \x01(\v2\x11.locus.v1.RequestH\x00R\x05keyedB\x04\n" +
+	"\x02op\"\x8f\x01\n" +
+	"\vIdempotency\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\x12\x18\n" +
+	"\arequest\x18\x02 \x01(\fR\arequest\x12\x1f\n" +
+	"\vonly_writes\x18\x03 \x01(\bR\n" +
+	"onlyWrites\x12\x16\n" +
+	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1d\n" +
+	"\n" +
+	"unbound_id\x18\x05 \x01(\fR\tunboundId\"O\n" +
 	"\x16ReleaseSessionsRequest\x125\n" +
 	"\bsessions\x18\x01 \x03(\v2\x19.locus.v1.ReleasedSessionR\bsessions\"M\n" +
 	"\x0fReleasedSession\x12\x0e\n" +
@@ -7389,7 +7503,7 @@ func file_locus_v1_locus_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_locus_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 85)
+var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
 var file_locus_v1_locus_proto_goTypes = []any{
 	(ConsistencyLevel)(0),            // 0: locus.v1.ConsistencyLevel
 	(Codec)(0),                       // 1: locus.v1.Codec
@@ -7400,355 +7514,358 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*Session)(nil),                  // 6: locus.v1.Session
 	(*Consistency)(nil),              // 7: locus.v1.Consistency
 	(*Request)(nil),                  // 8: locus.v1.Request
-	(*ReleaseSessionsRequest)(nil),   // 9: locus.v1.ReleaseSessionsRequest
-	(*ReleasedSession)(nil),          // 10: locus.v1.ReleasedSession
-	(*Response)(nil),                 // 11: locus.v1.Response
-	(*GetRequest)(nil),               // 12: locus.v1.GetRequest
-	(*GetResponse)(nil),              // 13: locus.v1.GetResponse
-	(*ScanRequest)(nil),              // 14: locus.v1.ScanRequest
-	(*ScanResponse)(nil),             // 15: locus.v1.ScanResponse
-	(*Mutation)(nil),                 // 16: locus.v1.Mutation
-	(*Condition)(nil),                // 17: locus.v1.Condition
-	(*WriteRequest)(nil),             // 18: locus.v1.WriteRequest
-	(*WriteResponse)(nil),            // 19: locus.v1.WriteResponse
-	(*CallRequest)(nil),              // 20: locus.v1.CallRequest
-	(*CallResponse)(nil),             // 21: locus.v1.CallResponse
-	(*ClockRequest)(nil),             // 22: locus.v1.ClockRequest
-	(*ClockResponse)(nil),            // 23: locus.v1.ClockResponse
-	(*StoreClockRequest)(nil),        // 24: locus.v1.StoreClockRequest
-	(*StoreClockResponse)(nil),       // 25: locus.v1.StoreClockResponse
-	(*Coverage)(nil),                 // 26: locus.v1.Coverage
-	(*TransactRequest)(nil),          // 27: locus.v1.TransactRequest
-	(*Add)(nil),                      // 28: locus.v1.Add
-	(*Outcome)(nil),                  // 29: locus.v1.Outcome
-	(*Read)(nil),                     // 30: locus.v1.Read
-	(*LockRequest)(nil),              // 31: locus.v1.LockRequest
-	(*LockResponse)(nil),             // 32: locus.v1.LockResponse
-	(*AdvanceRequest)(nil),           // 33: locus.v1.AdvanceRequest
-	(*AdvanceResponse)(nil),          // 34: locus.v1.AdvanceResponse
-	(*RunRequest)(nil),               // 35: locus.v1.RunRequest
-	(*RunResponse)(nil),              // 36: locus.v1.RunResponse
-	(*Plan)(nil),                     // 37: locus.v1.Plan
-	(*PlannedRange)(nil),             // 38: locus.v1.PlannedRange
-	(*RangeAccount)(nil),             // 39: locus.v1.RangeAccount
-	(*Progress)(nil),                 // 40: locus.v1.Progress
-	(*RoutesRequest)(nil),            // 41: locus.v1.RoutesRequest
-	(*RoutesResponse)(nil),           // 42: locus.v1.RoutesResponse
-	(*LookupKeyspaceRequest)(nil),    // 43: locus.v1.LookupKeyspaceRequest
-	(*LookupKeyspaceResponse)(nil),   // 44: locus.v1.LookupKeyspaceResponse
-	(*CreateKeyspaceRequest)(nil),    // 45: locus.v1.CreateKeyspaceRequest
-	(*CreateKeyspaceResponse)(nil),   // 46: locus.v1.CreateKeyspaceResponse
-	(*ListKeyspacesRequest)(nil),     // 47: locus.v1.ListKeyspacesRequest
-	(*ListKeyspacesResponse)(nil),    // 48: locus.v1.ListKeyspacesResponse
-	(*DropKeyspaceRequest)(nil),      // 49: locus.v1.DropKeyspaceRequest
-	(*DropKeyspaceResponse)(nil),     // 50: locus.v1.DropKeyspaceResponse
-	(*RenameKeyspaceRequest)(nil),    // 51: locus.v1.RenameKeyspaceRequest
-	(*RenameKeyspaceResponse)(nil),   // 52: locus.v1.RenameKeyspaceResponse
-	(*HoldRequest)(nil),              // 53: locus.v1.HoldRequest
-	(*Holder)(nil),                   // 54: locus.v1.Holder
-	(*HoldResponse)(nil),             // 55: locus.v1.HoldResponse
-	(*ReleaseRequest)(nil),           // 56: locus.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),          // 57: locus.v1.ReleaseResponse
-	(*Hold)(nil),                     // 58: locus.v1.Hold
-	(*SplitRangeRequest)(nil),        // 59: locus.v1.SplitRangeRequest
-	(*SplitRangeResponse)(nil),       // 60: locus.v1.SplitRangeResponse
-	(*TransferRangeRequest)(nil),     // 61: locus.v1.TransferRangeRequest
-	(*TransferRangeResponse)(nil),    // 62: locus.v1.TransferRangeResponse
-	(*ListNodesRequest)(nil),         // 63: locus.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 64: locus.v1.ListNodesResponse
-	(*StatusRequest)(nil),            // 65: locus.v1.StatusRequest
-	(*StatusResponse)(nil),           // 66: locus.v1.StatusResponse
-	(*Damage)(nil),                   // 67: locus.v1.Damage
-	(*FinishUpgradeRequest)(nil),     // 68: locus.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),    // 69: locus.v1.FinishUpgradeResponse
-	(*FullStore)(nil),                // 70: locus.v1.FullStore
-	(*RegisterFunctionRequest)(nil),  // 71: locus.v1.RegisterFunctionRequest
-	(*RegisterFunctionResponse)(nil), // 72: locus.v1.RegisterFunctionResponse
-	(*FunctionInfo)(nil),             // 73: locus.v1.FunctionInfo
-	(*ListFunctionsRequest)(nil),     // 74: locus.v1.ListFunctionsRequest
-	(*ListFunctionsResponse)(nil),    // 75: locus.v1.ListFunctionsResponse
-	(*FetchModuleRequest)(nil),       // 76: locus.v1.FetchModuleRequest
-	(*FetchModuleResponse)(nil),      // 77: locus.v1.FetchModuleResponse
-	(*ActivateFunctionRequest)(nil),  // 78: locus.v1.ActivateFunctionRequest
-	(*ActivateFunctionResponse)(nil), // 79: locus.v1.ActivateFunctionResponse
-	(*RemoveFunctionRequest)(nil),    // 80: locus.v1.RemoveFunctionRequest
-	(*RemoveFunctionResponse)(nil),   // 81: locus.v1.RemoveFunctionResponse
-	(*DescribeFunctionRequest)(nil),  // 82: locus.v1.DescribeFunctionRequest
-	(*DescribeFunctionResponse)(nil), // 83: locus.v1.DescribeFunctionResponse
-	(*FunctionOnNode)(nil),           // 84: locus.v1.FunctionOnNode
-	(*FunctionStatsRequest)(nil),     // 85: locus.v1.FunctionStatsRequest
-	(*FunctionStatsResponse)(nil),    // 86: locus.v1.FunctionStatsResponse
-	(*FunctionStats)(nil),            // 87: locus.v1.FunctionStats
-	nil,                              // 88: locus.v1.FunctionStats.ErrorsEntry
-	(*TaskRequest)(nil),              // 89: locus.v1.TaskRequest
-	(*DeliverRequest)(nil),           // 90: locus.v1.DeliverRequest
-	(*SettleRequest)(nil),            // 91: locus.v1.SettleRequest
-	(*ChangesRequest)(nil),           // 92: locus.v1.ChangesRequest
-	(*Unlock)(nil),                   // 93: locus.v1.Unlock
-	(*ReservationRequest)(nil),       // 94: locus.v1.ReservationRequest
-	(*Error)(nil),                    // 95: locus.v1.Error
-	(*TaskResponse)(nil),             // 96: locus.v1.TaskResponse
-	(*DeliverResponse)(nil),          // 97: locus.v1.DeliverResponse
-	(*SettleResponse)(nil),           // 98: locus.v1.SettleResponse
-	(*ChangesResponse)(nil),          // 99: locus.v1.ChangesResponse
-	(*UnlockResponse)(nil),           // 100: locus.v1.UnlockResponse
-	(*ReservationResponse)(nil),      // 101: locus.v1.ReservationResponse
-	(*Reserve)(nil),                  // 102: locus.v1.Reserve
-	(*Span)(nil),                     // 103: locus.v1.Span
-	(*Txn)(nil),                      // 104: locus.v1.Txn
-	(*Route)(nil),                    // 105: locus.v1.Route
-	(*NodeInfo)(nil),                 // 106: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 107: locus.v1.Keyspace
-	(*GroupRule)(nil),                // 108: locus.v1.GroupRule
-	(*LocalView)(nil),                // 109: locus.v1.LocalView
-	(*ClusterVersion)(nil),           // 110: locus.v1.ClusterVersion
-	(*FaultTolerance)(nil),           // 111: locus.v1.FaultTolerance
-	(*QueryRowsRequest)(nil),         // 112: locus.v1.QueryRowsRequest
-	(*AlterKeyspaceRequest)(nil),     // 113: locus.v1.AlterKeyspaceRequest
-	(*ListActivityRequest)(nil),      // 114: locus.v1.ListActivityRequest
-	(*EndActivityRequest)(nil),       // 115: locus.v1.EndActivityRequest
-	(*MergeRangeRequest)(nil),        // 116: locus.v1.MergeRangeRequest
-	(*DrainNodeRequest)(nil),         // 117: locus.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 118: locus.v1.DecommissionNodeRequest
-	(*NodeStatusRequest)(nil),        // 119: locus.v1.NodeStatusRequest
-	(*ExplainRangeRequest)(nil),      // 120: locus.v1.ExplainRangeRequest
-	(*HotKeysRequest)(nil),           // 121: locus.v1.HotKeysRequest
-	(*PlacementLogRequest)(nil),      // 122: locus.v1.PlacementLogRequest
-	(*CheckRangeRequest)(nil),        // 123: locus.v1.CheckRangeRequest
-	(*RepairRangeRequest)(nil),       // 124: locus.v1.RepairRangeRequest
-	(*FunctionLogRequest)(nil),       // 125: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 126: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 127: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 128: locus.v1.ChangeJobRequest
-	(*DeleteJobRequest)(nil),         // 129: locus.v1.DeleteJobRequest
-	(*ClaimSinkRequest)(nil),         // 130: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 131: locus.v1.ReportSinkRequest
-	(*PlanRecoveryRequest)(nil),      // 132: locus.v1.PlanRecoveryRequest
-	(*ApplyRecoveryRequest)(nil),     // 133: locus.v1.ApplyRecoveryRequest
-	(*QueryRowsResponse)(nil),        // 134: locus.v1.QueryRowsResponse
-	(*AlterKeyspaceResponse)(nil),    // 135: locus.v1.AlterKeyspaceResponse
-	(*ListActivityResponse)(nil),     // 136: locus.v1.ListActivityResponse
-	(*EndActivityResponse)(nil),      // 137: locus.v1.EndActivityResponse
-	(*MergeRangeResponse)(nil),       // 138: locus.v1.MergeRangeResponse
-	(*DrainNodeResponse)(nil),        // 139: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 140: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 141: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 142: locus.v1.ExplainRangeResponse
-	(*HotKeysResponse)(nil),          // 143: locus.v1.HotKeysResponse
-	(*PlacementLogResponse)(nil),     // 144: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 145: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 146: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 147: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 148: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 149: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 150: locus.v1.ChangeJobResponse
-	(*DeleteJobResponse)(nil),        // 151: locus.v1.DeleteJobResponse
-	(*ClaimSinkResponse)(nil),        // 152: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 153: locus.v1.ReportSinkResponse
-	(*PlanRecoveryResponse)(nil),     // 154: locus.v1.PlanRecoveryResponse
-	(*ApplyRecoveryResponse)(nil),    // 155: locus.v1.ApplyRecoveryResponse
+	(*Idempotency)(nil),              // 9: locus.v1.Idempotency
+	(*ReleaseSessionsRequest)(nil),   // 10: locus.v1.ReleaseSessionsRequest
+	(*ReleasedSession)(nil),          // 11: locus.v1.ReleasedSession
+	(*Response)(nil),                 // 12: locus.v1.Response
+	(*GetRequest)(nil),               // 13: locus.v1.GetRequest
+	(*GetResponse)(nil),              // 14: locus.v1.GetResponse
+	(*ScanRequest)(nil),              // 15: locus.v1.ScanRequest
+	(*ScanResponse)(nil),             // 16: locus.v1.ScanResponse
+	(*Mutation)(nil),                 // 17: locus.v1.Mutation
+	(*Condition)(nil),                // 18: locus.v1.Condition
+	(*WriteRequest)(nil),             // 19: locus.v1.WriteRequest
+	(*WriteResponse)(nil),            // 20: locus.v1.WriteResponse
+	(*CallRequest)(nil),              // 21: locus.v1.CallRequest
+	(*CallResponse)(nil),             // 22: locus.v1.CallResponse
+	(*ClockRequest)(nil),             // 23: locus.v1.ClockRequest
+	(*ClockResponse)(nil),            // 24: locus.v1.ClockResponse
+	(*StoreClockRequest)(nil),        // 25: locus.v1.StoreClockRequest
+	(*StoreClockResponse)(nil),       // 26: locus.v1.StoreClockResponse
+	(*Coverage)(nil),                 // 27: locus.v1.Coverage
+	(*TransactRequest)(nil),          // 28: locus.v1.TransactRequest
+	(*Add)(nil),                      // 29: locus.v1.Add
+	(*Outcome)(nil),                  // 30: locus.v1.Outcome
+	(*Read)(nil),                     // 31: locus.v1.Read
+	(*LockRequest)(nil),              // 32: locus.v1.LockRequest
+	(*LockResponse)(nil),             // 33: locus.v1.LockResponse
+	(*AdvanceRequest)(nil),           // 34: locus.v1.AdvanceRequest
+	(*AdvanceResponse)(nil),          // 35: locus.v1.AdvanceResponse
+	(*RunRequest)(nil),               // 36: locus.v1.RunRequest
+	(*RunResponse)(nil),              // 37: locus.v1.RunResponse
+	(*Plan)(nil),                     // 38: locus.v1.Plan
+	(*PlannedRange)(nil),             // 39: locus.v1.PlannedRange
+	(*RangeAccount)(nil),             // 40: locus.v1.RangeAccount
+	(*Progress)(nil),                 // 41: locus.v1.Progress
+	(*RoutesRequest)(nil),            // 42: locus.v1.RoutesRequest
+	(*RoutesResponse)(nil),           // 43: locus.v1.RoutesResponse
+	(*LookupKeyspaceRequest)(nil),    // 44: locus.v1.LookupKeyspaceRequest
+	(*LookupKeyspaceResponse)(nil),   // 45: locus.v1.LookupKeyspaceResponse
+	(*CreateKeyspaceRequest)(nil),    // 46: locus.v1.CreateKeyspaceRequest
+	(*CreateKeyspaceResponse)(nil),   // 47: locus.v1.CreateKeyspaceResponse
+	(*ListKeyspacesRequest)(nil),     // 48: locus.v1.ListKeyspacesRequest
+	(*ListKeyspacesResponse)(nil),    // 49: locus.v1.ListKeyspacesResponse
+	(*DropKeyspaceRequest)(nil),      // 50: locus.v1.DropKeyspaceRequest
+	(*DropKeyspaceResponse)(nil),     // 51: locus.v1.DropKeyspaceResponse
+	(*RenameKeyspaceRequest)(nil),    // 52: locus.v1.RenameKeyspaceRequest
+	(*RenameKeyspaceResponse)(nil),   // 53: locus.v1.RenameKeyspaceResponse
+	(*HoldRequest)(nil),              // 54: locus.v1.HoldRequest
+	(*Holder)(nil),                   // 55: locus.v1.Holder
+	(*HoldResponse)(nil),             // 56: locus.v1.HoldResponse
+	(*ReleaseRequest)(nil),           // 57: locus.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),          // 58: locus.v1.ReleaseResponse
+	(*Hold)(nil),                     // 59: locus.v1.Hold
+	(*SplitRangeRequest)(nil),        // 60: locus.v1.SplitRangeRequest
+	(*SplitRangeResponse)(nil),       // 61: locus.v1.SplitRangeResponse
+	(*TransferRangeRequest)(nil),     // 62: locus.v1.TransferRangeRequest
+	(*TransferRangeResponse)(nil),    // 63: locus.v1.TransferRangeResponse
+	(*ListNodesRequest)(nil),         // 64: locus.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 65: locus.v1.ListNodesResponse
+	(*StatusRequest)(nil),            // 66: locus.v1.StatusRequest
+	(*StatusResponse)(nil),           // 67: locus.v1.StatusResponse
+	(*Damage)(nil),                   // 68: locus.v1.Damage
+	(*FinishUpgradeRequest)(nil),     // 69: locus.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),    // 70: locus.v1.FinishUpgradeResponse
+	(*FullStore)(nil),                // 71: locus.v1.FullStore
+	(*RegisterFunctionRequest)(nil),  // 72: locus.v1.RegisterFunctionRequest
+	(*RegisterFunctionResponse)(nil), // 73: locus.v1.RegisterFunctionResponse
+	(*FunctionInfo)(nil),             // 74: locus.v1.FunctionInfo
+	(*ListFunctionsRequest)(nil),     // 75: locus.v1.ListFunctionsRequest
+	(*ListFunctionsResponse)(nil),    // 76: locus.v1.ListFunctionsResponse
+	(*FetchModuleRequest)(nil),       // 77: locus.v1.FetchModuleRequest
+	(*FetchModuleResponse)(nil),      // 78: locus.v1.FetchModuleResponse
+	(*ActivateFunctionRequest)(nil),  // 79: locus.v1.ActivateFunctionRequest
+	(*ActivateFunctionResponse)(nil), // 80: locus.v1.ActivateFunctionResponse
+	(*RemoveFunctionRequest)(nil),    // 81: locus.v1.RemoveFunctionRequest
+	(*RemoveFunctionResponse)(nil),   // 82: locus.v1.RemoveFunctionResponse
+	(*DescribeFunctionRequest)(nil),  // 83: locus.v1.DescribeFunctionRequest
+	(*DescribeFunctionResponse)(nil), // 84: locus.v1.DescribeFunctionResponse
+	(*FunctionOnNode)(nil),           // 85: locus.v1.FunctionOnNode
+	(*FunctionStatsRequest)(nil),     // 86: locus.v1.FunctionStatsRequest
+	(*FunctionStatsResponse)(nil),    // 87: locus.v1.FunctionStatsResponse
+	(*FunctionStats)(nil),            // 88: locus.v1.FunctionStats
+	nil,                              // 89: locus.v1.FunctionStats.ErrorsEntry
+	(*TaskRequest)(nil),              // 90: locus.v1.TaskRequest
+	(*DeliverRequest)(nil),           // 91: locus.v1.DeliverRequest
+	(*SettleRequest)(nil),            // 92: locus.v1.SettleRequest
+	(*ChangesRequest)(nil),           // 93: locus.v1.ChangesRequest
+	(*Unlock)(nil),                   // 94: locus.v1.Unlock
+	(*ReservationRequest)(nil),       // 95: locus.v1.ReservationRequest
+	(*Error)(nil),                    // 96: locus.v1.Error
+	(*TaskResponse)(nil),             // 97: locus.v1.TaskResponse
+	(*DeliverResponse)(nil),          // 98: locus.v1.DeliverResponse
+	(*SettleResponse)(nil),           // 99: locus.v1.SettleResponse
+	(*ChangesResponse)(nil),          // 100: locus.v1.ChangesResponse
+	(*UnlockResponse)(nil),           // 101: locus.v1.UnlockResponse
+	(*ReservationResponse)(nil),      // 102: locus.v1.ReservationResponse
+	(*Reserve)(nil),                  // 103: locus.v1.Reserve
+	(*Span)(nil),                     // 104: locus.v1.Span
+	(*Txn)(nil),                      // 105: locus.v1.Txn
+	(*Route)(nil),                    // 106: locus.v1.Route
+	(*NodeInfo)(nil),                 // 107: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 108: locus.v1.Keyspace
+	(*GroupRule)(nil),                // 109: locus.v1.GroupRule
+	(*LocalView)(nil),                // 110: locus.v1.LocalView
+	(*ClusterVersion)(nil),           // 111: locus.v1.ClusterVersion
+	(*FaultTolerance)(nil),           // 112: locus.v1.FaultTolerance
+	(*QueryRowsRequest)(nil),         // 113: locus.v1.QueryRowsRequest
+	(*AlterKeyspaceRequest)(nil),     // 114: locus.v1.AlterKeyspaceRequest
+	(*ListActivityRequest)(nil),      // 115: locus.v1.ListActivityRequest
+	(*EndActivityRequest)(nil),       // 116: locus.v1.EndActivityRequest
+	(*MergeRangeRequest)(nil),        // 117: locus.v1.MergeRangeRequest
+	(*DrainNodeRequest)(nil),         // 118: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 119: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 120: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 121: locus.v1.ExplainRangeRequest
+	(*HotKeysRequest)(nil),           // 122: locus.v1.HotKeysRequest
+	(*PlacementLogRequest)(nil),      // 123: locus.v1.PlacementLogRequest
+	(*CheckRangeRequest)(nil),        // 124: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 125: locus.v1.RepairRangeRequest
+	(*FunctionLogRequest)(nil),       // 126: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 127: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 128: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 129: locus.v1.ChangeJobRequest
+	(*DeleteJobRequest)(nil),         // 130: locus.v1.DeleteJobRequest
+	(*ClaimSinkRequest)(nil),         // 131: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 132: locus.v1.ReportSinkRequest
+	(*PlanRecoveryRequest)(nil),      // 133: locus.v1.PlanRecoveryRequest
+	(*ApplyRecoveryRequest)(nil),     // 134: locus.v1.ApplyRecoveryRequest
+	(*QueryRowsResponse)(nil),        // 135: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 136: locus.v1.AlterKeyspaceResponse
+	(*ListActivityResponse)(nil),     // 137: locus.v1.ListActivityResponse
+	(*EndActivityResponse)(nil),      // 138: locus.v1.EndActivityResponse
+	(*MergeRangeResponse)(nil),       // 139: locus.v1.MergeRangeResponse
+	(*DrainNodeResponse)(nil),        // 140: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 141: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 142: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 143: locus.v1.ExplainRangeResponse
+	(*HotKeysResponse)(nil),          // 144: locus.v1.HotKeysResponse
+	(*PlacementLogResponse)(nil),     // 145: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 146: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 147: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 148: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 149: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 150: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 151: locus.v1.ChangeJobResponse
+	(*DeleteJobResponse)(nil),        // 152: locus.v1.DeleteJobResponse
+	(*ClaimSinkResponse)(nil),        // 153: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 154: locus.v1.ReportSinkResponse
+	(*PlanRecoveryResponse)(nil),     // 155: locus.v1.PlanRecoveryResponse
+	(*ApplyRecoveryResponse)(nil),    // 156: locus.v1.ApplyRecoveryResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	8,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
-	11,  // 1: locus.v1.BatchResponse.responses:type_name -> locus.v1.Response
+	12,  // 1: locus.v1.BatchResponse.responses:type_name -> locus.v1.Response
 	0,   // 2: locus.v1.Consistency.level:type_name -> locus.v1.ConsistencyLevel
 	6,   // 3: locus.v1.Request.session:type_name -> locus.v1.Session
 	7,   // 4: locus.v1.Request.consistency:type_name -> locus.v1.Consistency
-	12,  // 5: locus.v1.Request.get:type_name -> locus.v1.GetRequest
-	14,  // 6: locus.v1.Request.scan:type_name -> locus.v1.ScanRequest
-	18,  // 7: locus.v1.Request.write:type_name -> locus.v1.WriteRequest
-	20,  // 8: locus.v1.Request.call:type_name -> locus.v1.CallRequest
-	22,  // 9: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
-	9,   // 10: locus.v1.Request.release_sessions:type_name -> locus.v1.ReleaseSessionsRequest
-	89,  // 11: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
-	90,  // 12: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
-	91,  // 13: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
-	92,  // 14: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
-	27,  // 15: locus.v1.Request.transact:type_name -> locus.v1.TransactRequest
-	31,  // 16: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
-	33,  // 17: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
-	93,  // 18: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
-	94,  // 19: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
-	27,  // 20: locus.v1.Request.transact_adds:type_name -> locus.v1.TransactRequest
-	20,  // 21: locus.v1.Request.procedure:type_name -> locus.v1.CallRequest
-	10,  // 22: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
-	95,  // 23: locus.v1.Response.error:type_name -> locus.v1.Error
-	13,  // 24: locus.v1.Response.get:type_name -> locus.v1.GetResponse
-	15,  // 25: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
-	19,  // 26: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
-	21,  // 27: locus.v1.Response.call:type_name -> locus.v1.CallResponse
-	23,  // 28: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
-	96,  // 29: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
-	97,  // 30: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
-	98,  // 31: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
-	99,  // 32: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
-	32,  // 33: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
-	34,  // 34: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
-	100, // 35: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
-	101, // 36: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
-	102, // 37: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
-	103, // 38: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
-	2,   // 39: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
-	16,  // 40: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
-	17,  // 41: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
-	103, // 42: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
-	16,  // 43: locus.v1.WriteRequest.extra:type_name -> locus.v1.Mutation
-	1,   // 44: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
-	16,  // 45: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
-	103, // 46: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
-	26,  // 47: locus.v1.StoreClockResponse.coverage:type_name -> locus.v1.Coverage
-	103, // 48: locus.v1.Coverage.spans:type_name -> locus.v1.Span
-	16,  // 49: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
-	17,  // 50: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
-	30,  // 51: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
-	20,  // 52: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
-	104, // 53: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
-	28,  // 54: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
-	29,  // 55: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
-	21,  // 56: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
-	95,  // 57: locus.v1.Outcome.error:type_name -> locus.v1.Error
-	17,  // 58: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
-	30,  // 59: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
-	104, // 60: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
-	3,   // 61: locus.v1.LockRequest.on_full_disk:type_name -> locus.v1.LockRequest.OnFullDisk
-	13,  // 62: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
-	13,  // 63: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
-	95,  // 64: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
-	1,   // 65: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
-	103, // 66: locus.v1.RunRequest.span:type_name -> locus.v1.Span
-	40,  // 67: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
-	95,  // 68: locus.v1.RunResponse.error:type_name -> locus.v1.Error
-	103, // 69: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
-	103, // 70: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
-	37,  // 71: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
-	39,  // 72: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
-	38,  // 73: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
-	103, // 74: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
-	103, // 75: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
-	105, // 76: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
-	106, // 77: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
-	107, // 78: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	108, // 79: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
-	107, // 80: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	107, // 81: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
-	109, // 82: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
-	51,  // 83: locus.v1.RenameKeyspaceRequest.together:type_name -> locus.v1.RenameKeyspaceRequest
-	54,  // 84: locus.v1.HoldRequest.holder:type_name -> locus.v1.Holder
-	54,  // 85: locus.v1.ReleaseRequest.holder:type_name -> locus.v1.Holder
-	106, // 86: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
-	109, // 87: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
-	70,  // 88: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	107, // 89: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
-	109, // 90: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
-	70,  // 91: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	110, // 92: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	67,  // 93: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
-	111, // 94: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
-	110, // 95: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	73,  // 96: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
-	73,  // 97: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	73,  // 98: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	73,  // 99: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	73,  // 100: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	73,  // 101: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	84,  // 102: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	87,  // 103: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	88,  // 104: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	4,   // 105: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	35,  // 106: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	112, // 107: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
-	41,  // 108: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	24,  // 109: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
-	43,  // 110: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	45,  // 111: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	47,  // 112: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	49,  // 113: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	51,  // 114: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	113, // 115: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
-	53,  // 116: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	56,  // 117: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	114, // 118: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
-	115, // 119: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
-	59,  // 120: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	116, // 121: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
-	61,  // 122: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	63,  // 123: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	65,  // 124: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	117, // 125: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	118, // 126: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	119, // 127: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	120, // 128: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	121, // 129: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
-	122, // 130: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	123, // 131: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	124, // 132: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	68,  // 133: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	71,  // 134: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	74,  // 135: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	78,  // 136: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	80,  // 137: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	82,  // 138: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	85,  // 139: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	125, // 140: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	76,  // 141: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	126, // 142: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	127, // 143: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	128, // 144: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	129, // 145: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
-	130, // 146: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	131, // 147: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	132, // 148: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
-	133, // 149: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
-	5,   // 150: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	36,  // 151: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	134, // 152: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	42,  // 153: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	25,  // 154: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
-	44,  // 155: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	46,  // 156: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	48,  // 157: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	50,  // 158: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	52,  // 159: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	135, // 160: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	55,  // 161: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	57,  // 162: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	136, // 163: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
-	137, // 164: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
-	60,  // 165: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	138, // 166: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
-	62,  // 167: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	64,  // 168: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	66,  // 169: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	139, // 170: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	140, // 171: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	141, // 172: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	142, // 173: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	143, // 174: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
-	144, // 175: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	145, // 176: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	146, // 177: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	69,  // 178: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	72,  // 179: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	75,  // 180: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	79,  // 181: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	81,  // 182: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	83,  // 183: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	86,  // 184: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	147, // 185: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	77,  // 186: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	148, // 187: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	149, // 188: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	150, // 189: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	151, // 190: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
-	152, // 191: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	153, // 192: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	154, // 193: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
-	155, // 194: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
-	150, // [150:195] is the sub-list for method output_type
-	105, // [105:150] is the sub-list for method input_type
-	105, // [105:105] is the sub-list for extension type_name
-	105, // [105:105] is the sub-list for extension extendee
-	0,   // [0:105] is the sub-list for field type_name
+	9,   // 5: locus.v1.Request.idempotency:type_name -> locus.v1.Idempotency
+	13,  // 6: locus.v1.Request.get:type_name -> locus.v1.GetRequest
+	15,  // 7: locus.v1.Request.scan:type_name -> locus.v1.ScanRequest
+	19,  // 8: locus.v1.Request.write:type_name -> locus.v1.WriteRequest
+	21,  // 9: locus.v1.Request.call:type_name -> locus.v1.CallRequest
+	23,  // 10: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
+	10,  // 11: locus.v1.Request.release_sessions:type_name -> locus.v1.ReleaseSessionsRequest
+	90,  // 12: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
+	91,  // 13: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
+	92,  // 14: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
+	93,  // 15: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
+	28,  // 16: locus.v1.Request.transact:type_name -> locus.v1.TransactRequest
+	32,  // 17: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
+	34,  // 18: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
+	94,  // 19: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
+	95,  // 20: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
+	28,  // 21: locus.v1.Request.transact_adds:type_name -> locus.v1.TransactRequest
+	21,  // 22: locus.v1.Request.procedure:type_name -> locus.v1.CallRequest
+	8,   // 23: locus.v1.Request.keyed:type_name -> locus.v1.Request
+	11,  // 24: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
+	96,  // 25: locus.v1.Response.error:type_name -> locus.v1.Error
+	14,  // 26: locus.v1.Response.get:type_name -> locus.v1.GetResponse
+	16,  // 27: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
+	20,  // 28: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
+	22,  // 29: locus.v1.Response.call:type_name -> locus.v1.CallResponse
+	24,  // 30: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
+	97,  // 31: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
+	98,  // 32: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
+	99,  // 33: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
+	100, // 34: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
+	33,  // 35: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
+	35,  // 36: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
+	101, // 37: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
+	102, // 38: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
+	103, // 39: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
+	104, // 40: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
+	2,   // 41: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
+	17,  // 42: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
+	18,  // 43: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
+	104, // 44: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
+	17,  // 45: locus.v1.WriteRequest.extra:type_name -> locus.v1.Mutation
+	1,   // 46: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
+	17,  // 47: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
+	104, // 48: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
+	27,  // 49: locus.v1.StoreClockResponse.coverage:type_name -> locus.v1.Coverage
+	104, // 50: locus.v1.Coverage.spans:type_name -> locus.v1.Span
+	17,  // 51: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
+	18,  // 52: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
+	31,  // 53: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
+	21,  // 54: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
+	105, // 55: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
+	29,  // 56: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
+	30,  // 57: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
+	22,  // 58: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
+	96,  // 59: locus.v1.Outcome.error:type_name -> locus.v1.Error
+	18,  // 60: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
+	31,  // 61: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
+	105, // 62: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
+	3,   // 63: locus.v1.LockRequest.on_full_disk:type_name -> locus.v1.LockRequest.OnFullDisk
+	14,  // 64: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
+	14,  // 65: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
+	96,  // 66: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
+	1,   // 67: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
+	104, // 68: locus.v1.RunRequest.span:type_name -> locus.v1.Span
+	41,  // 69: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
+	96,  // 70: locus.v1.RunResponse.error:type_name -> locus.v1.Error
+	104, // 71: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
+	104, // 72: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
+	38,  // 73: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
+	40,  // 74: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
+	39,  // 75: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
+	104, // 76: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
+	104, // 77: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
+	106, // 78: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
+	107, // 79: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
+	108, // 80: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	109, // 81: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
+	108, // 82: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	108, // 83: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
+	110, // 84: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
+	52,  // 85: locus.v1.RenameKeyspaceRequest.together:type_name -> locus.v1.RenameKeyspaceRequest
+	55,  // 86: locus.v1.HoldRequest.holder:type_name -> locus.v1.Holder
+	55,  // 87: locus.v1.ReleaseRequest.holder:type_name -> locus.v1.Holder
+	107, // 88: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
+	110, // 89: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
+	71,  // 90: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
+	108, // 91: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
+	110, // 92: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	71,  // 93: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
+	111, // 94: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	68,  // 95: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
+	112, // 96: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
+	111, // 97: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	74,  // 98: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	74,  // 99: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	74,  // 100: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	74,  // 101: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	74,  // 102: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	74,  // 103: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	85,  // 104: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	88,  // 105: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	89,  // 106: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	4,   // 107: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	36,  // 108: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	113, // 109: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	42,  // 110: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	25,  // 111: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
+	44,  // 112: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	46,  // 113: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	48,  // 114: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	50,  // 115: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	52,  // 116: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	114, // 117: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	54,  // 118: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	57,  // 119: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	115, // 120: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
+	116, // 121: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
+	60,  // 122: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	117, // 123: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
+	62,  // 124: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	64,  // 125: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	66,  // 126: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	118, // 127: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	119, // 128: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	120, // 129: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	121, // 130: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	122, // 131: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
+	123, // 132: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	124, // 133: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	125, // 134: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	69,  // 135: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	72,  // 136: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	75,  // 137: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	79,  // 138: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	81,  // 139: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	83,  // 140: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	86,  // 141: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	126, // 142: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	77,  // 143: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	127, // 144: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	128, // 145: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	129, // 146: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	130, // 147: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
+	131, // 148: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	132, // 149: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	133, // 150: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
+	134, // 151: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
+	5,   // 152: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	37,  // 153: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	135, // 154: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	43,  // 155: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	26,  // 156: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
+	45,  // 157: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	47,  // 158: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	49,  // 159: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	51,  // 160: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	53,  // 161: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	136, // 162: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	56,  // 163: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	58,  // 164: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	137, // 165: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
+	138, // 166: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
+	61,  // 167: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	139, // 168: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
+	63,  // 169: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	65,  // 170: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	67,  // 171: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	140, // 172: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	141, // 173: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	142, // 174: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	143, // 175: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	144, // 176: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
+	145, // 177: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	146, // 178: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	147, // 179: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	70,  // 180: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	73,  // 181: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	76,  // 182: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	80,  // 183: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	82,  // 184: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	84,  // 185: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	87,  // 186: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	148, // 187: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	78,  // 188: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	149, // 189: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	150, // 190: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	151, // 191: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	152, // 192: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
+	153, // 193: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	154, // 194: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	155, // 195: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
+	156, // 196: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
+	152, // [152:197] is the sub-list for method output_type
+	107, // [107:152] is the sub-list for method input_type
+	107, // [107:107] is the sub-list for extension type_name
+	107, // [107:107] is the sub-list for extension extendee
+	0,   // [0:107] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }
@@ -7787,8 +7904,9 @@ func file_locus_v1_locus_proto_init() {
 		(*Request_Reservation)(nil),
 		(*Request_TransactAdds)(nil),
 		(*Request_Procedure)(nil),
+		(*Request_Keyed)(nil),
 	}
-	file_locus_v1_locus_proto_msgTypes[7].OneofWrappers = []any{
+	file_locus_v1_locus_proto_msgTypes[8].OneofWrappers = []any{
 		(*Response_Get)(nil),
 		(*Response_Scan)(nil),
 		(*Response_Write)(nil),
@@ -7803,17 +7921,17 @@ func file_locus_v1_locus_proto_init() {
 		(*Response_Unlock)(nil),
 		(*Response_Reservation)(nil),
 	}
-	file_locus_v1_locus_proto_msgTypes[15].OneofWrappers = []any{}
-	file_locus_v1_locus_proto_msgTypes[45].OneofWrappers = []any{}
-	file_locus_v1_locus_proto_msgTypes[49].OneofWrappers = []any{}
-	file_locus_v1_locus_proto_msgTypes[54].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[16].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[46].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[50].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[55].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_locus_proto_rawDesc), len(file_locus_v1_locus_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   85,
+			NumMessages:   86,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

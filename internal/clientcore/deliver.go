@@ -322,7 +322,8 @@ func (c *Core) handleError(o *op, m *locuspb.Error, current bool) {
 			return
 		}
 		c.finish(o, Done{Err: api.FromProto(m)})
-	case api.CodeConditionFailed, api.CodeConflict, api.CodeFunction, api.CodeFuelExhausted, api.CodeNotOneGroup, api.CodeResultNotKept:
+	case api.CodeConditionFailed, api.CodeConflict, api.CodeFunction, api.CodeFuelExhausted, api.CodeNotOneGroup, api.CodeResultNotKept,
+		api.CodeKeyReused:
 		// The sequencer gives these answers after it has looked up the command's number, so they are the outcome of the
 		// command, whichever attempt they answer.
 		o.answered = true
@@ -374,6 +375,9 @@ func (c *Core) reject(o *op, m *locuspb.Error) {
 
 // feature names what a node lacks if it does not know the operation. It is empty if the caller handles the refusal.
 func (o *op) feature() string {
+	if o.tmpl.GetIdempotency() != nil {
+		return "idempotency keys"
+	}
 	switch o.tmpl.GetOp().(type) {
 	case *locuspb.Request_Changes:
 		return "change feeds"

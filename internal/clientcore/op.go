@@ -270,7 +270,7 @@ func splitRequestID(id uint64) (OpID, uint16) { return OpID(id >> 16), uint16(id
 func (o *op) message(token hlc.Timestamp, timeout time.Duration) *locuspb.Request {
 	m := o.tmpl
 	s, scan := m.Op.(*locuspb.Request_Scan)
-	if o.attempt > 1 || o.clipped() {
+	if o.attempt > 1 || o.clipped() || m.Idempotency != nil {
 		m = &locuspb.Request{Consistency: o.tmpl.Consistency, Bulk: o.tmpl.Bulk, Op: o.tmpl.Op}
 	}
 	m.Id = o.requestID()
@@ -282,6 +282,9 @@ func (o *op) message(token hlc.Timestamp, timeout time.Duration) *locuspb.Reques
 	m.TimeoutMs = max(timeout.Milliseconds(), 1)
 	if o.kind == kindCommand {
 		m.Session = o.sessionHeader()
+	}
+	if m.Idempotency = o.tmpl.Idempotency; m.Idempotency != nil {
+		m.Op = &locuspb.Request_Keyed{Keyed: &locuspb.Request{Op: m.Op}}
 	}
 	if scan {
 		m.Op = &locuspb.Request_Scan{Scan: &locuspb.ScanRequest{

@@ -92,6 +92,21 @@ func Call(req *locuspb.Request) *locuspb.CallRequest {
 	return req.GetCall()
 }
 
+// TakesIdempotency reports whether a request is a client's command that may write, and so can have an idempotency key.
+func TakesIdempotency(req *locuspb.Request) bool {
+	switch op := req.GetOp().(type) {
+	case *locuspb.Request_Write, *locuspb.Request_Transact, *locuspb.Request_TransactAdds:
+		return true
+	case *locuspb.Request_Call:
+		return len(op.Call.GetKey()) > 0 && !op.Call.DryRun
+	case *locuspb.Request_Procedure:
+		return !op.Procedure.GetDryRun()
+	case *locuspb.Request_Task:
+		return op.Task.GetAction() != locuspb.TaskRequest_GET && op.Task.GetAction() != locuspb.TaskRequest_LIST
+	}
+	return false
+}
+
 // WriteKey is the RoutingKey of a write.
 func WriteKey(w *locuspb.WriteRequest) []byte {
 	switch {

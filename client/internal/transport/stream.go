@@ -347,6 +347,8 @@ func approxSize(r *locuspb.Request) int {
 		n += x.TransactAdds.SizeVT()
 	case *locuspb.Request_Procedure:
 		n += x.Procedure.SizeVT()
+	case *locuspb.Request_Keyed:
+		n += approxSize(x.Keyed) + r.Idempotency.SizeVT()
 	case *locuspb.Request_Reservation:
 		n += x.Reservation.SizeVT()
 	case *locuspb.Request_Changes:

@@ -1,5 +1,5 @@
-// Package keyrecord has the records that belong to keys: tasks, messages, receipts, locks, and the progress of jobs
-// (docs/internals/format.md, "Key records").
+// Package keyrecord has the records that belong to keys: tasks, messages, receipts, locks, the progress of jobs, and
+// the outcomes of idempotency keys (docs/internals/format.md, "Key records").
 //
 // A key record lies in the range that holds its key, so a split or a snapshot takes it along with the data. It never
 // shows in reads of users. Its engine key is a prefix, the kind, the global key in an encoding that keeps the order, and

@@ -25,10 +25,11 @@ const (
 	Lock      Kind = 'l' // the keys and spans that a transaction has locked
 	Progress  Kind = 'p' // how far a job is done
 	Window    Kind = 'w' // the state of one window of time
+	Outcome   Kind = 'i' // the response to a command with an idempotency key
 )
 
 // Kinds has all kinds, in the order of their records in the engine.
-var Kinds = []Kind{Lock, Outbox, Progress, Receipt, Task, Window, Exclusive}
+var Kinds = []Kind{Outcome, Lock, Outbox, Progress, Receipt, Task, Window, Exclusive}
 
 // Record is a key record.
 type Record struct {

@@ -20,8 +20,8 @@ const (
 	commandLife = time.Hour + time.Minute
 )
 
-// BindSessions replaces the session ids in a request with ones that only the caller's user can produce. An id is no
-// secret: functions see it as a part of the call's id, and may store it.
+// BindSessions replaces the session ids and the idempotency key in a request with ones that only the caller's user can
+// produce. An id is no secret: functions see it as a part of the call's id, and may store it.
 //
 // Rule U13: A session belongs to one user.
 // A node replaces a command's session ID with a hash of it and the user's name. All attempts of a command need the same
@@ -45,6 +45,12 @@ func (c *Caller) BindSessions(req *locuspb.Request) {
 	transition := c.a.Now().Before(from.Time().Add(commandLife))
 	if session := req.Session; session != nil && (!transition || hlc.Timestamp(session.FirstAttempt) > from) {
 		session.Id = bind(s.user.Name, session.Id)
+	}
+	if k := req.Idempotency; k != nil {
+		bound := &locuspb.Idempotency{Id: bind(s.user.Name, k.Id), Request: k.Request, OnlyWrites: k.OnlyWrites, Result: k.Result}
+		if req.Idempotency = bound; transition {
+			bound.UnboundId = k.Id
+		}
 	}
 	for _, r := range release.GetSessions() {
 		if transition {

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -148,6 +149,9 @@ func (b *batchStream) receive(ctx context.Context) error {
 		b.received.Store(int64(b.d.c.Tracker.Now()))
 		b.cork(true)
 		for _, req := range frame.Requests {
+			if inner := req.GetKeyed(); message.TakesIdempotency(inner) {
+				req.Op = inner.Op
+			}
 			weight := weightOf(req)
 			slot := b.slotOf(req)
 			if slot == slotRequest {
@@ -159,7 +163,7 @@ func (b *batchStream) receive(ctx context.Context) error {
 				return err
 			}
 			done := func(resp *locuspb.Response) { b.answer(answered{response: resp, weight: weight, slot: slot}) }
-			if err := checkSize(req, weight); err != nil {
+			if err := cmp.Or(checkSize(req, weight), b.d.checkIdempotency(req)); err != nil {
 				resp := kvclient.ErrorResponse(err)
 				resp.Id = req.Id
 				done(resp)
@@ -239,7 +243,7 @@ func (b *batchStream) wakeSender() {
 
 // weightOf estimates the memory that a request occupies until it is answered.
 func weightOf(req *locuspb.Request) int64 {
-	n := int64(requestSize(req)) + requestOverhead
+	n := int64(requestSize(req)+req.Idempotency.SizeVT()) + requestOverhead
 	if s := req.GetScan(); s != nil {
 		if n += int64(min(s.MaxBytes, streamBytes)); s.MaxBytes == 0 {
 			n += defaultScan

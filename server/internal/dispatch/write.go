@@ -7,8 +7,10 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/idempotency"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
@@ -84,6 +86,21 @@ func checkKey(l keys.Layout, group keys.Span, key []byte) error {
 		return api.OutsideGroup(key[l.HeaderLen():], group.Start[l.HeaderLen():], l.Group)
 	}
 	return nil
+}
+
+// checkIdempotency checks the idempotency key of a request, if it has one.
+func (d *Dispatcher) checkIdempotency(req *locuspb.Request) error {
+	switch k := req.Idempotency; {
+	case k == nil:
+		return nil
+	case len(k.Id) != idempotency.SumLen || len(k.Request) != idempotency.SumLen || k.UnboundId != nil || !message.TakesIdempotency(req):
+		return &api.InvalidArgumentError{Reason: "the idempotency key is malformed, or the request is not a command"}
+	}
+	err := d.c.Gate.Refuse(version.Applications)
+	if closed, ok := err.(*api.InvalidArgumentError); ok {
+		closed.Reason = "the request has an idempotency key, and " + closed.Reason
+	}
+	return err
 }
 
 // errNoSession refuses a command without a session. If its answer were lost, the sender would repeat it, and without

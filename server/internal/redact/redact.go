@@ -34,7 +34,8 @@ func Error(m *locuspb.Error, function string) *locuspb.Error {
 	out := &locuspb.Error{Code: m.Code, Message: hidden}
 	switch api.Code(m.Code) {
 	case api.CodeRangeNotFound, api.CodeEpochMismatch, api.CodeNotLeaseholder, api.CodeFunctionNotFound, api.CodeKeyspaceNotFound,
-		api.CodeTimestampUnavailable, api.CodeClockOffset, api.CodeDiskFull, api.CodeSessionExpired, api.CodeResultNotKept:
+		api.CodeTimestampUnavailable, api.CodeClockOffset, api.CodeDiskFull, api.CodeSessionExpired, api.CodeResultNotKept,
+		api.CodeKeyReused:
 		return m // they are about the request and the cluster
 	case api.CodeInvalidArgument:
 		if m.User != "" {

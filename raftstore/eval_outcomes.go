@@ -1,0 +1,91 @@
+package raftstore
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/idempotency"
+	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/raftstore/internal/fulldisk"
+	"github.com/locuskv/locus/raftstore/internal/keyrecord"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+)
+
+// Rule B8: The outcome of an idempotency key commits with its command.
+// It is a key record at the command's first key, so it follows that key through splits, merges and snapshots, and takes
+// no memory. The sequencer looks for it in the overlay and the engine, before it looks at the session. A command that
+// finds it does nothing, and its response waits for the delivery of the first command's writes (rule T9). Refusals that
+// depend on the data are outcomes too, and so are results without writes.
+//
+// Without it: a response is lost, the caller sends the request to another node, and a counter rises by two. Or the retry
+// is told that its condition has failed, and a delayed copy then succeeds.
+//
+// Also enforced in txn_coordinator.go (transact, locked) and client/idempotency.go.
+//
+// Tests: TestB8…, in raftstore and server/doors/http.
+
+// outcomeKept is the time after which the outcome of an idempotency key may be deleted (gc_outcomes.go).
+const outcomeKept = time.Hour
+
+// answerKeyed answers a command whose idempotency key has an outcome, and reports whether the command is finished.
+func (b *batch) answerKeyed(c *command) bool {
+	k := c.req.Idempotency
+	rec, err := b.view.record(keyrecord.Outcome, message.RoutingKey(c.req), k.Id)
+	if rec == nil && err == nil && k.UnboundId != nil {
+		rec, err = b.view.record(keyrecord.Outcome, message.RoutingKey(c.req), k.UnboundId)
+	}
+	if b.fail(err) != nil || rec == nil {
+		return err != nil
+	}
+	resp := &locuspb.Response{}
+	if kept, same := bytes.CutPrefix(rec.Body, k.Request); !same {
+		resp.Error = api.ToProto(api.ErrKeyReused)
+	} else if err := resp.UnmarshalVT(bytes.Clone(kept)); err != nil {
+		b.failed = fmt.Errorf("raftstore: outcome of an idempotency key in range %s: %w", b.q.r.id, err)
+	}
+	b.addAnswer(c, resp)
+	return true
+}
+
+// keepOutcome stores the response to a command under its idempotency key, if it is final.
+func (b *batch) keepOutcome(req *locuspb.Request, resp *locuspb.Response, wrote bool) {
+	k, s, key := req.Idempotency, b.q.r.store, message.RoutingKey(req)
+	if !wrote && k.OnlyWrites || resp.Error != nil && !isFinalRefusal(req, resp.Error) {
+		return
+	}
+	kept := &locuspb.Response{Timestamp: uint64(b.entry.TS), Place: resp.Place, Error: resp.Error, Result: resp.Result}
+	if len(k.Result) > 0 {
+		kept.Result = &locuspb.Response_Call{Call: &locuspb.CallResponse{Result: k.Result}}
+	}
+	limit, full := idempotency.MaxResult, s.opts.Disks.Full(b.desc, key)
+	if full != nil {
+		limit = maxKeptResult // a command that has passed rule A9 adds no more than to its session
+	}
+	if kept.SizeVT() > limit {
+		if resp.Error != nil {
+			return
+		}
+		kept.Result, kept.Error = nil, api.ToProto(api.ErrResultNotKept)
+	}
+	if full != nil && !wrote && s.takeRoom(fulldisk.Expiring, commandBytes+kept.SizeVT(), full) != nil {
+		return
+	}
+	b.setRecord(&keyrecord.Record{
+		Kind: keyrecord.Outcome, Key: key, ID: k.Id, Due: b.entry.TS.Add(outcomeKept), Revision: 1,
+		Body: slices.Concat(k.Request, storefmt.MustMarshal(kept)),
+	})
+}
+
+// isFinalRefusal reports whether an error is the verdict of a condition or a function. The rejection of a transaction's
+// commit is not, because its client or its procedure may run it again (rules T14 and T25).
+func isFinalRefusal(req *locuspb.Request, e *locuspb.Error) bool {
+	switch t := req.GetTransact(); api.Code(e.Code) {
+	case api.CodeConditionFailed, api.CodeFunction, api.CodeFuelExhausted, api.CodeNotOneGroup:
+		return t == nil || t.Call != nil || t.Outcome.GetError() != nil
+	}
+	return false
+}
