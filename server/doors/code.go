@@ -13,6 +13,7 @@ const (
 	CodeOutcomeUnknown       = "outcome_unknown"
 	CodeRequestIDExpired     = "request_id_expired"
 	CodeResultNotKept        = "result_not_kept"
+	CodeKeyReused            = "idempotency_key_reused"
 	CodeConditionFailed      = "condition_failed"
 	CodeConflict             = "conflict"
 	CodeKeyNotFound          = "key_not_found"
@@ -45,6 +46,7 @@ var kinds = []struct {
 	{as[*client.AmbiguousError], CodeOutcomeUnknown}, // whatever it wraps
 	{is(client.ErrSessionExpired), CodeRequestIDExpired},
 	{is(client.ErrResultNotKept), CodeResultNotKept},
+	{is(client.ErrKeyReused), CodeKeyReused},
 	{as[*client.ConditionError], CodeConditionFailed},
 	{as[*client.ConflictError], CodeConflict},
 	{is(client.ErrNotFound), CodeKeyNotFound},

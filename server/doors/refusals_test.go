@@ -63,6 +63,7 @@ var refusals = map[string]struct {
 	"DiskFullError":             {&client.DiskFullError{}, nothing, 507, "OOM"},
 	"EndedError":                {&client.EndedError{}, nothing, 409, "ERR"},
 	"ErrFuelExhausted":          {client.ErrFuelExhausted, nothing, 422, "ERR"},
+	"ErrKeyReused":              {client.ErrKeyReused, nothing, 422, "ERR"},
 	"ErrNotFound":               {client.ErrNotFound, nothing, 404, "ERR"},
 	"ErrNotOneGroup":            {client.ErrNotOneGroup, nothing, 422, "CROSSSLOT"},
 	"ErrPermission":             {client.ErrPermission, nothing, 403, "NOPERM"},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/idempotency"
 )
 
 // etag is the ETag of a record: the timestamp of the write that made it.
@@ -60,17 +61,6 @@ func unconditional(serve operation) operation {
 	}
 }
 
-// administrative is unconditional for a change of a keyspace or a function. The cluster does not keep the results of
-// these, so an Idempotency-Key would promise what is not true.
-func administrative(serve operation) operation {
-	return unconditional(func(db *client.DB, w http.ResponseWriter, r *http.Request) error {
-		if r.Header.Values("Idempotency-Key") != nil {
-			return invalid("changes of keyspaces and functions take no Idempotency-Key; nothing was done")
-		}
-		return serve(db, w, r)
-	})
-}
-
 // writeTime bounds the attempts of a write for which the cluster has no single condition.
 const writeTime = 10 * time.Second
 
@@ -94,11 +84,11 @@ func (e unmatched) Unwrap() []error { return []error{e.problem(), e.cause} }
 // write makes a write on the conditions of the request, and under its Idempotency-Key. The parts of what describe the
 // write without these.
 func (d *Door) write(r *http.Request, what [][]byte, do func(context.Context, ...client.WriteOption) (client.Timestamp, error)) (at client.Timestamp, err error) {
-	ctx, h := r.Context(), r.Header
+	h := r.Header
+	ctx, id := requestIDOf(r.Context())
 	match, err1 := tagsOf(h, "If-Match", false)
 	none, err2 := tagsOf(h, "If-None-Match", false)
-	id, err3 := idempotencyKey(h)
-	if err := cmp.Or(err1, err2, err3); err != nil {
+	if err := cmp.Or(err1, err2); err != nil {
 		return 0, err
 	}
 	var opts []client.WriteOption
@@ -121,7 +111,7 @@ func (d *Door) write(r *http.Request, what [][]byte, do func(context.Context, ..
 	case match.given && len(match.list) == 1:
 		opts = append(opts, client.IfTimestamp(match.list[0]))
 	case match.given && id != nil:
-		return 0, invalid("with an Idempotency-Key, If-Match takes one ETag returned by Locus")
+		return 0, invalid("with an ID from /v1/request-id, If-Match takes one ETag returned by Locus")
 	case match.given:
 		return writeIfAny(ctx, match, do)
 	}
@@ -132,7 +122,7 @@ func (d *Door) write(r *http.Request, what [][]byte, do func(context.Context, ..
 // attempt is for a timestamp that no record has, and the next one for what that found. It starts over if somebody else
 // has written meanwhile.
 func writeIfAny(ctx context.Context, match tags, do func(context.Context, ...client.WriteOption) (client.Timestamp, error)) (client.Timestamp, error) {
-	ctx, cancel := context.WithTimeout(ctx, writeTime)
+	ctx, cancel := context.WithTimeout(idempotency.OnlyWrites(ctx), writeTime)
 	defer cancel()
 	for want := client.Timestamp(1); ; {
 		at, err := do(ctx, client.IfTimestamp(want))
@@ -145,16 +135,4 @@ func writeIfAny(ctx context.Context, match tags, do func(context.Context, ...cli
 		}
 		want = failed.Current.Timestamp
 	}
-}
-
-// idempotencyKey reads the header of that name; nil if there is none.
-func idempotencyKey(h http.Header) (*client.RequestID, error) {
-	if len(h.Values("Idempotency-Key")) == 0 {
-		return nil, nil
-	}
-	id, err := client.ParseRequestID(strings.Trim(h.Get("Idempotency-Key"), `"`)) // the draft standard of this header wants quotes
-	if err != nil {
-		return nil, invalid("an Idempotency-Key must be an id that POST /v1/request-id has returned")
-	}
-	return &id, nil
 }

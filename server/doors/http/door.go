@@ -102,15 +102,15 @@ func New(o Options) *Door {
 	d.handle("/v1/query/{keyspace}", map[string]operation{http.MethodPost: unconditional(d.query)})
 	d.handle("/v1/keyspaces", map[string]operation{http.MethodGet: listKeyspaces})
 	d.handle("/v1/keyspaces/{keyspace}", map[string]operation{
-		http.MethodGet: showKeyspace, http.MethodPut: administrative(d.createKeyspace),
-		http.MethodPatch: administrative(d.alterKeyspace), http.MethodDelete: administrative(d.dropKeyspace),
+		http.MethodGet: showKeyspace, http.MethodPut: unconditional(d.createKeyspace),
+		http.MethodPatch: unconditional(d.alterKeyspace), http.MethodDelete: unconditional(d.dropKeyspace),
 	})
 	d.handle("/v1/functions", map[string]operation{http.MethodGet: listFunctions})
 	d.handle("/v1/functions/{function}", map[string]operation{
-		http.MethodGet: showFunction, http.MethodPut: administrative(d.register), http.MethodDelete: administrative(d.remove),
+		http.MethodGet: showFunction, http.MethodPut: unconditional(d.register), http.MethodDelete: unconditional(d.remove),
 	})
-	d.handle("/v1/functions/{function}/activate", map[string]operation{http.MethodPost: administrative(d.activate)})
-	d.handle("/v1/functions/{function}/rollback", map[string]operation{http.MethodPost: administrative(d.rollback)})
+	d.handle("/v1/functions/{function}/activate", map[string]operation{http.MethodPost: unconditional(d.activate)})
+	d.handle("/v1/functions/{function}/rollback", map[string]operation{http.MethodPost: unconditional(d.rollback)})
 	d.handle("/v1/activity", map[string]operation{http.MethodGet: listActivity, http.MethodDelete: unconditional(endActivity)})
 	d.handle("/v1/openapi.json", map[string]operation{http.MethodGet: describeAPI})
 	d.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { writeError(w, r, errNoPath) })
@@ -152,6 +152,9 @@ func (d *Door) handle(pattern string, methods map[string]operation) {
 				return err
 			}
 			defer release()
+			if r, err = withIdempotency(r); err != nil {
+				return err
+			}
 			return serve(db, w, r)
 		})
 	})

@@ -194,7 +194,6 @@ func TestRequestID(t *testing.T) {
 		require.Equal(t, http.StatusNoContent, repeated.code, "the first result, and not that the key exists")
 		require.Equal(t, first.header.Get("ETag"), repeated.header.Get("ETag"))
 
-		require.Equal(t, http.StatusBadRequest, node.ask(t, address, "PUT /v1/kv/"+ks+"?key=a", "1", "Idempotency-Key: mine").code)
 		require.Equal(t, http.StatusBadRequest, node.ask(t, address, "PUT /v1/kv/"+ks+"?key=a", "1", "Idempotency-Key: ").code, "of a variable that is not set")
 		require.Equal(t, http.StatusBadRequest, node.ask(t, address, "PUT /v1/kv/"+ks+"?key=a", "1", newID(), "If-Match: *").code)
 	})

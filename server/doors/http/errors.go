@@ -37,6 +37,7 @@ var statuses = map[string]int{
 	doors.CodeOutcomeUnknown:       http.StatusGatewayTimeout,
 	doors.CodeRequestIDExpired:     http.StatusConflict,
 	doors.CodeResultNotKept:        http.StatusConflict,
+	doors.CodeKeyReused:            http.StatusUnprocessableEntity,
 	doors.CodeConditionFailed:      http.StatusPreconditionFailed,
 	doors.CodeKeyNotFound:          http.StatusNotFound,
 	doors.CodeInvalid:              http.StatusBadRequest,

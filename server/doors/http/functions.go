@@ -100,8 +100,7 @@ func (d *Door) call(db *client.DB, w http.ResponseWriter, r *http.Request) (err 
 	case !atHome && inKeyspace != onKey:
 		p.fail("a call takes the parameters keyspace and key together, or none of them")
 	}
-	id, err := idempotencyKey(r.Header)
-	if err := cmp.Or(p.end(), err); err != nil {
+	if err := p.end(); err != nil {
 		return err
 	}
 	argument, release, err := d.argument(w, r)
@@ -116,6 +115,7 @@ func (d *Door) call(db *client.DB, w http.ResponseWriter, r *http.Request) (err 
 		target, key = db.Keyspace(name).Home(home), home
 	}
 	var opts []client.CallOption
+	ctx, id := requestIDOf(r.Context())
 	if id != nil {
 		done, reused := d.used.claim(*id, d.userOf(r), [][]byte{[]byte(r.Method), []byte(r.PathValue("function")), []byte(name), key, argument, fmt.Append(nil, version)})
 		if reused != nil {
@@ -124,7 +124,7 @@ func (d *Door) call(db *client.DB, w http.ResponseWriter, r *http.Request) (err 
 		defer func() { done(err) }()
 		opts = append(opts, client.WithRequestID(*id))
 	}
-	result, err := callOf(r, client.Version(version), target, argument, opts)
+	result, err := callOf(r.WithContext(ctx), client.Version(version), target, argument, opts)
 	if empty := (*json.SyntaxError)(nil); id != nil && errors.As(err, &empty) && empty.Offset == 0 {
 		return errReused // a PUT or a DELETE was made under this id through another node: its result has no text
 	}

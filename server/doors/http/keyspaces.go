@@ -2,11 +2,13 @@ package httpdoor
 
 import (
 	"cmp"
+	"errors"
 	"math"
 	"net/http"
 	"strconv"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/idempotency"
 	"github.com/locuskv/locus/server/doors"
 )
 
@@ -187,7 +189,33 @@ func (d *Door) dropKeyspace(db *client.DB, w http.ResponseWriter, r *http.Reques
 	if err := cmp.Or(parametersOf(r).end(), d.checkWanted(r)); err != nil {
 		return err
 	}
+	if done, err := droppedBefore(db, r); done || err != nil {
+		return noContent(w, err)
+	}
 	return noContent(w, db.DropKeyspace(r.Context(), r.PathValue("keyspace")))
+}
+
+// droppedBefore reports whether the keyspace that the first copy of a request has found is gone. Another one may have
+// its name. A user who may not write to the keyspace default does without this check.
+func droppedBefore(db *client.DB, r *http.Request) (bool, error) {
+	if idempotency.From(r.Context()) == nil {
+		return false, nil
+	}
+	current := func() (uint32, error) {
+		info, err := db.Keyspace(r.PathValue("keyspace")).Info(r.Context())
+		return info.ID, err
+	}
+	first, err := decideOnce(db, r, current)
+	if errors.Is(err, client.ErrPermission) {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	now, err := current()
+	if doors.Code(err) == doors.CodeKeyspaceNotFound {
+		return true, nil
+	}
+	return now != first, err
 }
 
 // noContent answers a request that has succeeded, and returns the error of one that has not.

@@ -32,7 +32,7 @@ func (d *Door) getMany(db *client.DB, w http.ResponseWriter, r *http.Request) er
 			return ks.GetMany(ctx, some, client.AtTimestamp(at))
 		})
 		if err == nil {
-			writeRecords(w, r, map[string]string{"timestamp": at.String()}, "records", items)
+			writeList(w, r, map[string]string{"timestamp": at.String()}, "records", items, recordOrNull)
 		}
 		return err
 	}

@@ -90,6 +90,11 @@ func (o *object) fail(format string, args ...any) {
 // must refuses a field, and says what it must be.
 func (o *object) must(name, what string) { o.refuse(invalid("%s must be %s", o.pathOf(name), what)) }
 
+// has reports whether the object has one of some fields that are not taken yet.
+func (o *object) has(names ...string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return o.fields[name] != nil })
+}
+
 // take returns a field as it is written; nil if the object does not have it.
 func (o *object) take(name string) json.RawMessage {
 	value := o.fields[name]

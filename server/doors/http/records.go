@@ -2,7 +2,9 @@ package httpdoor
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"iter"
 	"net/http"
 	"slices"
 	"strconv"
@@ -72,18 +74,22 @@ func writeJSON(w http.ResponseWriter, value any) {
 	_, _ = w.Write(text) // a client that has gone needs no answer
 }
 
-// writeRecords answers with an object that has the fields of head, and an array with a record or null for each item.
-func writeRecords(w http.ResponseWriter, r *http.Request, head any, name string, items []client.Item) {
+// recordOrNull returns the record of an item, or nil if it has no value.
+func recordOrNull(item client.Item) any {
+	if item.Value == nil {
+		return nil
+	}
+	return recordOf(item)
+}
+
+// writeList answers with an object that has the fields of head, and an array with what show returns for each element.
+func writeList[T any](w http.ResponseWriter, r *http.Request, head any, name string, list []T, show func(T) any) {
 	out := &lines{w: w, r: r, kind: jsonType, part: openArray(nil, head, name)}
-	for i, item := range items {
+	for i, each := range list {
 		if i > 0 {
 			out.part = append(out.part, ',')
 		}
-		if item.Value == nil {
-			out.part = append(out.part, "null"...)
-		} else {
-			out.part = appendJSON(out.part, recordOf(item))
-		}
+		out.part = appendJSON(out.part, show(each))
 		out.send(partBytes)
 	}
 	out.part = append(out.part, "]}\n"...)
@@ -116,20 +122,39 @@ func readAll[K any](r *reads, keys []K, get func([]K) ([]client.Item, error)) ([
 		if err != nil {
 			return nil, err
 		}
-		var size int64
-		for _, item := range items {
-			size += int64(len(item.Value))
+		if err := r.count(items...); err != nil {
+			return nil, err
 		}
-		switch {
-		case r.bytes+size > maxReadBytes:
-			return nil, exceeds("the values that the request reads are larger than the limit of %d bytes; nothing was done", maxReadBytes)
-		case r.pool.Take(r.by, size) != nil:
-			return nil, errBusy
-		}
-		r.bytes += size
 		all = append(all, items...)
 	}
 	return all, nil
+}
+
+// collect returns the items of a scan. The list is not nil.
+func (r *reads) collect(scan iter.Seq2[client.Item, error]) ([]client.Item, error) {
+	all := []client.Item{}
+	for item, err := range scan {
+		if err := cmp.Or(err, r.count(item)); err != nil {
+			return nil, err
+		}
+		all = append(all, item)
+	}
+	return all, nil
+}
+
+func (r *reads) count(items ...client.Item) error {
+	var size int64
+	for _, item := range items {
+		size += int64(len(item.Value))
+	}
+	switch {
+	case r.bytes+size > maxReadBytes:
+		return exceeds("the values that the request reads are larger than the limit of %d bytes; nothing was done", maxReadBytes)
+	case r.pool.Take(r.by, size) != nil:
+		return errBusy
+	}
+	r.bytes += size
+	return nil
 }
 
 // release gives back the memory of all that was read so far.

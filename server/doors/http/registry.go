@@ -2,10 +2,12 @@ package httpdoor
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/idempotency"
 )
 
 // functionInfo is a version of a function in an answer, with the fields of "locus fn list --output json".
@@ -96,11 +98,41 @@ func (d *Door) rollback(db *client.DB, w http.ResponseWriter, r *http.Request) e
 	if err := cmp.Or(parametersOf(r).end(), d.checkWanted(r)); err != nil {
 		return err
 	}
-	now, before, err := db.RollbackFunction(r.Context(), r.PathValue("function"))
+	ctx, name := r.Context(), r.PathValue("function")
+	var planned activation
+	var err error
+	if idempotency.From(ctx) != nil { // a second rollback would revert the first, so all copies activate one version
+		planned, err = decideOnce(db, r, func() (activation, error) { return planRollback(ctx, db, name) })
+	}
+	switch {
+	case err != nil:
+	case planned.Version != 0:
+		_, err = db.ActivateFunction(ctx, name, planned.Version)
+	default:
+		var now client.FunctionInfo
+		now, planned.Before, err = db.RollbackFunction(ctx, name)
+		planned.Version = now.Version
+	}
 	if err == nil {
-		writeJSON(w, activation{now.Version, before})
+		writeJSON(w, planned)
 	}
 	return err
+}
+
+// planRollback returns the change that a rollback would make.
+func planRollback(ctx context.Context, db *client.DB, name string) (planned activation, _ error) {
+	details, err := db.DescribeFunction(ctx, name)
+	for _, f := range details.Versions {
+		if f.Active {
+			planned.Before = f.Version
+		} else if f.Previous {
+			planned.Version = f.Version
+		}
+	}
+	if err == nil && planned.Version == 0 {
+		err = invalid("function %q has no earlier version to roll back to", name)
+	}
+	return planned, err
 }
 
 // remove removes a function, or one of its versions.

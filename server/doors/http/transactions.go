@@ -1,14 +1,16 @@
 package httpdoor
 
 import (
-	"bytes"
 	"cmp"
+	"context"
 	"net/http"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/duration"
+	"github.com/locuskv/locus/internal/idempotency"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -21,18 +23,28 @@ type transaction struct {
 	then, otherwise []step
 }
 
-// condition is about the record that a key has before the transaction.
-type condition struct {
-	key   client.Key
-	holds func(client.Item) bool // the item has no value if there is no record
-}
-
 // step is an operation of a transaction.
 type step struct {
-	op    string // get, put or delete
-	key   client.Key
-	value []byte
-	ttl   time.Duration
+	op     string
+	writes bool
+	key    client.Key // of a get, put, delete or add
+	value  []byte
+	ttl    time.Duration
+	by     int64
+	span   client.Span // of a scan
+	opts   []client.ReadOption
+}
+
+// verdict is what a transaction has done. It is kept under an Idempotency-Key, so the names of its fields must stay.
+type verdict struct {
+	Succeeded bool     `json:"s"`
+	Results   []result `json:"r"`
+}
+
+// result is that of a step. Records that the transaction has written have no timestamp yet.
+type result struct {
+	Item client.Item   `json:"i,omitzero"` // of a get
+	Scan []client.Item `json:"s,omitzero"` // not nil for a scan
 }
 
 // outcome is the answer to a transaction, without its results.
@@ -41,11 +53,8 @@ type outcome struct {
 	Timestamp string `json:"timestamp,omitempty"` // empty: it has not written
 }
 
-// transact runs a transaction. DB.Transact makes it serializable, and repeats it after a conflict.
+// transact runs a transaction. The client makes it serializable, and repeats it after a conflict.
 func (d *Door) transact(db *client.DB, w http.ResponseWriter, r *http.Request) error {
-	if r.Header.Values("Idempotency-Key") != nil {
-		return invalid(`a transaction takes no Idempotency-Key: to repeat it safely, let it put a key of your own on the condition "exists": false`)
-	}
 	o, release, err := d.object(w, r)
 	defer release()
 	if err != nil {
@@ -55,30 +64,46 @@ func (d *Door) transact(db *client.DB, w http.ResponseWriter, r *http.Request) e
 	if err := cmp.Or(o.end(), d.checkWanted(r)); err != nil {
 		return err
 	}
-	var (
-		answer  outcome
-		results []client.Item
-	)
 	read := d.readsOf(r)
 	defer read.release()
-	at, err := db.Transact(r.Context(), func(tx *client.Tx) (err error) {
-		read.release() // of the attempt before
-		answer.Succeeded, results, err = t.run(tx, read)
-		return err
-	})
+	v, at, err := t.commit(r.Context(), db, read)
 	if err != nil {
 		return err
 	}
 	// The timestamp of a transaction that only reads may be as old as the last write of a range, so it is of no use for
 	// further reads.
-	if slices.ContainsFunc(t.branch(answer.Succeeded), func(s step) bool { return s.op != "get" }) {
+	answer := outcome{Succeeded: v.Succeeded}
+	if slices.ContainsFunc(t.branch(v.Succeeded), step.mayWrite) {
 		answer.Timestamp = at.String()
 	}
-	for i := range results {
-		results[i].Timestamp = cmp.Or(results[i].Timestamp, at) // the transaction's own writes had none yet
+	shown := func(item client.Item) any {
+		item.Timestamp = cmp.Or(item.Timestamp, at)
+		return recordOrNull(item)
 	}
-	writeRecords(w, r, answer, "results", results)
+	writeList(w, r, answer, "results", v.Results, func(each result) any {
+		if each.Scan != nil {
+			return map[string]any{"records": convert(each.Scan, shown)}
+		}
+		return shown(each.Item)
+	})
 	return nil
+}
+
+func (s step) mayWrite() bool { return s.writes }
+
+// commit runs the transaction until it commits. The outcome of an Idempotency-Key is kept with the first key that the
+// request may write, whichever branch is taken.
+func (t transaction) commit(ctx context.Context, db *client.DB, read *reads) (verdict, client.Timestamp, error) {
+	steps, home := slices.Concat(t.then, t.otherwise), db.Keyspace("default").Key(nil)
+	if i := slices.IndexFunc(steps, step.mayWrite); i >= 0 {
+		home = steps[i].key
+	} else {
+		ctx = idempotency.Without(ctx) // a read is safe to repeat, and needs no home
+	}
+	return client.TransactOnce(ctx, home, func(tx *client.Tx) (verdict, error) {
+		read.release() // of the attempt before
+		return t.run(idempotency.Without(ctx), tx, read)
+	})
 }
 
 // branch returns the steps that are taken if the conditions hold, or if they don't.
@@ -89,48 +114,46 @@ func (t transaction) branch(succeeded bool) []step {
 	return t.otherwise
 }
 
-// run makes one attempt. It returns an item for each step that was taken, which has a value only if a get found a record.
-func (t transaction) run(tx *client.Tx, read *reads) (succeeded bool, results []client.Item, err error) {
-	get := func(some []client.Key) ([]client.Item, error) { return tx.GetMany(some...) }
-	var wanted []client.Key
-	for _, c := range t.conditions {
-		wanted = append(wanted, c.key)
+// run makes one attempt.
+func (t transaction) run(ctx context.Context, tx *client.Tx, read *reads) (v verdict, err error) {
+	if v.Succeeded, err = allHold(ctx, tx, read, t.conditions); err != nil {
+		return v, err
 	}
-	items, err := readAll(read, wanted, get)
-	if err != nil {
-		return false, nil, err
-	}
-	succeeded = true
-	for i, c := range t.conditions {
-		succeeded = succeeded && c.holds(items[i])
-	}
-	steps := t.branch(succeeded)
-	wanted = nil
-	for i, s := range steps {
-		items = []client.Item{{}}
-		switch s.op {
+	steps := t.branch(v.Succeeded)
+	v.Results = make([]result, len(steps))
+	for i := 0; i < len(steps) && err == nil; i++ {
+		switch s := steps[i]; s.op {
 		case "put":
 			tx.Put(s.key, s.value, client.TTL(s.ttl))
 		case "delete":
 			tx.Delete(s.key)
-		default:
-			if wanted = append(wanted, s.key); i+1 < len(steps) && steps[i+1].op == "get" {
-				continue // consecutive gets are sent together
+		case "add":
+			tx.Add(s.key, s.by)
+		case "scan":
+			v.Results[i].Scan, err = read.collect(tx.Scan(s.span, s.opts...))
+		case "get":
+			wanted := []client.Key{s.key}
+			for ; i+1 < len(steps) && steps[i+1].op == "get"; i++ { // consecutive gets are sent together
+				wanted = append(wanted, steps[i+1].key)
 			}
-			if items, err = readAll(read, wanted, get); err != nil {
-				return false, nil, err
+			var items []client.Item
+			items, err = getAll(tx, read, wanted)
+			for j, item := range items {
+				v.Results[i+1-len(items)+j].Item = item
 			}
-			wanted = nil
 		}
-		results = append(results, items...)
 	}
-	return succeeded, results, nil
+	return v, err
+}
+
+func getAll(tx *client.Tx, read *reads, wanted []client.Key) ([]client.Item, error) {
+	return readAll(read, wanted, func(some []client.Key) ([]client.Item, error) { return tx.GetMany(some...) })
 }
 
 // transactionOf takes the fields of the body. It checks both branches, so that a mistake does not wait for a rare one.
 func transactionOf(db *client.DB, body *object) transaction {
 	common, inCommon := body.text("keyspace")
-	keyOf := func(o *object) client.Key {
+	keyspaceOf := func(o *object) *client.Keyspace {
 		name, given := o.text("keyspace")
 		if !given {
 			name = common
@@ -138,65 +161,54 @@ func transactionOf(db *client.DB, body *object) transaction {
 		if !given && !inCommon {
 			o.must("keyspace", "given, unless the transaction has a keyspace")
 		}
-		key, _ := o.bytes("key")
-		return db.Keyspace(name).Key(o.checkKey("key", key))
+		return db.Keyspace(name)
 	}
-	steps := func(o *object) step { return stepOf(o, keyOf(o)) }
+	steps := func(o *object) step { return stepOf(o, keyspaceOf(o)) }
 	return transaction{
-		conditions: objectsOf(body, "if", maxSteps, func(o *object) condition { return condition{keyOf(o), testOf(o)} }),
+		conditions: objectsOf(body, "if", maxSteps, func(o *object) condition { return conditionOf(o, keyspaceOf(o)) }),
 		then:       objectsOf(body, "then", maxSteps, steps),
 		otherwise:  objectsOf(body, "else", maxSteps, steps),
 	}
 }
 
-// comparisons say for each operator whether it holds if the record's side is less, equal and greater.
-var comparisons = map[string][3]bool{
-	"==": {false, true, false}, "!=": {true, false, true},
-	"<": {true, false, false}, "<=": {true, true, false},
-	">": {false, false, true}, ">=": {false, true, true},
+func keyOf(o *object, ks *client.Keyspace) client.Key {
+	key, _ := o.bytes("key")
+	return ks.Key(o.checkKey("key", key))
 }
 
-// testOf takes what a condition asks of a record. No comparison holds for a key without a record.
-func testOf(o *object) func(client.Item) bool {
-	exists, byExistence := o.flag("exists")
-	value, byValue := o.bytes("value")
-	at := o.timestamp("timestamp")
-	operator := o.choice("compare", "==", "!=", "<", "<=", ">", ">=")
-	holds := comparisons[cmp.Or(operator, "==")]
-	_ = o.end() // a misspelled field is the better explanation
-	switch {
-	case byExistence && !byValue && at == 0:
-		if operator != "" {
-			o.fail("compare applies to value and timestamp, not to exists")
+func stepOf(o *object, ks *client.Keyspace) step {
+	s := step{op: o.choice("op", "get", "scan", "put", "delete", "add")}
+	switch s.op {
+	case "":
+		o.must("op", `one of "get", "scan", "put", "delete", "add"`)
+	case "scan":
+		limit := o.count("limit", 1)
+		if limit == 0 {
+			o.must("limit", "given for a scan")
 		}
-		return func(item client.Item) bool { return (item.Value != nil) == exists }
-	case byValue && !byExistence && at == 0:
-		return func(item client.Item) bool { return item.Value != nil && holds[1+bytes.Compare(item.Value, value)] }
-	case at != 0 && !byExistence && !byValue:
-		return func(item client.Item) bool { return item.Value != nil && holds[1+cmp.Compare(item.Timestamp, at)] }
-	}
-	o.fail("a condition must have exactly one of exists, value and timestamp")
-	return nil
-}
-
-func stepOf(o *object, key client.Key) step {
-	s := step{op: o.choice("op", "get", "put", "delete"), key: key}
-	if s.op == "" {
-		o.must("op", `one of "get", "put", "delete"`)
-	}
-	if s.op != "put" {
+		s.span, s.opts = spanOf(ks, o), []client.ReadOption{client.Limit(limit)}
+		if reverse, _ := o.flag("reverse"); reverse {
+			s.opts = append(s.opts, client.Reverse())
+		}
 		return s
-	}
-	var given bool
-	if s.value, given = o.bytes("value"); !given {
-		o.must("value", "given for a put")
-	}
-	o.checkLength("value", s.value, keys.MaxValueLen)
-	if text, given := o.text("ttl"); given {
+	case "add":
 		var err error
-		if s.ttl, err = duration.Parse(text); err != nil || s.ttl <= 0 {
-			o.must("ttl", "a duration such as 30m or 1h30m")
+		if s.by, err = strconv.ParseInt(string(o.take("by")), 10, 64); err != nil {
+			o.must("by", "an integer of up to 64 bits")
+		}
+	case "put":
+		var given bool
+		if s.value, given = o.bytes("value"); !given {
+			o.must("value", "given for a put")
+		}
+		o.checkLength("value", s.value, keys.MaxValueLen)
+		if text, given := o.text("ttl"); given {
+			var err error
+			if s.ttl, err = duration.Parse(text); err != nil || s.ttl <= 0 {
+				o.must("ttl", "a duration such as 30m or 1h30m")
+			}
 		}
 	}
+	s.key, s.writes = keyOf(o, ks), s.op != "get"
 	return s
 }

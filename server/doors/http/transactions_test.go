@@ -235,7 +235,12 @@ func TestWrongBodies(t *testing.T) {
 			{txn, in + `"if":null}`, "if must be an array"},
 			{txn, in + `"if":[{"key":"a","exists":true}],"if":[]}`, `the field "if" is given twice`},
 			{txn, in + `"else":["a"]}`, "else[0] must be a JSON object"},
-			{txn, in + `"else":[{"key":"a"}]}`, `else[0].op must be one of "get", "put", "delete"`},
+			{txn, in + `"else":[{"key":"a"}]}`, `else[0].op must be one of "get", "scan", "put", "delete", "add"`},
+			{txn, in + `"else":[{"op":"add","key":"a","by":1.5}]}`, "else[0].by must be an integer"},
+			{txn, in + `"else":[{"op":"scan","prefix":"a"}]}`, "else[0].limit must be given"},
+			{txn, in + `"if":[{"prefix":"a"}]}`, "if[0]: a condition on a span must have exactly one of"},
+			{txn, in + `"if":[{"prefix":"a","count":1,"exists":true}]}`, "if[0]: a condition on a span must have exactly one of"},
+			{txn, in + `"if":[{"prefix":"a","key":"a","exists":true}]}`, `if[0] takes no field "key"`},
 			{txn, in + `"else":[{"op":"delete"}]}`, "else[0].key must be a string that is not empty"},
 			{txn, in + `"else":[{"op":"put","key":"a"}]}`, "else[0].value must be given"},
 			{txn, in + `"then":[{"op":"put","key":"a","value":{"n":1}}]}`, "then[0].value must be a string"},
@@ -265,9 +270,6 @@ func TestWrongBodies(t *testing.T) {
 			assert.Equal(t, http.StatusBadRequest, a.code, "%s %s: %s", c.request, c.body, a.body)
 			assert.Contains(t, got.Message, c.says, "%s %s", c.request, c.body)
 		}
-		for _, request := range []string{txn, "PUT /v1/keyspaces/new", "POST /v1/functions/f/rollback"} {
-			require.Contains(t, node.ask(t, node.HTTPAddr(), request, "", "Idempotency-Key: 1").body, "no Idempotency-Key")
-		}
 		for body, says := range map[string]string{
 			in + `"else":[{"op":"get","key":"` + long + `"}]}`:                                       "else[0].key is longer",
 			in + `"else":[{"op":"put","key":"a","value":"` + strings.Repeat("v", 512<<10+1) + `"}]}`: "else[0].value is longer",
@@ -277,5 +279,61 @@ func TestWrongBodies(t *testing.T) {
 			require.Equal(t, http.StatusRequestEntityTooLarge, a.code)
 			require.Contains(t, a.body, says)
 		}
+	})
+}
+
+func TestTransactionAddsAndScans(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		ks := node.keyspace(t, splitAt("n/2"))
+		put(t, ks, "n/1", "10")
+		put(t, ks, "o", "text")
+		got := post[struct {
+			Timestamp string
+			Results   []*struct{ Records []record }
+		}](t, node, "/v1/txn", `{"keyspace":%q,"then":[{"op":"add","key":"n/1","by":-3},{"op":"add","key":"n/3","by":9007199254740993},
+			{"op":"scan","prefix":"n/","limit":5},{"op":"scan","end":"o","limit":1,"reverse":true},{"op":"scan","prefix":"x","limit":1}]}`, ks.Name())
+		one, three := record{Key: "n/1", Value: "7", Timestamp: got.Timestamp}, record{Key: "n/3", Value: "9007199254740993", Timestamp: got.Timestamp}
+		require.Equal(t, []*struct{ Records []record }{nil, nil, {[]record{one, three}}, {[]record{three}}, {[]record{}}}, got.Results)
+
+		body := fmt.Sprintf(`{"keyspace":%q,"then":[{"op":"add","key":"n/1","by":1},{"op":"add","key":"o","by":1}]}`, ks.Name())
+		require.Contains(t, node.expect(t, http.StatusBadRequest, "POST /v1/txn", body), "integer")
+		require.Equal(t, "7", valueOf(t, ks, "n/1"))
+	})
+}
+
+func TestConditionsOnSpans(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		ks := node.keyspace(t, splitAt("s/2"))
+		holds := func(condition string, args ...any) bool {
+			return post[reading](t, node, "/v1/txn", `{"keyspace":%q,"if":[{%s}]}`, ks.Name(), fmt.Sprintf(condition, args...)).Succeeded
+		}
+		put(t, ks, "s/1", "")
+		since := put(t, ks, "s/3", "")
+		put(t, ks, "t", "")
+		for condition, want := range map[string]bool{
+			`"prefix":"s/","exists":true`: true, `"prefix":"s/","exists":false`: false, `"prefix":"r","exists":false`: true,
+			`"start":"s/2","end":"t","count":1`: true, `"start":"s","count":2`: false, `"prefix":"","count":0`: false,
+			`"prefix":"s/","count":2,"compare":"<"`: false, `"prefix":"s/","count":1,"compare":">"`: true,
+		} {
+			require.Equal(t, want, holds("%s", condition), condition)
+		}
+		for _, change := range []string{"PUT s/1", "PUT s/2", "DELETE s/3"} {
+			require.True(t, holds(`"prefix":"s/","unchanged_since":%q`, since), change)
+			node.expect(t, http.StatusNoContent, strings.Replace(change, " ", " /v1/kv/"+ks.Name()+"?key=", 1), "")
+			require.False(t, holds(`"prefix":"s/","unchanged_since":%q`, since), change)
+			since = post[reading](t, node, "/v1/get/"+ks.Name(), `{"keys":["s/1","s/3"]}`).Timestamp
+		}
+
+		// Each of these sees room for one more record, unless its scan is a part of the transaction.
+		var wg sync.WaitGroup
+		for i := range 8 {
+			wg.Go(func() {
+				post[reading](t, node, "/v1/txn", `{"keyspace":%q,"if":[{"prefix":"s/","count":4,"compare":"<"}],"then":[{"op":"put","key":"s/new%d","value":""}]}`, ks.Name(), i)
+			})
+		}
+		wg.Wait()
+		require.True(t, holds(`"prefix":"s/","count":4`))
 	})
 }

@@ -1,0 +1,122 @@
+package httpdoor
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/locuskv/locus/client"
+)
+
+// condition is about the state before a transaction. One on a key has holds, so that all keys can be read together. Any
+// other has check.
+type condition struct {
+	key   client.Key
+	holds func(client.Item) bool // the item has no value if there is no record
+	check func(context.Context, *client.Tx) (bool, error)
+}
+
+// allHold evaluates the conditions of a transaction.
+func allHold(ctx context.Context, tx *client.Tx, read *reads, conditions []condition) (bool, error) {
+	onKeys := slices.DeleteFunc(slices.Clone(conditions), func(c condition) bool { return c.holds == nil })
+	items, err := getAll(tx, read, convert(onKeys, func(c condition) client.Key { return c.key }))
+	all := err == nil
+	for i, item := range items {
+		all = all && onKeys[i].holds(item)
+	}
+	for _, c := range conditions {
+		if all && c.check != nil {
+			all, err = c.check(ctx, tx)
+			all = all && err == nil
+		}
+	}
+	return all, err
+}
+
+func conditionOf(o *object, ks *client.Keyspace) condition {
+	if o.has("prefix", "prefix_base64", "start", "start_base64", "end", "end_base64") {
+		return condition{check: spanTestOf(o, ks)}
+	}
+	return condition{key: keyOf(o, ks), holds: testOf(o)}
+}
+
+// comparisons say for each operator whether it holds if the record's side is less, equal and greater.
+var comparisons = map[string][3]bool{
+	"==": {false, true, false}, "!=": {true, false, true},
+	"<": {true, false, false}, "<=": {true, true, false},
+	">": {false, false, true}, ">=": {false, true, true},
+}
+
+func comparisonOf(o *object) (holds [3]bool, given bool) {
+	operator := o.choice("compare", "==", "!=", "<", "<=", ">", ">=")
+	return comparisons[cmp.Or(operator, "==")], operator != ""
+}
+
+// testOf takes what a condition asks of a record. No comparison holds for a key without a record.
+func testOf(o *object) func(client.Item) bool {
+	exists, byExistence := o.flag("exists")
+	value, byValue := o.bytes("value")
+	at := o.timestamp("timestamp")
+	holds, compares := comparisonOf(o)
+	_ = o.end() // a misspelled field is the better explanation
+	switch {
+	case byExistence && !byValue && at == 0:
+		if compares {
+			o.fail("compare applies to value and timestamp, not to exists")
+		}
+		return func(item client.Item) bool { return (item.Value != nil) == exists }
+	case byValue && !byExistence && at == 0:
+		return func(item client.Item) bool { return item.Value != nil && holds[1+bytes.Compare(item.Value, value)] }
+	case at != 0 && !byExistence && !byValue:
+		return func(item client.Item) bool { return item.Value != nil && holds[1+cmp.Compare(item.Timestamp, at)] }
+	}
+	o.fail("a condition must have exactly one of exists, value and timestamp")
+	return nil
+}
+
+// spanTestOf takes what a condition asks of a span. It reads no more records than decide the answer.
+func spanTestOf(o *object, ks *client.Keyspace) func(context.Context, *client.Tx) (bool, error) {
+	span, byCount := spanOf(ks, o), o.has("count")
+	exists, byExistence := o.flag("exists")
+	count, since := o.count("count", 0), o.timestamp("unchanged_since")
+	holds, compares := comparisonOf(o)
+	_ = o.end()
+	switch {
+	case byExistence && byCount || (byExistence || byCount) == (since != 0):
+		o.fail("a condition on a span must have exactly one of exists, count and unchanged_since")
+	case compares && !byCount:
+		o.fail("in a condition on a span, compare applies only to count")
+	case exists:
+		holds = comparisons[">"]
+	}
+	return func(ctx context.Context, tx *client.Tx) (bool, error) {
+		if since != 0 {
+			return unchanged(ctx, tx, ks, span, since)
+		}
+		n := 0
+		for _, err := range tx.Scan(span, client.KeysOnly(), client.Limit(count+1)) {
+			if n++; err != nil {
+				return false, err
+			}
+		}
+		return holds[1+cmp.Compare(n, count)], nil
+	}
+}
+
+// unchanged reports whether a span has the records that it had at a timestamp. A record that was not written after it
+// existed then, so an equal number shows that none has been deleted or has expired.
+func unchanged(ctx context.Context, tx *client.Tx, ks *client.Keyspace, span client.Span, since client.Timestamp) (bool, error) {
+	n := 0
+	for item, err := range tx.Scan(span, client.KeysOnly()) {
+		if n++; err != nil || item.Timestamp > since {
+			return false, err
+		}
+	}
+	for _, err := range ks.Scan(ctx, span, client.KeysOnly(), client.AtTimestamp(since), client.Limit(n+1)) {
+		if n--; err != nil {
+			return false, err
+		}
+	}
+	return n == 0, nil
+}
