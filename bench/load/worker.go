@@ -4,8 +4,10 @@ import (
 	"context"
 	"math"
 	"math/rand/v2"
+	"strconv"
 	"time"
 
+	"github.com/locuskv/locus/internal/idempotency"
 	"github.com/locuskv/locus/internal/retry"
 )
 
@@ -103,6 +105,9 @@ func (w *worker) operate(ctx context.Context) outcome {
 	case Get:
 		o.err = w.get(ctx, w.choose())
 	case Put:
+		if w.run.workload.name == keyedPut {
+			ctx = idempotency.With(ctx, &idempotency.Key{Name: strconv.FormatUint(rand.Uint64(), 36)}) // not from the seed, which runs share
+		}
 		o.err = w.put(ctx, w.choose())
 	case Insert:
 		n := w.run.inserts.begin()

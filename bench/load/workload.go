@@ -40,6 +40,9 @@ const maxScan = 100
 // shortScan is the number of records that each scan of the workload scan asks for.
 const shortScan = 20
 
+// keyedPut is the workload put with a new idempotency key in the context of each write. Only Locus takes note of it.
+const keyedPut = "keyed-put"
+
 // workload is a mix of operations.
 type workload struct {
 	name   string
@@ -57,6 +60,7 @@ type part struct {
 // (Cooper et al., SoCC 2010) with one field per record.
 var workloads = []workload{
 	{"put", Uniform, []part{{Put, 100}}},
+	{keyedPut, Uniform, []part{{Put, 100}}},
 	{"get", Uniform, []part{{Get, 100}}},
 	{"scan", Uniform, []part{{Scan, 100}}},
 	{"mix", Uniform, []part{{Get, 95}, {Put, 5}}},

@@ -31,7 +31,8 @@ func benchRun(env *cli.Env) *cobra.Command {
 
 Workloads: put, get and scan (of 20 records; keys are chosen uniformly), mix (95% get, 5% put), counter (all clients
 increment one key: a function on Locus, compare and swap on etcd), transfer (a transaction reads two keys and writes both;
-with an even number of ranges the keys are in different ranges), and YCSB's core workloads ycsb-a to ycsb-f.
+with an even number of ranges the keys are in different ranges), keyed-put (put, on Locus with idempotency keys),
+and YCSB's core workloads ycsb-a to ycsb-f.
 
 Each client starts an operation when its previous one has ended. With --rate, operations are due at a fixed rate instead,
 and their latency is measured from the time when they were due. Operations that are in progress at the end are completed,
