@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb/authpb"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/namepattern"
+	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -115,13 +116,13 @@ func (u *User) MonitorsOnly() bool { return u.monitoring == u }
 
 // AllowsKey reports whether the user has the permission read, write or admin on a global key of a keyspace.
 func (u *User) AllowsKey(p api.Permission, k Keyspace, key []byte) bool {
-	_, ok := u.shortestPrefix(p, k.Name, userKey(k, key))
+	_, ok := u.prefixIn(p, k, key)
 	return ok
 }
 
 // AllowsSpan is AllowsKey for a span of global keys. One grant has to cover all of it.
 func (u *User) AllowsSpan(p api.Permission, k Keyspace, span keys.Span) bool {
-	prefix, ok := u.shortestPrefix(p, k.Name, userKey(k, span.Start))
+	prefix, ok := u.prefixIn(p, k, span.Start)
 	return ok && covers(prefix, k, span)
 }
 
@@ -149,6 +150,21 @@ func (u *User) Executable(function string) (grants []api.Grant) {
 // Keeps reports whether the user still has every permission that it had in an earlier revision.
 func (u *User) Keeps(earlier *User) bool {
 	return u.admin || !slices.ContainsFunc(earlier.Grants, func(g api.Grant) bool { return !slices.ContainsFunc(u.Grants, g.Equal) })
+}
+
+// definitions is the prefix of the keys with the definitions of partitioned tables.
+var definitions = tuple.MustPack(nil)
+
+// prefixIn is shortestPrefix for a global key. In a keyspace with groups of tuple elements, whoever may read or write any
+// key may also read the definitions, so that one grant covers all that the user of a partition needs.
+func (u *User) prefixIn(p api.Permission, k Keyspace, global []byte) (prefix []byte, ok bool) {
+	key := userKey(k, global)
+	if prefix, ok = u.shortestPrefix(p, k.Name, key); p != api.PermissionRead || k.Group.Elements == 0 ||
+		!bytes.HasPrefix(key, definitions) || ok && len(prefix) <= len(definitions) {
+		return prefix, ok
+	}
+	u.keyspaces.Each(k.Name, func(a *access) { ok = ok || len(a.read)+len(a.write) > 0 })
+	return definitions, ok
 }
 
 // shortestPrefix returns the shortest prefix of a user key on which the user has a permission.
