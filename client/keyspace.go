@@ -136,8 +136,8 @@ const creation = 6
 
 // DropKeyspace deletes a keyspace with all its data. When it returns, no node that is in contact with the placement
 // driver serves the keyspace any more, and the name can be used again. The data is deleted in the background. If there
-// is no such keyspace, the error is *KeyspaceNotFoundError. If ctx has no deadline, it takes up to six times
-// Options.Timeout.
+// is no such keyspace, the error is *KeyspaceNotFoundError, and if it is protected, *InvalidArgumentError. If ctx has no
+// deadline, it takes up to six times Options.Timeout.
 //
 // After an *AmbiguousError the keyspace may have been dropped. Check with Keyspaces before you retry, because the call
 // drops whichever keyspace has the name at that time.

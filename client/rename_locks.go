@@ -56,13 +56,13 @@ func (m *lockMove) prepare(ctx context.Context, byName map[string]*locuspb.Keysp
 	if !m.needed() {
 		return nil
 	}
-	if k := byName[r.From]; k != nil {
+	if k := byName[r.From]; k != nil && !k.Protected { // nobody can hold a lock in a protected keyspace
 		m.next = &lockFinder{ks: m.db.Keyspace(k.Name), layout: new(message.Layout(k)), atOnce: m.atOnce}
 	}
 	if k := byName[r.To]; k != nil && k.Id == r.Replace {
 		m.old = &lockFinder{ks: m.db.Keyspace(k.Name), layout: new(message.Layout(k)), atOnce: m.atOnce}
 	}
-	if m.next == nil { // the placement driver refuses the rename, or has made it already
+	if m.next == nil { // or the placement driver refuses the rename, or has made it already
 		m.old = nil
 	}
 	if m.old != nil {

@@ -274,6 +274,9 @@ func (d *core) drop(req *locuspb.DropKeyspaceRequest, done func(error)) {
 func (d *core) prepareDrop(req *locuspb.DropKeyspaceRequest) (*locuspb.Keyspace, error) {
 	ks := d.cat.spaces[req.Name]
 	if ks != nil && (req.Id == nil || *req.Id == ks.Id) {
+		if err := checkDropProtection(ks); err != nil {
+			return nil, err
+		}
 		return droppedKeyspace(ks), nil
 	}
 	id := req.GetId()

@@ -102,7 +102,7 @@ func (d *core) renameInSteps(all []*locuspb.RenameKeyspaceRequest, done func(err
 	second := d.then(done, func() { d.changeNames(all, third) })
 	d.setNamedAt(func() (chosen []*locuspb.Keyspace, _ hlc.Timestamp, _ error) {
 		for _, req := range all {
-			if _, _, err := d.prepareRename(req); err != nil {
+			if _, _, err := d.prepareRename(req, all); err != nil {
 				return nil, 0, err
 			}
 			if ks := d.cat.spaces[req.From]; ks != nil {

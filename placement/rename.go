@@ -46,7 +46,7 @@ func (d *core) changeNames(all []*locuspb.RenameKeyspaceRequest, done func(error
 	d.enqueue(job{
 		prepare: func() (m []*locuspb.Mutation, err error) {
 			for i, req := range all {
-				if renamed[i], gone[i], err = d.prepareRename(req); err != nil {
+				if renamed[i], gone[i], err = d.prepareRename(req, all); err != nil {
 					return nil, err
 				}
 				if renamed[i] != nil {
@@ -80,7 +80,7 @@ func (d *core) changeNames(all []*locuspb.RenameKeyspaceRequest, done func(error
 
 // prepareRename decides the records of the renamed keyspace and of the one that it replaces, if any. Both are nil if
 // the keyspace has been renamed already.
-func (d *core) prepareRename(req *locuspb.RenameKeyspaceRequest) (renamed, gone *locuspb.Keyspace, err error) {
+func (d *core) prepareRename(req *locuspb.RenameKeyspaceRequest, all []*locuspb.RenameKeyspaceRequest) (renamed, gone *locuspb.Keyspace, err error) {
 	from, to := d.cat.spaces[req.From], d.cat.spaces[req.To]
 	switch {
 	case from == nil && to.GetRenamedFrom() == req.From:
@@ -94,7 +94,7 @@ func (d *core) prepareRename(req *locuspb.RenameKeyspaceRequest) (renamed, gone 
 	case to != nil:
 		gone = droppedKeyspace(to)
 	}
-	if err := d.checkLockPause(req, to); err != nil {
+	if err := cmp.Or(d.checkLockPause(req, to), d.checkRenameProtection(req, all)); err != nil {
 		return nil, nil, err
 	}
 	renamed = proto.CloneOf(from)

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"maps"
 	"slices"
@@ -344,6 +345,9 @@ func (b *batch) write(w *locuspb.WriteRequest, by *locuspb.Session) (*locuspb.Re
 	resp := &locuspb.Response{Result: &locuspb.Response_Write{Write: &locuspb.WriteResponse{}}}
 	if w.DeleteSpan {
 		return b.deleteSpan(w, resp)
+	}
+	if err := cmp.Or(b.checkProtection(w.Mutations...), b.checkProtection(w.Extra...)); err != nil {
+		return nil, nil, err
 	}
 	if err := b.mayMutate(w); err != nil {
 		return nil, nil, err

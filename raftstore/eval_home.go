@@ -169,7 +169,7 @@ func (h *Home) Claim(key []byte) error {
 func (h *Home) Write(m *locuspb.Mutation) error {
 	h.bytes += len(m.Key) + len(m.Value) + keys.WriteOverhead
 	fits := checkRecord(m.Key, m.Value) == nil && h.bytes+keys.WriteOverhead <= h.batch.q.r.store.opts.MaxCommandBytes
-	if h.enter(fits) != nil || h.Claim(m.Key) != nil {
+	if h.enter(fits && h.batch.checkProtection(m) == nil) != nil || h.Claim(m.Key) != nil {
 		return h.stopped
 	}
 	h.writes = append(h.writes, h.batch.writeOf(m))

@@ -320,6 +320,11 @@ func (b *batch) finishAttempt(a *attempt, dryRun bool) (*locuspb.Response, []ent
 	if a.err != nil {
 		return nil, nil, a.err
 	}
+	if len(a.writes) > 0 {
+		if err := b.mayBypass(a.writes[0].Key); err != nil {
+			return nil, nil, err
+		}
+	}
 	resp := &locuspb.Response{Result: &locuspb.Response_Call{Call: a.resp}}
 	if dryRun {
 		a.resp.Writes = dryWrites(a.writes)

@@ -48,6 +48,9 @@ func (b *batch) evaluate(call *locuspb.CallRequest, tx *evalTx) (*locuspb.CallRe
 	if tx.locked {
 		return nil, ErrLocked
 	}
+	if err == nil && len(tx.writes) > 0 {
+		err = b.mayBypass(call.Key)
+	}
 	return result, err
 }
 

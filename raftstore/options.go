@@ -184,6 +184,9 @@ type Options struct {
 	Disks Disks
 	// HasQuota reports whether the bytes of a keyspace must be counted exactly (rule A11). It must not wait. Default: none.
 	HasQuota func(ids.KeyspaceID) bool
+	// Protected returns the error for a write that bypasses the tables of a keyspace; nil if the keyspace is not protected
+	// (rule A12). It must not wait. Default: none is.
+	Protected func(ids.KeyspaceID) error
 	// ReclaimKeys is the least number of deleted keys for which the store makes the engine rewrite its files, after the
 	// retention window has passed. A record counts once more for each 64 bytes. The records must also make up a quarter of
 	// the engine, unless the disk is nearly full. Default 100,000. If it is negative, the store never does this.

@@ -38,6 +38,9 @@ var errTryAgain = &api.RetryError{Reason: "the transaction has to take its locks
 // commit evaluates the commit of a transaction in its anchor. It returns the writes to this range, and adds a message for each
 // lock in another.
 func (b *batch) commit(a *try) (*locuspb.Response, []entry.DataWrite, error) {
+	if err := b.checkProtectionOf(a.req.GetTransact()); err != nil {
+		return nil, nil, err
+	}
 	if err := b.mayCommit(a); err != nil {
 		a.outdated = err == errTryAgain
 		return nil, nil, err

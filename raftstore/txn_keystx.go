@@ -52,6 +52,9 @@ func (b *batch) callOnKeys(a *try, call *locuspb.CallRequest) (*locuspb.Response
 	for i, part := range parts {
 		for _, key := range part {
 			if k := tx.keys[string(key)]; k.written {
+				if err := b.mayBypass(key); err != nil {
+					return nil, nil, err
+				}
 				writes[i] = append(writes[i], k.DataWrite)
 			}
 		}

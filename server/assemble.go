@@ -124,7 +124,7 @@ func (n *Node) storeOptions() raftstore.Options {
 		Clock: n.clock, Monotonic: n.o.machine.Monotonic, Stopwatch: n.executor.Elapsed, TickInterval: n.o.TickInterval, Reads: n.o.readMode(), Executor: n.executor, Transport: n.raft, Logger: n.log, OnFatal: n.fail,
 		Retention: n.o.Retention, UnreadKept: n.o.unreadKept, CheckpointTicks: n.o.checkpointTicks,
 		ScanCacheBytes: n.o.ScanCacheBytes, DiskNearlyFull: func() bool { return n.disk.State().NearlyFull },
-		Disks: storeDisks{n.diskAdmission, n.functions}, HasQuota: n.cmap.HasQuota,
+		Disks: storeDisks{n.diskAdmission, n.functions}, HasQuota: n.cmap.HasQuota, Protected: n.cmap.Protected,
 		Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		// One range may fill a quarter of the commands' memory, and a sixteenth of that of the tails.
 		RowCacheBytes: plan.RowCache, MaxQueuedBytes: int(min(32<<20, plan.Commands/4)), TailBytes: plan.Tails / 16,
@@ -195,6 +195,7 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	n.alerts.Watch(n.procedures.Usage)
 	n.alerts.Watch(n.pipelines.Usage)
 	n.alerts.Watch(n.driverHost.Usage)
+	n.alerts.Watch(func() []share.Usage { return n.splitter.Usage(n.cmap.Named) })
 	n.alerts.Watch(func() []share.Usage { return quotaUsage(n) })
 	n.dispatching.Store(true)
 	names := naming.Guard{Map: n.cmap, Clock: n.clock, Ranges: s}

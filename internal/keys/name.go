@@ -29,6 +29,17 @@ func ForRestores(name string) bool {
 	return strings.HasPrefix(name, RestoringPrefix) || strings.HasPrefix(name, RestoredPrefix)
 }
 
+// IndexSuffix ends the name of the keyspace with the indexes of a table. The name of the one with the records precedes it.
+const IndexSuffix = "-indexes"
+
+// Partner returns the name of the other keyspace of a table.
+func Partner(name string) string {
+	if records, ok := strings.CutSuffix(name, IndexSuffix); ok {
+		return records
+	}
+	return name + IndexSuffix
+}
+
 // CheckName returns the reason why a keyspace can't have a name, or nil; *LimitError if the name is too long.
 func CheckName(name string) error {
 	if name == "" {

@@ -13,6 +13,8 @@
 //	rows:    start and prove that they work |       | meanwhile |     | check, and return the outcome
 //	column:                                 | begin |           | end |
 //
+// Protection and partitions meet the features in tests of their own, in protection_test.go and partition_test.go.
+//
 // # What a cell may expect
 //
 //   - A keyspace is addressed by name. When another keyspace takes the name, whatever only waits goes on in the new one.

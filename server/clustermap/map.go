@@ -3,9 +3,11 @@ package clustermap
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"iter"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -323,6 +325,21 @@ func (m *Map) OverQuota(id ids.KeyspaceID) *api.DiskFullError {
 		return &api.DiskFullError{Keyspace: k.Name, Limit: int64(k.QuotaBytes)}
 	}
 	return nil
+}
+
+// Protected returns the error for a write that bypasses the tables of a keyspace; nil unless the keyspace is protected.
+// Protection begins once a restore has filled the keyspace, and ends when that is dropped.
+func (m *Map) Protected(id ids.KeyspaceID) error {
+	k := m.load().keyspaces.get(id)
+	if !k.GetProtected() || k.Dropped || strings.HasPrefix(k.Name, keys.RestoringPrefix) {
+		return nil
+	}
+	table := strings.TrimSuffix(k.Name, keys.IndexSuffix)
+	if records, _ := m.Keyspace(table); records.GetGroup().GetElements() > 0 {
+		table += ":TABLE"
+	}
+	return &api.InvalidArgumentError{Reason: fmt.Sprintf("keyspace %q belongs to the protected table %s, whose indexes this write would bypass: "+
+		"use locus table put, delete or import, /v1/tables/%[2]s, the Go package table of this release, or a procedure with table operations", k.Name, table)}
 }
 
 // Own reports whether a keyspace belongs to the cluster itself, beside the system keyspace: its name begins with "~". Users

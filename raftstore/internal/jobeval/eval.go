@@ -85,6 +85,8 @@ type Range interface {
 	RoomForParts(job []byte) error
 	// RoomOnDisk returns an error if a nearly full disk takes no new data at a key (rule A9).
 	RoomOnDisk(key []byte) error
+	// MayBypass returns an error if only tables may write a key (rule A12). Invoke asks that for the writes of a function.
+	MayBypass(key []byte) error
 	// Misrouted returns the error for a command whose keys are in another range.
 	Misrouted() error
 }

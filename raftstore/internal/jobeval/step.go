@@ -98,6 +98,11 @@ func (e Eval) Step(s *Step, pace *Pace, lastCommand time.Duration) (StepResult, 
 	if p.revision != s.Revision || before == nil {
 		return StepResult{Progress: p.public()}, nil
 	}
+	if s.Delete || s.Expires != 0 || s.Rows != nil {
+		if err := e.MayBypass(before); err != nil {
+			return StepResult{Progress: p.public(), Err: err}, nil
+		}
+	}
 	now := e.Elapsed()
 	alone := now-lastCommand >= OthersGone
 	v := &visit{eval: e, step: s, pace: pace, until: now + shortStep, most: stepKeys}

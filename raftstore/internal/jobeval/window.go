@@ -215,6 +215,9 @@ func (e Eval) ShowWindow(rec *keyrecord.Record, watermark hlc.Timestamp, ended b
 		return e.Fail(err)
 	}
 	if state.Changed && !ended {
+		if err := e.MayBypass(rec.Key); err != nil {
+			return err
+		}
 		if err := e.MayWrite(rec.Key); err != nil {
 			return err
 		}

@@ -56,6 +56,9 @@ func (w *jobWorker) results(ctx context.Context, job *locuspb.Window) (keys.Layo
 	if api.CodeOf(err) == api.CodeKeyspaceNotFound { // that error would say that the job's progress is gone, too
 		err = invalid("the keyspace of the job's results was dropped or replaced: cancel the job, and create it again")
 	}
+	if err == nil {
+		err = w.Map.Protected(l.ID)
+	}
 	return l, err
 }
 

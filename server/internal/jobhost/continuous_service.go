@@ -1,6 +1,7 @@
 package jobhost
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -114,7 +115,7 @@ func (h *Host) checkWindow(ctx context.Context, o *locuspb.JobOptions, on keys.L
 		return &api.LimitError{What: "length of the groups and aggregates of a window", Limit: events.MaxAggregatesBytes, Got: int64(n)}
 	}
 	_, err = events.Windowing(o)
-	return err
+	return cmp.Or(err, h.Map.Protected(into.ID))
 }
 
 // checkResume refuses to resume a job that would pause again at once, or with options that would have no effect.

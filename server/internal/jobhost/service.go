@@ -162,6 +162,11 @@ func (h *Host) checkWork(ctx context.Context, req *locuspb.CreateJobRequest) (ve
 	if err := checkKnownWork(w); err != nil {
 		return 0, err
 	}
+	if api.JobPipeline(w) != nil || w.Delete || w.ExpireMs > 0 { // a function is judged by what it writes (rule A12)
+		if err := h.Map.Protected(l.ID); err != nil {
+			return 0, err
+		}
+	}
 	if api.JobPipeline(w) != nil {
 		return h.checkPipelineJob(ctx, w, l)
 	}

@@ -1,6 +1,7 @@
 package split
 
 import (
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -12,8 +13,10 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/load"
+	"github.com/locuskv/locus/tuple"
 )
 
 // measurePause is how long a range is left alone after it could not be measured.
@@ -57,8 +60,9 @@ type oversizedRange struct {
 	next     uint64             // the counted size at which it is measured again
 	after    time.Time          // not measured before this time
 	proposal *locuspb.SplitWish // nil: none
-	// indivisible says that the range is too large and holds a single group.
+	// indivisible says that the range is too large and holds a single group. middle is a key of that group; nil: unknown.
 	indivisible bool
+	middle      []byte
 }
 
 func New(s Store, layout func(ids.KeyspaceID) (keys.Layout, bool), limit Limit, l *load.Tracker, onProposal func(), log *slog.Logger) *Splitter {
@@ -206,7 +210,7 @@ func (s *Splitter) finishMeasure(i raftstore.RangeInfo, m raftstore.Measure, key
 	default:
 		w.next = m.Bytes + m.Bytes/10
 		one := m.Bytes > limit
-		news, w.indivisible = one && !w.indivisible, one
+		news, w.indivisible, w.middle = one && !w.indivisible, one, m.Middle
 	}
 	s.mu.Unlock()
 	switch {
@@ -240,6 +244,36 @@ func (s *Splitter) tooLarge(i raftstore.RangeInfo) *locuspb.SplitWish {
 		return w.proposal
 	}
 	return nil
+}
+
+// Usage returns the sizes of the groups that are too large to share a range. named is clustermap.Map.Named. All users see
+// the names of these groups, as they see the boundaries of ranges.
+func (s *Splitter) Usage(named func(ids.KeyspaceID) (string, keys.Layout, bool)) (out []share.Usage) {
+	middles := make(map[ids.RangeID][]byte)
+	s.mu.Lock()
+	for id, w := range s.mu.ranges {
+		if w.indivisible && w.middle != nil {
+			middles[id] = w.middle
+		}
+	}
+	s.mu.Unlock()
+	for id, middle := range middles {
+		keyspace, _ := keys.KeyspaceOf(middle)
+		name, l, known := named(keyspace)
+		info, _ := s.store.Range(id)
+		if !known || !info.Leaseholder {
+			continue
+		}
+		group := l.Group.Of(middle[l.HeaderLen():])
+		text := "group " + api.Quote(group)
+		if elements, err := tuple.Unpack(group); err == nil && l.Group.Elements > 0 {
+			text = fmt.Sprintf("partition %.100s", elements)
+		}
+		out = append(out, share.Usage{
+			Name: "bytes of a group", Object: fmt.Sprintf("%s of %s, range %d", text, name, uint64(id)), Used: int64(info.Bytes), Max: int64(s.limit.Group),
+		})
+	}
+	return out
 }
 
 // Stats are for the metrics.

@@ -165,6 +165,7 @@ func applyRecovery(ctx context.Context, env *cli.Env, db *client.DB, plan client
 3. Run "locus job list", and resynchronize sinks, triggers and watchers with --existing. It sends no deletes, so
    first clear each receiver's copy, which may have writes that are gone.
 4. If the cluster has users, check "locus user list" and "locus token list", and repeat recent revocations.
+5. Run "locus table repair" on each table with a recovered range: its records and its indexes may disagree.
 `, output.Quantity(len(plan.Ranges), "range"), lostStores(plan))
 	return err
 }

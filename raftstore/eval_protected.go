@@ -1,0 +1,54 @@
+package raftstore
+
+import (
+	"cmp"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
+)
+
+// Rule A12: Only tables write to a protected keyspace.
+// The sequencer refuses every write of a record there, except a mutation with by_table. It judges a function by what that
+// has written, so one that only reads or sends messages still runs. It judges a command after the session table, so the
+// retry of one that has succeeded gets its result. The anchor judges a whole transaction before the commit, and the
+// messages that release locks always apply (rule T15). So do expiry, and the deletion of a dropped keyspace.
+//
+// Without it: a put, or a job that deletes records, leaves a unique index behind, and a seat is sold twice.
+//
+// Also enforced in internal/jobeval (Range.MayBypass).
+//
+// Tests: TestA12… in internal/seams.
+
+// mayBypass returns an error if only tables may write to the keyspace of a key.
+func (b *batch) mayBypass(key []byte) error {
+	protected := b.q.r.store.opts.Protected
+	if id, ok := keys.KeyspaceOf(key); ok && protected != nil {
+		return protected(id)
+	}
+	return nil
+}
+
+// MayBypass implements a part of jobeval.Range.
+func (b jobBatch) MayBypass(key []byte) error { return b.mayBypass(key) }
+
+// checkProtection is mayBypass for the mutations that no table has made.
+func (b *batch) checkProtection(mutations ...*locuspb.Mutation) error {
+	for _, m := range mutations {
+		if m.ByTable {
+			continue
+		}
+		if err := b.mayBypass(m.Key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkProtectionOf is checkProtection for the mutations and adds of a transaction, in all its ranges.
+func (b *batch) checkProtectionOf(t *locuspb.TransactRequest) error {
+	err := b.checkProtection(t.Mutations...)
+	for _, add := range t.Adds {
+		err = cmp.Or(err, b.mayBypass(add.Key))
+	}
+	return err
+}
