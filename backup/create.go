@@ -21,7 +21,8 @@ import (
 
 // CreateOptions configure Create. The zero value is a backup of all keyspaces.
 type CreateOptions struct {
-	// Keyspaces are the names of the keyspaces to back up. Empty: all that exist.
+	// Keyspaces are the names of the keyspaces to back up. Empty: all that exist. One keyspace of a protected table
+	// stands for both.
 	Keyspaces []string
 	// Exclude are the names of keyspaces that a backup of all leaves out. Such a keyspace may be dropped and created again
 	// while the backup is made, and need not exist.

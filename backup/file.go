@@ -35,6 +35,8 @@ const (
 	skippable     = 0x184D2A5B
 	signature     = "locusbak"
 	formatVersion = 1
+	// formatWithTables is that of some plans and manifests; see plan.format.
+	formatWithTables = 2
 )
 
 // maxContent is the greatest size of the content of any file, in bytes. It is that of a manifest: 256 MiB describe some
@@ -72,19 +74,19 @@ func newCodec(secret []byte) *codec {
 // encode appends the file with the given content to dst, which is empty. The name is that in the repository: a sealed
 // file can't be read under another one.
 func (c *codec) encode(dst []byte, k kind, name string, content []byte) []byte {
-	return c.encodePaced(dst, k, name, content, nil)
+	return c.encodePaced(dst, formatVersion, k, name, content, nil)
 }
 
 // packedAtOnce is how much is compressed between two pauses. That takes a processor for a millisecond or two.
 const packedAtOnce = 256 << 10
 
-// encodePaced is encode with pauses. Unless pause is nil, it is called after each part of the content that was compressed,
+// encodePaced is encode with a format and pauses. Unless pause is nil, it is called after each part of the content that was compressed,
 // with the number of its bytes. The parts become frames of their own, which readers of zstd join.
-func (c *codec) encodePaced(dst []byte, k kind, name string, content []byte, pause func(bytes int)) []byte {
+func (c *codec) encodePaced(dst []byte, format byte, k kind, name string, content []byte, pause func(bytes int)) []byte {
 	dst = binary.LittleEndian.AppendUint32(dst, skippable)
 	dst = binary.LittleEndian.AppendUint32(dst, headerLen-8)
 	dst = append(dst, signature...)
-	dst = append(dst, formatVersion, byte(k), 0, 0)
+	dst = append(dst, format, byte(k), 0, 0)
 	dst = append(dst, make([]byte, sha256.Size)...)
 	if c.secret == nil {
 		dst = c.pack(dst, content, pause)
@@ -174,8 +176,8 @@ func checkHeader(k kind, file []byte) error {
 		string(file[8:versionAt]) != signature {
 		return errForeign
 	}
-	if v := file[versionAt]; v != formatVersion {
-		return fmt.Errorf("it has format %d, and this program reads format %d: use the release that wrote it, or a newer one", v, formatVersion)
+	if v := file[versionAt]; v != formatVersion && v != formatWithTables {
+		return fmt.Errorf("it has format %d, and this program reads up to format %d: use the release that wrote it, or a newer one", v, formatWithTables)
 	}
 	if file[kindAt] != byte(k) || file[sealedAt] > 1 || file[zeroAt] != 0 {
 		return errForeign

@@ -153,7 +153,7 @@ func TestPacedFiles(t *testing.T) {
 	content := bytes.Repeat([]byte("some content, "), 100_000)
 	for _, c := range []*codec{newCodec(nil), newCodec(secret)} {
 		paused := 0
-		file := c.encodePaced(nil, dataFile, "a", content, func(n int) { paused += n })
+		file := c.encodePaced(nil, formatVersion, dataFile, "a", content, func(n int) { paused += n })
 		require.Equal(t, len(content)/packedAtOnce*packedAtOnce, paused)
 		got, err := c.decode(dataFile, "a", file, int64(len(content)))
 		require.NoError(t, err)

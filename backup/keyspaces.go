@@ -114,8 +114,12 @@ func (c *creator) choose(ctx context.Context) (found choice, err error) {
 			return found, &client.KeyspaceNotFoundError{Name: name}
 		}
 	}
+	selected, err := c.plan.withPartners(all)
+	if err != nil {
+		return found, err
+	}
 	for _, k := range all {
-		wanted := slices.Contains(c.plan.Selected, k.Name)
+		wanted := slices.Contains(selected, k.Name)
 		switch unfinished := keys.ForRestores(k.Name); {
 		case wanted && unfinished:
 			return found, fmt.Errorf("keyspace %q is being restored, so it may be incomplete", k.Name)

@@ -71,6 +71,7 @@ type keyspace struct {
 	Replicas  int    `json:"replicas"`
 	Merge     uint32 `json:"merge,omitempty"` // a client.MergePolicy; 0: the default
 	Quota     uint64 `json:"quota,omitempty,string"`
+	Protected bool   `json:"protected,omitempty"`
 }
 
 // part is a part of a keyspace: what was one range when the backup began.
@@ -127,7 +128,7 @@ type function struct {
 func newKeyspace(k client.KeyspaceInfo) keyspace {
 	return keyspace{
 		Name: k.Name, ID: k.ID, Hashed: k.Partition == client.PartitionHash, Replicas: k.Replicas, Merge: uint32(k.Merge),
-		Delimiter: k.Group.Delimiter, Depth: k.Group.Depth, Length: k.Group.Length, Elements: k.Group.Elements, Quota: k.Quota,
+		Delimiter: k.Group.Delimiter, Depth: k.Group.Depth, Length: k.Group.Length, Elements: k.Group.Elements, Quota: k.Quota, Protected: k.Protected,
 	}
 }
 

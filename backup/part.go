@@ -149,7 +149,7 @@ func (w *partWriter) flush(ctx context.Context) error {
 	w.writing = make(chan written, 1)
 	go func() {
 		name := w.place.file(f.Name)
-		w.packed = w.repo.codec.encodePaced(w.packed[:0], dataFile, name, w.before, w.pausing(ctx))
+		w.packed = w.repo.codec.encodePaced(w.packed[:0], formatVersion, dataFile, name, w.before, w.pausing(ctx))
 		f.stored = describe(w.packed)
 		w.writing <- written{f, w.repo.wrong(name, w.repo.files.Put(ctx, name, w.packed))}
 	}()

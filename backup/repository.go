@@ -341,7 +341,11 @@ func (r *Repository) writeBy(ctx context.Context, put func(context.Context, stri
 	if len(text) > maxContent {
 		return fmt.Errorf("the cluster has too many ranges and files for one backup: back up its keyspaces one by one")
 	}
-	return r.wrong(name, put(ctx, name, r.codec.encode(nil, k, name, text)))
+	format := byte(formatVersion)
+	if p, ok := content.(interface{ format() byte }); ok {
+		format = p.format()
+	}
+	return r.wrong(name, put(ctx, name, r.codec.encodePaced(nil, format, k, name, text, nil)))
 }
 
 // FileError says which file of a repository can't be read or written, and why.

@@ -16,6 +16,7 @@ import (
 // RestoreOptions configure Restore. The zero value restores all that a backup has, under the old names.
 type RestoreOptions struct {
 	// Keyspaces are the names, in the backup, of the keyspaces to restore. Empty: all, and the functions too.
+	// The keyspace with the records of a protected table stands for that with its indexes too, here and in As.
 	Keyspaces []string
 	// As maps the names of keyspaces in the backup to new names.
 	As map[string]string
@@ -64,7 +65,8 @@ type RestoredKeyspace struct {
 //
 // An empty keyspace "default" in the backup is left out unless the options name it, because each cluster has one.
 // The distributed locks in the backup are left out too, and a keyspace that is replaced passes on its own.
-// It also passes on its quota. Otherwise a keyspace gets the quota that it had in the backup, even if its data exceeds that.
+// It also passes on its protection and its quota. Otherwise a keyspace gets the quota that it had in the backup, even if its
+// data exceeds that.
 // Functions are registered unless the cluster has one of the same name.
 //
 // Finally the triggers, schedules and window jobs of the keyspaces are created, paused (see client.DB.RestoreJob). Each
@@ -141,7 +143,11 @@ func (s *restorer) choose(ctx context.Context) error {
 	for _, p := range s.manifest.Parts {
 		parts[p.Keyspace] = append(parts[p.Keyspace], p)
 	}
-	for _, k := range s.manifest.Keyspaces {
+	saved, err := s.completeTables(byName)
+	if err != nil {
+		return err
+	}
+	for _, k := range saved {
 		as := s.o.As[k.Name]
 		if !s.wanted(k.Name) || k.Name == "default" && len(s.o.Keyspaces) == 0 && as == "" && s.manifest.isEmpty(k.ID) {
 			continue
@@ -269,19 +275,21 @@ func (s *restorer) rename(ctx context.Context) (failed error) {
 		return failed
 	}
 	// Halves name those that can be named, and show which cannot, in few steps. There may also have been too many.
-	var inHalves func(targets []*target, err error)
-	inHalves = func(targets []*target, err error) {
+	var inHalves func(some [][]*target, err error)
+	inHalves = func(some [][]*target, err error) {
 		switch {
 		case err == nil:
-		case len(targets) == 1:
-			fail(targets[0], err)
-		case len(targets) > 1:
-			for half := range slices.Chunk(targets, (len(targets)+1)/2) {
-				inHalves(half, s.renameTogether(ctx, half))
+		case len(some) == 1:
+			for _, t := range some[0] {
+				fail(t, err)
+			}
+		case len(some) > 1:
+			for half := range slices.Chunk(some, (len(some)+1)/2) {
+				inHalves(half, s.renameTogether(ctx, slices.Concat(half...)))
 			}
 		}
 	}
-	inHalves(ready, together)
+	inHalves(units(ready), together)
 	if failed == nil && slices.ContainsFunc(ready, func(t *target) bool { return t.replaces != 0 }) {
 		s.done.Omitted = append(s.done.Omitted, Omission{Kind: "atomicity", Reason: fmt.Sprintf(
 			"the keyspaces were replaced in several steps, so check data that running programs keep in several, such as tables: %v", together)})

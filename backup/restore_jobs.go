@@ -137,7 +137,7 @@ func (s *restorer) createJob(ctx context.Context, d client.JobDefinition, cluste
 func (s *restorer) counterpart(k, other keyspace, cluster catalog) (keyspace, error) {
 	name := k.Name
 	if t := s.targetOf(k); t != nil {
-		if name = t.name; !slices.Contains(s.done.Keyspaces, t.result) {
+		if k, name = t.keyspace, t.name; !slices.Contains(s.done.Keyspaces, t.result) {
 			return k, skipped(fmt.Sprintf("keyspace %s could not be renamed", name))
 		}
 	} else if t := s.targetOf(other); t != nil && t.name != t.Name {
