@@ -164,7 +164,7 @@ func (b *batch) command(c *command) {
 		err = b.mayStore(c.req, resp, writes, nil, nil)
 	}
 	if c.task != nil && b.failed == nil {
-		err = b.jobs().endTask(c.task, resp, jobeval.Effects{Writes: writes, Sent: b.sent}, err)
+		err = b.jobs().endTask(c.task, resp.GetCall().GetResult(), jobeval.Effects{Writes: writes, Sent: b.sent}, err)
 		resp, writes, b.sent = &locuspb.Response{}, nil, nil
 	}
 	switch {
@@ -179,10 +179,10 @@ func (b *batch) command(c *command) {
 		resp.Timestamp, resp.Place = uint64(b.entry.TS), uint32(len(b.answers))
 		// The result of a retry is recorded even if it wrote nothing. An earlier attempt may still arrive, and must not
 		// write anything after the client was told that there was nothing to write.
-		b.post(b.sent, message.Call(c.req).GetKey(), 0)
+		b.post(b.sent, message.Call(c.req).GetKey(), c.cause().Depth)
 		if len(writes) > 0 || sess.GetRetry() || b.recordWrites > recorded || isProcedure(c.req) {
 			b.assertUnlocked(writes)
-			b.add(writes)
+			b.addCaused(writes, c.cause())
 			if resp.GetWrite() != nil || isProcedure(c.req) && (c.home == nil || !c.home.shares) {
 				for i := range writes {
 					b.seal(writes[i].Key)

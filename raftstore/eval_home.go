@@ -63,7 +63,7 @@ func (r *Replica) admitAtHome(req *locuspb.Request, p Procedure, tl *timeline.Ti
 		reply(&locuspb.Response{Error: leftHome})
 		return
 	}
-	r.admit(r.snapshot().desc, req, p, size, tl, reply)
+	r.admit(r.snapshot().desc, req, attached{procedure: p}, size, tl, reply)
 }
 
 // submitAtHome queues the call of a procedure.

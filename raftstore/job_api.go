@@ -35,6 +35,9 @@ type Step struct {
 	// Ahead, if set, is called with the progress that the step will make, if the next step may follow it before it is
 	// applied: keys or rows are left, none has failed, and the store has no commands of clients. It runs on the sequencer.
 	Ahead func(Progress)
+	// Failure, if set, is the error of the procedure on the key Failed, which the step handles as that of a function.
+	Failed  []byte
+	Failure error
 	Work
 }
 
@@ -43,6 +46,8 @@ type Work struct {
 	// Call is the call of a function on each key. Its own key is not used. The function may read the key's group, and
 	// write only the key (rule J1).
 	Call *locuspb.CallRequest
+	// Procedure says that the function is one. A step then ends before the first key that needs a call, and returns Calls.
+	Procedure bool
 	// Group returns the span of a key's group. If it is set, the function is called once for each group that has a record,
 	// on the start of this span, and may write all of it. A group then counts as one key. REQUIRES: neither the job's span nor
 	// a range divides a group.
@@ -69,6 +74,8 @@ type StepResult struct {
 	// Keys is the number of keys that this step has visited, and Skips that of those which it has skipped.
 	Keys  int
 	Skips uint64
+	// Calls are the next ones of a procedure. Step.Rider passes them.
+	Calls []ProcedureCall
 }
 
 // Rows are records that a job writes, each exactly once (rule H6), instead of visiting those that are there.
@@ -180,9 +187,15 @@ var (
 
 // step evaluates a Step.
 func (e jobEval) step(s *Step, pace *jobeval.Pace, lastCommand time.Duration) (StepResult, error) {
+	out, err := e.Step(s.internal(), pace, lastCommand)
+	return stepResultOf(out), err
+}
+
+func (s *Step) internal() *jobeval.Step {
 	in := &jobeval.Step{
 		Job: s.Job, Span: s.Span, Deadline: s.Deadline, Revision: s.Seen.Revision, MaxKeys: s.MaxKeys, MaxSkipped: s.MaxSkipped,
 		Call: s.Call, Group: s.Group, Filter: s.Filter, Delete: s.Delete, Expires: s.Expires, Until: s.Until,
+		Procedure: s.Procedure, Failed: s.Failed, Failure: s.Failure,
 	}
 	if s.Ahead != nil {
 		in.Ahead = func(p jobeval.Progress) { s.Ahead(Progress(p)) }
@@ -190,12 +203,20 @@ func (e jobEval) step(s *Step, pace *jobeval.Pace, lastCommand time.Duration) (S
 	if s.Rows != nil {
 		in.Rows = &jobeval.Rows{Span: s.Rows.Span, From: s.Rows.from}
 	}
-	out, err := e.Step(in, pace, lastCommand)
-	return StepResult{Progress: Progress(out.Progress), Err: out.Err, Failed: out.Failed, Keys: out.Keys, Skips: out.Skips}, err
+	return in
+}
+
+func stepResultOf(out jobeval.StepResult) StepResult {
+	return StepResult{Progress: Progress(out.Progress), Err: out.Err, Failed: out.Failed, Keys: out.Keys, Skips: out.Skips, Calls: out.Calls}
 }
 
 // follow evaluates a Follow. If a is not nil, it is the run of the step's only call.
 func (e jobEval) follow(f *Follow, a *attempt) (Followed, error) {
+	out, err := e.Follow(f.internal(), e.attempted(a))
+	return followedOf(out), err
+}
+
+func (f *Follow) internal() *jobeval.Follow {
 	in := &jobeval.Follow{
 		Job: f.Job, Span: f.Span, Deadline: f.Deadline, Revision: f.Revision, Restart: f.Restart, Existing: f.Existing, Done: f.Done,
 		Parts: make([]jobeval.Part, len(f.Parts)), Counts: jobeval.FollowCounts(f.Counts), Calls: (*jobeval.Calls)(f.Calls),
@@ -203,6 +224,9 @@ func (e jobEval) follow(f *Follow, a *attempt) (Followed, error) {
 	for i, p := range f.Parts {
 		in.Parts[i] = jobeval.Part(p)
 	}
-	out, err := e.Follow(in, e.attempted(a))
-	return Followed{Progress: Progress(out.Progress), Stale: out.Stale, Taken: out.Taken, Err: out.Err, Burying: out.Burying}, err
+	return in
+}
+
+func followedOf(out jobeval.Followed) Followed {
+	return Followed{Progress: Progress(out.Progress), Stale: out.Stale, Taken: out.Taken, Err: out.Err, Burying: out.Burying}
 }

@@ -1,18 +1,23 @@
 package raftstore
 
 import (
+	"cmp"
 	"encoding/binary"
+	"hash/crc32"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/roster"
 )
@@ -24,15 +29,25 @@ import (
 // What the due queue says is a hint. Whoever acts on a record reads it again in the sequencer, and does nothing if its
 // revision is another one by then (rule R8). So a record may be started twice, and one that is gone may be started, but
 // none is forgotten.
+//
+// Rule Q6: The tasks of procedures wait in lanes of their own.
+// Each lane has its own limits on the records that it keeps and starts. A hash of the procedure and its caller selects
+// the lane of such a task, and all other records share lane 0.
+//
+// Without it: slow procedures take all places, and no other task runs. Or they wait for locks whose release is a
+// message behind them in the queue.
+//
+// Tests: TestQ6ProceduresHaveTheirOwnLanes, TestASlowProcedureDelaysNoOtherTask.
 
 const (
-	// maxDueRecords and Options.WaitingBytes bound what is kept in memory: the records of one range, and the bytes of all
+	// maxDueRecords and Options.WaitingBytes bound what is kept in memory: the records of one lane, and the bytes of all
 	// ranges of a store.
 	maxDueRecords = 10_000
-	// minDueRecords is what a range keeps even if the store's bytes are used up, so that each range goes on.
+	// minDueRecords is what a lane keeps even if the store's bytes are used up, so that each lane goes on.
 	minDueRecords = 16
-	// maxStarted bounds the records of a range that are acted on at a time.
-	maxStarted = 64
+	// maxStarted bounds the records of lane 0 that are acted on at a time, and maxStartedProcedures those of another lane.
+	maxStarted           = 64
+	maxStartedProcedures = 16
 	// recordsPerScan is the number of records that one step reads.
 	recordsPerScan = 10_000
 	// dueOverhead is what a record takes in memory besides its key.
@@ -45,6 +60,19 @@ type dueRecord struct {
 	key, id  []byte
 	revision uint64
 	due      hlc.Timestamp
+	lane     uint8
+}
+
+func dueRecordOf(rec *keyrecord.Record) dueRecord {
+	d := dueRecord{kind: rec.Kind, key: rec.Key, id: rec.ID, revision: rec.Revision, due: rec.Due}
+	if rec.Kind != keyrecord.Task {
+		return d
+	}
+	// The handler reports a task that can't be decoded.
+	if t, _ := jobeval.DecodeTask(rec); t.GetProcedure() && t.State == locuspb.Task_WAITING {
+		d.lane = 1 + uint8(crc32.ChecksumIEEE([]byte(t.Function+"\x00"+t.Caller))%math.MaxUint8)
+	}
+	return d
 }
 
 func (d *dueRecord) engineKey() string { return string(keyrecord.EncodeKey(d.kind, d.key, d.id)) }
@@ -53,10 +81,31 @@ func (d *dueRecord) engineKey() string { return string(keyrecord.EncodeKey(d.kin
 // handler is to be called once more if the record is still the same; 0: never.
 type dueHandler func(r *Replica, d dueRecord, done func(again hlc.Timestamp))
 
-// dueQueue orders a range's pending key records by due time.
+// dueLane orders some of a range's pending key records by due time.
 //
-// Invariant: waiting and dueAt contain the same records, and all of them sort before beyond. Records evicted to save
-// memory are therefore the latest ones, and they are read again when waiting is empty.
+// Invariant: all records in waiting sort before beyond. Records evicted to save memory are therefore the latest ones,
+// and they are read again when waiting is empty.
+type dueLane struct {
+	id      uint8
+	waiting ordered.Map[string, dueRecord] // by due time and key
+	// beyond: records at or behind this place of waiting are not kept; empty: all are.
+	beyond  string
+	started int // handlers that have not ended
+}
+
+// next returns the lane's first record, if there is room to start it.
+func (l *dueLane) next() (dueRecord, bool) {
+	_, d, ok := ordered.AsMap(&l.waiting).Min()
+	return d, ok && l.started < maxStarted && (l.id == 0 || l.started < maxStartedProcedures)
+}
+
+// duePlace says where a record waits.
+type duePlace struct {
+	lane *dueLane
+	due  hlc.Timestamp
+}
+
+// dueQueue has a range's pending key records.
 type dueQueue struct {
 	r *Replica
 
@@ -66,13 +115,11 @@ type dueQueue struct {
 		// is given up.
 		leads uint64
 		open  bool
-		// waiting has the records by due time and key, and dueAt their due times by key.
-		waiting ordered.Map[string, dueRecord]
-		dueAt   map[string]hlc.Timestamp
+		// lanes has those that are in use, and dueAt the places of their waiting records by key.
+		lanes []*dueLane
+		dueAt map[string]duePlace
 		// started has the revisions of the records that are being acted on, by key.
-		started map[string]uint64
-		// beyond: records at or behind this place of waiting are not kept; empty: all are.
-		beyond          string
+		started         map[string]uint64
 		reading, unread bool // a read is under way; one is needed
 		unmeasured      bool // no read has ended yet
 		bytes           int64
@@ -112,9 +159,17 @@ func (a *dueQueue) end() {
 func (a *dueQueue) clearLocked() {
 	a.r.store.dueQueues.bytes.Add(-a.mu.bytes)
 	a.mu.leads++
-	a.mu.open, a.mu.reading, a.mu.unread, a.mu.bytes, a.mu.beyond = false, false, false, 0, ""
-	ordered.AsMap(&a.mu.waiting).Clear()
-	a.mu.dueAt, a.mu.started = make(map[string]hlc.Timestamp), make(map[string]uint64)
+	a.mu.open, a.mu.reading, a.mu.unread, a.mu.bytes, a.mu.lanes = false, false, false, 0, nil
+	a.mu.dueAt, a.mu.started = make(map[string]duePlace), make(map[string]uint64)
+}
+
+// laneLocked returns a lane, which it adds if necessary.
+func (a *dueQueue) laneLocked(id uint8) *dueLane {
+	i := slices.IndexFunc(a.mu.lanes, func(l *dueLane) bool { return l.id == id })
+	if i < 0 {
+		i, a.mu.lanes = len(a.mu.lanes), append(a.mu.lanes, &dueLane{id: id})
+	}
+	return a.mu.lanes[i]
 }
 
 // placeOf returns a record's place in waiting.
@@ -131,25 +186,24 @@ func (a *dueQueue) addLocked(key string, d dueRecord) {
 	if d.due == 0 || a.r.store.handlers[d.kind] == nil {
 		return
 	}
-	place := placeOf(d.due, key)
-	if a.mu.beyond != "" && place >= a.mu.beyond {
+	l, place := a.laneLocked(d.lane), placeOf(d.due, key)
+	if l.beyond != "" && place >= l.beyond {
 		return
 	}
-	ordered.AsMap(&a.mu.waiting).Set(place, d)
-	a.mu.dueAt[key] = d.due
+	ordered.AsMap(&l.waiting).Set(place, d)
+	a.mu.dueAt[key] = duePlace{l, d.due}
 	a.count(int64(len(key)) + dueOverhead)
-	for n := ordered.AsMap(&a.mu.waiting).Len(); n > maxDueRecords || n > minDueRecords && a.r.store.dueQueues.bytes.Load() > a.r.store.opts.WaitingBytes; n-- {
-		last, dropped, _ := ordered.AsMap(&a.mu.waiting).PopMax()
+	for n := ordered.AsMap(&l.waiting).Len(); n > maxDueRecords || n > minDueRecords && a.r.store.dueQueues.bytes.Load() > a.r.store.opts.WaitingBytes; n-- {
+		last, dropped, _ := ordered.AsMap(&l.waiting).PopMax()
 		delete(a.mu.dueAt, dropped.engineKey())
 		a.count(-int64(len(last)-8) - dueOverhead)
-		a.mu.beyond = last
+		l.beyond = last
 	}
-	invariant.Check(ordered.AsMap(&a.mu.waiting).Len() == len(a.mu.dueAt), "the two indexes of a due queue differ")
 }
 
 func (a *dueQueue) removeLocked(key string) {
-	if due, ok := a.mu.dueAt[key]; ok {
-		ordered.AsMap(&a.mu.waiting).Delete(placeOf(due, key))
+	if at, ok := a.mu.dueAt[key]; ok {
+		ordered.AsMap(&at.lane.waiting).Delete(placeOf(at.due, key))
 		delete(a.mu.dueAt, key)
 		a.count(-int64(len(key)) - dueOverhead)
 	}
@@ -190,7 +244,7 @@ func (a *dueQueue) applied(writes []entry.RecordWrite) {
 			a.r.store.fatal(err)
 			return
 		}
-		a.addLocked(string(w.Key), dueRecord{kind: rec.Kind, key: rec.Key, id: rec.ID, revision: rec.Revision, due: rec.Due})
+		a.addLocked(string(w.Key), dueRecordOf(rec))
 	}
 	a.mu.Unlock()
 	a.start()
@@ -203,7 +257,10 @@ func (a *dueQueue) read() {
 		a.mu.Unlock()
 		return
 	}
-	a.mu.reading, a.mu.unread, a.mu.beyond = true, false, ""
+	a.mu.reading, a.mu.unread = true, false
+	for _, l := range a.mu.lanes {
+		l.beyond = ""
+	}
 	leads := a.mu.leads
 	a.mu.Unlock()
 	a.r.store.exec.Go(QueueRead, func() {
@@ -240,7 +297,7 @@ func (a *dueQueue) readOn(v *readView, leads uint64, kind int, from []byte) {
 			next = r.Key
 			return false
 		}
-		found = append(found, dueRecord{kind: r.Kind, key: r.Key, id: r.ID, revision: r.Revision, due: r.Due})
+		found = append(found, dueRecordOf(r))
 		if holds(r.Kind) {
 			held += int64(r.Stored)
 		}
@@ -303,19 +360,22 @@ func (a *dueQueue) start() {
 	now := s.clock.Now()
 	a.mu.Lock()
 	leads := a.mu.leads
-	for len(a.mu.started) < maxStarted {
-		_, d, ok := ordered.AsMap(&a.mu.waiting).Min()
-		if !ok || d.due > now {
-			break
+	waiting := 0
+	for _, l := range a.mu.lanes {
+		for d, ok := l.next(); ok && d.due <= now; d, ok = l.next() {
+			key := d.engineKey()
+			a.removeLocked(key)
+			a.mu.started[key] = d.revision
+			l.started++
+			starting = append(starting, d)
 		}
-		key := d.engineKey()
-		a.removeLocked(key)
-		a.mu.started[key] = d.revision
-		starting = append(starting, d)
+		n := ordered.AsMap(&l.waiting).Len()
+		waiting, a.mu.unread = waiting+n, a.mu.unread || n == 0 && l.beyond != ""
 	}
-	if ordered.AsMap(&a.mu.waiting).Len() == 0 && a.mu.beyond != "" {
-		a.mu.unread = true
-	}
+	invariant.Check(waiting == len(a.mu.dueAt), "the two indexes of a due queue differ")
+	a.mu.lanes = slices.DeleteFunc(a.mu.lanes, func(l *dueLane) bool {
+		return l.started == 0 && l.beyond == "" && ordered.AsMap(&l.waiting).Len() == 0
+	})
 	a.mu.Unlock()
 	a.reschedule()
 	for _, d := range starting {
@@ -333,6 +393,7 @@ func (a *dueQueue) ended(leads uint64, d dueRecord, again hlc.Timestamp) {
 		a.mu.Unlock()
 		return
 	}
+	a.laneLocked(d.lane).started--
 	if a.mu.started[key] == d.revision {
 		delete(a.mu.started, key)
 	}
@@ -351,13 +412,15 @@ func (a *dueQueue) reschedule() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	next := hlc.Timestamp(0)
-	switch _, d, waits := ordered.AsMap(&a.mu.waiting).Min(); {
-	case a.mu.unread:
+	for _, l := range a.mu.lanes {
+		if d, ok := l.next(); ok {
+			next = min(cmp.Or(next, hlc.Max), d.due)
+		} else if l.started > 0 {
+			next = cmp.Or(next, hlc.Max)
+		}
+	}
+	if a.mu.unread {
 		next = 1
-	case waits && len(a.mu.started) < maxStarted:
-		next = d.due
-	case len(a.mu.started) > 0:
-		next = hlc.Max
 	}
 	a.r.store.dueQueues.active.Put(a.r.id, next)
 }

@@ -121,10 +121,10 @@ func TestDueQueueIsBounded(t *testing.T) {
 		c.setRecords(testRange, c.dueTask("k", fmt.Sprintf("%02d", i), 10*time.Second+time.Duration(tasks-i)*time.Millisecond))
 	}
 	a := &n.replica(testRange).dueQueue
-	if kept := ordered.AsMap(&a.mu.waiting).Len(); kept != minDueRecords {
+	if kept := ordered.AsMap(&a.mu.lanes[0].waiting).Len(); kept != minDueRecords {
 		t.Errorf("the agenda keeps %d records", kept)
 	}
-	if _, first, _ := ordered.AsMap(&a.mu.waiting).Min(); string(first.id) != fmt.Sprint(tasks-1) {
+	if _, first, _ := ordered.AsMap(&a.mu.lanes[0].waiting).Min(); string(first.id) != fmt.Sprint(tasks-1) {
 		t.Errorf("the next record is %s", first.id)
 	}
 	// What was started stays in the engine here, because nothing deletes it. So the handler deletes it.

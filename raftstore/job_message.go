@@ -319,7 +319,7 @@ func (e jobEval) runMessage(key []byte, m *locuspb.Message) error {
 	if m.Depth > jobeval.MaxDepth {
 		err = &api.LimitError{What: "length of a chain of messages", Limit: jobeval.MaxDepth, Got: int64(m.Depth)}
 	}
-	if err == nil {
+	if err == nil && !m.Procedure {
 		var out jobeval.Effects
 		out, err = e.Invoke(jobeval.Invocation{Call: call, ID: m.Id, Own: true})
 		if e.Failure() != nil {
@@ -331,7 +331,7 @@ func (e jobEval) runMessage(key []byte, m *locuspb.Message) error {
 	}
 	missing := api.CodeOf(err) == api.CodeFunctionNotFound
 	switch {
-	case err == nil:
+	case err == nil && !m.Procedure:
 	case Prevented(err) && !missing:
 		return err
 	default:
@@ -343,7 +343,8 @@ func (e jobEval) runMessage(key []byte, m *locuspb.Message) error {
 	return nil
 }
 
-// adopt makes a task of a message whose call has failed. A missing function does not count as an attempt.
+// adopt makes a task of a message whose call has failed, or without an error of one to a procedure. A missing
+// function does not count as an attempt.
 //
 // Rule Q3: The target handles a failed message.
 // If the function fails, the target commits the receipt together with a task that retries the call. The sender treats
@@ -354,9 +355,12 @@ func (e jobEval) runMessage(key []byte, m *locuspb.Message) error {
 // Tests: TestQ3AnErrorIsTheTargets.
 func (e jobEval) adopt(key []byte, m *locuspb.Message, err error, missing bool) {
 	task := &locuspb.Task{
-		Function: m.Function, Argument: m.Argument, Codec: m.Codec, Depth: m.Depth, Created: uint64(e.TS), Attempts: 1, Error: jobeval.ShortError(err),
+		Function: m.Function, Argument: m.Argument, Codec: m.Codec, Depth: m.Depth, Created: uint64(e.TS), Procedure: m.Procedure, Caller: m.Caller,
 	}
-	due := e.TS.Add(firstTaskPause)
+	due := e.TS
+	if err != nil {
+		task.Attempts, task.Error, due = 1, jobeval.ShortError(err), e.TS.Add(firstTaskPause)
+	}
 	if missing {
 		task.Attempts = 0
 	}

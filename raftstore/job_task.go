@@ -77,10 +77,15 @@ func (s *Store) runTask(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 			return
 		}
 		run := &taskRun{dueRecord: d, task: task}
-		reply := func(resp *locuspb.Response) {
+		ended := func(err error) {
 			release()
-			done(s.againAfter(api.FromProto(resp.Error)))
+			done(s.againAfter(err))
 		}
+		if req.GetProcedure() != nil {
+			s.runProcedure(r, req, run, ended)
+			return
+		}
+		reply := func(resp *locuspb.Response) { ended(api.FromProto(resp.Error)) }
 		if task.Optimistic {
 			s.callOptimistically(r, req, run, 0, nil, reply)
 			return
@@ -133,7 +138,7 @@ func (e jobEval) forget(d dueRecord) error {
 
 // endTask ends the run of a task: with its effects, or with the error of its function. It returns an error if something
 // else has prevented the run, which then is no attempt (rule Q1).
-func (e jobEval) endTask(run *taskRun, resp *locuspb.Response, out jobeval.Effects, err error) error {
+func (e jobEval) endTask(run *taskRun, result []byte, out jobeval.Effects, err error) error {
 	if Prevented(err) {
 		return err
 	}
@@ -145,11 +150,10 @@ func (e jobEval) endTask(run *taskRun, resp *locuspb.Response, out jobeval.Effec
 		invariant.Fail("R8: task %x has run, but is not at revision %d", run.id, run.revision)
 	}
 	task := proto.CloneOf(run.task)
-	result := resp.GetCall().GetResult()
-	if err == nil && task.KeepResult && len(result) > maxTaskResult {
-		err = &api.LimitError{What: "size of a task's result", Limit: maxTaskResult, Got: int64(len(result))}
+	if err == nil {
+		err = checkTaskResult(task, result)
 	}
-	by := jobeval.Cause{Job: string(task.Job), Depth: task.Depth}
+	by := causeOf(task)
 	rec.Revision++
 	switch {
 	case err != nil:
@@ -172,6 +176,18 @@ func (e jobEval) endTask(run *taskRun, resp *locuspb.Response, out jobeval.Effec
 	rec.Body = storefmt.MustMarshal(task)
 	e.SetRecord(rec)
 	return nil
+}
+
+// checkTaskResult refuses a result that the task would have to keep, and can't.
+func checkTaskResult(task *locuspb.Task, result []byte) error {
+	if task.KeepResult && len(result) > maxTaskResult {
+		return &api.LimitError{What: "size of a task's result", Limit: maxTaskResult, Got: int64(len(result))}
+	}
+	return nil
+}
+
+func causeOf(task *locuspb.Task) jobeval.Cause {
+	return jobeval.Cause{Job: string(task.Job), Depth: task.Depth}
 }
 
 // Prevented says whether an error is not that of the function: the run has not begun, or could not end, because of the

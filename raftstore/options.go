@@ -44,8 +44,11 @@ type Options struct {
 	Evaluator Evaluator
 	// AdmitCall prepares a call that the store begins by itself, as a node does with the calls of clients: it sets the
 	// function's version, and makes sure that the Evaluator finds it until release is called. It must not wait, and calls
-	// done once. nil: calls need no preparation.
+	// done once. If the function is a procedure, it turns the request into the call of one. nil: calls need no preparation.
 	AdmitCall func(req *locuspb.Request, done func(release func(), err error))
+	// RunProcedure runs the procedure of a task, and commits it with the task's rider. It must not wait, and calls done once,
+	// with nil if the commit has succeeded. It is needed if AdmitCall finds procedures.
+	RunProcedure func(t ProcedureTask, done func(error))
 	// Carry sends a request about messages or locks to the leaseholder of its key's range, wherever that is, and calls done once,
 	// with the answer or an error. It must not wait. nil: there is no way to other ranges, so messages stay where they are.
 	Carry func(req *locuspb.Request, done func(*locuspb.Response))

@@ -211,9 +211,9 @@ func (s *Store) stalled(store ids.StoreID) bool { return s.flow.Health(store).St
 
 // admit starts a client's command, at once or after a delay, or refuses it. Commands that finish what was admitted before,
 // and those of the system range, always start at once.
-func (r *Replica) admit(d *topology.Descriptor, req *locuspb.Request, p Procedure, size int, tl *timeline.Timeline, reply func(*locuspb.Response)) {
+func (r *Replica) admit(d *topology.Descriptor, req *locuspb.Request, with attached, size int, tl *timeline.Timeline, reply func(*locuspb.Response)) {
 	if r.id == ids.SystemRange || req.GetLock() != nil || req.GetUnlock() != nil || req.GetSettle() != nil || req.GetDeliver() != nil {
-		r.startCommand(req, p, size, tl, reply)
+		r.startCommand(req, with, size, tl, reply)
 		return
 	}
 	f, class, limit := &r.store.flow, flow.Regular, r.store.opts.Flow.CommandBytes
@@ -226,11 +226,11 @@ func (r *Replica) admit(d *topology.Descriptor, req *locuspb.Request, p Procedur
 	}
 	if f.commandBytes.Add(int64(size)) <= limit {
 		if !f.Limiting() {
-			r.startCommand(req, p, size, tl, done)
+			r.startCommand(req, with, size, tl, done)
 			return
 		}
 		tl.Enter(timeline.Backpressure)
-		if f.Admit(d, flow.Write{Class: class, Bytes: size, Start: func() { r.startCommand(req, p, size, tl, done) }}) {
+		if f.Admit(d, flow.Write{Class: class, Bytes: size, Start: func() { r.startCommand(req, with, size, tl, done) }}) {
 			return
 		}
 	}

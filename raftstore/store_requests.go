@@ -36,6 +36,14 @@ type RequestOptions struct {
 	Timeline *timeline.Timeline
 	// Procedure runs the procedure that the request calls. Such a request needs it.
 	Procedure Procedure
+	// Rider commits with the request, which must be the transaction of a procedure, and has no session.
+	Rider *Rider
+}
+
+// attached is the part of RequestOptions that a command takes through admission control.
+type attached struct {
+	procedure Procedure
+	rider     *Rider
 }
 
 // DoWith is Do with options.
@@ -49,6 +57,10 @@ func (s *Store) DoWith(req *locuspb.Request, o RequestOptions, done func(*locusp
 	r, err := s.replicaFor(req)
 	if err != nil {
 		fail(err)
+		return
+	}
+	if o.Rider != nil {
+		r.admitWithRider(req, o.Rider, tl, reply)
 		return
 	}
 	switch op := req.Op.(type) {
@@ -142,19 +154,19 @@ func (s *Store) command(r *Replica, req *locuspb.Request, tl *timeline.Timeline,
 		fail(err)
 		return
 	}
-	r.admit(st.desc, req, nil, size+req.Idempotency.SizeVT(), tl, reply)
+	r.admit(st.desc, req, attached{}, size+req.Idempotency.SizeVT(), tl, reply)
 }
 
-// startCommand starts a command that was admitted. p is nil unless it runs a procedure at home.
-func (r *Replica) startCommand(req *locuspb.Request, p Procedure, size int, tl *timeline.Timeline, reply func(*locuspb.Response)) {
+// startCommand starts a command that was admitted.
+func (r *Replica) startCommand(req *locuspb.Request, with attached, size int, tl *timeline.Timeline, reply func(*locuspb.Response)) {
 	s := r.store
 	tl.Enter(timeline.Queue)
 	if req.GetTransact() != nil {
-		r.transact(req, size, tl, reply)
+		r.transact(req, with.rider, size, tl, reply)
 		return
 	}
-	if p != nil {
-		r.submitAtHome(req, p, size, tl, reply)
+	if with.procedure != nil {
+		r.submitAtHome(req, with.procedure, size, tl, reply)
 		return
 	}
 	if req.GetCall().GetOptimistic() {

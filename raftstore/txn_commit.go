@@ -41,6 +41,11 @@ func (b *batch) commit(a *try) (*locuspb.Response, []entry.DataWrite, error) {
 	if err := b.checkProtectionOf(a.req.GetTransact()); err != nil {
 		return nil, nil, err
 	}
+	if a.rider != nil {
+		for _, key := range a.own.Writes {
+			b.seal(key) // the commit waits for the next entry if this one has a write of the key (rule T33)
+		}
+	}
 	if err := b.mayCommit(a); err != nil {
 		a.outdated = err == errTryAgain
 		return nil, nil, err
@@ -50,10 +55,13 @@ func (b *batch) commit(a *try) (*locuspb.Response, []entry.DataWrite, error) {
 	}
 	resp, writes, err := b.writesOf(a)
 	if err == nil && len(b.sent) > 0 {
-		err = b.q.r.roomFor(false)
+		err = b.q.r.roomFor(a.rider != nil && a.rider.own)
 	}
 	if err == nil {
 		err = b.mayStore(a.req, resp, writes[0], a.parts, writes[1:])
+	}
+	if err == nil && a.rider != nil { // it writes, so nothing may refuse the commit after it
+		err = a.rider.step(b.jobs())
 	}
 	if err != nil {
 		return nil, nil, err
@@ -71,6 +79,9 @@ func (b *batch) commit(a *try) (*locuspb.Response, []entry.DataWrite, error) {
 		}
 		m := p.unlock()
 		m.Granted, m.Commit = p.grant.Granted, uint64(b.entry.TS)
+		if a.rider != nil {
+			m.Job, m.Depth = []byte(a.rider.by.Job), a.rider.by.Depth
+		}
 		for _, w := range writes[i+1] {
 			m.Writes = append(m.Writes, &locuspb.UnlockWrite{Key: w.Key, Value: w.Value, Delete: w.Delete, Expires: uint64(w.Expires)})
 		}

@@ -37,6 +37,7 @@ const (
 type transaction struct {
 	r     *Replica
 	req   *locuspb.Request
+	rider *Rider // nil unless a procedure has run for background work
 	size  int
 	reply func(*locuspb.Response)
 	// timeline may be nil, and is valid until reply is called. traceparent is its trace context, for the requests to participants.
@@ -83,9 +84,9 @@ type part struct {
 }
 
 // transact executes a TransactRequest whose anchor is in this range.
-func (r *Replica) transact(req *locuspb.Request, size int, tl *timeline.Timeline, reply func(*locuspb.Response)) {
+func (r *Replica) transact(req *locuspb.Request, rider *Rider, size int, tl *timeline.Timeline, reply func(*locuspb.Response)) {
 	s := r.store
-	t := &transaction{r: r, req: req, size: size, reply: reply, timeline: tl, traceparent: tl.Traceparent()}
+	t := &transaction{r: r, req: req, rider: rider, size: size, reply: reply, timeline: tl, traceparent: tl.Traceparent()}
 	if own, others, err := t.divide(func([]byte) []byte { return nil }); err == nil && len(others) == 0 {
 		a := &try{transaction: t, own: own}
 		if isProcedure(req) || req.Idempotency != nil {

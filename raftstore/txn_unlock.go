@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 )
@@ -167,11 +168,12 @@ func (b *batch) endLock(l *locks.Lock, m *locuspb.Unlock) {
 	if commit != 0 {
 		b.q.reserved.Committed(txnOfAge(l.Age).ID)
 	}
+	by := jobeval.Cause{Job: string(m.GetJob()), Depth: m.GetDepth()}
 	for _, w := range m.GetWrites() {
 		if !l.Writing(w.Key) {
 			continue // a split has given the key to another range
 		}
-		b.add([]entry.DataWrite{{Key: w.Key, Value: w.Value, Delete: w.Delete, Expires: hlc.Timestamp(w.Expires), TS: commit}})
+		b.addCaused([]entry.DataWrite{{Key: w.Key, Value: w.Value, Delete: w.Delete, Expires: hlc.Timestamp(w.Expires), TS: commit}}, by)
 		if w.Delete {
 			b.setRecord(locks.Deleted(w.Key, commit, b.entry.TS))
 		}

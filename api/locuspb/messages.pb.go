@@ -28,13 +28,15 @@ type Message struct {
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // global key that the function is called on
 	Function      string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
 	Argument      []byte                 `protobuf:"bytes,3,opt,name=argument,proto3" json:"argument,omitempty"`
-	Codec         uint32                 `protobuf:"varint,4,opt,name=codec,proto3" json:"codec,omitempty"`     // a Codec
-	Depth         uint32                 `protobuf:"varint,5,opt,name=depth,proto3" json:"depth,omitempty"`     // number of calls that led to this one by messages
-	Id            []byte                 `protobuf:"bytes,6,opt,name=id,proto3" json:"id,omitempty"`            // 24 bytes, in the order in which messages were sent
-	Version       uint32                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"` // of the function, set by the node that receives the message
-	Refused       *Error                 `protobuf:"bytes,8,opt,name=refused,proto3" json:"refused,omitempty"`  // set by that node: the function can't be called
-	Parts         []*WindowPart          `protobuf:"bytes,9,rep,name=parts,proto3" json:"parts,omitempty"`      // in place of a call; in the order of their keys, of which the first is the message's
-	Unlock        *Unlock                `protobuf:"bytes,10,opt,name=unlock,proto3" json:"unlock,omitempty"`   // in place of all other fields: the message ends a lock of a committed transaction
+	Codec         uint32                 `protobuf:"varint,4,opt,name=codec,proto3" json:"codec,omitempty"`          // a Codec
+	Depth         uint32                 `protobuf:"varint,5,opt,name=depth,proto3" json:"depth,omitempty"`          // number of calls that led to this one by messages
+	Id            []byte                 `protobuf:"bytes,6,opt,name=id,proto3" json:"id,omitempty"`                 // 24 bytes, in the order in which messages were sent
+	Version       uint32                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`      // of the function, set by the node that receives the message
+	Refused       *Error                 `protobuf:"bytes,8,opt,name=refused,proto3" json:"refused,omitempty"`       // set by that node: the function can't be called
+	Parts         []*WindowPart          `protobuf:"bytes,9,rep,name=parts,proto3" json:"parts,omitempty"`           // in place of a call; in the order of their keys, of which the first is the message's
+	Unlock        *Unlock                `protobuf:"bytes,10,opt,name=unlock,proto3" json:"unlock,omitempty"`        // in place of all other fields: the message ends a lock of a committed transaction
+	Caller        string                 `protobuf:"bytes,11,opt,name=caller,proto3" json:"caller,omitempty"`        // as in Task; set by the node that commits the sender's transaction
+	Procedure     bool                   `protobuf:"varint,12,opt,name=procedure,proto3" json:"procedure,omitempty"` // set by the node that receives the message: the call becomes a task
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -139,16 +141,33 @@ func (x *Message) GetUnlock() *Unlock {
 	return nil
 }
 
+func (x *Message) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
+}
+
+func (x *Message) GetProcedure() bool {
+	if x != nil {
+		return x.Procedure
+	}
+	return false
+}
+
 // Unlock ends the lock of a transaction, and makes its writes. It may arrive more than once.
 type Unlock struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The lock has keys from `key` up to `end`. A split may have divided it, so the request goes to one range after another.
-	Key           []byte         `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	End           []byte         `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`
-	Id            []byte         `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`            // of the lock
-	Granted       uint64         `protobuf:"varint,4,opt,name=granted,proto3" json:"granted,omitempty"` // the timestamp of the lock; a later one with the same id is left alone (rule T3)
-	Commit        uint64         `protobuf:"varint,5,opt,name=commit,proto3" json:"commit,omitempty"`   // the timestamp of the writes; 0: the attempt will never commit, and `granted` does not matter
-	Writes        []*UnlockWrite `protobuf:"bytes,6,rep,name=writes,proto3" json:"writes,omitempty"`
+	Key     []byte         `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	End     []byte         `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`
+	Id      []byte         `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`            // of the lock
+	Granted uint64         `protobuf:"varint,4,opt,name=granted,proto3" json:"granted,omitempty"` // the timestamp of the lock; a later one with the same id is left alone (rule T3)
+	Commit  uint64         `protobuf:"varint,5,opt,name=commit,proto3" json:"commit,omitempty"`   // the timestamp of the writes; 0: the attempt will never commit, and `granted` does not matter
+	Writes  []*UnlockWrite `protobuf:"bytes,6,rep,name=writes,proto3" json:"writes,omitempty"`
+	// The cause of the writes, as in Change (rule Y6).
+	Job           []byte `protobuf:"bytes,7,opt,name=job,proto3" json:"job,omitempty"`
+	Depth         uint32 `protobuf:"varint,8,opt,name=depth,proto3" json:"depth,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -223,6 +242,20 @@ func (x *Unlock) GetWrites() []*UnlockWrite {
 		return x.Writes
 	}
 	return nil
+}
+
+func (x *Unlock) GetJob() []byte {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+func (x *Unlock) GetDepth() uint32 {
+	if x != nil {
+		return x.Depth
+	}
+	return 0
 }
 
 type UnlockWrite struct {
@@ -721,7 +754,7 @@ var File_locus_v1_messages_proto protoreflect.FileDescriptor
 
 const file_locus_v1_messages_proto_rawDesc = "" +
 	"\n" +
-	"\x17locus/v1/messages.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xaa\x02\n" +
+	"\x17locus/v1/messages.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xe0\x02\n" +
 	"\aMessage\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x1a\n" +
@@ -733,14 +766,18 @@ const file_locus_v1_messages_proto_rawDesc = "" +
 	"\arefused\x18\b \x01(\v2\x0f.locus.v1.ErrorR\arefused\x12*\n" +
 	"\x05parts\x18\t \x03(\v2\x14.locus.v1.WindowPartR\x05parts\x12(\n" +
 	"\x06unlock\x18\n" +
-	" \x01(\v2\x10.locus.v1.UnlockR\x06unlock\"\x9d\x01\n" +
+	" \x01(\v2\x10.locus.v1.UnlockR\x06unlock\x12\x16\n" +
+	"\x06caller\x18\v \x01(\tR\x06caller\x12\x1c\n" +
+	"\tprocedure\x18\f \x01(\bR\tprocedure\"\xc5\x01\n" +
 	"\x06Unlock\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\fR\x02id\x12\x18\n" +
 	"\agranted\x18\x04 \x01(\x04R\agranted\x12\x16\n" +
 	"\x06commit\x18\x05 \x01(\x04R\x06commit\x12-\n" +
-	"\x06writes\x18\x06 \x03(\v2\x15.locus.v1.UnlockWriteR\x06writes\"g\n" +
+	"\x06writes\x18\x06 \x03(\v2\x15.locus.v1.UnlockWriteR\x06writes\x12\x10\n" +
+	"\x03job\x18\a \x01(\fR\x03job\x12\x14\n" +
+	"\x05depth\x18\b \x01(\rR\x05depth\"g\n" +
 	"\vUnlockWrite\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x16\n" +

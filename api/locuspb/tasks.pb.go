@@ -146,11 +146,14 @@ type Task struct {
 	Error      *Error                 `protobuf:"bytes,12,opt,name=error,proto3" json:"error,omitempty"`        // of the last attempt that failed
 	Job        []byte                 `protobuf:"bytes,16,opt,name=job,proto3" json:"job,omitempty"`            // the trigger or the schedule that has made the task
 	// A trigger's task has its change in place of an argument, with the key of the keyspace. As JSON it might not fit into a record.
-	Change        *Change `protobuf:"bytes,17,opt,name=change,proto3" json:"change,omitempty"`
-	Truncated     bool    `protobuf:"varint,18,opt,name=truncated,proto3" json:"truncated,omitempty"` // there was no room for the change's previous value
-	Key           []byte  `protobuf:"bytes,13,opt,name=key,proto3" json:"key,omitempty"`              // global key
-	Id            []byte  `protobuf:"bytes,14,opt,name=id,proto3" json:"id,omitempty"`
-	Due           uint64  `protobuf:"varint,15,opt,name=due,proto3" json:"due,omitempty"` // timestamp; 0: never
+	Change    *Change `protobuf:"bytes,17,opt,name=change,proto3" json:"change,omitempty"`
+	Truncated bool    `protobuf:"varint,18,opt,name=truncated,proto3" json:"truncated,omitempty"` // there was no room for the change's previous value
+	// Nodes set these, from cluster version 14.
+	Procedure     bool   `protobuf:"varint,19,opt,name=procedure,proto3" json:"procedure,omitempty"` // the function is a procedure, and the task's key is its home
+	Caller        string `protobuf:"bytes,20,opt,name=caller,proto3" json:"caller,omitempty"`        // for whom a procedure runs, in the form of a job's owner; empty: it is not known
+	Key           []byte `protobuf:"bytes,13,opt,name=key,proto3" json:"key,omitempty"`              // global key
+	Id            []byte `protobuf:"bytes,14,opt,name=id,proto3" json:"id,omitempty"`
+	Due           uint64 `protobuf:"varint,15,opt,name=due,proto3" json:"due,omitempty"` // timestamp; 0: never
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -288,6 +291,20 @@ func (x *Task) GetTruncated() bool {
 		return x.Truncated
 	}
 	return false
+}
+
+func (x *Task) GetProcedure() bool {
+	if x != nil {
+		return x.Procedure
+	}
+	return false
+}
+
+func (x *Task) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
 }
 
 func (x *Task) GetKey() []byte {
@@ -487,7 +504,7 @@ var File_locus_v1_tasks_proto protoreflect.FileDescriptor
 
 const file_locus_v1_tasks_proto_rawDesc = "" +
 	"\n" +
-	"\x14locus/v1/tasks.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x14locus/v1/types.proto\"\x9e\x04\n" +
+	"\x14locus/v1/tasks.proto\x12\blocus.v1\x1a\x16locus/v1/changes.proto\x1a\x14locus/v1/types.proto\"\xd4\x04\n" +
 	"\x04Task\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1a\n" +
@@ -507,7 +524,9 @@ const file_locus_v1_tasks_proto_rawDesc = "" +
 	"\x05error\x18\f \x01(\v2\x0f.locus.v1.ErrorR\x05error\x12\x10\n" +
 	"\x03job\x18\x10 \x01(\fR\x03job\x12(\n" +
 	"\x06change\x18\x11 \x01(\v2\x10.locus.v1.ChangeR\x06change\x12\x1c\n" +
-	"\ttruncated\x18\x12 \x01(\bR\ttruncated\x12\x10\n" +
+	"\ttruncated\x18\x12 \x01(\bR\ttruncated\x12\x1c\n" +
+	"\tprocedure\x18\x13 \x01(\bR\tprocedure\x12\x16\n" +
+	"\x06caller\x18\x14 \x01(\tR\x06caller\x12\x10\n" +
 	"\x03key\x18\r \x01(\fR\x03key\x12\x0e\n" +
 	"\x02id\x18\x0e \x01(\fR\x02id\x12\x10\n" +
 	"\x03due\x18\x0f \x01(\x04R\x03due\"(\n" +

@@ -326,7 +326,7 @@ var mutations = []mutant{
 		{"../internal/frontier/frontier.go", "\treturn f.Raise(span, at-1)", "\treturn f.Raise(span, at)"},
 	}},
 	{name: "a trigger's step for old progress is taken (Y1)", seeds: 20, edits: []edit{
-		{"internal/jobeval/follow.go", "\tcase p.revision != f.Revision || ", "\tcase "},
+		{"internal/jobeval/follow.go", "\treturn p.revision != f.Revision || ", "\treturn "},
 	}},
 	{name: "a trigger's frontier passes the whole page (Y1)", seeds: 20, edits: []edit{
 		{"internal/jobeval/follow.go", "done.After(f.Calls.Page, out.Taken)", "done.After(f.Calls.Page, len(f.Calls.Page.Changes))"},

@@ -2,6 +2,7 @@ package storesim
 
 import (
 	"fmt"
+	"strconv"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -18,7 +19,7 @@ import (
 
 // posts are calls and tasks that add 1 to a counter, and send a message that adds 1 to another one, usually in another
 // range. In the end both counters of a pair must be equal, and no message, receipt or task may be left (rules R8 to R10,
-// Q1 and Q2).
+// Q1 and Q2). For the last pair, the task of a procedure adds to both counters in one transaction (rule T33).
 type posts struct {
 	r     *run
 	cl    *Client
@@ -30,6 +31,7 @@ type postPair struct {
 	// done is the number of calls that were acknowledged, unknown that of calls whose outcome is not known.
 	done, unknown uint64
 	underWay      int
+	byProcedure   bool // its counters are decimal
 }
 
 // post is the function that sends. Its argument is the key of the receiver.
@@ -39,13 +41,38 @@ func sendPost(call *locuspb.CallRequest, tx raftstore.Tx) error {
 	return tx.(raftstore.Sender).Send(&locuspb.Message{Key: call.Argument, Function: "counter"})
 }
 
+// postByProcedure is the procedure that adds to both counters. Its argument is the key of the second.
+const postByProcedure = "post by procedure"
+
+// admitCall implements raftstore.Options.AdmitCall.
+func admitCall(req *locuspb.Request, done func(release func(), err error)) {
+	if call := req.GetCall(); call.Function == postByProcedure {
+		req.Op = &locuspb.Request_Procedure{Procedure: call}
+	}
+	done(func() {}, nil)
+}
+
+// runProcedure implements raftstore.Options.RunProcedure. The commit may follow after the lease has moved and come back.
+func (n *Node) runProcedure(t raftstore.ProcedureTask, done func(error)) {
+	store, call := n.Store, t.Request.GetProcedure()
+	commit := &locuspb.Request{RangeId: t.Request.RangeId, BoundsEpoch: t.Request.BoundsEpoch, Op: &locuspb.Request_Transact{Transact: &locuspb.TransactRequest{
+		Anchor: call.Key, Outcome: &locuspb.Outcome{}, Adds: []*locuspb.Add{{Key: call.Key, Delta: 1}, {Key: call.Argument, Delta: 1}},
+	}}}
+	n.proc.After(n.c.W.Between(0, 5*time.Second), "procedure", func() {
+		store.DoWith(commit, raftstore.RequestOptions{Rider: t.Rider(raftstore.Ran{Calls: 1})}, func(resp *locuspb.Response) {
+			done(api.FromProto(resp.Error))
+		})
+	})
+}
+
 func (r *run) startPosts() {
 	p := &posts{r: r, cl: NewClient(r.c, 9998, 0, 0, nil, nil)}
 	p.cl.busy = true
 	r.posts = p
-	for i := range 3 {
+	for i := range 4 {
 		p.pairs = append(p.pairs, &postPair{
 			from: layout.Encode(fmt.Appendf(nil, "key-%02d-from", i)), to: layout.Encode(fmt.Appendf(nil, "key-%02d-to-%d", r.Keys-1-i, i)),
+			byProcedure: i == 3,
 		})
 	}
 	p.next()
@@ -59,10 +86,13 @@ func (p *posts) next() {
 	}
 	pair := p.pairs[w.Rand.IntN(len(p.pairs))]
 	req := &locuspb.Request{Op: &locuspb.Request_Call{Call: &locuspb.CallRequest{Function: post, Key: pair.from, Argument: pair.to}}}
-	if w.Chance(0.4) {
+	if pair.byProcedure {
+		req.GetCall().Function = postByProcedure
+	}
+	if w.Chance(0.4) || pair.byProcedure {
 		due := p.r.c.lull.avoid(w.Now() + w.Between(0, 20*time.Second))
 		req = &locuspb.Request{Op: &locuspb.Request_Task{Task: &locuspb.TaskRequest{
-			Key: pair.from, DelayMs: (due - w.Now()).Milliseconds(), Task: &locuspb.Task{Function: post, Argument: pair.to},
+			Key: pair.from, DelayMs: (due - w.Now()).Milliseconds(), Task: &locuspb.Task{Function: req.GetCall().Function, Argument: pair.to},
 		}}}
 	}
 	pair.underWay++
@@ -125,19 +155,22 @@ func (p *posts) check() error {
 		if err != nil {
 			return err
 		}
-		sent, received := uint64(0), uint64(0)
-		if from.Found {
-			sent = Counter(from.Value)
-		}
-		if to.Found {
-			received = Counter(to.Value)
-		}
+		sent, received := pair.count(from.Value), pair.count(to.Value)
 		if sent != received || sent < pair.done || sent > pair.done+pair.unknown {
 			return fmt.Errorf("R8: %q has sent %d messages, %q has received %d; %d calls were acknowledged, and %d are uncertain",
 				pair.from, sent, pair.to, received, pair.done, pair.unknown)
 		}
 	}
 	return nil
+}
+
+// count decodes one of the pair's counters. One without a record is 0.
+func (p *postPair) count(value []byte) uint64 {
+	if !p.byProcedure {
+		return Counter(value)
+	}
+	n, _ := strconv.ParseUint(string(value), 10, 64)
+	return n
 }
 
 // post implements raftstore.Options.Carry. A request may be lost, come twice, or come again minutes later.

@@ -19,6 +19,8 @@
 // then is its progress deleted (rule R13). Rules J1 to J3 say what a job may write and how it counts. Rules R9, R10 and
 // Q1 to Q5, in package raftstore, are about tasks and messages.
 //
+// If the function is a procedure, it runs outside the sequencer, and the step rides on its commit (procedure.go, rule T33).
+//
 // # Triggers, schedules and windows
 //
 // Triggers and window jobs consume the change feed inside each range, and store their progress there as a frontier.

@@ -89,7 +89,7 @@ func (e Eval) Follow(f *Follow, attempt Attempt) (out Followed, err error) {
 		p.begin(e.TS, f.Existing, f.Restart)
 		e.saveProgress(p)
 		return Followed{Progress: p.public(), Stale: true}, nil
-	case p.revision != f.Revision || len(f.Done) == 0 || !f.Done.Span().Equal(stored.Span()): // a split keeps the revision
+	case p.outdates(f):
 		return Followed{Progress: p.public(), Stale: true}, nil
 	}
 	done, counts := f.Done, f.Counts
@@ -128,6 +128,12 @@ func (e Eval) Follow(f *Follow, attempt Attempt) (out Followed, err error) {
 	e.saveProgress(p)
 	out.Progress = p.public()
 	return out, nil
+}
+
+// outdates reports whether a step was made for other progress. A split changes the span, and keeps the revision.
+func (p *progress) outdates(f *Follow) bool {
+	stored := p.frontier()
+	return p.revision != f.Revision || len(f.Done) == 0 || stored == nil || !f.Done.Span().Equal(stored.Span())
 }
 
 // checkFrontier refuses a frontier whose record could be too large for the engine, which would stop the store. A step or a split

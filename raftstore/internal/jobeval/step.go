@@ -46,6 +46,9 @@ type Step struct {
 	Delete         bool
 	Expires, Until hlc.Timestamp
 	Rows           *Rows
+	Procedure      bool
+	Failed         []byte
+	Failure        error
 }
 
 // StepResult is the outcome of a step; see raftstore.StepResult.
@@ -55,6 +58,7 @@ type StepResult struct {
 	Failed []byte
 	Keys   int
 	Skips  uint64
+	Calls  []ProcedureCall
 }
 
 // ErrGrantEnded refuses a step after the deadline of its grant.
@@ -122,6 +126,11 @@ func (e Eval) Step(s *Step, pace *Pace, lastCommand time.Duration) (StepResult, 
 		} else if err := v.piece(&p.pieces[i]); err != nil {
 			return StepResult{}, e.Fail(err)
 		}
+		if len(v.calls) > 0 { // the rider of their commit makes the rest of the progress
+			v.keys -= int(p.pieces[i].Visited - v.calls[0].before.Visited)
+			p.pieces[i].Frontier, v.locked = v.calls[0].before, false
+			break
+		}
 	}
 	if v.locked && v.keys == 0 && v.skips == 0 {
 		invariant.Check(e.Size() == size, "R11: a step of job %q has written, and will be evaluated again", s.Job)
@@ -133,7 +142,7 @@ func (e Eval) Step(s *Step, pace *Pace, lastCommand time.Duration) (StepResult, 
 	} else if s.Rows == nil && e.Size() != size { // rows come from other nodes, and could repeat a key
 		invariant.Fail("R11: a step of job %q has written, but its progress stays at %q", s.Job, next)
 	}
-	out := StepResult{Progress: p.public(), Err: v.err, Failed: v.failed, Keys: v.keys, Skips: v.skips}
+	out := StepResult{Progress: p.public(), Err: v.err, Failed: v.failed, Keys: v.keys, Skips: v.skips, Calls: v.calls}
 	if s.Ahead != nil && alone && out.Next != nil && out.Err == nil && (s.Rows == nil || s.Rows.Span.Contains(out.Next)) {
 		s.Ahead(out.Progress)
 	}
@@ -184,6 +193,8 @@ type visit struct {
 	locked bool
 	// request is the step's call on the key that is being visited.
 	request *locuspb.CallRequest
+	// calls are those that a procedure has to make next.
+	calls []ProcedureCall
 	// err is the error of the call on the key failed.
 	err    error
 	failed []byte
@@ -289,6 +300,9 @@ func (v *visit) key(p *progressPiece, r Record, target keys.Span) (Effects, erro
 		out.Writes = []entry.DataWrite{{Key: r.Key, Delete: true}}
 	case v.step.Expires != 0:
 		out.Writes = []entry.DataWrite{{Key: r.Key, Value: r.Value, Expires: v.step.Expires}}
+	case v.step.Procedure:
+		v.selectCall(p, target)
+		return Effects{}, nil
 	default:
 		var err error
 		if out, err = v.call(r, target); v.stops(err) {
@@ -313,6 +327,10 @@ func (v *visit) key(p *progressPiece, r Record, target keys.Span) (Effects, erro
 // fail skips a key on which the function has failed, or ends the step before it. An error that is not the function's own
 // is never skipped.
 func (v *visit) fail(p *progressPiece, key []byte, err error) {
+	if len(v.calls) > 0 { // a later step gets to this key
+		v.ended = true
+		return
+	}
 	if v.skips >= v.step.MaxSkipped || Prevented(err) || v.eval.Failure() != nil {
 		v.ended, v.err, v.failed = true, err, key
 		return

@@ -34,6 +34,9 @@ type Calls struct {
 	// Bury: a change whose call fails becomes a dead task, until a call succeeds. Otherwise the step ends before it, and the
 	// later changes wait (rule Y3).
 	Bury bool
+	// Procedure and Caller are those of the dead tasks.
+	Procedure bool
+	Caller    string
 }
 
 // ErrConflict ends a step of an optimistic trigger before a change: others have written what its call had read.
@@ -133,6 +136,7 @@ func (e Eval) deadLetter(calls *Calls, c *locuspb.Change, by Cause, failure erro
 	task := &locuspb.Task{
 		Function: calls.Call.Function, Codec: uint32(calls.Call.Codec), Optimistic: calls.Call.Optimistic, Job: []byte(by.Job), Depth: by.Depth,
 		Created: uint64(e.TS), State: locuspb.Task_DEAD, Attempts: TriggerAttempts, Error: ShortError(failure),
+		Procedure: calls.Procedure, Caller: calls.Caller,
 		Change: &locuspb.Change{
 			Key: c.Key[calls.Strip:], Value: c.Value, Deleted: c.Deleted, Timestamp: c.Timestamp, Expires: c.Expires, Previous: c.Previous,
 		},

@@ -1,0 +1,225 @@
+package raftstore
+
+import (
+	"bytes"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
+	"github.com/locuskv/locus/raftstore/internal/keyrecord"
+)
+
+// procedureBank is a bank in which the function "procedure" is one. The test ends the attempts of its tasks.
+type procedureBank struct {
+	*bank
+	attempts []ProcedureTask
+	ends     []func(error)
+}
+
+func newProcedureBank(t *testing.T) *procedureBank {
+	b := &procedureBank{}
+	b.bank = newBank(t, func(o *Options) {
+		o.AdmitCall = func(req *locuspb.Request, done func(func(), error)) {
+			if call := req.GetCall(); call.Function == "procedure" {
+				req.Op = &locuspb.Request_Procedure{Procedure: call}
+			}
+			done(func() {}, nil)
+		}
+		o.RunProcedure = func(task ProcedureTask, done func(error)) {
+			b.attempts, b.ends = append(b.attempts, task), append(b.ends, done)
+		}
+	})
+	return b
+}
+
+// send begins a commit with a rider, whose home is a. It adds 1 to p, which is in another range, and makes some writes.
+func (b *procedureBank) send(rider *Rider, writes string) *pending {
+	p, n := &pending{}, b.leaseholder(testRange)
+	req := b.adding(writes, 1, "p")
+	req.Session, req.GetTransact().Outcome = nil, &locuspb.Outcome{}
+	req.RangeId, req.BoundsEpoch = uint64(testRange), n.replica(testRange).snapshot().desc.Epoch.Bounds
+	n.DoWith(req, RequestOptions{Rider: rider}, func(resp *locuspb.Response) { p.resp, p.calls = resp, p.calls+1 })
+	return p
+}
+
+// ride is send, and waits until the writes are delivered.
+func (b *procedureBank) ride(rider *Rider, writes string) error {
+	p := b.send(rider, writes)
+	b.tick(2)
+	require.Zero(b.t, b.locked())
+	return p.err()
+}
+
+func (b *procedureBank) outdated(err error) {
+	b.t.Helper()
+	require.EqualError(b.t, err, jobeval.ErrOutdated.Error())
+}
+
+// Rule T33: of two leaseholders that have run a task, only one commits.
+func TestT33ATaskCommitsOnce(t *testing.T) {
+	b := newProcedureBank(t)
+	id := b.later("a", 0, &locuspb.Task{Function: "procedure", KeepResult: true}) // it has yet to change its lane
+	b.elect(testRange, 3)
+	b.tick(1)
+	require.Len(t, b.attempts, 2)
+
+	want[*api.LimitError](t, "a result that is too large", b.ride(b.attempts[0].Rider(Ran{Result: make([]byte, maxTaskResult+1)}), ""))
+	b.must(b.ride(b.attempts[0].Rider(Ran{Result: []byte("first")}), ""))
+	b.outdated(b.ride(b.attempts[1].Rider(Ran{Result: []byte("second")}), ""))
+	b.ends[1](&api.FunctionError{})
+	b.want("p", "11")
+	task := b.taskOn("a", id)
+	require.Equal(t, []any{locuspb.Task_DONE, "first", uint32(0)}, []any{task.State, string(task.Result), task.Attempts})
+}
+
+func TestT33ACanceledTaskCommitsNothing(t *testing.T) {
+	b := newProcedureBank(t)
+	id := b.later("a", 0, &locuspb.Task{Function: "procedure", Procedure: true})
+	b.ok(testRange, taskCommand(locuspb.TaskRequest_CANCEL, "a", id))
+	b.outdated(b.ride(b.attempts[0].Rider(Ran{}), "a=0"))
+	b.want("a", "10")
+	b.want("p", "10")
+}
+
+// Rule Q1 holds for procedures.
+func TestT33OnlyTheProceduresErrorsAreAttempts(t *testing.T) {
+	b := newProcedureBank(t)
+	id := b.later("a", 0, &locuspb.Task{Function: "procedure", Procedure: true})
+	for i, failure := range []error{&api.OverloadedError{}, &api.UnavailableError{Reason: "slow"}, &api.FunctionError{}} {
+		require.Len(t, b.ends, i+1)
+		b.ends[i](failure)
+		b.settle()
+		task := b.taskOn("a", id)
+		require.Equal(t, []uint32{0, 0, 1}[i], task.Attempts)
+		require.Equal(t, i > 0, task.Error != nil)
+		b.tick(12)
+	}
+}
+
+// follow returns a trigger's step for the changes that it has not handled.
+func (f *testFollower) follow() *Follow {
+	calls := f.calls()
+	if len(calls.Page.Changes) == 0 { // the frontier has two pieces, and this was the first
+		f.saved.Frontier = f.saved.Frontier.After(calls.Page, 0)
+		calls = f.calls()
+	}
+	return &Follow{Job: []byte(f.job), Span: followedSpan, Deadline: hlc.Max, Revision: f.saved.Revision, Done: f.saved.Frontier, Calls: calls}
+}
+
+// Rule T33: a trigger's commit passes its changes once, within its job lease and its range.
+func TestT33ATriggerCommitsOnce(t *testing.T) {
+	b := newProcedureBank(t)
+	f := b.follower(testRange, "job")
+	for _, k := range []string{"a", "b", "k"} {
+		b.ok(testRange, put(k, "1"))
+	}
+	var out Followed
+	step := f.follow()
+	calls, rider := step.NextCalls(&out)
+	require.Len(t, calls, 3)
+
+	step.Deadline = 1
+	require.EqualError(t, b.ride(rider(Ran{Calls: 1}), ""), ErrGrantEnded.Error())
+	step.Deadline = hlc.Max
+	b.must(b.ride(rider(Ran{Calls: 2, Changed: 1}), ""))
+	f.saved = out.Progress
+	require.Equal(t, []uint64{2, 1}, []uint64{out.Visited, out.Changed})
+	b.outdated(b.ride(rider(Ran{Calls: 2}), ""))
+
+	calls, rider = f.follow().NextCalls(&out)
+	require.Equal(t, []any{1, key("k")}, []any{len(calls), calls[0].Key})
+	b.split(testRange, "g", 21)
+	b.outdated(b.ride(rider(Ran{Calls: 1}), ""))
+	b.want("p", "11")
+}
+
+// Rule T33: the writes of a trigger have its cause in every range, and never hide the write of another.
+func TestT33WritesHaveTheRidersCause(t *testing.T) {
+	b := newProcedureBank(t)
+	b.eval = addOne
+	here, there := b.follower(testRange, "job"), b.follower(participant, "job")
+	b.ok(testRange, put("a", "1"))
+	var out Followed
+	_, rider := here.follow().NextCalls(&out)
+
+	// The commit and a call of a function on c arrive for the same entry.
+	b.keep("Lock")
+	commit := b.send(rider(Ran{Calls: 1}), "c=trigger")
+	b.settle()
+	_, grant := b.grantKept()
+	n := b.leaseholder(testRange)
+	n.exec.hold(true, QueueEval)
+	called := n.send(testRange, call("add", "c", ""))
+	grant()
+	b.settle()
+	n.exec.hold(false, QueueEval)
+	b.tick(2)
+	b.must(called.err())
+	b.must(commit.err())
+
+	here.saved = out.Progress
+	var causes []jobeval.Cause
+	for _, f := range []*testFollower{here, there} {
+		for _, c := range f.readOn(b.leaseholder(f.id)).page().Changes {
+			causes = append(causes, jobeval.Cause{Job: string(c.Job), Depth: c.Depth})
+		}
+	}
+	require.Equal(t, []jobeval.Cause{{}, {Job: "job", Depth: 1}, {Job: "job", Depth: 1}}, causes)
+}
+
+// Rule T33: a job's commit passes its records once, and only if they still match its condition.
+func TestT33AJobCommitsOnce(t *testing.T) {
+	b := newProcedureBank(t)
+	for k, v := range map[string]string{"b": "yes", "c": "no", "d": "yes", "e": "yes"} {
+		b.ok(testRange, put(k, v))
+	}
+	s := b.addJob(0)
+	s.Span, s.Procedure = keys.Span{Start: key("a"), End: key("f")}, true
+	s.Filter = func(_, value []byte) (bool, error) { return bytes.Equal(value, []byte("yes")), nil }
+	found := b.take(testRange, s)
+	require.Equal(t, []any{3, 1, uint64(1)}, []any{len(found.Calls), found.Keys, found.Visited}, "the step passes only a")
+
+	var out StepResult
+	b.ok(testRange, put("e", "no"))
+	b.outdated(b.ride(s.Rider(found.Calls, Ran{Calls: 3}, &out), ""))
+	b.must(b.ride(s.Rider(found.Calls, Ran{Calls: 2, Changed: 2}, &out), ""))
+	s.Seen = out.Progress
+	b.outdated(b.ride(s.Rider(found.Calls, Ran{Calls: 1}, &out), ""))
+	b.want("p", "11")
+	last := b.take(testRange, s)
+	require.Equal(t, []any{[]byte(nil), uint64(5), uint64(2)}, []any{last.Next, last.Visited, last.Changed})
+}
+
+// Rule Q6: a backlog of one user's procedure delays neither other tasks nor the release of locks, even if the due queue
+// can keep only a part of it.
+func TestQ6ProceduresHaveTheirOwnLanes(t *testing.T) {
+	b := newProcedureBank(t)
+	b.eval = addOne
+	n := b.leaseholder(testRange)
+	n.dueQueues.bytes.Add(n.opts.WaitingBytes)
+	const backlog = maxStarted + 2*minDueRecords
+	for range backlog {
+		b.later("a", 0, &locuspb.Task{Function: "procedure", Procedure: true, Caller: "ann"})
+	}
+	require.Len(t, b.attempts, maxStartedProcedures)
+
+	other := b.later("c", time.Millisecond, &locuspb.Task{Function: "add"})
+	b.later("a", time.Millisecond, &locuspb.Task{Function: "procedure", Procedure: true, Caller: "bob"})
+	b.tick(1)
+	require.Nil(t, b.taskOn("c", other))
+	require.Equal(t, "bob", b.attempts[len(b.attempts)-1].Caller)
+
+	for i := 0; i < len(b.attempts); i++ {
+		b.ends[i](b.ride(b.attempts[i].Rider(Ran{}), ""))
+		b.tick(1)
+	}
+	require.Zero(t, b.countRecords(testRange, keyrecord.Task))
+	b.want("p", strconv.Itoa(10+backlog+1))
+}
