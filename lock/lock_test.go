@@ -1,4 +1,4 @@
-package lock
+package lock_test
 
 import (
 	"context"
@@ -14,22 +14,16 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/lockqueue"
 	"github.com/locuskv/locus/internal/simnet"
+	. "github.com/locuskv/locus/lock"
 	"github.com/locuskv/locus/locustest"
 )
 
 // patient has a TTL so long that no timer can stand in for a watch.
 var patient = Options{TTL: time.Hour}
 
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
-
 func awaitEntries(t *testing.T, m *Mutex, n int) {
 	require.Eventually(t, func() bool {
-		item, err := m.ks.Get(t.Context(), lockqueue.QueueKey(m.name))
+		item, err := m.KS().Get(t.Context(), lockqueue.QueueKey(m.Name()))
 		return err == nil && len(must(lockqueue.Decode(item.Value)).Entries) == n
 	}, time.Minute, time.Millisecond)
 }
@@ -91,7 +85,7 @@ func TestLocks(t *testing.T) {
 						return err
 					}
 					for _, r := range meanwhile {
-						must(l.m.call(ctx, r))
+						must(l.Mutex().Call(ctx, r))
 					}
 					meanwhile = nil
 					tx.Put(ks.Key([]byte("data")), nil)
@@ -99,9 +93,9 @@ func TestLocks(t *testing.T) {
 				})
 				return runs, err
 			}
-			require.Equal(t, 1, must(fenced(lockqueue.Request{Op: lockqueue.Renew, Ticket: l.ticket, TTL: MaxTTL},
+			require.Equal(t, 1, must(fenced(lockqueue.Request{Op: lockqueue.Renew, Ticket: l.Ticket(), TTL: MaxTTL},
 				lockqueue.Request{Op: lockqueue.Join, TTL: time.Hour})))
-			_, err := fenced(lockqueue.Request{Op: lockqueue.Leave, Ticket: l.ticket})
+			_, err := fenced(lockqueue.Request{Op: lockqueue.Leave, Ticket: l.Ticket()})
 			require.ErrorIs(t, err, ErrNotHeld)
 			require.NoError(t, l.Unlock(ctx))
 		})
@@ -109,11 +103,11 @@ func TestLocks(t *testing.T) {
 		simnet.Step(t, "a suspended holder loses the lock", func(t *testing.T) {
 			var clock atomic.Int64
 			m := NewMutex(ks, "suspended", Options{TTL: MinTTL})
-			m.now = func() time.Duration { return time.Duration(clock.Load()) }
+			m.SetClock(func() time.Duration { return time.Duration(clock.Load()) })
 			old := must(m.Lock(ctx))
-			next := must(NewMutex(ks, m.name, patient).Lock(ctx))
+			next := must(NewMutex(ks, m.Name(), patient).Lock(ctx))
 			require.Greater(t, next.Token(), old.Token())
-			clock.Store(int64(m.validity()))
+			clock.Store(int64(m.Validity()))
 			require.Error(t, old.Context().Err())
 			require.ErrorIs(t, old.Unlock(ctx), ErrLost)
 			require.NoError(t, next.Unlock(ctx))
@@ -122,11 +116,11 @@ func TestLocks(t *testing.T) {
 		simnet.Step(t, "a lease is renewed", func(t *testing.T) {
 			var clock atomic.Int64
 			m := NewMutex(ks, "renewed", patient)
-			m.now = func() time.Duration { return time.Duration(clock.Load()) }
+			m.SetClock(func() time.Duration { return time.Duration(clock.Load()) })
 			l := must(m.Lock(ctx))
 			for range 4 {
-				clock.Add(int64(m.renewalInterval()))
-				require.Eventually(t, func() bool { return l.age() == 0 }, time.Minute, time.Millisecond)
+				clock.Add(int64(m.RenewalInterval()))
+				require.Eventually(t, func() bool { return l.Age() == 0 }, time.Minute, time.Millisecond)
 			}
 			require.NoError(t, l.Unlock(ctx))
 		})
@@ -138,7 +132,7 @@ func TestLocks(t *testing.T) {
 			for i := range uint64(lockqueue.MaxEntries) {
 				q.Entries = append(q.Entries, lockqueue.Entry{Ticket: lockqueue.Ticket{Number: i}, Expires: expires})
 			}
-			must(ks.Put(ctx, lockqueue.QueueKey(m.name), q.Encode()))
+			must(ks.Put(ctx, lockqueue.QueueKey(m.Name()), q.Encode()))
 			_, err := m.Lock(ctx)
 			require.ErrorAs(t, err, new(*client.LimitError))
 		})
@@ -152,7 +146,7 @@ func TestLocks(t *testing.T) {
 				return string(must(l, err).Value)
 			}
 			require.Empty(t, value())
-			must(e.m.call(ctx, lockqueue.Request{Op: lockqueue.Join, TTL: MinTTL, Value: []byte("ann")}))
+			must(e.Mutex().Call(ctx, lockqueue.Request{Op: lockqueue.Join, TTL: MinTTL, Value: []byte("ann")}))
 			require.Equal(t, "ann", value())
 			require.Empty(t, value())
 		})

@@ -1,4 +1,4 @@
-package lock
+package lock_test
 
 import (
 	"bytes"
@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/backup"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/simnet"
+	. "github.com/locuskv/locus/lock"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
 )

@@ -1,4 +1,4 @@
-package lock
+package lock_test
 
 import (
 	"context"
@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/lockqueue"
 	"github.com/locuskv/locus/internal/simnet"
+	. "github.com/locuskv/locus/lock"
 	"github.com/locuskv/locus/locustest"
 )
 
@@ -65,12 +66,12 @@ func TestLocksSurviveARestore(t *testing.T) {
 				require.EqualValues(t, 1001, done.Keyspaces[0].Records)
 				require.Equal(t, "not a lock", string(must(ks.Get(ctx, []byte("lock/mine/holder"))).Value))
 				require.ErrorIs(t, fence(t, c.DB, name, "old", superseded.Token()), ErrNotHeld)
-				require.NoError(t, must(superseded.m.TryLock(ctx)).Unlock(ctx))
+				require.NoError(t, must(superseded.Mutex().TryLock(ctx)).Unlock(ctx))
 				time.Sleep(time.Second) // the holders have heard of the restore
 				for _, l := range held {
-					_, err := l.m.TryLock(ctx)
-					require.ErrorIs(t, err, ErrLocked, l.m.name)
-					require.NoError(t, fence(t, c.DB, name, l.m.name, l.Token()))
+					_, err := l.Mutex().TryLock(ctx)
+					require.ErrorIs(t, err, ErrLocked, l.Mutex().Name())
+					require.NoError(t, fence(t, c.DB, name, l.Mutex().Name(), l.Token()))
 					require.NoError(t, l.Unlock(ctx))
 				}
 
@@ -112,7 +113,7 @@ func TestOneHolderWhileKeyspacesAreReplaced(t *testing.T) {
 			for _, leases := range held {
 				require.NotEmpty(t, leases)
 				for _, l := range leases {
-					assert.NoError(t, fence(t, c.DB, name, l.m.name, l.Token()), l.m.name)
+					assert.NoError(t, fence(t, c.DB, name, l.Mutex().Name(), l.Token()), l.Mutex().Name())
 					assert.NoError(t, l.Unlock(ctx))
 				}
 			}
@@ -130,14 +131,14 @@ func TestHolderHearsThatItsRecordsAreGone(t *testing.T) {
 		must(ks.Delete(ctx, lockqueue.QueueKey("a")))
 		must(ks.Delete(ctx, lockqueue.HolderKey("a")))
 		time.Sleep(50 * time.Millisecond)
-		require.ErrorIs(t, context.Cause(l.Context()), errTaken)
+		require.ErrorIs(t, context.Cause(l.Context()), ErrTaken)
 		require.ErrorIs(t, l.Unlock(ctx), ErrLost)
 
-		l = must(l.m.Lock(ctx))
+		l = must(l.Mutex().Lock(ctx))
 		time.Sleep(time.Second)
 		require.NoError(t, c.DB.DropKeyspace(ctx, ks.Name()))
 		require.NoError(t, c.DB.CreateKeyspace(ctx, ks.Name(), client.KeyspaceOptions{}))
-		next := must(l.m.TryLock(ctx))
+		next := must(l.Mutex().TryLock(ctx))
 		require.ErrorAs(t, context.Cause(l.Context()), new(*client.KeyspaceNotFoundError))
 		require.ErrorIs(t, l.Unlock(ctx), ErrLost)
 		require.NoError(t, next.Unlock(ctx))

@@ -91,6 +91,10 @@ func (m *Mutex) takeListener() *listener {
 	if l := m.idle.Swap(nil); l != nil && l.linger.Stop() {
 		return l
 	}
+	return newListener()
+}
+
+func newListener() *listener {
 	const ownerLen = 13 // 65 random bits
 	return &listener{ticket: lockqueue.Ticket{Owner: rand.Text()[:ownerLen]}, grants: make(chan lockqueue.Holder, 1)}
 }

@@ -3,6 +3,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -80,6 +81,30 @@ func (q *Queue) TryClaim(ctx context.Context) (*Job, error) {
 		return nil, ErrNoJob
 	}
 	return job, err
+}
+
+// Poll is like Claim, but returns ErrNoJob after waiting for d, and does not wait through errors. If ctx ends just as it
+// gets a job, it gives the job back.
+func (q *Queue) Poll(ctx context.Context, d time.Duration) (*Job, error) {
+	waiting, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	job, _, err := q.claim(ctx)
+	if job == nil && err == nil && waiting.Err() == nil {
+		// A claim that has been sent outlasts d, so that its job is not lost for a visibility timeout.
+		job, err = q.waiters.wait(waiting, func(context.Context) (*Job, time.Duration, error) { return q.claim(ctx) })
+		if err == waiting.Err() {
+			err = nil
+		}
+	}
+	if job != nil && ctx.Err() != nil {
+		returning, cancel := retry.Outlast(ctx, grace)
+		defer cancel()
+		job, _ = nil, job.settle(returning, queuefmt.Return, 0, nil) // otherwise it returns after its timeout
+	}
+	if job == nil {
+		return nil, cmp.Or(err, ctx.Err(), ErrNoJob)
+	}
+	return job, nil
 }
 
 // claim returns a job, or the time until one may become due.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/inventory"
 	"github.com/locuskv/locus/internal/queuefmt"
 )
 
@@ -23,54 +24,8 @@ type Counts struct {
 // Counts counts the jobs at one timestamp. It reads a small record for each job that is delayed, in flight or dead, or
 // that a transaction has enqueued since the last claim.
 func (q *Queue) Counts(ctx context.Context) (Counts, error) {
-	at, err := q.ks.Fresh(ctx, q.ks.Prefix([]byte(q.keys)))
-	if err != nil {
-		return Counts{}, err
-	}
-	var c Counts
-	waiting := func(due int64) {
-		if due > at.Time().UnixMilli() {
-			c.Delayed++
-		} else {
-			c.Ready++
-		}
-	}
-	err = each(ctx, q, at, q.keys.State(), func(s queuefmt.State, _ client.Item) { c.Ready += int(s.Tail - s.Head) })
-	if err == nil {
-		err = each(ctx, q, at, q.keys.Inbox(), func(job queuefmt.Incoming, item client.Item) {
-			waiting(item.Timestamp.Time().UnixMilli() + job.Delay)
-		})
-	}
-	if err == nil {
-		err = each(ctx, q, at, q.keys.Timers(), func(t queuefmt.Timer, _ client.Item) {
-			if t.InFlight {
-				c.InFlight++
-			} else {
-				waiting(t.Due)
-			}
-		})
-	}
-	if err == nil {
-		err = each(ctx, q, at, q.keys.DeadLetters(), func(queuefmt.Dead, client.Item) { c.Dead++ })
-	}
-	if err != nil {
-		return Counts{}, err
-	}
-	return c, nil
-}
-
-func each[R queuefmt.Record](ctx context.Context, q *Queue, at client.Timestamp, prefix []byte, visit func(R, client.Item)) error {
-	for item, err := range q.ks.Scan(ctx, q.ks.Prefix(prefix), client.AtTimestamp(at)) {
-		if err != nil {
-			return err
-		}
-		r, _, err := queuefmt.Decode[R](item.Value)
-		if err != nil {
-			return err
-		}
-		visit(r, item)
-	}
-	return nil
+	s, err := inventory.DescribeQueue(ctx, q.ks, q.ref.Name, nil)
+	return Counts{s.Ready, s.Delayed, s.InFlight, s.Dead}, err
 }
 
 // DeadLetter is a job that was not acknowledged in any of its deliveries. It stays until it is retried or discarded.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/inventory"
 	"github.com/locuskv/locus/internal/queuefmt"
 	"github.com/locuskv/locus/txn"
 )
@@ -36,15 +37,13 @@ type Queue struct {
 	waiters *waiters
 }
 
-var groupRule = client.GroupRule{Delimiter: queuefmt.Delimiter, Depth: 1}
-
 // CreateKeyspace creates a keyspace for any number of queues. It succeeds if a suitable one already has the name.
 func CreateKeyspace(ctx context.Context, db *client.DB, name string) error {
 	// Looking first lets users succeed who may not create keyspaces.
 	if err := checkKeyspace(ctx, db.Keyspace(name)); !errors.As(err, new(*client.KeyspaceNotFoundError)) {
 		return err
 	}
-	err := db.CreateKeyspace(ctx, name, client.KeyspaceOptions{Group: groupRule})
+	err := db.CreateKeyspace(ctx, name, client.KeyspaceOptions{Group: inventory.QueueGroups})
 	if errors.As(err, new(*client.KeyspaceExistsError)) {
 		return checkKeyspace(ctx, db.Keyspace(name))
 	}
@@ -57,15 +56,55 @@ func checkKeyspace(ctx context.Context, ks *client.Keyspace) error {
 	if errors.As(err, new(*client.KeyspaceNotFoundError)) {
 		return fmt.Errorf("%w; create it %s", err, how)
 	}
-	if err == nil && info.Group != groupRule {
+	if err == nil && info.Group != inventory.QueueGroups {
 		return invalid("keyspace %q cannot hold queues, because its keys are not grouped by their first slash; create another one %s", ks.Name(), how)
 	}
 	return err
 }
 
+// Create creates a queue, and its keyspace if necessary. It succeeds if the queue exists.
+func Create(ctx context.Context, db *client.DB, keyspace, name string) error {
+	if err := queuefmt.Check(name, nil); err != nil {
+		return public(err)
+	}
+	if err := CreateKeyspace(ctx, db, keyspace); err != nil {
+		return err
+	}
+	return markOpened(ctx, db.Keyspace(keyspace), name)
+}
+
 // Open returns a handle to a queue, and checks that the keyspace is suitable. The queue itself need not be created.
 // The caller must call Close.
 func Open(ctx context.Context, db *client.DB, keyspace, name string, o Options) (*Queue, error) {
+	return open(db, Ref{keyspace, name}, o, func(ks *client.Keyspace) error {
+		if err := checkKeyspace(ctx, ks); err != nil {
+			return err
+		}
+		// Without the mark, the queue can still be used outside transactions.
+		if err := markOpened(ctx, ks, name); !errors.As(err, new(*client.DeniedError)) && !isDiskFull(err) {
+			return err
+		}
+		return nil
+	})
+}
+
+// OpenExisting is like Open, but writes nothing. It returns ErrNoQueue unless the queue has been created or opened.
+func OpenExisting(ctx context.Context, db *client.DB, keyspace, name string, o Options) (*Queue, error) {
+	return open(db, Ref{keyspace, name}, o, func(ks *client.Keyspace) error {
+		keys := queuefmt.KeysOf(name)
+		for i, key := range [][]byte{keys.Opened(), keys.State()} {
+			item, err := ks.Get(ctx, key)
+			if _, proves := queuefmt.QueueOf(key, item.Value); proves || err == nil && i == 0 && len(item.Value) == 0 {
+				return nil
+			} else if err != nil && !errors.Is(err, client.ErrNotFound) && !isMissing(err) {
+				return err
+			}
+		}
+		return fmt.Errorf("%w: %q in keyspace %q", ErrNoQueue, name, keyspace)
+	})
+}
+
+func open(db *client.DB, ref Ref, o Options, check func(*client.Keyspace) error) (*Queue, error) {
 	if o.VisibilityTimeout != 0 && o.VisibilityTimeout < time.Millisecond {
 		return nil, invalid("the visibility timeout must be at least 1ms, but is %s", o.VisibilityTimeout)
 	}
@@ -74,30 +113,33 @@ func Open(ctx context.Context, db *client.DB, keyspace, name string, o Options) 
 	}
 	o.VisibilityTimeout = cmp.Or(o.VisibilityTimeout, 30*time.Second)
 	o.MaxDeliveries = min(cmp.Or(o.MaxDeliveries, 10), math.MaxInt32)
-	q := &Queue{ref: Ref{keyspace, name}, db: db, ks: db.Keyspace(keyspace), keys: queuefmt.KeysOf(name), options: o}
-	if err := queuefmt.Check(name, nil); err != nil {
+	q := &Queue{ref: ref, db: db, ks: db.Keyspace(ref.Keyspace), keys: queuefmt.KeysOf(ref.Name), options: o}
+	if err := queuefmt.Check(ref.Name, nil); err != nil {
 		return nil, public(err)
 	}
-	if err := checkKeyspace(ctx, q.ks); err != nil {
-		return nil, err
-	}
-	if err := q.markOpened(ctx); err != nil {
+	if err := check(q.ks); err != nil {
 		return nil, err
 	}
 	q.waiters = newWaiters(q.ks, q.ks.Prefix(q.keys.Signal()))
 	return q, nil
 }
 
-// markOpened writes the mark that Ref.EnqueueTx requires. If it is refused, the queue can still be used otherwise.
-func (q *Queue) markOpened(ctx context.Context) error {
-	_, err := q.ks.Get(ctx, q.keys.Opened())
-	if errors.Is(err, client.ErrNotFound) {
-		_, err = q.ks.Put(ctx, q.keys.Opened(), nil)
-	}
-	if errors.As(err, new(*client.DeniedError)) || isDiskFull(err) {
-		return nil
+// markOpened writes the mark that Ref.EnqueueTx requires, and by which lists find an empty queue.
+func markOpened(ctx context.Context, ks *client.Keyspace, name string) error {
+	key := queuefmt.KeysOf(name).Opened()
+	item, err := ks.Get(ctx, key)
+	if errors.Is(err, client.ErrNotFound) || err == nil && len(item.Value) == 0 {
+		_, err = ks.Put(ctx, key, []byte(queuefmt.Mark))
 	}
 	return err
+}
+
+// Sharing returns a handle that has the options of q, and shares the watch of other, which must be a handle to the same
+// queue. Closing one of these two closes both.
+func (q *Queue) Sharing(other *Queue) *Queue {
+	shared := *q
+	shared.waiters = other.waiters
+	return &shared
 }
 
 // Close ends the calls of Claim that are waiting, and the watch. Jobs that were claimed can still be acknowledged.
@@ -112,8 +154,8 @@ func (q *Queue) Enqueue(ctx context.Context, payload []byte, opts ...EnqueueOpti
 		return "", public(err)
 	}
 	job := newJob(opts)
-	_, _, err := q.call(ctx, queuefmt.Request{Op: queuefmt.Enqueue, ID: job.ID, Millis: job.Delay}, payload)
-	return job.ID.String(), err
+	r, _, err := q.call(ctx, queuefmt.Request{Op: queuefmt.Enqueue, ID: job.ID, Millis: job.Delay}, payload)
+	return cmp.Or(r.ID, job.ID).String(), err
 }
 
 // EnqueueTx adds a job if the transaction commits, and returns its ID, which differs in each attempt. It only writes

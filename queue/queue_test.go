@@ -1,4 +1,4 @@
-package queue
+package queue_test
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/locustest"
+	. "github.com/locuskv/locus/queue"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 )
@@ -51,7 +52,7 @@ func enqueue(t *testing.T, q *Queue, payload string, opts ...EnqueueOption) stri
 }
 
 func enqueueTx(t *testing.T, q *Queue, n int, payload string, opts ...EnqueueOption) {
-	_, err := q.db.Transact(t.Context(), func(tx *client.Tx) (err error) {
+	_, err := q.DB().Transact(t.Context(), func(tx *client.Tx) (err error) {
 		for i := 0; i < n && err == nil; i++ {
 			_, err = q.EnqueueTx(tx.Portable(), []byte(payload), opts...)
 		}
@@ -67,7 +68,7 @@ func claim(t *testing.T, q *Queue) *Job {
 }
 
 func ackTx(t *testing.T, q *Queue, job *Job) error {
-	_, err := q.db.Transact(t.Context(), func(tx *client.Tx) error { return job.AckTx(tx.Portable()) })
+	_, err := q.DB().Transact(t.Context(), func(tx *client.Tx) error { return job.AckTx(tx.Portable()) })
 	return err
 }
 
@@ -98,11 +99,11 @@ func TestOrderAndCleanup(t *testing.T) {
 			require.ErrorIs(t, job.Ack(t.Context()), ErrNotOwner)
 		}
 		var left [][]byte
-		for item, err := range q.ks.Scan(t.Context(), q.ks.Prefix([]byte(q.keys))) {
+		for item, err := range q.KS().Scan(t.Context(), q.KS().Prefix([]byte(q.Keys()))) {
 			require.NoError(t, err)
 			left = append(left, item.Key)
 		}
-		require.Equal(t, [][]byte{q.keys.Signal(), q.keys.Opened(), q.keys.State()}, left)
+		require.Equal(t, [][]byte{q.Keys().Signal(), q.Keys().Opened(), q.Keys().State()}, left)
 	})
 }
 
@@ -118,7 +119,7 @@ func TestOnlyTheLatestDeliveryOwnsTheJob(t *testing.T) {
 		require.ErrorIs(t, first.Release(t.Context(), 0, ""), ErrNotOwner)
 
 		var third *Job
-		_, err := q.db.Transact(t.Context(), func(tx *client.Tx) error {
+		_, err := q.DB().Transact(t.Context(), func(tx *client.Tx) error {
 			err := second.AckTx(tx.Portable())
 			if third == nil {
 				require.NoError(t, err)
@@ -163,9 +164,9 @@ func TestDeadLetters(t *testing.T) {
 func TestProducersClocksDoNotMatter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := open(t, Options{})
-		defer func() { clock = time.Now }()
+		defer func() { *Clock = time.Now }()
 		for _, offset := range []time.Duration{1000 * time.Hour, 0, -1000 * time.Hour} { // each key is below the last
-			clock = func() time.Time { return time.Now().Add(offset) }
+			*Clock = func() time.Time { return time.Now().Add(offset) }
 			enqueueTx(t, q, 1, "later", Delay(time.Hour))
 			enqueueTx(t, q, 1, "now")
 			job, err := q.TryClaim(t.Context())
@@ -219,8 +220,8 @@ func TestNoWakeUpIsLost(t *testing.T) {
 				q := open(t, Options{VisibilityTimeout: time.Hour})
 				enqueue(t, q, "a")
 				held, claims := claim(t, q), 0
-				job, err := q.waiters.wait(t.Context(), func(ctx context.Context) (*Job, time.Duration, error) {
-					job, wait, err := q.claim(ctx)
+				job, err := q.Wait(t.Context(), func(ctx context.Context) (*Job, time.Duration, error) {
+					job, wait, err := q.ClaimOnce(ctx)
 					if claims++; claims == 1 {
 						require.Nil(t, job)
 						event(t, q, held)
@@ -254,7 +255,7 @@ func TestProcedure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := open(t, Options{})
 		enqueue(t, q, "a")
-		id, err := client.NewFunc[Receipt, string]("forward").Call(t.Context(), q.ks.Home([]byte(q.keys)), claim(t, q).Receipt)
+		id, err := client.NewFunc[Receipt, string]("forward").Call(t.Context(), q.KS().Home([]byte(q.Keys())), claim(t, q).Receipt)
 		require.NoError(t, err)
 		require.Equal(t, id, claim(t, q).ID)
 		requireCounts(t, q, Counts{InFlight: 1})
@@ -340,19 +341,19 @@ func TestWorkersOfADroppedKeyspace(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		for range 2 {
-			require.NoError(t, q.db.DropKeyspace(ctx, "queues"))
+			require.NoError(t, q.DB().DropKeyspace(ctx, "queues"))
 			time.Sleep(15 * time.Second)
-			require.NoError(t, CreateKeyspace(ctx, q.db, "queues"))
+			require.NoError(t, CreateKeyspace(ctx, q.DB(), "queues"))
 			time.Sleep(20 * time.Second)
 			require.Empty(t, ended)
-			_, err := q.db.Transact(ctx, func(tx *client.Tx) error {
+			_, err := q.DB().Transact(ctx, func(tx *client.Tx) error {
 				_, err := q.Ref().EnqueueTx(tx.Portable(), []byte("a"))
 				return err
 			})
 			require.NoError(t, err, "the queue is still open")
 			require.Equal(t, "a", <-handled)
 		}
-		require.NoError(t, q.db.DropKeyspace(ctx, "queues"))
+		require.NoError(t, q.DB().DropKeyspace(ctx, "queues"))
 		for range workers {
 			require.ErrorContains(t, <-ended, `keyspace "queues" does not exist`)
 		}
@@ -365,15 +366,15 @@ func TestAReceiptFromBeforeARestore(t *testing.T) {
 		ctx, q := t.Context(), open(t, Options{})
 		enqueue(t, q, "a")
 		var saved []client.Item
-		for item, err := range q.ks.Scan(ctx, q.ks.All()) {
+		for item, err := range q.KS().Scan(ctx, q.KS().All()) {
 			require.NoError(t, err)
 			saved = append(saved, item)
 		}
 		stale := claim(t, q)
-		require.NoError(t, q.db.DropKeyspace(ctx, "queues"))
-		require.NoError(t, CreateKeyspace(ctx, q.db, "queues"))
+		require.NoError(t, q.DB().DropKeyspace(ctx, "queues"))
+		require.NoError(t, CreateKeyspace(ctx, q.DB(), "queues"))
 		for _, item := range saved {
-			_, err := q.ks.Put(ctx, item.Key, item.Value)
+			_, err := q.KS().Put(ctx, item.Key, item.Value)
 			require.NoError(t, err)
 		}
 		current := claim(t, q)
@@ -436,26 +437,26 @@ func TestRefusals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, q := t.Context(), open(t, Options{})
 		for keyspace, want := range map[string]string{"default": "cannot hold queues", "missing": "queue.CreateKeyspace"} {
-			_, err := Open(ctx, q.db, keyspace, "a", Options{})
+			_, err := Open(ctx, q.DB(), keyspace, "a", Options{})
 			require.ErrorContains(t, err, want)
 		}
-		require.ErrorContains(t, CreateKeyspace(ctx, q.db, "default"), "--group-delim")
-		_, err := Open(ctx, q.db, "queues", "", Options{})
+		require.ErrorContains(t, CreateKeyspace(ctx, q.DB(), "default"), "--group-delim")
+		_, err := Open(ctx, q.DB(), "queues", "", Options{})
 		require.ErrorContains(t, err, "empty")
-		_, err = Open(ctx, q.db, "queues", "a", Options{VisibilityTimeout: 30})
+		_, err = Open(ctx, q.DB(), "queues", "a", Options{VisibilityTimeout: 30})
 		require.ErrorContains(t, err, "30ns")
 		_, err = q.Enqueue(ctx, make([]byte, MaxPayloadLen+1))
 		require.ErrorAs(t, err, new(*client.LimitError))
-		_, err = q.db.Transact(ctx, func(tx *client.Tx) error {
+		_, err = q.DB().Transact(ctx, func(tx *client.Tx) error {
 			_, err := Ref{"default", "a"}.EnqueueTx(tx.Portable(), nil)
 			return err
 		})
 		require.ErrorContains(t, err, "never been opened")
 		require.ErrorContains(t, q.Retry(ctx, "7"), "not a job ID")
 
-		installed := function
-		defer func() { function = installed }()
-		function = client.NewFunc[[]byte, []byte]("locus.absent", client.Raw)
+		installed := *Function
+		defer func() { *Function = installed }()
+		*Function = client.NewFunc[[]byte, []byte]("locus.absent", client.Raw)
 		_, err = q.Claim(ctx)
 		require.ErrorContains(t, err, "upgrade all nodes")
 	})

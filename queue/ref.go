@@ -33,7 +33,9 @@ var (
 	// ErrNotOwner means that a delivery has ended: the job was acknowledged or released, or its visibility timeout
 	// expired and a claim has taken it back.
 	ErrNotOwner = queuefmt.ErrNotOwner
-	// ErrNoJob is returned by TryClaim if no job is ready.
+	// ErrNoQueue is returned by OpenExisting.
+	ErrNoQueue = errors.New("queue: the queue does not exist")
+	// ErrNoJob is returned by TryClaim and Poll if no job is ready.
 	ErrNoJob = errors.New("queue: no job is ready")
 	// ErrNoDeadLetter is returned by Retry and Discard if the job is not a dead letter.
 	ErrNoDeadLetter = errors.New("queue: there is no dead letter with this ID")

@@ -6,6 +6,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/histogram"
 	"github.com/locuskv/locus/server/checker"
+	"github.com/locuskv/locus/server/internal/queuemetrics"
 )
 
 // collector exports the counters of the store and the transport to Prometheus when they are scraped. The metrics are
@@ -14,6 +15,7 @@ type collector struct {
 	node       *Node
 	metrics    []metric
 	histograms []*prometheus.Desc // of histogramTable
+	queues     *queuemetrics.Collector
 }
 
 var rangeChecks = prometheus.NewDesc("locus_range_checks_total",
@@ -26,7 +28,7 @@ type metric struct {
 }
 
 func newCollector(n *Node) *collector {
-	c := &collector{node: n}
+	c := &collector{node: n, queues: queuemetrics.New(n.store, n.cmap, n.clock)}
 	for _, m := range metricTable {
 		c.metrics = append(c.metrics, metric{
 			desc: prometheus.NewDesc(m.name, m.help, nil, nil), kind: m.kind, value: m.value,
@@ -55,6 +57,7 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- limitFullness
 	ch <- cutOffNodes
 	ch <- unanswered
+	c.queues.Describe(ch)
 }
 
 // Collect implements prometheus.Collector.
@@ -72,6 +75,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	collectStalls(ch, s.flow.Stalls)
 	collectAlerts(ch, c.node)
 	collectKeyspaces(ch, c.node)
+	c.queues.Collect(ch)
 	for number := range locuspb.CheckResult_name {
 		result := locuspb.CheckResult(number)
 		ch <- prometheus.MustNewConstMetric(rangeChecks, counter, float64(c.node.checks.Count(result)), checker.ResultName(result))

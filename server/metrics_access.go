@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/locuskv/locus/api"
 	httpdoor "github.com/locuskv/locus/server/doors/http"
 	"github.com/locuskv/locus/server/internal/auth/policy"
 )
@@ -34,7 +35,14 @@ func metricsOfUsers(all prometheus.Gatherer) http.Handler {
 
 // hiddenSample reports whether a sample's labels name something that a user may not monitor.
 func hiddenSample(u *policy.User, m *dto.Metric) bool {
-	return slices.ContainsFunc(m.Label, func(l *dto.LabelPair) bool {
-		return l.GetName() == "function" && !u.MonitorsFunction(l.GetValue())
-	})
+	labels := make(map[string]string)
+	for _, l := range m.Label {
+		labels[l.GetName()] = l.GetValue()
+	}
+	if function, ok := labels["function"]; ok {
+		return !u.MonitorsFunction(function)
+	}
+	// The name of a queue is a part of its keys.
+	_, ofQueue := labels["queue"]
+	return ofQueue && !u.Monitors() && (labels["keyspace"] == "" || !u.AllowsKeyspace(api.PermissionRead, labels["keyspace"]))
 }

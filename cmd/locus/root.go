@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/kvcmd"
 	"github.com/locuskv/locus/cmd/locus/internal/lockcmd"
 	"github.com/locuskv/locus/cmd/locus/internal/querycmd"
+	"github.com/locuskv/locus/cmd/locus/internal/queuecmd"
 	"github.com/locuskv/locus/cmd/locus/internal/shell"
 	"github.com/locuskv/locus/cmd/locus/internal/startcmd"
 )
@@ -50,7 +51,8 @@ func newRoot(env *cli.Env) *cobra.Command {
 	}
 	group("Getting started", startcmd.DemoCommand(env), startcmd.StartCommand(env), shell.Command(env, newRoot))
 	group("Reading and writing", kvcmd.GetCommand(env), kvcmd.PutCommand(env), kvcmd.DeleteCommand(env), kvcmd.ScanCommand(env),
-		kvcmd.TxnCommand(env), lockcmd.Command(env), jobcmd.ExpireCommand(env), admincmd.KeyspaceCommand(env))
+		kvcmd.TxnCommand(env), jobcmd.ExpireCommand(env), admincmd.KeyspaceCommand(env))
+	group("Queues and locks", queuecmd.Command(env), lockcmd.Command(env), lockcmd.LocksCommand(env))
 	group("Queries, functions and jobs", querycmd.QueryCommand(env), fncmd.FunctionCommand(env), jobcmd.JobCommand(env))
 	group("Change feeds and events", jobcmd.WatchCommand(env), jobcmd.SinkCommand(env), jobcmd.TriggerCommand(env),
 		jobcmd.ScheduleCommand(env), jobcmd.WindowCommand(env), jobcmd.TaskCommand(env))

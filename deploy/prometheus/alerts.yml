@@ -194,6 +194,25 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} tasks or messages have failed too often, and have not run: locus task list --dead"
+      - alert: LocusQueueStalled
+        # A queue moves with its lease. Queues beyond the 100 that a node names have no labels.
+        expr: max without (instance) (locus_queue_oldest_ready_seconds) > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A job of the queue {{ $labels.queue }} has waited for {{ $value | humanizeDuration }}: locus queue list"
+      - alert: LocusQueueDeep
+        expr: max without (instance, state) (locus_queue_jobs{state="ready"}) > 50000
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The queue {{ $labels.queue }} has {{ $value }} ready jobs: locus queue list"
+      - alert: LocusQueueDeadLetters
+        expr: max without (instance) (locus_queue_dead_letters) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The queue {{ $labels.queue }} has {{ $value }} dead letters: locus queue dead"
       - alert: LocusElections
         expr: sum without (instance) (increase(locus_elections_total[15m])) > 3 * max without (instance) (locus_driver_ranges)
         for: 15m

@@ -358,6 +358,34 @@ tests:
           - exp_labels: {severity: warning, job: bad}
             exp_annotations: {summary: "2 continuous jobs have ended because a keyspace was replaced: locus job list"}
 
+  - name: a queue has no workers, and its lease moves
+    interval: 1m
+    input_series:
+      - {series: 'locus_queue_oldest_ready_seconds{job="bad", instance="a", queue="mail"}', values: 0+60x12 stale}
+      - {series: 'locus_queue_oldest_ready_seconds{job="bad", instance="b", queue="mail"}', values: _x13 780+60x7}
+      - {series: 'locus_queue_oldest_ready_seconds{job="well", instance="a", queue="mail"}', values: 30x20}
+      - {series: 'locus_queue_jobs{job="bad", instance="a", queue="mail", state="ready"}', values: 60000x20}
+      - {series: 'locus_queue_jobs{job="well", instance="a", queue="mail", state="delayed"}', values: 60000x20}
+      - {series: 'locus_queue_dead_letters{job="bad", instance="a", queue="mail"}', values: 3x20}
+      - {series: 'locus_queue_dead_letters{job="well", instance="a", queue="mail"}', values: 1 1 0x18}
+    alert_rule_test:
+      - {alertname: LocusQueueStalled, eval_time: 15m}
+      - alertname: LocusQueueStalled
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, queue: mail}
+            exp_annotations: {summary: "A job of the queue mail has waited for 16m 0s: locus queue list"}
+      - alertname: LocusQueueDeep
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, queue: mail}
+            exp_annotations: {summary: "The queue mail has 60000 ready jobs: locus queue list"}
+      - alertname: LocusQueueDeadLetters
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: bad, queue: mail}
+            exp_annotations: {summary: "The queue mail has 3 dead letters: locus queue dead"}
+
   - name: a limit fills, and a node gets no answers
     interval: 1m
     input_series:

@@ -48,6 +48,10 @@ var components = []component{
 		because: "health is what the client's status says of a cluster, for commands and benchmarks alike",
 	},
 	{
+		path: "internal/inventory", knows: with("client"),
+		because: "queues and locks are found as every program can find them, with its user's rights",
+	},
+	{
 		path: "internal/message", knows: with("api"), never: []string{"net", "os"},
 		because: "what a message says is read in one way by clients, nodes and ranges: it knows api and leaf packages",
 	},
@@ -240,7 +244,7 @@ var components = []component{
 		because: "the server of the tests is a program like any other",
 	},
 	{
-		path: "queue", knows: with("client"), tests: []string{"locustest", "udf"},
+		path: "queue", knows: with("client", "internal/inventory"), tests: []string{"locustest", "udf"},
 		because: "producers and workers are clients, and must not link a node",
 	},
 	{
@@ -252,7 +256,7 @@ var components = []component{
 		because: "a sink reads changes as every program can, with its user's rights: nodes never call out",
 	},
 	{
-		path: "server", knows: with("api", "internal/recovery", "client", "internal/clientcore", "internal/frontier", "internal/message", "internal/onnode", "internal/tunnel", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples", "locustest", "sink"},
+		path: "server", knows: with("api", "internal/inventory", "internal/recovery", "client", "internal/clientcore", "internal/frontier", "internal/message", "internal/onnode", "internal/tunnel", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples", "locustest", "queue", "sink"},
 		because: "server connects the components; programs know it, and it knows no program",
 	},
 	{
@@ -282,7 +286,7 @@ var components = []component{
 		because: "triggers, schedules and windows see their range through an interface; package server connects it",
 	},
 	{
-		path: "server/doors", knows: with("client"), tests: []string{"locustest", "server", "udf", "examples"}, never: []string{"google.golang.org/grpc"},
+		path: "server/doors", knows: with("client", "internal/inventory", "lock", "queue"), tests: []string{"locustest", "server", "udf", "examples"}, never: []string{"google.golang.org/grpc"},
 		because: "a door is a client and can do only what any program can: with a node's own connections, everybody with curl would be a node (U2)",
 	},
 	{
@@ -298,7 +302,7 @@ var components = []component{
 		because: "the page is a client, like a door, and tells what commands tell",
 	},
 	{
-		path: "cmd", knows: with("api", "backup", "bench", "client", "examples", "internal/health", "lock", "placement/simulate", "raftstore/storesim", "server", "sink", "udf"),
+		path: "cmd", knows: with("api", "backup", "bench", "client", "examples", "internal/health", "internal/inventory", "lock", "placement/simulate", "queue", "raftstore/storesim", "server", "sink", "udf"),
 		tests:   []string{"locustest", "internal/version"},
 		because: "a command has flags and wiring only: all other work belongs to the components",
 	},

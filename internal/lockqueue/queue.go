@@ -33,6 +33,7 @@ const (
 	Renew    Op = "renew"    // extend an entry, if it still exists
 	Proclaim Op = "proclaim" // replace the value of an entry
 	Leave    Op = "leave"    // remove an entry
+	Withdraw Op = "withdraw" // remove an entry, unless it holds the lock; for earlier releases it is an Inspect
 	Inspect  Op = "inspect"
 	Copy     Op = "copy" // replace the Queue with Value, in a restored keyspace that does not have its name yet
 )
@@ -73,6 +74,8 @@ type Reply struct {
 	Token uint64 `json:"token,omitempty"`
 	// Wait is the time until the first of the entries ahead of the ticket expires, unless it is renewed.
 	Wait time.Duration `json:"wait,omitempty"`
+	// Ticket is that of a Join or a Try. A request with an idempotency key learns from it which entry its first attempt made.
+	Ticket Ticket `json:"ticket,omitzero"`
 }
 
 // Holder is the record that names the holder. It has no TTL, because extending one would be a write.
@@ -111,8 +114,10 @@ func (q *Queue) Apply(r Request, now hlc.Timestamp) Reply {
 			e.Expires = max(e.Expires, now.Add(r.TTL))
 		case Proclaim:
 			e.Value = r.Value
-		case Leave:
-			i, q.Entries = -1, slices.Delete(q.Entries, i, i+1)
+		case Leave, Withdraw:
+			if r.Op == Leave || e.Token == 0 {
+				i, q.Entries = -1, slices.Delete(q.Entries, i, i+1)
+			}
 		}
 	}
 	if len(q.Entries) > 0 && q.Entries[0].Token == 0 {

@@ -3,12 +3,13 @@
 //
 // A queue is one group, whose prefix is its escaped name and a slash. Numbers in keys are 16 hexadecimal digits.
 //
-//	opened           a mark without a value: the keyspace was found suitable for the queue
+//	opened           Mark, or no value if an earlier release wrote it: the keyspace was found suitable for the queue
 //	state            State
 //	job/ID           the payload, which is written once
 //	in               a signal without a value, which wakes waiting workers
 //	in/ID            Incoming: enqueued by a transaction, and not yet seen by a claim
-//	list/POSITION    Ready: positions are consecutive, so a claim reads the first job without a scan
+//	list/POSITION    Ready: positions are consecutive, so a claim reads the first job without a scan. If the job was
+//	                 ready before it got its position, that time follows.
 //	list/TOKEN       a copy of the Timer of a job in flight. A token is a number outside [State.Head, State.Tail]:
 //	                 a random one from 2^52 on, or, if an earlier release made the claim, the job's last position.
 //	timer/TIME/ID    Timer: the end of a delay or of a visibility timeout
@@ -46,10 +47,31 @@ func ParseID(s string) (ID, error) {
 // Keys is the group prefix of a queue. Its methods return the keys of the queue's records.
 type Keys string
 
-var escaper = strings.NewReplacer("%", "%25", "/", "%2F")
+var escaper, unescaper = strings.NewReplacer("%", "%25", "/", "%2F"), strings.NewReplacer("%25", "%", "%2F", "/")
 
 // KeysOf returns the keys of the queue with a name.
 func KeysOf(name string) Keys { return Keys(escaper.Replace(name) + string(Delimiter)) }
+
+// Mark is the value at Keys.Opened.
+const Mark = "\x01locus.queue"
+
+// QueueOf returns the name of the queue that a record proves to exist. Every queue that has had a job has its State or
+// an Incoming record.
+func QueueOf(key, value []byte) (name string, ok bool) {
+	escaped, rest, _ := strings.Cut(string(key), string(Delimiter))
+	switch {
+	case rest == "opened":
+		ok = string(value) == Mark
+	case rest == "state":
+		s, more, err := Decode[State](value)
+		ok = err == nil && len(more) == 0 && s.Head <= s.Tail
+	case strings.HasPrefix(rest, "in/"):
+		job, more, err := Decode[Incoming](value)
+		ok = err == nil && len(more) == 0 && rest == "in/"+job.ID.String()
+	}
+	name = unescaper.Replace(escaped)
+	return name, ok && name != "" && escaper.Replace(name) == escaped
+}
 
 // Opened returns the key of the mark that the queue has been opened.
 func (k Keys) Opened() []byte { return k.with("opened") }

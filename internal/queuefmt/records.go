@@ -59,6 +59,10 @@ const (
 	Retry
 	Discard
 	Return // like Release, but the delivery does not count
+	// Take and Sweep are the two halves of a Claim, for a request with an idempotency key. The outcome of a call is kept
+	// if the call writes, so the half that has the key must not write while it finds no job.
+	Take  // like Claim, unless no job has a position
+	Sweep // gives positions to the jobs that are due; Response.Wait is 0 if there are any
 )
 
 // Request is followed by the payload for Enqueue, and by the reason for Release.
@@ -74,7 +78,7 @@ type Request struct {
 type Response struct {
 	// Found is false if no job was ready, the delivery does not own the job, or there is no such dead letter.
 	Found bool
-	Ready
+	Ready // for Enqueue: the ID, which a repeated request must learn from the outcome of the first
 	Token uint64
 	// Wait is the number of milliseconds after which a claim that found nothing should be repeated, or Never.
 	Wait int64
@@ -106,6 +110,22 @@ func Decode[R Record](b []byte) (r R, rest []byte, err error) {
 		}
 	}
 	return r, nil, fmt.Errorf("%.32q is not a valid %T: it is missing, or was not written by this release's queue package", b, r)
+}
+
+// EncodeReady returns the record at the position of a job that has been ready since a time.
+func EncodeReady(job Ready, since, now int64) []byte {
+	if since >= now {
+		return Encode(job, nil)
+	}
+	return binary.BigEndian.AppendUint64(Encode(job, nil), uint64(since))
+}
+
+// ReadySince returns the time that was passed to EncodeReady, given the time at which the record was written.
+func ReadySince(record []byte, written int64) int64 {
+	if _, rest, _ := Decode[Ready](record); len(rest) == 8 {
+		return int64(binary.BigEndian.Uint64(rest))
+	}
+	return written
 }
 
 // DeliveryOf decodes the record at a position, and reports whether it is a delivery of the job. It is not if the record

@@ -59,7 +59,7 @@ func EnqueueTx(tx txn.Tx, keyspace, name string, job Incoming, payload []byte) e
 		return err
 	}
 	if !opened {
-		return InvalidError(fmt.Sprintf("the queue %q in keyspace %q has never been opened: check the names, or call queue.Open first", name, keyspace))
+		return InvalidError(fmt.Sprintf("the queue %q in keyspace %q has never been opened: check the names, or create it with \"locus queue create\" or queue.Open", name, keyspace))
 	}
 	return PutJob(tx, keyspace, name, job, payload)
 }

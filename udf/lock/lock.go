@@ -28,6 +28,9 @@ func call(_ context.Context, tx udf.Tx, r lockqueue.Request) (reply lockqueue.Re
 	}
 	reply = q.Apply(r, now)
 	reply.Found = reply.Found || r.Op == lockqueue.Copy
+	if r.Op == lockqueue.Join || r.Op == lockqueue.Try {
+		reply.Ticket = r.Ticket
+	}
 	queue := q.Encode()
 	switch {
 	case r.Op != lockqueue.Join:

@@ -55,6 +55,11 @@ func (c *call) run(r queuefmt.Request, data []byte) []byte {
 	before, found := load[queuefmt.State](c, c.keys.State())
 	if !found {
 		before.NextDue = queuefmt.Never
+	}
+	if r.Op == queuefmt.Take && before.Head == before.Tail {
+		return queuefmt.Encode(queuefmt.Response{}, nil)
+	}
+	if !found {
 		c.markOpened()
 	}
 	c.state = before
@@ -64,8 +69,15 @@ func (c *call) run(r queuefmt.Request, data []byte) []byte {
 	case queuefmt.Enqueue:
 		c.put(c.keys.Payload(r.ID), data)
 		c.schedule(queuefmt.Ready{ID: r.ID}, c.now+r.Millis)
+		response.ID = r.ID
 	case queuefmt.Claim:
 		response, payload = c.claim(r)
+	case queuefmt.Take:
+		if response, payload = c.claim(r); !response.Found { // this outcome is kept, so another attempt is of no use
+			response.Wait = queuefmt.Never
+		}
+	case queuefmt.Sweep:
+		response.Wait = c.refill()
 	case queuefmt.Extend, queuefmt.Ack, queuefmt.Release, queuefmt.Return:
 		response.Found = c.settle(r, data)
 	case queuefmt.Retry, queuefmt.Discard:
@@ -85,24 +97,28 @@ func (c *call) run(r queuefmt.Request, data []byte) []byte {
 // markOpened writes the mark of queue.Open, which is missing if the keyspace was replaced while the queue was open.
 func (c *call) markOpened() {
 	if _, found := c.get(c.keys.Opened()); !found {
-		c.put(c.keys.Opened(), nil)
+		c.put(c.keys.Opened(), []byte(queuefmt.Mark))
 	}
 }
 
 func (c *call) empty() bool { return c.state.Head == c.state.Tail }
 
+// refill sweeps if that is due, and returns the number of milliseconds until a job may be ready.
+func (c *call) refill() int64 {
+	more := (c.empty() || c.now >= c.state.NextSweep) && c.sweep()
+	switch {
+	case more || !c.empty():
+		return 0
+	case c.state.NextDue == queuefmt.Never:
+		return queuefmt.Never
+	}
+	return c.state.NextDue - c.now
+}
+
 // claim delivers the first ready job.
 func (c *call) claim(r queuefmt.Request) (queuefmt.Response, []byte) {
-	if c.empty() || c.now >= c.state.NextSweep {
-		if more := c.sweep(); more && c.empty() {
-			return queuefmt.Response{}, nil
-		}
-	}
-	if c.empty() {
-		if c.state.NextDue == queuefmt.Never {
-			return queuefmt.Response{Wait: queuefmt.Never}, nil
-		}
-		return queuefmt.Response{Wait: c.state.NextDue - c.now}, nil
+	if wait := c.refill(); c.empty() {
+		return queuefmt.Response{Wait: wait}, nil
 	}
 	position := c.state.Head
 	c.state.Head++
@@ -177,7 +193,7 @@ func (c *call) schedule(job queuefmt.Ready, due int64) {
 		c.setTimer(queuefmt.Timer{Ready: job, Due: due})
 		return
 	}
-	c.put(c.keys.Position(c.state.Tail), queuefmt.Encode(job, nil))
+	c.put(c.keys.Position(c.state.Tail), queuefmt.EncodeReady(job, due, c.now))
 	c.state.Tail++
 }
 

@@ -53,9 +53,9 @@ func (c *call) sweepTimers() {
 		}
 		c.delete(c.keys.Timer(t.Due, t.ID))
 		if t.InFlight {
-			c.fail(t, c.now, []byte("the visibility timeout expired"))
+			c.fail(t, t.Due, []byte("the visibility timeout expired"))
 		} else {
-			c.schedule(t.Ready, c.now)
+			c.schedule(t.Ready, t.Due)
 		}
 	}
 	if len(timers) < sweepJobs {

@@ -113,3 +113,6 @@ export async function runQuery(scope, query, signal) {
 
 /** @type {(limit: number) => Promise<{owners: Owner[], activities: Activity[], truncated: boolean, missing: string[]}>} */
 export const listActivity = async (limit) => (await request(`activity?limit=${limit}`, { signal: AbortSignal.timeout(15000) })).json();
+
+/** @type {(what: string, limit: number) => Promise<Record<string, any>>} */
+export const listAll = async (what, limit) => (await request(`${what}?limit=${limit}`, { signal: AbortSignal.timeout(15000) })).json();

@@ -2,6 +2,7 @@
 
 import { refreshActivity } from "./activity.js";
 import { ask } from "./api.js";
+import { refreshApps } from "./apps.js";
 import { $, h, show } from "./dom.js";
 import { refreshGraphs } from "./graphs.js";
 import { browse } from "./keys.js";
@@ -112,14 +113,15 @@ function renderState() {
 
 /** switchTab shows the tab that the URL's fragment names. */
 async function switchTab() {
-  tab = ["keys", "query", "activity"].find((name) => location.hash === `#/${name}`) ?? "overview";
-  for (const name of ["overview", "keys", "query", "activity"]) {
+  tab = ["keys", "query", "apps", "activity"].find((name) => location.hash === `#/${name}`) ?? "overview";
+  for (const name of ["overview", "keys", "query", "apps", "activity"]) {
     $(name).hidden = name !== tab;
     $(`tab-${name}`).setAttribute("aria-current", name === tab ? "page" : "false");
   }
-  $("data").hidden = tab === "overview" || tab === "activity";
+  $("data").hidden = tab !== "keys" && tab !== "query";
   $("browse").hidden = tab !== "keys";
   if (tab === "overview") return render();
+  if (tab === "apps") return refreshApps();
   if (tab === "activity") return refreshActivity();
   if (tab === "keys" && $("records").hidden) browse();
   await loadGrants();
@@ -167,5 +169,6 @@ switchTab();
 show($("state"), h("div", { class: "state" }, "Asking the cluster …"));
 setInterval(() => document.hidden || renderFreshness(), 1000);
 poll(refresh);
+poll(() => refreshApps().then(() => graphsEvery));
 poll(() => refreshActivity().then(() => graphsEvery));
 poll(() => refreshGraphs().then(renderFigures).then(() => graphsEvery));

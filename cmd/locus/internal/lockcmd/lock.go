@@ -1,4 +1,4 @@
-// Package lockcmd implements "locus lock", which runs a command while it holds a distributed lock.
+// Package lockcmd implements "locus lock", which runs a command while it holds a distributed lock, and "locus locks".
 package lockcmd
 
 import (

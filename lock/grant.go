@@ -1,0 +1,109 @@
+//go:build !wasip1
+
+package lock
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/lockqueue"
+)
+
+// Grant is an acquisition that nothing renews automatically. Its token is all that Renew and Release need, so another
+// process can call them.
+type Grant struct {
+	Token Token
+	// The lock is certain to be held until Waited + ValidFor after the call began.
+	Waited, ValidFor time.Duration
+}
+
+// MarshalJSON returns the form of the command line and the HTTP API, whose durations are rounded down to milliseconds.
+func (g Grant) MarshalJSON() ([]byte, error) {
+	return fmt.Appendf(nil, `{"token":"%s","waited_ms":%d,"valid_for_ms":%d}`, g.Token, g.Waited.Milliseconds(), g.ValidFor.Milliseconds()), nil
+}
+
+// Acquire waits up to d for the lock, and then returns ErrLocked. Unlike Lock, it does not wait through errors. Lists show
+// the value, which can say who holds the lock.
+func (m *Mutex) Acquire(ctx context.Context, d time.Duration, value []byte) (Grant, error) {
+	if err := cmp.Or(m.o.Validate(), checkValue(value), ctx.Err()); err != nil {
+		return Grant{}, err
+	}
+	began, l := m.now(), newListener()
+	r := lockqueue.Request{Op: lockqueue.Try, Ticket: l.nextTicket(), TTL: m.o.TTL, Value: value}
+	if d > 0 {
+		r.Op = lockqueue.Join
+	}
+	defer func() {
+		if l.ended != nil {
+			l.stop()
+		}
+	}()
+	for {
+		sent := m.now() - began
+		result, err := m.call(ctx, r)
+		reply, left := result.Value, d-(m.now()-began)
+		switch {
+		case err != nil:
+		case reply.Token != 0:
+			return Grant{Token(reply.Token), sent - sent/20, m.validity()}, nil
+		case !reply.Found:
+			return Grant{}, ErrLocked
+		case left <= 0:
+			err = ErrLocked
+		default: // the watch only ends the pause, and a renewal gives the caller the whole TTL
+			r.Op, r.Value = lockqueue.Renew, nil
+			l.start(m, result.Timestamp-1)
+			_, err = l.await(ctx, r.Ticket, min(left, reply.Wait, untilMultiple(result.Timestamp, m.renewalInterval())))
+		}
+		if err != nil {
+			ended, cancel := context.WithCancel(ctx)
+			cancel()
+			_ = m.leave(ended, r.Ticket) // otherwise the entry expires
+			return Grant{}, cmp.Or(ctx.Err(), err)
+		}
+	}
+}
+
+// Renew extends the hold of a token to at least the TTL from now. It returns ErrNotHeld if the hold has ended.
+func (m *Mutex) Renew(ctx context.Context, token Token) (Grant, error) {
+	reply, err := m.callAsHolder(ctx, lockqueue.Renew, token)
+	if err == nil && (token == 0 || Token(reply.Token) != token) {
+		err = ErrNotHeld
+	}
+	if err != nil {
+		return Grant{}, err
+	}
+	return Grant{Token: token, ValidFor: m.validity()}, nil
+}
+
+// Release passes the lock to the next waiter. It returns ErrNotHeld if the token does not hold it.
+func (m *Mutex) Release(ctx context.Context, token Token) error {
+	reply, err := m.callAsHolder(ctx, lockqueue.Leave, token)
+	if err == nil && !reply.Found {
+		return ErrNotHeld
+	}
+	return err
+}
+
+// callAsHolder makes a request with the ticket that holds the lock with a token, or else with one that no entry has. A
+// ticket gets only one token, so it does not matter if the lock changes hands meanwhile.
+func (m *Mutex) callAsHolder(ctx context.Context, op lockqueue.Op, token Token) (lockqueue.Reply, error) {
+	if err := m.o.Validate(); err != nil {
+		return lockqueue.Reply{}, err
+	}
+	item, err := m.ks.Get(ctx, lockqueue.HolderKey(m.name))
+	if err != nil && !errors.Is(err, client.ErrNotFound) {
+		return lockqueue.Reply{}, err
+	}
+	var h lockqueue.Holder
+	if json.Unmarshal(item.Value, &h) != nil || Token(h.Token) != token {
+		h = lockqueue.Holder{}
+	}
+	result, err := m.call(ctx, lockqueue.Request{Op: op, Ticket: h.Ticket, TTL: m.o.TTL})
+	return result.Value, err
+}

@@ -1,0 +1,228 @@
+package httpdoor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/inventory"
+	"github.com/locuskv/locus/lock"
+	"github.com/locuskv/locus/queue"
+)
+
+func (d *Door) handleQueues() {
+	const path = "/v1/queues/{keyspace}/{queue}"
+	d.handle("/v1/queues", map[string]operation{http.MethodGet: listOperation("queues", inventory.Queues)})
+	d.handle(path, map[string]operation{http.MethodGet: reading(showQueue), http.MethodPut: d.withBody(createQueue)})
+	d.handle(path+"/dead", map[string]operation{http.MethodGet: reading(listDeadLetters)})
+	for verb, parse := range map[string]bodyOperation{
+		"enqueue": enqueue, "claim": d.claim, "extend": extend, "ack": ack, "release": releaseJob,
+		"retry": onDeadLetter((*queue.Queue).Retry), "discard": onDeadLetter((*queue.Queue).Discard),
+	} {
+		d.handle(path+"/"+verb, map[string]operation{http.MethodPost: d.withBody(parse)})
+	}
+}
+
+// action does the work of a request whose body is valid. A nil answer stands for the status 204.
+type action func(db *client.DB, r *http.Request) (answer any, _ error)
+
+// bodyOperation takes the fields of a request's body.
+type bodyOperation func(o *object) action
+
+func (d *Door) withBody(parse bodyOperation) operation {
+	return unconditional(func(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+		o, release, err := d.object(w, r)
+		defer release()
+		if err != nil {
+			return err
+		}
+		act := parse(o)
+		if err := cmp.Or(o.end(), d.checkWanted(r)); err != nil {
+			return err
+		}
+		answer, err := act(db, r)
+		if err != nil || answer == nil {
+			return noContent(w, refusal(err))
+		}
+		writeJSON(w, answer)
+		return nil
+	})
+}
+
+func reading(serve operation) operation {
+	return func(db *client.DB, w http.ResponseWriter, r *http.Request) error { return refusal(serve(db, w, r)) }
+}
+
+// refusals are the answers to the errors of the packages queue and lock.
+var refusals = map[error]problem{
+	queue.ErrNoQueue:      {http.StatusNotFound, "queue_not_found", "; a PUT creates it"},
+	queue.ErrNoDeadLetter: {http.StatusNotFound, "dead_letter_not_found", ""},
+	queue.ErrNotOwner:     {http.StatusConflict, "not_owner", ""},
+	lock.ErrLocked:        {http.StatusConflict, "locked", ""},
+	lock.ErrNotHeld:       {http.StatusConflict, "not_held", ""},
+}
+
+// refusal returns the answer to one of refusals, and any other error as it is.
+func refusal(err error) error {
+	for known, p := range refusals {
+		if errors.Is(err, known) {
+			_, text, _ := strings.Cut(err.Error(), ": ") // without the name of the package
+			return &problem{p.status, p.code, text + p.message}
+		}
+	}
+	return err
+}
+
+// listOperation serves a list of queues or locks.
+func listOperation[T any](field string, list func(context.Context, *client.DB, inventory.Filter) ([]T, bool, error)) operation {
+	return func(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+		p := parametersOf(r)
+		keyspace, _ := p.text("keyspace")
+		f := inventory.Filter{Keyspace: keyspace, Limit: p.count("limit")}
+		if err := p.end(); err != nil {
+			return err
+		}
+		all, more, err := list(r.Context(), db, f)
+		if err == nil {
+			writeJSON(w, map[string]any{field: all, "truncated": more})
+		}
+		return err
+	}
+}
+
+func openQueue(db *client.DB, r *http.Request, o queue.Options) (*queue.Queue, error) {
+	return queue.OpenExisting(r.Context(), db, r.PathValue("keyspace"), r.PathValue("queue"), o)
+}
+
+// onQueue returns an action on the queue of a request's path.
+func onQueue(act func(context.Context, *queue.Queue) (any, error)) action {
+	return func(db *client.DB, r *http.Request) (any, error) {
+		q, err := openQueue(db, r, queue.Options{})
+		if err != nil {
+			return nil, err
+		}
+		defer q.Close()
+		return act(r.Context(), q)
+	}
+}
+
+func createQueue(*object) action {
+	return func(db *client.DB, r *http.Request) (any, error) {
+		return nil, queue.Create(r.Context(), db, r.PathValue("keyspace"), r.PathValue("queue"))
+	}
+}
+
+func showQueue(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	if err := parametersOf(r).end(); err != nil {
+		return err
+	}
+	state, err := onQueue(func(ctx context.Context, q *queue.Queue) (any, error) {
+		return inventory.DescribeQueue(ctx, db.Keyspace(q.Ref().Keyspace), q.Ref().Name, nil)
+	})(db, r)
+	if err == nil {
+		writeJSON(w, state)
+	}
+	return err
+}
+
+func enqueue(o *object) action {
+	payload, given := o.bytes("payload")
+	if !given {
+		o.fail("the body must have payload or payload_base64")
+	}
+	o.checkLength("payload", payload, queue.MaxPayloadLen)
+	delay := o.duration("delay")
+	return onQueue(func(ctx context.Context, q *queue.Queue) (any, error) {
+		id, err := q.Enqueue(ctx, payload, queue.Delay(delay))
+		return map[string]string{"id": id}, err
+	})
+}
+
+func (d *Door) claim(o *object) action {
+	wait, options := o.wait(), queue.Options{VisibilityTimeout: o.duration("visibility_timeout"), MaxDeliveries: o.count("max_deliveries", 1)}
+	return func(db *client.DB, r *http.Request) (answer any, _ error) {
+		q, err := openQueue(db, r, options)
+		if err != nil {
+			return nil, err
+		}
+		q, leave := d.polls.join(db, q)
+		defer leave()
+		err = d.longPoll(r, wait, func(ctx context.Context) error {
+			job, err := q.Poll(ctx, wait)
+			if err == nil {
+				answer = inventory.Job{ID: job.ID, Receipt: job.Text(), Deliveries: job.Deliveries}.With(job.Payload)
+			} else if err != queue.ErrNoJob {
+				return err
+			}
+			return nil
+		})
+		return answer, err
+	}
+}
+
+// onDelivery takes the field receipt.
+func onDelivery(o *object, act func(*queue.Job, context.Context) error) action {
+	receipt, given := o.text("receipt")
+	if !given {
+		o.must("receipt", "the receipt that a claim has returned")
+	}
+	return onQueue(func(ctx context.Context, q *queue.Queue) (any, error) {
+		job, err := q.Delivery(receipt)
+		if err != nil {
+			return nil, err
+		}
+		return nil, act(job, ctx)
+	})
+}
+
+func ack(o *object) action { return onDelivery(o, (*queue.Job).Ack) }
+
+func extend(o *object) action {
+	timeout := o.duration("visibility_timeout")
+	if timeout == 0 {
+		o.must("visibility_timeout", "a positive duration such as 30s")
+	}
+	return onDelivery(o, func(job *queue.Job, ctx context.Context) error { return job.Extend(ctx, timeout) })
+}
+
+func releaseJob(o *object) action {
+	delay, reason := o.duration("delay"), o.optional("reason")
+	return onDelivery(o, func(job *queue.Job, ctx context.Context) error { return job.Release(ctx, delay, reason) })
+}
+
+func onDeadLetter(act func(*queue.Queue, context.Context, string) error) bodyOperation {
+	return func(o *object) action {
+		id := o.optional("id")
+		return onQueue(func(ctx context.Context, q *queue.Queue) (any, error) { return nil, act(q, ctx, id) })
+	}
+}
+
+func listDeadLetters(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	p := parametersOf(r)
+	left := p.count("limit")
+	if err := p.end(); err != nil {
+		return err
+	}
+	q, err := openQueue(db, r, queue.Options{})
+	if err != nil {
+		return err
+	}
+	defer q.Close()
+	out := &lines{w: w, r: r}
+	for l, err := range q.DeadLetters(r.Context()) {
+		if err != nil {
+			return out.fail(err)
+		}
+		job := inventory.Job{ID: l.ID, Deliveries: l.Deliveries, Reason: l.Reason, Died: l.Died.UTC()}
+		out.part = append(appendJSON(out.part, job.With(l.Payload)), '\n')
+		out.send(partBytes)
+		if left--; left == 0 {
+			break
+		}
+	}
+	out.end()
+	return nil
+}
