@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/idempotency"
 	"github.com/locuskv/locus/internal/lockqueue"
 )
 
@@ -29,41 +30,50 @@ func (g Grant) MarshalJSON() ([]byte, error) {
 
 // Acquire waits up to d for the lock, and then returns ErrLocked. Unlike Lock, it does not wait through errors. Lists show
 // the value, which can say who holds the lock.
+//
+// All calls with one client.WithIdempotencyKey are the same contender, which keeps its place for a few seconds between
+// them. Once it has given up or lost the lock, they return ErrLocked.
 func (m *Mutex) Acquire(ctx context.Context, d time.Duration, value []byte) (Grant, error) {
 	if err := cmp.Or(m.o.Validate(), checkValue(value), ctx.Err()); err != nil {
 		return Grant{}, err
 	}
-	began, l := m.now(), newListener()
-	r := lockqueue.Request{Op: lockqueue.Try, Ticket: l.nextTicket(), TTL: m.o.TTL, Value: value}
-	if d > 0 {
-		r.Op = lockqueue.Join
-	}
+	began, l, keyed := m.now(), newListener(), idempotency.From(ctx) != nil
 	defer func() {
 		if l.ended != nil {
 			l.stop()
 		}
 	}()
+	r := lockqueue.Request{Op: lockqueue.Try, Ticket: l.nextTicket(), TTL: m.o.TTL, Value: value}
+	if d > 0 { // a waiter that is abandoned must not get the lock for a long TTL
+		r.Op, r.TTL = lockqueue.Join, min(r.TTL, DefaultTTL)
+	}
 	for {
-		sent := m.now() - began
+		sent, last := m.now()-began, r
 		result, err := m.call(ctx, r)
 		reply, left := result.Value, d-(m.now()-began)
+		r.Op, r.Value = lockqueue.Renew, nil
 		switch {
 		case err != nil:
-		case reply.Token != 0:
-			return Grant{Token(reply.Token), sent - sent/20, m.validity()}, nil
 		case !reply.Found:
 			return Grant{}, ErrLocked
+		case idempotency.From(ctx) != nil: // the reply may be that to an earlier attempt, so only its ticket counts
+			ctx, r.Ticket, l.ticket = idempotency.Without(ctx), reply.Ticket, reply.Ticket
+		case reply.Token != 0 && last.TTL == m.o.TTL && last.Op != lockqueue.Withdraw:
+			return Grant{Token(reply.Token), sent - sent/20, m.validity()}, nil
+		case reply.Token != 0:
+			r.TTL = m.o.TTL
+		case left <= 0 && keyed: // another attempt may have returned the lock meanwhile, so this one must not release it
+			r.Op = lockqueue.Withdraw
 		case left <= 0:
 			err = ErrLocked
-		default: // the watch only ends the pause, and a renewal gives the caller the whole TTL
-			r.Op, r.Value = lockqueue.Renew, nil
+		default: // the watch only ends the pause, so that the hold always begins with a renewal
 			l.start(m, result.Timestamp-1)
-			_, err = l.await(ctx, r.Ticket, min(left, reply.Wait, untilMultiple(result.Timestamp, m.renewalInterval())))
+			_, err = l.await(ctx, r.Ticket, min(left, reply.Wait, untilMultiple(result.Timestamp, r.TTL/3)))
+		}
+		if err != nil && !keyed {
+			m.abandon(ctx, r.Ticket)
 		}
 		if err != nil {
-			ended, cancel := context.WithCancel(ctx)
-			cancel()
-			_ = m.leave(ended, r.Ticket) // otherwise the entry expires
 			return Grant{}, cmp.Or(ctx.Err(), err)
 		}
 	}
@@ -71,7 +81,7 @@ func (m *Mutex) Acquire(ctx context.Context, d time.Duration, value []byte) (Gra
 
 // Renew extends the hold of a token to at least the TTL from now. It returns ErrNotHeld if the hold has ended.
 func (m *Mutex) Renew(ctx context.Context, token Token) (Grant, error) {
-	reply, err := m.callAsHolder(ctx, lockqueue.Renew, token)
+	reply, err := m.callAsHolder(idempotency.Without(ctx), lockqueue.Renew, token) // a kept outcome would renew nothing
 	if err == nil && (token == 0 || Token(reply.Token) != token) {
 		err = ErrNotHeld
 	}

@@ -182,3 +182,14 @@ func TestTokensRise(t *testing.T) {
 	require.Greater(t, second, first, "at the same timestamp")
 	require.Greater(t, new(lockqueue.Queue).Apply(join, 1<<30).Token, second, "after the queue has expired")
 }
+
+// One attempt of an Acquire gives up just after another one with the same idempotency key has returned the lock.
+func TestWithdrawSparesTheHolder(t *testing.T) {
+	var q lockqueue.Queue
+	holder, waiter := lockqueue.Ticket{Number: 1}, lockqueue.Ticket{Number: 2}
+	token := q.Apply(lockqueue.Request{Op: lockqueue.Join, Ticket: holder, TTL: MinTTL}, 100).Token
+	q.Apply(lockqueue.Request{Op: lockqueue.Join, Ticket: waiter, TTL: MinTTL}, 100)
+	require.Equal(t, token, q.Apply(lockqueue.Request{Op: lockqueue.Withdraw, Ticket: holder}, 100).Token)
+	require.False(t, q.Apply(lockqueue.Request{Op: lockqueue.Withdraw, Ticket: waiter}, 100).Found)
+	require.Len(t, q.Entries, 1)
+}

@@ -78,14 +78,19 @@ func (m *Mutex) acquire(ctx context.Context, op lockqueue.Op, value []byte) (*Le
 		return newLease(m, w.join.Ticket, token, w.renewed), nil
 	}
 	if w.mayHaveEntry {
-		ended, cancel := context.WithCancel(ctx)
-		cancel()
-		_ = m.leave(ended, w.join.Ticket) // otherwise the entry expires
+		m.abandon(ctx, w.join.Ticket)
 	}
 	if ctx.Err() != nil && w.sawHolder {
 		return nil, fmt.Errorf("%w: %w", ErrLocked, ctx.Err())
 	}
 	return nil, cmp.Or(ctx.Err(), err)
+}
+
+// abandon tries briefly to remove an entry, which otherwise expires.
+func (m *Mutex) abandon(ctx context.Context, ticket lockqueue.Ticket) {
+	ended, cancel := context.WithCancel(ctx)
+	cancel()
+	_ = m.leave(ended, ticket)
 }
 
 // leaveTimeout is how long the attempt to leave the queue may outlast its context.

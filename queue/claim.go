@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/idempotency"
 	"github.com/locuskv/locus/internal/queuefmt"
 	"github.com/locuskv/locus/internal/retry"
 )
@@ -84,7 +85,7 @@ func (q *Queue) TryClaim(ctx context.Context) (*Job, error) {
 }
 
 // Poll is like Claim, but returns ErrNoJob after waiting for d, and does not wait through errors. If ctx ends just as it
-// gets a job, it gives the job back.
+// gets a job, it gives the job back, unless a retry with the same idempotency key can get it.
 func (q *Queue) Poll(ctx context.Context, d time.Duration) (*Job, error) {
 	waiting, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
@@ -96,7 +97,7 @@ func (q *Queue) Poll(ctx context.Context, d time.Duration) (*Job, error) {
 			err = nil
 		}
 	}
-	if job != nil && ctx.Err() != nil {
+	if job != nil && ctx.Err() != nil && idempotency.From(ctx) == nil {
 		returning, cancel := retry.Outlast(ctx, grace)
 		defer cancel()
 		job, _ = nil, job.settle(returning, queuefmt.Return, 0, nil) // otherwise it returns after its timeout
@@ -118,7 +119,7 @@ func (q *Queue) claim(ctx context.Context) (*Job, time.Duration, error) {
 		if q.waiters.isClosed() {
 			return nil, 0, ErrClosed
 		}
-		r, payload, err := q.call(calls, request, nil)
+		r, payload, err := q.attempt(calls, request)
 		switch {
 		case errors.Is(err, client.ErrResultNotKept): // that job returns after its timeout
 		case err != nil && ctx.Err() != nil:
@@ -132,6 +133,28 @@ func (q *Queue) claim(ctx context.Context) (*Job, time.Duration, error) {
 		}
 	}
 	return nil, 0, ctx.Err()
+}
+
+// attempt makes one claim. With an idempotency key, only a claim that delivers a job has its outcome kept.
+func (q *Queue) attempt(ctx context.Context, request queuefmt.Request) (queuefmt.Response, []byte, error) {
+	if idempotency.From(ctx) == nil {
+		return q.call(ctx, request, nil)
+	}
+	request.Op = queuefmt.Take
+	r, payload, err := q.call(idempotency.OnlyWrites(ctx), request, nil)
+	switch {
+	case err != nil || len(payload) > 0:
+		return r, payload, err
+	case r.Found:
+		item, err := q.ks.Get(ctx, q.keys.Payload(r.ID))
+		if errors.Is(err, client.ErrNotFound) {
+			err = ErrNotOwner
+		}
+		return r, item.Value, err
+	case r.Wait == queuefmt.Never:
+		return r, nil, ErrNoJob
+	}
+	return q.call(idempotency.Without(ctx), queuefmt.Request{Op: queuefmt.Sweep}, nil)
 }
 
 // isOutage reports whether a request may succeed later.

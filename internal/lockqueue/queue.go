@@ -33,7 +33,7 @@ const (
 	Renew    Op = "renew"    // extend an entry, if it still exists
 	Proclaim Op = "proclaim" // replace the value of an entry
 	Leave    Op = "leave"    // remove an entry
-	Withdraw Op = "withdraw" // remove an entry, unless it holds the lock; for earlier releases it is an Inspect
+	Withdraw Op = "withdraw" // remove an entry, unless it holds the lock; it needs version.Applications
 	Inspect  Op = "inspect"
 	Copy     Op = "copy" // replace the Queue with Value, in a restored keyspace that does not have its name yet
 )
@@ -68,7 +68,8 @@ type Ticket struct {
 
 // Reply is the result of the function.
 type Reply struct {
-	// Found reports whether the ticket had an entry, or was given one. For Copy, it says that the node knows the operation.
+	// Found reports whether the ticket had an entry, or was given one. For Withdraw, it says that the entry remains, and
+	// for Copy that the node knows the operation.
 	Found bool `json:"found,omitempty"`
 	// Token is set if the ticket holds the lock.
 	Token uint64 `json:"token,omitempty"`
@@ -116,7 +117,7 @@ func (q *Queue) Apply(r Request, now hlc.Timestamp) Reply {
 			e.Value = r.Value
 		case Leave, Withdraw:
 			if r.Op == Leave || e.Token == 0 {
-				i, q.Entries = -1, slices.Delete(q.Entries, i, i+1)
+				i, q.Entries, reply.Found = -1, slices.Delete(q.Entries, i, i+1), r.Op == Leave
 			}
 		}
 	}

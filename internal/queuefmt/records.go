@@ -61,7 +61,7 @@ const (
 	Return // like Release, but the delivery does not count
 	// Take and Sweep are the two halves of a Claim, for a request with an idempotency key. The outcome of a call is kept
 	// if the call writes, so the half that has the key must not write while it finds no job.
-	Take  // like Claim, unless no job has a position
+	Take  // like Claim, unless no job has a position; it omits a payload that is too large to be kept
 	Sweep // gives positions to the jobs that are due; Response.Wait is 0 if there are any
 )
 

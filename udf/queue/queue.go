@@ -15,6 +15,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/idempotency"
 	"github.com/locuskv/locus/internal/queuefmt"
 	"github.com/locuskv/locus/udf"
 )
@@ -75,6 +76,8 @@ func (c *call) run(r queuefmt.Request, data []byte) []byte {
 	case queuefmt.Take:
 		if response, payload = c.claim(r); !response.Found { // this outcome is kept, so another attempt is of no use
 			response.Wait = queuefmt.Never
+		} else if len(payload) > idempotency.MaxResult/4 {
+			payload = nil
 		}
 	case queuefmt.Sweep:
 		response.Wait = c.refill()

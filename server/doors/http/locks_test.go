@@ -3,6 +3,7 @@ package httpdoor_test
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -62,7 +63,7 @@ func TestLocksAcrossNodes(t *testing.T) {
 
 		ask(200, renew, `{"token":"%s","ttl":"1m"}`, grant.Token)
 		time.Sleep(10 * time.Second)
-		require.Contains(t, ask(409, release, `{"token":"%s"}`, lease.Token()), "not_held")
+		require.Contains(t, ask(409, release, `{"token":"%s"}`, lease.Token()), "lock_not_held")
 		ask(409, renew, `{"token":"%s"}`, lease.Token())
 		_, err = c.DB.View(ctx, func(tx *client.ReadTx) error { return lock.Require(tx.Portable(), "default", "report", grant.Token) })
 		require.NoError(t, err)
@@ -74,5 +75,41 @@ func TestLocksAcrossNodes(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		require.Contains(t, ask(200, "GET /v1/locks", ""), `"holder":{"token":"`+token+`"}`, "expired")
 		ask(409, renew, `{"token":%q}`, token)
+	})
+}
+
+func TestLocksWithIdempotencyKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		const acquire, wait = "POST" + reportLock + "/acquire", `{"wait":"5s","ttl":"1h"}`
+		acquired := func(key, body string) string {
+			return stringIn(t, strings.TrimPrefix(node.keyed(t, key, acquire, body), "200"), "token")
+		}
+		release := func(token string) {
+			for range 2 {
+				require.Equal(t, "204", node.keyed(t, token, "POST"+reportLock+"/release", fmt.Sprintf(`{"token":%q}`, token)))
+			}
+		}
+		first := acquired("first", "")
+		time.Sleep(10 * time.Second)
+		require.Equal(t, first, acquired("first", ""))
+		time.Sleep(10 * time.Second)
+		require.Contains(t, node.keyed(t, "late", acquire, `{"wait":"1s"}`), "409", "the retry has renewed the lock, as its response says")
+
+		node.abandon(t, reportLock+"/acquire", wait, "second")
+		third := node.askLater(t, node.HTTPAddr(), acquire, `{"wait":"1m","ttl":"1h"}`)
+		release(first)
+		second := acquired("second", wait)
+		time.Sleep(20 * time.Second)
+		require.Equal(t, second, acquired("second", wait))
+		release(second)
+		token := stringIn(t, (<-third).body, "token")
+
+		// A waiter that never returns delays the others only briefly.
+		node.abandon(t, reportLock+"/acquire", wait, "gone")
+		release(token)
+		release(acquired("next", `{"wait":"20s"}`))
+		require.Contains(t, node.keyed(t, "first", acquire, ""), "409")
+		require.NotContains(t, node.expect(t, 200, "GET"+reportLock, ""), "holder", "a late copy of a request acquires nothing")
 	})
 }

@@ -62,7 +62,7 @@ var refusals = map[error]problem{
 	queue.ErrNoDeadLetter: {http.StatusNotFound, "dead_letter_not_found", ""},
 	queue.ErrNotOwner:     {http.StatusConflict, "not_owner", ""},
 	lock.ErrLocked:        {http.StatusConflict, "locked", ""},
-	lock.ErrNotHeld:       {http.StatusConflict, "not_held", ""},
+	lock.ErrNotHeld:       {http.StatusConflict, "lock_not_held", ""},
 }
 
 // refusal returns the answer to one of refusals, and any other error as it is.
@@ -129,6 +129,9 @@ func showQueue(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 }
 
 func enqueue(o *object) action {
+	if value := o.fields["payload"]; value != nil && value[0] != '"' && string(value) != "null" { // as in a transaction, other JSON stands for its text
+		o.fields["payload"] = appendJSON(nil, string(value))
+	}
 	payload, given := o.bytes("payload")
 	if !given {
 		o.fail("the body must have payload or payload_base64")

@@ -93,8 +93,10 @@ func TestQueues(t *testing.T) {
 		post(404, "retry", `{"id":%q}`, id)
 		post(204, "release", `{"receipt":%q}`, stringIn(t, post(200, "claim", `{"max_deliveries":1}`), "receipt"))
 		post(204, "discard", `{"id":%q}`, id)
-		post(200, "enqueue", `{"payload":"later","delay":"3s"}`)
-		post(204, "ack", `{"receipt":%q}`, stringIn(t, post(200, "claim", `{"wait":"5s"}`), "receipt"))
+		post(200, "enqueue", `{"payload":{"to":"<ann>"},"delay":"3s"}`)
+		job = post(200, "claim", `{"wait":"5s"}`)
+		require.Equal(t, `{"to":"<ann>"}`, stringIn(t, job, "payload"))
+		post(204, "ack", `{"receipt":%q}`, stringIn(t, job, "receipt"))
 		require.Contains(t, node.expect(t, 200, "GET"+mailQueue, ""), `"ready":0,"delayed":1,"in_flight":0,"dead":0,"oldest_ready_seconds":0}`)
 	})
 }
@@ -174,5 +176,36 @@ func TestQueuesAndLocksOfUsers(t *testing.T) {
 		require.NoError(t, err)
 		require.Contains(t, (<-poll).body, "permissions have changed")
 		ask(403, ann, "POST"+mailQueue+"/claim", `{"wait":"10m"}`)
+	})
+}
+
+func TestQueuesWithIdempotencyKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		const enqueue, claim, wait = "POST" + mailQueue + "/enqueue", "POST" + mailQueue + "/claim", `{"wait":"1m"}`
+		twice := func(key, request, body, want string) string {
+			t.Helper()
+			first := node.keyed(t, key, request, body)
+			require.Contains(t, first, want)
+			require.Equal(t, first, node.keyed(t, key, request, body))
+			return first[len("200"):]
+		}
+		twice("create", "PUT"+mailQueue, "", "204")
+
+		// The poll first finds nothing, and then a job whose delay only a sweep ends. Neither may be kept as its outcome.
+		poll := node.askLater(t, node.HTTPAddr(), claim, wait, withKey("c1"))
+		id := stringIn(t, twice("e1", enqueue, `{"payload":"a","delay":"2s"}`, "200"), "id")
+		job := (<-poll).body
+		require.Equal(t, id, stringIn(t, job, "id"))
+		require.Contains(t, node.keyed(t, "e1", enqueue, `{"payload":"b"}`), "422")
+
+		large := strings.Repeat("x", queue.MaxPayloadLen)
+		twice("e2", enqueue, `{"payload":"`+large+`"}`, "200")
+		require.JSONEq(t, job, twice("c1", claim, wait, "200"))
+		twice("ack", "POST"+mailQueue+"/ack", fmt.Sprintf(`{"receipt":%q}`, stringIn(t, job, "receipt")), "204")
+		require.JSONEq(t, job, twice("c1", claim, wait, "200"))
+		require.Len(t, stringIn(t, twice("c2", claim, "", "200"), "payload"), len(large))
+		twice("c3", claim, "", "204")
+		require.Contains(t, node.expect(t, 200, "GET"+mailQueue, ""), `"ready":0,"delayed":0,"in_flight":1,`)
 	})
 }
