@@ -8,6 +8,10 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
 )
 
 // TestARequestIDWaitsForAClock: a node that has just started does not know the cluster's clock yet. NewRequestID then
@@ -83,4 +87,19 @@ func TestRepeatedWriteThatReachesNobody(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Rule R3: a node of an earlier release would ignore the field with an idempotency key, so it must not know the operation.
+func TestAnOlderNodeRefusesAnIdempotencyKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		f.intercept = func(_ ids.StoreID, r *locuspb.Request) (*locuspb.Response, bool) {
+			if r.GetKeyed() == nil {
+				return nil, true
+			}
+			return &locuspb.Response{Error: api.ToProto(&api.InvalidArgumentError{Reason: api.NoOperation})}, true
+		}
+		_, err := f.open().Keyspace("default").Put(WithIdempotencyKey(ctx, "k"), []byte("a"), nil)
+		require.ErrorContains(t, err, "runs an earlier release, which does not support idempotency keys")
+	})
 }

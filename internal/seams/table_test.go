@@ -15,6 +15,7 @@ var rows = []*row{
 	queueRow,
 	tableRow,
 	procedureRow,
+	idempotencyRow,
 	triggerRow,
 	windowRow,
 	scheduleRow,

@@ -25,6 +25,9 @@ func (n *Node) do(req *locuspb.Request, arrived time.Duration, done func(*locusp
 	tl := new(timeline.Timeline)
 	tl.Start(func() time.Duration { return 0 }, 0)
 	o := raftstore.RequestOptions{Arrived: arrived, Timeline: tl}
+	if inner := req.GetKeyed(); inner != nil {
+		req.Op = inner.Op
+	}
 	if call := req.GetProcedure(); call != nil {
 		o.Procedure, done = listProcedure{call}, n.storingDeparture(req, done)
 	}

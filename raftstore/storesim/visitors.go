@@ -251,7 +251,15 @@ func (v *visitor) incrementOnce() {
 			})
 		})
 	}
-	v.submit(v.increment(), 10*time.Second, v.identity, func(d clientcore.Done) {
+	req, identity := v.increment(), v.identity
+	if v.id%2 == 0 && w.Now()-v.identityAt < 50*time.Minute { // half of the visitors use an idempotency key instead (rule B8)
+		req.Idempotency, identity = &locuspb.Idempotency{Id: identity.Session[:], Request: identity.Session[:]}, nil
+	} else if v.id%2 == 0 { // the outcome may be deleted soon
+		v.unknown = 1 - v.done
+		v.end()
+		return
+	}
+	v.submit(req, 10*time.Second, identity, func(d clientcore.Done) {
 		switch {
 		case d.Err == nil:
 			sum := Counter(d.Response.GetCall().GetResult())

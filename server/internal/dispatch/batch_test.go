@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/rpc"
@@ -254,4 +255,30 @@ func TestLargeRequestsAreNotParked(t *testing.T) {
 		require.Equal(t, want, b.slotOf(&locuspb.Request{Op: &locuspb.Request_Task{Task: task}}) == slotWait)
 		require.Equal(t, want, task.WaitMs > 0)
 	}
+}
+
+// A command with an idempotency key is refused before cluster version 14, because a follower could not read its outcome.
+func TestIdempotencyKeysNeedTheirVersion(t *testing.T) {
+	s := &fakeStore{}
+	s.answerAll(&locuspb.Response{})
+	d := newTestDispatcher(t, s)
+	d.c.Gate = &version.Gate{}
+	client, _ := serveBatch(t, d)
+	stream, err := client.Batch(t.Context())
+	require.NoError(t, err)
+	send := func(id []byte) error {
+		put := &locuspb.Request_Write{Write: &locuspb.WriteRequest{Mutations: []*locuspb.Mutation{{Key: []byte("\x00\x00\x00\x01k")}}}}
+		require.NoError(t, stream.Send(&locuspb.BatchRequest{Requests: []*locuspb.Request{{
+			Session: &locuspb.Session{}, Idempotency: &locuspb.Idempotency{Id: id, Request: id},
+			Op: &locuspb.Request_Keyed{Keyed: &locuspb.Request{Op: put}},
+		}}}))
+		frame, err := stream.Recv()
+		require.NoError(t, err)
+		return api.FromProto(frame.Responses[0].Error)
+	}
+	require.ErrorContains(t, send(make([]byte, 16)), "has an idempotency key, and this needs cluster version 14")
+	d.c.Gate.Raise(version.Applications)
+	require.ErrorContains(t, send(nil), "malformed")
+	require.Zero(t, s.asked.Load())
+	require.NoError(t, send(make([]byte, 16)))
 }
