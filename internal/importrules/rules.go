@@ -286,7 +286,7 @@ var components = []component{
 		because: "triggers, schedules and windows see their range through an interface; package server connects it",
 	},
 	{
-		path: "server/doors", knows: with("client", "internal/inventory", "lock", "queue"), tests: []string{"locustest", "server", "udf", "examples"}, never: []string{"google.golang.org/grpc"},
+		path: "server/doors", knows: with("client", "internal/inventory", "internal/tableclient", "lock", "queue"), tests: []string{"locustest", "server", "udf", "examples"}, never: []string{"google.golang.org/grpc"},
 		because: "a door is a client and can do only what any program can: with a node's own connections, everybody with curl would be a node (U2)",
 	},
 	{

@@ -21,6 +21,7 @@
 //   - Every request has a caller, runs with its permissions, and ends when it loses one (callers.go).
 //   - Pages of other websites are kept out (U4).
 //   - A request may be repeated if it fails with a status that clients retry, such as 503 or 504 (rule U16).
+//   - Every write takes an Idempotency-Key, which reaches the client in the request's context (idempotency.go).
 //   - A write whose client has gone before it begins is refused: the client may have made a newer one (abandoned.go).
 //   - Requests, watches, the memory for bodies, and the time in which a client takes or sends nothing are bounded. The
 //     work for a client that has gone ends.

@@ -1,6 +1,7 @@
 package httpdoor
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"math"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/txops"
 	"github.com/locuskv/locus/server/doors"
 )
 
@@ -62,10 +64,26 @@ var statuses = map[string]int{
 	doors.CodeInternal:             http.StatusInternalServerError,
 }
 
+// refusalStatuses are those of the codes of a *txops.Refusal. Nothing was written.
+var refusalStatuses = map[string]int{
+	txops.CodeInvalid:       http.StatusBadRequest,
+	txops.CodeNotFound:      http.StatusNotFound,
+	txops.CodeNoTable:       http.StatusNotFound,
+	txops.CodeDuplicate:     http.StatusConflict,
+	txops.CodeMismatch:      http.StatusConflict,
+	txops.CodeIndexNotReady: http.StatusConflict,
+	txops.CodeNotOwner:      http.StatusConflict,
+	txops.CodeNotHeld:       http.StatusConflict,
+	txops.CodeBadRecord:     http.StatusUnprocessableEntity,
+}
+
 // problemOf finds the answer for an error.
 func problemOf(err error) *problem {
 	if own := (*problem)(nil); errors.As(err, &own) {
 		return own
+	}
+	if refusal, ok := errors.AsType[*txops.Refusal](err); ok {
+		return &problem{cmp.Or(refusalStatuses[refusal.Code], http.StatusUnprocessableEntity), refusal.Code, doors.Message(err)}
 	}
 	code := doors.Code(err)
 	if code == doors.CodeStopping {
@@ -99,6 +117,9 @@ func onlyReads(r *http.Request) bool {
 type failure struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`
+	// Operation is the path of the one in a transaction that was refused, and Index the unique index with a duplicate.
+	Operation string `json:"operation,omitempty"`
+	Index     string `json:"index,omitempty"`
 	// FunctionCode and Log are what a function returned with its error, and what it logged.
 	FunctionCode int64  `json:"function_code,omitempty"`
 	Log          string `json:"log,omitempty"`
@@ -111,6 +132,12 @@ type failure struct {
 func failureOf(err error) failure {
 	p := problemOf(err)
 	body := failure{Code: p.code, Message: p.message, Log: logOf(err)}
+	if refused, ok := errors.AsType[*refusedOp](err); ok {
+		body.Operation = refused.Path
+	}
+	if refusal, ok := errors.AsType[*txops.Refusal](err); ok {
+		body.Index = refusal.Index
+	}
 	if f := (*client.FunctionError)(nil); errors.As(err, &f) {
 		body.FunctionCode = f.Code
 	}

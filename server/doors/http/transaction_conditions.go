@@ -14,8 +14,10 @@ import (
 type condition struct {
 	key   client.Key
 	holds func(client.Item) bool // the item has no value if there is no record
-	check func(context.Context, *client.Tx) (bool, error)
+	check check
 }
+
+type check func(context.Context, *client.Tx, *reads) (bool, error)
 
 // allHold evaluates the conditions of a transaction.
 func allHold(ctx context.Context, tx *client.Tx, read *reads, conditions []condition) (bool, error) {
@@ -27,14 +29,18 @@ func allHold(ctx context.Context, tx *client.Tx, read *reads, conditions []condi
 	}
 	for _, c := range conditions {
 		if all && c.check != nil {
-			all, err = c.check(ctx, tx)
+			all, err = c.check(ctx, tx, read)
 			all = all && err == nil
 		}
 	}
 	return all, err
 }
 
-func conditionOf(o *object, ks *client.Keyspace) condition {
+func conditionOf(o *object, keyspaceOf func(*object) *client.Keyspace) condition {
+	if o.has("table") {
+		return condition{check: recordTestOf(o)}
+	}
+	ks := keyspaceOf(o)
 	if o.has("prefix", "prefix_base64", "start", "start_base64", "end", "end_base64") {
 		return condition{check: spanTestOf(o, ks)}
 	}
@@ -76,7 +82,7 @@ func testOf(o *object) func(client.Item) bool {
 }
 
 // spanTestOf takes what a condition asks of a span. It reads no more records than decide the answer.
-func spanTestOf(o *object, ks *client.Keyspace) func(context.Context, *client.Tx) (bool, error) {
+func spanTestOf(o *object, ks *client.Keyspace) check {
 	span, byCount := spanOf(ks, o), o.has("count")
 	exists, byExistence := o.flag("exists")
 	count, since := o.count("count", 0), o.timestamp("unchanged_since")
@@ -90,7 +96,7 @@ func spanTestOf(o *object, ks *client.Keyspace) func(context.Context, *client.Tx
 	case exists:
 		holds = comparisons[">"]
 	}
-	return func(ctx context.Context, tx *client.Tx) (bool, error) {
+	return func(ctx context.Context, tx *client.Tx, _ *reads) (bool, error) {
 		if since != 0 {
 			return unchanged(ctx, tx, ks, span, since)
 		}

@@ -3,15 +3,19 @@ package httpdoor
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/duration"
 	"github.com/locuskv/locus/internal/idempotency"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/txops"
 )
 
 // maxSteps bounds the conditions of a transaction, and the operations of each of its branches.
@@ -33,18 +37,21 @@ type step struct {
 	by     int64
 	span   client.Span // of a scan
 	opts   []client.ReadOption
+	typed  *typedOp
 }
 
 // verdict is what a transaction has done. It is kept under an Idempotency-Key, so the names of its fields must stay.
 type verdict struct {
-	Succeeded bool     `json:"s"`
-	Results   []result `json:"r"`
+	Succeeded bool       `json:"s"`
+	Results   []result   `json:"r"`
+	Refused   *refusedOp `json:"e,omitempty"`
 }
 
 // result is that of a step. Records that the transaction has written have no timestamp yet.
 type result struct {
 	Item client.Item   `json:"i,omitzero"` // of a get
 	Scan []client.Item `json:"s,omitzero"` // not nil for a scan
+	JSON []byte        `json:"j,omitzero"` // of a typedOp
 }
 
 // outcome is the answer to a transaction, without its results.
@@ -81,6 +88,9 @@ func (d *Door) transact(db *client.DB, w http.ResponseWriter, r *http.Request) e
 		return recordOrNull(item)
 	}
 	writeList(w, r, answer, "results", v.Results, func(each result) any {
+		if each.JSON != nil {
+			return json.RawMessage(each.JSON)
+		}
 		if each.Scan != nil {
 			return map[string]any{"records": convert(each.Scan, shown)}
 		}
@@ -93,18 +103,34 @@ func (s step) mayWrite() bool { return s.writes }
 
 // commit runs the transaction until it commits. The outcome of an Idempotency-Key is kept with the first key that the
 // request may write, whichever branch is taken.
-func (t transaction) commit(ctx context.Context, db *client.DB, read *reads) (verdict, client.Timestamp, error) {
-	steps, home := slices.Concat(t.then, t.otherwise), db.Keyspace("default").Key(nil)
-	if i := slices.IndexFunc(steps, step.mayWrite); i >= 0 {
+func (t transaction) commit(ctx context.Context, db *client.DB, read *reads) (v verdict, at client.Timestamp, err error) {
+	steps, home, plain := slices.Concat(t.then, t.otherwise), db.Keyspace("default").Key(nil), idempotency.Without(ctx)
+	switch i := slices.IndexFunc(steps, step.mayWrite); {
+	case i < 0 || idempotency.From(ctx) == nil:
+		ctx = plain // a read is safe to repeat, and needs no home
+	case steps[i].typed == nil:
 		home = steps[i].key
-	} else {
-		ctx = idempotency.Without(ctx) // a read is safe to repeat, and needs no home
+	default:
+		if home, err = steps[i].typed.home(plain, db); err != nil {
+			return v, 0, err
+		}
 	}
-	return client.TransactOnce(ctx, home, func(tx *client.Tx) (verdict, error) {
+	v, at, err = client.TransactOnce(ctx, home, func(tx *client.Tx) (verdict, error) {
 		read.release() // of the attempt before
-		return t.run(idempotency.Without(ctx), tx, read)
+		return t.run(plain, tx, read)
 	})
+	if refused, ok := errors.AsType[*refusedOp](err); ok && slices.Contains(finalRefusals, refused.Refusal.Code) {
+		// The run's writes are discarded, so it takes another commit to keep a delayed copy from succeeding (rule B8).
+		v, at, err = client.TransactOnce(ctx, home, func(*client.Tx) (verdict, error) { return verdict{Refused: refused}, nil })
+	}
+	if v.Refused != nil {
+		err = v.Refused
+	}
+	return v, at, err
 }
+
+// finalRefusals depend on the data, and not on the form of a request or a table.
+var finalRefusals = []string{txops.CodeDuplicate, txops.CodeNotFound, txops.CodeNotOwner, txops.CodeNotHeld}
 
 // branch returns the steps that are taken if the conditions hold, or if they don't.
 func (t transaction) branch(succeeded bool) []step {
@@ -141,6 +167,8 @@ func (t transaction) run(ctx context.Context, tx *client.Tx, read *reads) (v ver
 			for j, item := range items {
 				v.Results[i+1-len(items)+j].Item = item
 			}
+		default:
+			v.Results[i].JSON, err = s.typed.run(tx, read)
 		}
 	}
 	return v, err
@@ -163,9 +191,9 @@ func transactionOf(db *client.DB, body *object) transaction {
 		}
 		return db.Keyspace(name)
 	}
-	steps := func(o *object) step { return stepOf(o, keyspaceOf(o)) }
+	steps := func(o *object) step { return stepOf(o, keyspaceOf) }
 	return transaction{
-		conditions: objectsOf(body, "if", maxSteps, func(o *object) condition { return conditionOf(o, keyspaceOf(o)) }),
+		conditions: objectsOf(body, "if", maxSteps, func(o *object) condition { return conditionOf(o, keyspaceOf) }),
 		then:       objectsOf(body, "then", maxSteps, steps),
 		otherwise:  objectsOf(body, "else", maxSteps, steps),
 	}
@@ -176,11 +204,21 @@ func keyOf(o *object, ks *client.Keyspace) client.Key {
 	return ks.Key(o.checkKey("key", key))
 }
 
-func stepOf(o *object, ks *client.Keyspace) step {
-	s := step{op: o.choice("op", "get", "scan", "put", "delete", "add")}
+func stepOf(o *object, keyspaceOf func(*object) *client.Keyspace) step {
+	s := step{op: o.optional("op")}
+	if strings.Contains(s.op, ".") {
+		op := txops.Op{Op: s.op}
+		if txops.Known(s.op) && !strings.HasPrefix(s.op, "table.") {
+			op.Keyspace = keyspaceOf(o).Name()
+		}
+		s.typed, s.writes = typedOpOf(o, op), op.Writes()
+		return s
+	}
+	ks := keyspaceOf(o)
 	switch s.op {
-	case "":
-		o.must("op", `one of "get", "scan", "put", "delete", "add"`)
+	default:
+		o.must("op", `one of "get", "scan", "put", "delete", "add", or an operation such as "table.insert"`)
+	case "get", "delete":
 	case "scan":
 		limit := o.count("limit", 1)
 		if limit == 0 {
