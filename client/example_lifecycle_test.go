@@ -55,6 +55,21 @@ func ExampleDB_ActivateFunction() {
 	// true
 }
 
+func ExampleDB_RegisterModule() {
+	db, _ := newKeyspace("modules", client.KeyspaceOptions{})
+	module := must(os.ReadFile("../examples/guests/c/fixedsum.wasm"))
+	var stages []string
+	all := must(db.RegisterModule(ctx, module, client.OnRegisterStage(func(stage string) { stages = append(stages, stage) })))
+	fmt.Println(stages[0])
+	for _, f := range all {
+		fmt.Println(f.Name, f.Kind, f.Active)
+		must(db.RemoveFunction(ctx, f.Name))
+	}
+	// Output:
+	// uploading the module
+	// fixedsum range true
+}
+
 func ExampleDB_FunctionStats() {
 	db, ks := newKeyspace("stats", client.KeyspaceOptions{})
 	must(ks.Put(ctx, []byte("1"), []byte(`{"delay":40}`)))

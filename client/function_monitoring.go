@@ -27,6 +27,9 @@ type LoggedCall struct {
 	Error    string // the error that the call failed with; empty: it succeeded
 	// Missing is the number of calls between the node's previous one and this one whose logs it has deleted already.
 	Missing uint64
+	// Failure is the kind of Error, as in FunctionStats.Errors: "function" if the function returned it, "trap" for a
+	// panic, and so on. It is empty without an error, and for calls on nodes of earlier releases.
+	Failure string
 }
 
 // FunctionLog is a part of a function's log, collected from all nodes.
@@ -39,8 +42,8 @@ type FunctionLog struct {
 }
 
 // FunctionLog returns what the latest calls of a function have logged, and the errors that calls failed with, on all
-// nodes. A node keeps 256 KiB per function, in memory only, so a restart deletes its log. Calls that failed have half of
-// that for themselves, so they stay longer than the successes of a function that logs many. after is the result of an
+// nodes. A node keeps 256 KiB per function, in memory only, so a restart deletes its log. Successes and each kind of failure
+// have an equal claim to that, so frequent outcomes do not push out rare ones. after is the result of an
 // earlier call, to continue from there; nil begins with the oldest calls. To follow a log, call it repeatedly:
 //
 //	var log *client.FunctionLog
@@ -70,6 +73,7 @@ func (db *DB) FunctionLog(ctx context.Context, name string, after *FunctionLog) 
 		log.Calls = append(log.Calls, LoggedCall{
 			Node: StoreID(c.StoreId), Time: time.UnixMilli(c.UnixMillis), Version: c.Version, Range: RangeID(c.RangeId),
 			Keyspace: c.Keyspace, Key: c.Key, ID: hex.EncodeToString(c.CallId), Lines: c.Lines, Error: c.Error, Missing: c.Missing,
+			Failure: c.Failure,
 		})
 	}
 	return log, nil

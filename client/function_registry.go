@@ -39,18 +39,63 @@ type FunctionNode struct {
 	Silent   bool     // the node did not answer, so the other fields are unknown
 }
 
-// RegisterOption is an option of RegisterFunction.
-type RegisterOption interface {
-	applyRegister(*locuspb.RegisterFunctionRequest)
+// RegisterOption is an option of RegisterModule and RegisterFunction.
+type RegisterOption interface{ applyRegister(*registerOptions) }
+
+type registerOptions struct {
+	inactive bool
+	onStage  func(string)
 }
 
-type inactive struct{}
+type registerOption func(*registerOptions)
 
-func (inactive) applyRegister(r *locuspb.RegisterFunctionRequest) { r.Inactive = true }
+func (f registerOption) applyRegister(o *registerOptions) { f(o) }
 
-// Inactive makes RegisterFunction keep the active version. The new version runs only for calls that name it (see
+// Inactive makes a registration keep the active versions. A new version runs only for calls that name it (see
 // Version), until it is activated.
-func Inactive() RegisterOption { return inactive{} }
+func Inactive() RegisterOption { return registerOption(func(o *registerOptions) { o.inactive = true }) }
+
+// OnRegisterStage makes RegisterModule call f whenever it begins to wait for something else, such as "compiling the
+// module". The text is for people, and may change. RegisterFunction reports no stages.
+func OnRegisterStage(f func(stage string)) RegisterOption {
+	return registerOption(func(o *registerOptions) { o.onStage = f })
+}
+
+// RegisterModule is RegisterFunction for all functions that a module declares, under their declared names. It returns
+// their versions, ordered by name. All of them are added and activated, or none, and each node switches to all of them
+// at one moment. Functions that the module does not declare stay as they are.
+//
+// Registering a module again activates the versions that it already has. That is how to roll a deployment back, to
+// activate one that was Inactive, and to settle an *AmbiguousError.
+func (db *DB) RegisterModule(ctx context.Context, module []byte, opts ...RegisterOption) ([]FunctionInfo, error) {
+	if len(module) > api.MaxArgument { // the nodes check smaller ones against their own limit
+		return nil, &LimitError{What: "size of the module", Limit: api.MaxModule, Got: int64(len(module))}
+	}
+	o := applyAll(opts, RegisterOption.applyRegister)
+	report := func(stage string) {
+		if o.onStage != nil && stage != "" {
+			o.onStage(stage)
+		}
+	}
+	all, err := call(ctx, db, false, ifSupported(db, "registering a whole module", func(ctx context.Context, c service) (all []*locuspb.FunctionInfo, err error) {
+		report("uploading the module")
+		stream, err := c.RegisterModule(ctx, &locuspb.RegisterModuleRequest{Module: module, Inactive: o.inactive})
+		for err == nil {
+			var m *locuspb.RegisterModuleResponse
+			m, err = stream.Recv()
+			report(m.GetStage())
+			all = append(all, m.GetFunctions()...)
+		}
+		if len(all) > 0 { // the result has arrived, however the stream has ended
+			return all, nil
+		}
+		return nil, err
+	}))
+	if err != nil {
+		return nil, public(err, nil)
+	}
+	return convert(all, functionInfo), nil
+}
 
 // RegisterFunction stores a WebAssembly module, of up to 8 MiB by default, as the next version of a function, and
 // activates it as ActivateFunction does. If the function already has a version with the same module, no new version
@@ -62,8 +107,7 @@ func (db *DB) RegisterFunction(ctx context.Context, name string, module []byte, 
 	if len(module) > api.MaxArgument { // the nodes check smaller ones against their own limit
 		return FunctionInfo{}, &LimitError{What: fmt.Sprintf("size of the module of function %q", name), Limit: api.MaxModule, Got: int64(len(module))}
 	}
-	req := applyAll(opts, RegisterOption.applyRegister)
-	req.Name, req.Module = name, module
+	req := &locuspb.RegisterFunctionRequest{Name: name, Module: module, Inactive: applyAll(opts, RegisterOption.applyRegister).inactive}
 	m, err := call(ctx, db, false, rpc(service.RegisterFunction, req))
 	if err != nil {
 		return FunctionInfo{}, public(err, nil)

@@ -204,8 +204,13 @@ func endError(ctx context.Context, last error) error {
 // callNew is call for requests that nodes of earlier releases don't know. It tries every node, and says so if none knows
 // the request. What names the things that such a release does not have.
 func callNew[T any](ctx context.Context, db *DB, what string, f func(context.Context, service) (T, error)) (T, error) {
+	return call(ctx, db, true, ifSupported(db, what, f))
+}
+
+// ifSupported wraps the attempts of one call, so that it passes over the nodes that don't know its request.
+func ifSupported[T any](db *DB, what string, f func(context.Context, service) (T, error)) func(context.Context, service) (T, error) {
 	untried := len(db.nodes.order())
-	return call(ctx, db, true, func(ctx context.Context, c service) (T, error) {
+	return func(ctx context.Context, c service) (T, error) {
 		resp, err := f(ctx, c)
 		if status.Code(err) == codes.Unimplemented {
 			if untried--; untried > 0 {
@@ -214,7 +219,7 @@ func callNew[T any](ctx context.Context, db *DB, what string, f func(context.Con
 			err = &InvalidArgumentError{Reason: "the cluster runs an earlier release, which does not support " + what + ": upgrade all nodes first"}
 		}
 		return resp, err
-	})
+	}
 }
 
 // limited applies Options.Timeout to a context without a deadline.

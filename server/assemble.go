@@ -99,8 +99,12 @@ func (n *Node) assemble(context.Context) error {
 // wasmCompiler adapts the WebAssembly runtime to the compiler interface.
 type wasmCompiler struct{ runtime *wasm.Runtime }
 
-func (c wasmCompiler) Compile(ctx context.Context, name string, module []byte) (udf.Runnable, error) {
-	f, err := c.runtime.Compile(ctx, name, module)
+func (c wasmCompiler) Compile(ctx context.Context, name string, module []byte) (f udf.Runnable, err error) {
+	if name == "" {
+		f, err = c.runtime.CompileFirst(ctx, module)
+	} else {
+		f, err = c.runtime.Compile(ctx, name, module)
+	}
 	if err != nil {
 		return nil, err
 	}

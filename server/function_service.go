@@ -10,7 +10,6 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/heartbeat"
@@ -68,38 +67,6 @@ func (n *Node) awaitMap(ctx context.Context) (*locuspb.AwaitMapResponse, error) 
 // AwaitMap is answered by the node that runs the driver.
 func (s *nodeService) AwaitMap(ctx context.Context, _ *locuspb.AwaitMapRequest) (*locuspb.AwaitMapResponse, error) {
 	return s.n.awaitMap(ctx)
-}
-
-// RegisterFunction checks the module on this node, so that a bad module costs no other node anything. The node that
-// runs the driver stores it, and relies on that check: a registration would otherwise wait for its compiler without a bound.
-func (s *locusService) RegisterFunction(ctx context.Context, req *locuspb.RegisterFunctionRequest) (*locuspb.RegisterFunctionResponse, error) {
-	if !s.n.guard.FromNode(ctx) {
-		req.Checked, req.Unused = nil, nil
-	}
-	info, err := s.n.functions.Inspect(ctx, req.Name, req.Module, req.Checked)
-	if err != nil {
-		return nil, err
-	}
-	req.Checked = info
-	if !heartbeat.Forwarded(ctx) {
-		req.Unused = s.unusedVersions(ctx, info)
-	}
-	if !req.Inactive && !heartbeat.Forwarded(ctx) {
-		s.n.prepareEverywhere(ctx, info, req.Module)
-	}
-	resp, err := onDriver(ctx, s.n,
-		func(ctx context.Context, term *locuspb.Condition) (*locuspb.RegisterFunctionResponse, error) {
-			info.Prunable = s.n.gate.Version() >= version.Sharing
-			stored, err := s.n.catalog.Add(ctx, term, info, req.Module, req.Inactive, req.Unused...)
-			return &locuspb.RegisterFunctionResponse{Function: stored}, err
-		},
-		func(ctx context.Context, c locuspb.LocusClient) (*locuspb.RegisterFunctionResponse, error) {
-			return c.RegisterFunction(ctx, req)
-		})
-	if err != nil {
-		return nil, err
-	}
-	return resp, s.n.awaitPropagation(ctx)
 }
 
 // ActivateFunction first determines which version a rollback activates, so that the driver's node gets the same

@@ -228,6 +228,7 @@ type LoggedCall struct {
 	Span          *Span    `protobuf:"bytes,11,opt,name=span,proto3" json:"span,omitempty"`           // the global keys that the call could read
 	Keyspaces     []string `protobuf:"bytes,12,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"` // for a procedure: the names and patterns of those that it could read
 	Caller        string   `protobuf:"bytes,13,opt,name=caller,proto3" json:"caller,omitempty"`       // for a function that accesses no data: the user who called it
+	Failure       string   `protobuf:"bytes,14,opt,name=failure,proto3" json:"failure,omitempty"`     // the kind of the error, as in FunctionStats.errors; empty: none, or the node runs an earlier release
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -353,6 +354,13 @@ func (x *LoggedCall) GetCaller() string {
 	return ""
 }
 
+func (x *LoggedCall) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
 var File_locus_v1_function_log_proto protoreflect.FileDescriptor
 
 const file_locus_v1_function_log_proto_rawDesc = "" +
@@ -370,7 +378,7 @@ const file_locus_v1_function_log_proto_rawDesc = "" +
 	"\vLogPosition\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x04R\x03run\x12\x16\n" +
-	"\x06number\x18\x03 \x01(\x04R\x06number\"\xe4\x02\n" +
+	"\x06number\x18\x03 \x01(\x04R\x06number\"\xfe\x02\n" +
 	"\n" +
 	"LoggedCall\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x1f\n" +
@@ -387,7 +395,8 @@ const file_locus_v1_function_log_proto_rawDesc = "" +
 	" \x01(\x04R\amissing\x12\"\n" +
 	"\x04span\x18\v \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x1c\n" +
 	"\tkeyspaces\x18\f \x03(\tR\tkeyspaces\x12\x16\n" +
-	"\x06caller\x18\r \x01(\tR\x06callerB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
+	"\x06caller\x18\r \x01(\tR\x06caller\x12\x18\n" +
+	"\afailure\x18\x0e \x01(\tR\afailureB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
 
 var (
 	file_locus_v1_function_log_proto_rawDescOnce sync.Once

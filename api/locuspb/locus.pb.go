@@ -5950,6 +5950,110 @@ func (x *RegisterFunctionResponse) GetFunction() *FunctionInfo {
 	return nil
 }
 
+type RegisterModuleRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Module        []byte                 `protobuf:"bytes,1,opt,name=module,proto3" json:"module,omitempty"`      // WebAssembly
+	Inactive      bool                   `protobuf:"varint,2,opt,name=inactive,proto3" json:"inactive,omitempty"` // do not activate the new versions
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RegisterModuleRequest) Reset() {
+	*x = RegisterModuleRequest{}
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegisterModuleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegisterModuleRequest) ProtoMessage() {}
+
+func (x *RegisterModuleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegisterModuleRequest.ProtoReflect.Descriptor instead.
+func (*RegisterModuleRequest) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *RegisterModuleRequest) GetModule() []byte {
+	if x != nil {
+		return x.Module
+	}
+	return nil
+}
+
+func (x *RegisterModuleRequest) GetInactive() bool {
+	if x != nil {
+		return x.Inactive
+	}
+	return false
+}
+
+type RegisterModuleResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stage         string                 `protobuf:"bytes,1,opt,name=stage,proto3" json:"stage,omitempty"`         // what the node waits for from now on, in words for people
+	Functions     []*FunctionInfo        `protobuf:"bytes,2,rep,name=functions,proto3" json:"functions,omitempty"` // only in the last message, ordered by name
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RegisterModuleResponse) Reset() {
+	*x = RegisterModuleResponse{}
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegisterModuleResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegisterModuleResponse) ProtoMessage() {}
+
+func (x *RegisterModuleResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegisterModuleResponse.ProtoReflect.Descriptor instead.
+func (*RegisterModuleResponse) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
+}
+
+func (x *RegisterModuleResponse) GetStage() string {
+	if x != nil {
+		return x.Stage
+	}
+	return ""
+}
+
+func (x *RegisterModuleResponse) GetFunctions() []*FunctionInfo {
+	if x != nil {
+		return x.Functions
+	}
+	return nil
+}
+
 type FunctionInfo struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -5969,7 +6073,7 @@ type FunctionInfo struct {
 
 func (x *FunctionInfo) Reset() {
 	*x = FunctionInfo{}
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5981,7 +6085,7 @@ func (x *FunctionInfo) String() string {
 func (*FunctionInfo) ProtoMessage() {}
 
 func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5994,7 +6098,7 @@ func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionInfo.ProtoReflect.Descriptor instead.
 func (*FunctionInfo) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *FunctionInfo) GetName() string {
@@ -6083,7 +6187,7 @@ type ListFunctionsRequest struct {
 
 func (x *ListFunctionsRequest) Reset() {
 	*x = ListFunctionsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6095,7 +6199,7 @@ func (x *ListFunctionsRequest) String() string {
 func (*ListFunctionsRequest) ProtoMessage() {}
 
 func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6108,7 +6212,7 @@ func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsRequest.ProtoReflect.Descriptor instead.
 func (*ListFunctionsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ListFunctionsRequest) GetName() string {
@@ -6127,7 +6231,7 @@ type ListFunctionsResponse struct {
 
 func (x *ListFunctionsResponse) Reset() {
 	*x = ListFunctionsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6139,7 +6243,7 @@ func (x *ListFunctionsResponse) String() string {
 func (*ListFunctionsResponse) ProtoMessage() {}
 
 func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6152,7 +6256,7 @@ func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsResponse.ProtoReflect.Descriptor instead.
 func (*ListFunctionsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ListFunctionsResponse) GetFunctions() []*FunctionInfo {
@@ -6171,7 +6275,7 @@ type FetchModuleRequest struct {
 
 func (x *FetchModuleRequest) Reset() {
 	*x = FetchModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6183,7 +6287,7 @@ func (x *FetchModuleRequest) String() string {
 func (*FetchModuleRequest) ProtoMessage() {}
 
 func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6196,7 +6300,7 @@ func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleRequest.ProtoReflect.Descriptor instead.
 func (*FetchModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *FetchModuleRequest) GetHash() []byte {
@@ -6215,7 +6319,7 @@ type FetchModuleResponse struct {
 
 func (x *FetchModuleResponse) Reset() {
 	*x = FetchModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6227,7 +6331,7 @@ func (x *FetchModuleResponse) String() string {
 func (*FetchModuleResponse) ProtoMessage() {}
 
 func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6240,7 +6344,7 @@ func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleResponse.ProtoReflect.Descriptor instead.
 func (*FetchModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *FetchModuleResponse) GetModule() []byte {
@@ -6261,7 +6365,7 @@ type ActivateFunctionRequest struct {
 
 func (x *ActivateFunctionRequest) Reset() {
 	*x = ActivateFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6273,7 +6377,7 @@ func (x *ActivateFunctionRequest) String() string {
 func (*ActivateFunctionRequest) ProtoMessage() {}
 
 func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6286,7 +6390,7 @@ func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionRequest.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ActivateFunctionRequest) GetName() string {
@@ -6320,7 +6424,7 @@ type ActivateFunctionResponse struct {
 
 func (x *ActivateFunctionResponse) Reset() {
 	*x = ActivateFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6332,7 +6436,7 @@ func (x *ActivateFunctionResponse) String() string {
 func (*ActivateFunctionResponse) ProtoMessage() {}
 
 func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6345,7 +6449,7 @@ func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionResponse.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ActivateFunctionResponse) GetFunction() *FunctionInfo {
@@ -6372,7 +6476,7 @@ type RemoveFunctionRequest struct {
 
 func (x *RemoveFunctionRequest) Reset() {
 	*x = RemoveFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6384,7 +6488,7 @@ func (x *RemoveFunctionRequest) String() string {
 func (*RemoveFunctionRequest) ProtoMessage() {}
 
 func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6397,7 +6501,7 @@ func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *RemoveFunctionRequest) GetName() string {
@@ -6423,7 +6527,7 @@ type RemoveFunctionResponse struct {
 
 func (x *RemoveFunctionResponse) Reset() {
 	*x = RemoveFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6435,7 +6539,7 @@ func (x *RemoveFunctionResponse) String() string {
 func (*RemoveFunctionResponse) ProtoMessage() {}
 
 func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6448,7 +6552,7 @@ func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RemoveFunctionResponse) GetRemoved() []*FunctionInfo {
@@ -6467,7 +6571,7 @@ type DescribeFunctionRequest struct {
 
 func (x *DescribeFunctionRequest) Reset() {
 	*x = DescribeFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6479,7 +6583,7 @@ func (x *DescribeFunctionRequest) String() string {
 func (*DescribeFunctionRequest) ProtoMessage() {}
 
 func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6492,7 +6596,7 @@ func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionRequest.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *DescribeFunctionRequest) GetName() string {
@@ -6512,7 +6616,7 @@ type DescribeFunctionResponse struct {
 
 func (x *DescribeFunctionResponse) Reset() {
 	*x = DescribeFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[80]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6524,7 +6628,7 @@ func (x *DescribeFunctionResponse) String() string {
 func (*DescribeFunctionResponse) ProtoMessage() {}
 
 func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[80]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6537,7 +6641,7 @@ func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionResponse.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *DescribeFunctionResponse) GetVersions() []*FunctionInfo {
@@ -6567,7 +6671,7 @@ type FunctionOnNode struct {
 
 func (x *FunctionOnNode) Reset() {
 	*x = FunctionOnNode{}
-	mi := &file_locus_v1_locus_proto_msgTypes[81]
+	mi := &file_locus_v1_locus_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6579,7 +6683,7 @@ func (x *FunctionOnNode) String() string {
 func (*FunctionOnNode) ProtoMessage() {}
 
 func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[81]
+	mi := &file_locus_v1_locus_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6592,7 +6696,7 @@ func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionOnNode.ProtoReflect.Descriptor instead.
 func (*FunctionOnNode) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *FunctionOnNode) GetStoreId() uint64 {
@@ -6633,7 +6737,7 @@ type FunctionStatsRequest struct {
 
 func (x *FunctionStatsRequest) Reset() {
 	*x = FunctionStatsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[82]
+	mi := &file_locus_v1_locus_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6645,7 +6749,7 @@ func (x *FunctionStatsRequest) String() string {
 func (*FunctionStatsRequest) ProtoMessage() {}
 
 func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[82]
+	mi := &file_locus_v1_locus_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6658,7 +6762,7 @@ func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStatsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *FunctionStatsRequest) GetName() string {
@@ -6685,7 +6789,7 @@ type FunctionStatsResponse struct {
 
 func (x *FunctionStatsResponse) Reset() {
 	*x = FunctionStatsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[83]
+	mi := &file_locus_v1_locus_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6697,7 +6801,7 @@ func (x *FunctionStatsResponse) String() string {
 func (*FunctionStatsResponse) ProtoMessage() {}
 
 func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[83]
+	mi := &file_locus_v1_locus_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6710,7 +6814,7 @@ func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStatsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{83}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *FunctionStatsResponse) GetFunctions() []*FunctionStats {
@@ -6750,7 +6854,7 @@ type FunctionStats struct {
 
 func (x *FunctionStats) Reset() {
 	*x = FunctionStats{}
-	mi := &file_locus_v1_locus_proto_msgTypes[84]
+	mi := &file_locus_v1_locus_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6762,7 +6866,7 @@ func (x *FunctionStats) String() string {
 func (*FunctionStats) ProtoMessage() {}
 
 func (x *FunctionStats) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[84]
+	mi := &file_locus_v1_locus_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6775,7 +6879,7 @@ func (x *FunctionStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStats.ProtoReflect.Descriptor instead.
 func (*FunctionStats) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{84}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *FunctionStats) GetName() string {
@@ -7358,7 +7462,13 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\achecked\x18\x04 \x01(\v2\x16.locus.v1.FunctionInfoR\achecked\x12\x16\n" +
 	"\x06unused\x18\x05 \x03(\rR\x06unused\"N\n" +
 	"\x18RegisterFunctionResponse\x122\n" +
-	"\bfunction\x18\x01 \x01(\v2\x16.locus.v1.FunctionInfoR\bfunction\"\x98\x02\n" +
+	"\bfunction\x18\x01 \x01(\v2\x16.locus.v1.FunctionInfoR\bfunction\"K\n" +
+	"\x15RegisterModuleRequest\x12\x16\n" +
+	"\x06module\x18\x01 \x01(\fR\x06module\x12\x1a\n" +
+	"\binactive\x18\x02 \x01(\bR\binactive\"d\n" +
+	"\x16RegisterModuleResponse\x12\x14\n" +
+	"\x05stage\x18\x01 \x01(\tR\x05stage\x124\n" +
+	"\tfunctions\x18\x02 \x03(\v2\x16.locus.v1.FunctionInfoR\tfunctions\"\x98\x02\n" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x12\n" +
@@ -7436,7 +7546,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05Codec\x12\a\n" +
 	"\x03RAW\x10\x00\x12\b\n" +
 	"\x04JSON\x10\x01\x12\t\n" +
-	"\x05PROTO\x10\x022\xca\x1a\n" +
+	"\x05PROTO\x10\x022\xa1\x1b\n" +
 	"\x05Locus\x12<\n" +
 	"\x05Batch\x12\x16.locus.v1.BatchRequest\x1a\x17.locus.v1.BatchResponse(\x010\x01\x124\n" +
 	"\x03Run\x12\x14.locus.v1.RunRequest\x1a\x15.locus.v1.RunResponse0\x01\x12F\n" +
@@ -7472,7 +7582,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"CheckRange\x12\x1b.locus.v1.CheckRangeRequest\x1a\x1c.locus.v1.CheckRangeResponse\x12J\n" +
 	"\vRepairRange\x12\x1c.locus.v1.RepairRangeRequest\x1a\x1d.locus.v1.RepairRangeResponse\x12P\n" +
 	"\rFinishUpgrade\x12\x1e.locus.v1.FinishUpgradeRequest\x1a\x1f.locus.v1.FinishUpgradeResponse\x12Y\n" +
-	"\x10RegisterFunction\x12!.locus.v1.RegisterFunctionRequest\x1a\".locus.v1.RegisterFunctionResponse\x12P\n" +
+	"\x10RegisterFunction\x12!.locus.v1.RegisterFunctionRequest\x1a\".locus.v1.RegisterFunctionResponse\x12U\n" +
+	"\x0eRegisterModule\x12\x1f.locus.v1.RegisterModuleRequest\x1a .locus.v1.RegisterModuleResponse0\x01\x12P\n" +
 	"\rListFunctions\x12\x1e.locus.v1.ListFunctionsRequest\x1a\x1f.locus.v1.ListFunctionsResponse\x12Y\n" +
 	"\x10ActivateFunction\x12!.locus.v1.ActivateFunctionRequest\x1a\".locus.v1.ActivateFunctionResponse\x12S\n" +
 	"\x0eRemoveFunction\x12\x1f.locus.v1.RemoveFunctionRequest\x1a .locus.v1.RemoveFunctionResponse\x12Y\n" +
@@ -7503,7 +7614,7 @@ func file_locus_v1_locus_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_locus_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
+var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 88)
 var file_locus_v1_locus_proto_goTypes = []any{
 	(ConsistencyLevel)(0),            // 0: locus.v1.ConsistencyLevel
 	(Codec)(0),                       // 1: locus.v1.Codec
@@ -7579,89 +7690,91 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*FullStore)(nil),                // 71: locus.v1.FullStore
 	(*RegisterFunctionRequest)(nil),  // 72: locus.v1.RegisterFunctionRequest
 	(*RegisterFunctionResponse)(nil), // 73: locus.v1.RegisterFunctionResponse
-	(*FunctionInfo)(nil),             // 74: locus.v1.FunctionInfo
-	(*ListFunctionsRequest)(nil),     // 75: locus.v1.ListFunctionsRequest
-	(*ListFunctionsResponse)(nil),    // 76: locus.v1.ListFunctionsResponse
-	(*FetchModuleRequest)(nil),       // 77: locus.v1.FetchModuleRequest
-	(*FetchModuleResponse)(nil),      // 78: locus.v1.FetchModuleResponse
-	(*ActivateFunctionRequest)(nil),  // 79: locus.v1.ActivateFunctionRequest
-	(*ActivateFunctionResponse)(nil), // 80: locus.v1.ActivateFunctionResponse
-	(*RemoveFunctionRequest)(nil),    // 81: locus.v1.RemoveFunctionRequest
-	(*RemoveFunctionResponse)(nil),   // 82: locus.v1.RemoveFunctionResponse
-	(*DescribeFunctionRequest)(nil),  // 83: locus.v1.DescribeFunctionRequest
-	(*DescribeFunctionResponse)(nil), // 84: locus.v1.DescribeFunctionResponse
-	(*FunctionOnNode)(nil),           // 85: locus.v1.FunctionOnNode
-	(*FunctionStatsRequest)(nil),     // 86: locus.v1.FunctionStatsRequest
-	(*FunctionStatsResponse)(nil),    // 87: locus.v1.FunctionStatsResponse
-	(*FunctionStats)(nil),            // 88: locus.v1.FunctionStats
-	nil,                              // 89: locus.v1.FunctionStats.ErrorsEntry
-	(*TaskRequest)(nil),              // 90: locus.v1.TaskRequest
-	(*DeliverRequest)(nil),           // 91: locus.v1.DeliverRequest
-	(*SettleRequest)(nil),            // 92: locus.v1.SettleRequest
-	(*ChangesRequest)(nil),           // 93: locus.v1.ChangesRequest
-	(*Unlock)(nil),                   // 94: locus.v1.Unlock
-	(*ReservationRequest)(nil),       // 95: locus.v1.ReservationRequest
-	(*Error)(nil),                    // 96: locus.v1.Error
-	(*TaskResponse)(nil),             // 97: locus.v1.TaskResponse
-	(*DeliverResponse)(nil),          // 98: locus.v1.DeliverResponse
-	(*SettleResponse)(nil),           // 99: locus.v1.SettleResponse
-	(*ChangesResponse)(nil),          // 100: locus.v1.ChangesResponse
-	(*UnlockResponse)(nil),           // 101: locus.v1.UnlockResponse
-	(*ReservationResponse)(nil),      // 102: locus.v1.ReservationResponse
-	(*Reserve)(nil),                  // 103: locus.v1.Reserve
-	(*Span)(nil),                     // 104: locus.v1.Span
-	(*Txn)(nil),                      // 105: locus.v1.Txn
-	(*Route)(nil),                    // 106: locus.v1.Route
-	(*NodeInfo)(nil),                 // 107: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 108: locus.v1.Keyspace
-	(*GroupRule)(nil),                // 109: locus.v1.GroupRule
-	(*LocalView)(nil),                // 110: locus.v1.LocalView
-	(*ClusterVersion)(nil),           // 111: locus.v1.ClusterVersion
-	(*FaultTolerance)(nil),           // 112: locus.v1.FaultTolerance
-	(*QueryRowsRequest)(nil),         // 113: locus.v1.QueryRowsRequest
-	(*AlterKeyspaceRequest)(nil),     // 114: locus.v1.AlterKeyspaceRequest
-	(*ListActivityRequest)(nil),      // 115: locus.v1.ListActivityRequest
-	(*EndActivityRequest)(nil),       // 116: locus.v1.EndActivityRequest
-	(*MergeRangeRequest)(nil),        // 117: locus.v1.MergeRangeRequest
-	(*DrainNodeRequest)(nil),         // 118: locus.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 119: locus.v1.DecommissionNodeRequest
-	(*NodeStatusRequest)(nil),        // 120: locus.v1.NodeStatusRequest
-	(*ExplainRangeRequest)(nil),      // 121: locus.v1.ExplainRangeRequest
-	(*HotKeysRequest)(nil),           // 122: locus.v1.HotKeysRequest
-	(*PlacementLogRequest)(nil),      // 123: locus.v1.PlacementLogRequest
-	(*CheckRangeRequest)(nil),        // 124: locus.v1.CheckRangeRequest
-	(*RepairRangeRequest)(nil),       // 125: locus.v1.RepairRangeRequest
-	(*FunctionLogRequest)(nil),       // 126: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 127: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 128: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 129: locus.v1.ChangeJobRequest
-	(*DeleteJobRequest)(nil),         // 130: locus.v1.DeleteJobRequest
-	(*ClaimSinkRequest)(nil),         // 131: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 132: locus.v1.ReportSinkRequest
-	(*PlanRecoveryRequest)(nil),      // 133: locus.v1.PlanRecoveryRequest
-	(*ApplyRecoveryRequest)(nil),     // 134: locus.v1.ApplyRecoveryRequest
-	(*QueryRowsResponse)(nil),        // 135: locus.v1.QueryRowsResponse
-	(*AlterKeyspaceResponse)(nil),    // 136: locus.v1.AlterKeyspaceResponse
-	(*ListActivityResponse)(nil),     // 137: locus.v1.ListActivityResponse
-	(*EndActivityResponse)(nil),      // 138: locus.v1.EndActivityResponse
-	(*MergeRangeResponse)(nil),       // 139: locus.v1.MergeRangeResponse
-	(*DrainNodeResponse)(nil),        // 140: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 141: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 142: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 143: locus.v1.ExplainRangeResponse
-	(*HotKeysResponse)(nil),          // 144: locus.v1.HotKeysResponse
-	(*PlacementLogResponse)(nil),     // 145: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 146: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 147: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 148: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 149: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 150: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 151: locus.v1.ChangeJobResponse
-	(*DeleteJobResponse)(nil),        // 152: locus.v1.DeleteJobResponse
-	(*ClaimSinkResponse)(nil),        // 153: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 154: locus.v1.ReportSinkResponse
-	(*PlanRecoveryResponse)(nil),     // 155: locus.v1.PlanRecoveryResponse
-	(*ApplyRecoveryResponse)(nil),    // 156: locus.v1.ApplyRecoveryResponse
+	(*RegisterModuleRequest)(nil),    // 74: locus.v1.RegisterModuleRequest
+	(*RegisterModuleResponse)(nil),   // 75: locus.v1.RegisterModuleResponse
+	(*FunctionInfo)(nil),             // 76: locus.v1.FunctionInfo
+	(*ListFunctionsRequest)(nil),     // 77: locus.v1.ListFunctionsRequest
+	(*ListFunctionsResponse)(nil),    // 78: locus.v1.ListFunctionsResponse
+	(*FetchModuleRequest)(nil),       // 79: locus.v1.FetchModuleRequest
+	(*FetchModuleResponse)(nil),      // 80: locus.v1.FetchModuleResponse
+	(*ActivateFunctionRequest)(nil),  // 81: locus.v1.ActivateFunctionRequest
+	(*ActivateFunctionResponse)(nil), // 82: locus.v1.ActivateFunctionResponse
+	(*RemoveFunctionRequest)(nil),    // 83: locus.v1.RemoveFunctionRequest
+	(*RemoveFunctionResponse)(nil),   // 84: locus.v1.RemoveFunctionResponse
+	(*DescribeFunctionRequest)(nil),  // 85: locus.v1.DescribeFunctionRequest
+	(*DescribeFunctionResponse)(nil), // 86: locus.v1.DescribeFunctionResponse
+	(*FunctionOnNode)(nil),           // 87: locus.v1.FunctionOnNode
+	(*FunctionStatsRequest)(nil),     // 88: locus.v1.FunctionStatsRequest
+	(*FunctionStatsResponse)(nil),    // 89: locus.v1.FunctionStatsResponse
+	(*FunctionStats)(nil),            // 90: locus.v1.FunctionStats
+	nil,                              // 91: locus.v1.FunctionStats.ErrorsEntry
+	(*TaskRequest)(nil),              // 92: locus.v1.TaskRequest
+	(*DeliverRequest)(nil),           // 93: locus.v1.DeliverRequest
+	(*SettleRequest)(nil),            // 94: locus.v1.SettleRequest
+	(*ChangesRequest)(nil),           // 95: locus.v1.ChangesRequest
+	(*Unlock)(nil),                   // 96: locus.v1.Unlock
+	(*ReservationRequest)(nil),       // 97: locus.v1.ReservationRequest
+	(*Error)(nil),                    // 98: locus.v1.Error
+	(*TaskResponse)(nil),             // 99: locus.v1.TaskResponse
+	(*DeliverResponse)(nil),          // 100: locus.v1.DeliverResponse
+	(*SettleResponse)(nil),           // 101: locus.v1.SettleResponse
+	(*ChangesResponse)(nil),          // 102: locus.v1.ChangesResponse
+	(*UnlockResponse)(nil),           // 103: locus.v1.UnlockResponse
+	(*ReservationResponse)(nil),      // 104: locus.v1.ReservationResponse
+	(*Reserve)(nil),                  // 105: locus.v1.Reserve
+	(*Span)(nil),                     // 106: locus.v1.Span
+	(*Txn)(nil),                      // 107: locus.v1.Txn
+	(*Route)(nil),                    // 108: locus.v1.Route
+	(*NodeInfo)(nil),                 // 109: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 110: locus.v1.Keyspace
+	(*GroupRule)(nil),                // 111: locus.v1.GroupRule
+	(*LocalView)(nil),                // 112: locus.v1.LocalView
+	(*ClusterVersion)(nil),           // 113: locus.v1.ClusterVersion
+	(*FaultTolerance)(nil),           // 114: locus.v1.FaultTolerance
+	(*QueryRowsRequest)(nil),         // 115: locus.v1.QueryRowsRequest
+	(*AlterKeyspaceRequest)(nil),     // 116: locus.v1.AlterKeyspaceRequest
+	(*ListActivityRequest)(nil),      // 117: locus.v1.ListActivityRequest
+	(*EndActivityRequest)(nil),       // 118: locus.v1.EndActivityRequest
+	(*MergeRangeRequest)(nil),        // 119: locus.v1.MergeRangeRequest
+	(*DrainNodeRequest)(nil),         // 120: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 121: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 122: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 123: locus.v1.ExplainRangeRequest
+	(*HotKeysRequest)(nil),           // 124: locus.v1.HotKeysRequest
+	(*PlacementLogRequest)(nil),      // 125: locus.v1.PlacementLogRequest
+	(*CheckRangeRequest)(nil),        // 126: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 127: locus.v1.RepairRangeRequest
+	(*FunctionLogRequest)(nil),       // 128: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 129: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 130: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 131: locus.v1.ChangeJobRequest
+	(*DeleteJobRequest)(nil),         // 132: locus.v1.DeleteJobRequest
+	(*ClaimSinkRequest)(nil),         // 133: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 134: locus.v1.ReportSinkRequest
+	(*PlanRecoveryRequest)(nil),      // 135: locus.v1.PlanRecoveryRequest
+	(*ApplyRecoveryRequest)(nil),     // 136: locus.v1.ApplyRecoveryRequest
+	(*QueryRowsResponse)(nil),        // 137: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 138: locus.v1.AlterKeyspaceResponse
+	(*ListActivityResponse)(nil),     // 139: locus.v1.ListActivityResponse
+	(*EndActivityResponse)(nil),      // 140: locus.v1.EndActivityResponse
+	(*MergeRangeResponse)(nil),       // 141: locus.v1.MergeRangeResponse
+	(*DrainNodeResponse)(nil),        // 142: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 143: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 144: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 145: locus.v1.ExplainRangeResponse
+	(*HotKeysResponse)(nil),          // 146: locus.v1.HotKeysResponse
+	(*PlacementLogResponse)(nil),     // 147: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 148: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 149: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 150: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 151: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 152: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 153: locus.v1.ChangeJobResponse
+	(*DeleteJobResponse)(nil),        // 154: locus.v1.DeleteJobResponse
+	(*ClaimSinkResponse)(nil),        // 155: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 156: locus.v1.ReportSinkResponse
+	(*PlanRecoveryResponse)(nil),     // 157: locus.v1.PlanRecoveryResponse
+	(*ApplyRecoveryResponse)(nil),    // 158: locus.v1.ApplyRecoveryResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	8,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -7676,196 +7789,199 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	21,  // 9: locus.v1.Request.call:type_name -> locus.v1.CallRequest
 	23,  // 10: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
 	10,  // 11: locus.v1.Request.release_sessions:type_name -> locus.v1.ReleaseSessionsRequest
-	90,  // 12: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
-	91,  // 13: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
-	92,  // 14: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
-	93,  // 15: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
+	92,  // 12: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
+	93,  // 13: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
+	94,  // 14: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
+	95,  // 15: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
 	28,  // 16: locus.v1.Request.transact:type_name -> locus.v1.TransactRequest
 	32,  // 17: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
 	34,  // 18: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
-	94,  // 19: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
-	95,  // 20: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
+	96,  // 19: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
+	97,  // 20: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
 	28,  // 21: locus.v1.Request.transact_adds:type_name -> locus.v1.TransactRequest
 	21,  // 22: locus.v1.Request.procedure:type_name -> locus.v1.CallRequest
 	8,   // 23: locus.v1.Request.keyed:type_name -> locus.v1.Request
 	11,  // 24: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
-	96,  // 25: locus.v1.Response.error:type_name -> locus.v1.Error
+	98,  // 25: locus.v1.Response.error:type_name -> locus.v1.Error
 	14,  // 26: locus.v1.Response.get:type_name -> locus.v1.GetResponse
 	16,  // 27: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
 	20,  // 28: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
 	22,  // 29: locus.v1.Response.call:type_name -> locus.v1.CallResponse
 	24,  // 30: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
-	97,  // 31: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
-	98,  // 32: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
-	99,  // 33: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
-	100, // 34: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
+	99,  // 31: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
+	100, // 32: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
+	101, // 33: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
+	102, // 34: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
 	33,  // 35: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
 	35,  // 36: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
-	101, // 37: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
-	102, // 38: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
-	103, // 39: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
-	104, // 40: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
+	103, // 37: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
+	104, // 38: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
+	105, // 39: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
+	106, // 40: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
 	2,   // 41: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
 	17,  // 42: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
 	18,  // 43: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
-	104, // 44: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
+	106, // 44: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
 	17,  // 45: locus.v1.WriteRequest.extra:type_name -> locus.v1.Mutation
 	1,   // 46: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
 	17,  // 47: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
-	104, // 48: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
+	106, // 48: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
 	27,  // 49: locus.v1.StoreClockResponse.coverage:type_name -> locus.v1.Coverage
-	104, // 50: locus.v1.Coverage.spans:type_name -> locus.v1.Span
+	106, // 50: locus.v1.Coverage.spans:type_name -> locus.v1.Span
 	17,  // 51: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
 	18,  // 52: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
 	31,  // 53: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
 	21,  // 54: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
-	105, // 55: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
+	107, // 55: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
 	29,  // 56: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
 	30,  // 57: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
 	22,  // 58: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
-	96,  // 59: locus.v1.Outcome.error:type_name -> locus.v1.Error
+	98,  // 59: locus.v1.Outcome.error:type_name -> locus.v1.Error
 	18,  // 60: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
 	31,  // 61: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
-	105, // 62: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
+	107, // 62: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
 	3,   // 63: locus.v1.LockRequest.on_full_disk:type_name -> locus.v1.LockRequest.OnFullDisk
 	14,  // 64: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
 	14,  // 65: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
-	96,  // 66: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
+	98,  // 66: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
 	1,   // 67: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
-	104, // 68: locus.v1.RunRequest.span:type_name -> locus.v1.Span
+	106, // 68: locus.v1.RunRequest.span:type_name -> locus.v1.Span
 	41,  // 69: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
-	96,  // 70: locus.v1.RunResponse.error:type_name -> locus.v1.Error
-	104, // 71: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
-	104, // 72: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
+	98,  // 70: locus.v1.RunResponse.error:type_name -> locus.v1.Error
+	106, // 71: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
+	106, // 72: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
 	38,  // 73: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
 	40,  // 74: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
 	39,  // 75: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
-	104, // 76: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
-	104, // 77: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
-	106, // 78: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
-	107, // 79: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
-	108, // 80: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	109, // 81: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
-	108, // 82: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	108, // 83: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
-	110, // 84: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
+	106, // 76: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
+	106, // 77: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
+	108, // 78: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
+	109, // 79: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
+	110, // 80: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	111, // 81: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
+	110, // 82: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	110, // 83: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
+	112, // 84: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
 	52,  // 85: locus.v1.RenameKeyspaceRequest.together:type_name -> locus.v1.RenameKeyspaceRequest
 	55,  // 86: locus.v1.HoldRequest.holder:type_name -> locus.v1.Holder
 	55,  // 87: locus.v1.ReleaseRequest.holder:type_name -> locus.v1.Holder
-	107, // 88: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
-	110, // 89: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
+	109, // 88: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
+	112, // 89: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
 	71,  // 90: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	108, // 91: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
-	110, // 92: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	110, // 91: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
+	112, // 92: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
 	71,  // 93: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	111, // 94: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	113, // 94: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
 	68,  // 95: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
-	112, // 96: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
-	111, // 97: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	74,  // 98: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
-	74,  // 99: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	74,  // 100: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	74,  // 101: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	74,  // 102: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	74,  // 103: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	85,  // 104: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	88,  // 105: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	89,  // 106: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	4,   // 107: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	36,  // 108: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	113, // 109: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
-	42,  // 110: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	25,  // 111: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
-	44,  // 112: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	46,  // 113: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	48,  // 114: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	50,  // 115: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	52,  // 116: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	114, // 117: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
-	54,  // 118: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	57,  // 119: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	115, // 120: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
-	116, // 121: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
-	60,  // 122: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	117, // 123: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
-	62,  // 124: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	64,  // 125: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	66,  // 126: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	118, // 127: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	119, // 128: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	120, // 129: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	121, // 130: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	122, // 131: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
-	123, // 132: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	124, // 133: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	125, // 134: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	69,  // 135: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	72,  // 136: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	75,  // 137: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	79,  // 138: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	81,  // 139: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	83,  // 140: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	86,  // 141: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	126, // 142: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	77,  // 143: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	127, // 144: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	128, // 145: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	129, // 146: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	130, // 147: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
-	131, // 148: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	132, // 149: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	133, // 150: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
-	134, // 151: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
-	5,   // 152: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	37,  // 153: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	135, // 154: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	43,  // 155: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	26,  // 156: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
-	45,  // 157: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	47,  // 158: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	49,  // 159: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	51,  // 160: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	53,  // 161: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	136, // 162: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	56,  // 163: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	58,  // 164: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	137, // 165: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
-	138, // 166: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
-	61,  // 167: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	139, // 168: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
-	63,  // 169: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	65,  // 170: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	67,  // 171: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	140, // 172: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	141, // 173: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	142, // 174: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	143, // 175: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	144, // 176: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
-	145, // 177: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	146, // 178: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	147, // 179: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	70,  // 180: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	73,  // 181: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	76,  // 182: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	80,  // 183: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	82,  // 184: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	84,  // 185: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	87,  // 186: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	148, // 187: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	78,  // 188: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	149, // 189: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	150, // 190: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	151, // 191: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	152, // 192: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
-	153, // 193: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	154, // 194: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	155, // 195: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
-	156, // 196: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
-	152, // [152:197] is the sub-list for method output_type
-	107, // [107:152] is the sub-list for method input_type
-	107, // [107:107] is the sub-list for extension type_name
-	107, // [107:107] is the sub-list for extension extendee
-	0,   // [0:107] is the sub-list for field type_name
+	114, // 96: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
+	113, // 97: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	76,  // 98: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	76,  // 99: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	76,  // 100: locus.v1.RegisterModuleResponse.functions:type_name -> locus.v1.FunctionInfo
+	76,  // 101: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	76,  // 102: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	76,  // 103: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	76,  // 104: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	87,  // 105: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	90,  // 106: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	91,  // 107: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	4,   // 108: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	36,  // 109: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	115, // 110: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	42,  // 111: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	25,  // 112: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
+	44,  // 113: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	46,  // 114: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	48,  // 115: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	50,  // 116: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	52,  // 117: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	116, // 118: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	54,  // 119: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	57,  // 120: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	117, // 121: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
+	118, // 122: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
+	60,  // 123: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	119, // 124: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
+	62,  // 125: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	64,  // 126: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	66,  // 127: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	120, // 128: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	121, // 129: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	122, // 130: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	123, // 131: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	124, // 132: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
+	125, // 133: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	126, // 134: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	127, // 135: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	69,  // 136: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	72,  // 137: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	74,  // 138: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
+	77,  // 139: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	81,  // 140: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	83,  // 141: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	85,  // 142: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	88,  // 143: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	128, // 144: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	79,  // 145: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	129, // 146: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	130, // 147: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	131, // 148: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	132, // 149: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
+	133, // 150: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	134, // 151: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	135, // 152: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
+	136, // 153: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
+	5,   // 154: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	37,  // 155: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	137, // 156: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	43,  // 157: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	26,  // 158: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
+	45,  // 159: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	47,  // 160: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	49,  // 161: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	51,  // 162: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	53,  // 163: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	138, // 164: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	56,  // 165: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	58,  // 166: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	139, // 167: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
+	140, // 168: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
+	61,  // 169: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	141, // 170: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
+	63,  // 171: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	65,  // 172: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	67,  // 173: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	142, // 174: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	143, // 175: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	144, // 176: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	145, // 177: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	146, // 178: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
+	147, // 179: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	148, // 180: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	149, // 181: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	70,  // 182: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	73,  // 183: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	75,  // 184: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
+	78,  // 185: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	82,  // 186: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	84,  // 187: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	86,  // 188: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	89,  // 189: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	150, // 190: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	80,  // 191: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	151, // 192: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	152, // 193: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	153, // 194: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	154, // 195: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
+	155, // 196: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	156, // 197: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	157, // 198: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
+	158, // 199: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
+	154, // [154:200] is the sub-list for method output_type
+	108, // [108:154] is the sub-list for method input_type
+	108, // [108:108] is the sub-list for extension type_name
+	108, // [108:108] is the sub-list for extension extendee
+	0,   // [0:108] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }
@@ -7931,7 +8047,7 @@ func file_locus_v1_locus_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_locus_proto_rawDesc), len(file_locus_v1_locus_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   86,
+			NumMessages:   88,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

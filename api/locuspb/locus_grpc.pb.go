@@ -49,6 +49,7 @@ const (
 	Locus_RepairRange_FullMethodName      = "/locus.v1.Locus/RepairRange"
 	Locus_FinishUpgrade_FullMethodName    = "/locus.v1.Locus/FinishUpgrade"
 	Locus_RegisterFunction_FullMethodName = "/locus.v1.Locus/RegisterFunction"
+	Locus_RegisterModule_FullMethodName   = "/locus.v1.Locus/RegisterModule"
 	Locus_ListFunctions_FullMethodName    = "/locus.v1.Locus/ListFunctions"
 	Locus_ActivateFunction_FullMethodName = "/locus.v1.Locus/ActivateFunction"
 	Locus_RemoveFunction_FullMethodName   = "/locus.v1.Locus/RemoveFunction"
@@ -111,6 +112,8 @@ type LocusClient interface {
 	// end; Status tells how far it is.
 	FinishUpgrade(ctx context.Context, in *FinishUpgradeRequest, opts ...grpc.CallOption) (*FinishUpgradeResponse, error)
 	RegisterFunction(ctx context.Context, in *RegisterFunctionRequest, opts ...grpc.CallOption) (*RegisterFunctionResponse, error)
+	// RegisterModule registers all functions of a module in one write. It reports each stage, and then the versions.
+	RegisterModule(ctx context.Context, in *RegisterModuleRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RegisterModuleResponse], error)
 	ListFunctions(ctx context.Context, in *ListFunctionsRequest, opts ...grpc.CallOption) (*ListFunctionsResponse, error)
 	// ActivateFunction, RemoveFunction and RegisterFunction return when every node that the placement driver is in
 	// contact with applies the change.
@@ -464,6 +467,25 @@ func (c *locusClient) RegisterFunction(ctx context.Context, in *RegisterFunction
 	return out, nil
 }
 
+func (c *locusClient) RegisterModule(ctx context.Context, in *RegisterModuleRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RegisterModuleResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Locus_ServiceDesc.Streams[3], Locus_RegisterModule_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[RegisterModuleRequest, RegisterModuleResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Locus_RegisterModuleClient = grpc.ServerStreamingClient[RegisterModuleResponse]
+
 func (c *locusClient) ListFunctions(ctx context.Context, in *ListFunctionsRequest, opts ...grpc.CallOption) (*ListFunctionsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListFunctionsResponse)
@@ -659,6 +681,8 @@ type LocusServer interface {
 	// end; Status tells how far it is.
 	FinishUpgrade(context.Context, *FinishUpgradeRequest) (*FinishUpgradeResponse, error)
 	RegisterFunction(context.Context, *RegisterFunctionRequest) (*RegisterFunctionResponse, error)
+	// RegisterModule registers all functions of a module in one write. It reports each stage, and then the versions.
+	RegisterModule(*RegisterModuleRequest, grpc.ServerStreamingServer[RegisterModuleResponse]) error
 	ListFunctions(context.Context, *ListFunctionsRequest) (*ListFunctionsResponse, error)
 	// ActivateFunction, RemoveFunction and RegisterFunction return when every node that the placement driver is in
 	// contact with applies the change.
@@ -780,6 +804,9 @@ func (UnimplementedLocusServer) FinishUpgrade(context.Context, *FinishUpgradeReq
 }
 func (UnimplementedLocusServer) RegisterFunction(context.Context, *RegisterFunctionRequest) (*RegisterFunctionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RegisterFunction not implemented")
+}
+func (UnimplementedLocusServer) RegisterModule(*RegisterModuleRequest, grpc.ServerStreamingServer[RegisterModuleResponse]) error {
+	return status.Error(codes.Unimplemented, "method RegisterModule not implemented")
 }
 func (UnimplementedLocusServer) ListFunctions(context.Context, *ListFunctionsRequest) (*ListFunctionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListFunctions not implemented")
@@ -1362,6 +1389,17 @@ func _Locus_RegisterFunction_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Locus_RegisterModule_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(RegisterModuleRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(LocusServer).RegisterModule(m, &grpc.GenericServerStream[RegisterModuleRequest, RegisterModuleResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Locus_RegisterModuleServer = grpc.ServerStreamingServer[RegisterModuleResponse]
+
 func _Locus_ListFunctions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListFunctionsRequest)
 	if err := dec(in); err != nil {
@@ -1823,6 +1861,11 @@ var Locus_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "QueryRows",
 			Handler:       _Locus_QueryRows_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "RegisterModule",
+			Handler:       _Locus_RegisterModule_Handler,
 			ServerStreams: true,
 		},
 	},

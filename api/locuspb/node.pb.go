@@ -3141,6 +3141,162 @@ func (x *PrepareFunctionResponse) GetFinished() bool {
 	return false
 }
 
+type AddVersionsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Module        []byte                 `protobuf:"bytes,1,opt,name=module,proto3" json:"module,omitempty"`
+	Inactive      bool                   `protobuf:"varint,2,opt,name=inactive,proto3" json:"inactive,omitempty"`
+	Versions      []*NewVersion          `protobuf:"bytes,3,rep,name=versions,proto3" json:"versions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddVersionsRequest) Reset() {
+	*x = AddVersionsRequest{}
+	mi := &file_locus_v1_node_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddVersionsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddVersionsRequest) ProtoMessage() {}
+
+func (x *AddVersionsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_node_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddVersionsRequest.ProtoReflect.Descriptor instead.
+func (*AddVersionsRequest) Descriptor() ([]byte, []int) {
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *AddVersionsRequest) GetModule() []byte {
+	if x != nil {
+		return x.Module
+	}
+	return nil
+}
+
+func (x *AddVersionsRequest) GetInactive() bool {
+	if x != nil {
+		return x.Inactive
+	}
+	return false
+}
+
+func (x *AddVersionsRequest) GetVersions() []*NewVersion {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
+type NewVersion struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Info          *FunctionInfo          `protobuf:"bytes,1,opt,name=info,proto3" json:"info,omitempty"`             // without a version number
+	Unused        []uint32               `protobuf:"varint,2,rep,packed,name=unused,proto3" json:"unused,omitempty"` // old versions of the function that may be pruned
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NewVersion) Reset() {
+	*x = NewVersion{}
+	mi := &file_locus_v1_node_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NewVersion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NewVersion) ProtoMessage() {}
+
+func (x *NewVersion) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_node_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NewVersion.ProtoReflect.Descriptor instead.
+func (*NewVersion) Descriptor() ([]byte, []int) {
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *NewVersion) GetInfo() *FunctionInfo {
+	if x != nil {
+		return x.Info
+	}
+	return nil
+}
+
+func (x *NewVersion) GetUnused() []uint32 {
+	if x != nil {
+		return x.Unused
+	}
+	return nil
+}
+
+type AddVersionsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Functions     []*FunctionInfo        `protobuf:"bytes,1,rep,name=functions,proto3" json:"functions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddVersionsResponse) Reset() {
+	*x = AddVersionsResponse{}
+	mi := &file_locus_v1_node_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddVersionsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddVersionsResponse) ProtoMessage() {}
+
+func (x *AddVersionsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_node_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddVersionsResponse.ProtoReflect.Descriptor instead.
+func (*AddVersionsResponse) Descriptor() ([]byte, []int) {
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *AddVersionsResponse) GetFunctions() []*FunctionInfo {
+	if x != nil {
+		return x.Functions
+	}
+	return nil
+}
+
 type KeepVersionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3151,7 +3307,7 @@ type KeepVersionRequest struct {
 
 func (x *KeepVersionRequest) Reset() {
 	*x = KeepVersionRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[41]
+	mi := &file_locus_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3163,7 +3319,7 @@ func (x *KeepVersionRequest) String() string {
 func (*KeepVersionRequest) ProtoMessage() {}
 
 func (x *KeepVersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[41]
+	mi := &file_locus_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3176,7 +3332,7 @@ func (x *KeepVersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepVersionRequest.ProtoReflect.Descriptor instead.
 func (*KeepVersionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *KeepVersionRequest) GetName() string {
@@ -3201,7 +3357,7 @@ type KeepVersionResponse struct {
 
 func (x *KeepVersionResponse) Reset() {
 	*x = KeepVersionResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[42]
+	mi := &file_locus_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3213,7 +3369,7 @@ func (x *KeepVersionResponse) String() string {
 func (*KeepVersionResponse) ProtoMessage() {}
 
 func (x *KeepVersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[42]
+	mi := &file_locus_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3226,7 +3382,7 @@ func (x *KeepVersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepVersionResponse.ProtoReflect.Descriptor instead.
 func (*KeepVersionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 type FunctionStateRequest struct {
@@ -3240,7 +3396,7 @@ type FunctionStateRequest struct {
 
 func (x *FunctionStateRequest) Reset() {
 	*x = FunctionStateRequest{}
-	mi := &file_locus_v1_node_proto_msgTypes[43]
+	mi := &file_locus_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3252,7 +3408,7 @@ func (x *FunctionStateRequest) String() string {
 func (*FunctionStateRequest) ProtoMessage() {}
 
 func (x *FunctionStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[43]
+	mi := &file_locus_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3265,7 +3421,7 @@ func (x *FunctionStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStateRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStateRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *FunctionStateRequest) GetName() string {
@@ -3301,7 +3457,7 @@ type FunctionStateResponse struct {
 
 func (x *FunctionStateResponse) Reset() {
 	*x = FunctionStateResponse{}
-	mi := &file_locus_v1_node_proto_msgTypes[44]
+	mi := &file_locus_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3313,7 +3469,7 @@ func (x *FunctionStateResponse) String() string {
 func (*FunctionStateResponse) ProtoMessage() {}
 
 func (x *FunctionStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_node_proto_msgTypes[44]
+	mi := &file_locus_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3326,7 +3482,7 @@ func (x *FunctionStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStateResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStateResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_locus_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *FunctionStateResponse) GetReady() *FunctionOnNode {
@@ -3638,7 +3794,17 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x04hash\x18\x02 \x01(\tR\x04hash\x12\x16\n" +
 	"\x06module\x18\x03 \x01(\fR\x06module\"5\n" +
 	"\x17PrepareFunctionResponse\x12\x1a\n" +
-	"\bfinished\x18\x01 \x01(\bR\bfinished\"B\n" +
+	"\bfinished\x18\x01 \x01(\bR\bfinished\"z\n" +
+	"\x12AddVersionsRequest\x12\x16\n" +
+	"\x06module\x18\x01 \x01(\fR\x06module\x12\x1a\n" +
+	"\binactive\x18\x02 \x01(\bR\binactive\x120\n" +
+	"\bversions\x18\x03 \x03(\v2\x14.locus.v1.NewVersionR\bversions\"P\n" +
+	"\n" +
+	"NewVersion\x12*\n" +
+	"\x04info\x18\x01 \x01(\v2\x16.locus.v1.FunctionInfoR\x04info\x12\x16\n" +
+	"\x06unused\x18\x02 \x03(\rR\x06unused\"K\n" +
+	"\x13AddVersionsResponse\x124\n" +
+	"\tfunctions\x18\x01 \x03(\v2\x16.locus.v1.FunctionInfoR\tfunctions\"B\n" +
 	"\x12KeepVersionRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\"\x15\n" +
@@ -3651,7 +3817,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x05ready\x18\x01 \x01(\v2\x18.locus.v1.FunctionOnNodeR\x05ready\x12-\n" +
 	"\x05stats\x18\x02 \x03(\v2\x17.locus.v1.FunctionStatsR\x05stats\x12/\n" +
 	"\x03log\x18\x03 \x01(\v2\x1d.locus.v1.FunctionLogResponseR\x03log\x12\x15\n" +
-	"\x06in_use\x18\x04 \x03(\rR\x05inUse2\xd4\v\n" +
+	"\x06in_use\x18\x04 \x03(\rR\x05inUse2\xa0\f\n" +
 	"\x04Node\x120\n" +
 	"\x04Raft\x12\x13.locus.v1.RaftFrame\x1a\x11.locus.v1.RaftAck(\x01\x12<\n" +
 	"\bSnapshot\x12\x17.locus.v1.SnapshotChunk\x1a\x15.locus.v1.SnapshotAck(\x01\x125\n" +
@@ -3663,7 +3829,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\bAwaitMap\x12\x19.locus.v1.AwaitMapRequest\x1a\x1a.locus.v1.AwaitMapResponse\x12P\n" +
 	"\rFunctionState\x12\x1e.locus.v1.FunctionStateRequest\x1a\x1f.locus.v1.FunctionStateResponse\x12V\n" +
 	"\x0fPrepareFunction\x12 .locus.v1.PrepareFunctionRequest\x1a!.locus.v1.PrepareFunctionResponse\x12J\n" +
-	"\vKeepVersion\x12\x1c.locus.v1.KeepVersionRequest\x1a\x1d.locus.v1.KeepVersionResponse\x12.\n" +
+	"\vKeepVersion\x12\x1c.locus.v1.KeepVersionRequest\x1a\x1d.locus.v1.KeepVersionResponse\x12J\n" +
+	"\vAddVersions\x12\x1c.locus.v1.AddVersionsRequest\x1a\x1d.locus.v1.AddVersionsResponse\x12.\n" +
 	"\x03Job\x12\x12.locus.v1.JobOrder\x1a\x13.locus.v1.JobReport\x12>\n" +
 	"\aRunPart\x12\x18.locus.v1.RunPartRequest\x1a\x19.locus.v1.RunPartResponse\x12G\n" +
 	"\n" +
@@ -3689,7 +3856,7 @@ func file_locus_v1_node_proto_rawDescGZIP() []byte {
 	return file_locus_v1_node_proto_rawDescData
 }
 
-var file_locus_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_locus_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_locus_v1_node_proto_goTypes = []any{
 	(*RaftFrame)(nil),               // 0: locus.v1.RaftFrame
 	(*RaftEnvelope)(nil),            // 1: locus.v1.RaftEnvelope
@@ -3732,146 +3899,154 @@ var file_locus_v1_node_proto_goTypes = []any{
 	(*AwaitMapResponse)(nil),        // 38: locus.v1.AwaitMapResponse
 	(*PrepareFunctionRequest)(nil),  // 39: locus.v1.PrepareFunctionRequest
 	(*PrepareFunctionResponse)(nil), // 40: locus.v1.PrepareFunctionResponse
-	(*KeepVersionRequest)(nil),      // 41: locus.v1.KeepVersionRequest
-	(*KeepVersionResponse)(nil),     // 42: locus.v1.KeepVersionResponse
-	(*FunctionStateRequest)(nil),    // 43: locus.v1.FunctionStateRequest
-	(*FunctionStateResponse)(nil),   // 44: locus.v1.FunctionStateResponse
-	(*Span)(nil),                    // 45: locus.v1.Span
-	(*RangeDescriptor)(nil),         // 46: locus.v1.RangeDescriptor
-	(*NodeInfo)(nil),                // 47: locus.v1.NodeInfo
-	(*ClusterVersion)(nil),          // 48: locus.v1.ClusterVersion
-	(*MapPosition)(nil),             // 49: locus.v1.MapPosition
-	(*Error)(nil),                   // 50: locus.v1.Error
-	(*Route)(nil),                   // 51: locus.v1.Route
-	(*Keyspace)(nil),                // 52: locus.v1.Keyspace
-	(*FunctionInfo)(nil),            // 53: locus.v1.FunctionInfo
-	(*MapPage)(nil),                 // 54: locus.v1.MapPage
-	(Codec)(0),                      // 55: locus.v1.Codec
-	(*Part)(nil),                    // 56: locus.v1.Part
-	(*LostOutputs)(nil),             // 57: locus.v1.LostOutputs
-	(*Output)(nil),                  // 58: locus.v1.Output
-	(*FunctionLogRequest)(nil),      // 59: locus.v1.FunctionLogRequest
-	(*FunctionOnNode)(nil),          // 60: locus.v1.FunctionOnNode
-	(*FunctionStats)(nil),           // 61: locus.v1.FunctionStats
-	(*FunctionLogResponse)(nil),     // 62: locus.v1.FunctionLogResponse
-	(*JobOrder)(nil),                // 63: locus.v1.JobOrder
-	(*ReadOutputRequest)(nil),       // 64: locus.v1.ReadOutputRequest
-	(*KeepOutputsRequest)(nil),      // 65: locus.v1.KeepOutputsRequest
-	(*DigestRangeRequest)(nil),      // 66: locus.v1.DigestRangeRequest
-	(*RangeLocksRequest)(nil),       // 67: locus.v1.RangeLocksRequest
-	(*SurveyStoreRequest)(nil),      // 68: locus.v1.SurveyStoreRequest
-	(*RecoverStoreRequest)(nil),     // 69: locus.v1.RecoverStoreRequest
-	(*HistoryRequest)(nil),          // 70: locus.v1.HistoryRequest
-	(*JobReport)(nil),               // 71: locus.v1.JobReport
-	(*ReadOutputResponse)(nil),      // 72: locus.v1.ReadOutputResponse
-	(*KeepOutputsResponse)(nil),     // 73: locus.v1.KeepOutputsResponse
-	(*DigestRangeResponse)(nil),     // 74: locus.v1.DigestRangeResponse
-	(*RangeLocksResponse)(nil),      // 75: locus.v1.RangeLocksResponse
-	(*SurveyStoreResponse)(nil),     // 76: locus.v1.SurveyStoreResponse
-	(*SurveyPart)(nil),              // 77: locus.v1.SurveyPart
-	(*RecoverStoreResponse)(nil),    // 78: locus.v1.RecoverStoreResponse
-	(*HistoryResponse)(nil),         // 79: locus.v1.HistoryResponse
+	(*AddVersionsRequest)(nil),      // 41: locus.v1.AddVersionsRequest
+	(*NewVersion)(nil),              // 42: locus.v1.NewVersion
+	(*AddVersionsResponse)(nil),     // 43: locus.v1.AddVersionsResponse
+	(*KeepVersionRequest)(nil),      // 44: locus.v1.KeepVersionRequest
+	(*KeepVersionResponse)(nil),     // 45: locus.v1.KeepVersionResponse
+	(*FunctionStateRequest)(nil),    // 46: locus.v1.FunctionStateRequest
+	(*FunctionStateResponse)(nil),   // 47: locus.v1.FunctionStateResponse
+	(*Span)(nil),                    // 48: locus.v1.Span
+	(*RangeDescriptor)(nil),         // 49: locus.v1.RangeDescriptor
+	(*NodeInfo)(nil),                // 50: locus.v1.NodeInfo
+	(*ClusterVersion)(nil),          // 51: locus.v1.ClusterVersion
+	(*MapPosition)(nil),             // 52: locus.v1.MapPosition
+	(*Error)(nil),                   // 53: locus.v1.Error
+	(*Route)(nil),                   // 54: locus.v1.Route
+	(*Keyspace)(nil),                // 55: locus.v1.Keyspace
+	(*FunctionInfo)(nil),            // 56: locus.v1.FunctionInfo
+	(*MapPage)(nil),                 // 57: locus.v1.MapPage
+	(Codec)(0),                      // 58: locus.v1.Codec
+	(*Part)(nil),                    // 59: locus.v1.Part
+	(*LostOutputs)(nil),             // 60: locus.v1.LostOutputs
+	(*Output)(nil),                  // 61: locus.v1.Output
+	(*FunctionLogRequest)(nil),      // 62: locus.v1.FunctionLogRequest
+	(*FunctionOnNode)(nil),          // 63: locus.v1.FunctionOnNode
+	(*FunctionStats)(nil),           // 64: locus.v1.FunctionStats
+	(*FunctionLogResponse)(nil),     // 65: locus.v1.FunctionLogResponse
+	(*JobOrder)(nil),                // 66: locus.v1.JobOrder
+	(*ReadOutputRequest)(nil),       // 67: locus.v1.ReadOutputRequest
+	(*KeepOutputsRequest)(nil),      // 68: locus.v1.KeepOutputsRequest
+	(*DigestRangeRequest)(nil),      // 69: locus.v1.DigestRangeRequest
+	(*RangeLocksRequest)(nil),       // 70: locus.v1.RangeLocksRequest
+	(*SurveyStoreRequest)(nil),      // 71: locus.v1.SurveyStoreRequest
+	(*RecoverStoreRequest)(nil),     // 72: locus.v1.RecoverStoreRequest
+	(*HistoryRequest)(nil),          // 73: locus.v1.HistoryRequest
+	(*JobReport)(nil),               // 74: locus.v1.JobReport
+	(*ReadOutputResponse)(nil),      // 75: locus.v1.ReadOutputResponse
+	(*KeepOutputsResponse)(nil),     // 76: locus.v1.KeepOutputsResponse
+	(*DigestRangeResponse)(nil),     // 77: locus.v1.DigestRangeResponse
+	(*RangeLocksResponse)(nil),      // 78: locus.v1.RangeLocksResponse
+	(*SurveyStoreResponse)(nil),     // 79: locus.v1.SurveyStoreResponse
+	(*SurveyPart)(nil),              // 80: locus.v1.SurveyPart
+	(*RecoverStoreResponse)(nil),    // 81: locus.v1.RecoverStoreResponse
+	(*HistoryResponse)(nil),         // 82: locus.v1.HistoryResponse
 }
 var file_locus_v1_node_proto_depIdxs = []int32{
 	1,  // 0: locus.v1.RaftFrame.envelopes:type_name -> locus.v1.RaftEnvelope
-	45, // 1: locus.v1.RaftEnvelope.span:type_name -> locus.v1.Span
+	48, // 1: locus.v1.RaftEnvelope.span:type_name -> locus.v1.Span
 	3,  // 2: locus.v1.RaftEnvelope.probe:type_name -> locus.v1.ClockProbe
 	2,  // 3: locus.v1.RaftEnvelope.measured:type_name -> locus.v1.Measured
 	6,  // 4: locus.v1.SnapshotChunk.header:type_name -> locus.v1.SnapshotHeader
 	1,  // 5: locus.v1.SnapshotHeader.envelope:type_name -> locus.v1.RaftEnvelope
-	46, // 6: locus.v1.SnapshotHeader.descriptor:type_name -> locus.v1.RangeDescriptor
-	47, // 7: locus.v1.JoinRequest.node:type_name -> locus.v1.NodeInfo
-	47, // 8: locus.v1.JoinResponse.nodes:type_name -> locus.v1.NodeInfo
-	48, // 9: locus.v1.JoinResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	46, // 10: locus.v1.RangeReport.descriptor:type_name -> locus.v1.RangeDescriptor
+	49, // 6: locus.v1.SnapshotHeader.descriptor:type_name -> locus.v1.RangeDescriptor
+	50, // 7: locus.v1.JoinRequest.node:type_name -> locus.v1.NodeInfo
+	50, // 8: locus.v1.JoinResponse.nodes:type_name -> locus.v1.NodeInfo
+	51, // 9: locus.v1.JoinResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	49, // 10: locus.v1.RangeReport.descriptor:type_name -> locus.v1.RangeDescriptor
 	12, // 11: locus.v1.RangeReport.progress:type_name -> locus.v1.ReplicaProgress
 	11, // 12: locus.v1.RangeReport.split:type_name -> locus.v1.SplitWish
-	47, // 13: locus.v1.HeartbeatRequest.node:type_name -> locus.v1.NodeInfo
+	50, // 13: locus.v1.HeartbeatRequest.node:type_name -> locus.v1.NodeInfo
 	10, // 14: locus.v1.HeartbeatRequest.leading:type_name -> locus.v1.RangeReport
 	19, // 15: locus.v1.HeartbeatRequest.refused:type_name -> locus.v1.RefusedOperator
 	15, // 16: locus.v1.HeartbeatRequest.silences:type_name -> locus.v1.Silences
 	14, // 17: locus.v1.HeartbeatRequest.auth:type_name -> locus.v1.AuthReport
-	49, // 18: locus.v1.HeartbeatRequest.position:type_name -> locus.v1.MapPosition
+	52, // 18: locus.v1.HeartbeatRequest.position:type_name -> locus.v1.MapPosition
 	16, // 19: locus.v1.Silences.silent:type_name -> locus.v1.Silence
 	18, // 20: locus.v1.Holds.held:type_name -> locus.v1.Held
-	50, // 21: locus.v1.RefusedOperator.error:type_name -> locus.v1.Error
-	51, // 22: locus.v1.HeartbeatResponse.routes:type_name -> locus.v1.Route
-	47, // 23: locus.v1.HeartbeatResponse.nodes:type_name -> locus.v1.NodeInfo
-	52, // 24: locus.v1.HeartbeatResponse.keyspaces:type_name -> locus.v1.Keyspace
-	53, // 25: locus.v1.HeartbeatResponse.functions:type_name -> locus.v1.FunctionInfo
+	53, // 21: locus.v1.RefusedOperator.error:type_name -> locus.v1.Error
+	54, // 22: locus.v1.HeartbeatResponse.routes:type_name -> locus.v1.Route
+	50, // 23: locus.v1.HeartbeatResponse.nodes:type_name -> locus.v1.NodeInfo
+	55, // 24: locus.v1.HeartbeatResponse.keyspaces:type_name -> locus.v1.Keyspace
+	56, // 25: locus.v1.HeartbeatResponse.functions:type_name -> locus.v1.FunctionInfo
 	22, // 26: locus.v1.HeartbeatResponse.operators:type_name -> locus.v1.Operator
 	21, // 27: locus.v1.HeartbeatResponse.gone:type_name -> locus.v1.GoneReplica
 	17, // 28: locus.v1.HeartbeatResponse.holds:type_name -> locus.v1.Holds
 	15, // 29: locus.v1.HeartbeatResponse.silences:type_name -> locus.v1.Silences
-	48, // 30: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	45, // 31: locus.v1.HeartbeatResponse.lost:type_name -> locus.v1.Span
-	54, // 32: locus.v1.HeartbeatResponse.page:type_name -> locus.v1.MapPage
+	51, // 30: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	48, // 31: locus.v1.HeartbeatResponse.lost:type_name -> locus.v1.Span
+	57, // 32: locus.v1.HeartbeatResponse.page:type_name -> locus.v1.MapPage
 	23, // 33: locus.v1.Operator.add_learner:type_name -> locus.v1.AddLearner
 	24, // 34: locus.v1.Operator.replace:type_name -> locus.v1.ReplaceVoters
 	25, // 35: locus.v1.Operator.transfer:type_name -> locus.v1.TransferLease
 	26, // 36: locus.v1.Operator.remove:type_name -> locus.v1.RemoveReplica
 	27, // 37: locus.v1.Operator.split:type_name -> locus.v1.SplitAt
 	28, // 38: locus.v1.Operator.merge:type_name -> locus.v1.MergeRight
-	55, // 39: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
-	45, // 40: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
-	50, // 41: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
-	56, // 42: locus.v1.RunPartRequest.part:type_name -> locus.v1.Part
+	58, // 39: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
+	48, // 40: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
+	53, // 41: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
+	59, // 42: locus.v1.RunPartRequest.part:type_name -> locus.v1.Part
 	29, // 43: locus.v1.RunPartRequest.read:type_name -> locus.v1.RunRangeRequest
-	50, // 44: locus.v1.RunPartResponse.error:type_name -> locus.v1.Error
-	57, // 45: locus.v1.RunPartResponse.lost:type_name -> locus.v1.LostOutputs
-	58, // 46: locus.v1.RunPartResponse.output:type_name -> locus.v1.Output
+	53, // 44: locus.v1.RunPartResponse.error:type_name -> locus.v1.Error
+	60, // 45: locus.v1.RunPartResponse.lost:type_name -> locus.v1.LostOutputs
+	61, // 46: locus.v1.RunPartResponse.output:type_name -> locus.v1.Output
 	30, // 47: locus.v1.RunPartResponse.read:type_name -> locus.v1.RunRangeResponse
-	59, // 48: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
-	60, // 49: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
-	61, // 50: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
-	62, // 51: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
-	0,  // 52: locus.v1.Node.Raft:input_type -> locus.v1.RaftFrame
-	5,  // 53: locus.v1.Node.Snapshot:input_type -> locus.v1.SnapshotChunk
-	8,  // 54: locus.v1.Node.Join:input_type -> locus.v1.JoinRequest
-	13, // 55: locus.v1.Node.Heartbeat:input_type -> locus.v1.HeartbeatRequest
-	35, // 56: locus.v1.Node.AskForHeartbeat:input_type -> locus.v1.AskForHeartbeatRequest
-	29, // 57: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
-	33, // 58: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
-	37, // 59: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
-	43, // 60: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
-	39, // 61: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
-	41, // 62: locus.v1.Node.KeepVersion:input_type -> locus.v1.KeepVersionRequest
-	63, // 63: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
-	31, // 64: locus.v1.Node.RunPart:input_type -> locus.v1.RunPartRequest
-	64, // 65: locus.v1.Node.ReadOutput:input_type -> locus.v1.ReadOutputRequest
-	65, // 66: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
-	66, // 67: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
-	67, // 68: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
-	68, // 69: locus.v1.Node.SurveyStore:input_type -> locus.v1.SurveyStoreRequest
-	68, // 70: locus.v1.Node.SurveyStoreInParts:input_type -> locus.v1.SurveyStoreRequest
-	69, // 71: locus.v1.Node.RecoverStore:input_type -> locus.v1.RecoverStoreRequest
-	70, // 72: locus.v1.Node.History:input_type -> locus.v1.HistoryRequest
-	4,  // 73: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
-	7,  // 74: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
-	9,  // 75: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
-	20, // 76: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
-	36, // 77: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
-	30, // 78: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
-	34, // 79: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
-	38, // 80: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
-	44, // 81: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
-	40, // 82: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
-	42, // 83: locus.v1.Node.KeepVersion:output_type -> locus.v1.KeepVersionResponse
-	71, // 84: locus.v1.Node.Job:output_type -> locus.v1.JobReport
-	32, // 85: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
-	72, // 86: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
-	73, // 87: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
-	74, // 88: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
-	75, // 89: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
-	76, // 90: locus.v1.Node.SurveyStore:output_type -> locus.v1.SurveyStoreResponse
-	77, // 91: locus.v1.Node.SurveyStoreInParts:output_type -> locus.v1.SurveyPart
-	78, // 92: locus.v1.Node.RecoverStore:output_type -> locus.v1.RecoverStoreResponse
-	79, // 93: locus.v1.Node.History:output_type -> locus.v1.HistoryResponse
-	73, // [73:94] is the sub-list for method output_type
-	52, // [52:73] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	42, // 48: locus.v1.AddVersionsRequest.versions:type_name -> locus.v1.NewVersion
+	56, // 49: locus.v1.NewVersion.info:type_name -> locus.v1.FunctionInfo
+	56, // 50: locus.v1.AddVersionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	62, // 51: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
+	63, // 52: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
+	64, // 53: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
+	65, // 54: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
+	0,  // 55: locus.v1.Node.Raft:input_type -> locus.v1.RaftFrame
+	5,  // 56: locus.v1.Node.Snapshot:input_type -> locus.v1.SnapshotChunk
+	8,  // 57: locus.v1.Node.Join:input_type -> locus.v1.JoinRequest
+	13, // 58: locus.v1.Node.Heartbeat:input_type -> locus.v1.HeartbeatRequest
+	35, // 59: locus.v1.Node.AskForHeartbeat:input_type -> locus.v1.AskForHeartbeatRequest
+	29, // 60: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
+	33, // 61: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
+	37, // 62: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
+	46, // 63: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
+	39, // 64: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
+	44, // 65: locus.v1.Node.KeepVersion:input_type -> locus.v1.KeepVersionRequest
+	41, // 66: locus.v1.Node.AddVersions:input_type -> locus.v1.AddVersionsRequest
+	66, // 67: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
+	31, // 68: locus.v1.Node.RunPart:input_type -> locus.v1.RunPartRequest
+	67, // 69: locus.v1.Node.ReadOutput:input_type -> locus.v1.ReadOutputRequest
+	68, // 70: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
+	69, // 71: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
+	70, // 72: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
+	71, // 73: locus.v1.Node.SurveyStore:input_type -> locus.v1.SurveyStoreRequest
+	71, // 74: locus.v1.Node.SurveyStoreInParts:input_type -> locus.v1.SurveyStoreRequest
+	72, // 75: locus.v1.Node.RecoverStore:input_type -> locus.v1.RecoverStoreRequest
+	73, // 76: locus.v1.Node.History:input_type -> locus.v1.HistoryRequest
+	4,  // 77: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
+	7,  // 78: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
+	9,  // 79: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
+	20, // 80: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
+	36, // 81: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
+	30, // 82: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
+	34, // 83: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
+	38, // 84: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
+	47, // 85: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
+	40, // 86: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
+	45, // 87: locus.v1.Node.KeepVersion:output_type -> locus.v1.KeepVersionResponse
+	43, // 88: locus.v1.Node.AddVersions:output_type -> locus.v1.AddVersionsResponse
+	74, // 89: locus.v1.Node.Job:output_type -> locus.v1.JobReport
+	32, // 90: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
+	75, // 91: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
+	76, // 92: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
+	77, // 93: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
+	78, // 94: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
+	79, // 95: locus.v1.Node.SurveyStore:output_type -> locus.v1.SurveyStoreResponse
+	80, // 96: locus.v1.Node.SurveyStoreInParts:output_type -> locus.v1.SurveyPart
+	81, // 97: locus.v1.Node.RecoverStore:output_type -> locus.v1.RecoverStoreResponse
+	82, // 98: locus.v1.Node.History:output_type -> locus.v1.HistoryResponse
+	77, // [77:99] is the sub-list for method output_type
+	55, // [55:77] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_node_proto_init() }
@@ -3904,7 +4079,7 @@ func file_locus_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_node_proto_rawDesc), len(file_locus_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   45,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

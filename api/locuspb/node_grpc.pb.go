@@ -30,6 +30,7 @@ const (
 	Node_FunctionState_FullMethodName      = "/locus.v1.Node/FunctionState"
 	Node_PrepareFunction_FullMethodName    = "/locus.v1.Node/PrepareFunction"
 	Node_KeepVersion_FullMethodName        = "/locus.v1.Node/KeepVersion"
+	Node_AddVersions_FullMethodName        = "/locus.v1.Node/AddVersions"
 	Node_Job_FullMethodName                = "/locus.v1.Node/Job"
 	Node_RunPart_FullMethodName            = "/locus.v1.Node/RunPart"
 	Node_ReadOutput_FullMethodName         = "/locus.v1.Node/ReadOutput"
@@ -75,6 +76,8 @@ type NodeClient interface {
 	PrepareFunction(ctx context.Context, in *PrepareFunctionRequest, opts ...grpc.CallOption) (*PrepareFunctionResponse, error)
 	// KeepVersion exempts a version of a function from pruning. The node that runs the driver answers it.
 	KeepVersion(ctx context.Context, in *KeepVersionRequest, opts ...grpc.CallOption) (*KeepVersionResponse, error)
+	// AddVersions stores a module that the calling node has checked, and versions of its functions. The driver's node answers.
+	AddVersions(ctx context.Context, in *AddVersionsRequest, opts ...grpc.CallOption) (*AddVersionsResponse, error)
 	// Job carries out an order of a job's coordinator in the ranges that this node leads.
 	Job(ctx context.Context, in *JobOrder, opts ...grpc.CallOption) (*JobReport, error)
 	// RunPart does a part of a stage of a pipeline, and leaves its output on this node.
@@ -215,6 +218,16 @@ func (c *nodeClient) KeepVersion(ctx context.Context, in *KeepVersionRequest, op
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(KeepVersionResponse)
 	err := c.cc.Invoke(ctx, Node_KeepVersion_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeClient) AddVersions(ctx context.Context, in *AddVersionsRequest, opts ...grpc.CallOption) (*AddVersionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AddVersionsResponse)
+	err := c.cc.Invoke(ctx, Node_AddVersions_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -363,6 +376,8 @@ type NodeServer interface {
 	PrepareFunction(context.Context, *PrepareFunctionRequest) (*PrepareFunctionResponse, error)
 	// KeepVersion exempts a version of a function from pruning. The node that runs the driver answers it.
 	KeepVersion(context.Context, *KeepVersionRequest) (*KeepVersionResponse, error)
+	// AddVersions stores a module that the calling node has checked, and versions of its functions. The driver's node answers.
+	AddVersions(context.Context, *AddVersionsRequest) (*AddVersionsResponse, error)
 	// Job carries out an order of a job's coordinator in the ranges that this node leads.
 	Job(context.Context, *JobOrder) (*JobReport, error)
 	// RunPart does a part of a stage of a pipeline, and leaves its output on this node.
@@ -425,6 +440,9 @@ func (UnimplementedNodeServer) PrepareFunction(context.Context, *PrepareFunction
 }
 func (UnimplementedNodeServer) KeepVersion(context.Context, *KeepVersionRequest) (*KeepVersionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method KeepVersion not implemented")
+}
+func (UnimplementedNodeServer) AddVersions(context.Context, *AddVersionsRequest) (*AddVersionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AddVersions not implemented")
 }
 func (UnimplementedNodeServer) Job(context.Context, *JobOrder) (*JobReport, error) {
 	return nil, status.Error(codes.Unimplemented, "method Job not implemented")
@@ -653,6 +671,24 @@ func _Node_KeepVersion_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Node_AddVersions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AddVersionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServer).AddVersions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Node_AddVersions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServer).AddVersions(ctx, req.(*AddVersionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Node_Job_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(JobOrder)
 	if err := dec(in); err != nil {
@@ -868,6 +904,10 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "KeepVersion",
 			Handler:    _Node_KeepVersion_Handler,
+		},
+		{
+			MethodName: "AddVersions",
+			Handler:    _Node_AddVersions_Handler,
 		},
 		{
 			MethodName: "Job",

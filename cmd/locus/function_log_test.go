@@ -47,7 +47,7 @@ func TestFunctionLogs(t *testing.T) {
 		require.Equal(t, 1, got.code)
 		require.Regexp(t, `^log: panic at .*everything\.rs:\d+\nlocus: function "panic" failed \(-1\)`, got.err, "the caller is told what was logged")
 		require.Regexp(t, `^\S+Z s1 v1 -: panic at .*everything\.rs:\d+$`, next())
-		require.Regexp(t, `^\S+Z s1 v1 -: failed: locus: function "panic" failed \(-1\)`, next())
+		require.Regexp(t, `^\S+Z s1 v1 -: crashed: locus: function "panic" failed \(-1\)`, next())
 	}
 	call()
 	require.NoError(t, node.Process.Kill())

@@ -24,6 +24,8 @@ type Function struct {
 	index    int // position of the entry in the manifest
 	pool     *pool
 	schema   *colbatch.Schema // nil unless the entry declares columns
+	// allDeclared has the names of all entries of the manifest.
+	allDeclared []string
 	// These say that some entry of the manifest declares columns, is a procedure, or needs version.Applications.
 	hasColumns, hasProcedures, declaresApplications bool
 }
@@ -33,6 +35,9 @@ func (f *Function) Name() string { return f.name }
 
 // Declared returns the name that the function has in the module's manifest.
 func (f *Function) Declared() string { return f.entry.Name }
+
+// AllDeclared returns the names of all functions in the module's manifest. The caller must not change them.
+func (f *Function) AllDeclared() []string { return f.allDeclared }
 
 // Kind returns the kind that the module's manifest declares.
 func (f *Function) Kind() udf.Kind { return f.entry.Kind }

@@ -123,15 +123,26 @@ func (r *Runtime) Compile(ctx context.Context, name string, module []byte) (*Fun
 	if reason := shape.CheckName(name); reason != "" {
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the function name %q %s", name, reason)}
 	}
+	return r.compileAs(ctx, name, fmt.Sprintf("the module of function %q", name), module)
+}
+
+// CompileFirst is Compile for a caller that does not know the module's functions. It returns the first one, without a
+// name. Function.AllDeclared lists them all.
+func (r *Runtime) CompileFirst(ctx context.Context, module []byte) (*Function, error) {
+	return r.compileAs(ctx, "", "the module", module)
+}
+
+// compileAs compiles a function. subject names the module in errors.
+func (r *Runtime) compileAs(ctx context.Context, name, subject string, module []byte) (*Function, error) {
 	if len(module) > r.options.MaxModuleBytes {
-		return nil, &api.LimitError{What: fmt.Sprintf("size of the module of function %q", name), Limit: int64(r.options.MaxModuleBytes), Got: int64(len(module))}
+		return nil, &api.LimitError{What: "size of " + subject, Limit: int64(r.options.MaxModuleBytes), Got: int64(len(module))}
 	}
 	f, err := r.compile(ctx, name, module)
 	if err != nil {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the module of function %q was refused: %v", name, err)}
+		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("%s was refused: %v", subject, err)}
 	}
 	return f, nil
 }
@@ -197,6 +208,9 @@ func (f *Function) inspect(ctx context.Context) error {
 		return err
 	}
 	f.entry = entries[f.index]
+	for _, e := range entries {
+		f.allDeclared = append(f.allDeclared, e.Name)
+	}
 	f.schema = colbatch.NewSchema(f.entry.Columns, f.entry.Reads)
 	f.hasColumns = slices.ContainsFunc(entries, func(e shape.Entry) bool { return len(e.Columns) > 0 })
 	f.hasProcedures = slices.ContainsFunc(entries, func(e shape.Entry) bool { return e.Kind == udf.KindProcedure })
@@ -254,7 +268,7 @@ func choose(entries []shape.Entry, name string) (int, error) {
 		}
 		names[i] = e.Name
 	}
-	if len(entries) == 1 {
+	if len(entries) == 1 || name == "" {
 		return 0, nil
 	}
 	return 0, badModule("it declares the functions %q, and none has that name: choose one of these", names)

@@ -106,7 +106,7 @@ func New(o Options) *Door {
 		http.MethodGet: showKeyspace, http.MethodPut: unconditional(d.createKeyspace),
 		http.MethodPatch: unconditional(d.alterKeyspace), http.MethodDelete: unconditional(d.dropKeyspace),
 	})
-	d.handle("/v1/functions", map[string]operation{http.MethodGet: listFunctions})
+	d.handle("/v1/functions", map[string]operation{http.MethodGet: listFunctions, http.MethodPost: unconditional(d.register)})
 	d.handle("/v1/functions/{function}", map[string]operation{
 		http.MethodGet: showFunction, http.MethodPut: unconditional(d.register), http.MethodDelete: unconditional(d.remove),
 	})

@@ -70,6 +70,11 @@ func TestRegistry(t *testing.T) {
 			a := node.expect(t, http.StatusOK, "PUT"+path+query, module)
 			return a[len(`{"name":"registered","version":`):strings.Index(a, `,"kind"`)]
 		}
+		node.expect(t, http.StatusBadRequest, "POST /v1/functions", "text")
+		whole, err := os.ReadFile("../../../examples/guests/c/transfer.wasm")
+		require.NoError(t, err)
+		require.Regexp(t, `^{"functions":\[{"name":"transfer","version":1,.*"active":false`, node.expect(t, http.StatusOK, "POST /v1/functions?inactive=true", string(whole)))
+		require.Regexp(t, `^{"functions":\[{"name":"transfer","version":1,.*"active":true`, node.expect(t, http.StatusOK, "POST /v1/functions", string(whole)))
 		one := register("", first)
 		require.Equal(t, one, register("", first), "the same module")
 		require.Equal(t, "49\n", node.expect(t, http.StatusOK, "POST /v1/call/registered", "7"))

@@ -56,7 +56,7 @@ func showFunction(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 	return err
 }
 
-// register stores the body, a WebAssembly module, as a version of a function.
+// register stores the body, a WebAssembly module, as a version of the function in the path, or else of all its functions.
 func (d *Door) register(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 	p := parametersOf(r)
 	var opts []client.RegisterOption
@@ -69,6 +69,13 @@ func (d *Door) register(db *client.DB, w http.ResponseWriter, r *http.Request) e
 	module, release, err := d.bodies.read(w, r, maxArgument)
 	defer release()
 	if err := cmp.Or(err, d.checkWanted(r)); err != nil {
+		return err
+	}
+	if r.PathValue("function") == "" {
+		all, err := db.RegisterModule(r.Context(), module, opts...)
+		if err == nil {
+			writeJSON(w, map[string]any{"functions": convert(all, functionInfoOf)})
+		}
 		return err
 	}
 	info, err := db.RegisterFunction(r.Context(), r.PathValue("function"), module, opts...)

@@ -327,8 +327,11 @@ func (c *Catalog) commit(ctx context.Context, changed []*locuspb.Mutation) error
 func (c *Catalog) change(ctx context.Context, plan func(*registry) ([]*locuspb.Mutation, error)) error {
 	next := c.registry.clone()
 	changed, err := plan(next)
-	if err != nil || len(changed) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(changed) == 0 {
+		return c.readTerm(c.term) // a later driver may have changed the records, and no write would find that out
 	}
 	if err := c.commit(ctx, changed); err != nil {
 		return err
@@ -337,34 +340,58 @@ func (c *Catalog) change(ctx context.Context, plan func(*registry) ([]*locuspb.M
 	return nil
 }
 
-// Add stores a module, and makes it the next version of its name. If the name already has the module as a version,
-// that one is returned. Otherwise Add prunes the old ones among the unused versions.
-func (c *Catalog) Add(ctx context.Context, term *locuspb.Condition, info *locuspb.FunctionInfo, module []byte, inactive bool, unused ...uint32) (stored *locuspb.FunctionInfo, err error) {
-	var version uint32
+// Add stores a module, and makes it the next version of each of some functions. If a function already has the module as
+// a version, that one is activated and returned. Otherwise Add prunes the old ones among its unused versions.
+//
+// Rule U25: The functions of a module change their versions together.
+// One write adds and activates all of them, after the module has been stored. A node replaces its whole list of
+// functions at once, and takes active versions only from that list (Manager.Resolve). Different nodes switch at different
+// moments, all before the registration returns.
+//
+// Without it: after a crash, a new procedure writes records that the old trigger of the same application can't read.
+//
+// Tests: TestU25VersionsAreAddedTogether, TestU25NewFunctionWaitsForTheList; in server, TestU25NoNodeMixesModules.
+func (c *Catalog) Add(ctx context.Context, term *locuspb.Condition, req *locuspb.AddVersionsRequest) (stored []*locuspb.FunctionInfo, err error) {
 	var pruned []*locuspb.Mutation
+	numbers := make([]uint32, len(req.Versions))
 	plan := func(g *registry) (changed []*locuspb.Mutation, err error) {
-		pruned = g.prune(info, unused)
-		version, changed, err = g.add(info, inactive)
-		return append(changed, pruned...), err
+		pruned = nil
+		for _, v := range req.Versions { // first, so that all of the room counts for the limits
+			pruned = append(pruned, g.prune(v.Info, v.Unused)...)
+		}
+		for i, v := range req.Versions {
+			var added []*locuspb.Mutation
+			if numbers[i], added, err = g.add(v.Info, req.Inactive); err != nil {
+				return nil, err
+			}
+			changed = append(changed, added...)
+		}
+		return append(changed, pruned...), nil
 	}
 	err = c.withLock(ctx, term, func() error {
 		if err := c.sweep(ctx); err != nil {
 			return err
 		}
 		if _, err := plan(c.registry.clone()); err != nil {
-			return err // the version would be refused, so the module is not stored
+			return err // a version would be refused, so the module is not stored
 		}
-		if len(c.registry.withHash(info.Hash)) == 0 {
+		if hash := HashOf(req.Module); len(c.registry.withHash(hash)) == 0 {
 			c.swept = false // until a version names the module
-			if err := c.storeModule(ctx, info.Hash, module); err != nil {
+			if err := c.storeModule(ctx, hash, req.Module); err != nil {
 				return fmt.Errorf("server: storing a module: %w", err)
 			}
 		}
-		info.Registered = uint64(c.now())
+		now := uint64(c.now())
+		for _, v := range req.Versions {
+			v.Info.Registered = now
+		}
 		if err := c.change(ctx, plan); err != nil {
 			return err
 		}
-		stored, c.swept = c.registry.marked(info.Name, version), len(pruned) == 0
+		for i, v := range req.Versions {
+			stored = append(stored, c.registry.marked(v.Info.Name, numbers[i]))
+		}
+		c.swept = len(pruned) == 0
 		_ = c.sweep(ctx) // if it fails, the next change repeats it
 		return nil
 	})

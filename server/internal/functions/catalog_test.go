@@ -95,8 +95,19 @@ func (m *memRecords) module(t *testing.T, module []byte) error {
 }
 
 func addTo(c *Catalog, term *locuspb.Condition, name string, module []byte) (uint32, error) {
-	i, err := c.Add(context.Background(), term, &locuspb.FunctionInfo{Name: name, Hash: HashOf(module)}, module, false)
-	return i.GetVersion(), err
+	stored, err := c.Add(context.Background(), term, versionsOfModule(module, name))
+	if err != nil {
+		return 0, err
+	}
+	return stored[0].Version, nil
+}
+
+func versionsOfModule(module []byte, names ...string) *locuspb.AddVersionsRequest {
+	req := &locuspb.AddVersionsRequest{Module: module}
+	for _, name := range names {
+		req.Versions = append(req.Versions, &locuspb.NewVersion{Info: &locuspb.FunctionInfo{Name: name, Hash: HashOf(module)}})
+	}
+	return req
 }
 
 var someModule, otherModule = bytes.Repeat([]byte("some module"), 50_000), []byte("another module")

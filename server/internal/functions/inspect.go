@@ -3,6 +3,7 @@ package functions
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -53,4 +54,26 @@ func (f *Manager) Inspect(ctx context.Context, name string, module []byte, check
 	}
 	info.Kind, info.Codec = fn.Runnable.Kind().String(), fn.Runnable.Codec().String()
 	return info, nil
+}
+
+// InspectAll is Inspect for all functions that a module declares, ordered by name. They share one compilation.
+func (f *Manager) InspectAll(ctx context.Context, module []byte) (all []*locuspb.NewVersion, err error) {
+	if len(module) == 0 {
+		return nil, &api.InvalidArgumentError{Reason: "the module was refused: it is empty"}
+	}
+	first, err := f.load(ctx, &locuspb.FunctionInfo{Hash: HashOf(module)}, module)
+	if err != nil {
+		return nil, err
+	}
+	defer first.Release()        // until then, it keeps the machine code for the others
+	first.compiled.used.Store(0) // nothing can call it without a name, so it is evicted first
+	names := first.Runnable.(interface{ AllDeclared() []string }).AllDeclared()
+	for _, name := range slices.Sorted(slices.Values(names)) {
+		info, err := f.Inspect(ctx, name, module, nil)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, &locuspb.NewVersion{Info: info})
+	}
+	return all, nil
 }

@@ -74,21 +74,29 @@ func (l *Lease) Current() bool {
 // await waits until the lease is valid.
 func (l *Lease) await(ctx context.Context) error {
 	for !l.Current() {
-		l.mu.Lock()
-		if l.mu.renewed == nil {
-			l.mu.renewed = make(chan struct{})
-		}
-		renewed := l.mu.renewed
-		l.mu.Unlock()
-		if l.Current() {
-			return nil
-		}
-		l.refresh()
-		select {
-		case <-renewed:
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := l.awaitRenewal(ctx, l.Current); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// awaitRenewal requests a heartbeat and waits for the next answer, unless an answer has just made that needless.
+func (l *Lease) awaitRenewal(ctx context.Context, needless func() bool) error {
+	l.mu.Lock()
+	if l.mu.renewed == nil {
+		l.mu.renewed = make(chan struct{})
+	}
+	renewed := l.mu.renewed
+	l.mu.Unlock()
+	if needless() {
+		return nil
+	}
+	l.refresh()
+	select {
+	case <-renewed:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }

@@ -1,9 +1,11 @@
 package functions
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"sort"
 	"strings"
 	"sync"
@@ -18,8 +20,8 @@ import (
 )
 
 const (
-	// maxFunctionLog bounds the log of one function, in bytes. Calls that failed have half of it for themselves, and so
-	// have those that succeeded; the newest calls of each kind stay.
+	// maxFunctionLog bounds the log of one function, in bytes. Successes and each kind of failure have an equal claim
+	// to it; the newest calls of each kind stay.
 	maxFunctionLog = 256 << 10
 	// maxFunctionLogs bounds the logs of all functions. When it is exceeded, the largest logs are cut.
 	maxFunctionLogs = 8 << 20
@@ -36,15 +38,20 @@ type Logs struct {
 	bytes int
 }
 
-// functionLog holds the latest calls of one function that have logged something, or failed. Failures are kept apart,
-// because a function that also logs its successes would otherwise push them out.
+// functionLog holds the latest calls of one function that have logged something, or failed. Each outcome has its own
+// queue, so that a flood of successes or of the function's own errors does not push out a rare crash.
 type functionLog struct {
-	run               uint64 // random id of this log: after a restart the numbers start at 1 again
-	last              uint64 // number of the newest call
-	succeeded, failed loggedCalls
+	run    uint64                    // random id of this log: after a restart the numbers start at 1 again
+	last   uint64                    // number of the newest call
+	queues [failures + 1]loggedCalls // by kind of failure, and then the successes
 }
 
-func (l *functionLog) bytes() int { return l.succeeded.bytes + l.failed.bytes }
+func (l *functionLog) bytes() (n int) {
+	for i := range l.queues {
+		n += l.queues[i].bytes
+	}
+	return n
+}
 
 // loggedCalls is a queue of calls, the oldest first.
 type loggedCalls struct {
@@ -85,8 +92,10 @@ func (f *Logs) Add(function string, l *host.Log, c *locuspb.LoggedCall, err erro
 		return
 	}
 	c.StoreId, c.UnixMillis, c.Lines = uint64(f.store), time.Now().UnixMilli(), l.Lines()
+	outcome := failures
 	if err != nil {
-		c.Error = api.Text(err.Error())
+		outcome = failureOf(err)
+		c.Error, c.Failure = api.Text(err.Error()), failureNames[outcome]
 	}
 	c.Span = proto.CloneOf(c.Span) // it may be a part of a large request
 	f.mu.Lock()
@@ -100,11 +109,7 @@ func (f *Logs) Add(function string, l *host.Log, c *locuspb.LoggedCall, err erro
 		f.by[function] = log
 	}
 	log.last++
-	kind := &log.succeeded
-	if err != nil {
-		kind = &log.failed
-	}
-	kind.push(numberedCall{log.last, c})
+	log.queues[outcome].push(numberedCall{log.last, c})
 	f.bytes += loggedBytes(c)
 	f.shorten(log, maxFunctionLog)
 	if f.bytes <= maxFunctionLogs {
@@ -170,16 +175,18 @@ func lastLines(l *host.Log, size int) string {
 	return strings.Join(lines[from:], "\n")
 }
 
-// shorten deletes calls until a log has at most limit bytes: each time the oldest one of the kind that takes more room.
+// shorten deletes calls until a log has at most limit bytes: each time the oldest one of the kind that takes most room.
 // REQUIRES: mu.
 func (f *Logs) shorten(log *functionLog, limit int) {
 	before := log.bytes()
 	for log.bytes() > limit {
-		larger := &log.succeeded
-		if log.failed.bytes > larger.bytes {
-			larger = &log.failed
+		largest := &log.queues[0]
+		for i := range log.queues {
+			if log.queues[i].bytes > largest.bytes {
+				largest = &log.queues[i]
+			}
 		}
-		larger.pop()
+		largest.pop()
 	}
 	f.bytes -= before - log.bytes()
 }
@@ -208,18 +215,17 @@ func (f *Logs) read(req *locuspb.FunctionLogRequest) *locuspb.FunctionLogRespons
 			next.Number = min(p.Number, log.last)
 		}
 	}
-	succeeded, failed := log.succeeded.after(next.Number), log.failed.after(next.Number)
-	for size := 0; len(succeeded)+len(failed) > 0; {
-		from := &succeeded
-		if len(succeeded) == 0 || len(failed) > 0 && failed[0].number < succeeded[0].number {
-			from = &failed
-		}
-		c := (*from)[0]
+	var calls []numberedCall
+	for i := range log.queues {
+		calls = append(calls, log.queues[i].after(next.Number)...)
+	}
+	slices.SortFunc(calls, func(a, b numberedCall) int { return cmp.Compare(a.number, b.number) })
+	size := 0
+	for _, c := range calls {
 		if size += loggedBytes(c.LoggedCall); size > int(req.MaxBytes) && len(resp.Calls) > 0 {
 			resp.More = true
 			break
 		}
-		*from = (*from)[1:]
 		resp.Calls = append(resp.Calls, withMissing(c.LoggedCall, c.number-next.Number-1))
 		next.Number = c.number
 	}
@@ -233,10 +239,9 @@ func withMissing(c *locuspb.LoggedCall, n uint64) *locuspb.LoggedCall {
 	if n == 0 {
 		return c
 	}
-	return &locuspb.LoggedCall{
-		StoreId: c.StoreId, UnixMillis: c.UnixMillis, Version: c.Version, RangeId: c.RangeId, Keyspace: c.Keyspace, Key: c.Key, CallId: c.CallId,
-		Lines: c.Lines, Error: c.Error, Missing: n, Span: c.Span, Keyspaces: c.Keyspaces, Caller: c.Caller,
-	}
+	c = proto.CloneOf(c)
+	c.Missing = n
+	return c
 }
 
 // Exists returns *api.FunctionNotFoundError if there is no function of a name.

@@ -74,7 +74,7 @@ func TestFunctionLogsAreBounded(t *testing.T) {
 	}
 	bytes := 0
 	for name, l := range f.by {
-		require.NotEmpty(t, l.failed.calls, name)
+		require.NotEmpty(t, l.queues[failedOtherwise].calls, name)
 		bytes += l.bytes()
 	}
 	require.Equal(t, bytes, f.bytes)
@@ -128,6 +128,28 @@ func TestFailuresKeepRoom(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestACrashOutlastsAFlood: neither a function's own refusals, nor other failures, nor successes push out its one panic.
+func TestACrashOutlastsAFlood(t *testing.T) {
+	f := &Logs{}
+	add := func(err error) {
+		l := &host.Log{Context: context.Background()}
+		l.Write("word")
+		f.Add("a", l, &locuspb.LoggedCall{}, err)
+	}
+	add(nil)
+	add(&api.FunctionError{Code: trapCode, Message: "panic"})
+	for range 2000 {
+		add(&api.FunctionError{Code: 1, Message: "seat taken"})
+		add(&api.FuelError{})
+		add(nil)
+	}
+	calls := f.read(&locuspb.FunctionLogRequest{Name: "a", MaxBytes: maxFunctionLogs}).Calls
+	require.Equal(t, "trap", calls[0].Failure)
+	require.EqualValues(t, 1, calls[0].Missing)
+	last := calls[len(calls)-3:]
+	require.Equal(t, []string{"function", "fuel", ""}, []string{last[0].Failure, last[1].Failure, last[2].Failure})
 }
 
 // TestErrorHasLog: a function's own error carries the last lines that the call logged, as many as a range keeps with

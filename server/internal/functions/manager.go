@@ -196,7 +196,7 @@ func (f *Manager) Resolve(ctx context.Context, name string, version uint32) (Fun
 		return Function{}, notFound // native functions have no numbered versions
 	}
 	info, ok := Choose(f.Map.FunctionVersions(name), name, version)
-	if !ok {
+	for !ok {
 		list, err := f.List(ctx, name)
 		if err != nil {
 			return Function{}, fmt.Errorf("server: looking up function %q: %w", name, err)
@@ -205,6 +205,17 @@ func (f *Manager) Resolve(ctx context.Context, name string, version uint32) (Fun
 			notFound.Inactive = version == 0 && len(list) > 0
 			notFound.Removed = version != 0 && len(list) > 0 && version < list[len(list)-1].Version
 			return Function{}, notFound
+		}
+		if version == 0 && f.Lease.Clock != nil {
+			// The function must not run before this node has also switched the others of its module (rule U25).
+			listed := func() bool {
+				info, ok = Choose(f.Map.FunctionVersions(name), name, 0)
+				return ok
+			}
+			if err := f.Lease.awaitRenewal(ctx, listed); err != nil {
+				return Function{}, err
+			}
+			listed()
 		}
 	}
 	fn, err := f.load(ctx, info, nil)

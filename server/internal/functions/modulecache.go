@@ -26,6 +26,7 @@ const maxCompiled = 64
 
 // Compiler compiles WebAssembly modules.
 type Compiler interface {
+	// Compile returns the function with a name or, if the name is empty, the first one of the module.
 	Compile(ctx context.Context, name string, module []byte) (udf.Runnable, error)
 	Close() error
 }

@@ -21,7 +21,9 @@ func TestU23RegistrationPrunesOldVersions(t *testing.T) {
 	moduleOf := func(v uint32) []byte { return fmt.Append(nil, "module ", v) }
 	add := func(v uint32, inactive bool, unused ...uint32) {
 		info := &locuspb.FunctionInfo{Name: "f", Hash: HashOf(moduleOf(v)), Prunable: v != 1}
-		_, err := c.Add(t.Context(), term, info, moduleOf(v), inactive, unused...)
+		_, err := c.Add(t.Context(), term, &locuspb.AddVersionsRequest{
+			Module: moduleOf(v), Inactive: inactive, Versions: []*locuspb.NewVersion{{Info: info, Unused: unused}},
+		})
 		require.NoError(t, err)
 	}
 	var all []uint32

@@ -75,7 +75,7 @@ func (env *Env) arguments(cmd *cobra.Command, args []string, typed string) ([]co
 	}
 	word := strings.Trim(words[min(len(args), len(words)-1)], "[].")
 	switch {
-	case strings.HasPrefix(word, "FILE.wasm"):
+	case strings.HasPrefix(word, "FILE.wasm"), cmd.Name() == "register":
 		return []cobra.Completion{"wasm"}, cobra.ShellCompDirectiveFilterFileExt
 	case strings.HasPrefix(word, "FILE"):
 		return nil, cobra.ShellCompDirectiveDefault

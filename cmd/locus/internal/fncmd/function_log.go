@@ -21,22 +21,23 @@ import (
 const followPause = 500 * time.Millisecond
 
 func functionLogs(env *cli.Env) *cobra.Command {
-	var follow, failed bool
+	var follow, failed, crashed bool
 	c := &cobra.Command{
 		Use: "logs NAME[@VERSION]", Short: "Print what the latest calls of a function have logged, on all nodes",
 		Long: "Print what the latest calls of a function have logged, on all nodes: for each line the time, the node's store, the version,\n" +
 			"the keyspace and key that it was called on, or the range that a part of a run was on, and the call's id. A call that\n" +
 			"failed ends with its error, and is listed even if it logged nothing. Each node keeps the latest 256 KiB of each\n" +
-			"function, in memory, until it stops; half of that is for calls that failed.",
+			"function, in memory, until it stops; frequent outcomes, such as its own errors, do not push out rare ones.",
 		Example: "  locus fn logs transfer\n  locus fn logs transfer@3 --follow\n  locus fn logs transfer --output json",
 		Args:    cli.ExactArgs(1),
 	}
-	c.Flags().BoolVar(&failed, "failed", false, "only calls that failed")
+	c.Flags().BoolVar(&failed, "failed", false, "only calls that failed, for any reason")
+	c.Flags().BoolVar(&crashed, "crashed", false, "only calls that panicked, trapped or exceeded a limit, and not errors that the function returned")
 	c.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new log lines until Ctrl-C")
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		name, version, err := cli.NameAndVersion(args[0])
 		return func(ctx context.Context, db *client.DB) error {
-			l := &logReader{Env: env, name: name, version: version, failed: failed}
+			l := &logReader{Env: env, name: name, version: version, failed: failed || crashed, crashed: crashed}
 			if !follow {
 				return l.read(ctx, db)
 			}
@@ -101,6 +102,7 @@ type logReader struct {
 	name    string
 	version uint32 // 0: all
 	failed  bool   // leave out calls that succeeded
+	crashed bool   // also leave out those that are known to have failed without a crash
 	last    *client.FunctionLog
 	known   bool   // the function has or had this version
 	warned  string // the latest warning that was printed
@@ -190,11 +192,15 @@ type LoggedJSON struct {
 	Call     string    `json:"call,omitempty"`
 	Lines    []string  `json:"lines"`
 	Error    string    `json:"error,omitempty"`
+	Failure  string    `json:"failure,omitempty"`
 	Missing  uint64    `json:"missing,omitempty"`
 }
 
 func (l *logReader) print(c client.LoggedCall) error {
-	if l.failed && c.Error == "" {
+	outcome := "failed: "
+	if c.Failure == "trap" || c.Failure == "fuel" || c.Failure == "limit" {
+		outcome = "crashed: "
+	} else if l.failed && c.Error == "" || l.crashed && c.Failure != "" { // nodes of earlier releases don't name the kind
 		return nil
 	}
 	key := ""
@@ -203,7 +209,7 @@ func (l *logReader) print(c client.LoggedCall) error {
 	}
 	if l.JSON() {
 		return output.JSONLine(l.Out, LoggedJSON{
-			c.Time.UTC(), uint64(c.Node), c.Version, uint64(c.Range), c.Keyspace, key, c.ID, c.Lines, c.Error, c.Missing,
+			c.Time.UTC(), uint64(c.Node), c.Version, uint64(c.Range), c.Keyspace, key, c.ID, c.Lines, c.Error, c.Failure, c.Missing,
 		})
 	}
 	where := "-"
@@ -226,7 +232,7 @@ func (l *logReader) print(c client.LoggedCall) error {
 		text.WriteString(head + logLine(line) + "\n")
 	}
 	if c.Error != "" {
-		text.WriteString(head + "failed: " + escapedOnce(cli.ErrorLine(errors.New(c.Error))) + "\n")
+		text.WriteString(head + outcome + escapedOnce(cli.ErrorLine(errors.New(c.Error))) + "\n")
 	}
 	_, err := l.Out.Write([]byte(text.String()))
 	return err

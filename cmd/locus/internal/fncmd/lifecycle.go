@@ -3,7 +3,6 @@ package fncmd
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -47,59 +46,14 @@ func toFunctionsJSON(list []client.FunctionInfo) []functionJSON {
 	return out
 }
 
-// registerTimeout bounds "fn register". A module has up to 8 MiB, and waits with the other writes of a busy cluster.
-const registerTimeout = 3 * time.Minute
-
-func functionRegister(env *cli.Env) *cobra.Command {
-	var inactive bool
-	c := &cobra.Command{
-		Use: "register NAME FILE.wasm", Short: "Store a WebAssembly module as the next version of a function",
-		Long: "Store a WebAssembly module as the next version of a function, and make it the active one: calls that begin afterwards\n" +
-			"run it, on every node. If the function already has this module, no version is added. A warning is printed if the module has\n" +
-			"a different kind or codec than the version that it replaces; \"locus fn rollback NAME\" reverts the change.\n" +
-			"Versions before the latest ten are pruned, unless they are in use.",
-		Example: "  locus fn register flights-delays examples/flights/flights.wasm\n  locus fn register --inactive total total.wasm", Args: cli.ExactArgs(2),
-	}
-	c.Flags().BoolVar(&inactive, "inactive", false, "keep the active version; the new one runs only for calls that name it")
-	c.RunE = env.WithAtLeast(registerTimeout, func(args []string) (cli.Action, error) {
-		module, err := os.ReadFile(args[1])
-		var opts []client.RegisterOption
-		if inactive {
-			opts = append(opts, client.Inactive())
-		}
-		return func(ctx context.Context, db *client.DB) error {
-			before := functionVersions(ctx, db, args[0])
-			info, err := db.RegisterFunction(ctx, args[0], module, opts...)
-			if err != nil {
-				return err
-			}
-			if !inactive {
-				warnOfKind(env, activeVersion(before), info)
-			}
-			notePruned(env, before, functionVersions(ctx, db, args[0]))
-			if env.JSON() {
-				return output.JSON(env.Out, toFunctionJSON(info))
-			}
-			_, err = fmt.Fprintf(env.Out, "registered %s version %d (%s, %s)\n", info.Name, info.Version, info.Kind, output.Bytes(info.Size))
-			return err
-		}, err
-	})
-	return c
-}
-
 // functionVersions returns the versions of a registered function, for warnings: if they can't be read, there are none.
 func functionVersions(ctx context.Context, db *client.DB, name string) []client.FunctionInfo {
 	all, _ := db.Functions(ctx)
-	return slices.DeleteFunc(all, func(f client.FunctionInfo) bool { return f.Name != name || f.Version == 0 })
+	return versionsOf(all, name)
 }
 
-// notePruned names the versions that a registration has removed.
-func notePruned(env *cli.Env, before, after []client.FunctionInfo) {
-	for _, f := range before {
-		if len(after) > 0 && !slices.ContainsFunc(after, func(kept client.FunctionInfo) bool { return kept.Version == f.Version }) {
-			fmt.Fprintf(env.Err, "pruned %s version %d, which was old and unused\n", f.Name, f.Version)
-		}
-	}
+func versionsOf(all []client.FunctionInfo, name string) []client.FunctionInfo {
+	return slices.DeleteFunc(slices.Clone(all), func(f client.FunctionInfo) bool { return f.Name != name || f.Version == 0 })
 }
 
 // activeVersion returns the active one of a function's versions, or the zero value.

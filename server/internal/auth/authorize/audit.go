@@ -1,6 +1,7 @@
 package authorize
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"strings"
 
@@ -49,6 +50,8 @@ func (c *Checker) describe(req any) (keyspace, object string) {
 		return nameOf(w.GetSpan().GetStart()), strings.TrimSpace(fmt.Sprintf("id=%q function=%q %s", r.Id, api.JobFunction(w), scalars(w, "function")))
 	case *locuspb.EndActivityRequest:
 		return "", fmt.Sprintf("%.48q", r.Ids[:min(len(r.Ids), api.MaxActivities)])
+	case *locuspb.RegisterModuleRequest:
+		return "", fmt.Sprintf("hash=%x inactive=%t", sha256.Sum256(r.Module), r.Inactive)
 	case *locuspb.SplitRangeRequest:
 		return nameOf(r.Key), scalars(r, "retry")
 	case *locuspb.CreateKeyspaceRequest:

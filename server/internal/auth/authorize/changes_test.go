@@ -2,9 +2,11 @@ package authorize_test
 
 import (
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -267,6 +269,8 @@ func TestAuditLog(t *testing.T) {
 		require.ErrorIs(t, err, client.ErrPermission)
 		_, err = c.DB.Auth().RevokeToken(t.Context(), token)
 		require.Error(t, err)
+		_, err = c.DB.RegisterModule(t.Context(), nil)
+		require.Error(t, err)
 		require.NoError(t, c.Nodes[0].Stop(t.Context()))
 
 		text, err := os.ReadFile(file)
@@ -287,6 +291,10 @@ func TestAuditLog(t *testing.T) {
 			{User: "root", Action: "CreateKeyspace", Keyspace: ks, Outcome: "succeeded"},
 			{User: "root", Action: "Change", Object: `create user "alice"; grant read on prefix "a/" of keyspace "` + ks + `" to "alice"`, Outcome: "succeeded"},
 			{User: "root", Action: "Change", Object: `create token ` + api.HashToken(token).ID() + ` for "alice"`, Outcome: "succeeded"},
+			{
+				User: "root", Action: "RegisterModule", Object: fmt.Sprintf("hash=%x inactive=false", sha256.Sum256(nil)),
+				Outcome: "failed", Reason: "the module was refused: it is empty",
+			},
 			{User: "alice", Action: "write", Keyspace: ks, Outcome: "refused", Reason: `needs write on prefix "k" of keyspace "` + ks + `"`},
 			{Action: "Batch", Outcome: "refused", Reason: "authentication failed: the token is not valid: it has been revoked, has expired, or belongs to another cluster"},
 		})

@@ -150,18 +150,20 @@ func (c *Checker) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo
 	return resp, err
 }
 
-func (c *Checker) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+func (c *Checker) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) (err error) {
 	ctx := ss.Context()
 	caller := CallerOf(ctx)
 	if caller == nil {
 		return handle(srv, ss)
 	}
 	if !info.IsClientStream {
-		ss = &oneRequest{ServerStream: ss, checker: c, caller: caller, method: info.FullMethod, ctx: ctx}
+		one := &oneRequest{ServerStream: ss, checker: c, caller: caller, method: info.FullMethod, ctx: ctx, finish: func(error) {}}
+		defer func() { one.finish(api.FromStatus(err)) }()
+		ss = one
 	} else if r, listed := methods[info.FullMethod]; !listed || r.check != nil { // a check needs a single request
 		return api.ToStatus(api.ErrPermission)
 	}
-	err := handle(srv, ss)
+	err = handle(srv, ss)
 	return cmp.Or(api.ToStatus(auth.Revoked(ctx)), err)
 }
 
@@ -175,6 +177,7 @@ type oneRequest struct {
 	ctx     context.Context
 	request any
 	scope   *scope
+	finish  func(error) // writes the outcome to the audit log
 }
 
 func (o *oneRequest) Context() context.Context { return o.ctx }
@@ -185,6 +188,9 @@ func (o *oneRequest) RecvMsg(req any) (err error) {
 	}
 	o.request = req
 	o.ctx, o.scope, err = o.checker.admit(o.ctx, o.caller, o.method, req)
+	if err == nil && methods[o.method].audited {
+		o.finish = o.checker.audit(o.caller, actionOf(o.method), req)
+	}
 	return api.ToStatus(err)
 }
 

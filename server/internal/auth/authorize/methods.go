@@ -75,6 +75,7 @@ var methods = map[string]rule{
 	locuspb.Locus_FinishUpgrade_FullMethodName:    administration,
 	locuspb.Locus_ApplyRecovery_FullMethodName:    administration,
 	locuspb.Locus_RegisterFunction_FullMethodName: administration,
+	locuspb.Locus_RegisterModule_FullMethodName:   administration,
 	locuspb.Locus_ActivateFunction_FullMethodName: administration,
 	locuspb.Locus_RemoveFunction_FullMethodName:   administration,
 

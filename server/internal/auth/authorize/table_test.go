@@ -277,6 +277,7 @@ func methodRows(l, other keys.Layout, name, job, sink string) []row {
 		pb.Locus_DecommissionNode_FullMethodName, pb.Locus_PlanRecovery_FullMethodName, pb.Locus_ApplyRecovery_FullMethodName,
 		pb.Locus_RegisterFunction_FullMethodName, pb.Locus_ActivateFunction_FullMethodName, pb.Locus_RemoveFunction_FullMethodName,
 		pb.Locus_FunctionLog_FullMethodName, pb.Locus_FunctionStats_FullMethodName, pb.Locus_FetchModule_FullMethodName,
+		pb.Locus_RegisterModule_FullMethodName,
 	} {
 		rows = append(rows, row{method, empty, nobody})
 	}
