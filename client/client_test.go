@@ -143,6 +143,16 @@ func TestBatch(t *testing.T) {
 	})
 }
 
+// The fake ignores protection, as the nodes of earlier releases do.
+func TestR3NoKeyspaceIsLeftWithoutItsProtection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := newFake(t, 3).open()
+		require.ErrorContains(t, db.CreateKeyspace(ctx, "orders", KeyspaceOptions{Protected: true}), "need cluster version 14")
+		_, err := db.Keyspace("orders").Info(ctx)
+		require.ErrorAs(t, err, new(*KeyspaceNotFoundError))
+	})
+}
+
 func TestKeyspaces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 3)
