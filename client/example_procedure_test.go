@@ -2,7 +2,9 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/locustest"
@@ -39,4 +41,28 @@ func ExampleKeyspace_Home() {
 	// Output:
 	// order/1 <nil>
 	// order/2 <nil>
+}
+
+func ExampleFunc_Send() {
+	greet := func(_ context.Context, tx udf.Tx, name string) (any, error) {
+		return nil, tx.Put(tx.Call().Key, []byte("welcome, "+name))
+	}
+	cluster := must(locustest.Start(ctx, locustest.Functions(udf.ReadWrite("greet", greet))))
+	defer cluster.Close()
+	ks := cluster.DB.Keyspace("default")
+
+	must(cluster.DB.Transact(ctx, func(tx *client.Tx) error {
+		tx.Put(ks.Key([]byte("users/ann")), []byte("Ann"))
+		client.NewFunc[string, any]("greet").Send(tx, ks.Key([]byte("inbox/ann")), "Ann")
+		return nil
+	}))
+
+	for { // the call follows the commit
+		if item, err := ks.Get(ctx, []byte("inbox/ann")); !errors.Is(err, client.ErrNotFound) {
+			fmt.Println(string(item.Value), err)
+			return
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+	// Output: welcome, Ann <nil>
 }

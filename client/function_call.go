@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/txn"
 )
 
 // Target is what a function is called on. A Key, a Group or Keys: the function may read and write it, atomically. A
@@ -116,8 +117,8 @@ type callOptions struct {
 func callOptionsOf(opts []CallOption) callOptions { return *applyAll(opts, CallOption.applyCall) }
 
 // DryRun runs the function on the current data without writing anything. Func.Do returns what it would write in
-// Result.Writes. A dry run with a RequestID does not use up the id, and the function draws the same random numbers as
-// the real call with that id will.
+// Result.Writes, and the messages of a procedure in Result.Messages. A dry run with a RequestID does not use up the id,
+// and the function draws the same random numbers as the real call with that id will.
 func DryRun() CallOption { return callOptionFunc(func(o *callOptions) { o.dryRun = true }) }
 
 // Optimistic runs the function on a snapshot of its key or group, concurrently with other writes to the range.
@@ -142,6 +143,8 @@ type Result[Out any] struct {
 	Fuel      uint64  // instructions that the function used
 	Version   uint32  // the version of the function that ran
 	Writes    []Write // only for a dry run: the last write to each key, sorted by key
+	// Messages are those that the dry run of a procedure would send, in their order.
+	Messages []txn.Message
 }
 
 // Write is a write that a function would make; see DryRun.
@@ -150,6 +153,8 @@ type Write struct {
 	Value  []byte // nil only if Delete is set
 	Delete bool
 	TTL    time.Duration // 0: the value does not expire
+	// Keyspace is set only for a procedure, whose writes are sorted by it first.
+	Keyspace string
 }
 
 // writesOf converts the writes in the response to a dry run.
@@ -159,13 +164,17 @@ func writesOf(c *locuspb.CallResponse, l *keys.Layout) (out []Write, err error) 
 		if err != nil {
 			return nil, &InternalError{Reason: "a node answered with a write to a key of another keyspace"}
 		}
-		w := Write{Key: user, Value: m.GetValue(), Delete: m.GetDelete(), TTL: time.Duration(m.GetTtlMs()) * time.Millisecond}
-		if !w.Delete {
-			w.Value = nonNil(w.Value)
-		}
-		out = append(out, w)
+		out = append(out, plannedWrite("", user, m))
 	}
 	return out, nil
+}
+
+func plannedWrite(keyspace string, key []byte, m *locuspb.Mutation) Write {
+	w := Write{Keyspace: keyspace, Key: key, Value: m.GetValue(), Delete: m.GetDelete(), TTL: time.Duration(m.GetTtlMs()) * time.Millisecond}
+	if !w.Delete {
+		w.Value = nonNil(w.Value)
+	}
+	return w
 }
 
 // Call runs the function on the target and returns its result. On a key or a group the call is atomic and takes
@@ -191,6 +200,7 @@ func (f Func[In, Out]) Do(ctx context.Context, t Target, in In, opts ...CallOpti
 	}
 	c := resp.GetCall()
 	r := Result[Out]{Timestamp: Timestamp(resp.Timestamp), Fuel: c.GetFuel(), Version: c.GetVersion(), Writes: writes}
+	r.addEffects(c.GetEffects())
 	r.Value, err = decode[Out](f.o.codec, c.GetResult())
 	return r, err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/txn"
 )
 
 // Home is the target of a call to a procedure. Keyspace.Home makes it.
@@ -38,8 +39,8 @@ func isHome(t Target) bool {
 
 // call runs a procedure.
 func (h Home) call(ctx context.Context, req *locuspb.CallRequest, id *RequestID) (*locuspb.Response, error) {
-	if req.DryRun || req.Optimistic {
-		return nil, &InvalidArgumentError{Reason: "a procedure takes neither DryRun nor Optimistic"}
+	if req.Optimistic {
+		return nil, &InvalidArgumentError{Reason: "a procedure does not take Optimistic"}
 	}
 	var (
 		db      = h.ks.db
@@ -48,7 +49,7 @@ func (h Home) call(ctx context.Context, req *locuspb.CallRequest, id *RequestID)
 	)
 	err := h.ks.withLayout(ctx, func(l *keys.Layout) error {
 		resp, outcome = db.run(ctx, nil, &locuspb.Request{Op: &locuspb.Request_Procedure{Procedure: &locuspb.CallRequest{
-			Key: l.Encode(h.key), Function: req.Function, Version: req.Version, Argument: req.Argument, Codec: req.Codec,
+			Key: l.Encode(h.key), Function: req.Function, Version: req.Version, Argument: req.Argument, Codec: req.Codec, DryRun: req.DryRun,
 		}}}, id)
 		h.ks.invalidateLayout(outcome)
 		// Any other missing keyspace is one that the procedure has used, and no reason to look up the home again.
@@ -62,6 +63,19 @@ func (h Home) call(ctx context.Context, req *locuspb.CallRequest, id *RequestID)
 	}
 	db.contention.conflicts.Add(uint64(resp.GetCall().GetConflicts()))
 	return resp, db.publicConflict(ctx, outcome)
+}
+
+// addEffects adds what the dry run of a procedure would do.
+func (r *Result[Out]) addEffects(effects []*locuspb.Effect) {
+	for _, e := range effects {
+		if m := e.Message; m != nil {
+			r.Messages = append(r.Messages, txn.Message{
+				Keyspace: e.Keyspace, Key: m.Key, Function: m.Function, Argument: m.Argument, Raw: locuspb.Codec(m.Codec) == locuspb.Codec_RAW,
+			})
+		} else {
+			r.Writes = append(r.Writes, plannedWrite(e.Keyspace, e.Write.GetKey(), e.Write))
+		}
+	}
 }
 
 // nameOnNodes is how the errors of nodes name a keyspace.

@@ -129,6 +129,7 @@ type transaction struct {
 	queues bool
 	// readsAdds makes Add read the key and compute the sum in the client.
 	readsAdds bool
+	dryRun    onnode.DryRun // nil unless a node runs it as a dry run
 	// commitTime is the time that must be left for a commit after contention. expired is set by expire.
 	commitTime time.Duration
 	expired    bool
@@ -148,6 +149,8 @@ func newTransaction(ctx context.Context, db *DB) *transaction {
 		db: db, procedure: onnode.ProcedureOf(ctx), readOnly: onnode.IsReadOnly(ctx), age: uint64(db.driver.Clock()),
 		commitTime: min(budget(ctx, db.o.Timeout)/10, maxCommitTime),
 	}
+	t.dryRun = onnode.DryRunOf(ctx)
+	t.readsAdds = t.dryRun != nil
 	binary.LittleEndian.PutUint64(t.id[:], rand.Uint64())
 	binary.LittleEndian.PutUint64(t.id[8:], rand.Uint64())
 	return t
@@ -215,7 +218,10 @@ func (tx *Tx) conclude(outcome error) (at Timestamp, changed []byte, err error) 
 		changed, err = tx.checkFailure(outcome)
 		return 0, changed, err
 	}
-	wrote := outcome == nil && len(tx.request.Mutations) > 0
+	wrote := outcome == nil && len(tx.request.Mutations)+len(tx.request.Messages) > 0
+	if wrote && tx.t.dryRun != nil {
+		outcome, wrote = tx.t.dryRun(tx.ctx, &tx.request), false
+	}
 	if wrote {
 		switch at, outcome = tx.commit(); e := outcome.(type) {
 		case *api.ConflictError:
@@ -364,7 +370,9 @@ func (tx *Tx) send() (*locuspb.Response, error) {
 		return commit(tx.ctx, &tx.request)
 	}
 	req := &locuspb.Request{Op: &locuspb.Request_Transact{Transact: &tx.request}}
-	if len(tx.request.Adds) > 0 {
+	if len(tx.request.Messages) > 0 {
+		req.Op = &locuspb.Request_TransactSends{TransactSends: &tx.request}
+	} else if len(tx.request.Adds) > 0 {
 		req.Op = &locuspb.Request_TransactAdds{TransactAdds: &tx.request}
 	}
 	return tx.db.run(tx.ctx, nil, req, nil)

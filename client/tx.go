@@ -312,6 +312,10 @@ func (tx *Tx) write(key Key, m *locuspb.Mutation, opts []WriteOption) (err error
 		tx.size += len(m.Key) + len(m.Value) + keys.WriteOverhead
 		tx.written[string(m.Key)], tx.request.Mutations = m, append(tx.request.Mutations, m)
 	}
+	return tx.checkSize()
+}
+
+func (tx *Tx) checkSize() error {
 	if size := tx.size + keys.WriteOverhead; size > MaxBatchBytes {
 		return &LimitError{What: "size of a transaction's writes", Limit: MaxBatchBytes, Got: int64(size)}
 	}

@@ -31,7 +31,7 @@ func (tx *Tx) noteTurn(c claim, g *locuspb.GetResponse) {
 // anchored at its home (rule T24).
 func (tx *Tx) chooseAnchor() {
 	all := tx.request.Mutations
-	if len(all) == 1 {
+	if len(all) <= 1 {
 		return
 	}
 	var candidates []*locuspb.Mutation

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -114,6 +115,14 @@ func (p portableTx) Expiry(keyspace string, key []byte) (time.Time, error) {
 		return time.Time{}, err
 	}
 	return items[0].Expires.Time(), nil
+}
+
+// Send implements txn.Sender.
+func (p portableTx) Send(m txn.Message) error {
+	p.tx.mu.Lock()
+	defer p.tx.mu.Unlock()
+	p.tx.fail(p.tx.addMessage(p.key(m.Keyspace, m.Key), message.Of(m, nil)))
+	return p.tx.failed
 }
 
 func (p portableTx) failure() error {

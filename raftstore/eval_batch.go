@@ -179,7 +179,7 @@ func (b *batch) command(c *command) {
 		resp.Timestamp, resp.Place = uint64(b.entry.TS), uint32(len(b.answers))
 		// The result of a retry is recorded even if it wrote nothing. An earlier attempt may still arrive, and must not
 		// write anything after the client was told that there was nothing to write.
-		b.post(b.sent, message.Call(c.req).GetKey(), c.cause().Depth)
+		b.post(b.sent, message.RoutingKey(c.req), c.cause().Depth)
 		if len(writes) > 0 || sess.GetRetry() || b.recordWrites > recorded || isProcedure(c.req) {
 			b.assertUnlocked(writes)
 			b.addCaused(writes, c.cause())

@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 )
 
@@ -94,6 +95,7 @@ func (b *batch) runAtHome(call *homeCall) (*locuspb.Response, []entry.DataWrite,
 	if call.decided = err != ErrLocked && err != ErrLeftHome; err != nil {
 		return nil, nil, err
 	}
+	b.sent = h.sent
 	b.q.r.store.metrics.transactions.Add(1)
 	return &locuspb.Response{Result: &locuspb.Response_Call{Call: result}}, h.writes, nil
 }
@@ -103,6 +105,7 @@ func (b *batch) runAtHome(call *homeCall) (*locuspb.Response, []entry.DataWrite,
 type Home struct {
 	batch   *batch
 	writes  []entry.DataWrite
+	sent    []*locuspb.Message
 	bytes   int
 	shares  bool
 	stopped error
@@ -174,4 +177,14 @@ func (h *Home) Write(m *locuspb.Mutation) error {
 	}
 	h.writes = append(h.writes, h.batch.writeOf(m))
 	return nil
+}
+
+// Send sends a message, to a key of any range, if the run succeeds. Nobody may modify it afterwards.
+func (h *Home) Send(m *locuspb.Message) error {
+	s := h.batch.q.r.store
+	size, err := addMessageSize(h.bytes, m, len(h.sent))
+	if h.enter(err == nil && size+keys.WriteOverhead <= s.opts.MaxCommandBytes && s.opts.Gate.Version() >= version.Applications) == nil {
+		h.bytes, h.sent = size, append(h.sent, m)
+	}
+	return h.stopped
 }

@@ -80,21 +80,28 @@ func (t *checkedTx) collect(m *locuspb.Message) error {
 	if t.closed {
 		return errClosedTx
 	}
-	if err := checkRecord(m.Key, nil); err != nil {
+	var err error
+	if t.bytes, err = addMessageSize(t.bytes, m, len(t.sent)); err != nil {
 		return err
 	}
-	size := proto.Size(m)
-	if err := checkHeld(size, m.Argument); err != nil {
-		return err
-	}
-	if len(t.sent) == maxSent {
-		return &api.LimitError{What: "messages sent by one call", Limit: maxSent, Got: maxSent + 1}
-	}
-	if t.bytes += size + keys.WriteOverhead; t.bytes > t.limit {
+	if t.bytes > t.limit {
 		return &api.LimitError{What: "bytes written by one call", Limit: int64(t.limit), Got: int64(t.bytes)}
 	}
 	t.sent = append(t.sent, m)
 	return nil
+}
+
+// addMessageSize adds the size of a message to that of a command, which has sent some earlier ones. It refuses a message
+// that is over a limit.
+func addMessageSize(total int, m *locuspb.Message, earlier int) (int, error) {
+	size := proto.Size(m)
+	if err := cmp.Or(checkRecord(m.Key, nil), checkHeld(size, m.Argument)); err != nil {
+		return total, err
+	}
+	if earlier == maxSent {
+		return total, &api.LimitError{What: "messages sent by one call", Limit: maxSent, Got: maxSent + 1}
+	}
+	return total + size + keys.WriteOverhead, nil
 }
 
 func (t *evalTx) Send(m *locuspb.Message) error     { return t.collect(m) }

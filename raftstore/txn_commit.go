@@ -168,7 +168,7 @@ func (b *batch) writesOf(a *try) (*locuspb.Response, [][]entry.DataWrite, error)
 			return nil, nil, err
 		}
 	}
-	if outcome != nil {
+	if b.sent = a.req.GetTransact().Messages; outcome != nil {
 		return &locuspb.Response{Result: &locuspb.Response_Call{Call: outcome.Result}}, writes, nil
 	}
 	return &locuspb.Response{Result: &locuspb.Response_Write{Write: &locuspb.WriteResponse{}}}, writes, nil
@@ -275,7 +275,7 @@ func transactionSize(t *locuspb.TransactRequest, limit int) (int, error) {
 		switch n := len(call.Keys); {
 		case n > api.MaxCallKeys:
 			return 0, &api.LimitError{What: "keys of one call", Limit: api.MaxCallKeys, Got: int64(n)}
-		case n == 0 || !bytes.Equal(call.Keys[0], call.Key) || len(t.Mutations)+len(t.Conditions)+len(t.Reads)+len(t.Adds)+len(t.Anchor) > 0:
+		case n == 0 || !bytes.Equal(call.Keys[0], call.Key) || len(t.Mutations)+len(t.Conditions)+len(t.Reads)+len(t.Adds)+len(t.Anchor)+len(t.Messages) > 0:
 			return 0, &api.InvalidArgumentError{Reason: "a transaction with a call needs the call's keys, and must contain nothing else"}
 		case call.DryRun || call.Optimistic:
 			return 0, &api.InvalidArgumentError{Reason: "a call on several keys can't be a dry run, nor optimistic"}
@@ -283,6 +283,9 @@ func transactionSize(t *locuspb.TransactRequest, limit int) (int, error) {
 		return checkSize(keys.CallBytes(call.Key, call.Argument), limit)
 	}
 	size, err := transactionWriteSize(t)
+	for i := 0; i < len(t.Messages) && err == nil; i++ {
+		size, err = addMessageSize(size, t.Messages[i], i)
+	}
 	if err == nil {
 		size, err = checkSize(size, limit)
 	}
@@ -310,10 +313,10 @@ func transactionSize(t *locuspb.TransactRequest, limit int) (int, error) {
 }
 
 // transactionWriteSize checks the mutations and adds of a transaction, and estimates the size of their writes. Only one
-// that stores an outcome at its anchor may have neither.
+// that sends messages, or stores an outcome at its anchor, may have neither.
 func transactionWriteSize(t *locuspb.TransactRequest) (size int, err error) {
 	size = keys.WriteOverhead
-	if len(t.Mutations) > 0 || len(t.Adds) == 0 && t.Outcome == nil && len(t.Anchor) == 0 {
+	if len(t.Mutations) > 0 || len(t.Adds)+len(t.Messages) == 0 && t.Outcome == nil && len(t.Anchor) == 0 {
 		size, err = writeSize(t.Mutations)
 	}
 	if err != nil || len(t.Adds) == 0 {

@@ -70,7 +70,16 @@ func randomAccesses(ctx context.Context, tx txn.Tx, s script) (string, error) {
 			if r.IntN(15) == 0 {
 				value = [][]byte{nil, {}, []byte("text"), make([]byte, 512<<10+1)}[r.IntN(4)]
 			}
-			_ = tx.Put(keyspace(), k, value)
+			w := txn.Write{Keyspace: keyspace(), Key: k, Value: value, TTL: []time.Duration{0, 0, 0, time.Hour}[r.IntN(4)]}
+			if rarely() {
+				w.TTL, w.Delete = []time.Duration{-1, 1, time.Hour}[r.IntN(3)], r.IntN(2) == 0
+			}
+			if r.IntN(20) == 0 {
+				w.Expires = time.Now().Add([]time.Duration{-time.Hour, time.Hour, time.Hour}[r.IntN(3)])
+			}
+			_ = tx.(txn.Writer).Write(w)
+			expires, _ := tx.(txn.Writer).Expiry(keyspace(), [][]byte{k, key()}[r.IntN(2)])
+			see(fmt.Append(nil, expires.IsZero()), nil)
 			see(k, value)
 		case 5:
 			_ = tx.Delete(keyspace(), k)

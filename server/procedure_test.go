@@ -257,6 +257,30 @@ func TestProcedureOutcomes(t *testing.T) {
 	})
 }
 
+func TestMessagesAndAsCallerNeedAClusterVersion(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		send := func(_ context.Context, tx txn.Tx, _ any) (any, error) {
+			return nil, txn.Send(tx, txn.Message{Keyspace: "default", Key: []byte("k"), Function: "f"})
+		}
+		nothing := func(context.Context, txn.Tx, any) (any, error) { return nil, nil }
+		registry, err := udf.NewRegistry(
+			udf.Inline(udf.Procedure("send", send, udf.Keyspaces("default"))),
+			udf.Procedure("restricted", nothing, udf.Keyspaces("default"), udf.AsCaller()))
+		require.NoError(t, err)
+		old := openClient(t, startCluster(t, 1, func(o *Options) { o.Functions, o.supports = registry, version.Applications-1 }).nodes())
+		for _, name := range []string{"send", "restricted"} {
+			_, err = client.NewFunc[any, any](name).Call(t.Context(), old.Keyspace("default").Home([]byte("k")), nil)
+			require.ErrorContains(t, err, "locus upgrade finish", name)
+		}
+		_, err = old.Transact(t.Context(), func(tx *client.Tx) error {
+			_, err := send(t.Context(), tx.Portable(), nil)
+			return err
+		})
+		require.ErrorContains(t, err, "locus upgrade finish")
+	})
+}
+
 func TestProceduresNeedAClusterVersion(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

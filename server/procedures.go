@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/internal/onnode"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/doors"
+	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/server/internal/naming"
 	"github.com/locuskv/locus/server/internal/procedure"
@@ -28,6 +29,9 @@ func (n *Node) newProcedureRunner(s *raftstore.Store) *procedure.Runner {
 		Commit: func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
 			n.dispatcher.Commit(ctx, req, done)
 		},
+		CheckCommit: func(ctx context.Context, t *locuspb.TransactRequest) error { return n.dispatcher.CheckCommit(ctx, t) },
+		Principal:   func(owner string) authorize.Principal { return n.checker.Principal(owner) },
+		Refetch:     n.refetchKeyspaces, Gate: &n.gate,
 		Layout:    func(ctx context.Context, key []byte) (keys.Layout, error) { return n.dispatcher.Layout(ctx, key) },
 		CheckHome: s.CheckHome, Functions: n.functions, Bytes: n.o.memoryPlan().Procedures,
 		Store: s, Names: naming.Guard{Map: n.cmap, Clock: n.clock, Ranges: s}, Loads: n.loads,

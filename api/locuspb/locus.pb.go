@@ -218,7 +218,7 @@ func (x LockRequest_OnFullDisk) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockRequest_OnFullDisk.Descriptor instead.
 func (LockRequest_OnFullDisk) EnumDescriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{28, 0}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{29, 0}
 }
 
 type BatchRequest struct {
@@ -500,6 +500,7 @@ type Request struct {
 	//	*Request_TransactAdds
 	//	*Request_Procedure
 	//	*Request_Keyed
+	//	*Request_TransactSends
 	Op            isRequest_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -774,6 +775,15 @@ func (x *Request) GetKeyed() *Request {
 	return nil
 }
 
+func (x *Request) GetTransactSends() *TransactRequest {
+	if x != nil {
+		if x, ok := x.Op.(*Request_TransactSends); ok {
+			return x.TransactSends
+		}
+	}
+	return nil
+}
+
 type isRequest_Op interface {
 	isRequest_Op()
 }
@@ -854,6 +864,10 @@ type Request_Keyed struct {
 	Keyed *Request `protobuf:"bytes,28,opt,name=keyed,proto3,oneof"`
 }
 
+type Request_TransactSends struct {
+	TransactSends *TransactRequest `protobuf:"bytes,29,opt,name=transact_sends,json=transactSends,proto3,oneof"` // like transact_adds, for a transaction with messages, which may also have adds
+}
+
 func (*Request_Get) isRequest_Op() {}
 
 func (*Request_Scan) isRequest_Op() {}
@@ -889,6 +903,8 @@ func (*Request_TransactAdds) isRequest_Op() {}
 func (*Request_Procedure) isRequest_Op() {}
 
 func (*Request_Keyed) isRequest_Op() {}
+
+func (*Request_TransactSends) isRequest_Op() {}
 
 // Idempotency names a command by a key that its caller has chosen. The range of the command's first key keeps the
 // response for an hour, and returns it to all later commands with this ID.
@@ -2043,7 +2059,8 @@ type CallRequest struct {
 	ReadOnly   bool     `protobuf:"varint,8,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"` // set by the node, from the function's kind: the call is a read
 	Keys       [][]byte `protobuf:"bytes,9,rep,name=keys,proto3" json:"keys,omitempty"`                          // in a TransactRequest only: the global keys that the function may access; the first is `key`
 	// restricted is set by the node if the caller may not read all that the function can. The outcome then has no details.
-	Restricted    bool `protobuf:"varint,10,opt,name=restricted,proto3" json:"restricted,omitempty"`
+	Restricted    bool   `protobuf:"varint,10,opt,name=restricted,proto3" json:"restricted,omitempty"`
+	Caller        string `protobuf:"bytes,20,opt,name=caller,proto3" json:"caller,omitempty"` // set by the node: for whom a procedure runs, in the form of a job's owner
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2148,6 +2165,13 @@ func (x *CallRequest) GetRestricted() bool {
 	return false
 }
 
+func (x *CallRequest) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
+}
+
 type CallResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Result        []byte                 `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
@@ -2155,6 +2179,7 @@ type CallResponse struct {
 	Version       uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	Writes        []*Mutation            `protobuf:"bytes,4,rep,name=writes,proto3" json:"writes,omitempty"`        // dry_run: what the call would write: the last write to each key, sorted by key
 	Conflicts     uint32                 `protobuf:"varint,5,opt,name=conflicts,proto3" json:"conflicts,omitempty"` // of a procedure: the number of runs that were repeated
+	Effects       []*Effect              `protobuf:"bytes,20,rep,name=effects,proto3" json:"effects,omitempty"`     // dry_run of a procedure: its writes, sorted by keyspace and key, and then its messages
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2224,6 +2249,74 @@ func (x *CallResponse) GetConflicts() uint32 {
 	return 0
 }
 
+func (x *CallResponse) GetEffects() []*Effect {
+	if x != nil {
+		return x.Effects
+	}
+	return nil
+}
+
+// Effect is a write or a message of a procedure. Its key is a user key.
+type Effect struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Write         *Mutation              `protobuf:"bytes,2,opt,name=write,proto3" json:"write,omitempty"`
+	Message       *Message               `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Effect) Reset() {
+	*x = Effect{}
+	mi := &file_locus_v1_locus_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Effect) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Effect) ProtoMessage() {}
+
+func (x *Effect) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Effect.ProtoReflect.Descriptor instead.
+func (*Effect) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *Effect) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *Effect) GetWrite() *Mutation {
+	if x != nil {
+		return x.Write
+	}
+	return nil
+}
+
+func (x *Effect) GetMessage() *Message {
+	if x != nil {
+		return x.Message
+	}
+	return nil
+}
+
 // ClockRequest asks a leaseholder for its clock, for a fresh timestamp. The leaseholder checks its leadership before
 // it answers, and waits for the transactions that may have committed a write to the span (rule T11).
 type ClockRequest struct {
@@ -2236,7 +2329,7 @@ type ClockRequest struct {
 
 func (x *ClockRequest) Reset() {
 	*x = ClockRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[19]
+	mi := &file_locus_v1_locus_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2248,7 +2341,7 @@ func (x *ClockRequest) String() string {
 func (*ClockRequest) ProtoMessage() {}
 
 func (x *ClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[19]
+	mi := &file_locus_v1_locus_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2261,7 +2354,7 @@ func (x *ClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockRequest.ProtoReflect.Descriptor instead.
 func (*ClockRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{19}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ClockRequest) GetSpan() *Span {
@@ -2287,7 +2380,7 @@ type ClockResponse struct {
 
 func (x *ClockResponse) Reset() {
 	*x = ClockResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[20]
+	mi := &file_locus_v1_locus_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2299,7 +2392,7 @@ func (x *ClockResponse) String() string {
 func (*ClockResponse) ProtoMessage() {}
 
 func (x *ClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[20]
+	mi := &file_locus_v1_locus_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2312,7 +2405,7 @@ func (x *ClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockResponse.ProtoReflect.Descriptor instead.
 func (*ClockResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{20}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ClockResponse) GetClock() uint64 {
@@ -2331,7 +2424,7 @@ type StoreClockRequest struct {
 
 func (x *StoreClockRequest) Reset() {
 	*x = StoreClockRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	mi := &file_locus_v1_locus_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2343,7 +2436,7 @@ func (x *StoreClockRequest) String() string {
 func (*StoreClockRequest) ProtoMessage() {}
 
 func (x *StoreClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	mi := &file_locus_v1_locus_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2356,7 +2449,7 @@ func (x *StoreClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreClockRequest.ProtoReflect.Descriptor instead.
 func (*StoreClockRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{21}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StoreClockRequest) GetKnown() []byte {
@@ -2379,7 +2472,7 @@ type StoreClockResponse struct {
 
 func (x *StoreClockResponse) Reset() {
 	*x = StoreClockResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	mi := &file_locus_v1_locus_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2391,7 +2484,7 @@ func (x *StoreClockResponse) String() string {
 func (*StoreClockResponse) ProtoMessage() {}
 
 func (x *StoreClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	mi := &file_locus_v1_locus_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2404,7 +2497,7 @@ func (x *StoreClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreClockResponse.ProtoReflect.Descriptor instead.
 func (*StoreClockResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{22}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StoreClockResponse) GetStoreId() uint64 {
@@ -2446,7 +2539,7 @@ type Coverage struct {
 
 func (x *Coverage) Reset() {
 	*x = Coverage{}
-	mi := &file_locus_v1_locus_proto_msgTypes[23]
+	mi := &file_locus_v1_locus_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2458,7 +2551,7 @@ func (x *Coverage) String() string {
 func (*Coverage) ProtoMessage() {}
 
 func (x *Coverage) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[23]
+	mi := &file_locus_v1_locus_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2471,7 +2564,7 @@ func (x *Coverage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Coverage.ProtoReflect.Descriptor instead.
 func (*Coverage) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{23}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Coverage) GetVoters() []uint64 {
@@ -2497,17 +2590,18 @@ type TransactRequest struct {
 	Reads      []*Read                `protobuf:"bytes,3,rep,name=reads,proto3" json:"reads,omitempty"`
 	Call       *CallRequest           `protobuf:"bytes,4,opt,name=call,proto3" json:"call,omitempty"` // in place of the other fields: a function on several keys
 	// txn is the run that commits. Its reservations of the keys that it reads or writes end with a successful commit.
-	Txn           *Txn     `protobuf:"bytes,5,opt,name=txn,proto3" json:"txn,omitempty"`
-	Adds          []*Add   `protobuf:"bytes,6,rep,name=adds,proto3" json:"adds,omitempty"`       // each key occurs once, and has no mutation, condition or read
-	Anchor        []byte   `protobuf:"bytes,7,opt,name=anchor,proto3" json:"anchor,omitempty"`   // with adds or an outcome: the global key whose range is the anchor; it need not be written
-	Outcome       *Outcome `protobuf:"bytes,8,opt,name=outcome,proto3" json:"outcome,omitempty"` // set by the node that has run a procedure, never by a client
+	Txn           *Txn       `protobuf:"bytes,5,opt,name=txn,proto3" json:"txn,omitempty"`
+	Adds          []*Add     `protobuf:"bytes,6,rep,name=adds,proto3" json:"adds,omitempty"`          // each key occurs once, and has no mutation, condition or read
+	Anchor        []byte     `protobuf:"bytes,7,opt,name=anchor,proto3" json:"anchor,omitempty"`      // with adds or an outcome: the global key whose range is the anchor; it need not be written
+	Outcome       *Outcome   `protobuf:"bytes,8,opt,name=outcome,proto3" json:"outcome,omitempty"`    // set by the node that has run a procedure, never by a client
+	Messages      []*Message `protobuf:"bytes,20,rep,name=messages,proto3" json:"messages,omitempty"` // are sent from the anchor if the transaction commits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TransactRequest) Reset() {
 	*x = TransactRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[24]
+	mi := &file_locus_v1_locus_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2519,7 +2613,7 @@ func (x *TransactRequest) String() string {
 func (*TransactRequest) ProtoMessage() {}
 
 func (x *TransactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[24]
+	mi := &file_locus_v1_locus_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2532,7 +2626,7 @@ func (x *TransactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
 func (*TransactRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{24}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TransactRequest) GetMutations() []*Mutation {
@@ -2591,6 +2685,13 @@ func (x *TransactRequest) GetOutcome() *Outcome {
 	return nil
 }
 
+func (x *TransactRequest) GetMessages() []*Message {
+	if x != nil {
+		return x.Messages
+	}
+	return nil
+}
+
 // Add adds to a decimal integer at the commit, under the key's lock. A missing record counts as 0.
 type Add struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2602,7 +2703,7 @@ type Add struct {
 
 func (x *Add) Reset() {
 	*x = Add{}
-	mi := &file_locus_v1_locus_proto_msgTypes[25]
+	mi := &file_locus_v1_locus_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2614,7 +2715,7 @@ func (x *Add) String() string {
 func (*Add) ProtoMessage() {}
 
 func (x *Add) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[25]
+	mi := &file_locus_v1_locus_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2627,7 +2728,7 @@ func (x *Add) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Add.ProtoReflect.Descriptor instead.
 func (*Add) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{25}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Add) GetKey() []byte {
@@ -2655,7 +2756,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_locus_v1_locus_proto_msgTypes[26]
+	mi := &file_locus_v1_locus_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2667,7 +2768,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[26]
+	mi := &file_locus_v1_locus_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2680,7 +2781,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{26}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Outcome) GetResult() *CallResponse {
@@ -2713,7 +2814,7 @@ type Read struct {
 
 func (x *Read) Reset() {
 	*x = Read{}
-	mi := &file_locus_v1_locus_proto_msgTypes[27]
+	mi := &file_locus_v1_locus_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2725,7 +2826,7 @@ func (x *Read) String() string {
 func (*Read) ProtoMessage() {}
 
 func (x *Read) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[27]
+	mi := &file_locus_v1_locus_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2738,7 +2839,7 @@ func (x *Read) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Read.ProtoReflect.Descriptor instead.
 func (*Read) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{27}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Read) GetKey() []byte {
@@ -2792,7 +2893,7 @@ type LockRequest struct {
 
 func (x *LockRequest) Reset() {
 	*x = LockRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[28]
+	mi := &file_locus_v1_locus_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2804,7 +2905,7 @@ func (x *LockRequest) String() string {
 func (*LockRequest) ProtoMessage() {}
 
 func (x *LockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[28]
+	mi := &file_locus_v1_locus_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2817,7 +2918,7 @@ func (x *LockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
 func (*LockRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{28}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LockRequest) GetKey() []byte {
@@ -2935,7 +3036,7 @@ type LockResponse struct {
 
 func (x *LockResponse) Reset() {
 	*x = LockResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[29]
+	mi := &file_locus_v1_locus_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2947,7 +3048,7 @@ func (x *LockResponse) String() string {
 func (*LockResponse) ProtoMessage() {}
 
 func (x *LockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[29]
+	mi := &file_locus_v1_locus_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2960,7 +3061,7 @@ func (x *LockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResponse.ProtoReflect.Descriptor instead.
 func (*LockResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{29}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LockResponse) GetGranted() uint64 {
@@ -3037,7 +3138,7 @@ type AdvanceRequest struct {
 
 func (x *AdvanceRequest) Reset() {
 	*x = AdvanceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[30]
+	mi := &file_locus_v1_locus_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3049,7 +3150,7 @@ func (x *AdvanceRequest) String() string {
 func (*AdvanceRequest) ProtoMessage() {}
 
 func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[30]
+	mi := &file_locus_v1_locus_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3062,7 +3163,7 @@ func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{30}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AdvanceRequest) GetKey() []byte {
@@ -3088,7 +3189,7 @@ type AdvanceResponse struct {
 
 func (x *AdvanceResponse) Reset() {
 	*x = AdvanceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[31]
+	mi := &file_locus_v1_locus_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3100,7 +3201,7 @@ func (x *AdvanceResponse) String() string {
 func (*AdvanceResponse) ProtoMessage() {}
 
 func (x *AdvanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[31]
+	mi := &file_locus_v1_locus_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3113,7 +3214,7 @@ func (x *AdvanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{31}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AdvanceResponse) GetStore() uint64 {
@@ -3150,7 +3251,7 @@ type RunRequest struct {
 
 func (x *RunRequest) Reset() {
 	*x = RunRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[32]
+	mi := &file_locus_v1_locus_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3162,7 +3263,7 @@ func (x *RunRequest) String() string {
 func (*RunRequest) ProtoMessage() {}
 
 func (x *RunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[32]
+	mi := &file_locus_v1_locus_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3175,7 +3276,7 @@ func (x *RunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRequest.ProtoReflect.Descriptor instead.
 func (*RunRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{32}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RunRequest) GetFunction() string {
@@ -3300,7 +3401,7 @@ type RunResponse struct {
 
 func (x *RunResponse) Reset() {
 	*x = RunResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[33]
+	mi := &file_locus_v1_locus_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3312,7 +3413,7 @@ func (x *RunResponse) String() string {
 func (*RunResponse) ProtoMessage() {}
 
 func (x *RunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[33]
+	mi := &file_locus_v1_locus_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3325,7 +3426,7 @@ func (x *RunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunResponse.ProtoReflect.Descriptor instead.
 func (*RunResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{33}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RunResponse) GetClock() uint64 {
@@ -3442,7 +3543,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_locus_v1_locus_proto_msgTypes[34]
+	mi := &file_locus_v1_locus_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3454,7 +3555,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[34]
+	mi := &file_locus_v1_locus_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3467,7 +3568,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{34}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Plan) GetTimestamp() uint64 {
@@ -3526,7 +3627,7 @@ type PlannedRange struct {
 
 func (x *PlannedRange) Reset() {
 	*x = PlannedRange{}
-	mi := &file_locus_v1_locus_proto_msgTypes[35]
+	mi := &file_locus_v1_locus_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3538,7 +3639,7 @@ func (x *PlannedRange) String() string {
 func (*PlannedRange) ProtoMessage() {}
 
 func (x *PlannedRange) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[35]
+	mi := &file_locus_v1_locus_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3551,7 +3652,7 @@ func (x *PlannedRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedRange.ProtoReflect.Descriptor instead.
 func (*PlannedRange) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{35}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PlannedRange) GetRangeId() uint64 {
@@ -3616,7 +3717,7 @@ type RangeAccount struct {
 
 func (x *RangeAccount) Reset() {
 	*x = RangeAccount{}
-	mi := &file_locus_v1_locus_proto_msgTypes[36]
+	mi := &file_locus_v1_locus_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3628,7 +3729,7 @@ func (x *RangeAccount) String() string {
 func (*RangeAccount) ProtoMessage() {}
 
 func (x *RangeAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[36]
+	mi := &file_locus_v1_locus_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3641,7 +3742,7 @@ func (x *RangeAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeAccount.ProtoReflect.Descriptor instead.
 func (*RangeAccount) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{36}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RangeAccount) GetRangeId() uint64 {
@@ -3734,7 +3835,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_locus_v1_locus_proto_msgTypes[37]
+	mi := &file_locus_v1_locus_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3746,7 +3847,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[37]
+	mi := &file_locus_v1_locus_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3759,7 +3860,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{37}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Progress) GetRangesDone() uint64 {
@@ -3811,7 +3912,7 @@ type RoutesRequest struct {
 
 func (x *RoutesRequest) Reset() {
 	*x = RoutesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[38]
+	mi := &file_locus_v1_locus_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3823,7 +3924,7 @@ func (x *RoutesRequest) String() string {
 func (*RoutesRequest) ProtoMessage() {}
 
 func (x *RoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[38]
+	mi := &file_locus_v1_locus_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3836,7 +3937,7 @@ func (x *RoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesRequest.ProtoReflect.Descriptor instead.
 func (*RoutesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{38}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RoutesRequest) GetSpan() *Span {
@@ -3894,7 +3995,7 @@ type RoutesResponse struct {
 
 func (x *RoutesResponse) Reset() {
 	*x = RoutesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[39]
+	mi := &file_locus_v1_locus_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3906,7 +4007,7 @@ func (x *RoutesResponse) String() string {
 func (*RoutesResponse) ProtoMessage() {}
 
 func (x *RoutesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[39]
+	mi := &file_locus_v1_locus_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3919,7 +4020,7 @@ func (x *RoutesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesResponse.ProtoReflect.Descriptor instead.
 func (*RoutesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{39}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RoutesResponse) GetRoutes() []*Route {
@@ -3966,7 +4067,7 @@ type LookupKeyspaceRequest struct {
 
 func (x *LookupKeyspaceRequest) Reset() {
 	*x = LookupKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[40]
+	mi := &file_locus_v1_locus_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3978,7 +4079,7 @@ func (x *LookupKeyspaceRequest) String() string {
 func (*LookupKeyspaceRequest) ProtoMessage() {}
 
 func (x *LookupKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[40]
+	mi := &file_locus_v1_locus_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3991,7 +4092,7 @@ func (x *LookupKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*LookupKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{40}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LookupKeyspaceRequest) GetName() string {
@@ -4011,7 +4112,7 @@ type LookupKeyspaceResponse struct {
 
 func (x *LookupKeyspaceResponse) Reset() {
 	*x = LookupKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[41]
+	mi := &file_locus_v1_locus_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4023,7 +4124,7 @@ func (x *LookupKeyspaceResponse) String() string {
 func (*LookupKeyspaceResponse) ProtoMessage() {}
 
 func (x *LookupKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[41]
+	mi := &file_locus_v1_locus_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4036,7 +4137,7 @@ func (x *LookupKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*LookupKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{41}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LookupKeyspaceResponse) GetKeyspace() *Keyspace {
@@ -4075,7 +4176,7 @@ type CreateKeyspaceRequest struct {
 
 func (x *CreateKeyspaceRequest) Reset() {
 	*x = CreateKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[42]
+	mi := &file_locus_v1_locus_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4087,7 +4188,7 @@ func (x *CreateKeyspaceRequest) String() string {
 func (*CreateKeyspaceRequest) ProtoMessage() {}
 
 func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[42]
+	mi := &file_locus_v1_locus_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4100,7 +4201,7 @@ func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*CreateKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{42}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CreateKeyspaceRequest) GetName() string {
@@ -4189,7 +4290,7 @@ type CreateKeyspaceResponse struct {
 
 func (x *CreateKeyspaceResponse) Reset() {
 	*x = CreateKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[43]
+	mi := &file_locus_v1_locus_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4201,7 +4302,7 @@ func (x *CreateKeyspaceResponse) String() string {
 func (*CreateKeyspaceResponse) ProtoMessage() {}
 
 func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[43]
+	mi := &file_locus_v1_locus_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4214,7 +4315,7 @@ func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*CreateKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{43}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CreateKeyspaceResponse) GetKeyspace() *Keyspace {
@@ -4239,7 +4340,7 @@ type ListKeyspacesRequest struct {
 
 func (x *ListKeyspacesRequest) Reset() {
 	*x = ListKeyspacesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[44]
+	mi := &file_locus_v1_locus_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4251,7 +4352,7 @@ func (x *ListKeyspacesRequest) String() string {
 func (*ListKeyspacesRequest) ProtoMessage() {}
 
 func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[44]
+	mi := &file_locus_v1_locus_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4264,7 +4365,7 @@ func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesRequest.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{44}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListKeyspacesRequest) GetSizes() bool {
@@ -4321,7 +4422,7 @@ type ListKeyspacesResponse struct {
 
 func (x *ListKeyspacesResponse) Reset() {
 	*x = ListKeyspacesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[45]
+	mi := &file_locus_v1_locus_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4333,7 +4434,7 @@ func (x *ListKeyspacesResponse) String() string {
 func (*ListKeyspacesResponse) ProtoMessage() {}
 
 func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[45]
+	mi := &file_locus_v1_locus_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4346,7 +4447,7 @@ func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesResponse.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{45}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListKeyspacesResponse) GetKeyspaces() []*Keyspace {
@@ -4390,7 +4491,7 @@ type DropKeyspaceRequest struct {
 
 func (x *DropKeyspaceRequest) Reset() {
 	*x = DropKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[46]
+	mi := &file_locus_v1_locus_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4402,7 +4503,7 @@ func (x *DropKeyspaceRequest) String() string {
 func (*DropKeyspaceRequest) ProtoMessage() {}
 
 func (x *DropKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[46]
+	mi := &file_locus_v1_locus_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4415,7 +4516,7 @@ func (x *DropKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*DropKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{46}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DropKeyspaceRequest) GetName() string {
@@ -4440,7 +4541,7 @@ type DropKeyspaceResponse struct {
 
 func (x *DropKeyspaceResponse) Reset() {
 	*x = DropKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[47]
+	mi := &file_locus_v1_locus_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4452,7 +4553,7 @@ func (x *DropKeyspaceResponse) String() string {
 func (*DropKeyspaceResponse) ProtoMessage() {}
 
 func (x *DropKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[47]
+	mi := &file_locus_v1_locus_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4465,7 +4566,7 @@ func (x *DropKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*DropKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{47}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{48}
 }
 
 // RenameKeyspace names a restored keyspace, and can drop the one that has the name in the same step. It succeeds if the
@@ -4486,7 +4587,7 @@ type RenameKeyspaceRequest struct {
 
 func (x *RenameKeyspaceRequest) Reset() {
 	*x = RenameKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[48]
+	mi := &file_locus_v1_locus_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4498,7 +4599,7 @@ func (x *RenameKeyspaceRequest) String() string {
 func (*RenameKeyspaceRequest) ProtoMessage() {}
 
 func (x *RenameKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[48]
+	mi := &file_locus_v1_locus_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4511,7 +4612,7 @@ func (x *RenameKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*RenameKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{48}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RenameKeyspaceRequest) GetFrom() string {
@@ -4558,7 +4659,7 @@ type RenameKeyspaceResponse struct {
 
 func (x *RenameKeyspaceResponse) Reset() {
 	*x = RenameKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[49]
+	mi := &file_locus_v1_locus_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4570,7 +4671,7 @@ func (x *RenameKeyspaceResponse) String() string {
 func (*RenameKeyspaceResponse) ProtoMessage() {}
 
 func (x *RenameKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[49]
+	mi := &file_locus_v1_locus_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4583,7 +4684,7 @@ func (x *RenameKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*RenameKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{49}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RenameKeyspaceResponse) GetTogether() bool {
@@ -4612,7 +4713,7 @@ type HoldRequest struct {
 
 func (x *HoldRequest) Reset() {
 	*x = HoldRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[50]
+	mi := &file_locus_v1_locus_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4624,7 +4725,7 @@ func (x *HoldRequest) String() string {
 func (*HoldRequest) ProtoMessage() {}
 
 func (x *HoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[50]
+	mi := &file_locus_v1_locus_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4637,7 +4738,7 @@ func (x *HoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
 func (*HoldRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{50}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *HoldRequest) GetId() []byte {
@@ -4708,7 +4809,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	mi := &file_locus_v1_locus_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4720,7 +4821,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	mi := &file_locus_v1_locus_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4733,7 +4834,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{51}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Holder) GetOwner() string {
@@ -4763,7 +4864,7 @@ type HoldResponse struct {
 
 func (x *HoldResponse) Reset() {
 	*x = HoldResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[52]
+	mi := &file_locus_v1_locus_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4775,7 +4876,7 @@ func (x *HoldResponse) String() string {
 func (*HoldResponse) ProtoMessage() {}
 
 func (x *HoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[52]
+	mi := &file_locus_v1_locus_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4788,7 +4889,7 @@ func (x *HoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldResponse.ProtoReflect.Descriptor instead.
 func (*HoldResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{52}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *HoldResponse) GetDeadline() uint64 {
@@ -4823,7 +4924,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[53]
+	mi := &file_locus_v1_locus_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4835,7 +4936,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[53]
+	mi := &file_locus_v1_locus_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4848,7 +4949,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{53}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ReleaseRequest) GetId() []byte {
@@ -4873,7 +4974,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[54]
+	mi := &file_locus_v1_locus_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4885,7 +4986,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[54]
+	mi := &file_locus_v1_locus_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4898,7 +4999,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{54}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{55}
 }
 
 // Hold keeps a timestamp readable beyond the retention window.
@@ -4918,7 +5019,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_locus_v1_locus_proto_msgTypes[55]
+	mi := &file_locus_v1_locus_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4930,7 +5031,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[55]
+	mi := &file_locus_v1_locus_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4943,7 +5044,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{55}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Hold) GetId() []byte {
@@ -5013,7 +5114,7 @@ type SplitRangeRequest struct {
 
 func (x *SplitRangeRequest) Reset() {
 	*x = SplitRangeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[56]
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5025,7 +5126,7 @@ func (x *SplitRangeRequest) String() string {
 func (*SplitRangeRequest) ProtoMessage() {}
 
 func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[56]
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5038,7 +5139,7 @@ func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeRequest.ProtoReflect.Descriptor instead.
 func (*SplitRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{56}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SplitRangeRequest) GetRangeId() uint64 {
@@ -5073,7 +5174,7 @@ type SplitRangeResponse struct {
 
 func (x *SplitRangeResponse) Reset() {
 	*x = SplitRangeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5085,7 +5186,7 @@ func (x *SplitRangeResponse) String() string {
 func (*SplitRangeResponse) ProtoMessage() {}
 
 func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5098,7 +5199,7 @@ func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeResponse.ProtoReflect.Descriptor instead.
 func (*SplitRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SplitRangeResponse) GetLeft() uint64 {
@@ -5132,7 +5233,7 @@ type TransferRangeRequest struct {
 
 func (x *TransferRangeRequest) Reset() {
 	*x = TransferRangeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5144,7 +5245,7 @@ func (x *TransferRangeRequest) String() string {
 func (*TransferRangeRequest) ProtoMessage() {}
 
 func (x *TransferRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5157,7 +5258,7 @@ func (x *TransferRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRangeRequest.ProtoReflect.Descriptor instead.
 func (*TransferRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *TransferRangeRequest) GetRangeId() uint64 {
@@ -5182,7 +5283,7 @@ type TransferRangeResponse struct {
 
 func (x *TransferRangeResponse) Reset() {
 	*x = TransferRangeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5194,7 +5295,7 @@ func (x *TransferRangeResponse) String() string {
 func (*TransferRangeResponse) ProtoMessage() {}
 
 func (x *TransferRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5207,7 +5308,7 @@ func (x *TransferRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRangeResponse.ProtoReflect.Descriptor instead.
 func (*TransferRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
 }
 
 type ListNodesRequest struct {
@@ -5218,7 +5319,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5230,7 +5331,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5243,7 +5344,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
 }
 
 type ListNodesResponse struct {
@@ -5256,7 +5357,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5268,7 +5369,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5281,7 +5382,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -5306,7 +5407,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5318,7 +5419,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5331,7 +5432,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
 }
 
 type StatusResponse struct {
@@ -5374,7 +5475,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5386,7 +5487,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5399,7 +5500,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -5616,7 +5717,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5628,7 +5729,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5641,7 +5742,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Damage) GetRangeId() uint64 {
@@ -5673,7 +5774,7 @@ type FinishUpgradeRequest struct {
 
 func (x *FinishUpgradeRequest) Reset() {
 	*x = FinishUpgradeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5685,7 +5786,7 @@ func (x *FinishUpgradeRequest) String() string {
 func (*FinishUpgradeRequest) ProtoMessage() {}
 
 func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5698,7 +5799,7 @@ func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
 }
 
 type FinishUpgradeResponse struct {
@@ -5710,7 +5811,7 @@ type FinishUpgradeResponse struct {
 
 func (x *FinishUpgradeResponse) Reset() {
 	*x = FinishUpgradeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5722,7 +5823,7 @@ func (x *FinishUpgradeResponse) String() string {
 func (*FinishUpgradeResponse) ProtoMessage() {}
 
 func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5735,7 +5836,7 @@ func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *FinishUpgradeResponse) GetClusterVersion() *ClusterVersion {
@@ -5760,7 +5861,7 @@ type FullStore struct {
 
 func (x *FullStore) Reset() {
 	*x = FullStore{}
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5772,7 +5873,7 @@ func (x *FullStore) String() string {
 func (*FullStore) ProtoMessage() {}
 
 func (x *FullStore) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5785,7 +5886,7 @@ func (x *FullStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullStore.ProtoReflect.Descriptor instead.
 func (*FullStore) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *FullStore) GetStoreId() uint64 {
@@ -5843,7 +5944,7 @@ type RegisterFunctionRequest struct {
 
 func (x *RegisterFunctionRequest) Reset() {
 	*x = RegisterFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5855,7 +5956,7 @@ func (x *RegisterFunctionRequest) String() string {
 func (*RegisterFunctionRequest) ProtoMessage() {}
 
 func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5868,7 +5969,7 @@ func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RegisterFunctionRequest) GetName() string {
@@ -5915,7 +6016,7 @@ type RegisterFunctionResponse struct {
 
 func (x *RegisterFunctionResponse) Reset() {
 	*x = RegisterFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5927,7 +6028,7 @@ func (x *RegisterFunctionResponse) String() string {
 func (*RegisterFunctionResponse) ProtoMessage() {}
 
 func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5940,7 +6041,7 @@ func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RegisterFunctionResponse) GetFunction() *FunctionInfo {
@@ -5960,7 +6061,7 @@ type RegisterModuleRequest struct {
 
 func (x *RegisterModuleRequest) Reset() {
 	*x = RegisterModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5972,7 +6073,7 @@ func (x *RegisterModuleRequest) String() string {
 func (*RegisterModuleRequest) ProtoMessage() {}
 
 func (x *RegisterModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5985,7 +6086,7 @@ func (x *RegisterModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterModuleRequest.ProtoReflect.Descriptor instead.
 func (*RegisterModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RegisterModuleRequest) GetModule() []byte {
@@ -6012,7 +6113,7 @@ type RegisterModuleResponse struct {
 
 func (x *RegisterModuleResponse) Reset() {
 	*x = RegisterModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6024,7 +6125,7 @@ func (x *RegisterModuleResponse) String() string {
 func (*RegisterModuleResponse) ProtoMessage() {}
 
 func (x *RegisterModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6037,7 +6138,7 @@ func (x *RegisterModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterModuleResponse.ProtoReflect.Descriptor instead.
 func (*RegisterModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RegisterModuleResponse) GetStage() string {
@@ -6073,7 +6174,7 @@ type FunctionInfo struct {
 
 func (x *FunctionInfo) Reset() {
 	*x = FunctionInfo{}
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6085,7 +6186,7 @@ func (x *FunctionInfo) String() string {
 func (*FunctionInfo) ProtoMessage() {}
 
 func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6098,7 +6199,7 @@ func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionInfo.ProtoReflect.Descriptor instead.
 func (*FunctionInfo) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *FunctionInfo) GetName() string {
@@ -6187,7 +6288,7 @@ type ListFunctionsRequest struct {
 
 func (x *ListFunctionsRequest) Reset() {
 	*x = ListFunctionsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6199,7 +6300,7 @@ func (x *ListFunctionsRequest) String() string {
 func (*ListFunctionsRequest) ProtoMessage() {}
 
 func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6212,7 +6313,7 @@ func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsRequest.ProtoReflect.Descriptor instead.
 func (*ListFunctionsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ListFunctionsRequest) GetName() string {
@@ -6231,7 +6332,7 @@ type ListFunctionsResponse struct {
 
 func (x *ListFunctionsResponse) Reset() {
 	*x = ListFunctionsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6243,7 +6344,7 @@ func (x *ListFunctionsResponse) String() string {
 func (*ListFunctionsResponse) ProtoMessage() {}
 
 func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6256,7 +6357,7 @@ func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsResponse.ProtoReflect.Descriptor instead.
 func (*ListFunctionsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ListFunctionsResponse) GetFunctions() []*FunctionInfo {
@@ -6275,7 +6376,7 @@ type FetchModuleRequest struct {
 
 func (x *FetchModuleRequest) Reset() {
 	*x = FetchModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6287,7 +6388,7 @@ func (x *FetchModuleRequest) String() string {
 func (*FetchModuleRequest) ProtoMessage() {}
 
 func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6300,7 +6401,7 @@ func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleRequest.ProtoReflect.Descriptor instead.
 func (*FetchModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *FetchModuleRequest) GetHash() []byte {
@@ -6319,7 +6420,7 @@ type FetchModuleResponse struct {
 
 func (x *FetchModuleResponse) Reset() {
 	*x = FetchModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6331,7 +6432,7 @@ func (x *FetchModuleResponse) String() string {
 func (*FetchModuleResponse) ProtoMessage() {}
 
 func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6344,7 +6445,7 @@ func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleResponse.ProtoReflect.Descriptor instead.
 func (*FetchModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *FetchModuleResponse) GetModule() []byte {
@@ -6365,7 +6466,7 @@ type ActivateFunctionRequest struct {
 
 func (x *ActivateFunctionRequest) Reset() {
 	*x = ActivateFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6377,7 +6478,7 @@ func (x *ActivateFunctionRequest) String() string {
 func (*ActivateFunctionRequest) ProtoMessage() {}
 
 func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6390,7 +6491,7 @@ func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionRequest.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ActivateFunctionRequest) GetName() string {
@@ -6424,7 +6525,7 @@ type ActivateFunctionResponse struct {
 
 func (x *ActivateFunctionResponse) Reset() {
 	*x = ActivateFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6436,7 +6537,7 @@ func (x *ActivateFunctionResponse) String() string {
 func (*ActivateFunctionResponse) ProtoMessage() {}
 
 func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6449,7 +6550,7 @@ func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionResponse.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ActivateFunctionResponse) GetFunction() *FunctionInfo {
@@ -6476,7 +6577,7 @@ type RemoveFunctionRequest struct {
 
 func (x *RemoveFunctionRequest) Reset() {
 	*x = RemoveFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6488,7 +6589,7 @@ func (x *RemoveFunctionRequest) String() string {
 func (*RemoveFunctionRequest) ProtoMessage() {}
 
 func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6501,7 +6602,7 @@ func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RemoveFunctionRequest) GetName() string {
@@ -6527,7 +6628,7 @@ type RemoveFunctionResponse struct {
 
 func (x *RemoveFunctionResponse) Reset() {
 	*x = RemoveFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[80]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6539,7 +6640,7 @@ func (x *RemoveFunctionResponse) String() string {
 func (*RemoveFunctionResponse) ProtoMessage() {}
 
 func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[80]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6552,7 +6653,7 @@ func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RemoveFunctionResponse) GetRemoved() []*FunctionInfo {
@@ -6571,7 +6672,7 @@ type DescribeFunctionRequest struct {
 
 func (x *DescribeFunctionRequest) Reset() {
 	*x = DescribeFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[81]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6583,7 +6684,7 @@ func (x *DescribeFunctionRequest) String() string {
 func (*DescribeFunctionRequest) ProtoMessage() {}
 
 func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[81]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6596,7 +6697,7 @@ func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionRequest.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *DescribeFunctionRequest) GetName() string {
@@ -6616,7 +6717,7 @@ type DescribeFunctionResponse struct {
 
 func (x *DescribeFunctionResponse) Reset() {
 	*x = DescribeFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[82]
+	mi := &file_locus_v1_locus_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6628,7 +6729,7 @@ func (x *DescribeFunctionResponse) String() string {
 func (*DescribeFunctionResponse) ProtoMessage() {}
 
 func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[82]
+	mi := &file_locus_v1_locus_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6641,7 +6742,7 @@ func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionResponse.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *DescribeFunctionResponse) GetVersions() []*FunctionInfo {
@@ -6671,7 +6772,7 @@ type FunctionOnNode struct {
 
 func (x *FunctionOnNode) Reset() {
 	*x = FunctionOnNode{}
-	mi := &file_locus_v1_locus_proto_msgTypes[83]
+	mi := &file_locus_v1_locus_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6683,7 +6784,7 @@ func (x *FunctionOnNode) String() string {
 func (*FunctionOnNode) ProtoMessage() {}
 
 func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[83]
+	mi := &file_locus_v1_locus_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6696,7 +6797,7 @@ func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionOnNode.ProtoReflect.Descriptor instead.
 func (*FunctionOnNode) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{83}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *FunctionOnNode) GetStoreId() uint64 {
@@ -6737,7 +6838,7 @@ type FunctionStatsRequest struct {
 
 func (x *FunctionStatsRequest) Reset() {
 	*x = FunctionStatsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[84]
+	mi := &file_locus_v1_locus_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6749,7 +6850,7 @@ func (x *FunctionStatsRequest) String() string {
 func (*FunctionStatsRequest) ProtoMessage() {}
 
 func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[84]
+	mi := &file_locus_v1_locus_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6762,7 +6863,7 @@ func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStatsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{84}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *FunctionStatsRequest) GetName() string {
@@ -6789,7 +6890,7 @@ type FunctionStatsResponse struct {
 
 func (x *FunctionStatsResponse) Reset() {
 	*x = FunctionStatsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[85]
+	mi := &file_locus_v1_locus_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6801,7 +6902,7 @@ func (x *FunctionStatsResponse) String() string {
 func (*FunctionStatsResponse) ProtoMessage() {}
 
 func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[85]
+	mi := &file_locus_v1_locus_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6814,7 +6915,7 @@ func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStatsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{85}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *FunctionStatsResponse) GetFunctions() []*FunctionStats {
@@ -6854,7 +6955,7 @@ type FunctionStats struct {
 
 func (x *FunctionStats) Reset() {
 	*x = FunctionStats{}
-	mi := &file_locus_v1_locus_proto_msgTypes[86]
+	mi := &file_locus_v1_locus_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6866,7 +6967,7 @@ func (x *FunctionStats) String() string {
 func (*FunctionStats) ProtoMessage() {}
 
 func (x *FunctionStats) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[86]
+	mi := &file_locus_v1_locus_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6879,7 +6980,7 @@ func (x *FunctionStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStats.ProtoReflect.Descriptor instead.
 func (*FunctionStats) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{86}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *FunctionStats) GetName() string {
@@ -6986,7 +7087,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\vConsistency\x120\n" +
 	"\x05level\x18\x01 \x01(\x0e2\x1a.locus.v1.ConsistencyLevelR\x05level\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12(\n" +
-	"\x10max_staleness_ms\x18\x03 \x01(\x03R\x0emaxStalenessMs\"\x99\n" +
+	"\x10max_staleness_ms\x18\x03 \x01(\x03R\x0emaxStalenessMs\"\xdd\n" +
 	"\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x19\n" +
@@ -7018,7 +7119,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\vreservation\x18\x18 \x01(\v2\x1c.locus.v1.ReservationRequestH\x00R\vreservation\x12@\n" +
 	"\rtransact_adds\x18\x19 \x01(\v2\x19.locus.v1.TransactRequestH\x00R\ftransactAdds\x125\n" +
 	"\tprocedure\x18\x1a \x01(\v2\x15.locus.v1.CallRequestH\x00R\tprocedure\x12)\n" +
-	"\x05keyed\x18\x1c \x01(\v2\x11.locus.v1.RequestH\x00R\x05keyedB\x04\n" +
+	"\x05keyed\x18\x1c \x01(\v2\x11.locus.v1.RequestH\x00R\x05keyed\x12B\n" +
+	"\x0etransact_sends\x18\x1d \x01(\v2\x19.locus.v1.TransactRequestH\x00R\rtransactSendsB\x04\n" +
 	"\x02op\"\x8f\x01\n" +
 	"\vIdempotency\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x18\n" +
@@ -7117,7 +7219,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\breplaced\x18\x0f \x01(\x04H\x00R\breplaced\x88\x01\x01\x12#\n" +
 	"\rextra_written\x18\x0e \x03(\bR\fextraWritten\x12%\n" +
 	"\x0eextra_replaced\x18\r \x03(\x04R\rextraReplacedB\v\n" +
-	"\t_replaced\"\xa2\x02\n" +
+	"\t_replaced\"\xba\x02\n" +
 	"\vCallRequest\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x10\n" +
@@ -7133,13 +7235,19 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\n" +
 	"restricted\x18\n" +
 	" \x01(\bR\n" +
-	"restricted\"\x9e\x01\n" +
+	"restricted\x12\x16\n" +
+	"\x06caller\x18\x14 \x01(\tR\x06caller\"\xca\x01\n" +
 	"\fCallResponse\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\fR\x06result\x12\x12\n" +
 	"\x04fuel\x18\x02 \x01(\x04R\x04fuel\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\rR\aversion\x12*\n" +
 	"\x06writes\x18\x04 \x03(\v2\x12.locus.v1.MutationR\x06writes\x12\x1c\n" +
-	"\tconflicts\x18\x05 \x01(\rR\tconflicts\"O\n" +
+	"\tconflicts\x18\x05 \x01(\rR\tconflicts\x12*\n" +
+	"\aeffects\x18\x14 \x03(\v2\x10.locus.v1.EffectR\aeffects\"{\n" +
+	"\x06Effect\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12(\n" +
+	"\x05write\x18\x02 \x01(\v2\x12.locus.v1.MutationR\x05write\x12+\n" +
+	"\amessage\x18\x03 \x01(\v2\x11.locus.v1.MessageR\amessage\"O\n" +
 	"\fClockRequest\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x1b\n" +
 	"\twill_read\x18\x02 \x01(\bR\bwillRead\"%\n" +
@@ -7154,7 +7262,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\bcoverage\x18\x04 \x03(\v2\x12.locus.v1.CoverageR\bcoverage\"H\n" +
 	"\bCoverage\x12\x16\n" +
 	"\x06voters\x18\x01 \x03(\x04R\x06voters\x12$\n" +
-	"\x05spans\x18\x02 \x03(\v2\x0e.locus.v1.SpanR\x05spans\"\xd2\x02\n" +
+	"\x05spans\x18\x02 \x03(\v2\x0e.locus.v1.SpanR\x05spans\"\x81\x03\n" +
 	"\x0fTransactRequest\x120\n" +
 	"\tmutations\x18\x01 \x03(\v2\x12.locus.v1.MutationR\tmutations\x123\n" +
 	"\n" +
@@ -7165,7 +7273,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x03txn\x18\x05 \x01(\v2\r.locus.v1.TxnR\x03txn\x12!\n" +
 	"\x04adds\x18\x06 \x03(\v2\r.locus.v1.AddR\x04adds\x12\x16\n" +
 	"\x06anchor\x18\a \x01(\fR\x06anchor\x12+\n" +
-	"\aoutcome\x18\b \x01(\v2\x11.locus.v1.OutcomeR\aoutcome\"-\n" +
+	"\aoutcome\x18\b \x01(\v2\x11.locus.v1.OutcomeR\aoutcome\x12-\n" +
+	"\bmessages\x18\x14 \x03(\v2\x11.locus.v1.MessageR\bmessages\"-\n" +
 	"\x03Add\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05delta\x18\x02 \x01(\x12R\x05delta\"`\n" +
@@ -7614,7 +7723,7 @@ func file_locus_v1_locus_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_locus_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 88)
+var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
 var file_locus_v1_locus_proto_goTypes = []any{
 	(ConsistencyLevel)(0),            // 0: locus.v1.ConsistencyLevel
 	(Codec)(0),                       // 1: locus.v1.Codec
@@ -7639,142 +7748,144 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*WriteResponse)(nil),            // 20: locus.v1.WriteResponse
 	(*CallRequest)(nil),              // 21: locus.v1.CallRequest
 	(*CallResponse)(nil),             // 22: locus.v1.CallResponse
-	(*ClockRequest)(nil),             // 23: locus.v1.ClockRequest
-	(*ClockResponse)(nil),            // 24: locus.v1.ClockResponse
-	(*StoreClockRequest)(nil),        // 25: locus.v1.StoreClockRequest
-	(*StoreClockResponse)(nil),       // 26: locus.v1.StoreClockResponse
-	(*Coverage)(nil),                 // 27: locus.v1.Coverage
-	(*TransactRequest)(nil),          // 28: locus.v1.TransactRequest
-	(*Add)(nil),                      // 29: locus.v1.Add
-	(*Outcome)(nil),                  // 30: locus.v1.Outcome
-	(*Read)(nil),                     // 31: locus.v1.Read
-	(*LockRequest)(nil),              // 32: locus.v1.LockRequest
-	(*LockResponse)(nil),             // 33: locus.v1.LockResponse
-	(*AdvanceRequest)(nil),           // 34: locus.v1.AdvanceRequest
-	(*AdvanceResponse)(nil),          // 35: locus.v1.AdvanceResponse
-	(*RunRequest)(nil),               // 36: locus.v1.RunRequest
-	(*RunResponse)(nil),              // 37: locus.v1.RunResponse
-	(*Plan)(nil),                     // 38: locus.v1.Plan
-	(*PlannedRange)(nil),             // 39: locus.v1.PlannedRange
-	(*RangeAccount)(nil),             // 40: locus.v1.RangeAccount
-	(*Progress)(nil),                 // 41: locus.v1.Progress
-	(*RoutesRequest)(nil),            // 42: locus.v1.RoutesRequest
-	(*RoutesResponse)(nil),           // 43: locus.v1.RoutesResponse
-	(*LookupKeyspaceRequest)(nil),    // 44: locus.v1.LookupKeyspaceRequest
-	(*LookupKeyspaceResponse)(nil),   // 45: locus.v1.LookupKeyspaceResponse
-	(*CreateKeyspaceRequest)(nil),    // 46: locus.v1.CreateKeyspaceRequest
-	(*CreateKeyspaceResponse)(nil),   // 47: locus.v1.CreateKeyspaceResponse
-	(*ListKeyspacesRequest)(nil),     // 48: locus.v1.ListKeyspacesRequest
-	(*ListKeyspacesResponse)(nil),    // 49: locus.v1.ListKeyspacesResponse
-	(*DropKeyspaceRequest)(nil),      // 50: locus.v1.DropKeyspaceRequest
-	(*DropKeyspaceResponse)(nil),     // 51: locus.v1.DropKeyspaceResponse
-	(*RenameKeyspaceRequest)(nil),    // 52: locus.v1.RenameKeyspaceRequest
-	(*RenameKeyspaceResponse)(nil),   // 53: locus.v1.RenameKeyspaceResponse
-	(*HoldRequest)(nil),              // 54: locus.v1.HoldRequest
-	(*Holder)(nil),                   // 55: locus.v1.Holder
-	(*HoldResponse)(nil),             // 56: locus.v1.HoldResponse
-	(*ReleaseRequest)(nil),           // 57: locus.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),          // 58: locus.v1.ReleaseResponse
-	(*Hold)(nil),                     // 59: locus.v1.Hold
-	(*SplitRangeRequest)(nil),        // 60: locus.v1.SplitRangeRequest
-	(*SplitRangeResponse)(nil),       // 61: locus.v1.SplitRangeResponse
-	(*TransferRangeRequest)(nil),     // 62: locus.v1.TransferRangeRequest
-	(*TransferRangeResponse)(nil),    // 63: locus.v1.TransferRangeResponse
-	(*ListNodesRequest)(nil),         // 64: locus.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 65: locus.v1.ListNodesResponse
-	(*StatusRequest)(nil),            // 66: locus.v1.StatusRequest
-	(*StatusResponse)(nil),           // 67: locus.v1.StatusResponse
-	(*Damage)(nil),                   // 68: locus.v1.Damage
-	(*FinishUpgradeRequest)(nil),     // 69: locus.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),    // 70: locus.v1.FinishUpgradeResponse
-	(*FullStore)(nil),                // 71: locus.v1.FullStore
-	(*RegisterFunctionRequest)(nil),  // 72: locus.v1.RegisterFunctionRequest
-	(*RegisterFunctionResponse)(nil), // 73: locus.v1.RegisterFunctionResponse
-	(*RegisterModuleRequest)(nil),    // 74: locus.v1.RegisterModuleRequest
-	(*RegisterModuleResponse)(nil),   // 75: locus.v1.RegisterModuleResponse
-	(*FunctionInfo)(nil),             // 76: locus.v1.FunctionInfo
-	(*ListFunctionsRequest)(nil),     // 77: locus.v1.ListFunctionsRequest
-	(*ListFunctionsResponse)(nil),    // 78: locus.v1.ListFunctionsResponse
-	(*FetchModuleRequest)(nil),       // 79: locus.v1.FetchModuleRequest
-	(*FetchModuleResponse)(nil),      // 80: locus.v1.FetchModuleResponse
-	(*ActivateFunctionRequest)(nil),  // 81: locus.v1.ActivateFunctionRequest
-	(*ActivateFunctionResponse)(nil), // 82: locus.v1.ActivateFunctionResponse
-	(*RemoveFunctionRequest)(nil),    // 83: locus.v1.RemoveFunctionRequest
-	(*RemoveFunctionResponse)(nil),   // 84: locus.v1.RemoveFunctionResponse
-	(*DescribeFunctionRequest)(nil),  // 85: locus.v1.DescribeFunctionRequest
-	(*DescribeFunctionResponse)(nil), // 86: locus.v1.DescribeFunctionResponse
-	(*FunctionOnNode)(nil),           // 87: locus.v1.FunctionOnNode
-	(*FunctionStatsRequest)(nil),     // 88: locus.v1.FunctionStatsRequest
-	(*FunctionStatsResponse)(nil),    // 89: locus.v1.FunctionStatsResponse
-	(*FunctionStats)(nil),            // 90: locus.v1.FunctionStats
-	nil,                              // 91: locus.v1.FunctionStats.ErrorsEntry
-	(*TaskRequest)(nil),              // 92: locus.v1.TaskRequest
-	(*DeliverRequest)(nil),           // 93: locus.v1.DeliverRequest
-	(*SettleRequest)(nil),            // 94: locus.v1.SettleRequest
-	(*ChangesRequest)(nil),           // 95: locus.v1.ChangesRequest
-	(*Unlock)(nil),                   // 96: locus.v1.Unlock
-	(*ReservationRequest)(nil),       // 97: locus.v1.ReservationRequest
-	(*Error)(nil),                    // 98: locus.v1.Error
-	(*TaskResponse)(nil),             // 99: locus.v1.TaskResponse
-	(*DeliverResponse)(nil),          // 100: locus.v1.DeliverResponse
-	(*SettleResponse)(nil),           // 101: locus.v1.SettleResponse
-	(*ChangesResponse)(nil),          // 102: locus.v1.ChangesResponse
-	(*UnlockResponse)(nil),           // 103: locus.v1.UnlockResponse
-	(*ReservationResponse)(nil),      // 104: locus.v1.ReservationResponse
-	(*Reserve)(nil),                  // 105: locus.v1.Reserve
-	(*Span)(nil),                     // 106: locus.v1.Span
-	(*Txn)(nil),                      // 107: locus.v1.Txn
-	(*Route)(nil),                    // 108: locus.v1.Route
-	(*NodeInfo)(nil),                 // 109: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 110: locus.v1.Keyspace
-	(*GroupRule)(nil),                // 111: locus.v1.GroupRule
-	(*LocalView)(nil),                // 112: locus.v1.LocalView
-	(*ClusterVersion)(nil),           // 113: locus.v1.ClusterVersion
-	(*FaultTolerance)(nil),           // 114: locus.v1.FaultTolerance
-	(*QueryRowsRequest)(nil),         // 115: locus.v1.QueryRowsRequest
-	(*AlterKeyspaceRequest)(nil),     // 116: locus.v1.AlterKeyspaceRequest
-	(*ListActivityRequest)(nil),      // 117: locus.v1.ListActivityRequest
-	(*EndActivityRequest)(nil),       // 118: locus.v1.EndActivityRequest
-	(*MergeRangeRequest)(nil),        // 119: locus.v1.MergeRangeRequest
-	(*DrainNodeRequest)(nil),         // 120: locus.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 121: locus.v1.DecommissionNodeRequest
-	(*NodeStatusRequest)(nil),        // 122: locus.v1.NodeStatusRequest
-	(*ExplainRangeRequest)(nil),      // 123: locus.v1.ExplainRangeRequest
-	(*HotKeysRequest)(nil),           // 124: locus.v1.HotKeysRequest
-	(*PlacementLogRequest)(nil),      // 125: locus.v1.PlacementLogRequest
-	(*CheckRangeRequest)(nil),        // 126: locus.v1.CheckRangeRequest
-	(*RepairRangeRequest)(nil),       // 127: locus.v1.RepairRangeRequest
-	(*FunctionLogRequest)(nil),       // 128: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 129: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 130: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 131: locus.v1.ChangeJobRequest
-	(*DeleteJobRequest)(nil),         // 132: locus.v1.DeleteJobRequest
-	(*ClaimSinkRequest)(nil),         // 133: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 134: locus.v1.ReportSinkRequest
-	(*PlanRecoveryRequest)(nil),      // 135: locus.v1.PlanRecoveryRequest
-	(*ApplyRecoveryRequest)(nil),     // 136: locus.v1.ApplyRecoveryRequest
-	(*QueryRowsResponse)(nil),        // 137: locus.v1.QueryRowsResponse
-	(*AlterKeyspaceResponse)(nil),    // 138: locus.v1.AlterKeyspaceResponse
-	(*ListActivityResponse)(nil),     // 139: locus.v1.ListActivityResponse
-	(*EndActivityResponse)(nil),      // 140: locus.v1.EndActivityResponse
-	(*MergeRangeResponse)(nil),       // 141: locus.v1.MergeRangeResponse
-	(*DrainNodeResponse)(nil),        // 142: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 143: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 144: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 145: locus.v1.ExplainRangeResponse
-	(*HotKeysResponse)(nil),          // 146: locus.v1.HotKeysResponse
-	(*PlacementLogResponse)(nil),     // 147: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 148: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 149: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 150: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 151: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 152: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 153: locus.v1.ChangeJobResponse
-	(*DeleteJobResponse)(nil),        // 154: locus.v1.DeleteJobResponse
-	(*ClaimSinkResponse)(nil),        // 155: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 156: locus.v1.ReportSinkResponse
-	(*PlanRecoveryResponse)(nil),     // 157: locus.v1.PlanRecoveryResponse
-	(*ApplyRecoveryResponse)(nil),    // 158: locus.v1.ApplyRecoveryResponse
+	(*Effect)(nil),                   // 23: locus.v1.Effect
+	(*ClockRequest)(nil),             // 24: locus.v1.ClockRequest
+	(*ClockResponse)(nil),            // 25: locus.v1.ClockResponse
+	(*StoreClockRequest)(nil),        // 26: locus.v1.StoreClockRequest
+	(*StoreClockResponse)(nil),       // 27: locus.v1.StoreClockResponse
+	(*Coverage)(nil),                 // 28: locus.v1.Coverage
+	(*TransactRequest)(nil),          // 29: locus.v1.TransactRequest
+	(*Add)(nil),                      // 30: locus.v1.Add
+	(*Outcome)(nil),                  // 31: locus.v1.Outcome
+	(*Read)(nil),                     // 32: locus.v1.Read
+	(*LockRequest)(nil),              // 33: locus.v1.LockRequest
+	(*LockResponse)(nil),             // 34: locus.v1.LockResponse
+	(*AdvanceRequest)(nil),           // 35: locus.v1.AdvanceRequest
+	(*AdvanceResponse)(nil),          // 36: locus.v1.AdvanceResponse
+	(*RunRequest)(nil),               // 37: locus.v1.RunRequest
+	(*RunResponse)(nil),              // 38: locus.v1.RunResponse
+	(*Plan)(nil),                     // 39: locus.v1.Plan
+	(*PlannedRange)(nil),             // 40: locus.v1.PlannedRange
+	(*RangeAccount)(nil),             // 41: locus.v1.RangeAccount
+	(*Progress)(nil),                 // 42: locus.v1.Progress
+	(*RoutesRequest)(nil),            // 43: locus.v1.RoutesRequest
+	(*RoutesResponse)(nil),           // 44: locus.v1.RoutesResponse
+	(*LookupKeyspaceRequest)(nil),    // 45: locus.v1.LookupKeyspaceRequest
+	(*LookupKeyspaceResponse)(nil),   // 46: locus.v1.LookupKeyspaceResponse
+	(*CreateKeyspaceRequest)(nil),    // 47: locus.v1.CreateKeyspaceRequest
+	(*CreateKeyspaceResponse)(nil),   // 48: locus.v1.CreateKeyspaceResponse
+	(*ListKeyspacesRequest)(nil),     // 49: locus.v1.ListKeyspacesRequest
+	(*ListKeyspacesResponse)(nil),    // 50: locus.v1.ListKeyspacesResponse
+	(*DropKeyspaceRequest)(nil),      // 51: locus.v1.DropKeyspaceRequest
+	(*DropKeyspaceResponse)(nil),     // 52: locus.v1.DropKeyspaceResponse
+	(*RenameKeyspaceRequest)(nil),    // 53: locus.v1.RenameKeyspaceRequest
+	(*RenameKeyspaceResponse)(nil),   // 54: locus.v1.RenameKeyspaceResponse
+	(*HoldRequest)(nil),              // 55: locus.v1.HoldRequest
+	(*Holder)(nil),                   // 56: locus.v1.Holder
+	(*HoldResponse)(nil),             // 57: locus.v1.HoldResponse
+	(*ReleaseRequest)(nil),           // 58: locus.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),          // 59: locus.v1.ReleaseResponse
+	(*Hold)(nil),                     // 60: locus.v1.Hold
+	(*SplitRangeRequest)(nil),        // 61: locus.v1.SplitRangeRequest
+	(*SplitRangeResponse)(nil),       // 62: locus.v1.SplitRangeResponse
+	(*TransferRangeRequest)(nil),     // 63: locus.v1.TransferRangeRequest
+	(*TransferRangeResponse)(nil),    // 64: locus.v1.TransferRangeResponse
+	(*ListNodesRequest)(nil),         // 65: locus.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 66: locus.v1.ListNodesResponse
+	(*StatusRequest)(nil),            // 67: locus.v1.StatusRequest
+	(*StatusResponse)(nil),           // 68: locus.v1.StatusResponse
+	(*Damage)(nil),                   // 69: locus.v1.Damage
+	(*FinishUpgradeRequest)(nil),     // 70: locus.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),    // 71: locus.v1.FinishUpgradeResponse
+	(*FullStore)(nil),                // 72: locus.v1.FullStore
+	(*RegisterFunctionRequest)(nil),  // 73: locus.v1.RegisterFunctionRequest
+	(*RegisterFunctionResponse)(nil), // 74: locus.v1.RegisterFunctionResponse
+	(*RegisterModuleRequest)(nil),    // 75: locus.v1.RegisterModuleRequest
+	(*RegisterModuleResponse)(nil),   // 76: locus.v1.RegisterModuleResponse
+	(*FunctionInfo)(nil),             // 77: locus.v1.FunctionInfo
+	(*ListFunctionsRequest)(nil),     // 78: locus.v1.ListFunctionsRequest
+	(*ListFunctionsResponse)(nil),    // 79: locus.v1.ListFunctionsResponse
+	(*FetchModuleRequest)(nil),       // 80: locus.v1.FetchModuleRequest
+	(*FetchModuleResponse)(nil),      // 81: locus.v1.FetchModuleResponse
+	(*ActivateFunctionRequest)(nil),  // 82: locus.v1.ActivateFunctionRequest
+	(*ActivateFunctionResponse)(nil), // 83: locus.v1.ActivateFunctionResponse
+	(*RemoveFunctionRequest)(nil),    // 84: locus.v1.RemoveFunctionRequest
+	(*RemoveFunctionResponse)(nil),   // 85: locus.v1.RemoveFunctionResponse
+	(*DescribeFunctionRequest)(nil),  // 86: locus.v1.DescribeFunctionRequest
+	(*DescribeFunctionResponse)(nil), // 87: locus.v1.DescribeFunctionResponse
+	(*FunctionOnNode)(nil),           // 88: locus.v1.FunctionOnNode
+	(*FunctionStatsRequest)(nil),     // 89: locus.v1.FunctionStatsRequest
+	(*FunctionStatsResponse)(nil),    // 90: locus.v1.FunctionStatsResponse
+	(*FunctionStats)(nil),            // 91: locus.v1.FunctionStats
+	nil,                              // 92: locus.v1.FunctionStats.ErrorsEntry
+	(*TaskRequest)(nil),              // 93: locus.v1.TaskRequest
+	(*DeliverRequest)(nil),           // 94: locus.v1.DeliverRequest
+	(*SettleRequest)(nil),            // 95: locus.v1.SettleRequest
+	(*ChangesRequest)(nil),           // 96: locus.v1.ChangesRequest
+	(*Unlock)(nil),                   // 97: locus.v1.Unlock
+	(*ReservationRequest)(nil),       // 98: locus.v1.ReservationRequest
+	(*Error)(nil),                    // 99: locus.v1.Error
+	(*TaskResponse)(nil),             // 100: locus.v1.TaskResponse
+	(*DeliverResponse)(nil),          // 101: locus.v1.DeliverResponse
+	(*SettleResponse)(nil),           // 102: locus.v1.SettleResponse
+	(*ChangesResponse)(nil),          // 103: locus.v1.ChangesResponse
+	(*UnlockResponse)(nil),           // 104: locus.v1.UnlockResponse
+	(*ReservationResponse)(nil),      // 105: locus.v1.ReservationResponse
+	(*Reserve)(nil),                  // 106: locus.v1.Reserve
+	(*Span)(nil),                     // 107: locus.v1.Span
+	(*Message)(nil),                  // 108: locus.v1.Message
+	(*Txn)(nil),                      // 109: locus.v1.Txn
+	(*Route)(nil),                    // 110: locus.v1.Route
+	(*NodeInfo)(nil),                 // 111: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 112: locus.v1.Keyspace
+	(*GroupRule)(nil),                // 113: locus.v1.GroupRule
+	(*LocalView)(nil),                // 114: locus.v1.LocalView
+	(*ClusterVersion)(nil),           // 115: locus.v1.ClusterVersion
+	(*FaultTolerance)(nil),           // 116: locus.v1.FaultTolerance
+	(*QueryRowsRequest)(nil),         // 117: locus.v1.QueryRowsRequest
+	(*AlterKeyspaceRequest)(nil),     // 118: locus.v1.AlterKeyspaceRequest
+	(*ListActivityRequest)(nil),      // 119: locus.v1.ListActivityRequest
+	(*EndActivityRequest)(nil),       // 120: locus.v1.EndActivityRequest
+	(*MergeRangeRequest)(nil),        // 121: locus.v1.MergeRangeRequest
+	(*DrainNodeRequest)(nil),         // 122: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 123: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 124: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 125: locus.v1.ExplainRangeRequest
+	(*HotKeysRequest)(nil),           // 126: locus.v1.HotKeysRequest
+	(*PlacementLogRequest)(nil),      // 127: locus.v1.PlacementLogRequest
+	(*CheckRangeRequest)(nil),        // 128: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 129: locus.v1.RepairRangeRequest
+	(*FunctionLogRequest)(nil),       // 130: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 131: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 132: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 133: locus.v1.ChangeJobRequest
+	(*DeleteJobRequest)(nil),         // 134: locus.v1.DeleteJobRequest
+	(*ClaimSinkRequest)(nil),         // 135: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 136: locus.v1.ReportSinkRequest
+	(*PlanRecoveryRequest)(nil),      // 137: locus.v1.PlanRecoveryRequest
+	(*ApplyRecoveryRequest)(nil),     // 138: locus.v1.ApplyRecoveryRequest
+	(*QueryRowsResponse)(nil),        // 139: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 140: locus.v1.AlterKeyspaceResponse
+	(*ListActivityResponse)(nil),     // 141: locus.v1.ListActivityResponse
+	(*EndActivityResponse)(nil),      // 142: locus.v1.EndActivityResponse
+	(*MergeRangeResponse)(nil),       // 143: locus.v1.MergeRangeResponse
+	(*DrainNodeResponse)(nil),        // 144: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 145: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 146: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 147: locus.v1.ExplainRangeResponse
+	(*HotKeysResponse)(nil),          // 148: locus.v1.HotKeysResponse
+	(*PlacementLogResponse)(nil),     // 149: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 150: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 151: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 152: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 153: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 154: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 155: locus.v1.ChangeJobResponse
+	(*DeleteJobResponse)(nil),        // 156: locus.v1.DeleteJobResponse
+	(*ClaimSinkResponse)(nil),        // 157: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 158: locus.v1.ReportSinkResponse
+	(*PlanRecoveryResponse)(nil),     // 159: locus.v1.PlanRecoveryResponse
+	(*ApplyRecoveryResponse)(nil),    // 160: locus.v1.ApplyRecoveryResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	8,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -7787,201 +7898,206 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	15,  // 7: locus.v1.Request.scan:type_name -> locus.v1.ScanRequest
 	19,  // 8: locus.v1.Request.write:type_name -> locus.v1.WriteRequest
 	21,  // 9: locus.v1.Request.call:type_name -> locus.v1.CallRequest
-	23,  // 10: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
+	24,  // 10: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
 	10,  // 11: locus.v1.Request.release_sessions:type_name -> locus.v1.ReleaseSessionsRequest
-	92,  // 12: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
-	93,  // 13: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
-	94,  // 14: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
-	95,  // 15: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
-	28,  // 16: locus.v1.Request.transact:type_name -> locus.v1.TransactRequest
-	32,  // 17: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
-	34,  // 18: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
-	96,  // 19: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
-	97,  // 20: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
-	28,  // 21: locus.v1.Request.transact_adds:type_name -> locus.v1.TransactRequest
+	93,  // 12: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
+	94,  // 13: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
+	95,  // 14: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
+	96,  // 15: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
+	29,  // 16: locus.v1.Request.transact:type_name -> locus.v1.TransactRequest
+	33,  // 17: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
+	35,  // 18: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
+	97,  // 19: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
+	98,  // 20: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
+	29,  // 21: locus.v1.Request.transact_adds:type_name -> locus.v1.TransactRequest
 	21,  // 22: locus.v1.Request.procedure:type_name -> locus.v1.CallRequest
 	8,   // 23: locus.v1.Request.keyed:type_name -> locus.v1.Request
-	11,  // 24: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
-	98,  // 25: locus.v1.Response.error:type_name -> locus.v1.Error
-	14,  // 26: locus.v1.Response.get:type_name -> locus.v1.GetResponse
-	16,  // 27: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
-	20,  // 28: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
-	22,  // 29: locus.v1.Response.call:type_name -> locus.v1.CallResponse
-	24,  // 30: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
-	99,  // 31: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
-	100, // 32: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
-	101, // 33: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
-	102, // 34: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
-	33,  // 35: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
-	35,  // 36: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
-	103, // 37: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
-	104, // 38: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
-	105, // 39: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
-	106, // 40: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
-	2,   // 41: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
-	17,  // 42: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
-	18,  // 43: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
-	106, // 44: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
-	17,  // 45: locus.v1.WriteRequest.extra:type_name -> locus.v1.Mutation
-	1,   // 46: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
-	17,  // 47: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
-	106, // 48: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
-	27,  // 49: locus.v1.StoreClockResponse.coverage:type_name -> locus.v1.Coverage
-	106, // 50: locus.v1.Coverage.spans:type_name -> locus.v1.Span
-	17,  // 51: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
-	18,  // 52: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
-	31,  // 53: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
-	21,  // 54: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
-	107, // 55: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
-	29,  // 56: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
-	30,  // 57: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
-	22,  // 58: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
-	98,  // 59: locus.v1.Outcome.error:type_name -> locus.v1.Error
-	18,  // 60: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
-	31,  // 61: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
-	107, // 62: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
-	3,   // 63: locus.v1.LockRequest.on_full_disk:type_name -> locus.v1.LockRequest.OnFullDisk
-	14,  // 64: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
-	14,  // 65: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
-	98,  // 66: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
-	1,   // 67: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
-	106, // 68: locus.v1.RunRequest.span:type_name -> locus.v1.Span
-	41,  // 69: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
-	98,  // 70: locus.v1.RunResponse.error:type_name -> locus.v1.Error
-	106, // 71: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
-	106, // 72: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
-	38,  // 73: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
-	40,  // 74: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
-	39,  // 75: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
-	106, // 76: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
-	106, // 77: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
-	108, // 78: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
-	109, // 79: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
-	110, // 80: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	111, // 81: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
-	110, // 82: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	110, // 83: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
-	112, // 84: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
-	52,  // 85: locus.v1.RenameKeyspaceRequest.together:type_name -> locus.v1.RenameKeyspaceRequest
-	55,  // 86: locus.v1.HoldRequest.holder:type_name -> locus.v1.Holder
-	55,  // 87: locus.v1.ReleaseRequest.holder:type_name -> locus.v1.Holder
-	109, // 88: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
-	112, // 89: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
-	71,  // 90: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	110, // 91: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
-	112, // 92: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
-	71,  // 93: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	113, // 94: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	68,  // 95: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
-	114, // 96: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
-	113, // 97: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	76,  // 98: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
-	76,  // 99: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	76,  // 100: locus.v1.RegisterModuleResponse.functions:type_name -> locus.v1.FunctionInfo
-	76,  // 101: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	76,  // 102: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	76,  // 103: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	76,  // 104: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	87,  // 105: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	90,  // 106: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	91,  // 107: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	4,   // 108: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	36,  // 109: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	115, // 110: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
-	42,  // 111: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	25,  // 112: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
-	44,  // 113: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	46,  // 114: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	48,  // 115: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	50,  // 116: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	52,  // 117: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	116, // 118: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
-	54,  // 119: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	57,  // 120: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	117, // 121: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
-	118, // 122: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
-	60,  // 123: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	119, // 124: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
-	62,  // 125: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	64,  // 126: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	66,  // 127: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	120, // 128: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	121, // 129: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	122, // 130: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	123, // 131: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	124, // 132: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
-	125, // 133: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	126, // 134: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	127, // 135: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	69,  // 136: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	72,  // 137: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	74,  // 138: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
-	77,  // 139: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	81,  // 140: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	83,  // 141: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	85,  // 142: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	88,  // 143: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	128, // 144: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	79,  // 145: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	129, // 146: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	130, // 147: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	131, // 148: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	132, // 149: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
-	133, // 150: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	134, // 151: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	135, // 152: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
-	136, // 153: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
-	5,   // 154: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	37,  // 155: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	137, // 156: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	43,  // 157: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	26,  // 158: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
-	45,  // 159: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	47,  // 160: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	49,  // 161: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	51,  // 162: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	53,  // 163: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	138, // 164: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	56,  // 165: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	58,  // 166: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	139, // 167: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
-	140, // 168: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
-	61,  // 169: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	141, // 170: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
-	63,  // 171: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	65,  // 172: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	67,  // 173: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	142, // 174: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	143, // 175: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	144, // 176: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	145, // 177: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	146, // 178: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
-	147, // 179: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	148, // 180: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	149, // 181: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	70,  // 182: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	73,  // 183: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	75,  // 184: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
-	78,  // 185: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	82,  // 186: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	84,  // 187: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	86,  // 188: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	89,  // 189: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	150, // 190: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	80,  // 191: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	151, // 192: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	152, // 193: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	153, // 194: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	154, // 195: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
-	155, // 196: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	156, // 197: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	157, // 198: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
-	158, // 199: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
-	154, // [154:200] is the sub-list for method output_type
-	108, // [108:154] is the sub-list for method input_type
-	108, // [108:108] is the sub-list for extension type_name
-	108, // [108:108] is the sub-list for extension extendee
-	0,   // [0:108] is the sub-list for field type_name
+	29,  // 24: locus.v1.Request.transact_sends:type_name -> locus.v1.TransactRequest
+	11,  // 25: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
+	99,  // 26: locus.v1.Response.error:type_name -> locus.v1.Error
+	14,  // 27: locus.v1.Response.get:type_name -> locus.v1.GetResponse
+	16,  // 28: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
+	20,  // 29: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
+	22,  // 30: locus.v1.Response.call:type_name -> locus.v1.CallResponse
+	25,  // 31: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
+	100, // 32: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
+	101, // 33: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
+	102, // 34: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
+	103, // 35: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
+	34,  // 36: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
+	36,  // 37: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
+	104, // 38: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
+	105, // 39: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
+	106, // 40: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
+	107, // 41: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
+	2,   // 42: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
+	17,  // 43: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
+	18,  // 44: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
+	107, // 45: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
+	17,  // 46: locus.v1.WriteRequest.extra:type_name -> locus.v1.Mutation
+	1,   // 47: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
+	17,  // 48: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
+	23,  // 49: locus.v1.CallResponse.effects:type_name -> locus.v1.Effect
+	17,  // 50: locus.v1.Effect.write:type_name -> locus.v1.Mutation
+	108, // 51: locus.v1.Effect.message:type_name -> locus.v1.Message
+	107, // 52: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
+	28,  // 53: locus.v1.StoreClockResponse.coverage:type_name -> locus.v1.Coverage
+	107, // 54: locus.v1.Coverage.spans:type_name -> locus.v1.Span
+	17,  // 55: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
+	18,  // 56: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
+	32,  // 57: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
+	21,  // 58: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
+	109, // 59: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
+	30,  // 60: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
+	31,  // 61: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
+	108, // 62: locus.v1.TransactRequest.messages:type_name -> locus.v1.Message
+	22,  // 63: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
+	99,  // 64: locus.v1.Outcome.error:type_name -> locus.v1.Error
+	18,  // 65: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
+	32,  // 66: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
+	109, // 67: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
+	3,   // 68: locus.v1.LockRequest.on_full_disk:type_name -> locus.v1.LockRequest.OnFullDisk
+	14,  // 69: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
+	14,  // 70: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
+	99,  // 71: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
+	1,   // 72: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
+	107, // 73: locus.v1.RunRequest.span:type_name -> locus.v1.Span
+	42,  // 74: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
+	99,  // 75: locus.v1.RunResponse.error:type_name -> locus.v1.Error
+	107, // 76: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
+	107, // 77: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
+	39,  // 78: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
+	41,  // 79: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
+	40,  // 80: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
+	107, // 81: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
+	107, // 82: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
+	110, // 83: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
+	111, // 84: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
+	112, // 85: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	113, // 86: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
+	112, // 87: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	112, // 88: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
+	114, // 89: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
+	53,  // 90: locus.v1.RenameKeyspaceRequest.together:type_name -> locus.v1.RenameKeyspaceRequest
+	56,  // 91: locus.v1.HoldRequest.holder:type_name -> locus.v1.Holder
+	56,  // 92: locus.v1.ReleaseRequest.holder:type_name -> locus.v1.Holder
+	111, // 93: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
+	114, // 94: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
+	72,  // 95: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
+	112, // 96: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
+	114, // 97: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	72,  // 98: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
+	115, // 99: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	69,  // 100: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
+	116, // 101: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
+	115, // 102: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	77,  // 103: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	77,  // 104: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	77,  // 105: locus.v1.RegisterModuleResponse.functions:type_name -> locus.v1.FunctionInfo
+	77,  // 106: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	77,  // 107: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	77,  // 108: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	77,  // 109: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	88,  // 110: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	91,  // 111: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	92,  // 112: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	4,   // 113: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	37,  // 114: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	117, // 115: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	43,  // 116: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	26,  // 117: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
+	45,  // 118: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	47,  // 119: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	49,  // 120: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	51,  // 121: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	53,  // 122: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	118, // 123: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	55,  // 124: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	58,  // 125: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	119, // 126: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
+	120, // 127: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
+	61,  // 128: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	121, // 129: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
+	63,  // 130: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	65,  // 131: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	67,  // 132: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	122, // 133: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	123, // 134: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	124, // 135: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	125, // 136: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	126, // 137: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
+	127, // 138: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	128, // 139: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	129, // 140: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	70,  // 141: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	73,  // 142: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	75,  // 143: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
+	78,  // 144: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	82,  // 145: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	84,  // 146: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	86,  // 147: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	89,  // 148: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	130, // 149: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	80,  // 150: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	131, // 151: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	132, // 152: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	133, // 153: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	134, // 154: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
+	135, // 155: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	136, // 156: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	137, // 157: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
+	138, // 158: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
+	5,   // 159: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	38,  // 160: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	139, // 161: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	44,  // 162: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	27,  // 163: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
+	46,  // 164: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	48,  // 165: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	50,  // 166: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	52,  // 167: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	54,  // 168: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	140, // 169: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	57,  // 170: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	59,  // 171: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	141, // 172: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
+	142, // 173: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
+	62,  // 174: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	143, // 175: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
+	64,  // 176: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	66,  // 177: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	68,  // 178: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	144, // 179: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	145, // 180: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	146, // 181: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	147, // 182: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	148, // 183: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
+	149, // 184: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	150, // 185: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	151, // 186: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	71,  // 187: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	74,  // 188: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	76,  // 189: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
+	79,  // 190: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	83,  // 191: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	85,  // 192: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	87,  // 193: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	90,  // 194: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	152, // 195: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	81,  // 196: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	153, // 197: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	154, // 198: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	155, // 199: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	156, // 200: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
+	157, // 201: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	158, // 202: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	159, // 203: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
+	160, // 204: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
+	159, // [159:205] is the sub-list for method output_type
+	113, // [113:159] is the sub-list for method input_type
+	113, // [113:113] is the sub-list for extension type_name
+	113, // [113:113] is the sub-list for extension extendee
+	0,   // [0:113] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }
@@ -8021,6 +8137,7 @@ func file_locus_v1_locus_proto_init() {
 		(*Request_TransactAdds)(nil),
 		(*Request_Procedure)(nil),
 		(*Request_Keyed)(nil),
+		(*Request_TransactSends)(nil),
 	}
 	file_locus_v1_locus_proto_msgTypes[8].OneofWrappers = []any{
 		(*Response_Get)(nil),
@@ -8038,16 +8155,16 @@ func file_locus_v1_locus_proto_init() {
 		(*Response_Reservation)(nil),
 	}
 	file_locus_v1_locus_proto_msgTypes[16].OneofWrappers = []any{}
-	file_locus_v1_locus_proto_msgTypes[46].OneofWrappers = []any{}
-	file_locus_v1_locus_proto_msgTypes[50].OneofWrappers = []any{}
-	file_locus_v1_locus_proto_msgTypes[55].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[47].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[51].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[56].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_locus_proto_rawDesc), len(file_locus_v1_locus_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   88,
+			NumMessages:   89,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

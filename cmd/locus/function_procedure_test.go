@@ -55,7 +55,11 @@ func TestFnCallProcedure(t *testing.T) {
 
 		require.Contains(t, call("call checkout --key ann --raw"), "use --home")
 		require.Contains(t, call("call checkout --home ann"), "add --raw")
-		require.Contains(t, call("call checkout --home ann --dry-run"), "--home cannot be used with")
+		require.Contains(t, call("call checkout --home ann --optimistic"), "--home cannot be used with")
+		put("carts", "ann/tea", "1")
+		for range 2 {
+			require.Contains(t, call("call checkout -k carts --home ann --raw --dry-run"), "delete\tcarts\tann/tea\nput\torders\tann/")
+		}
 		require.Contains(t, call("call checkout --home= --raw"), "--home is empty")
 		require.Contains(t, call("call checkout --raw"), `"checkout" is a procedure`)
 		call("register order " + guestModules + "c/order.wasm")

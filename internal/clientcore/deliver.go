@@ -255,7 +255,7 @@ func matches(o *op, m *locuspb.Response) bool {
 		return m.GetReservation() != nil
 	case *locuspb.Request_Call, *locuspb.Request_Procedure:
 		return m.GetCall() != nil
-	case *locuspb.Request_Transact, *locuspb.Request_TransactAdds:
+	case *locuspb.Request_Transact, *locuspb.Request_TransactAdds, *locuspb.Request_TransactSends:
 		return m.GetWrite() != nil || m.GetCall() != nil
 	case *locuspb.Request_Task:
 		return m.GetTask() != nil
@@ -383,6 +383,8 @@ func (o *op) feature() string {
 		return "change feeds"
 	case *locuspb.Request_Transact:
 		return "transactions"
+	case *locuspb.Request_TransactSends:
+		return "messages in transactions"
 	case *locuspb.Request_Procedure:
 		return "procedures"
 	}

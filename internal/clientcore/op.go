@@ -229,7 +229,7 @@ func classify(o *op, in *Op) bool {
 	case *locuspb.Request_Reservation:
 		o.kind, o.key = kindRead, message.RoutingKey(in.Request)
 		return len(o.key) > 0
-	case *locuspb.Request_Transact, *locuspb.Request_TransactAdds, *locuspb.Request_Procedure:
+	case *locuspb.Request_Transact, *locuspb.Request_TransactAdds, *locuspb.Request_TransactSends, *locuspb.Request_Procedure:
 		o.kind, o.key, o.size = kindCommand, message.RoutingKey(in.Request), in.Request.SizeVT()
 		return len(o.key) > 0
 	case *locuspb.Request_Task:

@@ -1,8 +1,10 @@
 package keys
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -122,6 +124,26 @@ func (l Layout) Span(start, end []byte) Span {
 		s.End = l.Encode(end)
 	}
 	return s
+}
+
+// OrderedSpan returns the global span of the user keys in [start, end), if they have the order of their global keys. A
+// hash-partitioned keyspace has that order only within a group. Empty bounds are the keyspace's own.
+func (l Layout) OrderedSpan(start, end []byte) (_ Span, ok bool) {
+	if max(len(start), len(end)) > MaxKeyLen {
+		return Span{}, false
+	}
+	if len(end) == 0 {
+		end = nil
+	}
+	if l.Partition != PartitionHash {
+		if len(start) == 0 {
+			start = nil
+		}
+		return l.Span(start, end), true
+	}
+	group, from := l.Group.Of(start), l.Encode(start)
+	ok = l.Group.OneGroup(start) && end != nil && (bytes.HasPrefix(end, group) || bytes.Equal(end, PrefixEnd(group)))
+	return Span{Start: from, End: slices.Concat(from[:l.HeaderLen()], end)}, ok
 }
 
 // All is the span of the whole keyspace.

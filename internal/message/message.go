@@ -1,6 +1,8 @@
 package message
 
 import (
+	"bytes"
+	"cmp"
 	"math"
 	"time"
 
@@ -8,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/txn"
 )
 
 // Layout returns the layout that a keyspace's record describes.
@@ -42,10 +45,8 @@ func RoutingKey(req *locuspb.Request) []byte {
 		return op.Settle.GetKey()
 	case *locuspb.Request_Changes:
 		return op.Changes.GetSpan().GetStart()
-	case *locuspb.Request_Transact:
-		return Anchor(op.Transact)
-	case *locuspb.Request_TransactAdds:
-		return Anchor(op.TransactAdds)
+	case *locuspb.Request_Transact, *locuspb.Request_TransactAdds, *locuspb.Request_TransactSends:
+		return Anchor(Transaction(req))
 	case *locuspb.Request_Procedure:
 		return op.Procedure.GetKey()
 	case *locuspb.Request_Reservation:
@@ -62,6 +63,11 @@ func RoutingKey(req *locuspb.Request) []byte {
 	return nil
 }
 
+// Transaction returns the transaction of a request, whichever of the operations for them it has; nil if it has none.
+func Transaction(req *locuspb.Request) *locuspb.TransactRequest {
+	return cmp.Or(req.GetTransact(), req.GetTransactAdds(), req.GetTransactSends())
+}
+
 // Anchor is the RoutingKey of a transaction. The log of its range decides whether the transaction commits.
 func Anchor(t *locuspb.TransactRequest) []byte {
 	switch {
@@ -71,6 +77,8 @@ func Anchor(t *locuspb.TransactRequest) []byte {
 		return t.Mutations[0].GetKey()
 	case len(t.GetAdds()) > 0:
 		return t.Adds[0].GetKey()
+	case len(t.GetMessages()) > 0:
+		return t.Messages[0].GetKey()
 	}
 	return t.GetCall().GetKey()
 }
@@ -95,7 +103,7 @@ func Call(req *locuspb.Request) *locuspb.CallRequest {
 // TakesIdempotency reports whether a request is a client's command that may write, and so can have an idempotency key.
 func TakesIdempotency(req *locuspb.Request) bool {
 	switch op := req.GetOp().(type) {
-	case *locuspb.Request_Write, *locuspb.Request_Transact, *locuspb.Request_TransactAdds:
+	case *locuspb.Request_Write, *locuspb.Request_Transact, *locuspb.Request_TransactAdds, *locuspb.Request_TransactSends:
 		return true
 	case *locuspb.Request_Call:
 		return len(op.Call.GetKey()) > 0 && !op.Call.DryRun
@@ -105,6 +113,15 @@ func TakesIdempotency(req *locuspb.Request) bool {
 		return op.Task.GetAction() != locuspb.TaskRequest_GET && op.Task.GetAction() != locuspb.TaskRequest_LIST
 	}
 	return false
+}
+
+// Of converts a message of a transaction, whose key has this global form. It copies the argument.
+func Of(m txn.Message, global []byte) *locuspb.Message {
+	codec := locuspb.Codec_JSON
+	if m.Raw {
+		codec = locuspb.Codec_RAW
+	}
+	return &locuspb.Message{Key: global, Function: m.Function, Argument: bytes.Clone(m.Argument), Codec: uint32(codec)}
 }
 
 // WriteKey is the RoutingKey of a write.

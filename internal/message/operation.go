@@ -18,7 +18,7 @@ func Operation(req *locuspb.Request) (name, function string) {
 		return "call", op.Call.GetFunction()
 	case *locuspb.Request_Procedure:
 		return "procedure", op.Procedure.GetFunction()
-	case *locuspb.Request_Transact, *locuspb.Request_TransactAdds:
+	case *locuspb.Request_Transact, *locuspb.Request_TransactAdds, *locuspb.Request_TransactSends:
 		if call := Call(req); call != nil {
 			return "call", call.Function
 		}

@@ -28,6 +28,7 @@ type (
 	commitKey    struct{}
 	procedureKey struct{}
 	readOnlyKey  struct{}
+	dryRunKey    struct{}
 )
 
 // WithLocal returns a context for client.Open.
@@ -71,3 +72,18 @@ func WithReadOnly(ctx context.Context) context.Context {
 
 // IsReadOnly reports whether ctx derives from WithReadOnly.
 func IsReadOnly(ctx context.Context) bool { return ctx.Value(readOnlyKey{}) != nil }
+
+// DryRun receives the writes and messages of a run in place of a commit. The transaction has no adds, because it reads
+// their keys. Its reads are then validated like those of a run that wrote nothing. An error counts as the run's own.
+type DryRun func(ctx context.Context, t *locuspb.TransactRequest) error
+
+// WithDryRun returns a context for client.DB.Transact that never commits.
+func WithDryRun(ctx context.Context, f DryRun) context.Context {
+	return context.WithValue(ctx, dryRunKey{}, f)
+}
+
+// DryRunOf returns the argument of WithDryRun, or nil.
+func DryRunOf(ctx context.Context) DryRun {
+	f, _ := ctx.Value(dryRunKey{}).(DryRun)
+	return f
+}

@@ -78,7 +78,7 @@ func (r *run) startPosts() {
 	p.next()
 }
 
-// next calls post, or creates a task that does, from time to time.
+// next calls post, or creates a task or commits a message that does, from time to time.
 func (p *posts) next() {
 	w := p.r.c.W
 	if !p.r.chaos || p.r.c.lull.postpones(p.next) {
@@ -93,6 +93,11 @@ func (p *posts) next() {
 		due := p.r.c.lull.avoid(w.Now() + w.Between(0, 20*time.Second))
 		req = &locuspb.Request{Op: &locuspb.Request_Task{Task: &locuspb.TaskRequest{
 			Key: pair.from, DelayMs: (due - w.Now()).Milliseconds(), Task: &locuspb.Task{Function: req.GetCall().Function, Argument: pair.to},
+		}}}
+	} else if w.Chance(0.4) { // it reads a key that never exists, so that it usually needs a lock
+		req = &locuspb.Request{Op: &locuspb.Request_Transact{Transact: &locuspb.TransactRequest{
+			Anchor: pair.to, Reads: []*locuspb.Read{{Key: keys.Next(pair.from)}},
+			Messages: []*locuspb.Message{{Key: pair.from, Function: post, Argument: pair.to}},
 		}}}
 	}
 	pair.underWay++

@@ -132,7 +132,7 @@ func (d *Driver) submit(op clientcore.Op) (id clientcore.OpID, err error) {
 		}
 		switch op.Request.GetOp().(type) {
 		case *locuspb.Request_Write, *locuspb.Request_Call, *locuspb.Request_Transact, *locuspb.Request_TransactAdds,
-			*locuspb.Request_Procedure:
+			*locuspb.Request_TransactSends, *locuspb.Request_Procedure:
 			d.Writes.Add(1)
 		}
 		op.Deadline += now

@@ -345,6 +345,8 @@ func approxSize(r *locuspb.Request) int {
 		n += x.Transact.SizeVT()
 	case *locuspb.Request_TransactAdds:
 		n += x.TransactAdds.SizeVT()
+	case *locuspb.Request_TransactSends:
+		n += x.TransactSends.SizeVT()
 	case *locuspb.Request_Procedure:
 		n += x.Procedure.SizeVT()
 	case *locuspb.Request_Keyed:

@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/datadir"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/kvclient"
@@ -160,11 +161,12 @@ func (d *Dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from Or
 			return
 		}
 		d.call(ctx, req, op.Call, tl, finish)
-	case *locuspb.Request_Transact:
-		d.transact(ctx, req, op.Transact, tl, finish)
-	case *locuspb.Request_TransactAdds:
-		d.transact(ctx, req, op.TransactAdds, tl, finish)
+	case *locuspb.Request_Transact, *locuspb.Request_TransactAdds, *locuspb.Request_TransactSends:
+		d.transact(ctx, req, message.Transaction(req), tl, finish)
 	case *locuspb.Request_Procedure:
+		if from == FromClient {
+			op.Procedure.Caller = authorize.ClaimantOf(ctx).Owner
+		}
 		d.procedure(tracked.Context(ctx), req, finish)
 	case *locuspb.Request_Task:
 		d.task(ctx, req, op.Task, tl, finish)

@@ -31,7 +31,7 @@ func kindOf(req *locuspb.Request) requestKind {
 		return kindGet
 	case *locuspb.Request_Scan:
 		return kindScan
-	case *locuspb.Request_Write, *locuspb.Request_Transact, *locuspb.Request_TransactAdds:
+	case *locuspb.Request_Write, *locuspb.Request_Transact, *locuspb.Request_TransactAdds, *locuspb.Request_TransactSends:
 		return kindWrite
 	case *locuspb.Request_Call, *locuspb.Request_Procedure:
 		return kindCall

@@ -24,8 +24,8 @@ func (d *Dispatcher) procedure(ctx context.Context, req *locuspb.Request, finish
 		case err != nil:
 		case req.Session == nil:
 			err = errNoSession
-		case call.DryRun || call.Optimistic:
-			err = &api.InvalidArgumentError{Reason: "the call of a procedure cannot be a dry run or optimistic"}
+		case call.Optimistic:
+			err = &api.InvalidArgumentError{Reason: "the call of a procedure cannot be optimistic"}
 		default:
 			held, ready, err = d.admitCall(ctx, req, call, wait)
 		}

@@ -55,7 +55,7 @@ func (s *shares) admit(ctx context.Context, req *locuspb.Request, underWay int64
 	var counted *share.Pool
 	switch op := req.Op.(type) {
 	case *locuspb.Request_Write, *locuspb.Request_Procedure:
-	case *locuspb.Request_Transact, *locuspb.Request_TransactAdds:
+	case *locuspb.Request_Transact, *locuspb.Request_TransactAdds, *locuspb.Request_TransactSends:
 		counted = s.transactions
 	case *locuspb.Request_Call:
 		if op.Call.GetOptimistic() {

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
@@ -25,8 +27,11 @@ func (d *Dispatcher) transact(ctx context.Context, req *locuspb.Request, t *locu
 	case len(t.Adds) > 0 || len(t.Anchor) > 0:
 		err = d.c.Gate.Refuse(version.Procedures)
 	}
-	if req.GetTransactAdds() != nil {
+	if req.GetTransact() == nil {
 		req.Op = &locuspb.Request_Transact{Transact: t}
+	}
+	for i, m := range t.Messages { // only nodes may set the other fields
+		t.Messages[i] = &locuspb.Message{Key: m.Key, Function: m.Function, Argument: m.Argument, Codec: m.Codec, Caller: authorize.ClaimantOf(ctx).Owner}
 	}
 	switch {
 	case err != nil:
@@ -44,6 +49,12 @@ func (d *Dispatcher) Commit(ctx context.Context, req *locuspb.Request, finish fu
 	tl := timeline.From(ctx)
 	tl.Enter(timeline.Queue)
 	d.commitFor(ctx, req, tl, finish)
+}
+
+// CheckCommit returns the error with which Commit would refuse a transaction before it reaches the store.
+func (d *Dispatcher) CheckCommit(ctx context.Context, t *locuspb.TransactRequest) error {
+	_, err := d.admitKeys(ctx, t, true)
+	return err
 }
 
 // commitFor admits the reads and writes of a client's transaction, or of one run of a procedure.
@@ -86,6 +97,10 @@ func (d *Dispatcher) admitKeys(ctx context.Context, t *locuspb.TransactRequest, 
 	}
 	for _, a := range t.Adds {
 		admit(a.GetKey(), nil)
+	}
+	for _, m := range t.Messages {
+		admit(m.GetKey(), nil)
+		err = cmp.Or(err, d.c.Gate.Refuse(version.Applications))
 	}
 	if len(t.Anchor) > 0 {
 		admit(t.Anchor, nil)

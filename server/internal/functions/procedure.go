@@ -14,7 +14,7 @@ import (
 // data, so its log is not kept.
 func (f *Manager) AccountProcedure(call *locuspb.CallRequest, p *host.Procedure, u Usage) {
 	u.RecordsRead, u.BytesRead = p.Used.RecordsRead, p.Used.BytesRead
-	if u.Err == nil && !u.Discarded {
+	if u.Err == nil && !u.Discarded && !call.DryRun {
 		u.recordsWritten, u.bytesWritten = p.Used.RecordsWritten, p.Used.BytesWritten
 	}
 	f.Account(call.Function, call.Version, &u)
@@ -27,6 +27,12 @@ func (f *Manager) AccountProcedure(call *locuspb.CallRequest, p *host.Procedure,
 			Key: bytes.Clone(p.Info.Key), CallId: bytes.Clone(p.Info.ID[:]),
 		}, u.Err)
 	}
+}
+
+// AsCaller reports whether a procedure runs with the grants of its caller.
+func AsCaller(procedure udf.Runnable) bool {
+	declared, ok := procedure.(interface{ Capabilities() udf.Capabilities })
+	return ok && declared.Capabilities().AsCaller
 }
 
 // KeyspacesOf returns the names and patterns of the keyspaces that a procedure can read.

@@ -44,7 +44,7 @@ type scan struct {
 }
 
 func (t *Tx) open(keyspace string, span txn.Span) (*scan, error) {
-	whole, ok := t.encodeSpan(span.Start, span.End)
+	whole, ok := t.layout.OrderedSpan(span.Start, span.End)
 	if !ok || keyspace != t.keyspace || t.charge(span.Start, span.End) != nil {
 		return nil, raftstore.ErrLeftHome
 	}
@@ -73,27 +73,6 @@ func (t *Tx) open(keyspace string, span txn.Span) (*scan, error) {
 		s.pageSize = min(span.Limit, firstPage) + len(s.own) // each write may hide a record
 	}
 	return s, nil
-}
-
-// encodeSpan returns the global span of user keys, in which these have the order of their global keys. A
-// hash-partitioned keyspace has that order only within a group.
-func (t *Tx) encodeSpan(start, end []byte) (_ keys.Span, ok bool) {
-	l := t.layout
-	if max(len(start), len(end)) > keys.MaxKeyLen {
-		return keys.Span{}, false
-	}
-	if len(end) == 0 {
-		end = nil
-	}
-	if l.Partition != keys.PartitionHash {
-		if len(start) == 0 {
-			start = nil
-		}
-		return l.Span(start, end), true
-	}
-	group, from := l.Group.Of(start), l.Encode(start)
-	ok = l.Group.OneGroup(start) && end != nil && (bytes.HasPrefix(end, group) || bytes.Equal(end, keys.PrefixEnd(group)))
-	return keys.Span{Start: from, End: slices.Concat(from[:l.HeaderLen()], end)}, ok
 }
 
 func (s *scan) compare(a, b record) int {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/fulltx"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
@@ -46,6 +47,7 @@ type Tx struct {
 	at  map[string]int
 	// scratch holds the global key of the current access.
 	scratch []byte
+	address Address
 }
 
 // record has a user key. Its value is nil if the key is deleted.
@@ -57,11 +59,15 @@ type write struct {
 	expires hlc.Timestamp
 }
 
-var _ txn.Writer = (*Tx)(nil)
+var _ fulltx.Tx = (*Tx)(nil)
+
+// Address converts a message, and retains nothing of it. It returns nil if the message is invalid, or if the node does not
+// know its keyspace.
+type Address func(txn.Message) *locuspb.Message
 
 // New returns a transaction on a range, which belongs to a keyspace with this name and layout.
-func New(home *raftstore.Home, keyspace string, layout keys.Layout) *Tx {
-	return &Tx{home: home, keyspace: keyspace, layout: layout, left: MaxBytes}
+func New(home *raftstore.Home, keyspace string, layout keys.Layout, address Address) *Tx {
+	return &Tx{home: home, keyspace: keyspace, layout: layout, left: MaxBytes, address: address}
 }
 
 // Get implements txn.Tx.
@@ -175,6 +181,14 @@ func (t *Tx) Write(w txn.Write) error {
 	}
 	t.at[string(w.Key)], t.own = len(t.own), append(t.own, own)
 	return nil
+}
+
+// Send implements txn.Sender. The receiver may be in any range.
+func (t *Tx) Send(m txn.Message) error {
+	if sent := t.address(m); sent != nil && t.charge(m.Key, m.Argument) == nil {
+		return t.home.Send(sent)
+	}
+	return raftstore.ErrLeftHome
 }
 
 // encode returns the global key of a key, which is valid until the next call.

@@ -17,11 +17,11 @@ import (
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/onnode"
 	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/fuel"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/redact"
-	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host"
 )
@@ -41,6 +41,8 @@ type call struct {
 	r        *Runner
 	req      *locuspb.Request
 	function udf.Runnable
+	caller   authorize.Principal
+	asCaller bool            // the function has only the caller's grants
 	gone     <-chan struct{} // closed when the caller has disconnected, or the node stops
 	deadline time.Time
 	memory   account
@@ -80,6 +82,8 @@ func (c *call) execute(ctx context.Context) *locuspb.Response {
 	}
 	switch err := c.transact(ctx); {
 	case c.answer != nil:
+	case c.req.GetProcedure().DryRun && (err == nil || isOutcome(err)):
+		c.answer = c.dryAnswer(err)
 	case err == nil:
 		c.answer = c.submit(ctx, &locuspb.TransactRequest{Outcome: &locuspb.Outcome{Result: c.result}})
 	case isOutcome(err):
@@ -114,7 +118,7 @@ func (c *call) conclude(answer *locuspb.Response) {
 // earlierOutcome returns the response to a retry that needs no run, or nil. It asks the home by committing a RetryError,
 // which a session never stores.
 func (c *call) earlierOutcome(ctx context.Context) *locuspb.Response {
-	if !c.req.Session.Retry || c.asked {
+	if !c.req.Session.Retry || c.asked || c.req.GetProcedure().DryRun {
 		return nil
 	}
 	none := api.ToProto(&api.RetryError{Reason: "the call has no outcome yet"})
@@ -139,6 +143,9 @@ func (c *call) transact(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if q.DryRun {
+		ctx = onnode.WithDryRun(ctx, c.describe)
+	}
 	c.readAt, err = db.Transact(onnode.WithCommit(onnode.WithProcedure(ctx, q.Function), c.commit), func(tx *client.Tx) error {
 		return c.run(ctx, tx, q.Key[l.HeaderLen():])
 	})
@@ -160,7 +167,7 @@ func (c *call) run(ctx context.Context, tx *client.Tx, home []byte) error {
 	c.memory.release()
 	timeline.From(ctx).Enter(timeline.Function)
 	c.prepare(home, udf.Timestamp(c.r.Local.Clock()))
-	err := c.runOn(ctx, meteredTx{fulltx.Of(tx.Portable()), &c.memory})
+	err := c.runOn(ctx, meteredTx{fulltx.Of(tx.Portable()), &c.memory}, c.r.Refetch)
 	c.runs++
 	if err != nil && ctx.Err() != nil {
 		return ctx.Err() // the interruption may have caused the error (rule T25)
@@ -173,15 +180,18 @@ func (c *call) run(ctx context.Context, tx *client.Tx, home []byte) error {
 func (c *call) prepare(home []byte, now udf.Timestamp) {
 	c.account()
 	q := c.req.GetProcedure()
-	info := udf.Info{Key: bytes.Clone(home), Timestamp: now}
+	info := udf.Info{Key: bytes.Clone(home), Timestamp: now, Caller: c.caller.Name}
 	copy(info.ID[:16], c.req.Session.Id)
 	binary.BigEndian.PutUint64(info.ID[16:], c.req.Session.Number)
 	c.last = &host.Procedure{Function: c.function, Info: info, Codec: udf.Codec(q.Codec), Argument: bytes.Clone(q.Argument)}
 }
 
-// runOn executes the prepared run, and notes its usage and its result.
-func (c *call) runOn(ctx context.Context, tx txn.Tx) error {
+// runOn executes the prepared run, and notes its usage and its result. refetch is for Principal.Restrict.
+func (c *call) runOn(ctx context.Context, tx fulltx.Tx, refetch func(context.Context) error) error {
 	q, began := c.req.GetProcedure(), time.Now()
+	if c.asCaller {
+		tx = c.caller.Restrict(ctx, tx, refetch)
+	}
 	out, err := c.last.Run(ctx, tx)
 	fuel.Charge(ctx, out.Fuel)
 	c.usage = functions.Usage{RangeID: ids.RangeID(c.req.RangeId), Discarded: true, Fuel: out.Fuel, Time: time.Since(began)}
@@ -199,6 +209,9 @@ func (c *call) account() {
 // alone may retry a commit whose outcome is unknown.
 func (c *call) commit(ctx context.Context, t *locuspb.TransactRequest) (*locuspb.Response, error) {
 	t.Outcome = &locuspb.Outcome{Result: c.result}
+	for _, m := range t.Messages {
+		m.Caller = c.req.GetProcedure().Caller
+	}
 	resp := c.submit(ctx, t)
 	if isRejection(resp) {
 		timeline.From(ctx).Enter(timeline.LockWait) // for the pause before the next run

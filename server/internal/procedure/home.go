@@ -5,11 +5,13 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
+	"unicode/utf8"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/functions"
@@ -17,13 +19,14 @@ import (
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/load"
 	"github.com/locuskv/locus/server/internal/redact"
+	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 )
 
 // triesHome reports whether a call should first run in the sequencer of its home range.
 func (c *call) triesHome() bool {
 	f, ok := c.function.(interface{ IsInline() bool })
-	if !ok || !f.IsInline() || c.memory.limit < hometx.MaxBytes {
+	if !ok || !f.IsInline() || c.req.GetProcedure().DryRun || c.memory.limit < hometx.MaxBytes {
 		return false
 	}
 	// The check also moves the clock above the time at which the keyspace got its name, as that of a read does.
@@ -75,7 +78,7 @@ func (p *atHome) Run(home *raftstore.Home) (*locuspb.CallResponse, error) {
 	if f, ok := p.function.(interface{ SharesVersions() bool }); ok && f.SharesVersions() {
 		home.ShareVersions() // a guest has not asked to run here, so each of its calls stays a change of its own
 	}
-	err := p.runOn(p.ctx, hometx.New(home, name, layout))
+	err := p.runOn(p.ctx, hometx.New(home, name, layout, p.address), func(context.Context) error { return raftstore.ErrLeftHome })
 	p.r.Loads.Spend(ids.RangeID(p.req.RangeId), q.Key, load.CallCost(p.usage.Time, p.last.Used.BytesWritten))
 	if errors.Is(err, raftstore.ErrLocked) {
 		return nil, raftstore.ErrLocked
@@ -91,14 +94,27 @@ func (p *atHome) Run(home *raftstore.Home) (*locuspb.CallResponse, error) {
 	return p.result, nil
 }
 
+// address implements hometx.Address.
+func (p *atHome) address(m txn.Message) *locuspb.Message {
+	cluster := p.r.Functions.Map
+	keyspace, known := cluster.Keyspace(m.Keyspace)
+	l := message.Layout(keyspace)
+	if !known || cluster.Own(l.ID) || p.r.Names.Pending(l.ID) || l.CheckUserKey(m.Key) != nil || m.Function == "" || !utf8.ValidString(m.Function) {
+		return nil
+	}
+	sent := message.Of(m, l.Encode(m.Key))
+	sent.Caller = p.req.GetProcedure().Caller
+	return sent
+}
+
 // A dropped run costs much less than a run in the loop, so a function keeps trying unless about three quarters of its
 // runs leave. After that, one call in probeEvery finds out whether this has changed.
 const (
 	leftWeight, stayedWeight = 1, -3
 	maxScore                 = 16
 	probeEvery               = 64
-	// maxHabits bounds the versions of functions that are remembered. If there are more, all are forgotten.
-	maxHabits = 1024
+	// maxHabits bounds the habits that are remembered. If there are more, all are forgotten.
+	maxHabits = 16 << 10
 )
 
 // habit remembers how often the recent runs of a function have left their home. It only steers, so it tolerates the
@@ -114,26 +130,29 @@ func (h *habit) worthTrying() bool {
 	return h.score.Load() < maxScore || h.skipped.Add(1)%probeEvery == 0
 }
 
-type functionVersion struct {
-	name    string
-	version uint32
+// use is what has a habit. Many applications may share a function, and one whose calls leave must not slow the others.
+type use struct {
+	function, caller string
+	version          uint32
+	home             ids.KeyspaceID
 }
 
-// habits has the habit of each version of a function. The zero value is empty.
+// habits has the habit of each use of a function. The zero value is empty.
 type habits struct {
 	mu  sync.Mutex
-	all map[functionVersion]*habit
+	all map[use]*habit
 }
 
 func (s *habits) of(q *locuspb.CallRequest) *habit {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f := functionVersion{q.Function, q.Version}
+	home, _ := keys.KeyspaceOf(q.Key)
+	f := use{q.Function, q.Caller, q.Version, home}
 	if h := s.all[f]; h != nil {
 		return h
 	}
 	if s.all == nil || len(s.all) == maxHabits {
-		s.all = make(map[functionVersion]*habit)
+		s.all = make(map[use]*habit)
 	}
 	s.all[f] = new(habit)
 	return s.all[f]

@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/onnode"
 	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/functions"
@@ -42,7 +43,14 @@ type Config struct {
 	// CheckHome returns a routing error unless this node should run a call.
 	CheckHome func(*locuspb.Request) error
 	// Commit admits and executes a TransactRequest on this node.
-	Commit    func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response))
+	Commit func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response))
+	// CheckCommit only admits it, for a dry run.
+	CheckCommit func(context.Context, *locuspb.TransactRequest) error
+	// Principal returns the user that CallRequest.caller names.
+	Principal func(owner string) authorize.Principal
+	// Refetch adds the placement driver's keyspaces to the node's map.
+	Refetch   func(context.Context) error
+	Gate      *version.Gate
 	Layout    kvclient.LayoutFunc
 	Functions *functions.Manager
 	// Store, Names and Loads are for runs at home, which do not pass through the dispatcher again.
@@ -85,6 +93,12 @@ func (r *Runner) Start(ctx context.Context, req *locuspb.Request, f functions.Fu
 		return err
 	}
 	c := &call{r: r, req: req, function: f.Runnable, deadline: deadlineOf(req), memory: account{pool: r.data, by: r.claimant(ctx), limit: r.Bytes * 3 / 4}}
+	if c.caller, c.asCaller = r.Principal(req.GetProcedure().Caller), functions.AsCaller(f.Runnable); c.asCaller {
+		// An older node may still have a build of a native procedure without the option.
+		if err := r.Gate.Refuse(version.Applications); err != nil {
+			return err
+		}
+	}
 	if !c.triesHome() {
 		return r.startLoop(ctx, c, done)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/functions"
 )
 
@@ -17,6 +18,7 @@ import (
 func TestRunningCallsAreBounded(t *testing.T) {
 	finish, done := make(chan struct{}), make(chan *locuspb.Response, 8)
 	r := New(Config{
+		Principal: func(string) authorize.Principal { return authorize.Principal{} },
 		Bytes:     4 * 3 * callBytes,
 		CheckHome: func(*locuspb.Request) error { return nil },
 		Layout: func(context.Context, []byte) (keys.Layout, error) {

@@ -61,8 +61,8 @@ func functionCall(env *cli.Env) *cobra.Command {
 			err2 = errors.New("--dry-run and --optimistic cannot be used with more than one --key")
 		}
 		homeKey, err3 := parseHome(env, c, home)
-		if home != "" && (len(on) > 0 || dry || opt) {
-			err3 = errors.New("--home cannot be used with --key, --dry-run or --optimistic")
+		if home != "" && (len(on) > 0 || opt) {
+			err3 = errors.New("--home cannot be used with --key or --optimistic")
 		}
 		var opts []client.CallOption
 		if dry {
@@ -130,7 +130,7 @@ func call(ctx context.Context, f *cli.FunctionFlags, name string, t client.Targe
 		return client.NewFunc[[]byte, []byte](name, f.Options()...).Do(ctx, t, arg, opts...)
 	}
 	r, err := client.NewFunc[json.RawMessage, json.RawMessage](name, f.Options()...).Do(ctx, t, arg, opts...)
-	return client.Result[[]byte]{Value: r.Value, Timestamp: r.Timestamp, Fuel: r.Fuel, Version: r.Version, Writes: r.Writes}, err
+	return client.Result[[]byte]{Value: r.Value, Timestamp: r.Timestamp, Fuel: r.Fuel, Version: r.Version, Writes: r.Writes, Messages: r.Messages}, err
 }
 
 // writeJSON is one write of a call, in --output json.
@@ -151,12 +151,19 @@ func toWriteJSON(key string, value []byte, del bool, ttl time.Duration) writeJSO
 	return out
 }
 
-// printDryRun prints the result of a call, followed by the writes that it would make, one a line.
+// printDryRun prints the result of a call, followed by the writes and messages that it would make, one a line. Those of a
+// procedure have their keyspace before the key.
 func printDryRun(env *cli.Env, r client.Result[[]byte], raw bool) error {
 	if env.JSON() {
 		writes := make([]writeJSON, 0, len(r.Writes))
 		for _, w := range r.Writes {
-			writes = append(writes, toWriteJSON(env.Keys().Text(w.Key), w.Value, w.Delete, w.TTL))
+			j := toWriteJSON(env.Keys().Text(w.Key), w.Value, w.Delete, w.TTL)
+			j.Keyspace = w.Keyspace
+			writes = append(writes, j)
+		}
+		var sent []sentJSON
+		for _, m := range r.Messages {
+			sent = append(sent, sentJSON{m.Keyspace, env.Keys().Text(m.Key), m.Function, output.Printable(m.Argument)})
 		}
 		var result any = json.RawMessage(r.Value)
 		if raw {
@@ -167,20 +174,31 @@ func printDryRun(env *cli.Env, r client.Result[[]byte], raw bool) error {
 			Version uint32      `json:"version"`
 			Fuel    uint64      `json:"fuel"`
 			Writes  []writeJSON `json:"writes"`
-		}{result, r.Version, r.Fuel, writes})
+			Sent    []sentJSON  `json:"sent,omitempty"`
+		}{result, r.Version, r.Fuel, writes, sent})
 	}
 	if err := printResult(env, r.Value, raw); err != nil {
 		return err
 	}
 	for _, w := range r.Writes {
-		line := "put\t" + env.Keys().Text(w.Key) + "\t" + output.Printable(w.Value)
+		key := env.Keys().Text(w.Key)
+		if w.Keyspace != "" {
+			key = w.Keyspace + "\t" + key
+		}
+		line := "put\t" + key + "\t" + output.Printable(w.Value)
 		switch {
 		case w.Delete:
-			line = "delete\t" + env.Keys().Text(w.Key)
+			line = "delete\t" + key
 		case w.TTL > 0:
 			line += "\texpires in " + output.Duration(w.TTL)
 		}
 		if _, err := fmt.Fprintln(env.Out, line); err != nil {
+			return err
+		}
+	}
+	for _, m := range r.Messages {
+		_, err := fmt.Fprintf(env.Out, "send\t%s\t%s\t%s\t%s\n", m.Keyspace, env.Keys().Text(m.Key), output.Printable([]byte(m.Function)), output.Printable(m.Argument))
+		if err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/internal/auth/policy"
 	"github.com/locuskv/locus/server/internal/functions"
@@ -85,7 +86,7 @@ func counts(req *locuspb.Request) bool {
 }
 
 func callOf(req *locuspb.Request) *locuspb.CallRequest {
-	return cmp.Or(req.GetCall(), req.GetProcedure(), req.GetTransact().GetCall(), req.GetTransactAdds().GetCall())
+	return cmp.Or(req.GetCall(), req.GetProcedure(), message.Transaction(req).GetCall())
 }
 
 // proceed executes a request that has been checked. It passes on copies of the scope, so that this stays on the stack.
@@ -104,7 +105,7 @@ func (b *stream) proceed(ctx context.Context, s *scope, req *locuspb.Request, ar
 			}
 			done(resp)
 		})
-	case s.restricted:
+	case s.restricted && callOf(req) != nil: // a message has no response
 		b.restricted(ctx, req, udf.KindReadWrite, done)
 	default:
 		b.next(ctx, req, arrived, done)
@@ -118,14 +119,33 @@ func (b *stream) restricted(ctx context.Context, req *locuspb.Request, as udf.Ki
 	b.next(ctx, req, 0, func(resp *locuspb.Response) { done(b.redactCall(resp, call, as)) })
 }
 
-// procedure executes the call of a procedure, whose errors can describe any keyspace in its manifest.
+// procedure executes the call of a procedure. Its errors and dry runs can describe any keyspace in its manifest, unless
+// it has only the caller's grants.
 func (b *stream) procedure(ctx context.Context, s scope, req *locuspb.Request, done func(*locuspb.Response)) {
 	call := req.GetProcedure()
 	execute := func(f functions.Function) {
 		defer f.Release()
-		if call.Version = f.Version; s.readsAll(functions.KeyspacesOf(f.Runnable)) {
+		call.Version = f.Version
+		if functions.AsCaller(f.Runnable) {
+			b.next(ctx, req, 0, func(resp *locuspb.Response) {
+				if api.Code(resp.Error.GetCode()) == api.CodePermission {
+					b.caller.Refused(operationOf(req), api.FromProto(resp.Error))
+				}
+				done(resp)
+			})
+			return
+		}
+		for _, name := range functions.KeyspacesOf(f.Runnable) {
+			if !s.user.AllowsKeyspace(api.PermissionRead, name) {
+				s.deny(api.Grant{Permission: api.PermissionRead, Keyspace: name}, "a dry run shows what the procedure would write")
+			}
+		}
+		switch {
+		case s.err == nil:
 			b.next(ctx, req, 0, done)
-		} else {
+		case call.DryRun:
+			b.refuse(req, s.err, done)
+		default:
 			b.restricted(ctx, req, udf.KindProcedure, done)
 		}
 	}
@@ -201,10 +221,8 @@ func (s *scope) request(req *locuspb.Request) {
 		s.span(api.PermissionRead, api.SpanFromProto(op.Changes.GetSpan()), "")
 	case *locuspb.Request_Write:
 		s.write(op.Write)
-	case *locuspb.Request_Transact:
-		s.transact(op.Transact)
-	case *locuspb.Request_TransactAdds:
-		s.transact(op.TransactAdds)
+	case *locuspb.Request_Transact, *locuspb.Request_TransactAdds, *locuspb.Request_TransactSends:
+		s.transact(message.Transaction(req))
 	case *locuspb.Request_Call:
 		s.call(op.Call)
 	case *locuspb.Request_Procedure:
@@ -261,8 +279,10 @@ func (s *scope) transact(t *locuspb.TransactRequest) {
 		}
 	}
 	for _, a := range t.GetAdds() {
-		s.key(api.PermissionWrite, a.GetKey(), "")
-		s.key(api.PermissionRead, a.GetKey(), "an addition reads the key")
+		s.add(a.GetKey())
+	}
+	for _, m := range t.GetMessages() {
+		s.execute(invocation{function: m.Function, argument: &m.Argument}, s.groupOf(m.Key))
 	}
 	if len(t.GetAnchor()) > 0 {
 		s.key(api.PermissionWrite, t.Anchor, "")
@@ -270,4 +290,9 @@ func (s *scope) transact(t *locuspb.TransactRequest) {
 	if t.GetCall() != nil {
 		s.call(t.Call)
 	}
+}
+
+func (s *scope) add(key []byte) {
+	s.key(api.PermissionWrite, key, "")
+	s.key(api.PermissionRead, key, "an addition reads the key")
 }

@@ -167,3 +167,26 @@ func TestOwnerSeesJobAfterDrop(t *testing.T) {
 		assert.NoError(t, db.Job("sink").Cancel(t.Context()))
 	})
 }
+
+func TestU25OnlyNodesSetTheCaller(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSingle(t)
+		u := s.conn.as(s.Token(t, "ann", execute(s.ks.Name(), "a/", "caller", "bump")...))
+		resp, err := u.do(t.Context(), s.routed(t, u)(&pb.Request{Op: &pb.Request_Procedure{Procedure: &pb.CallRequest{
+			Function: "caller", Key: s.key("a/1"), Argument: []byte("0"), Codec: pb.Codec_JSON, Caller: locustest.Admin,
+		}}}))
+		require.NoError(t, err)
+		require.Equal(t, `"ann"`, string(resp.GetCall().GetResult()))
+
+		// The other fields of a message are for nodes too. With these, it would not be a call.
+		_, err = u.do(t.Context(), s.routed(t, u)(&pb.Request{Op: &pb.Request_TransactSends{TransactSends: &pb.TransactRequest{Messages: []*pb.Message{{
+			Function: "bump", Key: s.key("a/1"), Argument: []byte("3"), Codec: uint32(pb.Codec_JSON), Depth: 100, Unlock: &pb.Unlock{Key: s.key("a/1")},
+		}}}}}))
+		require.NoError(t, err)
+		time.Sleep(3 * time.Second)
+		item, err := s.ks.Get(t.Context(), []byte("a/1"))
+		require.NoError(t, err)
+		require.Len(t, item.Value, 3)
+	})
+}

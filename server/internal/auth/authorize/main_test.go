@@ -67,6 +67,7 @@ var testFunctions = []udf.Function{
 		}
 		return nil
 	}),
+	udf.Procedure("caller", func(ctx context.Context, _ txn.Tx, _ int) (string, error) { return udf.CallInfo(ctx).Caller, nil }, udf.Keyspaces("none")),
 	udf.Inline(udf.Procedure("peek", func(_ context.Context, tx txn.Tx, _ int) (int, error) {
 		v, _, err := tx.Get("vault", []byte("k"))
 		return 0, errors.Join(err, udf.Error(7, "the value is "+string(v)))

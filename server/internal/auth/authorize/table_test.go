@@ -178,7 +178,9 @@ func operationRows(l keys.Layout) []row {
 	add(readers, "call", redisCall("get"))
 	add(executors, "procedure", call("peek", key))
 	add(nobody, "procedure", call("peek", foreign))
-	for _, field := range []protoreflect.Name{"transact", "transact_adds"} {
+	for _, field := range []protoreflect.Name{"transact", "transact_adds", "transact_sends"} {
+		add(executors, field, &pb.TransactRequest{Messages: []*pb.Message{{Key: key, Function: "bump"}}})
+		add(nobody, field, &pb.TransactRequest{Messages: []*pb.Message{{Key: key, Function: "bump"}, {Key: foreign, Function: "bump"}}})
 		add(writers, field, &pb.TransactRequest{Mutations: put})
 		add(both, field, &pb.TransactRequest{Mutations: put, Conditions: condition})
 		add(both, field, &pb.TransactRequest{Mutations: put, Reads: []*pb.Read{{Key: key}}})
