@@ -31,6 +31,7 @@ import (
 	"github.com/locuskv/locus/server/internal/jobhost"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/naming"
+	"github.com/locuskv/locus/server/internal/procedure"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/internal/recoverer"
 	"github.com/locuskv/locus/server/internal/split"
@@ -73,7 +74,7 @@ func (n *Node) assemble(context.Context) error {
 		compiler = n.o.watchCompiler(compiler)
 	}
 	n.functions = functions.NewManager(functions.Config{
-		Node: n.ident.NodeID, Native: n.o.Functions.With(append(operators.Functions(), redisfunc.Function(), queuefunc.Function(), lockfunc.Function())...),
+		Node: n.ident.NodeID, Native: n.o.Functions.With(append(operators.Functions(), redisfunc.Function(), queuefunc.Function(), lockfunc.Function(), procedure.Do())...),
 		Compiler: compiler, Limit: n.o.maxCompiled, Map: n.cmap, Store: n.ident.StoreID,
 		FS: n.dir.FS, Dir: n.dir.File(datadir.ModuleDir),
 		NeedRecords:      func() error { return n.gate.Refuse(version.Records) },

@@ -29,9 +29,8 @@ func (n *Node) newProcedureRunner(s *raftstore.Store) *procedure.Runner {
 		Commit: func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
 			n.dispatcher.Commit(ctx, req, done)
 		},
-		CheckCommit: func(ctx context.Context, t *locuspb.TransactRequest) error { return n.dispatcher.CheckCommit(ctx, t) },
-		Principal:   func(owner string) authorize.Principal { return n.checker.Principal(owner) },
-		Refetch:     n.refetchKeyspaces, Gate: &n.gate,
+		Principal: func(owner string) authorize.Principal { return n.checker.Principal(owner) },
+		Refetch:   n.refetchKeyspaces, Gate: &n.gate,
 		Layout:    func(ctx context.Context, key []byte) (keys.Layout, error) { return n.dispatcher.Layout(ctx, key) },
 		CheckHome: s.CheckHome, Functions: n.functions, Bytes: n.o.memoryPlan().Procedures,
 		Store: s, Names: naming.Guard{Map: n.cmap, Clock: n.clock, Ranges: s}, Loads: n.loads,

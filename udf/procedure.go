@@ -31,7 +31,8 @@ func ReadKeyspaces(names ...string) Option { return shape.KeyspacesOption(names,
 func Tables(names ...string) Option { return shape.TablesOption(names) }
 
 // AsCaller lets a procedure do only what its caller could do in a transaction of its own. Without it, the grant to
-// execute the procedure is enough for all that the procedure does, whichever keys the argument names.
+// execute the procedure is enough for all that the procedure does, whichever keys the argument names. With it,
+// Keyspaces also takes "*".
 func AsCaller() Option { return shape.AsCaller }
 
 // CallInfo describes the call of the procedure that ctx was passed to. Key is the home key, Caller is the user, and

@@ -256,7 +256,7 @@ var components = []component{
 		because: "a sink reads changes as every program can, with its user's rights: nodes never call out",
 	},
 	{
-		path: "server", knows: with("api", "internal/inventory", "internal/recovery", "client", "internal/clientcore", "internal/frontier", "internal/message", "internal/onnode", "internal/tunnel", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples", "locustest", "queue", "sink"},
+		path: "server", knows: with("api", "internal/inventory", "internal/recovery", "client", "internal/clientcore", "internal/frontier", "internal/message", "internal/onnode", "internal/tunnel", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples", "internal/tableclient", "locustest", "queue", "sink"},
 		because: "server connects the components; programs know it, and it knows no program",
 	},
 	{

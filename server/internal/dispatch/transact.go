@@ -51,12 +51,6 @@ func (d *Dispatcher) Commit(ctx context.Context, req *locuspb.Request, finish fu
 	d.commitFor(ctx, req, tl, finish)
 }
 
-// CheckCommit returns the error with which Commit would refuse a transaction before it reaches the store.
-func (d *Dispatcher) CheckCommit(ctx context.Context, t *locuspb.TransactRequest) error {
-	_, err := d.admitKeys(ctx, t, true)
-	return err
-}
-
 // commitFor admits the reads and writes of a client's transaction, or of one run of a procedure.
 func (d *Dispatcher) commitFor(ctx context.Context, req *locuspb.Request, tl *timeline.Timeline, finish func(*locuspb.Response)) {
 	t := req.GetTransact()

@@ -7,6 +7,7 @@ package hometx
 
 import (
 	"bytes"
+	"slices"
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
@@ -42,7 +43,7 @@ type Tx struct {
 	keyspace string
 	layout   keys.Layout
 	left     int // of MaxBytes
-	// own has the last write of each key. The map at has the position in own of each user key.
+	// own has the last write of each key. Once there are more than fewWrites, at has the position of each user key.
 	own []write
 	at  map[string]int
 	// scratch holds the global key of the current access.
@@ -90,7 +91,7 @@ func (t *Tx) get(keyspace string, key []byte) (value []byte, expires hlc.Timesta
 	if err != nil {
 		return nil, 0, err
 	}
-	if i, written := t.at[string(key)]; written {
+	if i, written := t.find(key); written {
 		value, expires = bytes.Clone(t.own[i].Value), t.own[i].expires
 	} else if value, expires, err = t.home.Get(global); err != nil {
 		return nil, 0, err
@@ -172,15 +173,31 @@ func (t *Tx) Write(w txn.Write) error {
 	if err := t.home.Write(&m); err != nil {
 		return err
 	}
-	if i, written := t.at[string(w.Key)]; written {
+	if i, written := t.find(w.Key); written {
 		t.own[i] = own
-		return nil
+	} else {
+		t.own = append(slices.Grow(t.own, max(0, fewWrites/2-len(t.own))), own)
+	}
+	return nil
+}
+
+// fewWrites are cheaper to search than to index.
+const fewWrites = 8
+
+// find returns the position of a user key in own.
+func (t *Tx) find(key []byte) (i int, found bool) {
+	if len(t.own) <= fewWrites {
+		i = slices.IndexFunc(t.own, func(w write) bool { return bytes.Equal(w.Key, key) })
+		return i, i >= 0
 	}
 	if t.at == nil {
 		t.at = make(map[string]int)
 	}
-	t.at[string(w.Key)], t.own = len(t.own), append(t.own, own)
-	return nil
+	for i := len(t.at); i < len(t.own); i++ {
+		t.at[string(t.own[i].Key)] = i
+	}
+	i, found = t.at[string(key)]
+	return i, found
 }
 
 // Send implements txn.Sender. The receiver may be in any range.

@@ -6,9 +6,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
@@ -16,16 +14,16 @@ import (
 // an outcome under its session. Nodes of earlier releases refuse it.
 
 // describe implements onnode.DryRun. It adds the effects of the last run to its result.
-func (c *call) describe(ctx context.Context, t *locuspb.TransactRequest) error {
-	err := c.r.CheckCommit(ctx, t)
+func (c *call) describe(ctx context.Context, t *locuspb.TransactRequest) (failed error) {
+	cluster := c.r.Functions.Map
 	// add appends an effect, and turns its global key into a user key.
 	add := func(e *locuspb.Effect, key *[]byte) {
-		id, _ := keys.KeyspaceOf(*key)
-		name, l, known := c.r.Functions.Map.Named(id)
-		if !known {
-			err = cmp.Or(err, error(&api.RetryError{Reason: "a keyspace was dropped during the dry run"}))
+		l, err := c.r.Layout(ctx, *key)
+		if err == nil && e.Write != nil && !e.Write.ByTable {
+			err = cluster.Protected(l.ID)
 		}
-		e.Keyspace, *key, c.result.Effects = name, (*key)[l.HeaderLen():], append(c.result.Effects, e)
+		failed = cmp.Or(failed, err)
+		e.Keyspace, *key, c.result.Effects = cluster.NameOf(l.ID), (*key)[l.HeaderLen():], append(c.result.Effects, e)
 	}
 	for _, m := range t.Mutations {
 		add(&locuspb.Effect{Write: m}, &m.Key)
@@ -36,7 +34,7 @@ func (c *call) describe(ctx context.Context, t *locuspb.TransactRequest) error {
 	for _, m := range t.Messages {
 		add(&locuspb.Effect{Message: m}, &m.Key)
 	}
-	return err
+	return failed
 }
 
 // dryAnswer returns the response to a dry run that has ended with an outcome. Only a caller who may see its details

@@ -198,6 +198,10 @@ func TestDryRun(t *testing.T) {
 		r, err := b.call(b.DB, "loop", sell, client.DryRun(), client.WithRequestID(id))
 		require.NoError(t, err)
 		require.Equal(t, "9", string(r.Writes[2].Value), "nor does a dry run find its outcome")
+
+		require.NoError(t, b.DB.AlterKeyspace(t.Context(), "away", client.KeyspaceChange{Protected: new(true)}))
+		_, err = b.call(b.DB, "loop", sell, client.DryRun())
+		require.ErrorContains(t, err, "protected")
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/internal/txops"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/hometx"
@@ -75,8 +76,8 @@ func (p *atHome) Run(home *raftstore.Home) (*locuspb.CallResponse, error) {
 	}
 	p.prepare(q.Key[layout.HeaderLen():], udf.Timestamp(home.Timestamp()-1))
 	p.last.Sequenced = true
-	if f, ok := p.function.(interface{ SharesVersions() bool }); ok && f.SharesVersions() {
-		home.ShareVersions() // a guest has not asked to run here, so each of its calls stays a change of its own
+	if f, ok := p.function.(interface{ SharesVersions() bool }); ok && f.SharesVersions() && q.Function != txops.Procedure {
+		home.ShareVersions() // the users of a guest or a table have not asked for this, so each call stays a change of its own
 	}
 	err := p.runOn(p.ctx, hometx.New(home, name, layout, p.address), func(context.Context) error { return raftstore.ErrLeftHome })
 	p.r.Loads.Spend(ids.RangeID(p.req.RangeId), q.Key, load.CallCost(p.usage.Time, p.last.Used.BytesWritten))

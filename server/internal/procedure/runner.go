@@ -44,8 +44,6 @@ type Config struct {
 	CheckHome func(*locuspb.Request) error
 	// Commit admits and executes a TransactRequest on this node.
 	Commit func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response))
-	// CheckCommit only admits it, for a dry run.
-	CheckCommit func(context.Context, *locuspb.TransactRequest) error
 	// Principal returns the user that CallRequest.caller names.
 	Principal func(owner string) authorize.Principal
 	// Refetch adds the placement driver's keyspaces to the node's map.

@@ -47,3 +47,14 @@ func TestRunningCallsAreBounded(t *testing.T) {
 	user = "b"
 	require.NoError(t, start(0), "rule U24")
 }
+
+func TestOneCallersHabitDoesNotSteerOthers(t *testing.T) {
+	var all habits
+	of := func(caller string, home keys.Layout) *habit {
+		return all.of(&locuspb.CallRequest{Function: "f", Caller: caller, Key: home.Encode([]byte("k"))})
+	}
+	of("ann", keys.Layout{ID: 1}).note(maxScore)
+	require.False(t, of("ann", keys.Layout{ID: 1}).worthTrying())
+	require.True(t, of("bob", keys.Layout{ID: 1}).worthTrying())
+	require.True(t, of("ann", keys.Layout{ID: 2}).worthTrying())
+}

@@ -78,6 +78,11 @@ func ParseManifest(text string) ([]Entry, error) {
 		if e.Kind == KindProcedure && len(e.Keyspaces) == 0 {
 			return nil, &ManifestError{Reason: "the procedure " + e.Name + " declares no keyspace"}
 		}
+		for _, k := range e.Keyspaces {
+			if k.Name == "*" && !e.AsCaller {
+				return nil, &ManifestError{Reason: `the keyspace "*" must have a prefix, unless ` + e.Name + " runs with its caller's grants"}
+			}
+		}
 	}
 	return entries, nil
 }

@@ -9,7 +9,7 @@ import (
 
 // Keyspace is a keyspace that a procedure may access.
 type Keyspace struct {
-	// Name is the name of a keyspace, or a prefix of names followed by "*".
+	// Name is the name of a keyspace, or a prefix of names followed by "*". Only with AsCaller may the prefix be empty.
 	Name     string
 	ReadOnly bool
 }
@@ -17,7 +17,7 @@ type Keyspace struct {
 // Matches reports whether k includes the keyspace with the given name.
 func (k Keyspace) Matches(name string) bool {
 	if prefix, ok := strings.CutSuffix(k.Name, "*"); ok {
-		return strings.HasPrefix(name, prefix)
+		return strings.HasPrefix(name, prefix) && !strings.HasPrefix(name, "~")
 	}
 	return name == k.Name
 }
@@ -53,8 +53,8 @@ func (c *Capabilities) addTable(name string) {
 // maxKeyspaces limits the keyspaces of a procedure, because each access is compared with all of them.
 const maxKeyspaces = 64
 
-// keyspaceCharacters are the characters of a user's keyspace name. No declaration can match a system keyspace, whose name
-// begins with another one.
+// keyspaceCharacters are the characters of a user's keyspace name. No declaration matches a system keyspace, whose name
+// begins with a tilde.
 const keyspaceCharacters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
 
 func appendKeyspaces(dst []byte, keyspaces []Keyspace) []byte {
@@ -79,7 +79,7 @@ func (e *Entry) keyspace(words []string) (reason string) {
 	case len(e.Keyspaces) == maxKeyspaces:
 		return e.Name + " declares more than 64 keyspaces"
 	}
-	if name := strings.TrimSuffix(words[1], "*"); name == "" || strings.Trim(name, keyspaceCharacters) != "" {
+	if name := strings.TrimSuffix(words[1], "*"); words[1] == "" || strings.Trim(name, keyspaceCharacters) != "" {
 		return "the keyspace " + strconv.Quote(words[1]) + " must consist of letters, digits, '-', '_' and '.', optionally followed by '*'"
 	}
 	e.Keyspaces = append(e.Keyspaces, Keyspace{Name: words[1], ReadOnly: readOnly})

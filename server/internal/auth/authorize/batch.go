@@ -226,7 +226,7 @@ func (s *scope) request(req *locuspb.Request) {
 	case *locuspb.Request_Call:
 		s.call(op.Call)
 	case *locuspb.Request_Procedure:
-		s.call(op.Procedure)
+		s.callProcedure(req)
 	case *locuspb.Request_Task:
 		s.task(op.Task)
 	case *locuspb.Request_Reservation:

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/lockqueue"
 	"github.com/locuskv/locus/internal/queuefmt"
 	"github.com/locuskv/locus/internal/redis"
+	"github.com/locuskv/locus/internal/txops"
 	"github.com/locuskv/locus/server/internal/auth/policy"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/udf"
@@ -153,6 +154,18 @@ func (s *scope) call(c *locuspb.CallRequest) {
 		if s.execute(in, group); c.DryRun {
 			s.span(api.PermissionRead, group, "a dry run shows what the function would write")
 		}
+	}
+}
+
+// callProcedure checks the call of a procedure. The built-in one has only the caller's grants, so it needs no grant of execute.
+func (s *scope) callProcedure(req *locuspb.Request) {
+	switch c := req.GetProcedure(); {
+	case c.GetFunction() != txops.Procedure:
+		s.call(c)
+	case req.Idempotency != nil:
+		s.key(api.PermissionWrite, c.Key, "it keeps the outcome of the idempotency key")
+	case !s.allowsKey(api.PermissionWrite, c.Key):
+		s.key(api.PermissionRead, c.Key, "it is the home of the operations")
 	}
 }
 
