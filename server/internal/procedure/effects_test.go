@@ -220,7 +220,7 @@ func tenant() (grants []client.Grant) {
 	return grants
 }
 
-func TestU25AsCallerAllowsWhatAClientMayDo(t *testing.T) {
+func TestU26AsCallerAllowsWhatAClientMayDo(t *testing.T) {
 	accesses := map[string]func(tx txn.Tx, keyspace string, key []byte) error{
 		"Get":          func(tx txn.Tx, ks string, key []byte) error { _, _, err := tx.Get(ks, key); return err },
 		"GetForUpdate": func(tx txn.Tx, ks string, key []byte) error { _, _, err := tx.GetForUpdate(ks, key); return err },
@@ -269,7 +269,7 @@ func scan(tx txn.Tx, keyspace string, span txn.Span) (err error) {
 }
 
 // A user with execute on its own tenant's prefix names its own home key, and another tenant in the argument.
-func TestU25ATenantCannotSellAnotherTenantsSeats(t *testing.T) {
+func TestU26ATenantCannotSellAnotherTenantsSeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, locustest.Nodes(3), locustest.Permissions())
 		ann := b.User(t, "ann", tenant()...)

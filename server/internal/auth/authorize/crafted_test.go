@@ -168,7 +168,7 @@ func TestOwnerSeesJobAfterDrop(t *testing.T) {
 	})
 }
 
-func TestU25OnlyNodesSetTheCaller(t *testing.T) {
+func TestU26OnlyNodesSetTheCaller(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newSingle(t)

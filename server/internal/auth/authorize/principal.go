@@ -40,7 +40,7 @@ func (c *Checker) Principal(owner string) Principal {
 // Restrict returns a transaction that passes on only the accesses that the user could make as a client. If the node does
 // not know a keyspace, it calls refetch, whose error fails the access. It is not safe for concurrent use.
 //
-// Rule U25: AsCaller checks each access against the caller's grants.
+// Rule U26: AsCaller checks each access against the caller's grants.
 // The node that has authenticated a call sets its caller, whatever the client has sent. Each access of the procedure is
 // checked before it reaches the transaction, at home and in the loop. A call without a user can access nothing.
 //
@@ -48,7 +48,7 @@ func (c *Checker) Principal(owner string) Principal {
 //
 // Also enforced in server/internal/dispatch/dispatch.go (dispatch) and server/internal/procedure/call.go (runOn).
 //
-// Tests: TestU25….
+// Tests: TestU26….
 func (p Principal) Restrict(ctx context.Context, tx fulltx.Tx, refetch func(context.Context) error) fulltx.Tx {
 	if p.all {
 		return tx
