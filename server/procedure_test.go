@@ -303,3 +303,18 @@ func TestProceduresNeedAClusterVersion(t *testing.T) {
 		require.Equal(t, "2", valuesOf(t, ks)["k"])
 	})
 }
+
+func TestModulesWithTablesNeedAClusterVersion(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		old := openClient(t, startCluster(t, 1, func(o *Options) { o.supports = version.Applications - 1 }).nodes())
+		register := func(name, file string) error {
+			module, err := os.ReadFile(file)
+			require.NoError(t, err)
+			_, err = old.RegisterFunction(t.Context(), name, module)
+			return err
+		}
+		require.NoError(t, register("checkout", "../examples/guests/c/checkout.wasm"))
+		require.ErrorContains(t, register("mirror", "../udf/wasm/testdata/tickets_c.wasm"), "locus upgrade finish")
+	})
+}

@@ -57,6 +57,7 @@ var applicationFunctions = []hostSpec{
 	{"tx_write", sig([]wasm.ValueType{i32, i32, i32, i32, i32, i32, i64, i64, i32}, i32), hostTxWrite},
 	{"tx_expiry", sig([]wasm.ValueType{i32, i32, i32, i32}, i64), hostTxExpiry},
 	{"tx_send", sig([]wasm.ValueType{i32, i32, i32, i32, i32, i32, i32, i32, i32}, i32), hostTxSend},
+	{"tx_do", sig([]wasm.ValueType{i32, i32, i32, i32}, i64), hostTxDo},
 	{"caller", sig([]wasm.ValueType{i32, i32}, i64), hostCaller},
 }
 
@@ -261,13 +262,15 @@ func hostEmit(e *env, m memory, stack []uint64) {
 	stack[0] = e.answer()
 }
 
-// hostError records an error that the guest reports. The last one counts.
+// hostError records an error that the guest reports. The last one counts. A result of tx_do without a message
+// stands for that refusal.
 func hostError(e *env, m memory, stack []uint64) {
 	msg := m.view(stack[1], stack[2])
-	if len(msg) > maxErrorMessage {
-		msg = msg[:maxErrorMessage]
+	code := int64(stack[0])
+	if p := e.procedure; p != nil && len(msg) == 0 && p.refusals[code] != "" {
+		code, msg = 0, []byte(p.refusals[code])
 	}
-	e.refusal = &api.FunctionError{Function: e.function, Code: int64(stack[0]), Message: printable(msg)}
+	e.refusal = &api.FunctionError{Function: e.function, Code: code, Message: printable(msg[:min(len(msg), maxErrorMessage)])}
 }
 
 func hostLog(e *env, m memory, stack []uint64) {

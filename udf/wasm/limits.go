@@ -26,6 +26,10 @@ const (
 	bytesPerFuel = 8   // bytes of keys, values, batches and messages that cost 1
 	randomFuel   = 4   // for a random byte
 	itemFuel     = 100 // for an element of a list that is passed to a WASI function
+
+	operationFuel = 10_000 // for an operation of tx_do
+	accessFuel    = 2_000  // for each key or record that the operation reads or writes
+	jsonFuel      = 16     // for a byte of the operation, or of those keys and records
 )
 
 // These distinguish a guest on a busy machine from a runaway (see fuelMeter.wasStarved).

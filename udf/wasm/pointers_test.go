@@ -49,6 +49,7 @@ var importBuffers = map[string][]buffer{
 	"tx_write":     {{ptr: 0, len: 1}, {ptr: 2, len: 3}, {ptr: 4, len: 5}},
 	"tx_expiry":    {{ptr: 0, len: 1}, {ptr: 2, len: 3}},
 	"tx_send":      {{ptr: 0, len: 1}, {ptr: 2, len: 3}, {ptr: 4, len: 5}, {ptr: 7, len: 8}},
+	"tx_do":        {{ptr: 0, len: 1}, {ptr: 2, len: 3}},
 	"caller":       {{ptr: 0, len: 1}},
 }
 

@@ -76,6 +76,9 @@ type procedureRun struct {
 	tx       *udf.ProcedureGuard
 	instance *instance
 	scans    [maxOpenScans]*procedureScan
+	// answer is the JSON of the latest result or refusal of tx_do, and refusals the latest message for each of its results.
+	answer   []byte
+	refusals map[int64]string
 	// sequenced: the run is in a sequencer, where its transaction never waits.
 	sequenced bool
 }

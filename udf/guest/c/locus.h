@@ -135,6 +135,17 @@ LOCUS_IMPORT(tx_expiry)    int64_t locus_tx_expiry(const char *keyspace, uint32_
 /* Like locus_send, with the codec LOCUS_RAW or LOCUS_JSON. */
 LOCUS_IMPORT(tx_send)      int32_t locus_tx_send(const char *keyspace, uint32_t keyspace_len, const void *key, uint32_t key_len,
                                                  const char *function, uint32_t function_len, int32_t codec, const void *arg, uint32_t arg_len);
+/* Runs an operation on a table, queue or lock that is written as JSON (docs/reference/abi.md), and returns the length of its
+ * result. It runs even if the result does not fit. With op_len 0, it only copies the previous result or refusal. */
+LOCUS_IMPORT(tx_do)        int64_t locus_tx_do(const void *op, uint32_t op_len, void *buf, uint32_t cap);
+
+/* The results of locus_tx_do for an operation that was refused, and has written nothing. The procedure can go on, or end with
+ * the refusal's message: return locus_refuse(result, ""); */
+#define LOCUS_REFUSED (-3) /* for any other reason */
+#define LOCUS_DUPLICATE (-4)
+#define LOCUS_NOT_FOUND (-5)
+#define LOCUS_NOT_OWNER (-6)
+#define LOCUS_NOT_HELD (-7)
 
 /* The result of locus_call, locus_range_encode, locus_range_result and locus_map. */
 static inline uint64_t locus_bytes(const void *p, uint32_t len) {
@@ -310,6 +321,72 @@ static inline uint32_t locus_digits(char *to, int64_t v) {
     while (u /= 10);
     while (n) to[len++] = digits[--n];
     return len;
+}
+
+/* JSON that is being written to a buffer:
+ *
+ *     locus_json op = {buf, sizeof buf, 0};
+ *     locus_json_append(&op, LOCUS_TEXT("{\"op\":\"table.get\",\"table\":\"users\",\"key\":["));
+ *     locus_json_quote(&op, name, name_len);
+ *     locus_json_append(&op, LOCUS_TEXT("]}"));
+ *     int64_t n = locus_tx_run(&op, record, sizeof record);
+ */
+typedef struct {
+    char *buf;
+    uint32_t cap, len; /* if len exceeds cap, the text did not fit, and needs that length */
+} locus_json;
+
+static inline void locus_json_append(locus_json *j, const void *s, uint32_t len) {
+    if (j->len + len <= j->cap) __builtin_memcpy(j->buf + j->len, s, len);
+    j->len += len;
+}
+
+/* Appends UTF-8 text as a JSON string. */
+static inline void locus_json_quote(locus_json *j, const void *s, uint32_t len) {
+    locus_json_append(j, "\"", 1);
+    for (const unsigned char *p = s; len--; p++) {
+        char escape[] = {'\\', 'u', '0', '0', (char)('0' + (*p >> 4)), "0123456789abcdef"[*p & 15]};
+        if (*p < ' ' || *p == '"' || *p == '\\') locus_json_append(j, escape, sizeof escape);
+        else locus_json_append(j, p, 1);
+    }
+    locus_json_append(j, "\"", 1);
+}
+
+/* locus_tx_do for a locus_json. It fails the call if the operation did not fit into its buffer. */
+static inline int64_t locus_tx_run(const locus_json *op, void *buf, uint32_t cap) {
+    if (op->len <= op->cap) return locus_tx_do(op->buf, op->len, buf, cap);
+    locus_log(LOCUS_TEXT("an operation is longer than the buffer for it"));
+    __builtin_trap();
+}
+
+/* Runs an operation with three strings, each after a part of text. The operation is built on the stack. */
+static inline int64_t locus_tx_strings(const char *const text[3], const void *const s[3], const uint32_t len[3]) {
+    locus_json op = {0, 0, 0};
+    for (int pass = 0; pass < 2; pass++) { /* the first pass finds the length */
+        op = (locus_json){__builtin_alloca(op.len), op.len, 0};
+        for (int i = 0; i < 3; i++) locus_json_append(&op, text[i], locus_length(text[i])), locus_json_quote(&op, s[i], len[i]);
+        locus_json_append(&op, "}", 1);
+    }
+    int64_t n = locus_tx_run(&op, 0, 0);
+    return n < 0 ? n : 0;
+}
+
+/* These three return 0, or a negative result of locus_tx_do. The first adds a job with a payload of UTF-8 text to a queue. */
+static inline int64_t locus_tx_enqueue(const char *keyspace, uint32_t keyspace_len, const char *queue, uint32_t queue_len, const void *payload, uint32_t len) {
+    static const char *const text[] = {"{\"op\":\"queue.enqueue\",\"keyspace\":", ",\"queue\":", ",\"payload\":"};
+    return locus_tx_strings(text, (const void *[]){keyspace, queue, payload}, (uint32_t[]){keyspace_len, queue_len, len});
+}
+
+/* Deletes a job, given the receipt of its claim. LOCUS_NOT_OWNER: the delivery has ended. */
+static inline int64_t locus_tx_ack(const char *keyspace, uint32_t keyspace_len, const char *queue, uint32_t queue_len, const void *receipt, uint32_t len) {
+    static const char *const text[] = {"{\"op\":\"queue.ack\",\"keyspace\":", ",\"queue\":", ",\"receipt\":"};
+    return locus_tx_strings(text, (const void *[]){keyspace, queue, receipt}, (uint32_t[]){keyspace_len, queue_len, len});
+}
+
+/* Lets the procedure commit only while a fencing token, in decimal digits, holds a lock. LOCUS_NOT_HELD: it does not. */
+static inline int64_t locus_tx_require_lock(const char *keyspace, uint32_t keyspace_len, const char *lock, uint32_t lock_len, const void *token, uint32_t len) {
+    static const char *const text[] = {"{\"op\":\"lock.require\",\"keyspace\":", ",\"lock\":", ",\"token\":"};
+    return locus_tx_strings(text, (const void *[]){keyspace, lock, token}, (uint32_t[]){keyspace_len, lock_len, len});
 }
 
 /* The argument of a trigger's function, which is declared "read-write json" or "procedure json": one write of one key. */

@@ -59,7 +59,7 @@ mod host {
 }
 
 /// Why a function ends without a result.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Error {
     /// The host has recorded the error itself: a limit, or a key outside of the group or of what the manifest allows.
     Host,
@@ -335,6 +335,18 @@ impl<'a> Output<'a> {
             digits[at] = b'-';
         }
         self.push(&digits[at..])
+    }
+
+    /// Appends UTF-8 text as a JSON string.
+    pub fn quote(&mut self, text: &[u8]) -> Result<()> {
+        self.push(b"\"")?;
+        for &c in text {
+            match c {
+                0..=0x1f | b'"' | b'\\' => self.push(&[b'\\', b'u', b'0', b'0', b'0' + (c >> 4), b"0123456789abcdef"[c as usize & 15]])?,
+                _ => self.push(&[c])?,
+            }
+        }
+        self.push(b"\"")
     }
 
     /// What has been written so far.

@@ -1,6 +1,6 @@
 //! The transaction of a procedure. A procedure is served by [`call!`](crate::call), and accesses data only through this module.
 
-use crate::{copied, done, Codec, Error, Keys, Result, Scan, Values};
+use crate::{copied, done, Codec, Error, Keys, Output, Result, Scan, Values};
 
 mod host {
     #[link(wasm_import_module = "locus")]
@@ -22,11 +22,33 @@ mod host {
             ks: *const u8, ks_len: usize, key: *const u8, key_len: usize, function: *const u8, function_len: usize, codec: i32,
             arg: *const u8, arg_len: usize,
         ) -> i32;
+        pub fn tx_do(op: *const u8, op_len: usize, buf: *mut u8, cap: usize) -> i64;
         pub fn caller(buf: *mut u8, cap: usize) -> i64;
     }
 }
 
 const FOR_UPDATE: u32 = 1;
+
+/// An operation was refused for another reason than those below. A refused operation has written nothing. The procedure can
+/// go on, or return the error: its caller then gets the host's message.
+pub const REFUSED: Error = Error::Own { code: -3, message: "" };
+/// The primary key or a value of a unique index is taken.
+pub const DUPLICATE: Error = Error::Own { code: -4, message: "" };
+/// There is no record to update.
+pub const NOT_FOUND: Error = Error::Own { code: -5, message: "" };
+/// The delivery of a job has ended.
+pub const NOT_OWNER: Error = Error::Own { code: -6, message: "" };
+/// The token does not hold the lock.
+pub const NOT_HELD: Error = Error::Own { code: -7, message: "" };
+
+/// Runs an operation on a table, queue or lock that is written as JSON (docs/reference/abi.md), and copies its result to buf.
+/// It runs even if the result does not fit. An empty operation only copies the previous result or refusal.
+pub fn run<'b>(op: &[u8], buf: &'b mut [u8]) -> Result<&'b [u8]> {
+    match unsafe { host::tx_do(op.as_ptr(), op.len(), buf.as_mut_ptr(), buf.len()) } {
+        code if code <= -3 => Err(Error::Own { code, message: "" }),
+        n => Ok(copied(n, buf)?.unwrap_or(&[])),
+    }
+}
 
 /// The name of the user who has called the procedure, copied to buf. It is empty in a cluster without permissions.
 pub fn caller(buf: &mut [u8]) -> Result<&[u8]> {
@@ -113,6 +135,31 @@ impl Keyspace<'_> {
     /// Adds to a decimal integer at the commit, without a conflict. A missing record counts as 0.
     pub fn add(self, key: &[u8], n: i64) -> Result<()> {
         done(unsafe { host::tx_add(self.0.as_ptr(), self.0.len(), key.as_ptr(), key.len(), n) })
+    }
+
+    /// Adds a job with a payload of UTF-8 text to a queue. scratch needs room for the quoted payload, the names and 64 bytes.
+    pub fn enqueue(self, queue: &str, payload: &[u8], scratch: &mut [u8]) -> Result<()> {
+        self.run(scratch, br#"{"op":"queue.enqueue","queue":"#, queue, br#","payload":"#, payload)
+    }
+
+    /// Deletes a job, given the receipt of its claim.
+    pub fn ack(self, queue: &str, receipt: &[u8]) -> Result<()> {
+        self.run(&mut [0; 2048], br#"{"op":"queue.ack","queue":"#, queue, br#","receipt":"#, receipt)
+    }
+
+    /// Lets the procedure commit only while a fencing token, in decimal digits, holds a lock.
+    pub fn require_lock(self, lock: &str, token: &[u8]) -> Result<()> {
+        self.run(&mut [0; 2048], br#"{"op":"lock.require","lock":"#, lock, br#","token":"#, token)
+    }
+
+    fn run(self, scratch: &mut [u8], head: &[u8], name: &str, field: &[u8], value: &[u8]) -> Result<()> {
+        let mut op = Output::new(scratch);
+        for (text, string) in [(head, name.as_bytes()), (field, value), (br#","keyspace":"#, self.0.as_bytes())] {
+            op.push(text)?;
+            op.quote(string)?;
+        }
+        op.push(b"}")?;
+        run(op.bytes(), &mut [0; 64]).map(|_| ())
     }
 
     /// Deletes a key.
