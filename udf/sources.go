@@ -11,5 +11,5 @@ var sources embed.FS
 // GuestSources returns the source code of the guest SDKs, with paths relative to this directory: guest (which
 // includes guest/c, guest/rust and guest/guesttest) and the internal packages in this directory that it imports. The
 // sources are embedded in the binary, so that "locus fn new" can create a project without a copy of the Locus repository.
-// The shared packages that the Go SDK also imports are in internal.Sources.
+// The shared packages that the Go SDK also imports are in locus.GuestSources.
 func GuestSources() fs.FS { return sources }

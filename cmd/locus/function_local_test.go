@@ -2,12 +2,15 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/internal/queuefmt"
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/fncmd"
@@ -133,4 +136,35 @@ func TestFnTestOnSeveralKeys(t *testing.T) {
 	a := locus(t, nil, "fn", "test", guestModules+"c/transfer.wasm", "--data", accounts, "--key", "accounts/a", "--key", "accounts/b", "30")
 	require.Contains(t, a.out, "accounts/a = 70", a.err)
 	require.Contains(t, a.out, "accounts/b = 35")
+}
+
+func TestFnTestWithTablesAndQueues(t *testing.T) {
+	t.Parallel()
+	const module = "../../udf/wasm/testdata/tickets_c.wasm"
+	table := "--table=box:seats=" + dataFile(t, `{"key":["tenant:string","seat:string"],"indexes":[{"name":"holder","fields":["tenant:string","holder:string"]}]}`)
+	id := queuefmt.ID{1}
+	delivery := queuefmt.Encode(queuefmt.Timer{Ready: queuefmt.Ready{ID: id}, InFlight: true, Token: 5}, nil)
+	data := "--data=" + dataFile(t,
+		`{"table":"box:seats","record":{"tenant":"acme","seat":"A1","holder":"ann"}}`,
+		`{"key":"lock/sales/holder","value":{"token":9}}`,
+		fmt.Sprintf(`{"keyspace":"mail","key":"%s","value_hex":"%x"}`, queuefmt.KeysOf("requests").Position(5), delivery))
+	reserve := []string{"fn", "test", module, "--function=reserve", "--home=acme", "--caller=ann", "A2\n" + queuefmt.FormatReceipt(id, 5) + "\n9"}
+
+	a := locus(t, nil, append(reserve, table, data, "--queue=mail/outbox")...)
+	for _, want := range []string{
+		`"seat":"A1"`, ` = {"tenant":"acme","seat":"A2","holder":"ann"}`,
+		"wrote    mail: outbox/job/", "wrote    default: hold = A2, expires after 1h0m0s", "sent     note of default/note: A2",
+	} {
+		require.Contains(t, a.out, want, a.err)
+	}
+	for want, flags := range map[string][]string{
+		"has never been opened":   {table, data},
+		"add --table box:seats=":  {data},
+		"must be NAME=FILE":       {"--table=box:seats"},
+		"must be KEYSPACE/NAME":   {"--queue=outbox"},
+		`"id" needs a type`:       {"--table=orders=" + dataFile(t, `{"key":["id"]}`)},
+		`record 1 of box:seats: `: {table, "--data=" + dataFile(t, `{"table":"box:seats","record":{"tenant":7}}`)},
+	} {
+		require.Contains(t, locus(t, nil, append(reserve, flags...)...).err, want)
+	}
 }

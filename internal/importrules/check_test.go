@@ -87,7 +87,7 @@ func forbidden(name, imported string) string {
 		return "the folder belongs to no component; give it a rule in internal/importrules/rules.go"
 	}
 	if target, ok := strings.CutPrefix(imported+"/", module); ok {
-		return r.forbidden(dir, strings.TrimSuffix(target, "/"), test)
+		return r.forbidden(dir, path.Clean(target), test)
 	}
 	for _, o := range owners {
 		if below(imported, o.imports) && !below(dir, o.components) && !(o.tests && test) {

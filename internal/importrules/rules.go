@@ -216,6 +216,18 @@ var components = []component{
 		because: "test clusters are embedded nodes, as any program can start them",
 	},
 	{
+		path: "udf/conformance", knows: nil, tests: with("client", "lock", "locustest", "queue", "server", "table", "udf"),
+		because: "the guests of all languages are tested on a cluster, as programs use them",
+	},
+	{
+		path: ".", knows: nil,
+		because: "the root package only embeds source files",
+	},
+	{
+		path: "udf/guest/guesttest", knows: with("lock", "queue", "table", "udf/guest", "udf/internal"),
+		because: "the tests of guests need only packages that are copied into a new project",
+	},
+	{
 		path: "udf/guest", knows: []string{"udf/internal", "internal/packed", "txn"},
 		because: "the guest SDK is compiled into WebAssembly modules and must stay small",
 	},
@@ -302,7 +314,7 @@ var components = []component{
 		because: "the page is a client, like a door, and tells what commands tell",
 	},
 	{
-		path: "cmd", knows: with("api", "backup", "bench", "client", "examples", "internal/health", "internal/inventory", "lock", "placement/simulate", "queue", "raftstore/storesim", "server", "sink", "udf"),
+		path: "cmd", knows: with(".", "api", "backup", "bench", "client", "examples", "internal/health", "internal/inventory", "lock", "placement/simulate", "queue", "raftstore/storesim", "server", "sink", "udf"),
 		tests:   []string{"locustest", "internal/version"},
 		because: "a command has flags and wiring only: all other work belongs to the components",
 	},

@@ -3,36 +3,40 @@ package local
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"iter"
 	"maps"
 	"slices"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/queuefmt"
+	"github.com/locuskv/locus/internal/tables"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host"
 	"github.com/locuskv/locus/udf/internal/memstore"
 )
 
+// Table is a table that a procedure can use.
+type Table struct {
+	// Definition is JSON, as in {"key":["id:integer"],"indexes":[{"name":"email","fields":["email:string"]}]}.
+	Definition []byte
+	// Records are JSON objects.
+	Records [][]byte
+}
+
+// Queue names a queue.
+type Queue struct{ Keyspace, Name string }
+
 // procedure runs a procedure once. Nothing can conflict with it.
 func (r *runner) procedure(ctx context.Context) error {
 	if err := cmp.Or(check(r.o.Home, nil), keys.CheckCall(keys.Layout{}.Encode(r.o.Home), r.o.Argument)); err != nil {
 		return err
 	}
-	data := memstore.Keyspaces{}
-	tx := data.Begin()
-	tx.Now = r.o.Now
-	for keyspace, records := range r.o.Keyspaces {
-		for _, record := range records {
-			if err := check(record.Key, record.Value); err != nil {
-				return err
-			}
-			data.Of(keyspace)[string(record.Key)] = string(record.Value)
-			if at, ok := r.o.Expires[string(record.Key)]; ok {
-				tx.TTL[memstore.ID{Keyspace: keyspace, Key: string(record.Key)}] = at.Sub(tx.Now)
-			}
-		}
+	tx, err := r.begin()
+	if err != nil {
+		return err
 	}
 	p := &host.Procedure{
 		Function: r.f, Info: udf.Info{Timestamp: udf.Timestamp(r.now()), Key: r.o.Home, Caller: r.o.Caller},
@@ -47,6 +51,62 @@ func (r *runner) procedure(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+// begin returns a transaction on the records, tables and queues of the options.
+func (r *runner) begin() (*memstore.Txn, error) {
+	data := memstore.Keyspaces{}
+	tx := data.Begin()
+	tx.Now, tx.Protected = r.o.Now, make(map[string]bool)
+	for keyspace, records := range r.o.Keyspaces {
+		for _, record := range records {
+			if err := check(record.Key, record.Value); err != nil {
+				return nil, err
+			}
+			data.Of(keyspace)[string(record.Key)] = string(record.Value)
+			if at, ok := r.o.Expires[string(record.Key)]; ok {
+				tx.TTL[memstore.ID{Keyspace: keyspace, Key: string(record.Key)}] = at.Sub(tx.Now)
+			}
+		}
+	}
+	for _, q := range r.o.Queues {
+		data.Of(q.Keyspace)[string(queuefmt.KeysOf(q.Name).Opened())] = ""
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.o.Tables)) {
+		if err := r.o.Tables[name].create(tx, name); err != nil {
+			return nil, invalid(err)
+		}
+	}
+	err := tx.Commit()
+	clear(tx.Writes)
+	return tx, invalid(err)
+}
+
+func (t Table) create(tx *memstore.Txn, name string) error {
+	table, err := tables.Open(name)
+	if err != nil {
+		return err
+	}
+	spec, err := tables.ParseSpec(t.Definition)
+	if err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	for _, keyspace := range table.Keyspaces() {
+		tx.Protected[keyspace] = spec.Protected
+	}
+	if err := table.Create(tx, spec); err != nil {
+		return err
+	}
+	for i, record := range t.Records {
+		row, err := table.NewRow(record)
+		if err == nil {
+			err = table.Put(tx, row)
+		}
+		if err != nil {
+			return fmt.Errorf("record %d of %s: %w", i+1, name, err)
+		}
+	}
+	return nil
 }
 
 // limitedTx enforces the limits of a transaction that do not depend on the cluster's ranges.
@@ -134,7 +194,7 @@ func (t *limitedTx) Send(m txn.Message) error {
 	return cmp.Or(check(m.Key, m.Argument), t.Txn.Send(m))
 }
 
-// invalid gives an error of package memstore the type that it has in a cluster.
+// invalid gives an error of package memstore or tables the type that it has in a cluster.
 func invalid(err error) error {
 	if err == nil {
 		return nil

@@ -45,6 +45,9 @@ type Options struct {
 	// Keyspaces takes the place of Records for a procedure, and has the records of each keyspace. All other keyspaces
 	// exist and are empty.
 	Keyspaces map[string][]Record
+	// Tables are created for a procedure, by name, and Queues are opened for it.
+	Tables map[string]Table
+	Queues []Queue
 	// Caller is the name of the user who calls a procedure. No grants are checked.
 	Caller string
 }
@@ -177,8 +180,8 @@ func (o Options) checkFor(f *wasm.Function) error {
 		return &api.InvalidArgumentError{Reason: "the function is a procedure: it needs a home key, and no other key or group"}
 	case kind == udf.KindProcedure && len(o.Records) > 0:
 		return &api.InvalidArgumentError{Reason: "the function is a procedure: its records belong in Options.Keyspaces"}
-	case kind != udf.KindProcedure && len(o.Home)+len(o.Keyspaces) > 0:
-		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the function is %s: only a procedure has a home key and keyspaces", kind)}
+	case kind != udf.KindProcedure && len(o.Home)+len(o.Keyspaces)+len(o.Tables)+len(o.Queues)+len(o.Caller) > 0:
+		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the function is %s: only a procedure has a home key, keyspaces, tables, queues and a caller", kind)}
 	case onKey && !named:
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the function is %s: it is called on a key or on a group, and needs one of them", kind)}
 	case !onKey && named:

@@ -33,6 +33,7 @@ type Host struct {
 	keyspaces memstore.Keyspaces
 	ttl       map[memstore.ID]time.Duration
 	protected map[string]bool
+	tokens    uint64 // the latest token of a delivery or a lock
 }
 
 // New returns a host with the given records.

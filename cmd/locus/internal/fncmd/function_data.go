@@ -8,7 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
@@ -24,10 +26,39 @@ type TrialData struct {
 	expires map[string]time.Time
 	// keyspaces takes the place of Records for a procedure.
 	keyspaces map[string][]local.Record
+	tables    map[string]local.Table
+	queues    []local.Queue
+}
+
+// declare reads --table and --queue.
+func (d *TrialData) declare(o Trial) error {
+	d.tables = make(map[string]local.Table)
+	for _, flag := range o.tables {
+		name, file, ok := strings.Cut(flag, "=")
+		if !ok {
+			return fmt.Errorf("--table %q must be NAME=FILE, with the table's definition in FILE", flag)
+		}
+		definition, err := os.ReadFile(file)
+		if err != nil {
+			return fmt.Errorf("--table %s: %w", name, err)
+		}
+		d.tables[name] = local.Table{Definition: definition}
+	}
+	for _, flag := range o.queues {
+		keyspace, name, _ := strings.Cut(flag, "/")
+		if keyspace == "" || name == "" {
+			return fmt.Errorf("--queue %q must be KEYSPACE/NAME", flag)
+		}
+		d.queues = append(d.queues, local.Queue{Keyspace: keyspace, Name: name})
+	}
+	return nil
 }
 
 // TrialRecords reads the records of --data.
 func TrialRecords(env *cli.Env, o Trial) (d TrialData, err error) {
+	if err := d.declare(o); err != nil {
+		return d, err
+	}
 	if o.Data == "" {
 		if o.dataKey != "" || o.format != "" || o.encoding != "" {
 			err = errors.New("--data-key, --format and --encoding require --data")
@@ -74,11 +105,21 @@ func TrialRecords(env *cli.Env, o Trial) (d TrialData, err error) {
 	return d, nil
 }
 
-// intoKeyspaces wraps recordOf so that it also adds each record that has not expired to its keyspace.
+// intoKeyspaces wraps recordOf so that it also adds each record that has not expired to its keyspace or table.
 func (d TrialData) intoKeyspaces(recordOf recordMaker, defaultKeyspace string) recordMaker {
 	return func(r importer.Record) (local.Record, error) {
+		name, named := r.Text("table")
+		if value, ok := r.Text("record"); ok && named {
+			table, defined := d.tables[name]
+			if !defined {
+				return local.Record{}, fmt.Errorf("record %d: the table %q needs a definition: add --table %s=FILE", r.Number, name, name)
+			}
+			table.Records = append(table.Records, []byte(value))
+			d.tables[name] = table
+			return local.Record{}, nil
+		}
 		record, err := recordOf(r)
-		name, _ := r.Text("keyspace")
+		name, _ = r.Text("keyspace")
 		name = cmp.Or(name, defaultKeyspace)
 		if at, ok := d.expires[string(record.Key)]; ok && !at.After(time.Now()) {
 			d.keyspaces[name] = slices.DeleteFunc(d.keyspaces[name], func(old local.Record) bool { return bytes.Equal(old.Key, record.Key) })

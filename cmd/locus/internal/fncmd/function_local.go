@@ -55,7 +55,8 @@ type Trial struct {
 	Data                                string
 	function, dataKey, format, encoding string
 	keys                                keysFlag
-	group, home                         string
+	tables, queues                      []string
+	group, home, caller                 string
 	ranges                              int
 }
 
@@ -75,7 +76,8 @@ With --data-key, records are made as "locus import" makes them. Without it, they
 any others with a field "key" and a field "value". The value is the text of a JSON string, or any other JSON as it is written.
 Binary data is in "key_hex" and "value_hex", or "key_base64" and "value_base64".
 
-A procedure needs --home. Each record belongs to the keyspace in its field "keyspace", or else to --keyspace.
+A procedure needs --home. Each record belongs to the keyspace in its field "keyspace", or else to --keyspace. A
+record such as {"table":"orders","record":{"id":7}} is put into a table, which --table must define.
 
 The argument is JSON, and null if it is missing. For a function with another codec it is passed as raw bytes.`,
 		Example: "  locus fn test square.wasm 5\n" +
@@ -93,6 +95,9 @@ The argument is JSON, and null if it is missing. For a function with another cod
 	f.Var(&o.keys, "key", "the key that the function is called on; repeat it for several keys")
 	f.StringVar(&o.group, "group", "", "the prefix of a group that the function is called on")
 	f.StringVar(&o.home, "home", "", "the home key of a procedure")
+	f.StringVar(&o.caller, "caller", "", "the name of the user who calls a procedure; no grants are checked")
+	f.StringArrayVar(&o.tables, "table", nil, "NAME=FILE: create a table for a procedure from the JSON definition in FILE; can be repeated")
+	f.StringArrayVar(&o.queues, "queue", nil, "KEYSPACE/NAME: open a queue for a procedure; can be repeated")
 	f.StringVar(&o.Data, "data", "", "file of records")
 	f.StringVar(&o.dataKey, "data-key", "", "the fields that form a record's key, like --key of import")
 	f.StringVar(&o.format, "format", "", "csv, json or lines; default: detected from the start of the file")
@@ -146,6 +151,7 @@ func tryFunction(env *cli.Env, cmd *cobra.Command, o Trial, args []string) error
 	report, err := runTrial(ctx, env, module, local.Options{
 		Function: o.function, Key: key, Keys: list, Group: group, Argument: argument,
 		Records: data.Records, Expires: data.expires, Parts: o.ranges, Home: home, Keyspaces: data.keyspaces,
+		Tables: data.tables, Queues: data.queues, Caller: o.caller,
 	})
 	if err != nil {
 		printLog(env, report.Logs)

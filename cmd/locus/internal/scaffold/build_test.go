@@ -153,3 +153,21 @@ func TestRangeFunctionInGo(t *testing.T) {
 		require.Equal(t, "[25000,24992]", string(report.Result))
 	}
 }
+
+// TestProcedureInGo: a new project has all that a procedure with tables, queues and locks needs, and so does its test.
+func TestProcedureInGo(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	_, err := Write(dir, "go", "tickets")
+	require.NoError(t, err)
+	for _, file := range []string{"main.go", "main_test.go"} {
+		text, err := os.ReadFile("../../../../udf/wasm/testdata/tickets_go/" + file)
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(filepath.Join(dir, file), text, 0o600))
+	}
+	test := exec.Command("go", "test", ".")
+	test.Dir, test.Env = dir, append(os.Environ(), "GOPROXY=off", "GOFLAGS=-mod=mod", "GOWORK=off")
+	out, err := test.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	build(t, dir, "go")
+}

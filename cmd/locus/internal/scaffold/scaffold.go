@@ -1,6 +1,7 @@
 package scaffold
 
 import (
+	"bytes"
 	"embed"
 	"errors"
 	"fmt"
@@ -11,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/locuskv/locus/internal"
+	"github.com/locuskv/locus"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 )
@@ -123,16 +124,17 @@ func addSDK(out map[string][]byte, language string) error {
 		return nil
 	}
 	out["locus/txn/txn.go"] = []byte(txn.Source())
-	shared, err := internal.Sources.ReadDir(".")
-	if err != nil {
-		return err
-	}
-	for _, dir := range shared {
-		if err := addDirectory(out, internal.Sources, dir.Name(), "locus/internal/"+dir.Name()); err != nil {
+	// The project has no client, so its tests also get the variant of each package that is meant for WebAssembly.
+	return fs.WalkDir(locus.GuestSources(), ".", func(file string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() || strings.HasSuffix(file, "_test.go") {
 			return err
 		}
-	}
-	return nil
+		text, err := fs.ReadFile(locus.GuestSources(), file)
+		if !bytes.HasPrefix(text, []byte("//go:build !wasip1\n")) {
+			out["locus/"+strings.Replace(file, "_wasip1.go", ".go", 1)] = text
+		}
+		return err
+	})
 }
 
 // addDirectory adds the files of a directory, without its tests and subdirectories.

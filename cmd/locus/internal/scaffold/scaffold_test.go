@@ -1,7 +1,10 @@
 package scaffold
 
 import (
+	"go/parser"
+	"go/token"
 	"os"
+	"path"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -50,4 +53,25 @@ func TestWriteRefuses(t *testing.T) {
 	entries, err := os.ReadDir(full)
 	require.NoError(t, err)
 	require.Len(t, entries, 1)
+}
+
+// TestGoProjectHasAllItsImports fails if a package of the SDK gains an import that is not copied.
+func TestGoProjectHasAllItsImports(t *testing.T) {
+	files, err := contents("go", "f")
+	require.NoError(t, err)
+	packages := make(map[string]bool)
+	for name := range files {
+		packages["github.com/locuskv/"+path.Dir(name)] = true
+	}
+	for name, text := range files {
+		if path.Ext(name) != ".go" {
+			continue
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), name, text, parser.ImportsOnly)
+		require.NoError(t, err)
+		for _, spec := range file.Imports {
+			imported := strings.Trim(spec.Path.Value, `"`)
+			require.True(t, packages[imported] || !strings.Contains(imported, "."), "%s imports %s", name, imported)
+		}
+	}
 }

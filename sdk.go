@@ -1,0 +1,17 @@
+// Package locus has only the source code of the packages that WebAssembly procedures share with clients. Programs begin
+// with package client, and functions with udf or udf/guest.
+package locus
+
+import (
+	"embed"
+	"io/fs"
+)
+
+//go:embed lock/*.go queue/*.go table/*.go tuple/*.go
+//go:embed internal/columns/*.go internal/duration/*.go internal/exactjson/*.go internal/hlc/*.go internal/invariant/*.go
+//go:embed internal/lockqueue/*.go internal/packed/*.go internal/queuefmt/*.go internal/tables/*.go internal/wire/*.go
+var sources embed.FS
+
+// GuestSources returns the files of the packages outside udf and txn that "locus fn new" copies into a Go project. Except
+// for their tests and the files with the constraint !wasip1, they import only each other, txn and the standard library.
+func GuestSources() fs.FS { return sources }
