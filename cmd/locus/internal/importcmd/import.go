@@ -159,6 +159,9 @@ func runLoad(ctx context.Context, env *cli.Env, ks *client.Keyspace, l *load) er
 	if err != nil {
 		return withCreate(err)
 	}
+	if info, err := ks.Info(ctx); err == nil && info.Protected { // the nodes would refuse each record
+		return &client.InvalidArgumentError{Reason: fmt.Sprintf("keyspace %q belongs to a protected table: use locus table import", info.Name)}
+	}
 	if l.exported {
 		if l.clock, err = askClock(ctx, ks); err != nil {
 			return err
