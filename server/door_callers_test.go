@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -107,6 +108,8 @@ func (f *frontends) testRoutes(t *testing.T) {
 		require.NoError(t, err)
 		return string(code)
 	}
+	receipt, id := `"receipt":"`+strings.Repeat("0", 48)+`"`, `"id":"`+strings.Repeat("0", 32)+`"`
+	absent := regexp.MustCompile(`"code":"(not_owner|dead_letter_not_found|locked|lock_not_held)"`) // which shows the permission too
 	var listed []string
 	for _, r := range []struct{ route, request, allowed string }{
 		{"GET /v1/kv/{keyspace}", "GET /v1/kv/default?key=k", readers},
@@ -138,6 +141,22 @@ func (f *frontends) testRoutes(t *testing.T) {
 		{"GET /v1/functions", "GET /v1/functions", everyUser},
 		{"GET /v1/functions/{function}", "GET /v1/functions/f", everyUser},
 		{"DELETE /v1/functions/{function}", "DELETE /v1/functions/f", "admin"},
+		{"PUT /v1/queues/{keyspace}/{queue}", "PUT /v1/queues/queues/mail", "admin"},
+		{"GET /v1/queues", "GET /v1/queues", everyUser},
+		{"GET /v1/queues/{keyspace}/{queue}", "GET /v1/queues/queues/mail", "admin"},
+		{"GET /v1/queues/{keyspace}/{queue}/dead", "GET /v1/queues/queues/mail/dead", "admin"},
+		{"POST /v1/queues/{keyspace}/{queue}/claim", "POST /v1/queues/queues/mail/claim", "admin"},
+		{"POST /v1/queues/{keyspace}/{queue}/enqueue", `POST /v1/queues/queues/mail/enqueue {"payload":""}`, "admin"},
+		{"POST /v1/queues/{keyspace}/{queue}/ack", `POST /v1/queues/queues/mail/ack {` + receipt + "}", "admin"},
+		{"POST /v1/queues/{keyspace}/{queue}/extend", `POST /v1/queues/queues/mail/extend {"visibility_timeout":"1s",` + receipt + "}", "admin"},
+		{"POST /v1/queues/{keyspace}/{queue}/release", `POST /v1/queues/queues/mail/release {` + receipt + "}", "admin"},
+		{"POST /v1/queues/{keyspace}/{queue}/retry", `POST /v1/queues/queues/mail/retry {` + id + "}", "admin"},
+		{"POST /v1/queues/{keyspace}/{queue}/discard", `POST /v1/queues/queues/mail/discard {` + id + "}", "admin"},
+		{"GET /v1/locks", "GET /v1/locks", everyUser},
+		{"GET /v1/locks/{keyspace}/{lock}", "GET /v1/locks/default/l", readers},
+		{"POST /v1/locks/{keyspace}/{lock}/renew", `POST /v1/locks/default/l/renew {"token":"1"}`, updaters},
+		{"POST /v1/locks/{keyspace}/{lock}/release", `POST /v1/locks/default/l/release {"token":"1"}`, updaters},
+		{"POST /v1/locks/{keyspace}/{lock}/acquire", "POST /v1/locks/default/l/acquire", updaters},
 		{"GET /v1/activity", "GET /v1/activity", everyUser},
 		{"DELETE /v1/activity", "DELETE /v1/activity?id=query-1", everyUser},
 		{"GET /v1/openapi.json", "GET /v1/openapi.json", everyUser},
@@ -155,7 +174,7 @@ func (f *frontends) testRoutes(t *testing.T) {
 		for user := range strings.FieldsSeq(everyUser) {
 			a := f.ask(t, c, r.request, f.bearer(user))
 			if slices.Contains(strings.Fields(r.allowed), user) {
-				require.Less(t, a.StatusCode, 300, "%.200s as %s: %s", r.request, user, a.text)
+				require.True(t, a.StatusCode < 300 || absent.MatchString(a.text), "%.200s as %s: %s", r.request, user, a.text)
 			} else {
 				require.Equal(t, http.StatusForbidden, a.StatusCode, "%.200s as %s: %s", r.request, user, a.text)
 			}
@@ -175,6 +194,10 @@ func (f *frontends) testMonitoring(t *testing.T) {
 		text := f.ask(t, c, "GET /metrics", f.bearer(user)).text
 		require.Contains(t, text, `locus_limit_used{limit="bytes of users, grants and tokens"`, user)
 		require.Equal(t, want, [2]bool{strings.Contains(text, `function="peek"`), strings.Contains(text, `function="sizes"`)}, user)
+	}
+	f.user(t, "producer", client.Grant{Permission: client.PermissionRead, Keyspace: "queues"})
+	for user, want := range map[string]bool{"admin": true, "scraper": true, "producer": true, "team": false, "read": false} {
+		require.Equal(t, want, strings.Contains(f.ask(t, c, "GET /metrics", f.bearer(user)).text, `queue="mail"`), user)
 	}
 	for _, request := range []string{"GET /", "GET /cluster.json", "GET /history.json", "GET /v1/keyspaces", "GET /v1/activity"} {
 		require.Equal(t, http.StatusOK, f.ask(t, c, request, f.bearer("scraper")).StatusCode, request)

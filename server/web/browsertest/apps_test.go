@@ -1,0 +1,48 @@
+//go:build integration
+
+package browsertest_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/lock"
+	"github.com/locuskv/locus/locustest"
+	"github.com/locuskv/locus/queue"
+	"github.com/locuskv/locus/server/web/browsertest"
+)
+
+func TestQueuesAndLocksInBrowser(t *testing.T) {
+	b, c, ctx := browsertest.Start(t), locustest.New(t), t.Context()
+	url := "http://" + c.Nodes[0].HTTPAddr() + "/#/apps"
+	p := browsertest.Open(t, b, url, browsertest.Laptop)
+	p.AwaitText("#queues", "There are no queues")
+
+	const markup = `<img src=x onerror=alert(1)>`
+	require.NoError(t, queue.Create(ctx, c.DB, "queues", markup))
+	q, err := queue.Open(ctx, c.DB, "queues", "mail", queue.Options{MaxDeliveries: 1})
+	require.NoError(t, err)
+	defer q.Close()
+	for range 3 {
+		_, err := q.Enqueue(ctx, nil)
+		require.NoError(t, err)
+	}
+	job, err := q.Claim(ctx)
+	require.NoError(t, err)
+	require.NoError(t, job.Release(ctx, 0, ""))
+	_, err = lock.NewMutex(c.DB.Keyspace("default"), "report", lock.Options{TTL: time.Hour}).Acquire(ctx, 0, []byte(markup))
+	require.NoError(t, err)
+
+	p.AwaitText(`#locks [data-label="holder"]`, markup)
+	p.AwaitText(`#queues [data-label="dead"]`, "1")
+	require.Equal(t, []string{markup, "mail"}, p.Texts(`#queues [data-label="name"]`))
+	require.Equal(t, []string{"0", "2"}, p.Texts(`#queues [data-label="ready"]`))
+	require.Empty(t, p.Texts("#apps img"))
+	p.Look("apps")
+	p.Resize(browsertest.Phone.Width, browsertest.Phone.Height)
+	p.Look("apps-phone")
+	require.True(t, browsertest.Eval[bool](p, "document.documentElement.scrollWidth <= innerWidth"))
+	p.Clean()
+}
