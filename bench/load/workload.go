@@ -60,12 +60,12 @@ type part struct {
 // (Cooper et al., SoCC 2010) with one field per record.
 var workloads = []workload{
 	{"put", Uniform, []part{{Put, 100}}},
-	{keyedPut, Uniform, []part{{Put, 100}}},
 	{"get", Uniform, []part{{Get, 100}}},
 	{"scan", Uniform, []part{{Scan, 100}}},
 	{"mix", Uniform, []part{{Get, 95}, {Put, 5}}},
 	{"counter", Uniform, []part{{Increment, 100}}},
 	{"transfer", Uniform, []part{{Transfer, 100}}},
+	{keyedPut, Uniform, []part{{Put, 100}}},
 	{"ycsb-a", Zipfian, []part{{Get, 50}, {Put, 50}}},
 	{"ycsb-b", Zipfian, []part{{Get, 95}, {Put, 5}}},
 	{"ycsb-c", Zipfian, []part{{Get, 100}}},
