@@ -73,6 +73,7 @@ func TestB8RetriesGetTheFirstResponse(t *testing.T) {
 			{"1", txn, ifOne, "", `200 {"succeeded":true`, "1"},
 			{"0", txn, ifOne, "", `200 {"succeeded":false`, "1"},
 			{"1", txn, add, "", "200", "not a number"},
+			{"1", txn, strings.Replace(add, "]", `,{"op":"get","key":"stock"}]`, 1), "", "200", "fails before the commit"},
 		} {
 			key, headers := fmt.Sprint("order ", i), strings.FieldsFunc(c.header, func(rune) bool { return false })
 			put(t, ks, "stock", c.before)

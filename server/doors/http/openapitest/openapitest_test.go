@@ -111,7 +111,7 @@ func TestValidatorComplains(t *testing.T) {
 		{"GET /v1/keyspaces?all=1", "", 200, "application/json", `{"keyspaces":[]}`, `no parameter "all"`},
 		{"GET /v1/kv/a?limit=x", "", 200, "application/x-ndjson", "", "limit"},
 		{"GET /v1/kv/a", "", 200, "application/x-ndjson", "{" + at + "}\n{\"key\":1," + at + "}\n", "key"},
-		{"POST /v1/txn", `{"then":[{"op":"add"}]}`, 200, "application/json", `{"succeeded":true,"results":[]}`, "op"},
+		{"POST /v1/txn", `{"then":[{"op":"append"}]}`, 200, "application/json", `{"succeeded":true,"results":[]}`, "op"},
 		{"GET /v1/watch/a", "", 200, "text/event-stream", "event: put\ndata: {\"kind\":\"put\"," + at + "}\n\n", `"id" is missing`},
 	} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
