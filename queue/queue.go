@@ -91,14 +91,12 @@ func Open(ctx context.Context, db *client.DB, keyspace, name string, o Options) 
 // OpenExisting is like Open, but writes nothing. It returns ErrNoQueue unless the queue has been created or opened.
 func OpenExisting(ctx context.Context, db *client.DB, keyspace, name string, o Options) (*Queue, error) {
 	return open(db, Ref{keyspace, name}, o, func(ks *client.Keyspace) error {
-		keys := queuefmt.KeysOf(name)
-		for i, key := range [][]byte{keys.Opened(), keys.State()} {
-			item, err := ks.Get(ctx, key)
-			if _, proves := queuefmt.QueueOf(key, item.Value); proves || err == nil && i == 0 && len(item.Value) == 0 {
-				return nil
-			} else if err != nil && !errors.Is(err, client.ErrNotFound) && !isMissing(err) {
-				return err
-			}
+		mark, err := ks.Get(ctx, queuefmt.KeysOf(name).Opened())
+		switch {
+		case err == nil && (len(mark.Value) == 0 || string(mark.Value) == queuefmt.Mark):
+			return nil
+		case err != nil && !errors.Is(err, client.ErrNotFound) && !isMissing(err):
+			return err
 		}
 		return fmt.Errorf("%w: %q in keyspace %q", ErrNoQueue, name, keyspace)
 	})

@@ -461,3 +461,21 @@ func TestRefusals(t *testing.T) {
 		require.ErrorContains(t, err, "upgrade all nodes")
 	})
 }
+
+// The caller of a long poll goes away while its claim is under way.
+func TestPollGivesBackAJobThatNobodyGets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := locustest.New(t)
+		require.NoError(t, CreateKeyspace(t.Context(), c.DB, "queues"))
+		q := openNamed(t, c.DB, "mail", Options{})
+		enqueue(t, q, "a")
+		c.ClientLink(c.Nodes[0]).Delay(100 * time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		_, err := q.Poll(ctx, time.Minute)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		job, err := q.Poll(t.Context(), 0)
+		require.NoError(t, err)
+		require.Equal(t, 1, job.Deliveries)
+	})
+}
