@@ -56,6 +56,23 @@ func Example() {
 	// [{1 A-1 ann 30}]
 }
 
+// The records of a tenant stay together, so each of these inserts is one command.
+func Example_partitions() {
+	cluster := must(locustest.Start(ctx))
+	defer cluster.Close()
+	orders := table.MustDefine[Order]("shop:orders", []string{"customer", "id"},
+		table.Index{Name: "by-invoice", Fields: []string{"customer", "invoice"}, Unique: true})
+	check(tabledb.Create(ctx, cluster.DB, orders))
+
+	for _, o := range []Order{{1, "A-1", "ann", 30}, {1, "A-1", "bob", 5}, {2, "A-1", "ann", 8}} {
+		fmt.Println(tabledb.Insert(ctx, cluster.DB, orders, o))
+	}
+	// Output:
+	// <nil>
+	// <nil>
+	// table: duplicate ("ann", "A-1") in the unique index "by-invoice" of shop:orders: records ("ann", 1) and ("ann", 2)
+}
+
 // A new version of a program adds an index. The old version goes on writing, and maintains that index too.
 func ExampleTable_AddIndex() {
 	cluster := must(locustest.Start(ctx))

@@ -15,6 +15,7 @@ import (
 )
 
 func TestJobsPage(t *testing.T)     { playPage(t, "guide/jobs.md") }
+func TestTablesPage(t *testing.T)   { playPage(t, "guide/tables.md") }
 func TestDataflowPage(t *testing.T) { playPage(t, "guide/dataflow.md") }
 
 // playPage runs the commands of a page in docs.

@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/queuecmd"
 	"github.com/locuskv/locus/cmd/locus/internal/shell"
 	"github.com/locuskv/locus/cmd/locus/internal/startcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/tablecmd"
 )
 
 // run executes one command line and returns its exit status. A failure prints one line on the error stream.
@@ -52,7 +53,7 @@ func newRoot(env *cli.Env) *cobra.Command {
 	group("Getting started", startcmd.DemoCommand(env), startcmd.StartCommand(env), shell.Command(env, newRoot))
 	group("Reading and writing", kvcmd.GetCommand(env), kvcmd.PutCommand(env), kvcmd.DeleteCommand(env), kvcmd.ScanCommand(env),
 		kvcmd.TxnCommand(env), jobcmd.ExpireCommand(env), admincmd.KeyspaceCommand(env))
-	group("Queues and locks", queuecmd.Command(env), lockcmd.Command(env), lockcmd.LocksCommand(env))
+	group("Tables, queues and locks", tablecmd.Command(env, importcmd.TableCommand(env)), queuecmd.Command(env), lockcmd.Command(env), lockcmd.LocksCommand(env))
 	group("Queries, functions and jobs", querycmd.QueryCommand(env), fncmd.FunctionCommand(env), jobcmd.JobCommand(env))
 	group("Change feeds and events", jobcmd.WatchCommand(env), jobcmd.SinkCommand(env), jobcmd.TriggerCommand(env),
 		jobcmd.ScheduleCommand(env), jobcmd.WindowCommand(env), jobcmd.TaskCommand(env))

@@ -3,6 +3,7 @@ package tableclient
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/tables"
@@ -78,11 +79,18 @@ func Drop(ctx context.Context, db *client.DB, t *tables.Table) error {
 	return dropKeyspaces(ctx, db, t.Keyspaces()) // the definition goes last, so the table is still found after an error
 }
 
-// DropAll deletes a keyspace of partitioned tables, with all of them.
-func DropAll(ctx context.Context, db *client.DB, keyspace string) error {
-	t, err := tables.Open(keyspace + ":all")
+// DropNamed is Drop, but also takes a name such as "box:*", which deletes the keyspaces of partitioned tables.
+func DropNamed(ctx context.Context, db *client.DB, name string) error {
+	keyspace, all := strings.CutSuffix(name, ":*")
+	if all {
+		name = keyspace + ":all"
+	}
+	t, err := tables.Open(name)
 	if err != nil {
 		return err
+	}
+	if !all {
+		return Drop(ctx, db, t)
 	}
 	found, err := lookUp(ctx, db, t)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/idempotency"
 	"github.com/locuskv/locus/internal/tables"
 	"github.com/locuskv/locus/txn"
 )
@@ -24,8 +25,7 @@ func Runner(db *client.DB) tables.Runner {
 			return err
 		},
 		View: func(ctx context.Context, f func(txn.Reader) error) error {
-			_, err := db.View(ctx, func(tx *client.ReadTx) error { return f(tx.Portable()) })
-			return err
+			return db.ViewAvailable(ctx, func(tx *client.ReadTx) error { return f(tx.Portable()) })
 		},
 	}
 }
@@ -74,6 +74,25 @@ func Create(ctx context.Context, db *client.DB, t *tables.Table, s tables.Spec) 
 	return Runner(db).Transact(ctx, func(tx txn.Tx) error { return t.Create(tx, s) })
 }
 
+// Define is Create, but also adds the indexes of s that an existing table lacks, or has not finished. It refuses other
+// settings than those of the table, because changing them affects its writers.
+func Define(ctx context.Context, db *client.DB, run tables.Runner, t *tables.Table, s tables.Spec) error {
+	if err := Create(ctx, db, t, s); err != nil {
+		return err
+	}
+	stored, err := Describe(ctx, db, t)
+	if err == nil && (stored.Protected != s.Protected || stored.TTL != s.TTL && s.TTL != "") {
+		return t.Errorf(tables.ErrMismatch, "it exists with other settings (protected: %t, ttl: %q); protect or alter it first", stored.Protected, stored.TTL)
+	}
+	for _, x := range s.Indexes {
+		ready := func(y tables.Index) bool { return y.Name == x.Name && y.State == tables.Ready }
+		if err == nil && !slices.ContainsFunc(stored.Indexes, ready) {
+			err = t.AddIndex(ctx, run, x)
+		}
+	}
+	return err
+}
+
 // lookUp returns the keyspaces of a table, with nil for a missing one, unless they cannot hold such a table. Looking before
 // creating lets users who may not create keyspaces open an existing table.
 func lookUp(ctx context.Context, db *client.DB, t *tables.Table) (found [2]*client.KeyspaceInfo, _ error) {
@@ -116,13 +135,30 @@ func checkEmpty(ctx context.Context, db *client.DB, t *tables.Table, found [2]*c
 	return nil
 }
 
+// read runs a few reads. Unlike a view, a transaction contacts only the ranges of their keys.
+func read(ctx context.Context, db *client.DB, f func(txn.Tx) error) error {
+	return Runner(db).Transact(idempotency.Without(ctx), f)
+}
+
 // Describe returns the definition of a table, or an error that wraps tables.ErrNotCreated.
 func Describe(ctx context.Context, db *client.DB, t *tables.Table) (s tables.Spec, err error) {
-	err = Runner(db).View(ctx, func(r txn.Reader) error {
+	err = read(ctx, db, func(r txn.Tx) error {
 		s, err = t.Describe(r)
 		return err
 	})
 	return s, Explain(t, err)
+}
+
+// Get returns the record with a primary key, or with values in a unique index.
+func Get(ctx context.Context, db *client.DB, t *tables.Table, index string, values []any) (record []byte, _ error) {
+	err := read(ctx, db, func(r txn.Tx) error {
+		row, err := t.GetBy(r, index, values)
+		if err == nil {
+			record = row.JSON
+		}
+		return err
+	})
+	return record, Explain(t, err)
 }
 
 // Explain turns the error about a missing keyspace of a table into one that also wraps tables.ErrNotCreated. It returns
@@ -140,8 +176,9 @@ type Described struct {
 	tables.Spec
 }
 
-// List returns the tables whose definitions the user may read, in the order of their keyspaces.
-func List(ctx context.Context, db *client.DB) (all []Described, _ error) {
+// List returns the tables whose definitions the user may read, in the order of their keyspaces. With a limit above 0, it
+// may stop once it has more than that.
+func List(ctx context.Context, db *client.DB, limit int) (all []Described, _ error) {
 	keyspaces, err := db.Keyspaces(ctx)
 	if err != nil {
 		return nil, err
@@ -151,7 +188,9 @@ func List(ctx context.Context, db *client.DB) (all []Described, _ error) {
 		if !ofIndexes && k.Group != partitionRule {
 			continue
 		}
-		err := Runner(db).View(ctx, func(r txn.Reader) (err error) {
+		var found []Described
+		err := read(ctx, db, func(r txn.Tx) (err error) {
+			found = nil
 			names := []string{name}
 			if !ofIndexes {
 				if names, err = tables.PartitionedTables(r, name); err != nil {
@@ -165,7 +204,7 @@ func List(ctx context.Context, db *client.DB) (all []Described, _ error) {
 				}
 				switch s, err := t.Describe(r); {
 				case err == nil, errors.Is(err, tables.ErrNotCreated) && !ofIndexes:
-					all = append(all, Described{name, s})
+					found = append(found, Described{name, s})
 				case !errors.Is(err, tables.ErrNotCreated) && !errors.Is(err, tables.ErrMismatch):
 					return err
 				}
@@ -174,6 +213,9 @@ func List(ctx context.Context, db *client.DB) (all []Described, _ error) {
 		})
 		if err != nil && !errors.As(err, new(*client.DeniedError)) && !errors.As(err, new(*client.KeyspaceNotFoundError)) {
 			return nil, err
+		}
+		if all = append(all, found...); limit > 0 && len(all) > limit {
+			break
 		}
 	}
 	return all, nil

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -43,6 +44,17 @@ func (p Problem) String() string {
 		s += ": " + p.Err.Error()
 	}
 	return s
+}
+
+// MarshalJSON returns the problem as commands and the HTTP API show it.
+func (p Problem) MarshalJSON() ([]byte, error) {
+	return json.Marshal(struct {
+		Kind        ProblemKind `json:"kind"`
+		Index       string      `json:"index,omitempty"`
+		Key         string      `json:"key"`
+		Message     string      `json:"message"`
+		Quarantined bool        `json:"quarantined,omitempty"`
+	}{p.Kind, p.Index, FormatKey(p.Key), p.String(), p.Quarantined})
 }
 
 // Check compares the records with the indexes, and calls report for each problem. It reads many small snapshots, so the

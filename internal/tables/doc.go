@@ -13,7 +13,7 @@
 //	box             (p, "seats", rest of the primary key...)  the record
 //	                (p, 0, "seats")                           the partition's copy of the definition
 //	                (p, 1, "seats", index ID, ...)            an entry of a local index
-//	                (nil, 0, "seats")                         the definition
+//	                (null, 0, "seats")                        the definition
 //	box-indexes     ("seats", ...)                            the rest, as in a plain table
 //
 // A write changes the record and its entries in the caller's transaction. It reads the stored definition there too, so

@@ -13,8 +13,8 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// Query is table.Query, which has the documentation. Without a view, a value is a Text, a json.RawMessage, or anything
-// that encodes as the JSON of its field.
+// Query is table.Query, which has the documentation. Without a view, a value is anything that encodes as the JSON of
+// its field, or the text of a number or a bool.
 type Query struct {
 	Index                        string
 	Equal                        []any
@@ -28,6 +28,7 @@ type Query struct {
 type plan struct {
 	scope
 	by     *index // nil for the primary key
+	equal  []byte // the packed values of Query.Equal
 	span   txn.Span
 	digest []byte // identifies the query in its cursors
 }
@@ -104,6 +105,7 @@ func (p *plan) narrow(q Query) error {
 		return errors.New("the query has a bound, but its list of equal values leaves no field for it")
 	}
 	a := p.area()
+	p.equal = equal
 	at := func(suffix []byte, element ...any) []byte {
 		return slices.Concat(a.place(slices.Concat(equal, tuple.MustPack(element...))), suffix)
 	}

@@ -45,21 +45,24 @@ func (t *Table) Get(r txn.Reader, key []any) (*Row, error) {
 	return scope{Table: t, definition: d}.decodeAt(at, value)
 }
 
-// GetBy returns the record that has the given values in a unique index, or ErrNotFound.
+// GetBy returns the record that has the given values in a unique index, or in the primary key, or ErrNotFound.
 func (t *Table) GetBy(r txn.Reader, index string, values []any) (found *Row, _ error) {
+	if index == Primary {
+		return t.Get(r, values)
+	}
 	p, err := t.plan(r, Query{Index: index, Equal: values})
 	if err != nil {
 		return nil, err
 	}
 	if x := p.order(); !x.Unique || len(values) != len(x.Fields) {
-		return nil, t.Errorf(ErrInvalid, "GetBy needs a unique index and a value for each field; %q is %s", index, x.Shape())
+		return nil, t.Errorf(ErrInvalid, "a lookup needs a unique index and a value for each field; %q is %s", index, x.Shape())
 	}
 	err = p.walk(r, 1, func(_ []byte, row *Row) bool {
 		found = row
 		return false
 	})
 	if err == nil && found == nil {
-		err = t.Errorf(ErrNotFound, "%v in the index %q", values, index)
+		err = t.Errorf(ErrNotFound, "%s in the index %q", FormatKey(p.equal), index)
 	}
 	return found, err
 }

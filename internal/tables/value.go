@@ -170,26 +170,15 @@ func clip(raw []byte) string {
 	return string(raw)
 }
 
-// Text is a value for a lookup as a command line or a URL has it: JSON, but without the quotes of a string.
-type Text string
-
-// JSON returns the value that a text stands for in a field. It may not be valid.
-func (f Field) JSON(text Text) json.RawMessage {
-	if f.Type == "integer" || f.Type == "bool" || strings.HasPrefix(f.Type, "float") {
-		if json.Valid([]byte(text)) {
-			return []byte(text)
+// convert returns the tuple element for a value of a lookup, which is anything that encodes as suitable JSON. A number or
+// a bool can also be a string, as it is in a URL or on a command line.
+func (f Field) convert(value any) (any, error) {
+	raw, err := json.Marshal(value)
+	if unquoted := f.Type == "integer" || f.Type == "bool" || strings.HasPrefix(f.Type, "float"); err == nil && unquoted && raw[0] == '"' {
+		if text := unquote(raw); json.Valid(text) {
+			raw = text
 		}
 	}
-	quoted, _ := json.Marshal(text) // a string has no errors
-	return quoted
-}
-
-// convert returns the tuple element for a value of a lookup, which is a Text or anything that encodes as suitable JSON.
-func (f Field) convert(value any) (any, error) {
-	if text, ok := value.(Text); ok {
-		value = f.JSON(text)
-	}
-	raw, err := json.Marshal(value)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("the field %q: %w", f.Name, err)

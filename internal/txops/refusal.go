@@ -34,11 +34,21 @@ type Refusal struct {
 	Message string `json:"message"`
 	// Index is the unique index that has a duplicate. It is empty for the primary key.
 	Index string `json:"index,omitempty"`
+	// Values, Key and Existing are the tuples of a tables.DuplicateError, as text.
+	Values   string `json:"values,omitempty"`
+	Key      string `json:"key,omitempty"`
+	Existing string `json:"existing,omitempty"`
 	// Position is that of the operation in DoAll, from 0.
 	Position int `json:"position,omitempty"`
 }
 
 func (r *Refusal) Error() string { return r.Message }
+
+// Final reports whether the refusal depends on the data, and not on the form of a request or a table. An idempotency key
+// keeps such a refusal as its outcome.
+func (r *Refusal) Final() bool {
+	return r.Code == CodeDuplicate || r.Code == CodeNotFound || r.Code == CodeNotOwner || r.Code == CodeNotHeld
+}
 
 // Unwrap returns the sentinel of the refusal's code, such as tables.ErrNotFound.
 func (r *Refusal) Unwrap() error { return sentinels[r.Code] }
@@ -56,6 +66,7 @@ func Refuse(err error) error {
 	}
 	if duplicate, ok := errors.AsType[*tables.DuplicateError](err); ok {
 		r.Code, r.Index = CodeDuplicate, duplicate.Index
+		r.Values, r.Key, r.Existing = duplicate.Values.String(), duplicate.Key.String(), duplicate.Existing.String()
 	}
 	switch {
 	case errors.As(err, new(*tables.RecordError)):

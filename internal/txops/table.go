@@ -105,13 +105,8 @@ func remove(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
 	return strconv.AppendBool(nil, err == nil), nil
 }
 
-func get(tx txn.Tx, t *tables.Table, o *Op) (_ json.RawMessage, err error) {
-	var row *tables.Row
-	if o.Index == tables.Primary {
-		row, err = t.Get(tx, values(o.Key))
-	} else {
-		row, err = t.GetBy(tx, o.Index, values(o.Key))
-	}
+func get(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
+	row, err := t.GetBy(tx, o.Index, values(o.Key))
 	if errors.Is(err, tables.ErrNotFound) {
 		return nil, nil
 	} else if err != nil {

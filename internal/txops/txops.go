@@ -88,15 +88,15 @@ func Known(name string) bool { return kinds[name].run != nil }
 // Writes reports whether the operation can write.
 func (o *Op) Writes() bool { return kinds[o.Op].writes }
 
-// Parse decodes an Op or a list of them into v. Its error is a *Refusal.
+// Parse decodes JSON, such as an Op or a list of them, and refuses unknown fields. Its error is a *Refusal.
 func Parse(text []byte, v any) error {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(v); err != nil {
-		return invalid("the operation is malformed: %s", strings.TrimPrefix(err.Error(), "json: "))
+		return invalid("the JSON is not as expected: %s", strings.TrimPrefix(err.Error(), "json: "))
 	}
 	if decoder.More() {
-		return invalid("the operation is followed by more text")
+		return invalid("the JSON is followed by more text")
 	}
 	return nil
 }

@@ -21,6 +21,19 @@ func Create[T any](ctx context.Context, db *client.DB, t *table.Table[T]) error 
 	return tableclient.Create(ctx, db, tables.Of(t), tables.Of(t).Declared())
 }
 
+// Insert is Table.Insert in a transaction of its own, for all of the records or none. In a partitioned table, the
+// leaseholder of the first record runs it, so it takes one round trip. It honors client.WithIdempotencyKey.
+func Insert[T any](ctx context.Context, db *client.DB, t *table.Table[T], records ...T) error {
+	rows := make([]*tables.Row, len(records))
+	for i := range records {
+		var err error
+		if rows[i], err = tables.Of(t).Encode(&records[i]); err != nil {
+			return err
+		}
+	}
+	return tableclient.Insert(ctx, db, tables.Of(t), rows)
+}
+
 // Protect makes the nodes refuse all writes that would bypass the table's indexes, including those of programs that were
 // built with a release without Protect. It then checks the table, and fails if that needs Table.Repair. It is safe to
 // repeat, and needs cluster version 14.

@@ -114,6 +114,7 @@ func New(o Options) *Door {
 	d.handle("/v1/functions/{function}/rollback", map[string]operation{http.MethodPost: unconditional(d.rollback)})
 	d.handleQueues()
 	d.handleLocks()
+	d.handleTables()
 	d.handle("/v1/activity", map[string]operation{http.MethodGet: listActivity, http.MethodDelete: unconditional(endActivity)})
 	d.handle("/v1/openapi.json", map[string]operation{http.MethodGet: describeAPI})
 	d.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { writeError(w, r, errNoPath) })

@@ -33,7 +33,7 @@ func TestDescriptionHasAllRoutes(t *testing.T) {
 		page, err := os.ReadFile("../../../docs/reference/http.md")
 		require.NoError(t, err)
 		for _, route := range d.Routes() {
-			route = strings.NewReplacer("{keyspace}", "KEYSPACE", "{function}", "FUNCTION", "{queue}", "QUEUE", "{lock}", "LOCK", "HEAD", "GET").Replace(route)
+			route = strings.NewReplacer("{keyspace}", "KEYSPACE", "{function}", "FUNCTION", "{queue}", "QUEUE", "{lock}", "LOCK", "{table}", "TABLE", "{index}", "INDEX", "HEAD", "GET").Replace(route)
 			require.Regexp(t, "`"+route+"[`?]", string(page))
 		}
 	})

@@ -119,7 +119,7 @@ func (t transaction) commit(ctx context.Context, db *client.DB, read *reads) (v 
 		read.release() // of the attempt before
 		return t.run(plain, tx, read)
 	})
-	if refused, ok := errors.AsType[*refusedOp](err); ok && slices.Contains(finalRefusals, refused.Refusal.Code) {
+	if refused, ok := errors.AsType[*refusedOp](err); ok && refused.Refusal.Final() {
 		// The run's writes are discarded, so it takes another commit to keep a delayed copy from succeeding (rule B8).
 		v, at, err = client.TransactOnce(ctx, home, func(*client.Tx) (verdict, error) { return verdict{Refused: refused}, nil })
 	}
@@ -128,9 +128,6 @@ func (t transaction) commit(ctx context.Context, db *client.DB, read *reads) (v 
 	}
 	return v, at, err
 }
-
-// finalRefusals depend on the data, and not on the form of a request or a table.
-var finalRefusals = []string{txops.CodeDuplicate, txops.CodeNotFound, txops.CodeNotOwner, txops.CodeNotHeld}
 
 // branch returns the steps that are taken if the conditions hold, or if they don't.
 func (t transaction) branch(succeeded bool) []step {

@@ -1,4 +1,4 @@
-// The tab Applications: the queues and locks that the viewer may read.
+// The tab Applications: the tables, queues and locks that the viewer may read.
 
 import { listAll } from "./api.js";
 import { $, failure, h, show, table, userText } from "./dom.js";
@@ -9,6 +9,14 @@ import { count, duration, messageOf } from "./text.js";
  * @type {{name: string, title: string, empty: string, command: string, cells: (item: any) => import("./dom.js").Cell[]}[]}
  */
 const panels = [{
+  name: "tables", title: "Tables", empty: "There are no tables that you may read.", command: "locus table list",
+  cells: (t) => [
+    { label: "key", of: t.key ? userText(t.key.join(", ")) : "being dropped" },
+    { label: "indexes", of: userText((t.indexes ?? []).map((/** @type {any} */ x) => x.name + (x.state === "ready" ? "" : ` (${x.state})`)).join(", ") || "–") },
+    { label: "ttl", class: "more", of: userText(t.ttl ?? "–") },
+    { label: "protected", class: "more", of: t.protected ? "yes" : "no" },
+  ],
+}, {
   name: "queues", title: "Queues", empty: "There are no queues that you may read.", command: "locus queue list",
   cells: (q) => [
     { label: "ready", class: "number", of: count(q.ready) + (q.partial ? "+" : "") },
@@ -34,7 +42,7 @@ export async function refreshApps() {
     const content = await listAll(p.name, 200).then((answer) => [
       answer[p.name].length === 0 ? h("p", { class: "hint" }, p.empty) : table(p.name, answer[p.name].map((/** @type {any} */ item) => ({
         key: `${p.name} ${item.keyspace} ${item.name}`,
-        cells: [{ label: "keyspace", class: "more", of: userText(item.keyspace) }, { label: "name", of: userText(item.name) }, ...p.cells(item)],
+        cells: [{ label: "keyspace", class: "more", of: userText(item.keyspace ?? item.name.split(":")[0]) }, { label: "name", of: userText(item.name) }, ...p.cells(item)],
       })), "compact"),
       answer.truncated && h("p", { class: "hint" }, "There may be more; ", h("code", {}, p.command), " lists them."),
     ], (e) => failure(messageOf(e)));

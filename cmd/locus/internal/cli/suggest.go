@@ -40,7 +40,7 @@ var Synonyms = map[string][]string{
 	"add": {"create", "put"}, "del": {"delete", "drop", "remove"}, "delete": {"drop", "remove"}, "describe": {"show", "keyspace"}, "dump": {"export"},
 	"func": {"fn"}, "function": {"fn"}, "functions": {"fn"}, "invoke": {"call"}, "keys": {"scan"}, "load": {"import"}, "ls": {"list", "scan"},
 	"members": {"node"}, "new": {"create"}, "remove": {"delete", "drop"}, "rm": {"delete", "drop", "remove"}, "serve": {"start"}, "server": {"start"},
-	"set": {"put"}, "sql": {"query"}, "table": {"keyspace"}, "tables": {"keyspace"}, "write": {"put"},
+	"set": {"put"}, "sql": {"query"}, "tables": {"table"}, "write": {"put"},
 	"changefeed": {"watch"}, "changes": {"watch"}, "subscribe": {"watch"}, "tail": {"watch"}, "webhook": {"sink"},
 	"batch": {"txn"}, "begin": {"txn"}, "multi": {"txn"}, "transaction": {"txn"},
 	"cordon": {"drain"}, "uncordon": {"recommission"}, "undrain": {"recommission"},

@@ -66,6 +66,7 @@ A record of a dump that is too large is reported and left out, and the exit stat
 		Args: atLeastOneFile,
 	}
 	o.flags(c.Flags())
+	o.keyFlags(c.Flags())
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		load, err := newLoad(env, args, o)
 		if err != nil {
@@ -93,6 +94,7 @@ type load struct {
 	reading  importer.Options
 	dump     dump.Options // its format is empty unless the files are dumps of a database
 	exported bool         // the records have keys of their own
+	keyless  bool         // the records are for a table, which derives their keys
 	opened   []*examined  // streams that were opened to find that out
 	clock    expiry.Clock // set if exported
 	records  int64        // records that were given to the writer
@@ -106,6 +108,20 @@ type load struct {
 
 // newLoad validates the command line, before a node is asked.
 func newLoad(env *cli.Env, files []string, o importOptions) (*load, error) {
+	l, err := newKeylessLoad(env, files, o)
+	if err != nil || l.dump.Format != "" && l.dump.Keys != dump.NoKeys {
+		return l, err
+	}
+	if o.key == "" {
+		return l, findExported(env, l)
+	}
+	l.template, err = importer.ParseTemplate(o.key)
+	l.counts.template = l.template
+	return l, err
+}
+
+// newKeylessLoad is the part of newLoad that does not concern keys.
+func newKeylessLoad(env *cli.Env, files []string, o importOptions) (*load, error) {
 	reading, err := o.reading()
 	if err != nil {
 		return nil, err
@@ -114,17 +130,7 @@ func newLoad(env *cli.Env, files []string, o importOptions) (*load, error) {
 		return nil, err
 	}
 	l := &load{files: files, options: o, reading: reading, progress: env.Progress()}
-	if l.dump, err = o.dumpOptions(); err != nil {
-		return nil, err
-	}
-	if l.dump.Format != "" && l.dump.Keys != dump.NoKeys {
-		return l, nil
-	}
-	if o.key == "" {
-		return l, findExported(env, l)
-	}
-	l.template, err = importer.ParseTemplate(o.key)
-	l.counts.template = l.template
+	l.dump, err = o.dumpOptions()
 	return l, err
 }
 

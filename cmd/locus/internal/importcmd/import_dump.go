@@ -97,7 +97,7 @@ func readDump(ctx context.Context, r *reading, f *examined, keyer *importer.Keye
 		if err == nil && rec.Unfit == nil && !l.dump.Format.IsKeyValue() {
 			var object importer.Record
 			if object, rec.Unfit = objects.Record(rec.Number, rec.Value); rec.Unfit == nil && l.dump.Keys == dump.NoKeys {
-				rec.Key, err = keyer.Key(object)
+				rec.Key, err = l.keyOf(keyer, object)
 			}
 		}
 		if err != nil && !errors.Is(err, io.EOF) {

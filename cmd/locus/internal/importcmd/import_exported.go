@@ -61,7 +61,7 @@ func (l *load) begin(name string) *examined {
 
 // keyOf returns the key under which a record is stored.
 func (l *load) keyOf(keyer *importer.Keyer, r importer.Record) ([]byte, error) {
-	if l.exported {
+	if l.exported || l.keyless {
 		return r.Key, nil
 	}
 	return keyer.Key(r)

@@ -31,8 +31,14 @@ type importOptions struct {
 	metadata  bool
 }
 
-func (o *importOptions) flags(f *pflag.FlagSet) {
+// keyFlags registers the flags that a table does not need, because it derives the keys.
+func (o *importOptions) keyFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.key, "key", "", "how a record's key is built from its fields (required, except for exported records and dumps)")
+	f.BoolVar(&o.jsonKeys, "json-keys", false, `use the JSON of the _id or primary key as the key, so that 1 and "1" differ`)
+	f.BoolVar(&o.metadata, "metadata", false, "import the flags, revisions and leases of etcd or Consul as JSON instead of the values; use another keyspace")
+}
+
+func (o *importOptions) flags(f *pflag.FlagSet) {
 	f.BoolVar(&o.noReplace, "no-replace", false, "write new keys only; status 1 if others were left out")
 	f.StringVar(&o.format, "format", "", "csv, json, parquet or lines; default: detected; for the dump of a database etcd, consul, mongoexport, mongodump or pg_dump")
 	f.StringVar(&o.delimiter, "delimiter", "", `field separator, for example ';' or tab, or aligned for columns aligned with spaces; default: detected`)
@@ -48,8 +54,6 @@ func (o *importOptions) flags(f *pflag.FlagSet) {
 	f.BoolVar(&o.text, "text", false, "keep every value as a string, exactly as in the file")
 	f.StringVar(&o.table, "table", "", "the table to import from a dump of PostgreSQL, as TABLE or SCHEMA.TABLE; default: the only one")
 	f.BoolVar(&o.partial, "partial", false, "import a dump even if it is truncated or otherwise incomplete")
-	f.BoolVar(&o.jsonKeys, "json-keys", false, `use the JSON of the _id or primary key as the key, so that 1 and "1" differ`)
-	f.BoolVar(&o.metadata, "metadata", false, "import the flags, revisions and leases of etcd or Consul as JSON instead of the values; use another keyspace")
 	f.Lookup("skip").DefValue = "0" // otherwise the usage would print "default -1"; a default of 0 is not printed
 }
 

@@ -1,0 +1,238 @@
+package httpdoor
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"math"
+	"net/http"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/idempotency"
+	"github.com/locuskv/locus/internal/tableclient"
+	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/internal/txops"
+	"github.com/locuskv/locus/txn"
+)
+
+func (d *Door) handleTables() {
+	const path = "/v1/tables/{table}"
+	on := d.onTable
+	d.handle("/v1/tables", map[string]operation{http.MethodGet: listTables})
+	d.handle(path, map[string]operation{
+		http.MethodGet: on(changeTable(nil)), http.MethodPut: on(changeTable(defineTable)),
+		http.MethodPatch: on(changeTable(alterTable)), http.MethodDelete: unconditional(d.dropTable),
+	})
+	d.handle(path+"/indexes/{index}", map[string]operation{http.MethodPut: on(changeTable(addIndex)), http.MethodDelete: on(changeTable(dropIndex))})
+	d.handle(path+"/records", map[string]operation{
+		http.MethodGet: on(listRecords), http.MethodPost: on(writeRecords("table.insert")), http.MethodPut: on(writeRecords("table.put")),
+	})
+	d.handle(path+"/record", map[string]operation{http.MethodGet: on(getRecord), http.MethodPatch: on(updateRecord), http.MethodDelete: on(deleteRecord)})
+	d.handle(path+"/check", map[string]operation{http.MethodPost: on(surveyTable((*tables.Table).Check))})
+	d.handle(path+"/repair", map[string]operation{http.MethodPost: on(surveyTable((*tables.Table).Repair))})
+}
+
+// tableRequest is a request about a table, whose body has been read.
+type tableRequest struct {
+	*http.Request
+	db    *client.DB
+	table *tables.Table
+	body  []byte
+}
+
+// tableOperation takes the parameters of a request, and returns its work. A nil answer stands for the status 204.
+type tableOperation func(*parameters) func(context.Context, tableRequest) (answer any, _ error)
+
+func (d *Door) onTable(parse tableOperation) operation {
+	return unconditional(func(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+		p := parametersOf(r)
+		work := parse(p)
+		t, err := tables.Open(r.PathValue("table"))
+		if err := cmp.Or(txops.Refuse(err), p.end(), checkJSONLines(r.Header)); err != nil {
+			return err
+		}
+		body, release, err := d.bodies.read(w, r, maxArgument)
+		defer release()
+		if err == nil && !onlyReads(r) {
+			err = d.checkWanted(r)
+		}
+		if err != nil {
+			return err
+		}
+		answer, err := work(r.Context(), tableRequest{r, db, t, body})
+		if err != nil || answer == nil {
+			return noContent(w, txops.Refuse(tableclient.Explain(t, err)))
+		}
+		writeJSON(w, answer)
+		return nil
+	})
+}
+
+func checkJSONLines(h http.Header) error {
+	if kind := h.Get("Content-Type"); kind == "application/x-ndjson" || kind == "application/jsonl" {
+		return checkWhole(h)
+	}
+	return checkJSON(h)
+}
+
+// all takes a parameter that can be repeated.
+func (p *parameters) all(name string) (values []any) {
+	for _, value := range p.values[name] {
+		values = append(values, value)
+	}
+	delete(p.values, name)
+	return values
+}
+
+func listTables(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	p := parametersOf(r)
+	limit := cmp.Or(p.count("limit"), math.MaxInt)
+	if err := p.end(); err != nil {
+		return err
+	}
+	all, err := tableclient.List(r.Context(), db, limit)
+	if err == nil {
+		writeJSON(w, map[string]any{"tables": append([]tableclient.Described{}, all[:min(len(all), limit)]...), "truncated": len(all) > limit})
+	}
+	return err
+}
+
+// changeTable answers with the definition after a change, which may be nil. A change is safe to repeat, so it needs no
+// idempotency key.
+func changeTable(change func(context.Context, tableRequest) error) tableOperation {
+	return func(*parameters) func(context.Context, tableRequest) (any, error) {
+		return func(ctx context.Context, r tableRequest) (any, error) {
+			if ctx = idempotency.Without(ctx); change != nil {
+				if err := change(ctx, r); err != nil {
+					return nil, err
+				}
+			}
+			return tableclient.Describe(ctx, r.db, r.table)
+		}
+	}
+}
+
+func defineTable(ctx context.Context, r tableRequest) error {
+	s, err := tables.ParseSpec(r.body)
+	if err != nil {
+		return err
+	}
+	return tableclient.Define(ctx, r.db, tableclient.Runner(r.db), r.table, s)
+}
+
+func alterTable(ctx context.Context, r tableRequest) error {
+	var change struct {
+		Protected *bool   `json:"protected"`
+		TTL       *string `json:"ttl"`
+	}
+	err := txops.Parse(r.body, &change)
+	switch {
+	case err != nil || change.Protected == nil:
+	case *change.Protected:
+		err = tableclient.Protect(ctx, r.db, r.table)
+	case change.TTL != nil:
+		err = invalid("a table with a time to live must be protected")
+	default:
+		err = tableclient.Unprotect(ctx, r.db, r.table)
+	}
+	if err != nil || change.TTL == nil {
+		return err
+	}
+	return tableclient.SetTTL(ctx, r.db, r.table, *change.TTL)
+}
+
+func addIndex(ctx context.Context, r tableRequest) error {
+	var x tables.Index
+	if err := txops.Parse(r.body, &x); err != nil {
+		return err
+	}
+	x.Name = r.PathValue("index")
+	return r.table.AddIndex(ctx, tableclient.Runner(r.db), x)
+}
+
+func dropIndex(ctx context.Context, r tableRequest) error {
+	return r.table.DropIndex(ctx, tableclient.Runner(r.db), r.PathValue("index"))
+}
+
+func (d *Door) dropTable(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	if err := cmp.Or(parametersOf(r).end(), d.checkWanted(r)); err != nil {
+		return err
+	}
+	return noContent(w, txops.Refuse(tableclient.DropNamed(idempotency.Without(r.Context()), db, r.PathValue("table"))))
+}
+
+func listRecords(p *parameters) func(context.Context, tableRequest) (any, error) {
+	bound := func(name string) any {
+		if value, given := p.text(name); given {
+			return value
+		}
+		return nil
+	}
+	q := tables.Query{
+		Equal: p.all("equal"), From: bound("from"), After: bound("after"), Through: bound("through"), Before: bound("before"),
+		Reverse: p.flag("reverse"), Limit: p.count("limit"),
+	}
+	q.Index, _ = p.text("index")
+	q.Cursor, _ = p.text("cursor")
+	return func(ctx context.Context, r tableRequest) (page any, _ error) {
+		err := tableclient.Runner(r.db).View(ctx, func(reader txn.Reader) (err error) {
+			page, err = txops.List(reader, r.table, q)
+			return err
+		})
+		return page, err
+	}
+}
+
+func getRecord(p *parameters) func(context.Context, tableRequest) (any, error) {
+	key := p.all("key")
+	index, _ := p.text("index")
+	return func(ctx context.Context, r tableRequest) (any, error) {
+		record, err := tableclient.Get(ctx, r.db, r.table, index, key)
+		return json.RawMessage(record), err
+	}
+}
+
+func writeRecords(op string) tableOperation {
+	return func(p *parameters) func(context.Context, tableRequest) (any, error) {
+		ttl, _ := p.text("ttl")
+		return func(ctx context.Context, r tableRequest) (any, error) {
+			return nil, tableclient.WriteRecords(ctx, r.db, txops.Op{Op: op, Table: r.table.Name(), TTL: ttl}, r.body)
+		}
+	}
+}
+
+func updateRecord(p *parameters) func(context.Context, tableRequest) (any, error) {
+	key := p.all("key")
+	ttl, _ := p.text("ttl")
+	return func(ctx context.Context, r tableRequest) (any, error) {
+		if !json.Valid(r.body) {
+			return nil, invalid("the body must be a JSON object with the new fields")
+		}
+		return tableclient.WriteKey(ctx, r.db, txops.Op{Op: "table.update", Table: r.table.Name(), Set: r.body, TTL: ttl}, key)
+	}
+}
+
+func deleteRecord(p *parameters) func(context.Context, tableRequest) (any, error) {
+	key := p.all("key")
+	return func(ctx context.Context, r tableRequest) (any, error) {
+		found, err := tableclient.WriteKey(ctx, r.db, txops.Op{Op: "table.delete", Table: r.table.Name()}, key)
+		return map[string]json.RawMessage{"deleted": found}, err
+	}
+}
+
+// maxProblems bounds the problems that a check or a repair lists.
+const maxProblems = 1000
+
+func surveyTable(survey func(*tables.Table, context.Context, tables.Runner, func(tables.Problem)) error) tableOperation {
+	return func(*parameters) func(context.Context, tableRequest) (any, error) {
+		return func(ctx context.Context, r tableRequest) (any, error) {
+			count, listed := 0, []tables.Problem{}
+			err := survey(r.table, idempotency.Without(ctx), tableclient.Runner(r.db), func(p tables.Problem) {
+				if count++; count <= maxProblems {
+					listed = append(listed, p)
+				}
+			})
+			return map[string]any{"count": count, "problems": listed}, err
+		}
+	}
+}

@@ -1,0 +1,68 @@
+package httpdoor_test
+
+import (
+	"encoding/json"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestTables(t *testing.T) {
+	for _, name := range []string{"seats", "box:seats"} {
+		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { testTables(t, start(t), " /v1/tables/"+name) }) })
+	}
+}
+
+func testTables(t *testing.T, node *testNode, path string) {
+	const (
+		definition = `{"key":["hall:string","n:integer"],"indexes":[{"name":"by-code","fields":["hall:string","code:string"],"unique":true,"sparse":true}]}`
+		first      = `{"hall":"a&b","n":1,"code":"<x>"}`
+	)
+	has := func(status int, request, body, want string) {
+		t.Helper()
+		require.Contains(t, node.expect(t, status, request, body), want)
+	}
+	has(404, "POST"+path+"/records", first, `"table_not_found"`)
+	has(400, "PUT"+path, `{"key":["n:int"]}`, `the field \"n\" has the unknown type`)
+	has(200, "PUT"+path, definition, `"protected":true`)
+	has(200, "GET /v1/tables", "", `seats","key":["hall:string","n:integer"]`)
+
+	for range 2 {
+		require.Equal(t, http.StatusNoContent, node.ask(t, node.HTTPAddr(), "POST"+path+"/records", first, "Idempotency-Key: first").code)
+	}
+	has(409, "POST"+path+"/records", `[{"hall":"c","n":1},{"hall":"a&b","n":2,"code":"<x>"}]`, `record 2: duplicate (\"a\u0026b\", \"\u003cx\u003e\")`)
+	has(404, "GET"+path+"/record?key=c&key=1", "", `"record_not_found"`)
+	has(400, "GET"+path+"/record?key=c&key=one", "", `the field \"n\" must be an integer`)
+	lines := node.ask(t, node.HTTPAddr(), "PUT"+path+"/records", "{\"hall\":\"c\",\"n\":1}\n{\"hall\":\"c\",\"n\":2}\n", "Content-Type: application/x-ndjson")
+	require.Equal(t, http.StatusNoContent, lines.code, lines.body)
+	has(200, "GET"+path+"/record?index=by-code&key=a%26b&key=%3Cx%3E", "", first)
+
+	has(200, "PATCH"+path+"/record?key=c&key=2", `{"price":5}`, `{"hall":"c","n":2,"price":5}`)
+	has(200, "PUT"+path+"/indexes/by-price", `{"fields":["price:float64?"]}`, `"state":"ready"}]`)
+	has(200, "GET"+path+"/records?index=by-price&before=6", "", `{"records":[{"hall":"c","n":2,"price":5}]}`)
+	var page struct{ Next string }
+	require.NoError(t, json.Unmarshal([]byte(node.expect(t, 200, "GET"+path+"/records?equal=c&reverse=true&limit=1", "")), &page))
+	has(200, "GET"+path+"/records?equal=c&reverse=true&cursor="+page.Next, "", `{"records":[{"hall":"c","n":1}]}`)
+
+	// A refusal is the outcome of its key, even once the request could succeed.
+	taken := func() int {
+		return node.ask(t, node.HTTPAddr(), "POST"+path+"/records", `{"hall":"c","n":1}`, "Idempotency-Key: taken").code
+	}
+	require.Equal(t, http.StatusConflict, taken())
+	has(200, "DELETE"+path+"/record?key=c&key=1", "", `{"deleted":true}`)
+	require.Equal(t, http.StatusConflict, taken())
+	has(200, "DELETE"+path+"/record?key=c&key=1", "", `{"deleted":false}`)
+
+	has(200, "PATCH"+path, `{"ttl":"per-record"}`, `"ttl":"per-record"`)
+	has(204, "PUT"+path+"/records?ttl=1m", first, "")
+	time.Sleep(2 * time.Minute)
+	has(200, "GET"+path+"/records", "", `{"records":[{"hall":"c","n":2,"price":5}]}`)
+	has(200, "POST"+path+"/check", "", `{"count":0,"problems":[]}`)
+	has(200, "POST"+path+"/repair", "", `{"count":0,"problems":[]}`)
+	require.NotContains(t, node.expect(t, 200, "DELETE"+path+"/indexes/by-price", ""), "by-price")
+	has(204, "DELETE"+path, "", "")
+	has(404, "GET"+path, "", `"table_not_found"`)
+}
