@@ -16,6 +16,7 @@ package queue
 
 import (
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/locuskv/locus/internal/queuefmt"
@@ -88,6 +89,18 @@ type Receipt struct {
 	Queue Ref
 	ID    string // of the job; the same in all of its deliveries
 	Token uint64 // differs between the deliveries of the job, also across a restore
+}
+
+// Text returns the receipt as HTTP and procedures in other languages take it. It does not name the queue.
+func (r Receipt) Text() string { return fmt.Sprintf("%s%016x", r.ID, r.Token) }
+
+// ParseReceipt is the inverse of Receipt.Text for a job of this queue. It also takes the receipt of a claim by HTTP.
+func (r Ref) ParseReceipt(text string) (Receipt, error) {
+	id, token, err := queuefmt.ParseReceipt(text)
+	if err != nil {
+		return Receipt{}, public(queuefmt.InvalidError(err.Error()))
+	}
+	return Receipt{Queue: r, ID: id.String(), Token: token}, nil
 }
 
 // AckTx deletes the job if the transaction commits, which it then does only while this delivery owns the job. The

@@ -76,7 +76,7 @@ func testReserve(t *testing.T, module []byte) {
 		return must(requests.Claim(ctx)).Receipt
 	}
 	reserve := func(user *client.DB, name string, r queue.Receipt) (string, error) {
-		arg := fmt.Sprintf("%s\n%s%016x\n%s", name, r.ID, r.Token, lease.Token())
+		arg := fmt.Sprintf("%s\n%s\n%s", name, r.Text(), lease.Token())
 		return client.NewFunc[string, string]("reserve", client.Raw).Call(ctx, user.Keyspace("box").Home(tuple.MustPack("acme")), arg)
 	}
 

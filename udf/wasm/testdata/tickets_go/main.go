@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"strconv"
 	"strings"
 	"time"
 
@@ -43,7 +42,7 @@ func insert(ctx context.Context, tx txn.Tx, name string) (string, error) {
 func reserve(ctx context.Context, tx txn.Tx, arg string) (string, error) {
 	lines, caller := strings.Split(arg, "\n"), guest.CallInfo(ctx).Caller
 	name := lines[0]
-	delivery, err1 := strconv.ParseUint(lines[1][32:], 16, 64)
+	receipt, err1 := requests.ParseReceipt(lines[1])
 	token, err2 := lock.ParseToken(lines[2])
 	if err := errors.Join(err1, err2); err != nil {
 		return "", err
@@ -51,7 +50,7 @@ func reserve(ctx context.Context, tx txn.Tx, arg string) (string, error) {
 	if err := lock.Require(tx, "default", "sales", token); err != nil {
 		return "", err
 	}
-	if err := (queue.Receipt{Queue: requests, ID: lines[1][:32], Token: delivery}).AckTx(tx); err != nil {
+	if err := receipt.AckTx(tx); err != nil {
 		return "", err
 	}
 	if _, err := insert(ctx, tx, name); errors.As(err, new(*table.DuplicateError)) {

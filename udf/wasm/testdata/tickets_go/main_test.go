@@ -25,7 +25,7 @@ func TestReserve(t *testing.T) {
 	h.OpenQueue(outbox)
 	token, first := h.Lock("default", "sales"), h.Deliver(requests, "A1")
 	call := func(r queue.Receipt) (string, error) {
-		return h.Call("reserve", "acme", fmt.Sprintf("A1\n%s%016x\n%s", r.ID, r.Token, token))
+		return h.Call("reserve", "acme", fmt.Sprintf("A1\n%s\n%s", r.Text(), token))
 	}
 
 	if got, err := call(first); err != nil || got != `{"records":[{"tenant":"acme","seat":"A1","holder":"ann"}]}` {
