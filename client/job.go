@@ -184,7 +184,7 @@ func (e *JobError) Unwrap() error { return e.Cause }
 // Apply begins a job that calls the function on every key of a span, with the same argument. Each key is visited
 // exactly once, even if nodes fail: each call commits atomically with the job's progress. The function may read its
 // key's group, but without ByGroup it may write only the key. Keys that are added where the job has already passed are
-// not visited.
+// not visited. A procedure has the key as its home, and must not create records that the job would visit.
 //
 // If the function fails, the job pauses, and Job.Status names the key. Job.Resume continues there, optionally with
 // another version of the function. Options are JobID, JobRate, Where, ByGroup and MaxErrors. If another job has the id,

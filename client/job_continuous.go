@@ -19,12 +19,13 @@ import (
 //
 // The function is a read-write function whose argument is a udf.Change, in JSON. It runs on the changed key, and sees and writes
 // that key's group as it is by then. It reaches other keys by udf.Send. Its writes and the trigger's progress commit together.
+// It can also be a procedure, whose home is the changed key, and which writes any of its keyspaces in the same commit.
 //
 // A change on which the function fails is tried three times, a second apart, while the later changes of its range wait. Then it
 // becomes a dead task (Keyspace.Tasks), and the trigger goes on.
 type Trigger struct {
 	On      Span
-	Run     string // the name of the function
+	Run     string // the name of a read-write function or a procedure
 	Version uint32 // of the function; 0: the one that is active now. Job.Resume can name another.
 	// Where selects records as the option Where does for a watch. Empty: all.
 	Where string
@@ -65,7 +66,7 @@ type Schedule struct {
 	// Times are UTC unless it begins with a zone: "CRON_TZ=Europe/Berlin 30 2 * * *". A time that daylight saving skips is due
 	// right after the gap. One that occurs twice is due once.
 	Cron    string
-	Run     string // the name of a read-write function
+	Run     string // the name of a read-write function or a procedure
 	Version uint32 // as in Trigger
 	Key     Key
 	// Argument is passed to each call, encoded by Codec; JSON by default.

@@ -34,15 +34,16 @@ type Ticket[Out any] struct {
 	codec Codec
 }
 
-// Later schedules a background call of the function on a key or a group, to run at once or after a Delay. The call
-// takes effect exactly once, even if this process exits. Options are Delay, Optimistic and WithRequestID.
+// Later schedules a background call of the function on a key, a group or a home, to run at once or after a Delay. The
+// call takes effect exactly once, even if this process exits. Options are Delay, Optimistic and WithRequestID.
 //
 // If the function fails, it runs again: up to 10 times, after a second, two, four and so on, up to 5 minutes. After the
 // last time the task is dead. Then Ticket.Wait returns the function's error, and the task stays until it is retried or
 // discarded ("locus task"). Errors that are not the function's own, for example that its range is overloaded, do not
 // count.
 //
-// It needs a cluster at version 2: until "locus upgrade finish" has ended, it returns an *InvalidArgumentError.
+// It needs a cluster at version 2, or 14 for a procedure: until "locus upgrade finish" has ended, it returns an
+// *InvalidArgumentError.
 func (f Func[In, Out]) Later(ctx context.Context, t Target, in In, opts ...CallOption) (*Ticket[Out], error) {
 	argument, err := encode(f.o.codec, in)
 	if err != nil {
@@ -78,8 +79,8 @@ func later(ctx context.Context, t Target, task *locuspb.Task, opts []CallOption)
 		return nil, "", &InvalidArgumentError{Reason: "the task has no target: pass a Key or a Group"}
 	}
 	db, ks, key := t.target()
-	if _, several := severalKeys(t); ks == nil || several || isHome(t) {
-		return nil, "", &InvalidArgumentError{Reason: "a task needs a Key or a Group as its target: name any key of your own"}
+	if _, several := severalKeys(t); ks == nil || several {
+		return nil, "", &InvalidArgumentError{Reason: "a task needs a Key, a Group or a Home as its target: name any key of your own"}
 	}
 	if err := checkKey(key); err != nil {
 		return nil, "", err

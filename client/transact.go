@@ -179,6 +179,7 @@ func (t *transaction) run(ctx context.Context, f func(*Tx) error) (Timestamp, er
 	tx.request.Txn = &locuspb.Txn{Id: t.id[:], Age: t.age, Run: t.runs}
 	tx.reserved.driver, tx.reserved.txn = t.db.driver, tx.request.Txn
 	defer tx.reserved.release()
+	onnode.SetPending(ctx, &tx.request)
 	err := tx.call(f)
 	if err == nil && tx.learns {
 		t.db.hints.learn(tx.sites, tx.written)

@@ -67,7 +67,7 @@ func (s *Step) Rider(calls []ProcedureCall, ran Ran, out *StepResult) *Rider {
 // ProcedureTask is one attempt of a task whose function is a procedure.
 type ProcedureTask struct {
 	Request *locuspb.Request // the admitted call
-	Caller  string           // as in the task
+	Task    *locuspb.Task    // must not be modified
 	Rider   func(Ran) *Rider
 }
 
@@ -89,7 +89,7 @@ func (s *Store) runProcedure(r *Replica, req *locuspb.Request, run *taskRun, don
 			return e.endTask(run, ran.Result, jobeval.Effects{}, nil)
 		}}
 	}
-	s.opts.RunProcedure(ProcedureTask{Request: req, Caller: run.task.Caller, Rider: rider}, func(failure error) {
+	s.opts.RunProcedure(ProcedureTask{Request: req, Task: run.task, Rider: rider}, func(failure error) {
 		switch {
 		case api.CodeOf(failure) == api.CodeUnavailable: // it is no attempt (rule Q1), but may last, so users get to see it
 			run.task.Error = jobeval.ShortError(failure)

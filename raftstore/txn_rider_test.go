@@ -214,7 +214,7 @@ func TestQ6ProceduresHaveTheirOwnLanes(t *testing.T) {
 	b.later("a", time.Millisecond, &locuspb.Task{Function: "procedure", Procedure: true, Caller: "bob"})
 	b.tick(1)
 	require.Nil(t, b.taskOn("c", other))
-	require.Equal(t, "bob", b.attempts[len(b.attempts)-1].Caller)
+	require.Equal(t, "bob", b.attempts[len(b.attempts)-1].Task.Caller)
 
 	for i := 0; i < len(b.attempts); i++ {
 		b.ends[i](b.ride(b.attempts[i].Rider(Ran{}), ""))

@@ -138,6 +138,7 @@ func (n *Node) storeOptions() raftstore.Options {
 		Gate: &n.gate, RaiseFormat: n.dir.RaiseFormat,
 		Evaluator: functions.NewEvaluator(n.background, n.functions, n.loads, n.refetchKeyspaces),
 		AdmitCall: n.admitCall, Carry: n.carry, RangeEnd: n.rangeEnd, NameKey: n.nameKey, OnContention: n.loads.Contended,
+		RunProcedure:  func(t raftstore.ProcedureTask, done func(error)) { n.procedures.StartTask(t, done) }, // only after AdmitCall
 		RetriedChange: events.RetriedChange, Windows: events.NewResults(n.surveyWindows),
 	}
 }
@@ -209,7 +210,7 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	n.gateway = gateway.New(gateway.Options{Cluster: gatewayCluster{n}, Clock: n.clock, Keys: n.runKeys, WorkBytes: n.o.workBytes, PendingBytes: int(n.o.memoryPlan().Partials)})
 	n.jobs = jobhost.New(n.background, jobhost.Config{
 		Self: n.ident.StoreID, Store: s, Clock: n.clock, Map: n.cmap, Gate: &n.gate, Log: n.log,
-		KV: n.system, Peers: n.peers, Functions: n.functions, Disk: n.diskAdmission,
+		KV: n.system, Peers: n.peers, Functions: n.functions, Procedures: n.procedures, Disk: n.diskAdmission,
 		Pipelines: n.pipelines, Runner: n.runner, Ranges: gatewayCluster{n}, PartBytes: n.o.workBytes, BroadcastBytes: n.o.broadcastBytes,
 		Holds: &locusService{n: n}, Fresh: n.gateway.Fresh,
 		Layout: n.dispatcher.Layout, CreateKeyspace: n.createKeyspace, RefetchKeyspaces: n.refetchKeyspaces,

@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 )
@@ -41,9 +42,9 @@ func TestAProcedureIsAnsweredAboveItsReads(t *testing.T) {
 		c := startProcedureCluster(t, 1)
 		var token, written atomic.Uint64
 		n := c.nodes()[0]
-		n.procedures.Commit = func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
+		n.procedures.Commit = func(ctx context.Context, req *locuspb.Request, rider *raftstore.Rider, done func(*locuspb.Response)) {
 			token.Store(req.Token)
-			n.dispatcher.Commit(ctx, req, done)
+			n.dispatcher.Commit(ctx, req, rider, done)
 		}
 		_, err := c.call(t.Context(), func(tx txn.Tx) (string, error) {
 			at, err := c.away.Put(t.Context(), []byte("k"), []byte("v"))
@@ -70,11 +71,11 @@ func TestAnInterruptedRunIsNotAnOutcome(t *testing.T) {
 		c := startCluster(t, 1, func(o *Options) { o.Functions = registry })
 		db, n := openClient(t, c.nodes()), c.nodes()[0]
 		var stored atomic.Bool
-		n.procedures.Commit = func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
+		n.procedures.Commit = func(ctx context.Context, req *locuspb.Request, rider *raftstore.Rider, done func(*locuspb.Response)) {
 			if req.GetTransact().Outcome.GetError().GetMessage() == "interrupted" {
 				stored.Store(true)
 			}
-			n.dispatcher.Commit(ctx, req, done)
+			n.dispatcher.Commit(ctx, req, rider, done)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()

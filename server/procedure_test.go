@@ -318,3 +318,32 @@ func TestModulesWithTablesNeedAClusterVersion(t *testing.T) {
 		require.ErrorContains(t, register("mirror", "../udf/wasm/testdata/tickets_c.wasm"), "locus upgrade finish")
 	})
 }
+
+func TestBackgroundProceduresNeedAClusterVersion(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		nothing := udf.Procedure("nothing", func(context.Context, txn.Tx, any) (bool, error) { return true, nil }, udf.Keyspaces("default"))
+		send := udf.ReadWrite("send", func(_ context.Context, tx udf.Tx, _ any) (bool, error) {
+			return true, udf.Send(tx, "default", []byte("k"), "nothing", 0)
+		})
+		functions, err := udf.NewRegistry(nothing, send)
+		require.NoError(t, err)
+		db := openClient(t, startCluster(t, 1, func(o *Options) { o.supports, o.Functions = version.Applications-1, functions }).nodes())
+		ctx, ks, f := t.Context(), db.Keyspace("default"), client.NewFunc[any, bool]("nothing")
+		_, task := f.Later(ctx, ks.Home([]byte("k")), nil)
+		_, job := f.Apply(ctx, ks.All(), nil)
+		_, trigger := db.CreateTrigger(ctx, "t", client.Trigger{On: ks.All(), Run: "nothing"})
+		_, schedule := db.CreateSchedule(ctx, "s", client.Schedule{Cron: "@hourly", Key: ks.Key([]byte("k")), Run: "nothing"})
+		_, err = client.NewFunc[any, bool]("send").Call(ctx, ks.Key([]byte("k")), nil)
+		require.NoError(t, err)
+		time.Sleep(3 * time.Second)
+		var message error
+		for task, err := range ks.Tasks(ctx, false) {
+			require.NoError(t, err)
+			message = task.Err
+		}
+		for _, err := range []error{task, job, trigger, schedule, message} {
+			require.ErrorContains(t, err, "locus upgrade finish")
+		}
+	})
+}

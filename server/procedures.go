@@ -26,8 +26,8 @@ func (n *Node) newProcedureRunner(s *raftstore.Store) *procedure.Runner {
 				n.dispatcher.Do(ctx, req, dispatch.FromClient, done)
 			},
 		},
-		Commit: func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
-			n.dispatcher.Commit(ctx, req, done)
+		Commit: func(ctx context.Context, req *locuspb.Request, rider *raftstore.Rider, done func(*locuspb.Response)) {
+			n.dispatcher.Commit(ctx, req, rider, done)
 		},
 		Principal: func(owner string) authorize.Principal { return n.checker.Principal(owner) },
 		Refetch:   n.refetchKeyspaces, Gate: &n.gate,

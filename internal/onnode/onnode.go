@@ -26,6 +26,7 @@ type Commit func(ctx context.Context, t *locuspb.TransactRequest) (*locuspb.Resp
 type (
 	localKey     struct{}
 	commitKey    struct{}
+	pendingKey   struct{}
 	procedureKey struct{}
 	readOnlyKey  struct{}
 	dryRunKey    struct{}
@@ -63,6 +64,19 @@ func ProcedureOf(ctx context.Context) string {
 func CommitOf(ctx context.Context) Commit {
 	c, _ := ctx.Value(commitKey{}).(Commit)
 	return c
+}
+
+// WithPending returns a context for client.DB.Transact with which each run sets *t to its request, where its function
+// can see the writes and messages so far.
+func WithPending(ctx context.Context, t **locuspb.TransactRequest) context.Context {
+	return context.WithValue(ctx, pendingKey{}, t)
+}
+
+// SetPending is called at the beginning of each run.
+func SetPending(ctx context.Context, t *locuspb.TransactRequest) {
+	if to, ok := ctx.Value(pendingKey{}).(**locuspb.TransactRequest); ok {
+		*to = t
+	}
 }
 
 // WithReadOnly returns a context for client.DB.Transact whose function cannot write (rule T27).

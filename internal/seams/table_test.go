@@ -17,6 +17,7 @@ var rows = []*row{
 	procedureRow,
 	idempotencyRow,
 	triggerRow,
+	procedureTriggerRow,
 	windowRow,
 	scheduleRow,
 	holderRow,

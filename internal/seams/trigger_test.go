@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -26,12 +27,28 @@ var triggerRow = &row{
 		return true, errors.Join(err, tx.Put([]byte(group+"/log"), fmt.Appendf(nil, "%s%s;", log, change.Value)))
 	})},
 	grants: []client.Grant{{Permission: client.PermissionExecute, Keyspace: "trigger", Function: "log-change"}},
-	run:    runTrigger,
+	run:    func(c *cell) error { return runTrigger(c, "log-change") },
 	expect: jobExpectations(endsWith("restored from a backup.*--from-now"), endsWith(`discarded by "locus recover"`)),
 }
 
-func runTrigger(c *cell) error {
-	_, err := c.db.CreateTrigger(c.ctx, c.row.name, client.Trigger{On: c.ks.All(), Run: "log-change"})
+// procedureTriggerRow is triggerRow with a procedure, which keeps each log in the other range.
+var procedureTriggerRow = &row{
+	name: "procedure-trigger",
+	functions: []udf.Function{udf.Procedure("log-elsewhere", func(_ context.Context, tx txn.Tx, change udf.Change) (bool, error) {
+		key := map[string][]byte{"a/key": []byte("z/log"), "z/key": []byte("a/log")}[string(change.Key)]
+		if change.Deleted || key == nil {
+			return false, nil
+		}
+		log, _, err := tx.Get("procedure-trigger", key)
+		return true, errors.Join(err, tx.Put("procedure-trigger", key, fmt.Appendf(nil, "%s%s;", log, change.Value)))
+	}, udf.Keyspaces("procedure-trigger"))},
+	grants: []client.Grant{{Permission: client.PermissionExecute, Keyspace: "procedure-trigger", Function: "log-elsewhere"}},
+	run:    func(c *cell) error { return runTrigger(c, "log-elsewhere") },
+	expect: triggerRow.expect,
+}
+
+func runTrigger(c *cell, function string) error {
+	_, err := c.db.CreateTrigger(c.ctx, c.row.name, client.Trigger{On: c.ks.All(), Run: function})
 	require.NoError(c, err)
 
 	want := ""

@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/fuel"
@@ -70,6 +71,16 @@ func (d *Dispatcher) admitCall(ctx context.Context, req *locuspb.Request, call *
 	return f, true, nil
 }
 
+// admitBackground is admitCall for the call of a task or a message, whose function may also be a procedure.
+func (d *Dispatcher) admitBackground(ctx context.Context, req *locuspb.Request, call *locuspb.CallRequest, wait bool) (f functions.Function, ready bool, err error) {
+	if f, ready, err = d.admitCall(ctx, req, call, wait); f.IsProcedure() { // admitCall has refused it for its kind
+		call.Version = f.Version
+		err = cmp.Or(d.c.Gate.Refuse(version.Applications), udf.CheckCall(f.Runnable, udf.KindProcedure, udf.Codec(call.Codec)))
+		ready = err == nil
+	}
+	return f, ready, err
+}
+
 // AdmitOwnCall admits a call that the store begins by itself, such as that of a task. It implements
 // raftstore.Options.AdmitCall.
 func (d *Dispatcher) AdmitOwnCall(req *locuspb.Request, done func(release func(), err error)) {
@@ -81,10 +92,13 @@ func (d *Dispatcher) AdmitOwnCall(req *locuspb.Request, done func(release func()
 		held.Release()
 		done(nil, api.FromProto(resp.Error))
 	}, func(ctx context.Context, wait bool) (ready bool, err error) {
-		held, ready, err = d.admitCall(ctx, req, req.GetCall(), wait)
+		held, ready, err = d.admitBackground(ctx, req, req.GetCall(), wait)
 		return ready, err
 	}, func() {
 		cancel()
+		if held.IsProcedure() {
+			req.Op = &locuspb.Request_Procedure{Procedure: req.GetCall()}
+		}
 		done(held.Release, nil)
 	})
 }

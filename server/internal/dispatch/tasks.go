@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/kvclient"
 )
 
@@ -39,7 +40,7 @@ func (d *Dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.
 		// The function has to exist now, so that a caller hears of a misspelled name. The task may run another version.
 		check = func(ctx context.Context, wait bool) (bool, error) {
 			task := t.GetTask()
-			f, ready, err := d.admitCall(ctx, req, &locuspb.CallRequest{
+			f, ready, err := d.admitBackground(ctx, req, &locuspb.CallRequest{
 				Key: t.Key, Function: task.GetFunction(), Version: task.GetVersion(), Codec: locuspb.Codec(task.GetCodec()),
 			}, wait)
 			f.Release()
@@ -48,6 +49,9 @@ func (d *Dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.
 			}
 			if err != nil || !ready {
 				return false, err
+			}
+			if task.Procedure, task.Caller = f.IsProcedure(), ""; task.Procedure {
+				task.Caller = authorize.ClaimantOf(ctx).Owner
 			}
 			if !wait {
 				return d.c.Functions.Kept(task.GetFunction(), task.GetVersion()), nil

@@ -39,27 +39,27 @@ func (d *Dispatcher) transact(ctx context.Context, req *locuspb.Request, t *locu
 	case t.Call != nil:
 		d.call(ctx, req, t.Call, tl, finish)
 	default:
-		d.commitFor(ctx, req, tl, finish)
+		d.commitFor(ctx, req, nil, tl, finish)
 	}
 }
 
 // Commit admits and executes the transaction of one run of a procedure, whose timeline is in ctx. Unlike a client's
-// transaction, it may have an outcome.
-func (d *Dispatcher) Commit(ctx context.Context, req *locuspb.Request, finish func(*locuspb.Response)) {
+// transaction, it may have an outcome, and a rider in place of a session.
+func (d *Dispatcher) Commit(ctx context.Context, req *locuspb.Request, rider *raftstore.Rider, finish func(*locuspb.Response)) {
 	tl := timeline.From(ctx)
 	tl.Enter(timeline.Queue)
-	d.commitFor(ctx, req, tl, finish)
+	d.commitFor(ctx, req, rider, tl, finish)
 }
 
 // commitFor admits the reads and writes of a client's transaction, or of one run of a procedure.
-func (d *Dispatcher) commitFor(ctx context.Context, req *locuspb.Request, tl *timeline.Timeline, finish func(*locuspb.Response)) {
+func (d *Dispatcher) commitFor(ctx context.Context, req *locuspb.Request, rider *raftstore.Rider, tl *timeline.Timeline, finish func(*locuspb.Response)) {
 	t := req.GetTransact()
 	d.admit(ctx, tl, finish, func(ctx context.Context, wait bool) (bool, error) {
-		if req.Session == nil {
+		if req.Session == nil && rider == nil {
 			return false, errNoSession
 		}
 		return d.admitKeys(ctx, t, wait)
-	}, func() { d.c.Store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, finish) })
+	}, func() { d.c.Store.DoWith(req, raftstore.RequestOptions{Timeline: tl, Rider: rider}, finish) })
 }
 
 // renamePause is about how long the nodes take to hear of a step of a rename.

@@ -45,8 +45,8 @@ type Config struct {
 	NeedProcedures func() error
 	// NeedApplications is the same for programs whose procedures lack tables, TTLs, messages and callers.
 	NeedApplications func() error
-	Limit          int // of compiled modules; 0: maxCompiled
-	Store          ids.StoreID
+	Limit            int // of compiled modules; 0: maxCompiled
+	Store            ids.StoreID
 	// Clock is the monotonic clock of the lease; if it is nil, the lease never expires.
 	Clock   func() time.Duration
 	Refresh func() // requests a heartbeat, which renews the lease
@@ -114,6 +114,11 @@ type Function struct {
 	Hash     string // of the module; empty: native
 	owner    *Manager
 	compiled *compiled // nil: native
+}
+
+// IsProcedure reports whether the function is one. The zero value is not.
+func (f Function) IsProcedure() bool {
+	return f.Runnable != nil && f.Runnable.Kind() == udf.KindProcedure
 }
 
 // Release ends the use of the function.

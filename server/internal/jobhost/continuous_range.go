@@ -63,12 +63,21 @@ func (w *jobWorker) results(ctx context.Context, job *locuspb.Window) (keys.Layo
 }
 
 func (s *continuousRange) Follow(f *raftstore.Follow) (raftstore.Followed, error) {
-	f.Job, f.Span, f.Deadline = s.run.name, s.run.span, s.run.awaitLease()
+	f.Job, f.Span = s.run.name, s.run.span
+	if f.Calls != nil && s.run.function.IsProcedure() {
+		if out, passed := s.run.followWithProcedure(s.desc.ID, f); passed {
+			return out, nil
+		}
+	}
+	f.Deadline = s.run.awaitLease()
 	return awaitStep(s.run, f.Deadline, func(done func(raftstore.Followed, error)) { s.w.Store.Follow(s.desc.ID, f, done) })
 }
 
 func (s *continuousRange) Fire(t *raftstore.Tick) (hlc.Timestamp, error) {
 	t.Job, t.Deadline = s.run.name, s.run.awaitLease()
+	if s.run.function.IsProcedure() {
+		t.Task.Procedure, t.Task.Caller = true, s.run.job.Owner
+	}
 	return awaitStep(s.run, t.Deadline, func(done func(hlc.Timestamp, error)) { s.w.Store.Fire(s.desc.ID, t, done) })
 }
 

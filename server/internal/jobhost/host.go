@@ -26,6 +26,7 @@ import (
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/internal/jobcatalog"
 	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/procedure"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/jobs"
 	"github.com/locuskv/locus/server/rpc"
@@ -112,16 +113,17 @@ func (l *lanes) leave(to ids.StoreID, lane int) {
 
 // Config holds the dependencies of a Host.
 type Config struct {
-	Self      ids.StoreID
-	Store     Store
-	Clock     *hlc.Clock
-	Map       *clustermap.Map
-	Gate      *version.Gate
-	KV        *kvclient.Client
-	Peers     *kvclient.Peers
-	Functions *functions.Manager
-	Disk      *datadir.Admission
-	Log       *slog.Logger
+	Self       ids.StoreID
+	Store      Store
+	Clock      *hlc.Clock
+	Map        *clustermap.Map
+	Gate       *version.Gate
+	KV         *kvclient.Client
+	Peers      *kvclient.Peers
+	Functions  *functions.Manager
+	Procedures *procedure.Runner
+	Disk       *datadir.Admission
+	Log        *slog.Logger
 
 	Layout           kvclient.LayoutFunc
 	CreateKeyspace   func(context.Context, *locuspb.CreateKeyspaceRequest) (*locuspb.CreateKeyspaceResponse, error)

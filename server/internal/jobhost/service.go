@@ -209,18 +209,25 @@ func (h *Host) userLayout(ctx context.Context, span keys.Span, of string) (keys.
 	return l, err
 }
 
-func (h *Host) checkJobFunction(ctx context.Context, w *locuspb.JobWork, version uint32) (uint32, error) {
-	f, err := h.Functions.Resolve(ctx, api.JobFunction(w), version)
+func (h *Host) checkJobFunction(ctx context.Context, w *locuspb.JobWork, wanted uint32) (uint32, error) {
+	f, err := h.Functions.Resolve(ctx, api.JobFunction(w), wanted)
 	if err != nil {
 		return 0, err
 	}
 	defer f.Release()
-	if f.Runnable.Kind() != udf.KindReadWrite {
-		return 0, &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is a %s function: a job needs one that writes a key", api.JobFunction(w), f.Runnable.Kind())}
+	kind := f.Runnable.Kind()
+	switch {
+	case kind == udf.KindReadWrite:
+	case kind != udf.KindProcedure:
+		err = invalid("function %q is a %s function: a job needs one that writes a key, or a procedure", api.JobFunction(w), kind)
+	case w.Options.GetTrigger().GetOptimistic():
+		err = invalid("a trigger whose function is a procedure cannot be optimistic: procedures never block their range")
+	default:
+		err = h.Gate.Refuse(version.Applications)
 	}
-	err = udf.CheckCall(f.Runnable, udf.KindReadWrite, udf.Codec(w.Codec))
+	err = cmp.Or(err, udf.CheckCall(f.Runnable, kind, udf.Codec(w.Codec)))
 	if err == nil && api.Standing(w) { // its tasks name the version, and can outlive it
-		err = h.Functions.Keep(ctx, api.JobFunction(w), version)
+		err = h.Functions.Keep(ctx, api.JobFunction(w), wanted)
 	}
 	return f.Version, err
 }

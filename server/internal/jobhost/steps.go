@@ -21,6 +21,7 @@ func (r *jobRun) visit(i raftstore.RangeInfo) {
 		r.fail(nil, err)
 		return
 	}
+	work.Procedure = r.function.IsProcedure()
 	rowsFrom := r.rowsFor(i)
 	var seen raftstore.Progress
 	failing := false // the function has failed on the next key
@@ -127,12 +128,19 @@ func (r *jobRun) stepOrSkip(id ids.RangeID, s raftstore.Step, failing bool) (raf
 	case failing:
 		return r.skips.spend(r.ctx, func(most uint64) (raftstore.StepResult, error) {
 			s.MaxSkipped = most
-			return r.steps(id, s, 1)
+			return r.step(id, s)
 		})
-	case s.MaxKeys > 0: // the rate has admitted one step
-		return r.steps(id, s, 1)
+	case s.MaxKeys > 0, s.Procedure: // the rate has admitted one step, or a commit has to follow it
+		return r.step(id, s)
 	}
 	return r.steps(id, s, stepsInARow)
+}
+
+func (r *jobRun) step(id ids.RangeID, s raftstore.Step) (raftstore.StepResult, error) {
+	if s.Procedure {
+		return r.stepWithProcedure(id, s)
+	}
+	return r.steps(id, s, 1)
 }
 
 // stepsInARow bounds the steps that run without rechecking the job lease, the rate limit and the disk.

@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/server/jobs"
 )
 
@@ -334,7 +335,9 @@ type jobRun struct {
 	ended   chan struct{}
 	limiter *rate.Limiter
 	skips   skipBudget
-	layout  keys.Layout // set by prepare
+	// prepare sets these. function is the zero value if the job has none.
+	layout   keys.Layout
+	function functions.Function
 
 	mu struct {
 		sync.Mutex
@@ -536,8 +539,8 @@ func (r *jobRun) fetch() (release func(), err error) {
 	if name == "" {
 		return func() {}, nil
 	}
-	f, err := r.w.Functions.ResolvePinned(r.ctx, name, r.job.Version)
-	return f.Release, err
+	r.function, err = r.w.Functions.ResolvePinned(r.ctx, name, r.job.Version)
+	return r.function.Release, err
 }
 
 func (r *jobRun) fail(key []byte, err error) {

@@ -231,7 +231,7 @@ func (c *call) submit(ctx context.Context, t *locuspb.TransactRequest) *locuspb.
 		RangeId: c.req.RangeId, BoundsEpoch: c.req.BoundsEpoch, Session: c.req.Session, Token: max(c.req.Token, uint64(c.readAt)),
 		TimeoutMs: max(time.Until(c.deadline).Milliseconds(), 1), Op: &locuspb.Request_Transact{Transact: t},
 		Idempotency: c.req.Idempotency,
-	}, func(resp *locuspb.Response) { done <- resp })
+	}, nil, func(resp *locuspb.Response) { done <- resp })
 	select {
 	case resp := <-done:
 		return resp

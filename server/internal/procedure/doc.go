@@ -11,4 +11,7 @@
 //
 // The runner keeps no outcomes. A retry that finds none in the home runs the procedure again, possibly on another node
 // and at the same time. The home's session table accepts only the first outcome (rules T24 and T25).
+//
+// A call for a task, a trigger or a job has no session. It commits together with the step that ends its work
+// (background.go, rule T33).
 package procedure

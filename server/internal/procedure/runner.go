@@ -42,8 +42,8 @@ type Config struct {
 	Local  *onnode.Local
 	// CheckHome returns a routing error unless this node should run a call.
 	CheckHome func(*locuspb.Request) error
-	// Commit admits and executes a TransactRequest on this node.
-	Commit func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response))
+	// Commit admits and executes a TransactRequest on this node. rider is nil unless the procedure runs in the background.
+	Commit func(ctx context.Context, req *locuspb.Request, rider *raftstore.Rider, done func(*locuspb.Response))
 	// Principal returns the user that CallRequest.caller names.
 	Principal func(owner string) authorize.Principal
 	// Refetch adds the placement driver's keyspaces to the node's map.
@@ -66,6 +66,7 @@ type Runner struct {
 	calls, data *share.Pool
 	claimant    func(context.Context) share.Claimant
 	running     sync.WaitGroup
+	closed      chan struct{}
 	habits      habits
 	stats       struct{ atHome, left, inLoop atomic.Uint64 }
 	mu          struct {
@@ -77,7 +78,7 @@ type Runner struct {
 // New returns a runner, which the caller must close. It does no I/O.
 func New(c Config) *Runner {
 	r := &Runner{Config: c, calls: memoryPool("bytes of running procedures", c.Bytes/4), data: memoryPool("bytes of the records of procedures", c.Bytes*3/4)}
-	r.claimant = authorize.ClaimantOf
+	r.claimant, r.closed = authorize.ClaimantOf, make(chan struct{})
 	r.mu.cancels = make(map[*call]context.CancelFunc)
 	return r
 }
@@ -106,6 +107,11 @@ func (r *Runner) Start(ctx context.Context, req *locuspb.Request, f functions.Fu
 
 // startLoop is Start for a call that runs in the transaction loop.
 func (r *Runner) startLoop(ctx context.Context, c *call, done func(*locuspb.Response)) error {
+	return r.spawn(ctx, c, c.execute, done)
+}
+
+// spawn lets execute run a call on a goroutine of its own, if there is memory for that.
+func (r *Runner) spawn(ctx context.Context, c *call, execute func(context.Context) *locuspb.Response, done func(*locuspb.Response)) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.mu.cancels == nil {
@@ -122,7 +128,7 @@ func (r *Runner) startLoop(ctx context.Context, c *call, done func(*locuspb.Resp
 	c.gone, r.mu.cancels[c] = ctx.Done(), cancel
 	r.stats.inLoop.Add(1)
 	r.running.Go(func() {
-		resp := c.execute(ctx)
+		resp := execute(ctx)
 		cancel()
 		r.mu.Lock()
 		delete(r.mu.cancels, c)
@@ -150,6 +156,9 @@ func isReadOnly(f udf.Runnable) bool {
 // Close cancels all calls in the transaction loop, and waits for them. Those in a sequencer end with the store.
 func (r *Runner) Close() {
 	r.mu.Lock()
+	if r.mu.cancels != nil {
+		close(r.closed)
+	}
 	for _, cancel := range r.mu.cancels {
 		cancel()
 	}

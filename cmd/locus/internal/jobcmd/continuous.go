@@ -65,8 +65,9 @@ func TriggerCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "create NAME FUNCTION[@VERSION]", Short: "Call a function for each change of a keyspace or a part of it",
 		Long: "Call a read-write function for each change of --keyspace, or a part of it, from now on: exactly once, and in order for each\n" +
-			"key. Its argument is the change. It may write the group of the changed key, and send calls to other keys. A change on\n" +
-			"which it fails three times becomes a dead task (\"locus task list --dead\").",
+			"key. Its argument is the change. It may write the group of the changed key, and send calls to other keys. A procedure\n" +
+			"gets the key as its home, and may write all its keyspaces. A change on which the function fails three times becomes\n" +
+			"a dead task (\"locus task list --dead\").",
 		Example: "  locus trigger create by-email index -k users --previous\n  locus trigger create stock reserve@2 -k orders --where 'status == \"new\"'",
 		Args:    cli.ExactArgs(2),
 	}
@@ -92,7 +93,7 @@ func ScheduleCommand(env *cli.Env) *cobra.Command {
 	var cron, key string
 	c := &cobra.Command{
 		Use: "create NAME FUNCTION[@VERSION] [ARG]", Short: "Call a function on a key at the times of a cron expression",
-		Long: "Call a read-write function on --key once at each time that matches --cron, on the key's leaseholder. After an outage it runs once\n" +
+		Long: "Call a read-write function or a procedure on --key once at each time that matches --cron. After an outage it runs once\n" +
 			"for all the times that it has missed. Times are UTC, unless the expression begins with a time zone.",
 		Example: "  locus schedule create ticks counter 1 --key ticks --cron '@every 10s'\n" +
 			"  locus schedule create nightly tidy -k users --key tidy --cron 'CRON_TZ=Europe/Berlin 30 2 * * *'",

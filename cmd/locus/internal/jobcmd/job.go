@@ -122,7 +122,8 @@ func FunctionApply(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "apply NAME[@VERSION] [ARG]", Short: "Call a function on every key of a keyspace or a part of it, as a job",
 		Long: "Call a function on every key of --keyspace, or a part of it, each exactly once, even if nodes fail. The function may read\n" +
-			"the key's group, and write only the key. With --by-group it is called once for each group, and may write all of it.\n\n" +
+			"the key's group, and write only the key. With --by-group it is called once for each group, and may write all of it.\n" +
+			"A procedure gets the key as its home, and may write all its keyspaces, but must not create records that the job would visit.\n\n" +
 			"The command waits for the end of the job, which continues if the command is interrupted. If the function fails, the job\n" +
 			"pauses at that key, and \"locus job resume\" continues from there. With --max-errors it first skips about that many keys.",
 		Example: "  locus fn apply migrate -k users --prefix eu/ --job users-v2\n  locus fn apply migrate -k users --where 'format == 1' --max-errors 100",

@@ -39,7 +39,9 @@ func (s *scope) work(w *locuspb.JobWork, version uint32) {
 			in.argument = nil
 		}
 		known = true
-		s.execute(in, s.wholeGroups(span))
+		if s.execute(in, s.wholeGroups(span)); o.GetSchedule() == nil && s.isProcedure(function) {
+			s.span(api.PermissionRead, span, showsRecords)
+		}
 	}
 	if w.Delete || w.ExpireMs != 0 {
 		known, s.restricted = true, s.restricted || !s.allowsSpan(api.PermissionRead, span)
@@ -93,6 +95,9 @@ func (s *scope) manage(j *locuspb.Job) {
 		s.restricted = w.GetOptions().GetSink() == nil
 	default: // the job's span and function are not named, because the user may not know them
 		s.deny(adminOf(j), "or the permissions that creating the job needs")
+	}
+	if function := api.JobFunction(w); s.isProcedure(function) {
+		s.restrictErrors(function, j.Version, j.Owner)
 	}
 }
 

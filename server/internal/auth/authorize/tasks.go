@@ -3,6 +3,7 @@ package authorize
 import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/share"
 )
 
 // task checks a request about tasks, as far as that is possible without the task. What it needs depends on its function.
@@ -38,13 +39,20 @@ func changesTask(t *locuspb.TaskRequest) bool {
 	return false
 }
 
-// manageTask requires what creating a task needs, or admin on its group.
+// manageTask requires what creating a task needs, or admin on its group. A procedure's task also belongs to its caller,
+// because its result and its retries have that user's identity.
 func (s *scope) manageTask(t *locuspb.Task, key []byte) {
 	if len(t.Key) > 0 {
 		key = t.Key
 	}
 	if group := s.groupOf(key); !s.allowsSpan(api.PermissionAdmin, group) {
 		s.execute(invocation{function: t.Function}, group)
+		if t.Procedure && share.IsUser(t.Caller) && t.Caller != s.user.Name {
+			s.span(api.PermissionAdmin, group, "the task belongs to another user")
+		}
+	}
+	if t.Procedure {
+		s.restrictErrors(t.Function, t.Version, t.Caller)
 	}
 }
 
