@@ -21,19 +21,13 @@ type Job struct {
 	q *Queue
 }
 
-// Text returns the receipt as the command line and the HTTP API have it. It does not name the queue.
-func (j *Job) Text() string {
-	id, _ := queuefmt.ParseID(j.ID) // the ID of a delivery is valid
-	return queuefmt.FormatReceipt(id, j.Token)
-}
-
-// Delivery returns the delivery that a result of Job.Text names, without its Payload and Deliveries. It sends no request.
+// Delivery returns the delivery that a result of Receipt.Text names, without its Payload and Deliveries. It sends no request.
 func (q *Queue) Delivery(receipt string) (*Job, error) {
-	id, token, err := queuefmt.ParseReceipt(receipt)
+	r, err := q.ref.ParseReceipt(receipt)
 	if err != nil {
-		return nil, invalid("%v", err)
+		return nil, err
 	}
-	return &Job{Receipt: Receipt{q.ref, id.String(), token}, q: q}, nil
+	return &Job{Receipt: r, q: q}, nil
 }
 
 // Ack deletes the job, because its work is done.

@@ -16,7 +16,6 @@ package queue
 
 import (
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/locuskv/locus/internal/queuefmt"
@@ -92,7 +91,10 @@ type Receipt struct {
 }
 
 // Text returns the receipt as HTTP and procedures in other languages take it. It does not name the queue.
-func (r Receipt) Text() string { return fmt.Sprintf("%s%016x", r.ID, r.Token) }
+func (r Receipt) Text() string {
+	id, _ := queuefmt.ParseID(r.ID) // an invalid ID names no job in either form
+	return queuefmt.FormatReceipt(id, r.Token)
+}
 
 // ParseReceipt is the inverse of Receipt.Text for a job of this queue. It also takes the receipt of a claim by HTTP.
 func (r Ref) ParseReceipt(text string) (Receipt, error) {
