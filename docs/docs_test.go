@@ -28,7 +28,7 @@ type page struct {
 // pages returns every Markdown file under docs, and the pages of the manual that are outside it.
 func pages(t *testing.T) (list []page) {
 	t.Helper()
-	names := []string{"../README.md", "../CHANGELOG.md", "../CONTRIBUTING.md", "../deploy/README.md"}
+	names := []string{"../README.md", "../CHANGELOG.md", "../CONTRIBUTING.md", "../deploy/README.md", "../examples/tickets/README.md"}
 	require.NoError(t, filepath.WalkDir(".", func(name string, _ fs.DirEntry, err error) error {
 		if strings.HasSuffix(name, ".md") {
 			names = append(names, name)

@@ -5,6 +5,7 @@ package main
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/server/doors/doctest"
 )
 
 // TestSecurityPage runs the commands of docs/operations/security.md as they are printed, in one shell. They have a network of
@@ -33,15 +35,35 @@ func TestPermissionsPage(t *testing.T) {
 	require.Contains(t, out, `"object":"create user \"shop\"","outcome":"succeeded"`)
 }
 
+// TestTicketsExample runs the README of examples/tickets: first its shell blocks, which build the example and start a node,
+// and then its console blocks, whose answers must be those on the page.
+func TestTicketsExample(t *testing.T) {
+	t.Parallel()
+	testflag.Program(t, "curl")
+	testflag.Program(t, "jq")
+	const name = "../../examples/tickets/README.md"
+	page, err := os.ReadFile(name)
+	require.NoError(t, err)
+	commands, want, err := doctest.Script(name)
+	require.NoError(t, err)
+	setup := strings.ReplaceAll(shellBlocks(string(page)), "/tmp/tickets", filepath.Join(t.TempDir(), "tickets"))
+	got := runScript(t, testflag.Program(t, "bash"), "../..", "{\n"+setup+"} >&2\nset +e\n"+commands)
+	require.Equal(t, want, withoutProgress(got))
+}
+
 // runPage runs the shell blocks of a page in docs/operations and then some more commands, and returns their output.
 func runPage(t *testing.T, name, more string) string {
 	page, err := os.ReadFile("../../docs/operations/" + name)
 	require.NoError(t, err)
+	return runScript(t, "sh", t.TempDir(), shellBlocks(string(page))+more)
+}
+
+// runScript runs commands that start nodes in a network of their own, and returns their output.
+func runScript(t *testing.T, shellName, dir, script string) string {
 	network := clustertest.NewNetwork(t)
-	script := "set -e\n" + flags + shellBlocks(string(page)) + more
 	require.Contains(t, script, "locus cert create-ca\n")
-	c := exec.Command("sh", "-c", script)
-	c.Dir, c.Env = t.TempDir(), append(os.Environ(), newTour(t).env...)
+	c := exec.Command(shellName, "-c", "set -e\n"+flags+script)
+	c.Dir, c.Env = dir, append(os.Environ(), newTour(t).env...)
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the nodes go on when the shell ends
 	var out, notes strings.Builder
 	c.Stdout, c.Stderr = &out, &notes

@@ -323,7 +323,7 @@ var components = []component{
 		because: "deploy has files for other programs; its tests compare them with a node",
 	},
 	{
-		path: "examples", knows: []string{"client", "locustest", "server", "txn", "udf"}, tests: []string{"internal/packed", "internal/testflag", "internal/httprecord"},
+		path: "examples", knows: []string{"client", "locustest", "queue", "server", "table", "tuple", "txn", "udf"}, tests: []string{"internal/packed", "internal/testflag", "internal/httprecord"},
 		because: "examples show what users can write, and users see no internal package",
 	},
 	{

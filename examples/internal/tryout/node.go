@@ -1,6 +1,6 @@
-// Package tryout has what the examples share: it runs a node in their process, or three beside it, and loads files.
+// Package tryout has what the examples share: it runs a node in their process, and loads files.
 //
-// Its functions return no errors. They end the example with a message, as Must does, and so they work only inside Run and RunCluster.
+// Its functions return no errors. They end the example with a message, as Must does, and so they work only inside Run and RunWithPermissions.
 package tryout
 
 import (
