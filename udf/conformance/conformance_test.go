@@ -148,6 +148,8 @@ func testMirror(t *testing.T, module []byte) {
 	must(db.RegisterFunction(ctx, "mirror", module))
 	require.NoError(t, db.CreateKeyspace(ctx, "mirror", client.KeyspaceOptions{}))
 	ks, key := db.Keyspace("default"), tuple.MustPack("acme", 7)
-	must(client.NewFunc[udf.Change, any]("mirror").Call(ctx, ks.Home(key), udf.Change{Key: key, Value: []byte("value")}))
+	must(db.CreateTrigger(ctx, "mirror", client.Trigger{On: ks.All(), Run: "mirror"}))
+	must(ks.Put(ctx, key, []byte("value")))
+	time.Sleep(5 * time.Second)
 	require.Equal(t, "value", string(must(db.Keyspace("mirror").Get(ctx, key)).Value))
 }

@@ -49,8 +49,8 @@ func callEntry(index, ptr, n int32) int64 {
 	return serve(index, wasmHost{}, take(ptr, n))
 }
 
-// unknownCaller is the caller of a procedure on a node that does not know locus_call_as. It is no user's name, and
-// differs from the empty name of a cluster without permissions, so a procedure that checks its caller refuses it.
+// unknownCaller is the caller of a procedure on a node that does not know locus_call_as. It differs from the empty
+// name of a cluster without permissions, so a procedure that checks its caller refuses it.
 const unknownCaller = "?"
 
 //go:wasmexport locus_call_as
