@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/recordtext"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/internal/units"
 )
@@ -108,8 +109,13 @@ func (e *NotOneGroupError) Is(target error) bool { return target == ErrNotOneGro
 const MaxErrorBytes = 64
 
 // Quote formats a key or value for an error text. If it is longer than MaxErrorBytes, it is cut, and its length is
-// added.
+// added. A packed tuple is written as one.
 func Quote(b []byte) string {
+	if len(b) <= 4*MaxErrorBytes { // a part of a tuple could not be read
+		if text, likely := recordtext.Tuple(b); likely {
+			return text
+		}
+	}
 	if len(b) <= MaxErrorBytes {
 		return strconv.Quote(string(b))
 	}
@@ -146,9 +152,9 @@ type ConditionError struct {
 
 func (e *ConditionError) Error() string {
 	if !e.Exists {
-		return fmt.Sprintf("locus: condition failed: key %q does not exist", e.Key)
+		return fmt.Sprintf("locus: condition failed: key %s does not exist", Quote(e.Key))
 	}
-	return fmt.Sprintf("locus: condition failed: key %q has a different value, written at %s", e.Key, e.Timestamp)
+	return fmt.Sprintf("locus: condition failed: key %s has a different value, written at %s", Quote(e.Key), e.Timestamp)
 }
 
 // ConflictError says that a key was written after a transaction had read it. The transaction did nothing.
@@ -284,12 +290,12 @@ func (e *PermissionError) Error() string {
 	for i, p := range e.Prefixes {
 		switch {
 		case i == 0:
-			may = fmt.Sprintf("keys that begin with %q only", p)
+			may = fmt.Sprintf("keys that begin with %s only", Quote(p))
 		default:
-			may = fmt.Sprintf("%s or %q only", strings.TrimSuffix(may, " only"), p)
+			may = fmt.Sprintf("%s or %s only", strings.TrimSuffix(may, " only"), Quote(p))
 		}
 	}
-	key := fmt.Sprintf("%q", e.Key)
+	key := Quote(e.Key)
 	if e.Keyspace != "" {
 		key += fmt.Sprintf(" of keyspace %q", e.Keyspace)
 	}

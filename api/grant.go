@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/recordtext"
 )
 
 // Permission is what a Grant allows.
@@ -95,8 +96,10 @@ func (g Grant) Command(user string) string {
 	if !g.clusterWide() {
 		words = append(words, "-k", g.Keyspace)
 	}
-	switch {
+	switch text, likely := recordtext.Tuple(g.Prefix); {
 	case len(g.Prefix) == 0:
+	case likely:
+		words = append(words, "--tuple", "--prefix", text)
 	case printable(g.Prefix):
 		words = append(words, "--prefix", string(g.Prefix))
 	default:

@@ -19,6 +19,8 @@ import (
 type Format struct {
 	// HexKeys writes "key" in hexadecimal.
 	HexKeys bool
+	// TupleKeys adds "key_tuple" if the key is a packed tuple, in the form that tuple.Parse reads.
+	TupleKeys bool
 }
 
 // Append appends the line of a change.
@@ -29,6 +31,6 @@ func (f Format) Append(dst []byte, c client.Change) []byte {
 	}
 	return recordtext.AppendChange(dst, recordtext.Change{
 		Kind: c.Kind.String(), Name: name(c.Key), Key: c.Key, Value: c.Value, Previous: c.Previous,
-		Timestamp: hlc.Timestamp(c.Timestamp), Expires: hlc.Timestamp(c.Expires),
+		Timestamp: hlc.Timestamp(c.Timestamp), Expires: hlc.Timestamp(c.Expires), Tuple: f.TupleKeys,
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/recordtext"
 )
 
 // ChangeID identifies a change in Options.Skip. It consists of the timestamp and a hash of the key.
@@ -40,9 +41,11 @@ func blame(err error, changes []client.Change) error {
 
 func describe(c client.Change) string {
 	const longest = 100 // bytes; the job's status has little room
-	switch {
+	switch text, likely := recordtext.Tuple(c.Key); {
 	case c.Kind == client.Mark:
 		return "a resolved mark"
+	case likely && len(text) <= longest:
+		return fmt.Sprintf("the %s of key %s", c.Kind, text)
 	case len(c.Key) > longest:
 		return fmt.Sprintf("the %s of key %q...", c.Kind, c.Key[:longest])
 	}

@@ -12,6 +12,7 @@ type Change struct {
 	Name                 string // of the key, as people read it
 	Key, Value, Previous []byte
 	Timestamp, Expires   hlc.Timestamp
+	Tuple                bool // add "key_tuple" if the key is a tuple
 }
 
 // AppendChange appends the line of a change. It has the fields of Append, and "kind" and "previous". Unlike there, text is
@@ -20,6 +21,9 @@ func AppendChange(dst []byte, c Change) []byte {
 	dst = AppendJSON(append(dst, `{"kind":`...), c.Kind)
 	if c.Key != nil {
 		dst = appendKey(append(dst, ','), c.Name, c.Key)
+	}
+	if c.Tuple {
+		dst = appendTuple(dst, c.Key)
 	}
 	if c.Value != nil {
 		dst = appendField(dst, "value", c.Value)

@@ -30,13 +30,13 @@ func appendKey(dst []byte, name string, key []byte) []byte {
 	return dst
 }
 
-// AppendExact is Append, but a key that Printable changes is there in base64 only. So a program that knows nothing of
-// Printable never takes the escaped text for the key.
+// AppendExact is Append, but a key that Printable changes is there in base64, and as a tuple if it is one. So a program
+// that knows nothing of Printable never takes the escaped text for the key.
 func AppendExact(dst, key, value []byte, written, expires hlc.Timestamp) []byte {
 	if name := Printable(key); name == string(key) {
 		dst = AppendJSON(append(dst, `{"key":`...), name)
 	} else {
-		dst = appendBase64(append(dst, `{"key_base64":`...), key)
+		dst = appendTuple(appendBase64(append(dst, `{"key_base64":`...), key), key)
 	}
 	return appendRest(dst, value, written, expires)
 }

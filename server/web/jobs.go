@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/recordtext"
 )
 
 // endedJobs is how many of the jobs that have ended the page shows.
@@ -70,7 +71,11 @@ func troubleOf(s *client.JobStatus) string {
 	}
 	text := strings.TrimPrefix(s.Err.Error(), "locus: ")
 	if s.Key != nil {
-		text = fmt.Sprintf("at key %.64q: %s", s.Key, text)
+		key, likely := recordtext.Tuple(s.Key)
+		if !likely {
+			key = fmt.Sprintf("%.64q", s.Key)
+		}
+		text = fmt.Sprintf("at key %.200s: %s", key, text)
 	}
 	return text
 }

@@ -181,6 +181,9 @@ func (k *keyspace) bound(key, before, behind []byte) string {
 		}
 		return text
 	}
+	if text, likely := recordtext.Tuple(key); likely && len(key) <= widestBound {
+		return text
+	}
 	differs := max(common(key, before), common(key, behind))
 	if len(key) <= widestBound || differs < widestBound {
 		return part(key, 0, widestBound)

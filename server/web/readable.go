@@ -10,7 +10,7 @@ import (
 // readable is an element of readable.json: keys that the viewer may read.
 type readable struct {
 	Keyspace string `json:"keyspace"` // a name or a pattern; empty: every keyspace
-	Prefix   string `json:"prefix"`   // with the escapes of recordtext.Printable
+	Prefix   string `json:"prefix"`   // as recordtext.Readable writes it
 }
 
 // Readable returns the handler of "/readable.json", from which the page suggests keyspaces and prefixes. It enforces
@@ -38,7 +38,7 @@ func readableBy(id client.Identity) []readable {
 		if g.Keyspace == client.AllKeyspaces {
 			g.Keyspace = ""
 		}
-		out = append(out, readable{g.Keyspace, recordtext.Printable(g.Prefix)})
+		out = append(out, readable{g.Keyspace, recordtext.Readable(g.Prefix)})
 	}
 	return out
 }

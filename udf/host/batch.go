@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/packed"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
@@ -26,8 +27,8 @@ func LogFailedBatch(ctx context.Context, batch []byte) {
 	switch n {
 	case 0:
 	case 1:
-		log.Write(fmt.Sprintf("in the record %s", shape.QuotedKey(first)))
+		log.Write(fmt.Sprintf("in the record %s", api.Quote(first)))
 	default:
-		log.Write(fmt.Sprintf("in one of the %d records from %s to %s", n, shape.QuotedKey(first), shape.QuotedKey(last)))
+		log.Write(fmt.Sprintf("in one of the %d records from %s to %s", n, api.Quote(first), api.Quote(last)))
 	}
 }

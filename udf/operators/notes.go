@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/columns"
 	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/recordtext"
 	"github.com/locuskv/locus/internal/wire"
 )
 
@@ -371,6 +372,9 @@ func (m typeMismatch) reason(expression string, key []byte) string {
 func place(key []byte) string {
 	if len(key) == 0 || len(key) > maxNoteText {
 		return ""
+	}
+	if text, likely := recordtext.Tuple(key); likely {
+		return " (key " + text + ")"
 	}
 	return " (key " + printable(key) + ")"
 }

@@ -51,6 +51,7 @@ func scan(ks *client.Keyspace, w http.ResponseWriter, r *http.Request, p *parame
 
 // keySource is the query of a URL or an object of a body.
 type keySource interface {
+	text(name string) (value string, given bool)
 	bytes(name string) (value []byte, given bool)
 	fail(format string, args ...any)
 }

@@ -132,8 +132,17 @@ func (o *object) textOf(name string, value json.RawMessage) (text string) {
 	return text
 }
 
-// bytes takes a key or a value: a string, or any bytes in base64 under the name with _base64.
+// bytes takes a key or a value: a string, or any bytes in base64 under the name with _base64. A key can also be a
+// tuple.
 func (o *object) bytes(name string) (_ []byte, given bool) {
+	value, given := o.textOrBase64(name)
+	if strings.HasPrefix(name, "value") {
+		return value, given
+	}
+	return orTuple(o, name, value, given)
+}
+
+func (o *object) textOrBase64(name string) (_ []byte, given bool) {
 	text, plain := o.text(name)
 	coded, given := o.text(name + "_base64")
 	if !given {
@@ -233,7 +242,7 @@ const maxTexts = 1000
 // texts takes an array of strings.
 func (o *object) texts(name string) []string { return listOf(o, name, maxTexts, o.textOf) }
 
-// keys takes an array of keys: strings, or base64 under the name with _base64.
+// keys takes an array of keys: strings, base64 under the name with _base64, or tuples under the name with _tuple.
 func (o *object) keys(name string, limit int) [][]byte {
 	plain := listOf(o, name, limit, func(element string, value json.RawMessage) []byte {
 		return o.checkKey(element, []byte(o.textOf(element, value)))
@@ -244,7 +253,13 @@ func (o *object) keys(name string, limit int) [][]byte {
 	if plain != nil && coded != nil {
 		o.fail("%s and %[1]s_base64 are mutually exclusive", name)
 	}
-	return append(plain, coded...)
+	tuples := listOf(o, name+"_tuple", limit, func(element string, value json.RawMessage) []byte {
+		return o.checkKey(element, packText(o, element, o.textOf(element, value)))
+	})
+	if tuples != nil && (plain != nil || coded != nil) {
+		o.fail("%s_tuple can't be combined with %[1]s or %[1]s_base64", name)
+	}
+	return slices.Concat(plain, coded, tuples)
 }
 
 // checkKey returns its argument, and refuses one that no record can have as its key.

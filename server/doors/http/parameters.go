@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/duration"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/tuple"
 )
 
 // parameters are those of a request's query. Each is taken by its name, and end refuses the ones that are left: with a
@@ -53,12 +54,12 @@ func (p *parameters) text(name string) (value string, given bool) {
 }
 
 // bytes takes a parameter that is a key or a part of one. Any bytes can be percent-encoded, or given in base64 under
-// the name with _base64, which is how the lines of a scan have them.
+// the name with _base64, which is how the lines of a scan have them. See also orTuple.
 func (p *parameters) bytes(name string) (value []byte, given bool) {
 	text, plain := p.text(name)
 	coded, given := p.text(name + "_base64")
 	if !given {
-		return []byte(text), plain
+		return orTuple(p, name, []byte(text), plain)
 	}
 	if plain {
 		p.fail("%s and %[1]s_base64 are mutually exclusive", name)
@@ -67,7 +68,27 @@ func (p *parameters) bytes(name string) (value []byte, given bool) {
 	if err != nil {
 		p.fail("%s_base64 is not base64", name)
 	}
-	return value, true
+	return orTuple(p, name, value, true)
+}
+
+// orTuple takes the key that is given as a tuple, under the name with _tuple. Without one, it returns its last arguments.
+func orTuple(s keySource, name string, key []byte, given bool) ([]byte, bool) {
+	text, isTuple := s.text(name + "_tuple")
+	if !isTuple {
+		return key, given
+	}
+	if given {
+		s.fail("%s_tuple can't be combined with %[1]s or %[1]s_base64", name)
+	}
+	return packText(s, name+"_tuple", text), true
+}
+
+func packText(s keySource, name, text string) []byte {
+	elements, err := tuple.Parse(text)
+	if err != nil {
+		s.fail("%s: %s", name, strings.TrimPrefix(err.Error(), "tuple: "))
+	}
+	return tuple.MustPack(elements...)
 }
 
 // decodeBase64 accepts both alphabets, with or without padding.

@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/recordtext"
 )
 
 // query runs a query as a pipeline, which takes joins and any number of rows. The answer is one JSON object, whose rows are
@@ -28,6 +29,10 @@ func (d *Door) query(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 	if at := o.timestamp("at"); at != 0 {
 		opts = append(opts, client.AtTimestamp(at))
 	}
+	cell := cellOf
+	if readable, _ := o.flag("tuple_keys"); readable {
+		cell = tupleOrCell
+	}
 	if err := o.end(); err != nil {
 		return err
 	}
@@ -36,7 +41,7 @@ func (d *Door) query(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 		if err != nil {
 			return out.fail(err)
 		}
-		out.part, separator = appendJSON(append(out.part, separator...), convert(row, cellOf)), ","
+		out.part, separator = appendJSON(append(out.part, separator...), convert(row, cell)), ","
 		out.send(partBytes)
 	}
 	out.part = append(out.part, '\n')
@@ -136,6 +141,18 @@ func cellOf(value any) any {
 		return topValues{convert(v.Values, func(f client.Frequency) frequency { return frequency{cellOf(f.Value), f.Count} }), v.Error}
 	}
 	return value
+}
+
+// tupleOrCell is cellOf, but returns the text form of a packed tuple.
+func tupleOrCell(value any) any {
+	key, _ := value.([]byte)
+	if s, ok := value.(string); ok {
+		key = []byte(s)
+	}
+	if text, likely := recordtext.Tuple(key); likely {
+		return text
+	}
+	return cellOf(value)
 }
 
 // convert applies f to each element of a list. The result is never nil, which JSON would write as null.

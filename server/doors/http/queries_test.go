@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/tuple"
 )
 
 func TestQuery(t *testing.T) {
@@ -72,5 +73,25 @@ func TestLongQuery(t *testing.T) {
 		}](t, node, "/v1/query/"+ks.Name(), `{"select":["key","value"]}`)
 		require.Len(t, got.Rows, 1000)
 		require.Equal(t, 1000, got.Records)
+	})
+}
+
+func TestTupleKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		ks := node.keyspace(t, client.KeyspaceOptions{})
+		post[json.RawMessage](t, node, "/v1/txn", `{"keyspace":%q,"then":[{"op":"put","key_tuple":"('acme', 7)","value":"v"}]}`, ks.Name())
+		item, err := ks.Get(t.Context(), tuple.MustPack("acme", 7))
+		require.NoError(t, err)
+		require.Equal(t, "v", string(item.Value))
+		const shown = `"(\"acme\", 7)"`
+		require.Contains(t, string(post[json.RawMessage](t, node, "/v1/get/"+ks.Name(), `{"keys_tuple":[%s]}`, shown)), `"key_tuple":`+shown)
+		require.Contains(t, string(post[json.RawMessage](t, node, "/v1/query/"+ks.Name(), `{"select":["key"],"tuple_keys":true}`)), `[[`+shown+`]]`)
+		get := func(query string) string {
+			return node.ask(t, node.HTTPAddr(), "GET /v1/kv/"+ks.Name()+"?"+query, "").body
+		}
+		require.Contains(t, get(`prefix_tuple=('acme')`), `"key_tuple":`+shown)
+		require.Contains(t, get(`key_tuple=(acme)`), "key_tuple: element 0")
+		require.Contains(t, get(`key_tuple=(1)&key=a`), "can't be combined")
 	})
 }

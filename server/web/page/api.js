@@ -5,7 +5,7 @@ import { encode, fromBase64, toBase64 } from "./bytes.js";
 import { bytes } from "./text.js";
 
 /** @typedef {import("./scope.js").Scope} Scope */
-/** @typedef {{key: Uint8Array, value: Uint8Array, timestamp: string, expires?: string | null}} Item */
+/** @typedef {{key: Uint8Array, tuple?: string, value: Uint8Array, timestamp: string, expires?: string | null}} Item */
 
 const maxAnswer = 8e6; // characters of an answer that the page holds
 
@@ -64,18 +64,23 @@ async function readText(answer) {
   return { text, complete: true };
 }
 
+/** @type {(scope: Scope) => Record<string, string>} */
+const prefixOf = (scope) => (scope.tuple ? { prefix_tuple: scope.tuple } : { prefix_base64: toBase64(scope.prefix) });
+
 /**
  * scanRecords returns up to limit records behind a key, or fewer if they are large.
  * @type {(scope: Scope, after: Uint8Array | undefined, limit: number, signal: AbortSignal) => Promise<{items: Item[], more: boolean}>}
  */
 export async function scanRecords(scope, after, limit, signal) {
-  const parameters = new URLSearchParams({ prefix_base64: toBase64(scope.prefix), limit: String(limit + 1) });
+  const parameters = new URLSearchParams({ ...prefixOf(scope), limit: String(limit + 1) });
   if (after) parameters.set("after_base64", toBase64(after));
   const { text, complete } = await readText(await request(`kv/${encodeURIComponent(scope.keyspace)}?${parameters}`, { signal }));
   const lines = text.split("\n").slice(0, -1);
-  const items = lines.slice(0, limit).map((line) => {
-    const r = JSON.parse(line);
+  const records = lines.slice(0, limit).map((line) => JSON.parse(line));
+  const tuples = records.every((r) => r.key !== undefined || r.key_tuple); // a few of any binary keys are tuples by chance
+  const items = records.map((r) => {
     return {
+      tuple: tuples ? r.key_tuple : undefined,
       key: r.key === undefined ? fromBase64(r.key_base64) : encode(r.key),
       value: r.value === undefined ? fromBase64(r.value_base64) : encode(r.value),
       timestamp: r.timestamp, expires: r.expires,
@@ -100,7 +105,7 @@ export async function getRecord(keyspace, key, signal) {
 export async function runQuery(scope, query, signal) {
   const { text, complete } = await readText(await request(`query/${encodeURIComponent(scope.keyspace)}`, {
     method: "POST", headers: { "Content-Type": "application/json" }, signal,
-    body: JSON.stringify({ ...query, prefix_base64: toBase64(scope.prefix) }),
+    body: JSON.stringify({ ...query, ...prefixOf(scope), tuple_keys: true }),
   }));
   if (!complete) throw new Error(`The result is larger than ${bytes(maxAnswer)}. Ask for fewer rows with Top, or use locus query.`);
   return text;

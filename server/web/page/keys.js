@@ -56,7 +56,7 @@ function renderList() {
     items.length > 0 && table("records", items.map((item, i) => ({
       class: opened && printable(opened.key) === printable(item.key) ? "chosen" : "",
       cells: [
-        { label: "key", of: h("button", { class: "link", "data-open": i, "data-key": `record ${i}` }, h("code", {}, userText(printable(item.key)))) },
+        { label: "key", of: h("button", { class: "link", "data-open": i, "data-key": `record ${i}` }, h("code", {}, userText(item.tuple ?? printable(item.key)))) },
         { label: "value", class: "preview", of: h("code", {}, userText(preview(item.value))) },
         { label: "size", class: "number more", of: bytes(item.value.length) },
       ],
@@ -75,12 +75,12 @@ function preview(value) {
 
 /**
  * openRecord reads a record again, because it may have changed since it was listed.
- * @type {(keyspace: string, key: Uint8Array) => Promise<void>}
+ * @type {(keyspace: string, item: Item) => Promise<void>}
  */
-async function openRecord(keyspace, key) {
+async function openRecord(keyspace, { key, tuple }) {
   const signal = gets.next();
   try {
-    opened = await getRecord(keyspace, key, signal);
+    opened = { ...(await getRecord(keyspace, key, signal)), tuple };
     renderRecord(opened);
   } catch (e) {
     if (signal.aborted) return;
@@ -109,7 +109,7 @@ function renderRecord(item, wanted) {
   const format = wanted ?? formats[0];
   const shown = format === "hex" ? hexDump(item.value) : text === null ? printable(item.value) : visible(format === "JSON" ? json ?? "" : text, "\n\t");
   show($("record"),
-    h("div", { class: "title" }, h("h3", {}, h("code", {}, userText(printable(item.key)))),
+    h("div", { class: "title" }, h("h3", {}, h("code", {}, userText(item.tuple ?? printable(item.key)))),
       h("button", { "data-close": true, "aria-label": "close" }, "×")),
     h("dl", {},
       term("written", utcTime(parseInt(item.timestamp, 10))),
@@ -130,7 +130,7 @@ onButton($("keys"), ({ turn, open, format, close }) => {
   const { place, items } = listed;
   if (turn === "next") list({ scope: place.scope, after: items.at(-1)?.key, skipped: place.skipped + items.length, previous: place });
   if (turn === "previous" && place.previous) list(place.previous);
-  if (open) openRecord(place.scope.keyspace, items[Number(open)].key);
+  if (open) openRecord(place.scope.keyspace, items[Number(open)]);
   if (format && opened) renderRecord(opened, format);
   if (close !== undefined) {
     closeRecord();

@@ -4,7 +4,7 @@ import { ask } from "./api.js";
 import { fromPrintable } from "./bytes.js";
 import { $, field, h, onButton, show, userText } from "./dom.js";
 
-/** @typedef {{keyspace: string, prefix: Uint8Array}} Scope */
+/** @typedef {{keyspace: string, prefix: Uint8Array, tuple?: string}} Scope */
 
 /** @type {{keyspace: string, prefix: string}[]} what the viewer may read, as readable.go describes it */
 let grants = [{ keyspace: "", prefix: "" }];
@@ -16,7 +16,10 @@ const matches = (pattern, name) => pattern === "" || pattern === name || (patter
 const prefixesIn = (keyspace) => [...new Set(grants.filter((g) => matches(g.keyspace, keyspace)).map((g) => g.prefix))].sort();
 
 /** @returns {Scope} */
-export const chosenScope = () => ({ keyspace: field("keyspace").value, prefix: fromPrintable(field("prefix").value) });
+export function chosenScope() {
+  const text = field("prefix").value;
+  return { keyspace: field("keyspace").value, prefix: fromPrintable(text), tuple: /^\(.*\)$/.exec(text.trim())?.[0] };
+}
 
 /** loadGrants asks what the viewer may read. Without an answer everything is offered, and the cluster refuses the rest. */
 export async function loadGrants() {

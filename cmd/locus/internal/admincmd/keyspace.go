@@ -3,9 +3,11 @@ package admincmd
 import (
 	"cmp"
 	"context"
+	"encoding/csv"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -59,7 +61,7 @@ Without a rule, each key is a group.`,
 	c.Flags().IntVar(&f.depth, "group-depth", 0, "how many delimiters a group's prefix has")
 	c.Flags().IntVar(&f.length, "group-len", 0, "length of a group's prefix in bytes")
 	c.Flags().IntVar(&f.elements, "group-elements", 0, "how many tuple elements a group's prefix has")
-	c.Flags().StringSliceVar(&f.splitAt, "split-at", nil, "keys at which ranges begin, KEY,... (range partitioning)")
+	c.Flags().StringArrayVar(&f.splitAt, "split-at", nil, "keys at which ranges begin, KEY,... or one tuple (range partitioning); may be repeated")
 	c.Flags().IntVar(&f.splitInto, "split-into", 0, "initial number of ranges (hash partitioning)")
 	c.Flags().IntVar(&f.replicas, "replicas", defaultReplicas, "replicas of each range, up to 7")
 	c.Flags().Var(&f.merge, "merge", mergeUsage+" (default on)")
@@ -125,13 +127,18 @@ func (f *keyspaceFlags) options(keys output.Keys) (client.KeyspaceOptions, error
 		return o, errors.New("--group-len and --split-into can't be negative")
 	}
 	o.Group.Length, o.Group.Elements = f.length, f.elements
-	if len(f.splitAt) > 0 && o.Partition == client.PartitionHash {
+	keys.Tuple, keys.OfTable = keys.Tuple || f.elements > 0, nil // the keyspace does not exist yet
+	splitAt, err := splitKeys(f.splitAt, keys.Tuple)
+	if err != nil {
+		return o, fmt.Errorf("--split-at: %w", err)
+	}
+	if len(splitAt) > 0 && o.Partition == client.PartitionHash {
 		return o, errors.New("--split-at is for range partition; a hash-partitioned keyspace takes --split-into")
 	}
 	if f.splitInto > 0 && o.Partition == client.PartitionRange {
 		return o, errors.New("--split-into is for hash partition; a range-partitioned keyspace takes --split-at")
 	}
-	for _, text := range f.splitAt {
+	for _, text := range splitAt {
 		k, err := keys.Parse(text)
 		if err != nil {
 			return o, fmt.Errorf("--split-at: %w", err)
@@ -142,6 +149,20 @@ func (f *keyspaceFlags) options(keys output.Keys) (client.KeyspaceOptions, error
 		o.SplitAt = append(o.SplitAt, k)
 	}
 	return o, nil
+}
+
+// splitKeys divides the values of --split-at at their commas, except for tuples.
+func splitKeys(values []string, tuples bool) (texts []string, _ error) {
+	for _, v := range values {
+		if tuples && strings.HasPrefix(v, "(") {
+			texts = append(texts, v)
+		} else if list, err := csv.NewReader(strings.NewReader(v)).Read(); err == nil || v == "" {
+			texts = append(texts, list...)
+		} else {
+			return nil, err
+		}
+	}
+	return texts, nil
 }
 
 func keyspaceList(env *cli.Env) *cobra.Command {

@@ -33,6 +33,7 @@ type RunE = func(cmd *cobra.Command, args []string) error
 // WithDeadline runs a command that makes one request: --timeout bounds the whole command.
 func (env *Env) WithDeadline(p Prepare) RunE {
 	return func(cmd *cobra.Command, args []string) error {
+		env.allowQuestions(cmd.Context())
 		f, err := p.read(cmd.Context(), args)
 		if err != nil {
 			return err
@@ -47,6 +48,7 @@ func (env *Env) WithDeadline(p Prepare) RunE {
 // WithoutDeadline runs a command that takes as long as its data requires: --timeout bounds each request.
 func (env *Env) WithoutDeadline(p Prepare) RunE {
 	return func(cmd *cobra.Command, args []string) error {
+		env.allowQuestions(cmd.Context())
 		f, err := p.read(cmd.Context(), args)
 		if err != nil {
 			return err

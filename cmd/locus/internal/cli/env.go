@@ -41,7 +41,7 @@ type Env struct {
 	Addrs       []string
 	Keyspace    string
 	Output      string
-	Hex         bool
+	Hex, Tuple  bool
 	Timeout     time.Duration
 	WaitForNode bool // wait up to --timeout for a node to start, instead of up to reachTime
 	TLS         struct{ CA, Cert, Key string }
@@ -50,6 +50,9 @@ type Env struct {
 	Validated   bool   // the command line was parsed and is valid
 	// escapeFormulas is the flag that WithCSV adds.
 	escapeFormulas bool
+	// consult runs a request besides the command's own. It is nil in a command that uses no cluster.
+	consult func(Action) error
+	answers map[string]answer
 	// Confirm asks the user whether to proceed. Only the interactive shell sets it.
 	Confirm func(ctx context.Context) bool
 	// SharedClient returns a client that several commands share, and the function that releases it. If it is nil, each
@@ -111,6 +114,7 @@ func (env *Env) rootFlags(root *cobra.Command) {
 	f.StringVarP(&env.Keyspace, "keyspace", "k", "default", "keyspace of the keys (LOCUS_KEYSPACE)")
 	f.StringVarP(&env.Output, "output", "o", "text", "output format: text, json or, for lists of records, csv")
 	f.BoolVar(&env.Hex, "hex", false, "read and write keys in hexadecimal")
+	f.BoolVar(&env.Tuple, "tuple", false, `read and write keys as tuples, such as ("acme", 7), also outside tables`)
 	f.DurationVar(&env.Timeout, "timeout", DefaultTimeout, "timeout, such as 5 (seconds), 500ms or 2m; 0 disables it")
 	f.StringVar(&env.TLS.CA, "tls-ca", "", "PEM file of the CA that signed the nodes' and clients' certificates (LOCUS_TLS_CA)")
 	f.StringVar(&env.TLS.Cert, "tls-cert", "", "PEM file of this node's or client's certificate (LOCUS_TLS_CERT)")
@@ -149,6 +153,9 @@ func (env *Env) Validate(cmd *cobra.Command) error {
 	if secret.In(env.TokenFile) {
 		return errors.New("--token-file and LOCUS_TOKEN_FILE take the name of a file; put the token itself in LOCUS_TOKEN")
 	}
+	if env.Hex && env.Tuple {
+		return errors.New("--hex and --tuple cannot be combined")
+	}
 	if env.Timeout < 0 {
 		return fmt.Errorf("--timeout %s is negative", env.Timeout)
 	}
@@ -180,9 +187,6 @@ func WithCSV(c *cobra.Command) *cobra.Command {
 func (env *Env) NewCSV(headings ...string) *output.CSV {
 	return output.NewCSV(env.Out, output.Formulas{Escape: env.escapeFormulas, Warn: env.Err}, headings...)
 }
-
-// Keys returns the notation of keys that --hex selects.
-func (env *Env) Keys() output.Keys { return output.Keys{Hex: env.Hex} }
 
 // CommandGroup returns a command that only groups others.
 func CommandGroup(use, short, example string, verbs ...*cobra.Command) *cobra.Command {

@@ -68,7 +68,7 @@ func exportedFields(head []byte) (seen map[string]bool, whole bool) {
 				return nil, false
 			}
 			return map[string]bool{field: true}, false
-		case exportedKey, exportedKeyBase64, exportedValue, exportedValueBase64, exportedTimestamp, exportedExpires:
+		case exportedKey, exportedKeyBase64, "key_tuple", exportedValue, exportedValueBase64, exportedTimestamp, exportedExpires:
 			seen[field] = true
 		default:
 			return nil, false
@@ -198,7 +198,7 @@ func decodeKey(fields map[string]json.RawMessage) ([]byte, error) {
 		if key, err = appendBytes(nil, encoded); err != nil {
 			return nil, fmt.Errorf("field %q: %w", exportedKeyBase64, err)
 		}
-		if isText && shown != output.Printable(key) && shown != hex.EncodeToString(key) {
+		if isText && shown != output.Printable(key) && shown != hex.EncodeToString(key) && shown != (output.Keys{Tuple: true}).Text(key) {
 			return nil, fmt.Errorf("%q and %q are different keys: one of them was changed", exportedKey, exportedKeyBase64)
 		}
 	} else if output.Printable(key) != string(key) {

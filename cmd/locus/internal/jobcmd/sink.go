@@ -87,7 +87,7 @@ func webhookCommand(env *cli.Env) *cobra.Command {
 
 func (f *webhookFlags) webhook(env *cli.Env, name string) (*sink.Webhook, error) {
 	o := sink.WebhookOptions{
-		URL: cmp.Or(f.url, env.Getenv("LOCUS_WEBHOOK_URL")), Header: http.Header{}, Timeout: f.timeout, Format: sink.Format{HexKeys: env.Hex},
+		URL: cmp.Or(f.url, env.Getenv("LOCUS_WEBHOOK_URL")), Header: http.Header{}, Timeout: f.timeout, Format: sink.Format{HexKeys: env.Hex, TupleKeys: env.Tuple},
 		Source: name,
 	}
 	if o.URL == "" {

@@ -91,6 +91,7 @@ func WatchCommand(env *cli.Env) *cobra.Command {
 		o, err2 := f.options(env)
 		return func(ctx context.Context, db *client.DB) error {
 			ks := db.Keyspace(env.Keyspace)
+			o.Format.TupleKeys = env.Tuple || env.RecordKeys().Show(true)
 			advice := "clear the receiver's copy, and watch again with --existing"
 			if f.position != "" {
 				advice = "remove " + f.position + ", " + advice

@@ -19,7 +19,7 @@ import (
 // ItemJSON is a record in --output json.
 type ItemJSON struct {
 	Key       string `json:"key"`                  // as "scan" prints it
-	KeyBase64 []byte `json:"key_base64,omitempty"` // if Key has escapes, or is hexadecimal
+	KeyBase64 []byte `json:"key_base64,omitempty"` // if Key has escapes, or is hexadecimal or a tuple
 	output.Value
 	Timestamp string `json:"timestamp"`
 	Expires   string `json:"expires,omitempty"`
@@ -122,18 +122,18 @@ func get(ctx context.Context, ks *client.Keyspace, list [][]byte, opts []client.
 
 // keyArgument parses a key on the command line. An empty key is refused, because it is usually an unset variable of a
 // script.
-func keyArgument(env *cli.Env, arg string) ([]byte, error) {
+func keyArgument(notation output.Keys, arg string) ([]byte, error) {
 	if arg == "" {
 		return nil, errors.New("the key is empty")
 	}
-	return env.Keys().Parse(arg)
+	return notation.Parse(arg)
 }
 
 // overKeys runs a command that takes keys: without a deadline if they come from standard input, else with one.
 func overKeys(env *cli.Env, f cli.Prepare) cli.RunE {
 	p := cli.Prepare(func(args []string) (cli.Action, error) {
 		for _, arg := range args {
-			if _, err := keyArgument(env, arg); arg != cli.FromInput && err != nil {
+			if _, err := keyArgument(env.Keys(), arg); arg != cli.FromInput && err != nil {
 				return nil, err
 			}
 		}

@@ -142,7 +142,7 @@ func PutCommand(env *cli.Env) *cobra.Command {
 		if f.raw {
 			return nil, errors.New("--raw requires \"put -\": a single value is always taken literally")
 		}
-		key, err1 := keyArgument(env, args[0])
+		key, err1 := keyArgument(env.Keys(), args[0])
 		opts, _, err2 := f.options(c)
 		if err := cmp.Or(err1, err2); err != nil {
 			return nil, err // report this before standard input is read

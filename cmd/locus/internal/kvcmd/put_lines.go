@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/tuple"
 )
 
 // isRecords says whether the arguments of put mean records on standard input.
@@ -44,7 +45,7 @@ func putRecords(ctx context.Context, env *cli.Env, ks *client.Keyspace, parse pa
 func recordLines(ctx context.Context, env *cli.Env, parse parseRecord, put func(key, value []byte) error) error {
 	in := bufio.NewScanner(env.Input(ctx))
 	in.Buffer(make([]byte, 0, 64<<10), MaxRecordLine)
-	n := 1
+	n, warned := 1, false
 	for ; in.Scan(); n++ {
 		line := in.Text() // without its "\n" or "\r\n"
 		if line == "" {
@@ -54,6 +55,10 @@ func recordLines(ctx context.Context, env *cli.Env, parse parseRecord, put func(
 		if err != nil {
 			return cli.BadInput(fmt.Errorf("line %d of standard input: %w", n, err))
 		}
+		if !warned && !env.Tuple && isTupleText(key) { // probably from the scan of a table
+			fmt.Fprintf(env.Err, "warning: line %d: the key %s is stored as text; --tuple stores it as a tuple\n", n, output.Printable(key))
+			warned = true
+		}
 		if err := put(key, value); err != nil {
 			return err
 		}
@@ -62,4 +67,12 @@ func recordLines(ctx context.Context, env *cli.Env, parse parseRecord, put func(
 		return cli.BadInput(fmt.Errorf("line %d of standard input is longer than any record", n))
 	}
 	return in.Err()
+}
+
+func isTupleText(key []byte) bool {
+	if len(key) == 0 || key[0] != '(' {
+		return false
+	}
+	_, err := tuple.Parse(string(key))
+	return err == nil
 }

@@ -83,12 +83,13 @@ type records struct {
 	alone    bool // print a single value and a line feed, without its key
 	raw      bool // print the values' bytes unchanged
 	keysOnly bool
+	keys     output.Keys
 	text     *bufio.Writer
 	table    *output.CSV // nil before the first record
 }
 
 func newRecords(env *cli.Env) *records {
-	return &records{Env: env, text: bufio.NewWriterSize(env.Out, 64<<10)}
+	return &records{Env: env, keys: env.RecordKeys(), text: bufio.NewWriterSize(env.Out, 64<<10)}
 }
 
 // scan prints the records of a span as they arrive.
@@ -121,9 +122,9 @@ func (r *records) write(item client.Item) (err error) {
 	case r.alone:
 		_, err = fmt.Fprintf(r.text, "%s\n", item.Value)
 	case r.keysOnly:
-		_, err = fmt.Fprintln(r.text, r.Keys().Text(item.Key))
+		_, err = fmt.Fprintln(r.text, r.keys.Text(item.Key))
 	default:
-		_, err = fmt.Fprintf(r.text, "%s\t%s\n", r.Keys().Text(item.Key), output.Printable(item.Value))
+		_, err = fmt.Fprintf(r.text, "%s\t%s\n", r.keys.Text(item.Key), output.Printable(item.Value))
 	}
 	return err
 }
@@ -131,8 +132,8 @@ func (r *records) write(item client.Item) (err error) {
 // row writes a record as CSV. Its bytes stay unchanged, because CSV can quote them.
 func (r *records) row(item client.Item) error {
 	key := string(item.Key)
-	if r.Hex {
-		key = r.Keys().Text(item.Key)
+	if r.Hex || r.Tuple {
+		key = r.keys.Text(item.Key)
 	}
 	r.begin()
 	if r.keysOnly {

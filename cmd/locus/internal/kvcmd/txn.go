@@ -37,8 +37,8 @@ func TxnCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "txn [FILE]", Short: "Put and delete keys atomically, across keyspaces",
 		Long: `Read put and delete commands from standard input or a file, one per line, and do all of them or none. The lines are written as for
-"locus shell", with or without "locus" in front. They take --keyspace, --hex, --ttl, --file and the conditions. The --keyspace and
---hex of txn itself are their defaults.
+"locus shell", with or without "locus" in front. They take --keyspace, --hex, --tuple, --ttl, --file and the conditions. The
+--keyspace, --hex and --tuple of txn itself are their defaults.
 
 Nothing is written before the input has ended and all lines are parsed. A condition applies to its key as it was before the
 transaction. If one fails, nothing is written, the message names its line, and the status is 4.`,

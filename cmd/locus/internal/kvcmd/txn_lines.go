@@ -93,7 +93,7 @@ func parseTxnLine(env *cli.Env, line prompt.Line) ([]txnWrite, error) {
 		words = words[1:]
 	}
 	words = slices.Concat([]string{strings.ToLower(words[0])}, words[1:])
-	l := &txnLine{Env: cli.Env{Keyspace: env.Keyspace, Hex: env.Hex}}
+	l := &txnLine{Env: cli.Env{Keyspace: env.Keyspace, Hex: env.Hex, Tuple: env.Tuple, Output: env.Output}, outer: env}
 	root := l.commands()
 	args, err := cli.PrepareArgs(root, words)
 	if err != nil {
@@ -152,9 +152,10 @@ func txnFlagError(c *cobra.Command, err error) error {
 	return cli.FlagError(c, err)
 }
 
-// txnLine holds the flags of one command of a transaction. Of its Env only the keyspace and --hex are set.
+// txnLine holds the flags of one command of a transaction. Of its Env only the keyspace and the notation are set.
 type txnLine struct {
 	cli.Env
+	outer *cli.Env // of locus txn
 	flags putFlags
 }
 
@@ -163,6 +164,7 @@ func (l *txnLine) commands() *cobra.Command {
 	root, put, del := &cobra.Command{Use: "locus"}, &cobra.Command{Use: "put KEY VALUE"}, &cobra.Command{Use: "delete KEY..."}
 	root.PersistentFlags().StringVarP(&l.Keyspace, "keyspace", "k", l.Keyspace, "")
 	root.PersistentFlags().BoolVar(&l.Hex, "hex", l.Hex, "")
+	root.PersistentFlags().BoolVar(&l.Tuple, "tuple", l.Tuple, "")
 	l.flags.register(put)
 	l.flags.cond.register(del, true)
 	del.Annotations = map[string]string{cli.DeletesKeys: ""}
@@ -213,11 +215,13 @@ func (l *txnLine) delete(c *cobra.Command, args []string) (writes []txnWrite, er
 
 // write returns the write of a key with the line's flags, without a value.
 func (l *txnLine) write(c *cobra.Command, arg string) (txnWrite, error) {
-	key, err1 := keyArgument(&l.Env, arg)
+	notation := l.Keys()
+	notation.OfTable = l.outer.KeysIn(l.Keyspace).OfTable
+	key, err1 := keyArgument(notation, arg)
 	if len(key) > keys.MaxKeyLen {
 		err1 = cli.BadInput(&client.LimitError{What: "key length", Limit: keys.MaxKeyLen, Got: int64(len(key))})
 	}
 	opts, conditional, err2 := l.flags.options(c)
-	w := txnWrite{keyspace: l.Keyspace, keys: l.Keys(), key: key, opts: opts, conditional: conditional, ifExists: l.flags.cond.exists}
+	w := txnWrite{keyspace: l.Keyspace, keys: notation, key: key, opts: opts, conditional: conditional, ifExists: l.flags.cond.exists}
 	return w, cmp.Or(err1, err2)
 }

@@ -16,16 +16,46 @@ import (
 	"github.com/locuskv/locus/internal/units"
 
 	"github.com/dustin/go-humanize/english"
+	"github.com/locuskv/locus/tuple"
 )
 
 // Keys converts keys to text and back.
 type Keys struct {
 	// Hex writes and reads every key in hexadecimal.
 	Hex bool
+	// Tuple writes every packed tuple in its text form, such as ("acme", 7), and reads every key in parentheses as one.
+	Tuple bool
+	// OfTable reports whether the keys belong to a table, and so are read as with Tuple. It may be nil.
+	OfTable func() (bool, error)
+	// Show reports whether a tuple is written as with Tuple; likely is as in recordtext.Tuple. It may be nil.
+	Show func(likely bool) bool
+}
+
+// parseTuple returns nil if s is to be taken literally.
+func (k Keys) parseTuple(s string) ([]byte, error) {
+	if k.Hex || !strings.HasPrefix(s, "(") || !k.Tuple && k.OfTable == nil {
+		return nil, nil
+	}
+	if !k.Tuple {
+		if ok, err := k.OfTable(); !ok || err != nil {
+			return nil, err
+		}
+	}
+	elements, err := tuple.Parse(s)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf(`key %s: %w; on a command line, put the whole key in single quotes`, Printable([]byte(s)), err)
+	case len(elements) == 0: // as a prefix, it would select all keys
+		return nil, errors.New("the key () is empty")
+	}
+	return tuple.Pack(elements...)
 }
 
 // Parse parses a key from the command line.
 func (k Keys) Parse(s string) ([]byte, error) {
+	if key, err := k.parseTuple(s); key != nil || err != nil {
+		return key, err
+	}
 	if !k.Hex {
 		return []byte(s), nil
 	}
@@ -44,8 +74,22 @@ func (k Keys) ParseLine(line string) ([]byte, error) {
 	if strings.ContainsRune(line, '\t') {
 		return nil, errors.New("unexpected tab in a key: does a value follow it?")
 	}
-	return recordtext.Unescape(line)
+	packed, notTuple := k.parseTuple(line)
+	if packed != nil {
+		return packed, nil
+	}
+	if rest, ok := strings.CutPrefix(line, escapedParenthesis); ok && k.Tuple {
+		line = "(" + rest
+	}
+	key, err := recordtext.Unescape(line)
+	if text, _ := recordtext.Tuple(key); text != "" { // a packed float also begins with a parenthesis
+		return key, nil
+	}
+	return key, cmp.Or(notTuple, err)
 }
+
+// escapedParenthesis begins a key that is no tuple, but would be read as one.
+const escapedParenthesis = `\x28`
 
 // ParseRecord parses a line with a key and a value: Text of the key, a tab, and Printable of the value.
 func (k Keys) ParseRecord(line string) (key, value []byte, err error) {
@@ -77,12 +121,25 @@ func (k Keys) ParseRaw(line string) (key, value []byte, err error) {
 
 var errNoTab = errors.New("there is no tab between a key and its value")
 
-// Text returns a key as one line: in hexadecimal with Hex, else as Printable.
+// Text returns a key as one line: in hexadecimal with Hex, else as a tuple or as Printable.
 func (k Keys) Text(key []byte) string {
 	if k.Hex {
 		return hex.EncodeToString(key)
 	}
-	return Printable(key)
+	if k.Tuple && len(key) > 0 && key[0] == '(' {
+		if text, _ := recordtext.Tuple(key); text == "" {
+			return escapedParenthesis + Printable(key[1:])
+		}
+	}
+	return k.Cell(key)
+}
+
+// Cell is Text for a value that may be a key.
+func (k Keys) Cell(b []byte) string {
+	if text, likely := recordtext.Tuple(b); text != "" && (k.Tuple || k.Show != nil && k.Show(likely)) {
+		return text
+	}
+	return Printable(b)
 }
 
 // Printable returns b as a part of a line, as recordtext does.

@@ -295,20 +295,32 @@ func newRowWriter(env *cli.Env, columns []string) rowWriter {
 		w := env.NewCSV(columns...)
 		return rowWriter{func(row []any) error { return w.Row(csvRow(row)...) }, w.Flush}
 	}
-	w := bufio.NewWriterSize(env.Out, 64<<10)
-	return rowWriter{func(row []any) error { return printResultRow(env, w, row) }, w.Flush}
+	w, keys := bufio.NewWriterSize(env.Out, 64<<10), env.RecordKeys()
+	return rowWriter{func(row []any) error { return printResultRow(env, keys, w, row) }, w.Flush}
 }
 
-func printResultRow(env *cli.Env, w *bufio.Writer, row []any) error {
+func printResultRow(env *cli.Env, keys output.Keys, w *bufio.Writer, row []any) error {
 	if env.JSON() {
 		return output.JSONLine(w, jsonRow(row))
 	}
+	_, err := fmt.Fprintln(w, strings.Join(textRow(keys, row, -1), "\t"))
+	return err
+}
+
+// textRow formats a row as cellText does, except for the cells that are tuple keys.
+func textRow(keys output.Keys, row []any, decimals int) []string {
 	cells := make([]string, len(row))
 	for i, v := range row {
-		cells[i] = cellText(v, -1)
+		switch x := v.(type) {
+		case string:
+			cells[i] = keys.Cell([]byte(x))
+		case []byte:
+			cells[i] = keys.Cell(x)
+		default:
+			cells[i] = cellText(v, decimals)
+		}
 	}
-	_, err := fmt.Fprintln(w, strings.Join(cells, "\t"))
-	return err
+	return cells
 }
 
 // printAnswer prints the groups as a table.
@@ -325,13 +337,9 @@ func printAnswer(env *cli.Env, r *client.QueryResult) error {
 		}
 		heads = append(heads, head)
 	}
-	t := output.NewTable(heads...)
+	t, keys := output.NewTable(heads...), env.RecordKeys()
 	for _, row := range r.Rows {
-		cells := make([]string, len(row))
-		for i, v := range row {
-			cells[i] = cellText(v, 3)
-		}
-		t.Row(cells...)
+		t.Row(textRow(keys, row, 3)...)
 	}
 	return t.Write(env.Out, "")
 }

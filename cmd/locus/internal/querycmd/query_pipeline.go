@@ -127,7 +127,7 @@ func (f *queryFlags) needsPipeline() bool {
 func pipeline(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, span client.Span) error {
 	q := f.q
 	for _, j := range f.joins {
-		prefix, err := env.Keys().Parse(j.prefix)
+		prefix, err := env.KeysIn(j.keyspace).Parse(j.prefix)
 		if err != nil {
 			return fmt.Errorf("--join-prefix: %w", err)
 		}

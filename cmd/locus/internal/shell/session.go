@@ -305,7 +305,7 @@ func (p *session) completeSetting(cmd *cobra.Command, args []string, typed strin
 		names := []cobra.Completion{timingSetting}
 		p.flags.VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
 		return names, cobra.ShellCompDirectiveNoFileComp
-	case len(args) == 1 && (args[0] == timingSetting || args[0] == "hex"):
+	case len(args) == 1 && (args[0] == timingSetting || args[0] == "hex" || args[0] == "tuple"):
 		return []cobra.Completion{"on", "off"}, cobra.ShellCompDirectiveNoFileComp
 	case len(args) == 1:
 		if complete, ok := cmd.GetFlagCompletionFunc(args[0]); ok {
