@@ -11,6 +11,8 @@ type Plan struct {
 	Timestamp Timestamp
 	Ranges    []PlannedRange // in key order; with Continue only those that are left
 	Sample    Sample
+	// Access has a sentence for each table that a query reads: which index it uses, or why it uses none.
+	Access []string
 }
 
 // PlannedRange is a range that the run will read.
@@ -67,7 +69,7 @@ type RangeAccount struct {
 // Explain calls plan with the planned work before the run begins, and account with the cost of each range at its end,
 // in the order in which the ranges were first asked. Either function may be nil. Both run on the goroutine of Run, or
 // of the loop over Stream. The account is kept by the node that coordinates the run: if another node took over, the
-// work before that is missing.
+// work before that is missing. DB.QueryRows reports only the Timestamp and the Access of a plan, and no account.
 func Explain(plan func(Plan), account func([]RangeAccount)) RunOption {
 	return runOptionFunc(func(o *runOptions) {
 		o.explain = true
@@ -82,8 +84,8 @@ func Explain(plan func(Plan), account func([]RangeAccount)) RunOption {
 
 func planOf(m *locuspb.Plan) Plan {
 	p := Plan{
-		Timestamp: Timestamp(m.Timestamp),
-		Sample:    Sample{m.SampleRanges, m.SampleRecords, m.SampleBytes, m.SampleFuel},
+		Timestamp: Timestamp(m.Timestamp), Access: m.Access,
+		Sample: Sample{m.SampleRanges, m.SampleRecords, m.SampleBytes, m.SampleFuel},
 	}
 	for _, r := range m.Ranges {
 		p.Ranges = append(p.Ranges, PlannedRange{RangeID(r.RangeId), StoreID(r.LeaseholderStore), r.Records, r.Bytes, r.Part})

@@ -56,8 +56,8 @@ func OnSummary(before, after func(*QueryResult)) RunOption { return summaryOptio
 //
 // Until the first row, QueryRows recovers from node failures. After it, the loss of a node that has rows is an
 // *UnavailableError. An error is the last thing that is yielded. Options are AtTimestamp, OnProgress (records and
-// bytes), OnSummary and KeyOrder; the timestamp is held for up to an hour without Hold. Other errors are those of
-// DB.Query. It needs a cluster at version 5.
+// bytes), OnSummary, Explain and KeyOrder; the timestamp is held for up to an hour without Hold. Other errors are those
+// of DB.Query. It needs a cluster at version 5.
 func (db *DB) QueryRows(ctx context.Context, span Span, q Query, opts ...RunOption) iter.Seq2[[]any, error] {
 	return func(yield func([]any, error) bool) {
 		s := &rowStream{db: db, o: runOptionsOf(span.runOptions(opts)), yield: yield}
@@ -218,12 +218,12 @@ func (s *rowStream) query(ctx context.Context, span Span, q Query) error {
 
 // run asks one node after another, until one has begun to send rows.
 func (s *rowStream) run(ctx context.Context, def *locuspb.Pipeline) error {
-	if s.o.explain || s.o.from != nil || s.o.onContinuation != nil {
-		return &InvalidArgumentError{Reason: "QueryRows has no plan to explain, and no continuations"}
+	if s.o.from != nil || s.o.onContinuation != nil {
+		return &InvalidArgumentError{Reason: "QueryRows has no continuations"}
 	}
 	defer func() { s.hold.end() }()
 	req := &locuspb.QueryRowsRequest{Pipeline: def, Timestamp: uint64(s.o.at), Token: max(uint64(s.db.Token()), uint64(tokenOf(ctx))), KeyOrder: s.o.keyOrder}
-	req.Traceparent = traceparent.From(ctx)
+	req.Traceparent, req.Explain = traceparent.From(ctx), s.o.explain
 	open := func(ctx context.Context, c service) (grpc.ServerStreamingClient[locuspb.QueryRowsResponse], error) {
 		return c.QueryRows(ctx, req)
 	}
@@ -256,6 +256,9 @@ func (s *rowStream) take(ctx context.Context, m *locuspb.QueryRowsResponse) (err
 		}
 		s.tops = slices.ContainsFunc(s.result.Columns, func(c Column) bool { return c.CountError > 0 })
 		s.hold = s.db.holdLater(context.Background(), s.result.Timestamp)
+		if s.o.plan != nil {
+			s.o.plan(Plan{Timestamp: s.result.Timestamp, Access: m.Access})
+		}
 		if f := s.o.summary.before; f != nil {
 			f(&QueryResult{Columns: slices.Clone(s.result.Columns), Timestamp: s.result.Timestamp})
 		}

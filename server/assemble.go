@@ -9,6 +9,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/boottime"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
@@ -19,6 +20,7 @@ import (
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/doors"
 	"github.com/locuskv/locus/server/events"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/gossip"
@@ -32,6 +34,7 @@ import (
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/naming"
 	"github.com/locuskv/locus/server/internal/procedure"
+	"github.com/locuskv/locus/server/internal/queryplan"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/internal/recoverer"
 	"github.com/locuskv/locus/server/internal/split"
@@ -208,11 +211,12 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	n.runner = rangerun.New(naming.Store{Store: s, Guard: names}, n.clock, n.functions, n.loads, n.dispatcher.Layout)
 	n.runKeys = rangerun.NewKeyring(n.system, n.clock, n.log)
 	n.gateway = gateway.New(gateway.Options{Cluster: gatewayCluster{n}, Clock: n.clock, Keys: n.runKeys, WorkBytes: n.o.workBytes, PendingBytes: int(n.o.memoryPlan().Partials)})
+	n.doorClient = doors.NewClient(client.Options{Addrs: []string{n.address}, ClusterID: n.ident.ClusterID, Dial: n.dialFromDoor, DirectOnly: true}, doorAuthority{n})
 	n.jobs = jobhost.New(n.background, jobhost.Config{
 		Self: n.ident.StoreID, Store: s, Clock: n.clock, Map: n.cmap, Gate: &n.gate, Log: n.log,
 		KV: n.system, Peers: n.peers, Functions: n.functions, Procedures: n.procedures, Disk: n.diskAdmission,
 		Pipelines: n.pipelines, Runner: n.runner, Ranges: gatewayCluster{n}, PartBytes: n.o.workBytes, BroadcastBytes: n.o.broadcastBytes,
-		Holds: &locusService{n: n}, Fresh: n.gateway.Fresh,
+		Holds: &locusService{n: n}, Fresh: n.gateway.Fresh, Selector: (&queryplan.Planner{Map: n.cmap, Client: n.clientOfCaller}).Selector,
 		Layout: n.dispatcher.Layout, CreateKeyspace: n.createKeyspace, RefetchKeyspaces: n.refetchKeyspaces,
 	})
 	n.alerts.Watch(n.jobs.Usage)

@@ -2,11 +2,14 @@ package server
 
 import (
 	"context"
+	"errors"
 	"net/http"
 
+	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/server/doors"
 	httpdoor "github.com/locuskv/locus/server/doors/http"
 	"github.com/locuskv/locus/server/internal/auth"
+	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/web"
 )
 
@@ -35,6 +38,15 @@ func (c doorCaller) Check() error {
 func (c doorCaller) Admit() error {
 	_, err := c.Caller.Admit()
 	return err
+}
+
+// clientOfCaller returns a client with the permissions of whoever has made a gRPC call.
+func (n *Node) clientOfCaller(ctx context.Context) (*client.DB, func(), error) {
+	caller := authorize.CallerOf(ctx)
+	if caller == nil {
+		return nil, nil, errors.New("the caller is a node")
+	}
+	return n.doorClient.Acquire(ctx, doorCaller{caller})
 }
 
 // viewerOf returns who has requested the dashboard.

@@ -6,18 +6,16 @@ import (
 	"net"
 	"sync"
 
-	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/server/doors"
 	redisdoor "github.com/locuskv/locus/server/doors/redis"
 )
 
-// openDoors prepares what the doors share, and opens the one for Redis's protocol.
+// openDoors opens the door for Redis's protocol.
 //
 // The doors' clients are like any other: they reach this node by its address, and the others by what this one says. With
 // TLS they have the node's certificate, but each names the user for whom it acts, and has only that user's permissions.
 func (n *Node) openDoors(context.Context) error {
-	n.doorClient = doors.NewClient(client.Options{Addrs: []string{n.address}, ClusterID: n.ident.ClusterID, Dial: n.dialFromDoor, DirectOnly: true}, doorAuthority{n})
 	if n.redis == nil {
 		return nil
 	}

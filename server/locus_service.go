@@ -17,7 +17,6 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/timeline"
-	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/internal/activity"
@@ -70,11 +69,15 @@ func (s *locusService) run(req *locuspb.RunRequest, stream grpc.ServerStreamingS
 		err = rangerun.CheckSecret(api.SpanFromProto(req.Span))
 	}
 	if err == nil {
-		req.Argument, err = operators.AdmitRun(req.Function, req.Argument, s.n.gate.Refuse(version.Queries))
+		req.Argument, err = operators.AdmitRun(req.Function, req.Argument, s.n.jobs.ExpressionGate())
 	}
 	if err == nil {
 		var r *functions.Reducer
-		err = s.n.gateway.Run(ctx, req, func(ctx context.Context, version uint32) (_ gateway.Reducer, err error) {
+		var selector gateway.Selector
+		if q := operators.QueryOf(req.Function, req.Argument); q != nil {
+			selector = s.n.jobs.Selector(api.SpanFromProto(req.Span), q, req.Explain)
+		}
+		err = s.n.gateway.RunSelected(ctx, req, selector, func(ctx context.Context, version uint32) (_ gateway.Reducer, err error) {
 			if r, err = s.n.functions.Reducer(ctx, req, version); err != nil {
 				return nil, err
 			}

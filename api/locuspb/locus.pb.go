@@ -3533,10 +3533,11 @@ type Plan struct {
 	Timestamp uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
 	Ranges    []*PlannedRange        `protobuf:"bytes,2,rep,name=ranges,proto3" json:"ranges,omitempty"` // in key order; for a continuation those that are left
 	// The sample is what the function read and used in a trial on the beginnings of a few ranges.
-	SampleRecords uint64 `protobuf:"varint,3,opt,name=sample_records,json=sampleRecords,proto3" json:"sample_records,omitempty"`
-	SampleBytes   uint64 `protobuf:"varint,4,opt,name=sample_bytes,json=sampleBytes,proto3" json:"sample_bytes,omitempty"`
-	SampleFuel    uint64 `protobuf:"varint,5,opt,name=sample_fuel,json=sampleFuel,proto3" json:"sample_fuel,omitempty"`
-	SampleRanges  uint64 `protobuf:"varint,6,opt,name=sample_ranges,json=sampleRanges,proto3" json:"sample_ranges,omitempty"`
+	SampleRecords uint64   `protobuf:"varint,3,opt,name=sample_records,json=sampleRecords,proto3" json:"sample_records,omitempty"`
+	SampleBytes   uint64   `protobuf:"varint,4,opt,name=sample_bytes,json=sampleBytes,proto3" json:"sample_bytes,omitempty"`
+	SampleFuel    uint64   `protobuf:"varint,5,opt,name=sample_fuel,json=sampleFuel,proto3" json:"sample_fuel,omitempty"`
+	SampleRanges  uint64   `protobuf:"varint,6,opt,name=sample_ranges,json=sampleRanges,proto3" json:"sample_ranges,omitempty"`
+	Access        []string `protobuf:"bytes,7,rep,name=access,proto3" json:"access,omitempty"` // for a query on a table: which index it uses, or why it uses none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3611,6 +3612,13 @@ func (x *Plan) GetSampleRanges() uint64 {
 		return x.SampleRanges
 	}
 	return 0
+}
+
+func (x *Plan) GetAccess() []string {
+	if x != nil {
+		return x.Access
+	}
+	return nil
 }
 
 type PlannedRange struct {
@@ -7363,7 +7371,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\aaccount\x18\r \x03(\v2\x16.locus.v1.RangeAccountR\aaccount\x12\x1e\n" +
 	"\n" +
 	"restricted\x18\x0e \x01(\bR\n" +
-	"restricted\"\xe4\x01\n" +
+	"restricted\"\xfc\x01\n" +
 	"\x04Plan\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12.\n" +
 	"\x06ranges\x18\x02 \x03(\v2\x16.locus.v1.PlannedRangeR\x06ranges\x12%\n" +
@@ -7371,7 +7379,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\fsample_bytes\x18\x04 \x01(\x04R\vsampleBytes\x12\x1f\n" +
 	"\vsample_fuel\x18\x05 \x01(\x04R\n" +
 	"sampleFuel\x12#\n" +
-	"\rsample_ranges\x18\x06 \x01(\x04R\fsampleRanges\"\xbe\x01\n" +
+	"\rsample_ranges\x18\x06 \x01(\x04R\fsampleRanges\x12\x16\n" +
+	"\x06access\x18\a \x03(\tR\x06access\"\xbe\x01\n" +
 	"\fPlannedRange\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12+\n" +
 	"\x11leaseholder_store\x18\x02 \x01(\x04R\x10leaseholderStore\x12\"\n" +

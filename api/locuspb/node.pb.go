@@ -2417,8 +2417,11 @@ type RunRangeRequest struct {
 	PageBytes uint64 `protobuf:"varint,11,opt,name=page_bytes,json=pageBytes,proto3" json:"page_bytes,omitempty"`
 	// work_bytes above 0: the response may cover only the beginning of the span, once about this many bytes of records
 	// were read, or after about 250 ms; `resume` says where it ends. 0: the accumulator covers the whole span.
-	WorkBytes     uint64 `protobuf:"varint,12,opt,name=work_bytes,json=workBytes,proto3" json:"work_bytes,omitempty"`
-	Traceparent   string `protobuf:"bytes,13,opt,name=traceparent,proto3" json:"traceparent,omitempty"` // as in Request
+	WorkBytes   uint64 `protobuf:"varint,12,opt,name=work_bytes,json=workBytes,proto3" json:"work_bytes,omitempty"`
+	Traceparent string `protobuf:"bytes,13,opt,name=traceparent,proto3" json:"traceparent,omitempty"` // as in Request
+	// keys, if there are any, are the only ones in the span that a query has to read. They are sorted. A node that ignores
+	// them has the same rows.
+	Keys          [][]byte `protobuf:"bytes,20,rep,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2542,6 +2545,13 @@ func (x *RunRangeRequest) GetTraceparent() string {
 		return x.Traceparent
 	}
 	return ""
+}
+
+func (x *RunRangeRequest) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
 }
 
 type RunRangeResponse struct {
@@ -3737,7 +3747,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
 	"conf_epoch\x18\x02 \x01(\x04R\tconfEpoch\x12!\n" +
-	"\fbounds_epoch\x18\x03 \x01(\x04R\vboundsEpoch\"\x9f\x03\n" +
+	"\fbounds_epoch\x18\x03 \x01(\x04R\vboundsEpoch\"\xb3\x03\n" +
 	"\x0fRunRangeRequest\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1a\n" +
@@ -3755,7 +3765,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"page_bytes\x18\v \x01(\x04R\tpageBytes\x12\x1d\n" +
 	"\n" +
 	"work_bytes\x18\f \x01(\x04R\tworkBytes\x12 \n" +
-	"\vtraceparent\x18\r \x01(\tR\vtraceparent\"\xfc\x02\n" +
+	"\vtraceparent\x18\r \x01(\tR\vtraceparent\x12\x12\n" +
+	"\x04keys\x18\x14 \x03(\fR\x04keys\"\xfc\x02\n" +
 	"\x10RunRangeResponse\x12%\n" +
 	"\x05error\x18\x01 \x01(\v2\x0f.locus.v1.ErrorR\x05error\x12 \n" +
 	"\vaccumulator\x18\x02 \x01(\fR\vaccumulator\x12\x18\n" +

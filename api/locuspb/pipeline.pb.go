@@ -409,6 +409,7 @@ type QueryRowsRequest struct {
 	Timestamp     uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"`               // 0: a fresh one
 	KeyOrder      bool                   `protobuf:"varint,4,opt,name=key_order,json=keyOrder,proto3" json:"key_order,omitempty"` // rows of a projection without `by` come in the order of their records
 	Traceparent   string                 `protobuf:"bytes,5,opt,name=traceparent,proto3" json:"traceparent,omitempty"`            // as in Request
+	Explain       bool                   `protobuf:"varint,20,opt,name=explain,proto3" json:"explain,omitempty"`                  // send access
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -478,6 +479,13 @@ func (x *QueryRowsRequest) GetTraceparent() string {
 	return ""
 }
 
+func (x *QueryRowsRequest) GetExplain() bool {
+	if x != nil {
+		return x.Explain
+	}
+	return false
+}
+
 type QueryRowsResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Clock     uint64                 `protobuf:"varint,1,opt,name=clock,proto3" json:"clock,omitempty"`
@@ -487,9 +495,10 @@ type QueryRowsResponse struct {
 	// summary is the JSON of a query's result without its rows. The first response has the columns, and the last one everything.
 	Summary []byte `protobuf:"bytes,5,opt,name=summary,proto3" json:"summary,omitempty"`
 	// cells are those of whole rows, one after another. Each is a uvarint length and the JSON of a query's cell.
-	Cells         []byte `protobuf:"bytes,6,opt,name=cells,proto3" json:"cells,omitempty"`
-	Records       uint64 `protobuf:"varint,7,opt,name=records,proto3" json:"records,omitempty"` // that were read so far
-	Bytes         uint64 `protobuf:"varint,8,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Cells         []byte   `protobuf:"bytes,6,opt,name=cells,proto3" json:"cells,omitempty"`
+	Records       uint64   `protobuf:"varint,7,opt,name=records,proto3" json:"records,omitempty"` // that were read so far
+	Bytes         uint64   `protobuf:"varint,8,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Access        []string `protobuf:"bytes,9,rep,name=access,proto3" json:"access,omitempty"` // in the first response: as in Plan, for each source that is a table
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -578,6 +587,13 @@ func (x *QueryRowsResponse) GetBytes() uint64 {
 		return x.Bytes
 	}
 	return 0
+}
+
+func (x *QueryRowsResponse) GetAccess() []string {
+	if x != nil {
+		return x.Access
+	}
+	return nil
 }
 
 // Output describes the sorted rows that one attempt at a part has left on its node (rule H1).
@@ -1202,13 +1218,14 @@ const file_locus_v1_pipeline_proto_rawDesc = "" +
 	"\x06source\x18\x01 \x01(\v2\x10.locus.v1.SourceR\x06source\x12\x0e\n" +
 	"\x02as\x18\x02 \x01(\tR\x02as\x12\x0e\n" +
 	"\x02on\x18\x03 \x01(\tR\x02on\x12\x12\n" +
-	"\x04left\x18\x04 \x01(\bR\x04left\"\xb5\x01\n" +
+	"\x04left\x18\x04 \x01(\bR\x04left\"\xcf\x01\n" +
 	"\x10QueryRowsRequest\x12.\n" +
 	"\bpipeline\x18\x01 \x01(\v2\x12.locus.v1.PipelineR\bpipeline\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x1c\n" +
 	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\x12\x1b\n" +
 	"\tkey_order\x18\x04 \x01(\bR\bkeyOrder\x12 \n" +
-	"\vtraceparent\x18\x05 \x01(\tR\vtraceparent\"\xe2\x01\n" +
+	"\vtraceparent\x18\x05 \x01(\tR\vtraceparent\x12\x18\n" +
+	"\aexplain\x18\x14 \x01(\bR\aexplain\"\xfa\x01\n" +
 	"\x11QueryRowsResponse\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12%\n" +
@@ -1217,7 +1234,8 @@ const file_locus_v1_pipeline_proto_rawDesc = "" +
 	"\asummary\x18\x05 \x01(\fR\asummary\x12\x14\n" +
 	"\x05cells\x18\x06 \x01(\fR\x05cells\x12\x18\n" +
 	"\arecords\x18\a \x01(\x04R\arecords\x12\x14\n" +
-	"\x05bytes\x18\b \x01(\x04R\x05bytes\"\x96\x03\n" +
+	"\x05bytes\x18\b \x01(\x04R\x05bytes\x12\x16\n" +
+	"\x06access\x18\t \x03(\tR\x06access\"\x96\x03\n" +
 	"\x06Output\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12%\n" +

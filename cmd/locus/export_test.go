@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/exporter"
 	"github.com/locuskv/locus/cmd/locus/internal/importcmd"
 	"github.com/locuskv/locus/internal/simnet"
@@ -90,7 +91,7 @@ func TestInterruptedExport(t *testing.T) {
 		name := filepath.Join(dir, "f")
 
 		ctx, interrupt := context.WithCancel(t.Context())
-		_, err = exporter.Run(ctx, ks, ks.All(), exporter.JSONLines, func() (*exporter.File, error) {
+		_, err = exporter.Run(ctx, ks, ks.All(), new(cli.SpanFlags).Selects(), exporter.JSONLines, func() (*exporter.File, error) {
 			defer interrupt()
 			return exporter.Create(name, false)
 		}, nil)
@@ -104,7 +105,7 @@ func TestInterruptedExport(t *testing.T) {
 
 		ctx, interrupt = context.WithCancel(t.Context())
 		var out strings.Builder
-		_, err = exporter.Run(ctx, ks, ks.All(), exporter.JSONLines, func() (*exporter.File, error) {
+		_, err = exporter.Run(ctx, ks, ks.All(), new(cli.SpanFlags).Selects(), exporter.JSONLines, func() (*exporter.File, error) {
 			defer interrupt()
 			return exporter.Stream(&out), nil
 		}, nil)

@@ -277,6 +277,11 @@ var components = []component{
 		because: "requests are admitted with the components that the dispatcher is given: it knows neither Node nor the client",
 	},
 	{
+		path:  "server/internal/queryplan",
+		knows: with("api", "client", "internal/tableclient", "server/clustermap", "server/gateway", "udf/operators"), tests: []string{"locustest", "server", "table"},
+		because: "indexes are read as every client reads them, with the permissions of the query's user",
+	},
+	{
 		path: "server/jobs", knows: with("api", "internal/message"), never: []string{"net", "os", "google.golang.org/grpc"},
 		because: "what becomes of a job is decided without I/O; package server carries it out",
 	},
@@ -298,7 +303,7 @@ var components = []component{
 		because: "triggers, schedules and windows see their range through an interface; package server connects it",
 	},
 	{
-		path: "server/doors", knows: with("client", "internal/inventory", "internal/tableclient", "lock", "queue"), tests: []string{"locustest", "server", "udf", "examples"}, never: []string{"google.golang.org/grpc"},
+		path: "server/doors", knows: with("client", "internal/inventory", "internal/tableclient", "lock", "queue"), tests: []string{"table", "locustest", "server", "udf", "examples"}, never: []string{"google.golang.org/grpc"},
 		because: "a door is a client and can do only what any program can: with a node's own connections, everybody with curl would be a node (U2)",
 	},
 	{
@@ -314,8 +319,8 @@ var components = []component{
 		because: "the page is a client, like a door, and tells what commands tell",
 	},
 	{
-		path: "cmd", knows: with(".", "api", "backup", "bench", "client", "examples", "internal/health", "internal/inventory", "lock", "placement/simulate", "queue", "raftstore/storesim", "server", "sink", "udf"),
-		tests:   []string{"locustest", "internal/version"},
+		path: "cmd", knows: with(".", "api", "backup", "bench", "client", "examples", "internal/health", "internal/inventory", "internal/tableclient", "lock", "placement/simulate", "queue", "raftstore/storesim", "server", "sink", "udf"),
+		tests:   []string{"table", "locustest", "internal/version"},
 		because: "a command has flags and wiring only: all other work belongs to the components",
 	},
 	{
@@ -363,7 +368,9 @@ var components = []component{
 }
 
 // with lists some components and the leaf packages, including the public ones, tuple and txn.
-func with(components ...string) []string { return append(components, leaf, "internal/share", "tuple", "txn") }
+func with(components ...string) []string {
+	return append(components, leaf, "internal/share", "tuple", "txn")
+}
 
 // owner says which components may import some external modules.
 type owner struct {

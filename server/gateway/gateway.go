@@ -122,6 +122,12 @@ func New(o Options) *Gateway { return &Gateway{o: o.withDefaults()} }
 // run: timestamp, version and the parts that are done stay the same. An error of the run is returned, not emitted; an
 // error of emit ends the run. While emit blocks, the run sends no further requests.
 func (g *Gateway) Run(ctx context.Context, req *locuspb.RunRequest, resolve Resolve, emit func(*locuspb.RunResponse) error) error {
+	return g.RunSelected(ctx, req, nil, resolve, emit)
+}
+
+// RunSelected is Run for a query that reads only what a selector selects, unless that is nil. Pages and continuations cover
+// the rest of the span too, so a run can be resumed with another selection.
+func (g *Gateway) RunSelected(ctx context.Context, req *locuspb.RunRequest, selector Selector, resolve Resolve, emit func(*locuspb.RunResponse) error) error {
 	span := api.SpanFromProto(req.Span)
 	if err := checkSpan(span); err != nil {
 		return err
@@ -146,7 +152,7 @@ func (g *Gateway) Run(ctx context.Context, req *locuspb.RunRequest, resolve Reso
 	ts := from.timestamp(req)
 	switch {
 	case ts != 0:
-	case g.newest(req, span):
+	case selector == nil && g.newest(req, span):
 		err = g.o.Clock.Update(hlc.Timestamp(req.Token))
 	default:
 		ts, err = g.Fresh(ctx, span, hlc.Timestamp(req.Token))
@@ -159,7 +165,9 @@ func (g *Gateway) Run(ctx context.Context, req *locuspb.RunRequest, resolve Reso
 		g.continued.Add(1)
 	}
 	r := newRun(g, req, ts, reducer, from.segments(), emit)
-	r.fuel = from.fuel()
+	if r.fuel = from.fuel(); selector != nil {
+		r.selection = selector(ctx, ts)
+	}
 	if err := r.announce(ctx, from); err != nil {
 		return err
 	}

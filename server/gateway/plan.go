@@ -21,6 +21,9 @@ const (
 // Ranges that do not answer are left out of the sample.
 func (r *run) plan(ctx context.Context) (*locuspb.Plan, error) {
 	p := &locuspb.Plan{Timestamp: uint64(r.ts)}
+	if r.selection != nil {
+		p.Access = []string{r.selection.Access}
+	}
 	sizes := make(map[ids.RangeID]api.Route)
 	for _, route := range r.g.o.Cluster.SizedRoutes(ctx, api.SpanFromProto(r.req.Span)) {
 		sizes[route.Descriptor.ID] = route
@@ -28,6 +31,9 @@ func (r *run) plan(ctx context.Context) (*locuspb.Plan, error) {
 	var left []*segment
 	for _, s := range r.segments {
 		if s.status != open {
+			continue
+		}
+		if r.selection.skips(s.span) {
 			continue
 		}
 		left = append(left, s)
@@ -41,6 +47,7 @@ func (r *run) plan(ctx context.Context) (*locuspb.Plan, error) {
 				}
 				one.Records, one.Bytes, one.Part = sized.Records, sized.Bytes, !d.Span.Equal(piece.Span)
 			}
+			r.selection.estimate(piece.Span, one)
 			p.Ranges = append(p.Ranges, one)
 		}
 	}
@@ -56,7 +63,7 @@ func (r *run) plan(ctx context.Context) (*locuspb.Plan, error) {
 // sample runs the function on the beginning of a segment.
 func (r *run) sample(ctx context.Context, s *segment, into *locuspb.Plan) error {
 	piece := r.g.o.Cluster.Tile(s.span)[0]
-	if piece.Hole() {
+	if piece.Hole() || r.selection.skips(piece.Span) {
 		return nil
 	}
 	req := r.request(ctx, piece, piece.Span)
@@ -99,7 +106,7 @@ func (a *accounting) asked(id ids.RangeID) {
 
 // note adds an outcome to the account of its range.
 func (a *accounting) note(s *segment, o outcome) {
-	if !a.on {
+	if !a.on || o.skipped {
 		return
 	}
 	one := a.by[s.rangeID]

@@ -32,16 +32,18 @@ type outcome struct {
 	segment *segment
 	answer  *locuspb.RunRangeResponse
 	err     error
+	skipped bool // no range was asked, and the answer is empty
 }
 
 // run is one execution. Only the goroutine of loop uses it.
 type run struct {
-	g       *Gateway
-	req     *locuspb.RunRequest
-	span    keys.Span
-	ts      hlc.Timestamp // 0: it comes with the first answer, and until then there is one segment (Gateway.newest)
-	reducer Reducer
-	emit    func(*locuspb.RunResponse) error
+	g         *Gateway
+	req       *locuspb.RunRequest
+	span      keys.Span
+	ts        hlc.Timestamp // 0: it comes with the first answer, and until then there is one segment (Gateway.newest)
+	selection *Selection    // nil: all of the span is read
+	reducer   Reducer
+	emit      func(*locuspb.RunResponse) error
 
 	segments []*segment // in key order; together exactly the span
 	undone   int        // segments that are not done
@@ -237,6 +239,10 @@ func (r *run) start(ctx context.Context, i int) error {
 	s.running, s.store, s.rangeID, s.began = true, store, p.Route.Descriptor.ID, time.Now()
 	r.running[store]++
 	r.inFlight++
+	if r.selection.skips(s.span) {
+		go func() { r.outcomes <- outcome{segment: s, answer: &locuspb.RunRangeResponse{}, skipped: true} }()
+		return nil
+	}
 	r.accounts.asked(s.rangeID)
 	req := r.request(ctx, p, s.span)
 	if r.req.Stream {
@@ -263,6 +269,7 @@ func (r *run) request(ctx context.Context, p clustermap.Piece, span keys.Span) *
 	if deadline, ok := ctx.Deadline(); ok {
 		req.TimeoutMs = max(1, time.Until(deadline).Milliseconds())
 	}
+	r.selection.narrow(req)
 	return req
 }
 
@@ -401,7 +408,7 @@ func (r *run) finish(ctx context.Context) error {
 	var result []byte
 	if !r.req.Stream {
 		timeline.From(ctx).Enter(timeline.Function)
-		out, fuel, err := r.reducer.Result(ctx, accumulators(r.segments))
+		out, fuel, err := r.reducer.Result(ctx, r.accumulators(r.segments))
 		if err != nil {
 			return err
 		}

@@ -127,7 +127,7 @@ func (r *run) join(ctx context.Context, parts []*segment) (*segment, error) {
 		return one, nil
 	}
 	timeline.From(ctx).Enter(timeline.Function)
-	acc, fuel, err := r.reducer.Merge(ctx, accumulators(parts))
+	acc, fuel, err := r.reducer.Merge(ctx, r.accumulators(parts))
 	timeline.From(ctx).Enter(timeline.Ranges)
 	one.acc = acc
 	r.fuel += fuel
@@ -135,10 +135,12 @@ func (r *run) join(ctx context.Context, parts []*segment) (*segment, error) {
 }
 
 // accumulators returns those of segments that are done, in key order.
-func accumulators(parts []*segment) [][]byte {
-	accs := make([][]byte, len(parts))
-	for i, p := range parts {
-		accs[i] = p.acc
+func (r *run) accumulators(parts []*segment) [][]byte {
+	accs := make([][]byte, 0, len(parts))
+	for _, p := range parts {
+		if len(p.acc) > 0 || r.req.Function != api.FunctionQuery { // a query has an empty one only for a part that it has skipped
+			accs = append(accs, p.acc)
+		}
 	}
 	return accs
 }

@@ -62,7 +62,7 @@ func (r *Run) newPart(s *stage, piece *keys.Span) *locuspb.Part {
 func (r *Run) read(ctx context.Context, s *stage, how reading) error {
 	part := r.newPart(s, nil)
 	g := gateway.New(gateway.Options{
-		Cluster: scanner{r.o.Ranges, r.o.Nodes, part, how.use != nil}, Clock: r.o.Clock, WorkBytes: how.bytes,
+		Cluster: scanner{r.o.Ranges, r.o.Nodes, part, s.selection, how.use != nil}, Clock: r.o.Clock, WorkBytes: how.bytes,
 		PerStore: perStore, Parallel: perStore * max(1, len(r.o.Nodes.Stores())),
 	})
 	var before locuspb.Progress // of this span
@@ -114,13 +114,19 @@ func (r *Run) addRead(s *stage, page, rows []byte, use func(*locuspb.Output, []b
 // of the part's output, and what reading.use gets as rows.
 type scanner struct {
 	gateway.Cluster
-	nodes Nodes
-	part  *locuspb.Part
+	nodes     Nodes
+	part      *locuspb.Part
+	selection *gateway.Selection // may be nil
 	// collect says that the rows of small outputs are fetched here, for many parts at once.
 	collect bool
 }
 
 func (s scanner) RunRange(ctx context.Context, store ids.StoreID, req *locuspb.RunRangeRequest) (*locuspb.RunRangeResponse, error) {
+	if s.selection != nil && len(s.selection.Keys) > 0 {
+		if req.Keys = s.selection.KeysIn(api.SpanFromProto(req.Span)); len(req.Keys) == 0 {
+			req.Keys = [][]byte{req.Span.Start} // every span needs an output, and without keys all of it would be read
+		}
+	}
 	resp, err := runPart(ctx, s.nodes, store, &locuspb.RunPartRequest{Part: s.part, Read: req})
 	if err != nil {
 		return nil, err

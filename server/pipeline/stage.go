@@ -7,14 +7,16 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/server/gateway"
 )
 
 // stage is what the coordinator knows of a stage.
 type stage struct {
-	kind   locuspb.Stage
-	join   uint32
-	span   keys.Span // of the records that it reads, or of all keys of rows
-	inputs []*stage  // for a stage that joins, the sides of its joins
+	kind      locuspb.Stage
+	join      uint32
+	span      keys.Span          // of the records that it reads, or of all keys of rows
+	selection *gateway.Selection // of the records; may be nil
+	inputs    []*stage           // for a stage that joins, the sides of its joins
 	// For STAGE_PROBE and STAGE_MERGE: which joins are shuffled, the side of the next such join, and the stage before a
 	// merge. The latter two may be nil.
 	shuffled     uint32

@@ -57,5 +57,14 @@ func Drop[T any](ctx context.Context, db *client.DB, t *table.Table[T]) error {
 	return tableclient.Drop(ctx, db, tables.Of(t))
 }
 
+// Select returns the span and the condition by which a query, a watch, a trigger or a job selects the records of a table
+// for which where is true. where may be empty. For a partitioned table, one more argument limits them to a partition. It
+// does no I/O.
+func Select[T any](db *client.DB, t *table.Table[T], where string, partition ...any) (client.Span, string, error) {
+	engine := tables.Of(t)
+	prefix, err := engine.PartitionPrefix(partition)
+	return db.Keyspace(engine.Keyspaces()[0]).Prefix(prefix), tableclient.Scope{Where: engine.Condition()}.And(where), err
+}
+
 // Runner returns a table.Runner that uses db.
 func Runner(db *client.DB) table.Runner { return table.Runner(tableclient.Runner(db)) }

@@ -42,6 +42,9 @@ func (k *compiler) call(n ast.Node, name string, args []ast.Node) (expr, types) 
 	if lower := strings.ToLower(name); lower != name { // as in SQL
 		name, k.extended = lower, true
 	}
+	if name == inTable {
+		return k.inTable(n, args)
+	}
 	if e, t := k.callOfSeveral(n, name, args); e != nil {
 		k.extended = true
 		return e, t
@@ -58,7 +61,7 @@ func (k *compiler) call(n ast.Node, name string, args []ast.Node) (expr, types) 
 		} else if name == "coalesce" || name == "ifnull" {
 			hint = "; a ?? b is b if a is null"
 		}
-		k.fail(n, "there is no function %s(); the functions are abs, ceil, concat, float, floor, int, len, lower, pow, regexp_extract, round, "+
+		k.fail(n, "there is no function %s(); the functions are abs, ceil, concat, float, floor, in_table, int, len, lower, pow, regexp_extract, round, "+
 			"seconds, size, sqrt, string and upper%s", name, hint)
 	}
 	if len(args) != 1 {

@@ -138,7 +138,7 @@ func TestRefused(t *testing.T) {
 		"'open":                "literal not terminated",
 		"foo(delay)":           "column 1: there is no function foo(); the functions are abs,",
 		"lower(origin) + 0":    "column 1: + takes a number, and this is a string",
-		"1 + sum(delay)":       "column 5: there is no function sum(); the functions are abs, ceil, concat, float, floor, int, len, lower, pow, regexp_extract, round, seconds, size, sqrt, string and upper; an aggregate such as count",
+		"1 + sum(delay)":       "column 5: there is no function sum(); the functions are abs, ceil, concat, float, floor, in_table, int, len, lower, pow, regexp_extract, round, seconds, size, sqrt, string and upper; an aggregate such as count",
 		"all(delay, # > 1)":    "column 1: there is no function all()",
 		"map(a, {# + 1})":      "there is no function map()",
 		"lower()":              "column 1: lower() takes one argument, not 0",

@@ -8,25 +8,44 @@ import (
 )
 
 // Nodes below cluster version 11 know a smaller language, and compute decimal constants as floats. The node that begins a
-// query or a job therefore admits it with one of the functions below (rule R1). Each takes the error of the version gate,
-// which is nil if all nodes have that version. They leave it to the compiler to refuse what is invalid.
+// query or a job therefore admits it with one of the functions below (rule R1). They leave it to the compiler to refuse
+// what is invalid.
 //
 // A node computes the decimals of a query exactly only if the query says so, and only the node that admits it does. So
 // the nodes of one query agree, whichever release coordinates it.
 
+// Gate has the errors of the version gate, each of which is nil if all nodes have the version.
+type Gate struct {
+	Queries error // of version 11
+	Tables  error // of version 14, for in_table
+}
+
+// refuse returns the error of a version that expressions need.
+func (g Gate) refuse(u usage) error {
+	if u.tables && g.Tables != nil {
+		return g.Tables
+	}
+	if u.extended {
+		return g.Queries
+	}
+	return nil
+}
+
 // usage says which parts of the language the expressions of a schema use.
 type usage struct {
 	extended bool // syntax that needs cluster version 11
+	tables   bool // in_table
 	decimals bool // arithmetic on decimal constants
 	differs  bool // which has another result with floats
 }
 
 func (u *usage) add(o usage) {
 	u.extended, u.decimals, u.differs = u.extended || o.extended, u.decimals || o.decimals, u.differs || o.differs
+	u.tables = u.tables || o.tables
 }
 
 // AdmitRun returns the argument with which a range or map function is to run. Only those of queries change.
-func AdmitRun(function string, argument []byte, gate error) ([]byte, error) {
+func AdmitRun(function string, argument []byte, gate Gate) ([]byte, error) {
 	compile := (*schema).aggregation
 	if function == api.FunctionSelect {
 		compile = (*schema).projection
@@ -45,28 +64,40 @@ func AdmitRun(function string, argument []byte, gate error) ([]byte, error) {
 	switch {
 	case err != nil:
 		return argument, nil
-	case s.extended && gate != nil:
-		return nil, gate
+	case gate.refuse(s.usage) != nil:
+		return nil, gate.refuse(s.usage)
 	case !s.decimals:
 		return argument, nil
-	case gate != nil:
+	case gate.Queries != nil:
 		q.ExactDecimals, q.Where = false, withFoldedDecimals(q.Where)
 	}
 	return json.Marshal(q)
 }
 
+// QueryOf returns the query that a run has as its argument, or nil if it runs another function.
+func QueryOf(function string, argument []byte) *Query {
+	if function != api.FunctionQuery && function != api.FunctionSelect {
+		return nil
+	}
+	q, _ := decodeQuery(function, argument)
+	return q
+}
+
 // AdmitPipeline changes a pipeline into the form in which it is to run.
-func AdmitPipeline(m *locuspb.Pipeline, gate error) error {
+func AdmitPipeline(m *locuspb.Pipeline, gate Gate) error {
 	asked := m.ExactDecimals
 	m.ExactDecimals = true
 	p, err := NewPipeline(m)
 	if m.ExactDecimals = asked; err != nil {
 		return nil
 	}
-	if p.usage.extended && gate != nil {
-		return gate
+	if err := gate.refuse(p.usage); err != nil {
+		return err
 	}
-	if m.ExactDecimals = p.usage.decimals && gate == nil; p.usage.decimals && gate != nil && m.Source != nil {
+	if m.Map != "" && RequirementsOf(queryOf(m.Source)).Table != "" {
+		return &api.InvalidArgumentError{Reason: "the outputs of a map function have no keys, so they belong to no table"}
+	}
+	if m.ExactDecimals = p.usage.decimals && gate.Queries == nil; p.usage.decimals && gate.Queries != nil && m.Source != nil {
 		m.Source.Where = withFoldedDecimals(m.Source.Where)
 		for _, j := range m.Joins {
 			if j.On = withFoldedDecimals(j.On); j.Source != nil {
@@ -79,14 +110,15 @@ func AdmitPipeline(m *locuspb.Pipeline, gate error) error {
 
 // AdmitJob checks the condition of a job, and the expressions of its window. Their decimals are always exact, so the job
 // needs the version if that matters.
-func AdmitJob(o *locuspb.JobOptions, gate error) error {
+func AdmitJob(o *locuspb.JobOptions, gate Gate) error {
 	w, s := o.GetWindow(), &schema{delimiter: defaultDelimiter}
 	_, err := s.aggregation(&Query{Where: o.GetWhere(), GroupBy: w.GetGroupBy(), Aggregates: w.GetAggregates()})
 	if err == nil && w.GetTime() != "" {
 		_, err = compileNamed(w.GetTime(), s)
 	}
-	if err == nil && (s.extended || s.differs) {
-		return gate
+	if err != nil {
+		return nil
 	}
-	return nil
+	s.extended = s.extended || s.differs
+	return gate.refuse(s.usage)
 }

@@ -93,6 +93,13 @@ func (d *Door) call(db *client.DB, w http.ResponseWriter, r *http.Request) (err 
 	name, inKeyspace := p.text("keyspace")
 	key, onKey := p.bytes("key")
 	home, atHome := p.bytes("home")
+	if inKeyspace && !atHome && !onKey && !strings.Contains(name, ":") {
+		scope, err := scopeOf(r.Context(), db, name, p)
+		if err != nil {
+			return err
+		}
+		home, atHome = scope.Prefix, scope.Prefix != nil
+	}
 	version := p.version()
 	switch {
 	case atHome && (onKey || !inKeyspace):

@@ -2,6 +2,8 @@ package httpdoor
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"net"
 	"net/http"
 	"strconv"
@@ -9,6 +11,8 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/recordtext"
+	"github.com/locuskv/locus/internal/tableclient"
+	"github.com/locuskv/locus/internal/tables"
 )
 
 const (
@@ -68,6 +72,19 @@ func spanOf(ks *client.Keyspace, s keySource) client.Span {
 		s.fail("prefix can't be combined with start or end")
 	}
 	return ks.Span(start, end)
+}
+
+// scopeOf returns the scope of a keyspace or of a table such as box:seats, and takes the partition, if one is given.
+func scopeOf(ctx context.Context, db *client.DB, name string, s keySource) (tableclient.Scope, error) {
+	partition, given := s.text("partition")
+	if given && partition == "" {
+		s.fail("partition is empty")
+	}
+	scope, err := tableclient.ScopeOf(ctx, db, name, partition)
+	if errors.Is(err, tables.ErrInvalid) || errors.Is(err, tables.ErrNotCreated) {
+		err = invalid("%s", err)
+	}
+	return scope, err
 }
 
 // asOf returns the options of a read at a timestamp; 0 stands for the present.

@@ -136,7 +136,7 @@ func (o *object) textOf(name string, value json.RawMessage) (text string) {
 // tuple.
 func (o *object) bytes(name string) (_ []byte, given bool) {
 	value, given := o.textOrBase64(name)
-	if strings.HasPrefix(name, "value") {
+	if name == "value" || name == "payload" {
 		return value, given
 	}
 	return orTuple(o, name, value, given)

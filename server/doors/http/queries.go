@@ -1,10 +1,12 @@
 package httpdoor
 
 import (
+	"context"
 	"net/http"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/recordtext"
+	"github.com/locuskv/locus/internal/tableclient"
 )
 
 // query runs a query as a pipeline, which takes joins and any number of rows. The answer is one JSON object, whose rows are
@@ -15,10 +17,13 @@ func (d *Door) query(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 	if err != nil {
 		return err
 	}
-	span, q := spanOf(db.Keyspace(r.PathValue("keyspace")), o), queryOf(db, o)
+	span, scope := sourceOf(r.Context(), db, r.PathValue("keyspace"), o)
+	q := queryOf(r.Context(), db, o)
+	q.Where = scope.And(q.Where)
+	var access []string
 	out := &lines{w: w, r: r, kind: jsonType}
 	opts := []client.RunOption{client.OnSummary(
-		func(head *client.QueryResult) { out.part = openArray(out.part, headOf(head), "rows") },
+		func(head *client.QueryResult) { out.part = openArray(out.part, headOf(head, access), "rows") },
 		func(tail *client.QueryResult) {
 			out.part = append(append(out.part, "],"...), appendJSON(nil, tailOf(tail))[1:]...)
 		},
@@ -28,6 +33,9 @@ func (d *Door) query(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 	}
 	if at := o.timestamp("at"); at != 0 {
 		opts = append(opts, client.AtTimestamp(at))
+	}
+	if explain, _ := o.flag("explain"); explain {
+		opts = append(opts, client.Explain(func(p client.Plan) { access = p.Access }, nil))
 	}
 	cell := cellOf
 	if readable, _ := o.flag("tuple_keys"); readable {
@@ -49,12 +57,21 @@ func (d *Door) query(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 	return nil
 }
 
-func queryOf(db *client.DB, o *object) client.Query {
+// sourceOf takes what chooses the records of a query or a join.
+func sourceOf(ctx context.Context, db *client.DB, name string, o *object) (client.Span, tableclient.Scope) {
+	scope, err := scopeOf(ctx, db, name, o)
+	if o.refuse(err); scope.Prefix != nil { // other bounds are left over and refused
+		return db.Keyspace(scope.Keyspace).Prefix(scope.Prefix), scope
+	}
+	return spanOf(db.Keyspace(scope.Keyspace), o), scope
+}
+
+func queryOf(ctx context.Context, db *client.DB, o *object) client.Query {
 	q := client.Query{
 		Where: o.optional("where"), GroupBy: o.texts("group_by"), Aggregates: o.texts("aggregates"), Having: o.optional("having"),
 		Select: o.texts("select"), By: o.optional("by"), Top: o.count("top", 0), Offset: o.count("offset", 0),
 		Key: o.optional("key"), Delimiter: o.optional("delimiter"), Layout: o.optional("layout"),
-		Joins: objectsOf(o, "joins", maxTexts, func(o *object) client.Join { return joinOf(db, o) }),
+		Joins: objectsOf(o, "joins", maxTexts, func(o *object) client.Join { return joinOf(ctx, db, o) }),
 		Map:   o.optional("map"), MapVersion: uint32(o.count("map_version", 1)),
 	}
 	if argument := o.take("map_argument"); argument != nil {
@@ -63,7 +80,7 @@ func queryOf(db *client.DB, o *object) client.Query {
 	return q
 }
 
-func joinOf(db *client.DB, o *object) client.Join {
+func joinOf(ctx context.Context, db *client.DB, o *object) client.Join {
 	required := func(name string) string {
 		text := o.optional(name)
 		if text == "" {
@@ -71,9 +88,10 @@ func joinOf(db *client.DB, o *object) client.Join {
 		}
 		return text
 	}
+	span, scope := sourceOf(ctx, db, required("keyspace"), o)
 	j := client.Join{
-		Span: spanOf(db.Keyspace(required("keyspace")), o), As: required("as"), On: required("on"),
-		Where: o.optional("where"), Key: o.optional("key"), Delimiter: o.optional("delimiter"), Layout: o.optional("layout"),
+		Span: span, As: required("as"), On: required("on"),
+		Where: scope.And(o.optional("where")), Key: o.optional("key"), Delimiter: o.optional("delimiter"), Layout: o.optional("layout"),
 	}
 	j.Left, _ = o.flag("left")
 	return j
@@ -83,6 +101,7 @@ func joinOf(db *client.DB, o *object) client.Join {
 type (
 	queryHead struct {
 		Timestamp string   `json:"timestamp"`
+		Access    []string `json:"access,omitempty"`
 		Columns   []column `json:"columns"`
 	}
 	column struct {
@@ -119,8 +138,8 @@ type (
 	}
 )
 
-func headOf(r *client.QueryResult) queryHead {
-	return queryHead{r.Timestamp.String(), convert(r.Columns, func(c client.Column) column {
+func headOf(r *client.QueryResult, access []string) queryHead {
+	return queryHead{r.Timestamp.String(), access, convert(r.Columns, func(c client.Column) column {
 		return column{c.Name, c.Group, c.RelativeError, c.StandardError, c.CountError}
 	})}
 }

@@ -2,13 +2,17 @@ package httpdoor_test
 
 import (
 	"encoding/json"
+	"errors"
 	"testing"
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/table"
+	"github.com/locuskv/locus/table/tabledb"
 	"github.com/locuskv/locus/tuple"
+	"github.com/locuskv/locus/txn"
 )
 
 func TestQuery(t *testing.T) {
@@ -93,5 +97,23 @@ func TestTupleKeys(t *testing.T) {
 		require.Contains(t, get(`prefix_tuple=('acme')`), `"key_tuple":`+shown)
 		require.Contains(t, get(`key_tuple=(acme)`), "key_tuple: element 0")
 		require.Contains(t, get(`key_tuple=(1)&key=a`), "can't be combined")
+	})
+}
+
+func TestQueryOfATable(t *testing.T) {
+	type seat struct{ Shop, ID, Row int }
+	seats := table.MustDefine[seat]("box:seats", []string{"Shop", "ID"}, table.Index{Name: "by-row", Fields: []string{"Shop", "Row"}})
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		require.NoError(t, tabledb.Create(t.Context(), node.db, seats))
+		require.NoError(t, tabledb.Runner(node.db).Transact(t.Context(), func(tx txn.Tx) error {
+			return errors.Join(seats.Put(tx, seat{7, 1, 5}), seats.Put(tx, seat{7, 2, 6}), seats.Put(tx, seat{8, 3, 5}))
+		}))
+		got := string(post[json.RawMessage](t, node, "/v1/query/box:seats", `{"partition":"7","where":"Row == 5","select":["ID"],"explain":true}`))
+		require.Contains(t, got, `"rows":[[1]],"records":1`)
+		require.Contains(t, got, `the index \"by-row\" selects`)
+		for _, request := range []string{"GET /v1/watch/box:seats?partition=x", "GET /v1/watch/box:seat", "POST /v1/call/f?keyspace=box&partition=x"} {
+			require.Equal(t, 400, node.ask(t, node.HTTPAddr(), request, "").code, request)
+		}
 	})
 }

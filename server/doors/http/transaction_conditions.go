@@ -41,7 +41,7 @@ func conditionOf(o *object, keyspaceOf func(*object) *client.Keyspace) condition
 		return condition{check: recordTestOf(o)}
 	}
 	ks := keyspaceOf(o)
-	if o.has("prefix", "prefix_base64", "start", "start_base64", "end", "end_base64") {
+	if o.has("prefix", "prefix_base64", "prefix_tuple", "start", "start_base64", "start_tuple", "end", "end_base64", "end_tuple") {
 		return condition{check: spanTestOf(o, ks)}
 	}
 	return condition{key: keyOf(o, ks), holds: testOf(o)}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/tableclient"
 	"github.com/locuskv/locus/server/doors"
 )
 
@@ -28,9 +29,14 @@ const (
 // watch sends the changes of a span as server-sent events. The id of each is the position of the client's Watcher behind
 // it, so the door keeps no state, and any node can resume from any event.
 func (d *Door) watch(db *client.DB, w http.ResponseWriter, r *http.Request) error {
-	ks, p := db.Keyspace(r.PathValue("keyspace")), parametersOf(r)
-	span, opts := watchedSpan(ks, p), watchOptionsOf(p, r)
-	if err := p.end(); err != nil {
+	p := parametersOf(r)
+	scope, err := scopeOf(r.Context(), db, r.PathValue("keyspace"), p)
+	ks, opts := db.Keyspace(scope.Keyspace), watchOptionsOf(p, r, scope)
+	span := ks.Prefix(scope.Prefix)
+	if scope.Prefix == nil { // beside a partition, other bounds are left over and refused
+		span = watchedSpan(ks, p)
+	}
+	if err := cmp.Or(p.end(), err); err != nil {
 		return err
 	}
 	caller := CallerOf(r)
@@ -78,7 +84,7 @@ func watchedSpan(ks *client.Keyspace, p *parameters) client.Span {
 	return ks.Span(key, keys.Next(key))
 }
 
-func watchOptionsOf(p *parameters, r *http.Request) []client.WatchOption {
+func watchOptionsOf(p *parameters, r *http.Request, scope tableclient.Scope) []client.WatchOption {
 	p.text("last_event_id") // so that p accepts it
 	position, err := base64.RawURLEncoding.DecodeString(lastEventID(r))
 	if err != nil {
@@ -90,8 +96,8 @@ func watchOptionsOf(p *parameters, r *http.Request) []client.WatchOption {
 	if at := p.timestamp("from"); at != 0 {
 		opts = append(opts, client.From(at))
 	}
-	if condition, given := p.text("where"); given {
-		opts = append(opts, client.Where(condition))
+	if condition, given := p.text("where"); given || scope.Where != "" {
+		opts = append(opts, client.Where(scope.And(condition)))
 	}
 	if p.flag("existing") {
 		opts = append(opts, client.Existing())

@@ -130,6 +130,8 @@ type Config struct {
 	RefetchKeyspaces func(context.Context) error
 	// Fresh returns a timestamp above all acknowledged writes to a span.
 	Fresh func(ctx context.Context, span keys.Span, token hlc.Timestamp) (hlc.Timestamp, error)
+	// Selector is queryplan.Planner.Selector.
+	Selector func(span keys.Span, q *api.Query, explain bool, joins ...string) gateway.Selector
 
 	Pipelines *Pipelines
 	Runner    *rangerun.Runner

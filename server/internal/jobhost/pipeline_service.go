@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/pipeline"
 	"github.com/locuskv/locus/udf"
@@ -47,14 +48,15 @@ func (p *Pipelines) QueryRows(ctx context.Context, by share.Claimant, req *locus
 			return err
 		}
 	}
-	name := uuid.NewString()
-	run, err := pipeline.NewRun(p.options(by.Owner), name, def, ts)
+	name, o, first := uuid.NewString(), p.options(by.Owner), &locuspb.QueryRowsResponse{Timestamp: uint64(ts)}
+	o.Selections, first.Access = p.selections(ctx, req, ts)
+	run, err := pipeline.NewRun(o, name, def, ts)
 	if err != nil {
 		return err
 	}
 	defer run.Close()
 	defer pipeline.End(p.host.life, p, name)
-	out := &rowSender{clock: p.host.Clock, send: send, next: &locuspb.QueryRowsResponse{Timestamp: uint64(ts)}}
+	out := &rowSender{clock: p.host.Clock, send: send, next: first}
 	if err := out.summary(run, false); err != nil {
 		return err
 	}
@@ -62,6 +64,29 @@ func (p *Pipelines) QueryRows(ctx context.Context, by share.Claimant, req *locus
 		return err
 	}
 	return out.summary(run, true)
+}
+
+// selections returns pipeline.Options.Selections and, if the request asks for that, how they were made.
+func (p *Pipelines) selections(ctx context.Context, req *locuspb.QueryRowsRequest, ts hlc.Timestamp) (all map[*locuspb.Source]*gateway.Selection, access []string) {
+	def := req.Pipeline
+	var sources []*locuspb.Source
+	var joins []string
+	if def.Map == "" { // otherwise the condition is about the function's outputs
+		sources = append(sources, def.Source)
+	}
+	for _, j := range def.Joins {
+		sources, joins = append(sources, j.Source), append(joins, j.As)
+	}
+	all = make(map[*locuspb.Source]*gateway.Selection)
+	for _, s := range sources {
+		q := &api.Query{Where: s.Where, Key: s.Key, Delimiter: s.Delimiter, Layout: s.Layout, ExactDecimals: def.ExactDecimals}
+		if selector := p.host.Selector(api.SpanFromProto(s.Span), q, req.Explain, joins...); selector != nil {
+			if all[s] = selector(ctx, ts); req.Explain {
+				access = append(access, all[s].Access)
+			}
+		}
+	}
+	return all, access
 }
 
 // sourcesOf returns the spans that a pipeline reads.
@@ -81,7 +106,7 @@ func (p *Pipelines) check(ctx context.Context, def *locuspb.Pipeline) (mapVersio
 	if size := proto.Size(def); size > MaxJobWork { // it is sent with each part
 		return 0, &api.LimitError{What: "size of a query with the argument of its map function", Limit: MaxJobWork, Got: int64(size)}
 	}
-	if err := operators.AdmitPipeline(def, p.host.Gate.Refuse(version.Queries)); err != nil {
+	if err := operators.AdmitPipeline(def, p.host.ExpressionGate()); err != nil {
 		return 0, err
 	}
 	if _, err := pipeline.Compile(def); err != nil {

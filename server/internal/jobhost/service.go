@@ -193,7 +193,12 @@ func (h *Host) checkWork(ctx context.Context, req *locuspb.CreateJobRequest) (ve
 
 // admitExpressions refuses a job with expressions that some nodes would not understand.
 func (h *Host) admitExpressions(w *locuspb.JobWork) error {
-	return operators.AdmitJob(w.Options, h.Gate.Refuse(version.Queries))
+	return operators.AdmitJob(w.Options, h.ExpressionGate())
+}
+
+// ExpressionGate says which parts of the query language some nodes would not understand.
+func (h *Host) ExpressionGate() operators.Gate {
+	return operators.Gate{Queries: h.Gate.Refuse(version.Queries), Tables: h.Gate.Refuse(version.Applications)}
 }
 
 // userLayout returns the layout of the span of a job or a query, which must lie in one keyspace of a user.

@@ -38,6 +38,9 @@ func decode(chunk *raftstore.Chunk) error {
 
 // scanFor returns a scan of the span, whose batches have columns if the consumer takes them and they can be cached.
 func (w *work) scanFor(consumer any) func(func(raftstore.Batch) bool) error {
+	if len(w.req.Keys) > 0 {
+		return w.scanSelected
+	}
 	return func(f func(raftstore.Batch) bool) error {
 		needs, ok := w.needsOf(consumer)
 		if !ok {

@@ -286,6 +286,9 @@ func (w *work) fold(log *host.Log, f udf.Runnable) error {
 	if w.req.PageBytes > 0 {
 		return w.mapPage(log, f)
 	}
+	if len(w.req.Keys) > 0 {
+		return w.accumulateSelected(log, f)
+	}
 	return w.accumulate(log, f)
 }
 

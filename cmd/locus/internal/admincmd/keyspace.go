@@ -61,7 +61,7 @@ Without a rule, each key is a group.`,
 	c.Flags().IntVar(&f.depth, "group-depth", 0, "how many delimiters a group's prefix has")
 	c.Flags().IntVar(&f.length, "group-len", 0, "length of a group's prefix in bytes")
 	c.Flags().IntVar(&f.elements, "group-elements", 0, "how many tuple elements a group's prefix has")
-	c.Flags().StringArrayVar(&f.splitAt, "split-at", nil, "keys at which ranges begin, KEY,... or one tuple (range partitioning); may be repeated")
+	c.Flags().Var((*keyList)(&f.splitAt), "split-at", "keys at which ranges begin, KEY,... or one tuple (range partitioning); may be repeated")
 	c.Flags().IntVar(&f.splitInto, "split-into", 0, "initial number of ranges (hash partitioning)")
 	c.Flags().IntVar(&f.replicas, "replicas", defaultReplicas, "replicas of each range, up to 7")
 	c.Flags().Var(&f.merge, "merge", mergeUsage+" (default on)")
@@ -149,6 +149,17 @@ func (f *keyspaceFlags) options(keys output.Keys) (client.KeyspaceOptions, error
 		o.SplitAt = append(o.SplitAt, k)
 	}
 	return o, nil
+}
+
+// keyList is a repeated flag whose commas are interpreted once it is known whether its keys are tuples.
+type keyList []string
+
+func (l *keyList) String() string { return strings.Join(*l, ",") }
+func (l *keyList) Type() string   { return "stringSlice" }
+
+func (l *keyList) Set(text string) error {
+	*l = append(*l, text)
+	return nil
 }
 
 // splitKeys divides the values of --split-at at their commas, except for tuples.

@@ -2,6 +2,7 @@ package authcmd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"encoding/json"
@@ -17,6 +18,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/internal/namepattern"
+	"github.com/locuskv/locus/internal/tables"
 )
 
 var permissions = []string{"read", "write", "execute", "monitor", "admin"}
@@ -37,6 +39,7 @@ func GrantCommand(env *cli.Env) *cobra.Command {
 A keyspace or FUNCTION can be a pattern such as 'shop-*'. "admin" alone, without -k, is the permission to do everything
 in the cluster.`,
 		Example: "  locus grant read,write -k orders --prefix eu/ --to shop\n" +
+			"  locus grant read,write -k box --partition acme --to ann\n  locus grant read --table orders --to shop\n" +
 			"  locus grant execute mean-salary -k staff --exact --arg '{\"min_group\":5}' --to ann\n" +
 			"  locus grant admin -k 'shop-*' --to shop\n  locus grant monitor 'shop-*' --to shop\n  locus grant admin --to ops",
 	}
@@ -119,6 +122,7 @@ type grantFlags struct {
 	cmd                              *cobra.Command
 	userFlag                         string
 	user, keyspace, prefix, argument string
+	table, partition                 string
 	exact                            bool
 }
 
@@ -128,6 +132,10 @@ func newGrantFlags(env *cli.Env, c *cobra.Command, flag, usage string) *grantFla
 	// This hides the global -k, whose default would make a grant apply to a keyspace that nobody has named.
 	c.Flags().StringVarP(&f.keyspace, "keyspace", "k", "", "the keyspace, a pattern such as 'shop-*', or '*' for all; required except for monitor, and admin on the cluster")
 	c.Flags().StringVar(&f.prefix, "prefix", "", "only the keys that begin with this")
+	c.Flags().StringVar(&f.partition, "partition", "", "only the partition with this value, with all its tables and local indexes")
+	c.Flags().StringVar(&f.table, "table", "", "instead of -k: a table, or a keyspace of partitioned tables, with its keyspace of indexes")
+	c.MarkFlagsMutuallyExclusive("prefix", "partition", "table")
+	c.MarkFlagsMutuallyExclusive("keyspace", "table")
 	c.Flags().BoolVar(&f.exact, "exact", false, "with execute: a run must cover the whole keyspace or prefix, not a part of it")
 	c.Flags().StringVar(&f.argument, "arg", "", "with execute: the only argument that is allowed, usually `JSON`")
 	c.Args = func(cmd *cobra.Command, args []string) error {
@@ -158,7 +166,7 @@ func (f *grantFlags) grants(args []string) ([]client.Grant, error) {
 		}
 	}
 	if slices.Contains(names, "monitor") {
-		if len(names) > 1 || slices.ContainsFunc([]string{"keyspace", "prefix", "exact", "arg"}, changed) {
+		if len(names) > 1 || slices.ContainsFunc([]string{"keyspace", "prefix", "partition", "table", "exact", "arg"}, changed) {
 			return nil, fmt.Errorf("monitor takes no other permission, and no keyspace or keys: %s monitor [FUNCTION]", f.cmd.CommandPath())
 		}
 		if slices.Contains(args, "") { // probably an unset variable
@@ -166,11 +174,11 @@ func (f *grantFlags) grants(args []string) ([]client.Grant, error) {
 		}
 		return []client.Grant{api.MonitorGrant(strings.Join(args[1:], ""))}, required("--"+f.userFlag+" USER", f.user)
 	}
-	prefix, err := f.env.Keys().Parse(f.prefix)
-	keyspace, execute := f.keyspace, slices.Contains(names, "execute")
+	prefix, err := f.keys()
+	keyspace, execute := cmp.Or(f.table, f.keyspace), slices.Contains(names, "execute")
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("--prefix: %w", err)
+		return nil, err
 	case changed("prefix") && len(prefix) == 0: // probably an unset variable
 		return nil, errors.New("--prefix is empty: leave it out to cover all keys")
 	case execute && len(args) == 1:
@@ -179,7 +187,7 @@ func (f *grantFlags) grants(args []string) ([]client.Grant, error) {
 		return nil, fmt.Errorf("only execute and monitor take a function, and %q is no flag; write several permissions as read,write", args[1])
 	case !execute && (f.exact || changed("arg")):
 		return nil, errors.New("--exact and --arg are only for execute")
-	case args[0] == "admin" && !changed("keyspace") && !changed("prefix"):
+	case args[0] == "admin" && !slices.ContainsFunc([]string{"keyspace", "prefix", "partition", "table"}, changed):
 		keyspace = client.AllKeyspaces
 	case keyspace == "":
 		return nil, errors.New("-k KEYSPACE is required, or -k '*' for all keyspaces; LOCUS_KEYSPACE and the shell's keyspace do not apply")
@@ -195,9 +203,30 @@ func (f *grantFlags) grants(args []string) ([]client.Grant, error) {
 				g.Argument = append([]byte{}, f.argument...) // an empty argument is not nil
 			}
 		}
-		grants = append(grants, g)
+		if grants = append(grants, g); f.table != "" && g.Permission != client.PermissionExecute {
+			g.Keyspace += tables.IndexSuffix
+			grants = append(grants, g)
+		}
 	}
 	return grants, required("--"+f.userFlag+" USER", f.user)
+}
+
+// keys returns the prefix that --prefix or --partition gives.
+func (f *grantFlags) keys() ([]byte, error) {
+	switch keyspace, _, shared := strings.Cut(f.table, ":"); {
+	case shared:
+		return nil, fmt.Errorf("a grant covers all tables in %s: use --table %[1]s, or -k %[1]s --partition VALUE", keyspace)
+	case f.cmd.Flags().Changed("partition") && (f.partition == "" || f.keyspace == "" || strings.ContainsAny(f.keyspace, ":*")):
+		return nil, errors.New("--partition needs a value, and -k with the name of a keyspace")
+	case f.partition != "":
+		scope, err := f.env.Scope(f.keyspace, f.partition)
+		return scope.Prefix, err
+	}
+	prefix, err := f.env.KeysIn(f.keyspace).Parse(f.prefix)
+	if err != nil {
+		return nil, fmt.Errorf("--prefix: %w", err)
+	}
+	return prefix, nil
 }
 
 // warnOfGrants names what may be a mistake in the grants of one command. They have been given, so a failed lookup only

@@ -154,7 +154,11 @@ func (f *FunctionFlags) SuggestUse(ctx context.Context, env *Env, db *client.DB,
 }
 
 // SpanFlags holds the flags that select a part of a keyspace.
-type SpanFlags struct{ prefix, start, end string }
+type SpanFlags struct {
+	prefix, start, end string
+	table, partition   nameFlag
+	condition          string // that selects the records of the table
+}
 
 func (f *SpanFlags) Register(c *cobra.Command) {
 	c.Flags().StringVar(&f.prefix, "prefix", "", "only keys with this prefix")
@@ -191,6 +195,9 @@ func (f *SpanFlags) Parse(env *Env) (prefix []byte, bounds keys.Span, err error)
 			return nil, nil
 		}
 		return env.Keys().Parse(text)
+	}
+	if prefix, err = f.resolveTable(env); prefix != nil || err != nil {
+		return prefix, keys.PrefixSpan(prefix), err
 	}
 	if f.prefix != "" && (f.start != "" || f.end != "") {
 		return nil, bounds, errors.New("--prefix cannot be combined with --start or --end")

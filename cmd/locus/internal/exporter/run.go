@@ -46,7 +46,7 @@ var errInterrupted = errors.New("it was interrupted")
 //
 // Run calls open when the cluster has answered, so a keyspace that does not exist leaves no trace in the file system.
 // It calls seen, if that is not nil, after every seenEvery records, with that number.
-func Run(ctx context.Context, ks *client.Keyspace, span client.Span, format Format, open func() (*File, error), seen func(int64)) (r Result, err error) {
+func Run(ctx context.Context, ks *client.Keyspace, span client.Span, selects func(key []byte) bool, format Format, open func() (*File, error), seen func(int64)) (r Result, err error) {
 	if r.Timestamp, err = ks.Fresh(ctx, span); err != nil {
 		return r, err
 	}
@@ -54,7 +54,7 @@ func Run(ctx context.Context, ks *client.Keyspace, span client.Span, format Form
 	if err != nil {
 		return r, err
 	}
-	err = r.copy(ctx, ks, span, format, f, seen)
+	err = r.copy(ctx, ks, span, selects, format, f, seen)
 	switch {
 	case err == nil:
 		err = f.Complete()
@@ -72,7 +72,7 @@ func Run(ctx context.Context, ks *client.Keyspace, span client.Span, format Form
 // seenEvery is how many records are read between two calls of Run's function seen.
 const seenEvery = 1024
 
-func (r *Result) copy(ctx context.Context, ks *client.Keyspace, span client.Span, format Format, f *File, seen func(int64)) error {
+func (r *Result) copy(ctx context.Context, ks *client.Keyspace, span client.Span, selects func(key []byte) bool, format Format, f *File, seen func(int64)) error {
 	e, err := format.encoder(f)
 	if err != nil {
 		return err
@@ -81,6 +81,9 @@ func (r *Result) copy(ctx context.Context, ks *client.Keyspace, span client.Span
 	for item, err := range ks.Scan(ctx, span, client.AtTimestamp(r.Timestamp)) {
 		if err != nil {
 			return err
+		}
+		if !selects(item.Key) {
+			continue
 		}
 		if err := e.add(item); err != nil {
 			return err

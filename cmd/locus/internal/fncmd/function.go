@@ -51,6 +51,8 @@ func functionCall(env *cli.Env) *cobra.Command {
 	f.Register(c)
 	c.Flags().Var(&on, "key", "the key, in --keyspace, that the function is called on, or the prefix that names a group; repeat it for several keys")
 	c.Flags().StringVar(&home, "home", "", "the home key of a procedure, in --keyspace")
+	c.Flags().StringVar(&home, "partition", "", "instead of --home: the value of the partition in which a procedure is at home")
+	c.MarkFlagsMutuallyExclusive("home", "partition")
 	c.Flags().BoolVar(&dry, "dry-run", false, "print what the function would write, and write nothing")
 	c.Flags().BoolVar(&opt, "optimistic", false, "run concurrently with other writes, and retry on a conflict; for long-running calls")
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
@@ -94,12 +96,19 @@ func functionCall(env *cli.Env) *cobra.Command {
 	return c
 }
 
-// parseHome parses the value of a command's flag --home.
+// parseHome parses the value of a command's flag --home, or of --partition in its place.
 func parseHome(env *cli.Env, c *cobra.Command, home string) ([]byte, error) {
 	if home == "" && c.Flags().Changed("home") {
 		return nil, errors.New("--home is empty: it must name a key, which does not have to exist")
 	}
-	return env.Keys().Parse(home)
+	if !c.Flags().Changed("partition") {
+		return env.Keys().Parse(home)
+	}
+	if home == "" {
+		return nil, errors.New("--partition is empty")
+	}
+	scope, err := env.Scope(env.Keyspace, home)
+	return scope.Prefix, err
 }
 
 // keysFlag is a flag that may be given several times, with a key each time. Commas are part of the key.

@@ -16,6 +16,7 @@ type PlanJSON struct {
 	EstimatedFuel    uint64             `json:"estimated_fuel"`
 	Sample           sampleJSON         `json:"sample"`
 	Ranges           []plannedRangeJSON `json:"ranges"`
+	Access           []string           `json:"access,omitempty"`
 }
 
 type sampleJSON struct {
@@ -61,12 +62,19 @@ func printPlan(env *cli.Env, p client.Plan) {
 	if env.JSON() {
 		out := PlanJSON{
 			Timestamp: p.Timestamp.String(), EstimatedRecords: p.Records(), EstimatedFuel: p.Fuel(), Sample: sampleJSON(p.Sample),
-			Ranges: []plannedRangeJSON{},
+			Ranges: []plannedRangeJSON{}, Access: p.Access,
 		}
 		for _, r := range p.Ranges {
 			out.Ranges = append(out.Ranges, plannedRangeJSON{uint64(r.Range), uint64(r.Leaseholder), r.Records, r.Bytes, r.Part})
 		}
 		_ = output.JSONLine(env.Err, map[string]any{"plan": out})
+		return
+	}
+	for _, access := range p.Access {
+		fmt.Fprintln(env.Err, "access:", output.Printable([]byte(access)))
+	}
+	if len(p.Ranges) == 0 { // as in a pipeline
+		fmt.Fprintf(env.Err, "plan: at %s\n", p.Timestamp)
 		return
 	}
 	most := ""

@@ -41,7 +41,7 @@ hour.`,
 			"  locus export - -k orders | locus import - -k copy",
 		Args: cli.ExactArgs(1),
 	}
-	part.Register(c)
+	part.RegisterWithTable(c)
 	c.Flags().BoolVar(&replace, "replace", false, "replace FILE if it exists")
 	c.Flags().StringVar(&named, "format", "", "json or parquet; default: parquet if FILE ends in .parquet, otherwise json")
 	run := env.WithoutDeadline(func(args []string) (cli.Action, error) {
@@ -55,7 +55,7 @@ hour.`,
 		}
 		return func(ctx context.Context, db *client.DB) error {
 			ks := db.Keyspace(env.Keyspace)
-			return export(ctx, env, ks, span(ks), args[0], format, replace)
+			return export(ctx, env, ks, span(ks), part.Selects(), args[0], format, replace)
 		}, err
 	})
 	c.RunE = func(cmd *cobra.Command, args []string) error {
@@ -82,7 +82,7 @@ type ExportedJSON struct {
 
 // export writes the records of a span to a file, and prints what it has done: on standard output, unless the records
 // are there.
-func export(ctx context.Context, env *cli.Env, ks *client.Keyspace, span client.Span, name string, format exporter.Format, replace bool) error {
+func export(ctx context.Context, env *cli.Env, ks *client.Keyspace, span client.Span, selects func(key []byte) bool, name string, format exporter.Format, replace bool) error {
 	begun, reporter := time.Now(), env.Progress()
 	open := func() (*exporter.File, error) { return exporter.Stream(env.Out), nil }
 	answer, to := env.Err, ""
@@ -94,7 +94,7 @@ func export(ctx context.Context, env *cli.Env, ks *client.Keyspace, span client.
 		step := reporter.Step("exporting", 0, progress.Things)
 		seen, done = step.Add, step.Done
 	}
-	r, err := exporter.Run(ctx, ks, span, format, open, seen)
+	r, err := exporter.Run(ctx, ks, span, selects, format, open, seen)
 	done()
 	if incomplete := (*exporter.IncompleteError)(nil); errors.As(err, &incomplete) && ctx.Err() != nil {
 		reporter.Note(fmt.Sprintf("stopped after %s: %s", output.Quantity(r.Records, "record"), incomplete.What())) // the error is not printed

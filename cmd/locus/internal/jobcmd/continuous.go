@@ -46,7 +46,7 @@ type changeFlags struct {
 }
 
 func (f *changeFlags) register(c *cobra.Command) {
-	f.SpanFlags.Register(c)
+	f.RegisterWithTable(c)
 	registerWhere(c, &f.where)
 	c.Flags().BoolVar(&f.existing, "existing", false, "process the existing records first")
 }
@@ -80,7 +80,7 @@ func TriggerCommand(env *cli.Env) *cobra.Command {
 		span, err0 := on.Span(env)
 		name, version, err1 := cli.NameAndVersion(args[1])
 		return createStanding(env, func(ctx context.Context, db *client.DB) (*client.Job, error) {
-			t.On, t.Run, t.Version, t.Where, t.Existing = span(db.Keyspace(env.Keyspace)), name, version, on.where.expression, on.existing
+			t.On, t.Run, t.Version, t.Where, t.Existing = span(db.Keyspace(env.Keyspace)), name, version, on.Where(on.where.expression), on.existing
 			return db.CreateTrigger(ctx, args[0], t)
 		}), cmp.Or(err0, err1, on.check())
 	})
@@ -157,7 +157,7 @@ func WindowCommand(env *cli.Env) *cobra.Command {
 			w.Lateness = cmp.Or(w.Lateness, time.Millisecond) // the least; for the client 0 means the default
 		}
 		return createStanding(env, func(ctx context.Context, db *client.DB) (*client.Job, error) {
-			w.On, w.Into, w.Query.Where, w.Existing = span(db.Keyspace(env.Keyspace)), db.Keyspace(into), on.where.expression, on.existing
+			w.On, w.Into, w.Query.Where, w.Existing = span(db.Keyspace(env.Keyspace)), db.Keyspace(into), on.Where(on.where.expression), on.existing
 			job, err := db.CreateWindow(ctx, args[0], w)
 			if err == nil {
 				explainWindow(ctx, env, db, w)

@@ -130,7 +130,7 @@ func FunctionApply(env *cli.Env) *cobra.Command {
 		Args:    cli.NameAndArgument,
 	}
 	f.Register(c)
-	part.Register(c)
+	part.RegisterWithTable(c)
 	j.Register(c)
 	c.Flags().BoolVar(&byGroup, "by-group", false, "call the function once for each group, with the group's prefix as its key")
 	c.Flags().IntVar(&maxErrors, "max-errors", 0, "approximate number of failing keys to skip before the job pauses")
@@ -138,6 +138,10 @@ func FunctionApply(env *cli.Env) *cobra.Command {
 		name, err0 := f.Name(args[0])
 		argument, err1 := f.Argument(env, args[1:])
 		span, err2 := part.SpanToChange(env)
+		if !j.Where.Given || strings.TrimSpace(j.Where.expression) != "" { // an empty one is refused
+			j.Where.expression = part.Where(j.Where.expression)
+			j.Where.Given = j.Where.expression != ""
+		}
 		return func(ctx context.Context, db *client.DB) error {
 			return WatchJob(ctx, env, db, &j, func(opts ...client.JobOption) (*client.Job, error) {
 				where := span(db.Keyspace(env.Keyspace))

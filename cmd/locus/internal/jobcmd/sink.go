@@ -71,6 +71,7 @@ func webhookCommand(env *cli.Env) *cobra.Command {
 			return nil, errors.New("--secret-file is empty")
 		}
 		span, err1 := feed.part.Span(env)
+		o.Where = feed.part.Where(o.Where)
 		to, err2 := hook.webhook(env, o.Name)
 		return func(ctx context.Context, db *client.DB) error {
 			defer to.Close()

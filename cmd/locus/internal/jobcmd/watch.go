@@ -29,7 +29,7 @@ type feedFlags struct {
 }
 
 func (f *feedFlags) register(c *cobra.Command) {
-	f.part.Register(c)
+	f.part.RegisterWithTable(c)
 	c.Flags().Var(&f.where, "where", "only records for which this is true, as in \"locus query\"; a record that stops matching is reported as a delete")
 	c.Flags().BoolVar(&f.existing, "existing", false, "at the first start, begin with a put for each existing record")
 	c.Flags().BoolVar(&f.previous, "previous", false, "include the previous value with each change")
@@ -117,7 +117,7 @@ func (f *watchFlags) span(env *cli.Env, args []string) (func(*client.Keyspace) c
 	case len(args) == 0:
 		return f.part.Span(env)
 	case f.part != cli.SpanFlags{}:
-		return nil, errors.New("a key cannot be combined with --prefix, --start or --end")
+		return nil, errors.New("a key cannot be combined with --prefix, --start or --end, nor with --table or --partition")
 	case args[0] == "":
 		return nil, errors.New("the key is empty")
 	}
@@ -138,8 +138,8 @@ func (f *watchFlags) options(env *cli.Env) (o follower.Options, err error) {
 	o.NotHeld = func(err error) {
 		fmt.Fprintf(env.Err, "warning: --hold has failed, and is tried again each minute: %s\n", strings.TrimPrefix(err.Error(), "locus: "))
 	}
-	if f.where.Given {
-		o.Watch = append(o.Watch, client.Where(f.where.expression))
+	if where := f.part.Where(f.where.expression); where != "" {
+		o.Watch = append(o.Watch, client.Where(where))
 	}
 	if f.existing {
 		o.Watch = append(o.Watch, client.Existing())

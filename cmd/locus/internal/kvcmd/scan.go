@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 
 	"github.com/spf13/cobra"
 
@@ -35,7 +36,7 @@ func ScanCommand(env *cli.Env) *cobra.Command {
 			"  locus scan --prefix session/ --keys-only | locus delete -",
 		Args: cli.ExactArgs(0),
 	}
-	part.Register(c)
+	part.RegisterWithTable(c)
 	level.register(c)
 	c.Flags().BoolVar(&reverse, "reverse", false, "from the last key to the first")
 	c.Flags().BoolVar(&keysOnly, "keys-only", false, "print only the keys")
@@ -56,7 +57,7 @@ func ScanCommand(env *cli.Env) *cobra.Command {
 			if reverse {
 				opts = append(opts, client.Reverse())
 			}
-			if limit > 0 {
+			if limit > 0 && part.Where("") == "" {
 				opts = append(opts, client.Limit(limit))
 			}
 			if keysOnly {
@@ -71,7 +72,7 @@ func ScanCommand(env *cli.Env) *cobra.Command {
 			case after != "":
 				of = of.After(last)
 			}
-			return out.scan(ctx, ks, of, opts)
+			return out.scan(ks.Scan(ctx, of, opts...), part.Selects(), limit)
 		}, cmp.Or(err1, err2, err3)
 	})
 	return cli.WithCSV(c)
@@ -92,11 +93,14 @@ func newRecords(env *cli.Env) *records {
 	return &records{Env: env, keys: env.RecordKeys(), text: bufio.NewWriterSize(env.Out, 64<<10)}
 }
 
-// scan prints the records of a span as they arrive.
-func (r *records) scan(ctx context.Context, ks *client.Keyspace, span client.Span, opts []client.ReadOption) error {
-	for item, err := range ks.Scan(ctx, span, opts...) {
-		if err == nil {
-			err = r.write(item)
+// scan prints the selected records as they arrive, up to a limit unless that is 0.
+func (r *records) scan(items iter.Seq2[client.Item, error], selects func(key []byte) bool, limit int) error {
+	printed := 0
+	for item, err := range items {
+		if err == nil && selects(item.Key) {
+			if err, printed = r.write(item), printed+1; err == nil && printed == limit {
+				break
+			}
 		}
 		if err != nil {
 			// The records before the failure are valid, so they are printed before the error.

@@ -49,7 +49,7 @@ func QueryCommand(env *cli.Env) *cobra.Command {
 Expressions consist of the fields of the value, which is a JSON object (delay, address.city, tags[0]) or has a --layout; the parts
 of the key that --key names, or key[0], key[1] and so on; key and value; numbers, 'strings', true, false and null; the operators
   == != < <= > >=  and or not  + - * / %  in [...]  contains startsWith endsWith matches  ??  ?:
-the functions abs, ceil, concat, float, floor, int, len, lower, pow, regexp_extract, round, seconds, size, sqrt, string and upper;
+the functions abs, ceil, concat, float, floor, in_table, int, len, lower, pow, regexp_extract, round, seconds, size, sqrt, string and upper;
 date[0:7] for a substring, and 'b' in tags for a list. A missing value is null: aggregates skip it, and comparisons with it are
 never true. A value of the wrong type counts as missing. The command reports how many there were, and which fields no record has.
 
@@ -86,6 +86,7 @@ spill to disk when a sort does not fit in memory. See docs/guide/dataflow.md.`,
 	cli.WithCSV(c)
 	c.RunE = env.WithChosenDeadline(func([]string) (cli.Action, error) {
 		span, err := f.part.Span(env)
+		f.q.Where = f.part.Where(f.q.Where)
 		return func(ctx context.Context, db *client.DB) error {
 			return query(ctx, env, db, &f, span(db.Keyspace(env.Keyspace)))
 		}, cmp.Or(f.complete(c), err)
@@ -110,8 +111,8 @@ func (f *queryFlags) register(c *cobra.Command) {
 	flags.StringVar(&f.q.Delimiter, "delimiter", "/", "the byte between the key's parts")
 	flags.StringVar(&f.q.Layout, "layout", "", "values are binary, with these fields: 'delay:i16@0,distance:u32@4'")
 	flags.DurationVar(&f.hold, "hold", 0, "keep the query's timestamp readable for this long, at most 1h; 0: 10 minutes")
-	flags.BoolVar(&f.explain, "explain", false, "print what the query will read, and the time and data used per range")
-	f.part.Register(c)
+	flags.BoolVar(&f.explain, "explain", false, "print what the query will read and by which index, and the time and data used per range")
+	f.part.RegisterWithTable(c)
 	f.pipelineFlags.register(c)
 }
 
@@ -161,8 +162,8 @@ func (f *queryFlags) complete(c *cobra.Command) error {
 		return errors.New("--top with --select requires --by to rank the records; use --limit for unordered records")
 	case f.ordered && f.q.By != "":
 		return errors.New("--key-order and --by cannot be used together")
-	case f.explain && f.needsPipeline():
-		return errors.New("--explain is not supported with --join, --map, --into or an ordered --select")
+	case f.explain && (f.mapName != "" || f.into != ""):
+		return errors.New("--explain is not supported with --map or --into")
 	}
 	if changed("offset") && changed("select") && f.q.By == "" && f.into == "" {
 		f.ordered = true // the page at offset 0 has the order of the later ones

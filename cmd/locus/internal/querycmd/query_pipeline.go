@@ -15,9 +15,11 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/fncmd"
 	"github.com/locuskv/locus/cmd/locus/internal/jobcmd"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/progress"
+	"github.com/locuskv/locus/internal/tableclient"
 	"github.com/locuskv/locus/udf/operators"
 )
 
@@ -59,7 +61,7 @@ func (f *pipelineFlags) register(c *cobra.Command) {
 			return nil
 		}
 	}
-	flags.Var(f.addJoin(false), "join", "a keyspace to join with, and its alias in expressions: 'airports a'")
+	flags.Var(f.addJoin(false), "join", "a keyspace or table to join with, and its alias in expressions: 'airports a'")
 	flags.Var(f.addJoin(true), "left-join", "like --join, but keep records without a match")
 	flags.Var(ofJoin(func(j *joinFlags) *string { return &j.On }), "on", "the condition of the preceding join: 'destination == a.key'")
 	flags.Var(ofJoin(func(j *joinFlags) *string { return &j.Where }), "join-where", "filter for the joined keyspace, applied before the join")
@@ -127,11 +129,20 @@ func (f *queryFlags) needsPipeline() bool {
 func pipeline(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, span client.Span) error {
 	q := f.q
 	for _, j := range f.joins {
-		prefix, err := env.KeysIn(j.keyspace).Parse(j.prefix)
-		if err != nil {
-			return fmt.Errorf("--join-prefix: %w", err)
+		partition := ""
+		if j.prefix == "" && strings.HasPrefix(j.keyspace, env.Keyspace+":") {
+			partition = f.part.Partition()
 		}
-		j.Span, j.Delimiter = db.Keyspace(j.keyspace).Prefix(prefix), q.Delimiter
+		scope, err := tableclient.ScopeOf(ctx, db, j.keyspace, partition)
+		if err != nil {
+			return err
+		}
+		if partition == "" {
+			if scope.Prefix, err = env.KeysIn(scope.Keyspace).Parse(j.prefix); err != nil {
+				return fmt.Errorf("--join-prefix: %w", err)
+			}
+		}
+		j.Span, j.Where, j.Delimiter = db.Keyspace(scope.Keyspace).Prefix(scope.Prefix), scope.And(j.Where), q.Delimiter
 		q.Joins = append(q.Joins, j.Join)
 	}
 	err := runPipeline(ctx, env, db, f, span, q)
@@ -176,6 +187,9 @@ func runPipeline(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags
 	}
 	if f.ordered {
 		opts = append(opts, client.KeyOrder())
+	}
+	if f.explain {
+		opts = append(opts, fncmd.Explain(env))
 	}
 	rows := uint64(0)
 	for row, err := range db.QueryRows(ctx, span, q, opts...) {

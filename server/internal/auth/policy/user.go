@@ -36,7 +36,10 @@ type Keyspace struct {
 }
 
 // access is what a user may do in one keyspace.
-type access struct{ read, write, admin prefixes }
+type access struct {
+	read, write, admin prefixes
+	executes           bool // some function, on some keys
+}
 
 // Unrestricted returns a user that may do everything.
 func Unrestricted(name string) *User {
@@ -78,7 +81,7 @@ func (u *User) add(g api.Grant) *access {
 		a.read, a.write, a.admin = append(a.read, g.Prefix), append(a.write, g.Prefix), append(a.admin, g.Prefix)
 	case api.PermissionExecute:
 		grants := u.functions.At(g.Function)
-		*grants = append(*grants, g)
+		*grants, a.executes = append(*grants, g), true
 	case api.PermissionMonitor:
 		if g.Function == "" {
 			u.monitor = true
@@ -155,7 +158,7 @@ func (u *User) Keeps(earlier *User) bool {
 // definitions is the prefix of the keys with the definitions of partitioned tables.
 var definitions = tuple.MustPack(nil)
 
-// prefixIn is shortestPrefix for a global key. In a keyspace with groups of tuple elements, whoever may read or write any
+// prefixIn is shortestPrefix for a global key. In a keyspace with groups of tuple elements, whoever has a grant on any
 // key may also read the definitions, so that one grant covers all that the user of a partition needs.
 func (u *User) prefixIn(p api.Permission, k Keyspace, global []byte) (prefix []byte, ok bool) {
 	key := userKey(k, global)
@@ -163,7 +166,7 @@ func (u *User) prefixIn(p api.Permission, k Keyspace, global []byte) (prefix []b
 		!bytes.HasPrefix(key, definitions) || ok && len(prefix) <= len(definitions) {
 		return prefix, ok
 	}
-	u.keyspaces.Each(k.Name, func(a *access) { ok = ok || len(a.read)+len(a.write) > 0 })
+	u.keyspaces.Each(k.Name, func(a *access) { ok = ok || len(a.read)+len(a.write) > 0 || a.executes })
 	return definitions, ok
 }
 

@@ -1,0 +1,36 @@
+package tables
+
+// This file tells queries, watches and jobs where the records of a table are.
+
+// Condition returns the expression of the query language that selects the table's records in their keyspace. It is empty
+// if they have the keyspace to themselves.
+func (t *Table) Condition() string {
+	if !t.Partitioned() {
+		return ""
+	}
+	return "in_table('" + t.member + "')"
+}
+
+// Owns reports whether a key in the table's first keyspace is that of one of its records.
+func (t *Table) Owns(key []byte) bool { return t.records().contains(key) }
+
+// Prefix returns the prefix of the stored keys whose primary keys begin with some packed elements.
+func (t *Table) Prefix(elements []byte) []byte { return t.records().place(elements) }
+
+// PartitionPrefix returns the prefix of the partition with a value, or nil if none is given. REQUIRES: t has a view.
+func (t *Table) PartitionPrefix(value []any) ([]byte, error) {
+	if len(value) > 1 || len(value) == 1 && !t.Partitioned() {
+		return nil, t.Errorf(ErrInvalid, "%d values are given for a partition; a partitioned table takes one, and others none", len(value))
+	}
+	prefix, err := t.packValues(&Index{Fields: t.view.Spec.Key}, value)
+	if err != nil {
+		return nil, t.Errorf(ErrInvalid, "%w", err)
+	}
+	return prefix, nil
+}
+
+// Element returns the tuple element for a value as Query takes it.
+func (f Field) Element(value any) (any, error) { return f.convert(value) }
+
+// Zero returns the tuple element for the zero value of the field's type.
+func (f Field) Zero() any { return zeros[f.Type] }

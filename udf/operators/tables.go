@@ -1,0 +1,124 @@
+package operators
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/expr-lang/expr/ast"
+
+	"github.com/locuskv/locus/internal/columns"
+	"github.com/locuskv/locus/internal/tables"
+)
+
+// inTable is the function that tells the records of a partitioned table from the other keys of their keyspace. It reads
+// only the key, so it is also true of a deleted record, and it is never null.
+const inTable = "in_table"
+
+func (k *compiler) inTable(n ast.Node, args []ast.Node) (expr, types) {
+	t, err := tables.Open("keyspace:" + tableName(args))
+	if err != nil {
+		k.fail(n, "%s() takes the name of a partitioned table without its keyspace, as in %[1]s('seats')", inTable)
+	}
+	k.read, k.tables = k.read|ownRecord, true
+	return unaryOf(k.input(columns.WholeKey()), func(_ *evalState, key, _ value) value { return boolean(t.Owns(key.text)) }), tBool
+}
+
+func tableName(args []ast.Node) string {
+	if len(args) == 1 {
+		if name, ok := args[0].(*ast.StringNode); ok {
+			return name.Value
+		}
+	}
+	return ""
+}
+
+// Requirements are facts about every record for which a condition is true. They need not be all of the condition.
+type Requirements struct {
+	Table       string // the argument of in_table; may be empty
+	Comparisons []Comparison
+}
+
+// Comparison says that a field has a value of the constant's type, which compares with the constant in some way.
+type Comparison struct {
+	Field    columns.Field
+	Seconds  bool   // it is about seconds() of the field
+	Operator string // ==, <, <=, > or >=, with the field on the left
+	Constant any    // a bool, an int64, a uint64 above that range, a float64 or a string
+}
+
+// RequirementsOf examines the parts of a query's condition that "and" connects. An invalid condition has none.
+// joins are the names by which it may refer to other records.
+func RequirementsOf(q *Query, joins ...string) (r Requirements) {
+	s, err := newSchema(q)
+	if err == nil {
+		for _, name := range joins {
+			s.joins = append(s.joins, &join{name: name, schema: new(schema)})
+		}
+		_, err = compileAs(q.Where, s, false, r.add)
+	}
+	if err != nil {
+		return Requirements{}
+	}
+	return r
+}
+
+// mirrored has the operators of comparisons whose sides are swapped.
+var mirrored = map[string]string{"==": "==", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
+
+func (r *Requirements) add(k *compiler, n ast.Node) {
+	switch n := n.(type) {
+	case *ast.CallNode:
+		if args, ok := callOf(n, inTable); ok {
+			r.Table = tableName(args)
+		}
+	case *ast.BinaryNode:
+		if n.Operator == "and" || n.Operator == "&&" {
+			r.add(k, n.Left)
+			r.add(k, n.Right)
+		} else if swapped, ok := mirrored[n.Operator]; ok {
+			r.compare(k, n.Left, n.Operator, n.Right)
+			r.compare(k, n.Right, swapped, n.Left)
+		}
+	}
+}
+
+// compare adds a comparison if left is a field, and right is constant.
+func (r *Requirements) compare(k *compiler, left ast.Node, operator string, right ast.Node) {
+	args, ofSeconds := callOf(left, "seconds")
+	if ofSeconds {
+		left = args[0]
+	}
+	subject, _ := k.alone(left)
+	object, reads := k.alone(right)
+	field, isField := subject.expr.(fieldExpr)
+	if !isField || reads != 0 {
+		return
+	}
+	f, c := new(frame), Comparison{Field: k.fields[field], Seconds: ofSeconds, Operator: operator}
+	f.setRecord([]columns.Value{})
+	switch v := f.single(object.expr); {
+	case v.kind == kindBool:
+		c.Constant = v.isTrue()
+	case v.kind == kindInt:
+		c.Constant = v.int()
+	case v.kind == kindText:
+		c.Constant = string(v.text)
+	case v.kind != kindFloat:
+		return
+	default:
+		c.Constant = v.float()
+		if u, err := strconv.ParseUint(string(v.text), 10, 64); err == nil {
+			c.Constant = u
+		}
+	}
+	r.Comparisons = append(r.Comparisons, c)
+}
+
+// callOf returns the arguments of a call, if n calls the function with a name.
+func callOf(n ast.Node, name string) (args []ast.Node, ok bool) {
+	if call, isCall := n.(*ast.CallNode); isCall {
+		callee, named := call.Callee.(*ast.IdentifierNode)
+		return call.Arguments, named && strings.EqualFold(callee.Value, name)
+	}
+	return nil, false
+}
