@@ -152,7 +152,7 @@ func TestFnTestWithTablesAndQueues(t *testing.T) {
 
 	a := locus(t, nil, append(reserve, table, data, "--queue=mail/outbox")...)
 	for _, want := range []string{
-		`"seat":"A1"`, ` = {"tenant":"acme","seat":"A2","holder":"ann"}`,
+		`"seat":"A1"`, `wrote    box: ("acme", "seats", "A2") = {"tenant":"acme","seat":"A2","holder":"ann"}`,
 		"wrote    mail: outbox/job/", "wrote    default: hold = A2, expires after 1h0m0s", "sent     note of default/note: A2",
 	} {
 		require.Contains(t, a.out, want, a.err)
