@@ -159,6 +159,7 @@ func operationRows(l keys.Layout) []row {
 	add("owner", "get", &pb.GetRequest{Key: foreign})
 	add(nobody, "get", &pb.GetRequest{Key: system})
 	add("nodes", "get", &pb.GetRequest{Key: keys.Layout{}.Encode([]byte("secret/auth/policy"))})
+	add(writers, "keyed", &pb.Request{Op: &pb.Request_Write{Write: &pb.WriteRequest{Mutations: put}}})
 	add(readers, "scan", &pb.ScanRequest{Span: span})
 	add("owner", "scan", &pb.ScanRequest{Span: beyond})
 	add(nobody, "scan", &pb.ScanRequest{Span: &pb.Span{Start: span.Start}})
