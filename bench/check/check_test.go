@@ -78,6 +78,12 @@ var mutations = []mutant{
 	{"a read-only transaction is not checked (T14)", "client/transact.go", []clustertest.Break{
 		{Right: "if reads == 0 ||", Wrong: "if reads >= 0 ||"},
 	}, "transfer", briefly},
+	{"a backfill does not wait for the copies of the definition (T45)", "internal/tables/backfill.go", []clustertest.Break{
+		{Right: "\t\terr = t.refreshCopies(ctx, run)\n", Wrong: ""},
+	}, "transfer", 0},
+	{"a backfilled entry does not expire", "internal/tables/write.go", []clustertest.Break{
+		{Right: "put(txn.Write{Expires: expires},", Wrong: "put(txn.Write{},"},
+	}, "transfer", 0},
 }
 
 const briefly = 10 * time.Second

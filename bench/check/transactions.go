@@ -49,7 +49,7 @@ type transactions struct {
 	procedures bool
 	atHome     bool       // the nodes have the procedures with native.AtHome
 	queue      *queueLoad // nil if the nodes may lack the function of queues
-	table      bool       // whether the workload for tables runs
+	tables     []*memberTable
 
 	mu struct {
 		sync.Mutex
@@ -80,13 +80,19 @@ type TransactionCounts struct {
 	// Jobs counts the acknowledged enqueues of the queue, and JobsDone the acknowledged completions.
 	Jobs     int64 `json:"jobs"`
 	JobsDone int64 `json:"jobs_done"`
-	// TableWrites counts the acknowledged writes to the table. It refused Duplicates for a unique value, and OldWriters for
-	// not declaring an index. IndexBuilds counts the completed additions of that index, and TableViews the checked snapshots.
+	// TableWrites counts the acknowledged writes to the tables. They refused Duplicates for a unique value, and OldWriters
+	// gave up at an index that they lack. IndexBuilds counts the added indexes, and TableViews the checked snapshots.
 	TableWrites int64 `json:"table_writes"`
 	Duplicates  int64 `json:"table_duplicates"`
 	OldWriters  int64 `json:"table_old_writers"`
 	IndexBuilds int64 `json:"index_builds"`
 	TableViews  int64 `json:"table_views"`
+	// These count those of TableWrites that went to the partitioned table, were JSON operations, or were made as release
+	// 4295ca58 makes them. Bypasses counts the plain puts that the partitioned table refused.
+	PartitionWrites int64 `json:"table_partition_writes"`
+	JSONWrites      int64 `json:"table_json_writes"`
+	ReleasedWrites  int64 `json:"table_released_writes"`
+	Bypasses        int64 `json:"table_bypasses"`
 	// Kills is the number of kills of a single node, and Unavailable the longest time from one of them until every
 	// account had been read and written again.
 	Kills         int           `json:"kills"`
@@ -137,9 +143,7 @@ func (l *Load) StartTransactions(ctx context.Context) error {
 		if err := t.startLocks(ctx); err != nil {
 			return err
 		}
-		if err := t.startTable(ctx); err != nil {
-			return fmt.Errorf("creating the table: %w", err)
-		}
+		return t.startTables(ctx, version.Number(s.Upgrade.Version))
 	}
 	return nil
 }
@@ -199,11 +203,15 @@ func (l *Load) failOnViolation(err error) {
 	}
 }
 
-// split splits the range of an account or of a list. That fails while nodes are down.
+// split splits the range of an account or of a list, and one of a table. That fails while nodes are down.
 func (t *transactions) split(ctx context.Context, rng *rand.Rand) {
 	places := append(allAccounts(), listsOf(t.generation())...)
 	p := places[rng.IntN(len(places))]
-	if _, err := p.keyspaceIn(t.load.admin).Split(ctx, []byte(p.key)); err != nil && !errors.Is(err, context.Canceled) {
+	_, err := p.keyspaceIn(t.load.admin).Split(ctx, []byte(p.key))
+	if err == nil && len(t.tables) > 0 {
+		err = t.tables[rng.IntN(len(t.tables))].split(ctx, rng)
+	}
+	if err != nil && !errors.Is(err, context.Canceled) {
 		t.load.errors.add("split for transactions", err)
 	}
 }
@@ -247,8 +255,10 @@ func (l *Load) judgeTransactions(ctx context.Context) error {
 	if err := t.queue.judge(ctx); err != nil {
 		return err
 	}
-	if err := t.judgeTable(ctx); err != nil {
-		return err
+	for _, members := range t.tables {
+		if err := members.judge(ctx); err != nil {
+			return err
+		}
 	}
 	call := l.clock.Now()
 	there := make(map[place]string)

@@ -81,11 +81,11 @@ var components = []component{
 	},
 	{
 		path: "internal/seams", knows: nil,
-		tests:   with("api", "backup", "client", "examples", "lock", "locustest", "queue", "server", "sink", "table", "tuple", "udf"),
+		tests:   with("api", "backup", "client", "examples", "internal/tableclient", "lock", "locustest", "queue", "server", "sink", "table", "tuple", "udf"),
 		because: "the table of features and events is only a test, and uses the features as programs do",
 	},
 	{
-		path: "internal/roundtrips", knows: nil, tests: with("backup", "client", "examples", "locustest", "server", "udf"),
+		path: "internal/roundtrips", knows: nil, tests: with("backup", "client", "examples", "locustest", "server", "table", "udf"),
 		because: "the table of round trips is only a test, and uses the operations as programs do",
 	},
 	{
@@ -332,7 +332,7 @@ var components = []component{
 		because: "examples show what users can write, and users see no internal package",
 	},
 	{
-		path: "bench", knows: with("api", "queue", "client", "examples", "internal/health", "lock", "internal/version", "server", "sink", "table", "tuple", "udf"),
+		path: "bench", knows: with("api", "queue", "client", "examples", "internal/health", "internal/tableclient", "lock", "internal/version", "server", "sink", "table", "tuple", "udf"),
 		tests:   []string{"locustest"},
 		because: "load generators and checkers see a cluster from outside",
 	},
@@ -350,7 +350,7 @@ var components = []component{
 		because: "the load generator drives any store through its Target: it knows leaf packages, and does no I/O",
 	},
 	{
-		path: "bench/load/locusload", knows: []string{"client", "bench/cluster", "bench/load"}, tests: []string{"internal/simnet", "internal/testflag", "locustest", "server", "udf", "examples"},
+		path: "bench/load/locusload", knows: []string{"client", "bench/cluster", "bench/load", "table", "tuple"}, tests: []string{"internal/simnet", "internal/testflag", "locustest", "server", "udf", "examples"},
 		because: "Locus is measured through the client that users have",
 	},
 	{

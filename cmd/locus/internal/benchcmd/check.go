@@ -216,6 +216,8 @@ func printTransactions(w io.Writer, c check.TransactionCounts) {
 	fmt.Fprintf(w, "queue          %s jobs enqueued, %s completed\n", output.Count(c.Jobs), output.Count(c.JobsDone))
 	fmt.Fprintf(w, "table          %s writes, %s duplicates and %s outdated writers refused, %s indexes built, %s snapshots checked\n",
 		output.Count(c.TableWrites), output.Count(c.Duplicates), output.Count(c.OldWriters), output.Count(c.IndexBuilds), output.Count(c.TableViews))
+	fmt.Fprintf(w, "table writers  %s writes to partitions, %s as JSON, %s as an earlier release; %s plain puts refused\n",
+		output.Count(c.PartitionWrites), output.Count(c.JSONWrites), output.Count(c.ReleasedWrites), output.Count(c.Bypasses))
 	fmt.Fprintf(w, "transactions   %s runs repeated, %s outcomes unknown, %s refused\n",
 		output.Count(c.Reruns), output.Count(c.Ambiguous), output.Count(c.Refused))
 	if c.Kills > 0 {
