@@ -43,6 +43,13 @@ const shortScan = 20
 // keyedPut is the workload put with a new idempotency key in the context of each write. Only Locus takes note of it.
 const keyedPut = "keyed-put"
 
+// These workloads insert new keys. On Locus they insert records into a table with two indexes, which are local in a
+// partitioned table and global in a plain one.
+const (
+	InsertLocal  = "insert-local"
+	InsertGlobal = "insert-global"
+)
+
 // workload is a mix of operations.
 type workload struct {
 	name   string
@@ -66,6 +73,8 @@ var workloads = []workload{
 	{"counter", Uniform, []part{{Increment, 100}}},
 	{"transfer", Uniform, []part{{Transfer, 100}}},
 	{keyedPut, Uniform, []part{{Put, 100}}},
+	{InsertLocal, Uniform, []part{{Insert, 100}}},
+	{InsertGlobal, Uniform, []part{{Insert, 100}}},
 	{"ycsb-a", Zipfian, []part{{Get, 50}, {Put, 50}}},
 	{"ycsb-b", Zipfian, []part{{Get, 95}, {Put, 5}}},
 	{"ycsb-c", Zipfian, []part{{Get, 100}}},

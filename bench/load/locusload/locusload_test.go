@@ -41,13 +41,25 @@ func TestWorkloads(t *testing.T) {
 		for _, name := range load.Workloads() {
 			simnet.Step(t, name, func(t *testing.T) {
 				o.Workload = name
-				report, err := load.Run(t.Context(), NewTransactor(db, ks), o, nil)
+				target, err := TargetFor(t.Context(), db, ks, name)
+				require.NoError(t, err)
+				report, err := load.Run(t.Context(), target, o, nil)
 				require.NoError(t, err)
 				require.Empty(t, report.Errors)
 				if name == "counter" {
 					require.True(t, report.Counter.Exact, "%+v", report.Counter)
 				}
 			})
+		}
+		for _, name := range []string{"bench-local", "bench-global"} {
+			ranges, err := db.Keyspace(name).Ranges(t.Context())
+			require.NoError(t, err)
+			require.Len(t, ranges, 4)
+			var last client.Item // in a partition, the records come last
+			for last, err = range db.Keyspace(name).Scan(t.Context(), db.Keyspace(name).All()) {
+				require.NoError(t, err)
+			}
+			require.Len(t, last.Value, o.ValueSize, name)
 		}
 	})
 }

@@ -20,7 +20,11 @@ func Prepare(ctx context.Context, db *client.DB, name string, ranges int, progre
 	if ranges < 1 || ranges > MaxRanges {
 		return fmt.Errorf("--ranges %d is not between 1 and %d", ranges, MaxRanges)
 	}
-	err := db.CreateKeyspace(ctx, name, client.KeyspaceOptions{SplitAt: load.Splits(ranges)})
+	return createSpread(ctx, db, name, client.KeyspaceOptions{SplitAt: load.Splits(ranges)}, progress)
+}
+
+func createSpread(ctx context.Context, db *client.DB, name string, o client.KeyspaceOptions, progress func(placed int)) error {
+	ranges, err := len(o.SplitAt)+1, db.CreateKeyspace(ctx, name, o)
 	if exists := new(client.KeyspaceExistsError); errors.As(err, &exists) {
 		ranges = 1 // an existing keyspace keeps its ranges
 	} else if err != nil {

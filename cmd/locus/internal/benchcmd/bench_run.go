@@ -32,7 +32,9 @@ func benchRun(env *cli.Env) *cobra.Command {
 Workloads: put, get and scan (of 20 records; keys are chosen uniformly), mix (95% get, 5% put), counter (all clients
 increment one key: a function on Locus, compare and swap on etcd), transfer (a transaction reads two keys and writes both;
 with an even number of ranges the keys are in different ranges), keyed-put (put, on Locus with idempotency keys),
-and YCSB's core workloads ycsb-a to ycsb-f.
+and YCSB's core workloads ycsb-a to ycsb-f. On Locus, insert-local and insert-global insert records of 512 tenants into a
+table with two indexes: the partitioned KEYSPACE-local:orders, or the plain KEYSPACE-global. They create it with as many
+ranges as the keyspace has.
 
 Each client starts an operation when its previous one has ended. With --rate, operations are due at a fixed rate instead,
 and their latency is measured from the time when they were due. Operations that are in progress at the end are completed,
@@ -91,10 +93,14 @@ func runLocus(ctx context.Context, env *cli.Env, db *client.DB, o loadgen.Option
 	if _, err := ks.Info(ctx); err != nil {
 		return err
 	}
+	target, err := locusload.TargetFor(ctx, db, ks, o.Workload)
+	if err != nil {
+		return err
+	}
 	before, cached := locusload.ReadCache(ctx, db)
 	line := live(env)
 	defer line.done()
-	r, err := loadgen.Run(ctx, locusload.NewTransactor(db, ks), o, line.second)
+	r, err := loadgen.Run(ctx, target, o, line.second)
 	line.done()
 	if err != nil {
 		return err
