@@ -29,11 +29,11 @@ var binaries = struct {
 // the test is skipped. REQUIRES: the TestMain of the test binary calls Main.
 func Binary(t testing.TB, flags ...string) string {
 	t.Helper()
-	return built(t, "cmd/locus", flags...)
+	return Program(t, "cmd/locus", flags...)
 }
 
-// built returns the executable of the command in a directory of the repository, and builds it on the first call.
-func built(t testing.TB, command string, flags ...string) string {
+// Program returns the executable of the command in a directory of the repository, and builds it on the first call.
+func Program(t testing.TB, command string, flags ...string) string {
 	t.Helper()
 	binaries.Lock()
 	defer binaries.Unlock()

@@ -67,7 +67,7 @@ func buildPower(t testing.TB) string {
 	if out, err := download.CombinedOutput(); err != nil {
 		testflag.Missing(t, fmt.Sprintf("the disk's FUSE library (%v: %s)", err, out))
 	}
-	return built(t, "bench/power")
+	return Program(t, "bench/power")
 }
 
 // Dir returns the directory that the disk is mounted at.

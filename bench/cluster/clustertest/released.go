@@ -52,22 +52,42 @@ func (r Release) Binary(t testing.TB) (path string) {
 		if _, err := os.Stat(path); err == nil {
 			return
 		}
-		sources := t.TempDir()
-		archive := filepath.Join(sources, "sources.tar")
-		if out, err := exec.Command("git", "-C", moduleRoot(t), "archive", "-o", archive, r.Commit).CombinedOutput(); err != nil {
-			t.Skipf("the released commit %s is not in this clone: %v\n%s", r.Commit, err, out)
-		}
-		if out, err := exec.Command("tar", "-xf", archive, "-C", sources).CombinedOutput(); err != nil {
-			t.Fatalf("unpacking the released sources: %v\n%s", err, out)
-		}
-		// The release's own packages compile in 60% of the time without inlining. Its dependencies keep the default flags,
-		// and so share the build cache with this tree.
-		build(t, filepath.Join(sources, "cmd", "locus"), path+".new", "-buildvcs=false",
-			"-gcflags=github.com/locuskv/locus/...=-l -dwarf=false")
+		buildReleased(t, filepath.Join(r.unpack(t), "cmd", "locus"), path+".new")
 		check(t, os.Rename(path+".new", path))
 	})
 	if err != nil {
 		t.Skipf("there is no place for the released binary: %v", err)
 	}
 	return path
+}
+
+// Program is the function Program with the packages of the release. It builds the command on each call.
+func (r Release) Program(t testing.TB, command string) string {
+	t.Helper()
+	dir := filepath.Join(r.unpack(t), "program")
+	check(t, os.CopyFS(dir, os.DirFS(filepath.Join(moduleRoot(t), command))))
+	path := filepath.Join(dir, filepath.Base(command))
+	buildReleased(t, dir, path)
+	return path
+}
+
+// unpack returns a temporary directory with the sources of the release.
+func (r Release) unpack(t testing.TB) string {
+	t.Helper()
+	sources := t.TempDir()
+	archive := filepath.Join(sources, "sources.tar")
+	if out, err := exec.Command("git", "-C", moduleRoot(t), "archive", "-o", archive, r.Commit).CombinedOutput(); err != nil {
+		t.Skipf("the released commit %s is not in this clone: %v\n%s", r.Commit, err, out)
+	}
+	if out, err := exec.Command("tar", "-xf", archive, "-C", sources).CombinedOutput(); err != nil {
+		t.Fatalf("unpacking the released sources: %v\n%s", err, out)
+	}
+	return sources
+}
+
+// buildReleased compiles a release's own packages without inlining, which takes 60% of the time. Its dependencies keep
+// the default flags, and so share the build cache with this tree.
+func buildReleased(t testing.TB, dir, executable string) {
+	t.Helper()
+	build(t, dir, executable, "-buildvcs=false", "-gcflags=github.com/locuskv/locus/...=-l -dwarf=false")
 }
