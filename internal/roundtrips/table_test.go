@@ -58,6 +58,12 @@ var operations = []operation{
 
 	{"procedure in its home range", 2, 2, func(w *world) error { return w.move(key(1, w.next()), key(1, w.next())) }},
 
+	{"insert into a partition with two local indexes", 2, 2, func(w *world) error { return w.insert(seats, 1) }},
+
+	{"insert into a new partition", 5, 7, func(w *world) error { return w.insert(seats, 2+w.inserted) }},
+
+	{"insert into a plain table with two indexes", 7, 9, func(w *world) error { return w.insert(plainSeats, 1) }},
+
 	{"scan of one range", 1, 2, func(w *world) error {
 		return yields(perRange, w.ks.Scan(w.ctx, w.ks.Span(key(1, 0), key(2, 0))))
 	}},

@@ -26,14 +26,15 @@ const (
 
 // world is the cluster in which all rows are measured, one after another.
 type world struct {
-	ctx     context.Context
-	cluster *locustest.Cluster
-	db      *client.DB
-	ks      *client.Keyspace // 12 ranges
-	hashed  *client.Keyspace // 12 ranges
-	wide    *client.Keyspace // 48 ranges
-	dir     string
-	used    int // see next
+	ctx      context.Context
+	cluster  *locustest.Cluster
+	db       *client.DB
+	ks       *client.Keyspace // 12 ranges
+	hashed   *client.Keyspace // 12 ranges
+	wide     *client.Keyspace // 48 ranges
+	dir      string
+	used     int // see next
+	inserted int // see insert
 }
 
 func newWorld(t *testing.T) *world {
@@ -42,6 +43,7 @@ func newWorld(t *testing.T) *world {
 	w.ks = w.create(t, ordered, 12, client.KeyspaceOptions{SplitAt: boundaries(12)})
 	w.hashed = w.create(t, "hashed", 12, client.KeyspaceOptions{Partition: client.PartitionHash, SplitInto: 12})
 	w.wide = w.create(t, "wide", 48, client.KeyspaceOptions{SplitAt: boundaries(48)})
+	createBox(t, w.db, seats, plainSeats)
 	require.NoError(t, c.WaitHealthy(w.ctx))
 	for tries := 0; len(w.misplaced(t)) > 0; tries++ {
 		require.Less(t, tries, 10, "the leases do not stay where they are put")

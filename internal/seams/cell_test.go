@@ -28,6 +28,8 @@ type row struct {
 	// grants are given to the user, who administers the row's keyspace in any case. That does not include executing
 	// functions.
 	grants []client.Grant
+	// restricted says that the user has only those grants.
+	restricted bool
 	// holds says that the feature keeps a hold. That keeps the ranges of other rows from merging (rule M6), so the row
 	// gets a cluster of its own in the column merge.
 	holds bool

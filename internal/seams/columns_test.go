@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/tableclient"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/server/doors/doorstest"
 	redisdoor "github.com/locuskv/locus/server/doors/redis"
@@ -52,17 +53,25 @@ var rename = &column{name: "rename", empties: true, end: func(w *world) {
 	for _, c := range w.cells {
 		filling, complete := backup.Unfinished+c.row.name, backup.Unnamed+c.row.name // no other names can be changed
 		w.createKeyspace(c.row, filling)
-		require.NoError(w.t, w.admin().RenameKeyspace(w.t.Context(), filling, complete, client.RenameOptions{}))
-		old, err := c.adminKeyspace().Info(w.t.Context())
-		require.NoError(w.t, err)
-		require.NoError(w.t, w.admin().RenameKeyspace(w.t.Context(), complete, c.row.name, client.RenameOptions{Replace: old.ID}))
+		var renames []client.Rename
+		for _, suffix := range c.row.suffixes() {
+			require.NoError(w.t, w.admin().RenameKeyspace(w.t.Context(), filling+suffix, complete+suffix, client.RenameOptions{}))
+			old, err := w.admin().Keyspace(c.row.name + suffix).Info(w.t.Context())
+			require.NoError(w.t, err)
+			renames = append(renames, client.Rename{From: complete + suffix, To: old.Name, Options: client.RenameOptions{Replace: old.ID}})
+		}
+		require.NoError(w.t, failure(w.admin().ReplaceKeyspaces(w.t.Context(), renames...)))
 	}
 }}
 
 // recreate drops each keyspace and creates it again. For some milliseconds, no keyspace has the name.
 var recreate = &column{name: "recreate", empties: true, end: func(w *world) {
 	for _, c := range w.cells {
-		require.NoError(w.t, w.admin().DropKeyspace(w.t.Context(), c.row.name))
+		if c.row.keyspace.Protected {
+			require.NoError(w.t, tableclient.DropNamed(w.t.Context(), w.admin(), c.row.name+":*"))
+		} else {
+			require.NoError(w.t, w.admin().DropKeyspace(w.t.Context(), c.row.name))
+		}
 		w.createKeyspace(c.row, c.row.name)
 	}
 }}
@@ -82,7 +91,11 @@ var flush = &column{name: "flush", empties: true, end: func(w *world) {
 		require.NoError(w.t, err)
 		answer, err := bufio.NewReader(conn).ReadString('\n')
 		require.NoError(w.t, err)
-		assert.Equal(c, "+OK\r\n", answer)
+		if c.row.keyspace.Protected {
+			assert.Contains(c, answer, "protected table")
+		} else {
+			assert.Equal(c, "+OK\r\n", answer)
+		}
 	}
 }}
 

@@ -14,6 +14,7 @@ var rows = []*row{
 	sinkRow,
 	queueRow,
 	tableRow,
+	tenantRow,
 	procedureRow,
 	idempotencyRow,
 	triggerRow,

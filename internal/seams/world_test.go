@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/backup"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/internal/simnet"
 	"github.com/locuskv/locus/locustest"
@@ -120,10 +121,24 @@ func (w *world) createKeyspace(r *row, name string) {
 	if o.SplitAt == nil && o.Partition == client.PartitionRange {
 		o.SplitAt = defaultSplits
 	}
-	require.NoError(w.t, w.admin().CreateKeyspace(w.t.Context(), name, o))
+	for _, suffix := range r.suffixes() {
+		require.NoError(w.t, w.admin().CreateKeyspace(w.t.Context(), name+suffix, o))
+		o = client.KeyspaceOptions{Protected: true}
+	}
+}
+
+// suffixes returns what follows the row's name in those of its keyspaces. A protected keyspace is one of a pair.
+func (r *row) suffixes() []string {
+	if r.keyspace.Protected {
+		return []string{"", keys.IndexSuffix}
+	}
+	return []string{""}
 }
 
 func (r *row) allGrants() []client.Grant {
+	if r.restricted {
+		return r.grants
+	}
 	return append(slices.Clone(r.grants), client.Grant{Permission: client.PermissionAdmin, Keyspace: r.name})
 }
 
