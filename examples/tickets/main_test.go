@@ -103,8 +103,9 @@ func deploy(t *testing.T) *locustest.Cluster {
 		require.NoError(t, queue.Create(ctx, c.DB, "mail", tenant))
 		require.NoError(t, tabledb.Insert(ctx, c.DB, seats, freeSeats(tenant)...))
 	}
-	span, where := c.DB.Keyspace("box").All(), "price > 0"
-	_, err := c.DB.CreateTrigger(ctx, "totals", client.Trigger{On: span, Where: where, Run: "tally", Previous: true})
+	span, where, err := tabledb.Select(c.DB, seats, "")
+	require.NoError(t, err)
+	_, err = c.DB.CreateTrigger(ctx, "totals", client.Trigger{On: span, Where: where, Run: "tally", Previous: true})
 	require.NoError(t, err)
 	require.NoError(t, c.WaitHealthy(ctx))
 	return c
