@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/internal/namepattern"
 	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/tuple"
 )
 
 var permissions = []string{"read", "write", "execute", "monitor", "admin"}
@@ -134,7 +135,8 @@ func newGrantFlags(env *cli.Env, c *cobra.Command, flag, usage string) *grantFla
 	c.Flags().StringVar(&f.prefix, "prefix", "", "only the keys that begin with this")
 	c.Flags().StringVar(&f.partition, "partition", "", "only the partition with this value, with all its tables and local indexes")
 	c.Flags().StringVar(&f.table, "table", "", "instead of -k: a table, or a keyspace of partitioned tables, with its keyspace of indexes")
-	c.MarkFlagsMutuallyExclusive("prefix", "partition", "table")
+	c.MarkFlagsMutuallyExclusive("prefix", "partition")
+	c.MarkFlagsMutuallyExclusive("prefix", "table")
 	c.MarkFlagsMutuallyExclusive("keyspace", "table")
 	c.Flags().BoolVar(&f.exact, "exact", false, "with execute: a run must cover the whole keyspace or prefix, not a part of it")
 	c.Flags().StringVar(&f.argument, "arg", "", "with execute: the only argument that is allowed, usually `JSON`")
@@ -233,8 +235,13 @@ func (f *grantFlags) keys() ([]byte, error) {
 // costs its warning.
 func warnOfGrants(ctx context.Context, env *cli.Env, db *client.DB, user string, grants []client.Grant) {
 	if name := grants[0].Keyspace; !strings.HasSuffix(name, "*") {
-		if names, err := cli.KeyspaceNames(ctx, db); err == nil && !slices.Contains(names, name) {
+		spaces, err := db.Keyspaces(ctx)
+		i := slices.IndexFunc(spaces, func(k client.KeyspaceInfo) bool { return k.Name == name })
+		if err == nil && i < 0 {
 			warn(env, "keyspace %q does not exist yet; the grant applies when it does", name)
+		}
+		if _, err := tuple.Unpack(grants[0].Prefix); err != nil && i >= 0 && spaces[i].Group.Elements > 0 {
+			warn(env, "the keys of %q are tuples, but the prefix %q is not; for a partition, revoke this grant and use --partition", name, grants[0].Prefix)
 		}
 	}
 	i := slices.IndexFunc(grants, func(g client.Grant) bool { return g.Permission == client.PermissionExecute })

@@ -14,7 +14,7 @@ func callHint(kind, home string, keys keysFlag) string {
 	case kind == udf.KindProcedure.String() && home != "":
 		return ""
 	case kind == udf.KindProcedure.String():
-		return "use --home"
+		return "use --home, or --partition in a keyspace of partitioned tables"
 	case home != "":
 		return "use --key instead of --home"
 	case kind != udf.KindPure.String() && len(keys) == 0:
