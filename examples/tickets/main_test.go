@@ -37,7 +37,7 @@ var (
 // while calls are under way.
 func TestSalesSurviveACrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := deploy(t)
+		c := deploy(t, 3)
 		confirmed := make(chan Seat)
 		var sellers sync.WaitGroup
 		for _, tenant := range tenants {
@@ -73,7 +73,7 @@ func TestSalesSurviveACrash(t *testing.T) {
 
 func TestTotalsFollowRefundsAndDeletes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := deploy(t), t.Context()
+		c, ctx := deploy(t, 1), t.Context()
 		ann := seller(t, c, "ann", "acme")
 		for _, seat := range []string{"A0", "A2", "A4"} {
 			_, err := reserveFunc.Call(ctx, home(ann, "acme"), Order{"acme", "hamlet", seat, "bob"})
@@ -91,9 +91,9 @@ func TestTotalsFollowRefundsAndDeletes(t *testing.T) {
 	})
 }
 
-// deploy starts three nodes with the service, and adds the free seats of all tenants.
-func deploy(t *testing.T) *locustest.Cluster {
-	c := locustest.New(t, locustest.Nodes(3), locustest.Permissions(), locustest.Functions(
+// deploy starts a cluster with the service, and adds the free seats of all tenants.
+func deploy(t *testing.T, nodes int) *locustest.Cluster {
+	c := locustest.New(t, locustest.Nodes(nodes), locustest.Permissions(), locustest.Functions(
 		udf.Procedure("reserve", reserve, udf.Tables("box:seats"), udf.Keyspaces("mail"), udf.AsCaller()),
 		udf.Procedure("tally", tally, udf.Tables("box:sales"))))
 	ctx := t.Context()
