@@ -115,3 +115,28 @@ func TestOlderProgramKeepsNewerFields(t *testing.T) {
 		}
 	})
 }
+
+// A writer without the Go type can store a record that the type cannot hold. Its entries must count all the same.
+func TestRecordThatOnlyOthersCanRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		type person struct {
+			Shop string `json:"shop"`
+			ID   int    `json:"id"`
+			Mail string `json:"mail"`
+			Age  int    `json:"age"`
+		}
+		db, run := start(t)
+		for _, name := range []string{newName(), newName() + ":people"} {
+			people := table.MustDefine[person](name, []string{"shop", "id"}, table.Index{Name: "by-mail", Fields: []string{"mail"}, Unique: true})
+			require.NoError(t, tabledb.Create(ctx, db, people))
+			require.NoError(t, tabledb.Protect(ctx, db, people))
+			for id, mail := range []string{"ann", "bob"} {
+				require.NoError(t, putJSON(db, name, fmt.Sprintf(`{"shop":"a","id":%d,"mail":%q,"age":"old","note":1}`, id, mail)))
+			}
+			require.ErrorAs(t, put(db, people, person{"a", 2, "ann", 1}), new(*table.DuplicateError))
+			require.NoError(t, put(db, people, person{"a", 0, "anna", 1}))
+			require.NoError(t, run.Transact(ctx, func(tx txn.Tx) error { return people.Delete(tx, "a", 1) }))
+			require.Empty(t, problems(t, db, people.Check))
+		}
+	})
+}

@@ -31,7 +31,7 @@ type scope struct {
 
 // valueOf returns the tuple element of a field of a row.
 func (t *Table) valueOf(r *Row, f Field) (any, error) {
-	if c := t.codec(f); c != nil {
+	if c := t.codec(f); c != nil && r.Record != nil {
 		return c.Of(r.Record), nil
 	}
 	return f.in(r.JSON)
@@ -233,12 +233,17 @@ func (s scope) decodeAt(key, value []byte) (*Row, error) {
 	return r, nil
 }
 
-// rowAt is decodeAt for callers that treat a bad record like a missing one.
+// rowAt is decodeAt for callers that treat a bad record like a missing one. A record that only the writer's view cannot
+// decode has valid entries, so the writer gets it without a Record.
 func (s scope) rowAt(key, value []byte) *Row {
 	if value == nil {
 		return nil
 	}
-	r, _ := s.decodeAt(key, value)
+	r, err := s.decodeAt(key, value)
+	if err != nil && s.writing && s.view != nil {
+		s.Table = s.WithView(nil)
+		return s.rowAt(key, value)
+	}
 	return r
 }
 

@@ -29,7 +29,7 @@ func (t *Table) Put(tx txn.Tx, r *Row) error {
 		return err
 	}
 	old := w.rowAt(w.key, w.before) // a bad record can be replaced, although its entries stay until Repair
-	if old != nil && w.keepsUnknown() {
+	if old != nil && old.Record != nil && w.keepsUnknown() {
 		r.JSON = t.view.KeepUnknown(old, r)
 	}
 	return w.finish(old, r)
@@ -79,14 +79,13 @@ func (t *Table) Delete(tx txn.Tx, key []any) error {
 	if err != nil {
 		return err
 	}
-	old, err := w.decodeAt(w.key, w.before) // a bad record can be deleted, although its entries stay until Repair
-	if errors.Is(err, ErrNotFound) {
-		return err
+	if w.before == nil {
+		return t.Errorf(ErrNotFound, "%s", FormatKey(t.records().logical(w.key)))
 	}
 	if err := remove(tx, t.keyspace, w.key); err != nil {
 		return err
 	}
-	return w.removeEntries(tx, old)
+	return w.removeEntries(tx, w.rowAt(w.key, w.before)) // the entries of a bad record stay until Repair
 }
 
 // writer is one write of a record.
