@@ -139,6 +139,9 @@ func (s Spec) validate(partitioned bool) error {
 		fields = append(fields, x.Fields...)
 	}
 	for i, f := range fields {
+		if f.Type == "" { // null in JSON
+			return errors.New(`a field needs a name and a type, as in "id:integer"`)
+		}
 		for _, g := range fields[:i] {
 			if f.Name == g.Name && (f.Type != g.Type || partitioned && g == s.Key[0] && f != g) {
 				return fmt.Errorf("the field %q is declared both as %s and as %s", f.Name, g, f)
