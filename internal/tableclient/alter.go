@@ -13,10 +13,13 @@ import (
 // has, the writes stay refused, and Protect succeeds after a repair.
 func Protect(ctx context.Context, db *client.DB, t *tables.Table) error {
 	s, err := Describe(ctx, db, t)
-	if err != nil {
+	if err != nil || s.Protected {
 		return err
 	}
-	if changed, err := setProtected(ctx, db, t.Keyspaces(), true); err != nil || s.Protected && !changed {
+	if err := Runner(db).Transact(ctx, t.MarkUnchecked); err != nil {
+		return err
+	}
+	if err := setProtected(ctx, db, t.Keyspaces(), true); err != nil {
 		return err
 	}
 	var first tables.Problem
@@ -41,27 +44,33 @@ func Unprotect(ctx context.Context, db *client.DB, t *tables.Table) error {
 	if err := t.Alter(ctx, Runner(db), func(s *tables.Spec) { s.Protected = false }); err != nil {
 		return Explain(t, err)
 	}
-	_, err := setProtected(ctx, db, t.Keyspaces(), false)
-	return err
+	return setProtected(ctx, db, t.Keyspaces(), false)
 }
 
 // SetTTL sets the Spec.TTL of a protected table. It applies to later writes.
 func SetTTL(ctx context.Context, db *client.DB, t *tables.Table, ttl string) error {
-	return Explain(t, t.Alter(ctx, Runner(db), func(s *tables.Spec) { s.TTL = ttl }))
+	s, err := Describe(ctx, db, t)
+	if s.TTL = ttl; err == nil {
+		err = t.Validate(s)
+	}
+	if err != nil {
+		return err
+	}
+	return t.Alter(ctx, Runner(db), func(s *tables.Spec) { s.TTL = ttl })
 }
 
 // setProtected looks first, so that a user who is no administrator succeeds if nothing has to change.
-func setProtected(ctx context.Context, db *client.DB, keyspaces []string, protected bool) (changed bool, _ error) {
+func setProtected(ctx context.Context, db *client.DB, keyspaces []string, protected bool) error {
 	for _, name := range keyspaces {
 		info, err := db.Keyspace(name).Info(ctx)
 		if err == nil && info.Protected != protected {
-			changed, err = true, db.AlterKeyspace(ctx, name, client.KeyspaceChange{Protected: &protected})
+			err = db.AlterKeyspace(ctx, name, client.KeyspaceChange{Protected: &protected})
 		}
 		if err != nil {
-			return changed, err
+			return err
 		}
 	}
-	return changed, nil
+	return nil
 }
 
 // Drop deletes a table with its records. After an error, call it again to continue. A partitioned table is deleted in
@@ -105,7 +114,7 @@ func DropNamed(ctx context.Context, db *client.DB, name string) error {
 
 func dropKeyspaces(ctx context.Context, db *client.DB, names []string) error {
 	for _, name := range names {
-		_, err := setProtected(ctx, db, []string{name}, false)
+		err := setProtected(ctx, db, []string{name}, false)
 		if err == nil {
 			err = db.DropKeyspace(ctx, name)
 		}

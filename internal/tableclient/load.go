@@ -51,7 +51,7 @@ type Loader struct {
 // NewLoader starts a loader, which the caller must close. write is (*tables.Table).Put or Insert. done is called for each
 // record when it is committed, or with the reason why it is left out.
 func NewLoader(ctx context.Context, db *client.DB, t *tables.Table, write func(*tables.Table, txn.Tx, *tables.Row) error, done func(Record, error)) (*Loader, error) {
-	spec, err := Describe(ctx, db, t)
+	spec, err := stored(ctx, db, t)
 	if err != nil {
 		return nil, err
 	}

@@ -101,8 +101,8 @@ func TestT45WritersBetweenAllStepsOfAddIndex(t *testing.T) {
 			return err
 		}
 		require.NoError(t, seats.AddIndex(ctx, among, index(t, byRow)))
-		require.Greater(t, steps, 4)
 		require.Empty(t, problems(t, db, seats.Check))
+		require.Greater(t, steps, 4)
 
 		require.NoError(t, seats.DropIndex(ctx, among, "by-row"))
 		require.Empty(t, problems(t, db, seats.Check))

@@ -40,7 +40,7 @@ func Create(ctx context.Context, db *client.DB, t *tables.Table, s tables.Spec) 
 	if err != nil {
 		return err
 	}
-	_, err = Describe(ctx, db, t)
+	_, err = stored(ctx, db, t)
 	exists := err == nil
 	if !exists && !errors.Is(err, tables.ErrNotCreated) {
 		return err
@@ -48,7 +48,7 @@ func Create(ctx context.Context, db *client.DB, t *tables.Table, s tables.Spec) 
 	protect := s.Protected
 	if exists && found[1] != nil {
 		protect = found[1].Protected // for a first keyspace that an interrupted Drop has removed
-	} else if protect && !t.Partitioned() {
+	} else if protect {
 		if err := checkEmpty(ctx, db, t, found); err != nil {
 			return err
 		}
@@ -80,13 +80,13 @@ func Define(ctx context.Context, db *client.DB, run tables.Runner, t *tables.Tab
 	if err := Create(ctx, db, t, s); err != nil {
 		return err
 	}
-	stored, err := Describe(ctx, db, t)
-	if err == nil && (stored.Protected != s.Protected || stored.TTL != s.TTL && s.TTL != "") {
-		return t.Errorf(tables.ErrMismatch, "it exists with other settings (protected: %t, ttl: %q); protect or alter it first", stored.Protected, stored.TTL)
+	has, err := Describe(ctx, db, t)
+	if err == nil && (has.Protected != s.Protected || has.TTL != s.TTL && s.TTL != "") {
+		return t.Errorf(tables.ErrMismatch, "it exists with other settings (protected: %t, ttl: %q); protect or alter it first", has.Protected, has.TTL)
 	}
 	for _, x := range s.Indexes {
 		ready := func(y tables.Index) bool { return y.Name == x.Name && y.State == tables.Ready }
-		if err == nil && !slices.ContainsFunc(stored.Indexes, ready) {
+		if err == nil && !slices.ContainsFunc(has.Indexes, ready) {
 			err = t.AddIndex(ctx, run, x)
 		}
 	}
@@ -117,16 +117,22 @@ func lookUp(ctx context.Context, db *client.DB, t *tables.Table) (found [2]*clie
 	return found, nil
 }
 
-// checkEmpty keeps a new table from protecting a keyspace that other programs are using.
+// checkEmpty keeps a new table from protecting a keyspace that other programs are using, and partitioned tables from
+// getting a new second keyspace, in which their global indexes would be empty.
 func checkEmpty(ctx context.Context, db *client.DB, t *tables.Table, found [2]*client.KeyspaceInfo) error {
 	for _, info := range found {
-		if info == nil || info.Protected {
+		if info == nil || info.Protected && (found[1] != nil || !t.Partitioned()) {
 			continue
 		}
 		ks := db.Keyspace(info.Name)
 		for _, err := range ks.Scan(ctx, ks.All(), client.Limit(1)) {
-			if err != nil {
+			switch {
+			case err != nil:
 				return err
+			case info.Protected:
+				return t.Errorf(tables.ErrInvalid, "the keyspace %s is missing; restore it, or finish with locus table drop '%s:*'", t.Keyspaces()[1], info.Name)
+			case t.Partitioned():
+				return t.Errorf(tables.ErrInvalid, "the keyspace %s has records, and is not protected", info.Name)
 			}
 			return t.Errorf(tables.ErrInvalid, "the keyspace %s has records; to make a table of them, create it unprotected, "+
 				"repair it, add its indexes, and then protect it", info.Name)
@@ -140,8 +146,20 @@ func read(ctx context.Context, db *client.DB, f func(txn.Tx) error) error {
 	return Runner(db).Transact(idempotency.Without(ctx), f)
 }
 
-// Describe returns the definition of a table, or an error that wraps tables.ErrNotCreated.
-func Describe(ctx context.Context, db *client.DB, t *tables.Table) (s tables.Spec, err error) {
+// Describe returns the definition of a table, or an error that wraps tables.ErrNotCreated. The table counts as
+// protected only if its keyspaces are too, which they are not after a restore from the backup of a released program.
+func Describe(ctx context.Context, db *client.DB, t *tables.Table) (tables.Spec, error) {
+	s, err := stored(ctx, db, t)
+	if err != nil || !s.Protected {
+		return s, err
+	}
+	found, err := lookUp(ctx, db, t)
+	s.Protected = found[0] != nil && found[0].Protected && found[1] != nil && found[1].Protected
+	return s, err
+}
+
+// stored is Describe without a look at the keyspaces.
+func stored(ctx context.Context, db *client.DB, t *tables.Table) (s tables.Spec, err error) {
 	err = read(ctx, db, func(r txn.Tx) error {
 		s, err = t.Describe(r)
 		return err
@@ -183,6 +201,10 @@ func List(ctx context.Context, db *client.DB, limit int) (all []Described, _ err
 	if err != nil {
 		return nil, err
 	}
+	unprotected := make(map[string]bool)
+	for _, k := range keyspaces {
+		unprotected[k.Name] = !k.Protected
+	}
 	for _, k := range keyspaces {
 		name, ofIndexes := strings.CutSuffix(k.Name, tables.IndexSuffix)
 		if !ofIndexes && k.Group != partitionRule {
@@ -204,6 +226,7 @@ func List(ctx context.Context, db *client.DB, limit int) (all []Described, _ err
 				}
 				switch s, err := t.Describe(r); {
 				case err == nil, errors.Is(err, tables.ErrNotCreated) && !ofIndexes:
+					s.Protected = s.Protected && !unprotected[t.Keyspaces()[0]] && !unprotected[t.Keyspaces()[1]]
 					found = append(found, Described{name, s})
 				case !errors.Is(err, tables.ErrNotCreated) && !errors.Is(err, tables.ErrMismatch):
 					return err

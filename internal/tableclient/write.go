@@ -24,14 +24,20 @@ func Write(ctx context.Context, db *client.DB, ops ...txops.Op) (results []json.
 	if err != nil {
 		return nil, txops.Refuse(err)
 	}
-	home, err := ops[0].Home(func(t *tables.Table) (tables.Spec, error) { return Describe(ctx, db, t) })
+	describe := func(t *tables.Table) (tables.Spec, error) { return stored(ctx, db, t) }
+	home, err := ops[0].Home(describe)
 	if err != nil {
 		return nil, err
 	}
-	if t.Partitioned() {
-		results, err = do(ctx, db, home, ops)
-	} else {
+	if !t.Partitioned() {
 		results, err = transact(ctx, db.Keyspace(home.Keyspace).Key(home.Key), ops)
+	} else if results, err = do(ctx, db, home, ops); errors.As(err, new(*client.DeniedError)) {
+		// The home may follow from the key of an earlier table with this name, and only a read corrects that guess.
+		if _, failed := describe(t); failed == nil {
+			if actual, failed := ops[0].Home(describe); failed == nil && !bytes.Equal(actual.Key, home.Key) {
+				results, err = do(ctx, db, actual, ops)
+			}
+		}
 	}
 	return results, txops.Refuse(Explain(t, err))
 }

@@ -284,6 +284,18 @@ func (t *Table) Alter(ctx context.Context, run Runner, change func(*Spec)) error
 	return t.refreshCopies(ctx, run)
 }
 
+// MarkUnchecked clears Spec.Protected after the keyspaces have lost their protection. Unlike Alter, it also does that in a
+// table that must be protected.
+func (t *Table) MarkUnchecked(tx txn.Tx) error {
+	d, err := t.load(tx)
+	if err != nil || !d.Protected {
+		return err
+	}
+	next := d.edit()
+	next.Protected = false
+	return t.store(tx, next)
+}
+
 // PartitionedTables returns the names of the partitioned tables in a keyspace, including those that are being dropped.
 func PartitionedTables(r txn.Reader, keyspace string) (names []string, _ error) {
 	for record, err := range r.Scan(keyspace, txn.Prefix(tuple.MustPack(nil, copyTag))) {
