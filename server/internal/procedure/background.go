@@ -150,6 +150,9 @@ func (b *batch) transact(ctx context.Context, header int) error {
 
 // run makes calls one after another. Each run makes at most half as many as the one before, which isolates a call that
 // fails, conflicts or exceeds a limit.
+//
+// NB: a later call may wait for an instance of its guest while the transaction has reservations. If all instances wait for
+// these, that lasts until the reservations expire.
 func (b *batch) run(ctx context.Context, tx *client.Tx, header int) error {
 	if len(b.made) > 0 {
 		b.most = max(1, len(b.made)/2)

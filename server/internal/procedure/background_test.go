@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"strconv"
 	"strings"
 	"sync"
@@ -343,16 +344,13 @@ func TestLoopsOfProceduresEnd(t *testing.T) {
 
 func TestOptionsOfAJobWithAProcedure(t *testing.T) {
 	note := procedure("note", func(_ context.Context, tx txn.Tx, home, log string) error {
-		switch value, _, err := tx.Get("in", []byte(home)); {
-		case string(value) == "bad":
+		if value, _, _ := tx.Get("in", []byte(home)); string(value) == "bad" {
 			return errors.New("a bad value")
-		case string(value) == "deletes":
-			return errors.Join(err, tx.Delete("in", []byte("d/1")), logTo(tx, log, []byte(home)))
 		}
 		return logTo(tx, log, []byte(home))
 	})
 	inWorld(t, func(w *world) {
-		for _, record := range strings.Fields("a/1=x a/2=other b/1=bad c/1=deletes d/1=x e/1=bad f/1=x") {
+		for _, record := range strings.Fields("a/1=x a/2=other b/1=bad c/1=x e/1=bad f/1=x") {
 			key, value, _ := strings.Cut(record, "=")
 			w.put(key, value)
 		}
@@ -365,7 +363,7 @@ func TestOptionsOfAJobWithAProcedure(t *testing.T) {
 		s, err := apply("few", client.MaxErrors(1), client.Where(`value != "other"`))
 		require.ErrorContains(w, err, "a bad value")
 		require.Equal(w, []any{client.JobPaused, "e/1", uint64(1)}, []any{s.State, string(s.Key), s.Skipped})
-		w.await("few", "a/1;c/1;") // the call on c/1 has deleted d/1
+		w.await("few", "a/1;c/1;")
 
 		s, err = apply("all", client.MaxErrors(2))
 		require.NoError(w, err)
@@ -378,6 +376,48 @@ func TestOptionsOfAJobWithAProcedure(t *testing.T) {
 		require.GreaterOrEqual(w, time.Since(began), 4*time.Second)
 		w.await("groups", "a/;b/;c/;e/;f/;")
 	}, note)
+}
+
+// A job does not visit a record that an earlier call in the same transaction has deleted.
+func TestAJobSeesItsOwnDeletes(t *testing.T) {
+	inWorld(t, func(w *world) {
+		for _, key := range []string{"a", "b", "c"} {
+			w.put(key, "")
+		}
+		job, err := client.NewFunc[any, string]("delete").Apply(w.Context(), w.in.All(), nil)
+		require.NoError(w, err)
+		require.NoError(w, job.Wait(w.Context()))
+		require.Equal(w, "a;c;", w.get(w.out, "log"))
+	}, procedure("delete", func(_ context.Context, tx txn.Tx, home string, _ any) error {
+		return errors.Join(tx.Delete("in", []byte("b")), logTo(tx, "log", []byte(home)))
+	}))
+}
+
+// The calls of a guest share a transaction too.
+func TestAJobRunsAGuest(t *testing.T) {
+	module, err := os.ReadFile("../../../examples/guests/c/checkout.wasm")
+	require.NoError(t, err)
+	inWorld(t, func(w *world) {
+		ctx := w.Context()
+		for keyspace, records := range map[string]string{
+			"carts": "ann/tea=2 bob/tea=3", "prices": "tea=10", "stock": "tea=9", "orders": "", "sales": "", "discounts": "",
+		} {
+			require.NoError(w, w.DB.CreateKeyspace(ctx, keyspace, client.KeyspaceOptions{}))
+			for record := range strings.FieldsSeq(records) {
+				key, value, _ := strings.Cut(record, "=")
+				_, err := w.DB.Keyspace(keyspace).Put(ctx, []byte(key), []byte(value))
+				require.NoError(w, err)
+			}
+		}
+		w.put("ann", "")
+		w.put("bob", "")
+		_, err := w.DB.RegisterFunction(ctx, "checkout", module)
+		require.NoError(w, err)
+		job, err := client.NewFunc[[]byte, []byte]("checkout", client.Raw).Apply(ctx, w.in.All(), nil)
+		require.NoError(w, err)
+		require.NoError(w, job.Wait(ctx))
+		require.Equal(w, []string{"4", "5"}, []string{w.get(w.DB.Keyspace("stock"), "tea"), w.get(w.DB.Keyspace("sales"), "tea")})
+	})
 }
 
 // Rule R12: a call that is running when its job is canceled has no effect afterwards.
