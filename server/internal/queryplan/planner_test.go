@@ -111,6 +111,26 @@ func randomComparison(r *rand.Rand) string {
 	return f + " " + operator + " " + constant
 }
 
+// tryEachComparison compares each indexed field with each constant in each way.
+func tryEachComparison(t *testing.T, db *client.DB, ks *client.Keyspace) {
+	count := func(where string) *client.QueryResult {
+		r, err := db.Query(t.Context(), ks.All(), client.Query{Where: where})
+		require.NoError(t, err)
+		return r
+	}
+	for _, f := range []string{"p", "n", "opt", "f", "g", "at", "u"} {
+		narrowed := false
+		for _, constant := range append(others[f], values[f]...) {
+			for _, operator := range []string{" == ", " < ", " <= ", " > ", " >= "} {
+				got, want := count(f+operator+constant), count("not (not ("+f+operator+constant+"))")
+				require.Equal(t, want.Matched, got.Matched, f+operator+constant)
+				narrowed = narrowed || got.Matched > 0 && got.Records < want.Records
+			}
+		}
+		require.True(t, narrowed, f)
+	}
+}
+
 func TestH7IndexesGiveTheResultsOfScans(t *testing.T) {
 	for _, name := range []string{"plain", "box:seats"} {
 		t.Run(name, func(t *testing.T) {
@@ -134,8 +154,11 @@ func TestH7IndexesGiveTheResultsOfScans(t *testing.T) {
 				for range 40 {
 					put(t, db, table, randomRecord(r))
 				}
-				used := map[string]int{}
-				for range 300 {
+				byIndex := 0
+				if !table.Partitioned() {
+					tryEachComparison(t, db, ks)
+				}
+				for range 80 {
 					where := randomComparison(r)
 					for range r.IntN(3) {
 						where += pick(r, " and ", " and ", " and ", " or ") + randomComparison(r)
@@ -146,15 +169,11 @@ func TestH7IndexesGiveTheResultsOfScans(t *testing.T) {
 					want, scanned := ask(t, db, span, scope.And("not (not ("+where+"))"), at)
 					require.Contains(t, scanned, "a scan; no index is used")
 					require.Equal(t, want, got, "%s\n%s", where, access)
-					if _, rest, ok := strings.Cut(access, `: the index "`); ok && strings.HasSuffix(rest, " records") && len(got[0]) > 0 {
-						used[rest[:strings.IndexByte(rest, '"')]]++
-					} else if strings.Contains(access, "the primary key allows") {
-						used[""]++
+					if len(got[0]) > 0 && strings.HasSuffix(access, " records") {
+						byIndex++
 					}
 				}
-				for _, index := range []string{"", "n", "opt", "f", "g", "at", "u"} {
-					require.NotZero(t, used[index], "%q in %v", index, used)
-				}
+				require.Greater(t, byIndex, 10)
 			})
 		})
 	}

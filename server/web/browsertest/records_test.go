@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server/web/browsertest"
+	"github.com/locuskv/locus/tuple"
 )
 
 const markup = `<img src=x onerror="document.title='taken over'">`
@@ -57,6 +58,7 @@ func TestClusterInBrowser(t *testing.T) {
 	t.Run("records", d.records)
 	t.Run("queries", d.queries)
 	t.Run("having and offset", d.havingAndOffset)
+	t.Run("tuples", d.tuples)
 	t.Run("cancelling", d.cancelling)
 	t.Run("dropped keyspaces", d.dropped)
 	t.Run("graphs", d.graphs) // last, because it stops a node
@@ -113,6 +115,18 @@ func turn(p *browsertest.Tab, button string) []string {
 	p.Click(button)
 	p.Await(`!document.querySelector("[aria-busy]")`)
 	return p.Texts(`#records [data-label="key"]`)
+}
+
+func (d *dashboard) tuples(t *testing.T) {
+	for _, tenant := range []string{"acme", "acme2"} {
+		_, err := d.DB.Keyspace("shop").Put(t.Context(), tuple.MustPack(tenant, markup), []byte("{}"))
+		require.NoError(t, err)
+	}
+	want := tuple.Tuple{"acme", markup}.String()
+	p := d.open(t, "keys", "shop", `("acme")`)
+	require.Equal(t, []string{want}, p.Texts(`#records [data-label="key"]`))
+	p.Click(`[data-open="0"]`)
+	p.AwaitText("#record", want)
 }
 
 func (d *dashboard) paging(t *testing.T) {
