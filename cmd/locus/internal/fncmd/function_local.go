@@ -124,6 +124,7 @@ func tryFunction(env *cli.Env, cmd *cobra.Command, o Trial, args []string) error
 	if err != nil {
 		return err
 	}
+	env.Tuple = env.Tuple || cmd.Flags().Changed("table") && !env.Hex // no cluster can say that the keyspace has tables
 	list, err1 := o.keys.parse(env)
 	group, err2 := env.Keys().Parse(o.group)
 	home, err3 := parseHome(env, cmd, o.home)
