@@ -134,7 +134,5 @@ func (b *batch) dropRecords(span keys.Span, limit int) (more bool, err error) {
 
 // hold counts a record that gets another size; 0: it is deleted.
 func (b *batch) hold(r *keyrecord.Record, size int) {
-	if holds(r.Kind) {
-		b.q.held.Add(int64(size - r.Stored))
-	}
+	b.q.held.add(r.Kind, int64(size-r.Stored))
 }

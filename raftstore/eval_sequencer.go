@@ -145,7 +145,7 @@ type sequencer struct {
 		ceiling  ceiling
 	}
 	// held is about how many bytes of tasks and messages the range has (see job_limits.go).
-	held atomic.Int64
+	held heldBytes
 	// expiring lists the keys that expire next, with the writes that are proposed (gc_expiry.go). It is nil while this
 	// replica is not the leaseholder.
 	expiring atomic.Pointer[sweep.Index]

@@ -142,7 +142,8 @@ func (a *dueQueue) begin() {
 	a.clearLocked()
 	a.mu.open, a.mu.unread, a.mu.unmeasured = true, true, true
 	a.mu.Unlock()
-	a.r.seq.held.Store(0)
+	a.r.seq.held.tasks.Store(0)
+	a.r.seq.held.messages.Store(0)
 	a.r.dead.mayHaveChanged()
 	a.read()
 }
@@ -286,7 +287,7 @@ func (a *dueQueue) readOn(v *readView, leads uint64, kind int, from []byte) {
 	}
 	var found []dueRecord
 	var next []byte
-	held := int64(0)
+	stored := int64(0)
 	at := s.storedView(v.seq)
 	err := at.records(keyrecord.Kinds[kind], keys.Span{Start: from, End: v.desc.Span.End}, func(r *keyrecord.Record) bool {
 		if r.Kind == keyrecord.Outcome { // the first one's expiry starts a scan even if the lease keeps moving
@@ -298,9 +299,7 @@ func (a *dueQueue) readOn(v *readView, leads uint64, kind int, from []byte) {
 			return false
 		}
 		found = append(found, dueRecordOf(r))
-		if holds(r.Kind) {
-			held += int64(r.Stored)
-		}
+		stored += int64(r.Stored)
 		return true
 	})
 	if err != nil {
@@ -308,7 +307,7 @@ func (a *dueQueue) readOn(v *readView, leads uint64, kind int, from []byte) {
 		s.fatal(err)
 		return
 	}
-	if !a.found(leads, found, held) {
+	if !a.found(leads, found, keyrecord.Kinds[kind], stored) {
 		v.release()
 		return
 	}
@@ -319,14 +318,14 @@ func (a *dueQueue) readOn(v *readView, leads uint64, kind int, from []byte) {
 }
 
 // found adds records that were read. The due queue may have been told of newer revisions in the meantime.
-func (a *dueQueue) found(leads uint64, found []dueRecord, held int64) bool {
+func (a *dueQueue) found(leads uint64, found []dueRecord, kind keyrecord.Kind, stored int64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.mu.leads != leads {
 		return false
 	}
 	if a.mu.unmeasured {
-		a.r.seq.held.Add(held)
+		a.r.seq.held.add(kind, stored)
 	}
 	for _, d := range found {
 		key := d.engineKey()

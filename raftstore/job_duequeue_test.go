@@ -103,7 +103,7 @@ func TestDueQueueHearsOfChangesWhileItReads(t *testing.T) {
 	c.settle()
 	// The read had begun before these writes, and comes to the record only now.
 	a := &n.replica(testRange).dueQueue
-	a.found(a.mu.leads, []dueRecord{{kind: keyrecord.Task, key: key("a"), id: []byte("1"), revision: 1, due: hlc.FromTime(n.wall)}}, 0)
+	a.found(a.mu.leads, []dueRecord{{kind: keyrecord.Task, key: key("a"), id: []byte("1"), revision: 1, due: hlc.FromTime(n.wall)}}, keyrecord.Task, 0)
 	c.tick(60)
 	l.want("a/1 r2; b/1 r1")
 }

@@ -1,6 +1,8 @@
 package raftstore
 
 import (
+	"sync/atomic"
+
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/keyrecord"
@@ -9,25 +11,44 @@ import (
 // A range's tasks and messages have a limit (rule Q4). Their size is kept by the leaseholder's evaluation. It begins with
 // what the due queue finds when the replica begins to lead, and may be wrong by a few entries.
 
-func holds(k keyrecord.Kind) bool { return k == keyrecord.Task || k == keyrecord.Outbox }
+// heldBytes is about how many bytes of tasks and of messages a range has.
+type heldBytes struct{ tasks, messages atomic.Int64 }
 
-// roomFor returns an error if the range has no room for another task or message. own is true for the calls of tasks and
-// messages.
+// add counts the bytes of records, if they are tasks or messages.
+func (h *heldBytes) add(k keyrecord.Kind, n int64) {
+	switch k {
+	case keyrecord.Task:
+		h.tasks.Add(n)
+	case keyrecord.Outbox:
+		h.messages.Add(n)
+	}
+}
+
+// roomFor returns an error if the range has no room for another task or message. own is true for a message that the call
+// of a task or a message sends.
 //
 // Rule Q4: Internal calls have more queue space than clients.
-// A range accepts up to Options.MaxHeldBytes (1 GiB) of tasks and messages from clients, and up to twice that from
-// calls that it runs itself. A job counts as a client, and waits for space.
+// A range accepts up to Options.MaxHeldBytes (1 GiB) of tasks and messages together from clients. The calls that it runs
+// itself can have twice that in messages, and the messages that it receives twice that in tasks. A job counts as a
+// client, and waits for space.
 //
 // Without it: two full ranges send messages to each other and deadlock, because neither can accept the message that
-// would free space.
+// would free space. Or messages to a procedure fill a range with tasks, none of which can send a message and end.
 //
-// Tests: TestQ4OwnCallsHaveRoomWhenClientsHaveNone, TestQ4ASplitMakesRoom, TestQ4AJobWaitsForRoom.
+// Tests: TestQ4….
 func (r *Replica) roomFor(own bool) error {
-	limit := r.store.opts.MaxHeldBytes
+	held := &r.seq.held
 	if own {
-		limit *= 2
+		return r.checkRoom(held.messages.Load() / 2)
 	}
-	if r.seq.held.Load() < limit {
+	return r.checkRoom(held.tasks.Load() + held.messages.Load())
+}
+
+// roomToAdopt is roomFor for a message that becomes a task.
+func (r *Replica) roomToAdopt() error { return r.checkRoom(r.seq.held.tasks.Load() / 2) }
+
+func (r *Replica) checkRoom(used int64) error {
+	if used < r.store.opts.MaxHeldBytes {
 		return nil
 	}
 	return &api.OverloadedError{What: "tasks and messages of range " + r.id.String(), RetryAfter: retryAfter}

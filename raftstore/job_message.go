@@ -342,7 +342,7 @@ func (e jobEval) runMessage(key []byte, m *locuspb.Message) error {
 	case Prevented(err) && !missing:
 		return err
 	default:
-		if full := e.RoomFor(true); full != nil {
+		if full := e.b.q.r.roomToAdopt(); full != nil {
 			return full
 		}
 		e.adopt(key, m, err, missing)

@@ -127,7 +127,7 @@ type Options struct {
 	// never evicted (rule B3). Default 2 MiB.
 	MaxSessionBytes int
 	// MaxHeldBytes bounds a range's tasks and messages. Above it, clients can't create any; calls that the range runs by
-	// itself can, up to twice as much (rule Q4). Default 1 GiB, which is above the size at which a range splits.
+	// itself can, up to twice as much of each (rule Q4). Default 1 GiB, which is above the size at which a range splits.
 	MaxHeldBytes int64
 	// MaxInflightEntries bounds the entries of a range that are proposed and not yet applied. Default 4.
 	// Commands that wait for a busy key have four times as many entries of their own.

@@ -23,7 +23,7 @@ type procedureBank struct {
 	ends     []func(error)
 }
 
-func newProcedureBank(t *testing.T) *procedureBank {
+func newProcedureBank(t *testing.T, tune ...func(*Options)) *procedureBank {
 	b := &procedureBank{}
 	b.bank = newBank(t, func(o *Options) {
 		o.AdmitCall = func(req *locuspb.Request, done func(func(), error)) {
@@ -35,23 +35,26 @@ func newProcedureBank(t *testing.T) *procedureBank {
 		o.RunProcedure = func(task ProcedureTask, done func(error)) {
 			b.attempts, b.ends = append(b.attempts, task), append(b.ends, done)
 		}
+		for _, f := range tune {
+			f(o)
+		}
 	})
 	return b
 }
 
 // send begins a commit with a rider, whose home is a. It adds 1 to p, which is in another range, and makes some writes.
-func (b *procedureBank) send(rider *Rider, writes string) *pending {
+func (b *procedureBank) send(rider *Rider, writes string, sent ...*locuspb.Message) *pending {
 	p, n := &pending{}, b.leaseholder(testRange)
 	req := b.adding(writes, 1, "p")
-	req.Session, req.GetTransact().Outcome = nil, &locuspb.Outcome{}
+	req.Session, req.GetTransact().Outcome, req.GetTransact().Messages = nil, &locuspb.Outcome{}, sent
 	req.RangeId, req.BoundsEpoch = uint64(testRange), n.replica(testRange).snapshot().desc.Epoch.Bounds
 	n.DoWith(req, RequestOptions{Rider: rider}, func(resp *locuspb.Response) { p.resp, p.calls = resp, p.calls+1 })
 	return p
 }
 
 // ride is send, and waits until the writes are delivered.
-func (b *procedureBank) ride(rider *Rider, writes string) error {
-	p := b.send(rider, writes)
+func (b *procedureBank) ride(rider *Rider, writes string, sent ...*locuspb.Message) error {
+	p := b.send(rider, writes, sent...)
 	b.tick(2)
 	require.Zero(b.t, b.locked())
 	return p.err()
@@ -222,4 +225,37 @@ func TestQ6ProceduresHaveTheirOwnLanes(t *testing.T) {
 	}
 	require.Zero(t, b.countRecords(testRange, keyrecord.Task))
 	b.want("p", strconv.Itoa(10+backlog+1))
+}
+
+// Rule Q4: messages to a procedure become tasks, and tasks send messages. With one limit for both, a range that was full of
+// either could never make room again.
+func TestQ4TasksAndMessagesDoNotBlockEachOther(t *testing.T) {
+	small := func(o *Options) { o.MaxHeldBytes = 4000 }
+	deliver := func(b *procedureBank, n byte) error {
+		m := &locuspb.Message{Id: bytes.Repeat([]byte{n}, jobeval.CallIDLen), Function: "procedure", Procedure: true, Argument: make([]byte, 4000)}
+		return b.do(b.leaseholder(testRange), testRange, &locuspb.Request{Op: &locuspb.Request_Deliver{Deliver: &locuspb.DeliverRequest{
+			Key: key("a"), From: key("sender"), Shown: uint64(b.leaseholder(testRange).Store.clock.Now()), Messages: []*locuspb.Message{m},
+		}}}).err()
+	}
+	large := func() *locuspb.Message {
+		return &locuspb.Message{Key: key("z"), Function: "append", Argument: make([]byte, 8000)}
+	}
+
+	t.Run("full of tasks", func(t *testing.T) {
+		b := newProcedureBank(t, small)
+		b.must(deliver(b, 1))
+		b.must(deliver(b, 2))
+		want[*api.OverloadedError](t, "a third message", deliver(b, 3))
+		b.must(b.ride(b.attempts[0].Rider(Ran{}), "", large()))
+		b.must(deliver(b, 3))
+	})
+	t.Run("full of messages", func(t *testing.T) {
+		b := newProcedureBank(t, small)
+		b.keeps = func(req *locuspb.Request) bool { return req.GetDeliver() != nil }
+		b.must(deliver(b, 1))
+		b.must(b.ride(b.attempts[0].Rider(Ran{}), "", large()))
+		b.must(deliver(b, 2))
+		want[*api.OverloadedError](t, "a second message", b.ride(b.attempts[1].Rider(Ran{}), "", large()))
+		b.must(b.ride(b.attempts[1].Rider(Ran{}), ""))
+	})
 }
