@@ -37,6 +37,7 @@ func (m *Mutex) Acquire(ctx context.Context, d time.Duration, value []byte) (Gra
 	if err := cmp.Or(m.o.Validate(), checkValue(value), ctx.Err()); err != nil {
 		return Grant{}, err
 	}
+	ctx = idempotency.ForRequest(ctx, []byte("acquire"), value)
 	began, l, keyed := m.now(), newListener(), idempotency.From(ctx) != nil
 	defer func() {
 		if l.ended != nil {
@@ -93,7 +94,7 @@ func (m *Mutex) Renew(ctx context.Context, token Token) (Grant, error) {
 
 // Release passes the lock to the next waiter. It returns ErrNotHeld if the token does not hold it.
 func (m *Mutex) Release(ctx context.Context, token Token) error {
-	reply, err := m.callAsHolder(ctx, lockqueue.Leave, token)
+	reply, err := m.callAsHolder(idempotency.ForRequest(ctx, []byte(token.String())), lockqueue.Leave, token)
 	if err == nil && !reply.Found {
 		return ErrNotHeld
 	}

@@ -193,3 +193,20 @@ func TestWithdrawSparesTheHolder(t *testing.T) {
 	require.False(t, q.Apply(lockqueue.Request{Op: lockqueue.Withdraw, Ticket: waiter}, 100).Found)
 	require.Len(t, q.Entries, 1)
 }
+
+// Tickets are random, and a release names that of the holder, so the command of a repetition differs from the first.
+func TestGrantsWithIdempotencyKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := NewMutex(locustest.New(t).DB.Keyspace("default"), "a", patient)
+		acquire, release := client.WithIdempotencyKey(t.Context(), "acquire"), client.WithIdempotencyKey(t.Context(), "release")
+		first := must(m.Acquire(acquire, time.Second, nil))
+		again, err := m.Acquire(acquire, 0, nil)
+		require.NoError(t, err)
+		require.Equal(t, first.Token, again.Token)
+		for range 2 {
+			require.NoError(t, m.Release(release, first.Token))
+		}
+		require.ErrorIs(t, m.Release(release, first.Token+1), client.ErrKeyReused)
+		require.ErrorIs(t, m.Release(acquire, first.Token), client.ErrKeyReused)
+	})
+}

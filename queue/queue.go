@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/idempotency"
 	"github.com/locuskv/locus/internal/inventory"
 	"github.com/locuskv/locus/internal/queuefmt"
 	"github.com/locuskv/locus/txn"
@@ -152,6 +153,7 @@ func (q *Queue) Enqueue(ctx context.Context, payload []byte, opts ...EnqueueOpti
 		return "", public(err)
 	}
 	job := newJob(opts)
+	ctx = idempotency.ForRequest(ctx, payload)
 	r, _, err := q.call(ctx, queuefmt.Request{Op: queuefmt.Enqueue, ID: job.ID, Millis: job.Delay}, payload)
 	return cmp.Or(r.ID, job.ID).String(), err
 }

@@ -479,3 +479,37 @@ func TestPollGivesBackAJobThatNobodyGets(t *testing.T) {
 		require.Equal(t, 1, job.Deliveries)
 	})
 }
+
+// The ID of a job is random, so the command of a repetition differs from the first.
+func TestEnqueueWithAnIdempotencyKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q, once := open(t, Options{}), client.WithIdempotencyKey(t.Context(), "order-17")
+		first, err := q.Enqueue(once, []byte("a"))
+		require.NoError(t, err)
+		again, err := q.Enqueue(once, []byte("a"))
+		require.NoError(t, err)
+		require.Equal(t, first, again)
+		_, err = q.Enqueue(once, []byte("b"))
+		require.ErrorIs(t, err, client.ErrKeyReused)
+		requireCounts(t, q, Counts{Ready: 1})
+	})
+}
+
+// A full keyspace keeps only short outcomes. The repetition of a claim asked for a longer one until its context ended.
+func TestAClaimIsRepeatedInAFullKeyspace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, q, quota := t.Context(), open(t, Options{VisibilityTimeout: time.Hour}), uint64(1)
+		payload := strings.Repeat("x", 8<<10)
+		enqueue(t, q, payload)
+		require.NoError(t, q.DB().AlterKeyspace(ctx, "queues", client.KeyspaceChange{Quota: &quota}))
+		require.Eventually(t, func() bool {
+			_, err := q.DB().Keyspace("queues").Put(ctx, []byte("other"), []byte(payload))
+			return errors.As(err, new(*client.DiskFullError))
+		}, time.Minute, time.Second)
+		for i := range 2 {
+			job, err := q.TryClaim(client.WithIdempotencyKey(ctx, "claim"))
+			require.NoError(t, err, i)
+			require.Equal(t, payload, string(job.Payload))
+		}
+	})
+}

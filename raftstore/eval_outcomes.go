@@ -63,7 +63,7 @@ func (b *batch) keepOutcome(req *locuspb.Request, resp *locuspb.Response, wrote 
 	}
 	limit, full := idempotency.MaxResult, s.opts.Disks.Full(b.desc, key)
 	if full != nil {
-		limit = maxKeptResult // a command that has passed rule A9 adds no more than to its session
+		limit = idempotency.MaxResultOnFullDisk // a command that has passed rule A9 adds no more than to its session
 	}
 	if kept.SizeVT() > limit {
 		if resp.Error != nil {

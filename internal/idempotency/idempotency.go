@@ -15,6 +15,8 @@ const (
 	MaxLen = 255
 	// MaxResult is the size of the largest response that is kept under a key.
 	MaxResult = 64 << 10
+	// MaxResultOnFullDisk replaces it while the range has a nearly full disk, or its keyspace is over its quota.
+	MaxResultOnFullDisk = 4 << 10
 	// SumLen is the length of the results of Sum.
 	SumLen = 16
 )
@@ -50,6 +52,15 @@ func Without(ctx context.Context) context.Context { return With(ctx, nil) }
 func OnlyWrites(ctx context.Context) context.Context {
 	if k := From(ctx); k != nil {
 		return With(ctx, &Key{k.Name, k.Request, true})
+	}
+	return ctx
+}
+
+// ForRequest returns a context for a command that differs between the repetitions of a request, for example by a random
+// ID. The parts identify the request, unless the key has its own.
+func ForRequest(ctx context.Context, parts ...[]byte) context.Context {
+	if k := From(ctx); k != nil && k.Request == nil {
+		return With(ctx, &Key{k.Name, func() []byte { return Sum(parts...) }, k.OnlyWrites})
 	}
 	return ctx
 }

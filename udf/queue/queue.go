@@ -76,7 +76,7 @@ func (c *call) run(r queuefmt.Request, data []byte) []byte {
 	case queuefmt.Take:
 		if response, payload = c.claim(r); !response.Found { // this outcome is kept, so another attempt is of no use
 			response.Wait = queuefmt.Never
-		} else if len(payload) > idempotency.MaxResult/4 {
+		} else if len(payload) > idempotency.MaxResultOnFullDisk/2 { // the outcome must always be kept
 			payload = nil
 		}
 	case queuefmt.Sweep:
