@@ -9,8 +9,8 @@ import (
 )
 
 // Send calls the function's active version on a key, shortly after tx has committed and exactly once. If tx does not
-// commit, nothing is called. The messages of one transaction to one key arrive in order. A call that fails becomes a
-// task on its key, and is retried.
+// commit, nothing is called. The messages of one transaction to one key run in order, unless they call a procedure. A
+// call that fails becomes a task on its key, and is retried.
 //
 // A transaction can send 1,000 messages, which count as its writes. It needs the permission to execute the function on
 // the key, and cluster version 14. Transact reports invalid arguments.
