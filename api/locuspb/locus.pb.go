@@ -6172,10 +6172,11 @@ type FunctionInfo struct {
 	Hash          string                 `protobuf:"bytes,5,opt,name=hash,proto3" json:"hash,omitempty"`       // hex SHA-256 of the module; empty for native
 	Size          uint64                 `protobuf:"varint,6,opt,name=size,proto3" json:"size,omitempty"`
 	Active        bool                   `protobuf:"varint,7,opt,name=active,proto3" json:"active,omitempty"`
-	Codec         string                 `protobuf:"bytes,8,opt,name=codec,proto3" json:"codec,omitempty"`            // raw | json | proto; empty: registered by a release that did not record it
-	Registered    uint64                 `protobuf:"varint,9,opt,name=registered,proto3" json:"registered,omitempty"` // timestamp of the registration; 0: not recorded
-	Previous      bool                   `protobuf:"varint,10,opt,name=previous,proto3" json:"previous,omitempty"`    // this version was active before the current one, and a rollback would activate it
-	Prunable      bool                   `protobuf:"varint,11,opt,name=prunable,proto3" json:"prunable,omitempty"`    // it was registered at cluster version 13 or later, and no task has named it
+	Codec         string                 `protobuf:"bytes,8,opt,name=codec,proto3" json:"codec,omitempty"`                         // raw | json | proto; empty: registered by a release that did not record it
+	Registered    uint64                 `protobuf:"varint,9,opt,name=registered,proto3" json:"registered,omitempty"`              // timestamp of the registration; 0: not recorded
+	Previous      bool                   `protobuf:"varint,10,opt,name=previous,proto3" json:"previous,omitempty"`                 // this version was active before the current one, and a rollback would activate it
+	Prunable      bool                   `protobuf:"varint,11,opt,name=prunable,proto3" json:"prunable,omitempty"`                 // it was registered at cluster version 13 or later, and no task has named it
+	AsCaller      bool                   `protobuf:"varint,12,opt,name=as_caller,json=asCaller,proto3" json:"as_caller,omitempty"` // a registered procedure that runs with its caller's grants
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6283,6 +6284,13 @@ func (x *FunctionInfo) GetPrevious() bool {
 func (x *FunctionInfo) GetPrunable() bool {
 	if x != nil {
 		return x.Prunable
+	}
+	return false
+}
+
+func (x *FunctionInfo) GetAsCaller() bool {
+	if x != nil {
+		return x.AsCaller
 	}
 	return false
 }
@@ -7586,7 +7594,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\binactive\x18\x02 \x01(\bR\binactive\"d\n" +
 	"\x16RegisterModuleResponse\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\tR\x05stage\x124\n" +
-	"\tfunctions\x18\x02 \x03(\v2\x16.locus.v1.FunctionInfoR\tfunctions\"\x98\x02\n" +
+	"\tfunctions\x18\x02 \x03(\v2\x16.locus.v1.FunctionInfoR\tfunctions\"\xb5\x02\n" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x12\n" +
@@ -7601,7 +7609,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"registered\x12\x1a\n" +
 	"\bprevious\x18\n" +
 	" \x01(\bR\bprevious\x12\x1a\n" +
-	"\bprunable\x18\v \x01(\bR\bprunable\"*\n" +
+	"\bprunable\x18\v \x01(\bR\bprunable\x12\x1b\n" +
+	"\tas_caller\x18\f \x01(\bR\basCaller\"*\n" +
 	"\x14ListFunctionsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"M\n" +
 	"\x15ListFunctionsResponse\x124\n" +

@@ -21,7 +21,7 @@ func (f *Manager) Inspect(ctx context.Context, name string, module []byte, check
 	}
 	info := &locuspb.FunctionInfo{Name: name, Runtime: "wasm", Hash: HashOf(module), Size: uint64(len(module))}
 	if checked != nil {
-		info.Kind, info.Codec = checked.Kind, checked.Codec
+		info.Kind, info.Codec, info.AsCaller = checked.Kind, checked.Codec, checked.AsCaller
 		return info, nil
 	}
 	fn, ok := f.cached(info)
@@ -52,7 +52,7 @@ func (f *Manager) Inspect(ctx context.Context, name string, module []byte, check
 			return nil, err
 		}
 	}
-	info.Kind, info.Codec = fn.Runnable.Kind().String(), fn.Runnable.Codec().String()
+	info.Kind, info.Codec, info.AsCaller = fn.Runnable.Kind().String(), fn.Runnable.Codec().String(), AsCaller(fn.Runnable)
 	return info, nil
 }
 

@@ -597,3 +597,46 @@ func TestPermissionsOfBackgroundProcedures(t *testing.T) {
 		require.ErrorContains(w, failure(), "user who exists")
 	}, locustest.Permissions(), procedure("sign", sign, udf.AsCaller()), tell, leak, send)
 }
+
+// The administrator of a task's home may manage the task, but its result can come from any keyspace.
+func TestTheResultOfAProceduresTaskIsItsCallers(t *testing.T) {
+	read := locustest.Functions(udf.Procedure("read", func(_ context.Context, tx txn.Tx, _ any) (string, error) {
+		value, _, err := tx.Get("out", []byte("k"))
+		return string(value), err
+	}, udf.ReadKeyspaces("out"), udf.AsCaller()))
+	inWorld(t, func(w *world) {
+		ctx, f := w.Context(), client.NewFunc[any, string]("read")
+		_, err := w.out.Put(ctx, []byte("k"), []byte("a secret"))
+		require.NoError(w, err)
+		reads, manages := client.Grant{Permission: client.PermissionRead, Keyspace: "out"}, client.Grant{Permission: client.PermissionAdmin, Keyspace: "in"}
+		ann := w.User(w.T, "ann", reads, client.Grant{Permission: client.PermissionExecute, Keyspace: "in", Function: "read"})
+		ticket, err := f.Later(ctx, ann.Keyspace("in").Home([]byte("a")), nil)
+		require.NoError(w, err)
+		for _, db := range []*client.DB{ann, w.User(w.T, "bob", manages, reads)} {
+			result, err := f.Ticket(db, ticket.ID()).Wait(ctx)
+			require.NoError(w, err)
+			require.Equal(w, "a secret", result)
+		}
+		result, err := f.Ticket(w.User(w.T, "eve", manages), ticket.ID()).Wait(ctx)
+		require.Empty(w, result)
+		require.ErrorIs(w, err, client.ErrPermission)
+	}, locustest.Permissions(), read)
+}
+
+// Outcomes count for a keyspace's quota. A request for a task that does not exist needs no grant, and stored one.
+func TestB8OnlyWritersStoreOutcomes(t *testing.T) {
+	inWorld(t, func(w *world) {
+		ctx, f := w.Context(), client.NewFunc[any, string]("nothing")
+		ticket, err := f.Later(ctx, w.in.Home([]byte("a")), nil, client.Delay(time.Hour))
+		require.NoError(w, err)
+		_, err = ticket.Cancel(ctx)
+		require.NoError(w, err)
+		for permission, want := range map[client.Permission]error{client.PermissionRead: nil, client.PermissionWrite: client.ErrKeyReused} {
+			gone := f.Ticket(w.User(w.T, string(permission), client.Grant{Permission: permission, Keyspace: "in"}), ticket.ID())
+			_, err = gone.Cancel(client.WithIdempotencyKey(ctx, "key", []byte("one request")))
+			require.NoError(w, err)
+			_, err = gone.Cancel(client.WithIdempotencyKey(ctx, "key", []byte("another")))
+			require.ErrorIs(w, err, want, permission)
+		}
+	}, locustest.Permissions(), procedure("nothing", func(context.Context, txn.Tx, string, any) error { return nil }))
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -91,6 +92,9 @@ func callOf(req *locuspb.Request) *locuspb.CallRequest {
 
 // proceed executes a request that has been checked. It passes on copies of the scope, so that this stays on the stack.
 func (b *stream) proceed(ctx context.Context, s *scope, req *locuspb.Request, arrived time.Duration, done func(*locuspb.Response)) {
+	if k := req.Idempotency; k != nil && !s.mayStoreOutcome(req) {
+		k.OnlyWrites = true
+	}
 	switch {
 	case s.err != nil:
 		b.refuse(req, s.err, done)
@@ -110,6 +114,13 @@ func (b *stream) proceed(ctx context.Context, s *scope, req *locuspb.Request, ar
 	default:
 		b.next(ctx, req, arrived, done)
 	}
+}
+
+// mayStoreOutcome reports whether an allowed request may keep the outcome of its idempotency key even if it writes nothing.
+// Outcomes take space, so that needs a grant of write or execute.
+func (s *scope) mayStoreOutcome(req *locuspb.Request) bool {
+	call := callOf(req)
+	return call != nil && !strings.HasPrefix(call.Function, udf.ReservedPrefix) || s.allowsKey(api.PermissionWrite, message.RoutingKey(req))
 }
 
 // restricted executes the call of a function on data that the user may not read.

@@ -72,6 +72,9 @@ func (s *scope) execute(in invocation, span keys.Span) {
 		if s.span(api.PermissionRead, span, reason); !in.readOnly {
 			s.span(api.PermissionWrite, span, reason)
 		}
+		if s.dropsAsCaller(in) {
+			s.deny(api.ClusterAdmin(), "to choose a version of the procedure without AsCaller, which the active one has")
+		}
 	}
 }
 
@@ -137,6 +140,14 @@ func (s *scope) active(in invocation) bool {
 	}
 	info, ok := functions.Choose(s.Map.FunctionVersions(in.function), in.function, 0)
 	return ok && info.Version == in.version
+}
+
+// dropsAsCaller reports whether an invocation chooses a version that would escape rule U26.
+func (s *scope) dropsAsCaller(in invocation) bool {
+	versions := s.Map.FunctionVersions(in.function)
+	active, _ := functions.Choose(versions, in.function, 0)
+	chosen, _ := functions.Choose(versions, in.function, in.version)
+	return active.GetAsCaller() && !chosen.GetAsCaller()
 }
 
 // call checks the call of a function or a procedure.

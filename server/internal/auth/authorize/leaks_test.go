@@ -1,9 +1,11 @@
 package authorize_test
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -167,6 +169,36 @@ func TestOnlyTheActiveVersionIsApproved(t *testing.T) {
 		requireDenied(t, err, "read")
 		_, err = client.NewRangeFunc[[]byte, []byte](name, client.Raw, client.Version(2)).Run(t.Context(), all, nil)
 		require.NotErrorIs(t, err, client.ErrPermission)
+	})
+}
+
+// The user of an AsCaller procedure may read and write its home, which is enough to choose the version of a function.
+func TestU26ACallerCannotChooseAVersionWithoutAsCaller(t *testing.T) {
+	t.Parallel()
+	asCaller, err := os.ReadFile("../../../../udf/wasm/testdata/tickets_c.wasm")
+	require.NoError(t, err)
+	unchecked := bytes.Replace(asCaller, []byte("as-caller\n"), []byte("sends any\n"), 1)
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := cluster(t), t.Context()
+		ks := grouped(t, c, client.KeyspaceOptions{}).Name()
+		db := c.User(t, unique("tenant"), append(execute(ks, "a/", "reserve"), grant("read", ks, "a/"), grant("write", ks, "a/"))...)
+		choose := func(version uint32) []error {
+			f, home := client.NewFunc[[]byte, []byte]("reserve", client.Raw, client.Version(version)), db.Keyspace(ks).Home([]byte("a/1"))
+			_, called := f.Call(ctx, home, nil)
+			_, deferred := f.Later(ctx, home, nil, client.Delay(time.Hour))
+			_, applied := f.Apply(ctx, db.Keyspace(ks).Prefix([]byte("a/")), nil)
+			return []error{called, deferred, applied}
+		}
+		for _, module := range [][]byte{unchecked, asCaller} {
+			_, err := c.DB.RegisterFunction(ctx, "reserve", module)
+			require.NoError(t, err)
+		}
+		for _, err := range choose(1) {
+			assert.ErrorContains(t, err, "AsCaller")
+		}
+		_, err := c.DB.RegisterFunction(ctx, "reserve", append(asCaller, 0, 2, 1, 'x')) // an empty custom section
+		require.NoError(t, err)
+		require.NoError(t, errors.Join(choose(2)[1:]...))
 	})
 }
 

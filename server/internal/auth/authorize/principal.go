@@ -42,7 +42,8 @@ func (c *Checker) Principal(owner string) Principal {
 //
 // Rule U26: AsCaller checks each access against the caller's grants.
 // The node that has authenticated a call sets its caller, whatever the client has sent. Each access of the procedure is
-// checked before it reaches the transaction, at home and in the loop. A call without a user can access nothing.
+// checked before it reaches the transaction, at home and in the loop. A call without a user can access nothing. While
+// the active version has the option, only an administrator can choose a version without it.
 //
 // Without it: a user names its own tenant in the home key and another one in the argument, and sells that tenant's seats.
 //

@@ -53,6 +53,9 @@ func (s *scope) manageTask(t *locuspb.Task, key []byte) {
 	}
 	if t.Procedure {
 		s.restrictErrors(t.Function, t.Version, t.Caller)
+		if s.restricted && len(t.Result) > 0 && t.Caller != s.user.Name {
+			s.deny(api.ClusterAdmin(), "or read on all keyspaces of the procedure, to see the result of another user's task")
+		}
 	}
 }
 
