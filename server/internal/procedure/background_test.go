@@ -640,3 +640,36 @@ func TestB8OnlyWritersStoreOutcomes(t *testing.T) {
 		}
 	}, locustest.Permissions(), procedure("nothing", func(context.Context, txn.Tx, string, any) error { return nil }))
 }
+
+// Rules B8 and T33 together: copies of a call with one idempotency key write at home or leave it, and send a message to
+// another procedure, while the cluster has faults.
+func TestB8AProcedureThatSendsTakesEffectOnce(t *testing.T) {
+	order := locustest.Functions(udf.Inline(udf.Procedure("order", func(ctx context.Context, tx txn.Tx, leaves bool) (string, error) {
+		keyspace, m := map[bool]string{false: "in", true: "out"}[leaves], txn.Message{Keyspace: "in", Key: []byte("z"), Function: "count", Argument: []byte("0")}
+		return "", errors.Join(tx.Add(keyspace, udf.CallInfo(ctx).Key, 1), txn.Send(tx, m))
+	}, udf.Keyspaces("in", "out"))))
+	count := procedure("count", func(_ context.Context, tx txn.Tx, _ string, _ any) error { return tx.Add("out", []byte("messages"), 1) })
+	inWorld(t, func(w *world) {
+		const homes = 26
+		var faults, calls sync.WaitGroup
+		stop := make(chan struct{})
+		faults.Go(func() { w.disturb(stop) })
+		for i := range homes * 3 {
+			calls.Go(func() {
+				time.Sleep(time.Duration(i%homes*150+i/homes*i%2*700) * time.Millisecond)
+				once, home := client.WithIdempotencyKey(w.Context(), "key"), w.in.Home([]byte{byte('a' + i%homes)})
+				if _, err := client.NewFunc[bool, string]("order").Call(once, home, i%2 == 1); err != nil {
+					w.Error(err)
+				}
+			})
+		}
+		calls.Wait()
+		close(stop)
+		faults.Wait()
+		time.Sleep(10 * time.Second)
+		w.await("messages", strconv.Itoa(homes))
+		for i := range homes {
+			require.Equal(w, "1", w.get([]*client.Keyspace{w.in, w.out}[i%2], string(rune('a'+i))), i)
+		}
+	}, locustest.Nodes(3), order, count)
+}
