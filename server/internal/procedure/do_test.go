@@ -65,7 +65,10 @@ func TestDo(t *testing.T) {
 		require.EqualValues(t, txops.Refused, failed.Code)
 		var refusal txops.Refusal
 		require.NoError(t, json.Unmarshal([]byte(failed.Message), &refusal))
-		require.Equal(t, txops.Refusal{Code: txops.CodeDuplicate, Message: refusal.Message, Index: "buyer", Position: 1}, refusal)
+		require.Equal(t, txops.Refusal{
+			Code: txops.CodeDuplicate, Message: refusal.Message, Index: "buyer", Position: 1,
+			Values: `("acme", "<ann>")`, Key: `("acme", 3)`, Existing: `("acme", 1)`,
+		}, refusal)
 		results, err = do(ctx, ann, acme, get("2"))
 		require.NoError(t, err)
 		require.Equal(t, "null", string(results[0]), "a refused list writes nothing")
