@@ -19,7 +19,11 @@ import (
 	"github.com/locuskv/locus/client"
 	examples "github.com/locuskv/locus/examples/functions"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/tableclient"
+	"github.com/locuskv/locus/internal/tables"
 	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/queue"
+	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -30,13 +34,13 @@ import (
 // format4 also has the rules of a keyspace, and a store that has left. format5 has instead the job of a query, and
 // format6 transactions that were under way. format7 has records that expire, format8 a procedure, format9 merged
 // ranges, format10 a user, and format11 and format12 jobs with the extended query language. format13
-// has a quota, owners and a pattern.
+// has a quota, owners and a pattern, and format14 a partitioned table, a queue and the task of a procedure.
 func TestOpensReleased(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{
 		"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed", "format5/killed", "format6/killed",
 		"format7/killed", "format8/killed", "format9/killed", "format10/killed", "format11/killed", "format11/4295ca58",
-		"format12/killed", "format13/killed",
+		"format12/killed", "format13/killed", "format14/killed",
 	} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
@@ -64,6 +68,9 @@ func TestOpensReleased(t *testing.T) {
 				require.NoError(t, err)
 				require.Len(t, f.Versions, 2)
 				latest := strings.HasPrefix(how, "format14")
+				if latest {
+					requireFormat14(ctx, t, db)
+				}
 				if strings.HasPrefix(how, "format13") {
 					requireFormat13(ctx, t, db)
 				}
@@ -111,6 +118,35 @@ func TestOpensReleased(t *testing.T) {
 			})
 		})
 	}
+}
+
+// requireFormat14 checks the table, the queue and the dead task in the directory of cluster version 14.
+func requireFormat14(ctx context.Context, t *testing.T, db *client.DB) {
+	_, err := db.Keyspace("box").Put(ctx, []byte("k"), nil)
+	require.ErrorContains(t, err, "protected table")
+	seats, _ := tables.Open("box:seats")
+	require.NoError(t, seats.Check(ctx, tableclient.Runner(db), func(p tables.Problem) { t.Error(p) }))
+	record, err := tableclient.Get(ctx, db, seats, "by-code", []any{"acme", "A"})
+	require.NoError(t, err)
+	require.Contains(t, string(record), `"mail":"ann"`)
+
+	mail, err := queue.OpenExisting(ctx, db, "queues", "mail", queue.Options{})
+	require.NoError(t, err)
+	defer mail.Close()
+	job, err := mail.TryClaim(ctx)
+	require.NoError(t, err)
+	require.Equal(t, "hello", string(job.Payload))
+
+	require.NoError(t, db.CreateKeyspace(ctx, "mirror", client.KeyspaceOptions{}))
+	for task, err := range db.Keyspace("box").Tasks(ctx, true) {
+		require.NoError(t, err)
+		_, err = db.RetryTask(ctx, task.ID)
+		require.NoError(t, err)
+	}
+	eventually(t, "the procedure has copied the change", func() bool {
+		_, err := db.Keyspace("mirror").Get(ctx, tuple.MustPack("acme", "seats", 1))
+		return err == nil
+	})
 }
 
 // requireFormat13 checks the quota, the owners of jobs and the user in the directory of cluster version 13.

@@ -14,7 +14,8 @@
 # exact aggregates, and the paused job of a query with a condition on groups. format11/4295ca58 is the killed directory
 # of the same run with the binary of that release. make.sh BINARY ../format12 has the same content, because version 12
 # stores nothing new. make.sh BINARY ../format13 has instead a keyspace above its quota, a deleted job, and a user with a
-# pattern and a token for monitoring.
+# pattern and a token for monitoring. make.sh BINARY ../format14 has instead a partitioned table, a queue, the outcome of an
+# idempotency key, and the dead task of a trigger's procedure.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -63,7 +64,7 @@ for how in stopped killed; do
 		run put -k sales other none
 		run fn apply counter 1 -k sales --job stuck || true # at the key "other"
 	fi
-	if [[ ${2:-} == *format[3-9] || ${2:-} == *format1[0-3] ]]; then
+	if [[ ${2:-} == *format[3-9] || ${2:-} == *format1[0-4] ]]; then
 		run keyspace create visits
 		run keyspace create days
 		run schedule create daily counter 1 -k sales --key days --cron @daily
@@ -145,6 +146,16 @@ for how in stopped killed; do
 		run user create shop
 		run grant admin -k 'shop-*' --to shop
 		run token create --user shop --monitor --ttl 0 >/dev/null
+	fi
+	if [[ ${2:-} == *format14 ]]; then
+		run table create box:seats --key tenant:string,n:integer --ttl per-record \
+			--index by-code=tenant,code:string,unique --index by-mail=mail:string,sparse
+		run fn register $examples/../udf/wasm/testdata/tickets_c.wasm
+		run trigger create mirror mirror --table box:seats
+		run table put box:seats '{"tenant":"acme","n":1,"code":"A","mail":"ann"}' --ttl 36500d
+		until run task list --dead -k box | grep -q mirror; do sleep 0.2; done # the keyspace that it writes is missing
+		run queue create mail
+		curl -fsS -H 'Idempotency-Key: first' 127.0.0.1:37400/v1/queues/queues/mail/enqueue -d '{"payload":"hello"}'
 	fi
 	if [[ $how == stopped ]]; then kill -TERM $pid; else kill -9 $pid; fi
 	wait || true
