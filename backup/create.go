@@ -99,6 +99,9 @@ func create(ctx context.Context, db *client.DB, r *Repository, o CreateOptions, 
 	m, err := c.run(ctx)
 	if err != nil {
 		failed := &IncompleteError{ID: c.place.id, Resumable: resumable(err), Cause: err}
+		if errors.As(err, new(*client.DeniedError)) && o.Resume == "" && c.counter.done.Load() == 0 {
+			failed.Resumable = false // there is nothing to keep, and each refused attempt would leave a hold
+		}
 		if !failed.Resumable {
 			c.release()
 		}

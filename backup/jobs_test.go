@@ -12,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/locustest"
+	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -145,6 +146,36 @@ func TestJobsOfReplacedAndRenamedKeyspaces(t *testing.T) {
 		require.Equal(t, "clock", string(statusOf(t, db, "schedule").Start), "a definition outlasts its keyspace")
 		require.Equal(t, "o/", string(statusOf(t, db, "trigger").Start))
 		require.Equal(t, "sums", statusOf(t, db, "window").Into)
+	})
+}
+
+// TestATrialGetsNoJobsWithProcedures: resumed on the copy, the trigger would count each record in the live keyspace again.
+func TestATrialGetsNoJobsWithProcedures(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		db, r, ctx := locustest.New(t, locustest.Functions(udf.Procedure("count", func(_ context.Context, tx txn.Tx, _ udf.Change) (any, error) {
+			return nil, tx.Add("orders", []byte("n"), 1)
+		}, udf.Keyspaces("orders")))).DB, openDir(t), t.Context()
+		require.NoError(t, db.CreateKeyspace(ctx, "orders", client.KeyspaceOptions{}))
+		_, err := db.CreateTrigger(ctx, "count", client.Trigger{On: db.Keyspace("orders").All(), Run: "count"})
+		require.NoError(t, err)
+		_, err = Create(ctx, db, r, CreateOptions{})
+		require.NoError(t, err)
+		done := restorePaused(t, db, r, RestoreOptions{Keyspaces: []string{"orders"}, As: map[string]string{"orders": "trial"}})
+		require.Regexp(t, "would write to orders instead of trial", done.Omitted)
+		restorePaused(t, db, r, RestoreOptions{Keyspaces: []string{"orders"}, Replace: true}, "count")
+	})
+}
+
+func TestARefusedBackupLeavesNoHold(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := locustest.New(t, locustest.Permissions())
+		_, err := Create(t.Context(), c.User(t, "nobody"), openDir(t), CreateOptions{Keyspaces: []string{"default"}})
+		require.ErrorAs(t, err, new(*client.DeniedError))
+		holds, err := c.DB.Activities(t.Context(), client.ActivityFilter{Kind: client.ActivityHold})
+		require.NoError(t, err)
+		require.Empty(t, holds.Activities)
 	})
 }
 

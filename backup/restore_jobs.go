@@ -86,6 +86,9 @@ func (s *restorer) restoreJob(ctx context.Context, j job, cluster catalog) error
 		if !ok {
 			return skipped(fmt.Sprintf("the cluster has no function %q", j.Function))
 		}
+		if f.Kind == "procedure" && on.Name != j.On.Name {
+			return skipped(fmt.Sprintf("the procedure %q names its keyspaces itself, and would write to %s instead of %s", f.Name, j.On.Name, on.Name))
+		}
 		if d.Version = f.Version; f.Hash != j.Module {
 			done.Notes = append(done.Notes, fmt.Sprintf("it uses the active version of %s, because the cluster lacks the one that it ran", f.Name))
 		}
