@@ -231,8 +231,15 @@ func covers(prefix []byte, k Keyspace, span keys.Span) bool {
 // userKey strips the header of a global key. The bound of a span may be shorter than the header.
 func userKey(k Keyspace, global []byte) []byte { return global[min(len(global), k.HeaderLen()):] }
 
-// PrefixOf returns the longest prefix whose grant would cover a span of global keys.
-func PrefixOf(k Keyspace, span keys.Span) []byte { return userKey(k, span.Prefix()) }
+// PrefixOf returns the longest prefix whose grant would cover a span of global keys. The user of a partition needs
+// all of it, because its records, entries and definitions belong together.
+func PrefixOf(k Keyspace, span keys.Span) []byte {
+	prefix := userKey(k, span.Prefix())
+	if k.Group.Elements > 0 {
+		return k.Group.Of(prefix)
+	}
+	return prefix
+}
 
 // prefixes is a set of key prefixes.
 type prefixes [][]byte
