@@ -32,6 +32,7 @@ type Pipeline struct {
 	grouped bool
 	order   []sortColumn
 	tie     expr // the key of the record, which orders equal rows; nil unless the rows of a projection are sorted
+	inTable expr // tells the records of a partitioned table from the other keys before they are joined; may be nil
 	top     uint64
 	usage   usage
 	key     template // nil: the rows are for a client
@@ -95,6 +96,9 @@ func compilePipeline(m *locuspb.Pipeline) (*Pipeline, error) {
 	}
 	if len(m.Joins) > 0 && !p.grouped && selectsAll(split(m.Select)) {
 		s.remark("the rows contain only the record, not the joined records: select their fields, as in %s.key", m.Joins[0].As)
+	}
+	if p.inTable, err = s.tableTest(q); err != nil {
+		return nil, err
 	}
 	p.plan.takeNotes(s)
 	p.usage = s.usage

@@ -89,7 +89,9 @@ func (s *Scan) addChunk(ctx context.Context, f *frame) error {
 		return s.take(f)
 	}
 	for i, end := f.from, f.from+f.n; i < end; i++ {
-		f.seek(i, 1)
+		if f.seek(i, 1); s.joined == nil && s.p.inTable != nil && !f.single(s.p.inTable).isTrue() {
+			continue
+		}
 		if err := s.pair(ctx, f, 0); err != nil {
 			return err
 		}

@@ -23,6 +23,23 @@ func (k *compiler) inTable(n ast.Node, args []ast.Node) (expr, types) {
 	return unaryOf(k.input(columns.WholeKey()), func(_ *evalState, key, _ value) value { return boolean(t.Owns(key.text)) }), tBool
 }
 
+// tableTest returns the call of in_table that the condition of a query with joins requires, or nil.
+func (s *schema) tableTest(q *Query) (expr, error) {
+	var joins []string
+	for _, j := range s.joins {
+		joins = append(joins, j.name)
+	}
+	if len(joins) == 0 || !s.usage.tables {
+		return nil, nil
+	}
+	name := RequirementsOf(q, joins...).Table
+	if name == "" {
+		return nil, nil
+	}
+	c, err := compileNamed(inTable+"('"+name+"')", s)
+	return c.expr, err
+}
+
 func tableName(args []ast.Node) string {
 	if len(args) == 1 {
 		if name, ok := args[0].(*ast.StringNode); ok {
