@@ -140,3 +140,17 @@ func TestRecordThatOnlyOthersCanRead(t *testing.T) {
 		}
 	})
 }
+
+func TestInsertWithAnOmittedKeyField(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		type record struct {
+			ID int `json:"id,omitempty"`
+		}
+		db, _ := start(t)
+		records := define[record]("box:records")
+		require.NoError(t, tabledb.Create(ctx, db, records))
+		require.NoError(t, tabledb.Insert(ctx, db, records, record{}))
+		require.ErrorAs(t, tabledb.Insert(ctx, db, records, record{1}, record{}), new(*table.DuplicateError))
+		require.Equal(t, []record{{}}, scan(t, db, records, table.Query{}))
+	})
+}

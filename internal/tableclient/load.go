@@ -27,6 +27,8 @@ type Record struct {
 	Number int64 // the caller's name for it
 	JSON   []byte
 	TTL    time.Duration // 0: the table's
+	// Replaced is set for done if a record with the same primary key existed.
+	Replaced bool
 
 	row *tables.Row
 	key []byte
@@ -65,10 +67,12 @@ func NewLoader(ctx context.Context, db *client.DB, t *tables.Table, write func(*
 	return l, nil
 }
 
-// Add queues a record, and does not retain its JSON. It returns false if the loader has failed; Close then says why.
+// Add queues a record as tables.Spec.Adapt returns it, and does not retain its JSON.
+// It returns false if the loader has failed; Close then says why.
 func (l *Loader) Add(r Record) bool {
 	var err error
 	if r.row, err = l.table.NewRow(r.JSON); err == nil {
+		r.row.JSON = l.spec.Adapt(r.row.JSON)
 		r.key, err = l.table.KeyOfRow(l.spec, r.row)
 	}
 	if err == nil && len(r.row.JSON) > client.MaxValueLen {
@@ -127,6 +131,7 @@ func (l *Loader) commit(ctx context.Context, batch []Record) error {
 			return err
 		}
 		for i, r := range batch {
+			_, batch[i].Replaced, _ = tx.Get(keys[i].Keyspace, r.key) // after an error, the write fails too
 			refusals[i] = txops.Refuse(l.write(l.table.WithTTL(r.TTL), prefetched{tx, tx.(txn.Writer)}, r.row))
 			if refusal, ok := refusals[i].(*txops.Refusal); refusals[i] != nil && (!ok || refusal.Code != txops.CodeInvalid && refusal.Code != txops.CodeDuplicate) {
 				return refusals[i]

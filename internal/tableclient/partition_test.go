@@ -181,7 +181,7 @@ func TestRepairAPartitionedTable(t *testing.T) {
 			`stale entry at ("acme", 1, "seats", 1, "A", "acme", 1) in the index "by-code"`,
 			`orphaned entry at ("gone", 1, "seats", 1, "A", "gone", 1) in the index "by-code"`,
 			`missing entry at ("acme", "seats", 1) in the index "by-code"`,
-			`bad record at ("acme", "seats", 2): the field "code" must be a string, but is 2`,
+			`bad record at ("acme", "seats", 2): the field "code" must be a string, but is 2 (index "by-code")`,
 		}, problems(t, db, seats.Repair))
 		require.Equal(t, []string{`(null, 0, "seats")`, `("acme", 0, "seats")`, `("acme", 1, "seats", 1, "B", "acme", 1)`, `("acme", "seats", 1)`}, keys(t, db, "box"))
 		require.Len(t, keys(t, db, "box-indexes"), 2, "the quarantine")

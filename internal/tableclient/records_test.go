@@ -24,7 +24,7 @@ func TestBadDefinitions(t *testing.T) {
 			`{}`:                                   "primary key: no fields",
 			`{"key":["id"]}`:                       `the field "id" needs a type`,
 			`{"key":["id:int"]}`:                   `the field "id" has the unknown type "int"`,
-			`{"key":[null]}`:                       "needs a name and a type",
+			`{"key":[null]}`:                       "needs a type",
 			`{"key":["a..b:bool"]}`:                "empty part",
 			`{"keys":["id:bool"]}`:                 `unknown field "keys"`,
 			`{"key":["id:bool?"]}`:                 `"id" is the partition, and cannot be optional`,

@@ -25,7 +25,33 @@ func (s Scope) And(where string) string {
 	if s.Where == "" || strings.TrimSpace(where) == "" {
 		return s.Where + where
 	}
+	if closesTooMany(where) { // the node reports that as a syntax error, whereas in parentheses it would leave the table
+		return where
+	}
 	return s.Where + " and (" + where + ")"
+}
+
+// closesTooMany reports whether an expression closes a parenthesis that it has not opened.
+func closesTooMany(where string) bool {
+	var quote byte
+	for i, depth := 0, 0; i < len(where); i++ {
+		switch c := where[i]; {
+		case quote != 0 && quote != '`' && c == '\\':
+			i++
+		case quote != 0 && c == quote:
+			quote = 0
+		case quote != 0:
+		case c == '\'' || c == '"' || c == '`':
+			quote = c
+		case c == '(':
+			depth++
+		case c == ')':
+			if depth--; depth < 0 {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // ScopeOf returns the scope of a keyspace, or of a table such as "box:seats". Unless partition is empty, it is limited to

@@ -10,6 +10,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/exactjson"
+	"github.com/locuskv/locus/internal/idempotency"
 	"github.com/locuskv/locus/internal/tables"
 	"github.com/locuskv/locus/internal/txops"
 	"github.com/locuskv/locus/tuple"
@@ -122,7 +123,7 @@ func Insert(ctx context.Context, db *client.DB, t *tables.Table, rows []*tables.
 		return err
 	}
 	home := txn.Key{Keyspace: t.Keyspaces()[0], Key: key}
-	if !t.Partitioned() || len(t.Declared().Opaque) > 0 || len(rows) > txops.MaxOps { // a node cannot read opaque fields
+	inClient := func() error {
 		_, _, err := client.TransactOnce(ctx, db.Keyspace(home.Keyspace).Key(key), func(tx *client.Tx) (_ struct{}, err error) {
 			for i := 0; err == nil && i < len(rows); i++ {
 				err = t.Insert(tx.Portable(), rows[i])
@@ -131,6 +132,9 @@ func Insert(ctx context.Context, db *client.DB, t *tables.Table, rows []*tables.
 		})
 		return err
 	}
+	if !t.Partitioned() || len(t.Declared().Opaque) > 0 || len(rows) > txops.MaxOps { // a node cannot read opaque fields
+		return inClient()
+	}
 	ops := make([]txops.Op, len(rows))
 	for i, row := range rows {
 		if ops[i] = (txops.Op{Op: "table.insert", Table: t.Name(), Record: row.JSON}); t.TTL() != 0 {
@@ -138,7 +142,10 @@ func Insert(ctx context.Context, db *client.DB, t *tables.Table, rows []*tables.
 		}
 	}
 	_, err = do(ctx, db, home, ops)
-	if r, ok := errors.AsType[*txops.Refusal](err); ok && r.Code == txops.CodeDuplicate {
+	switch r, refused := errors.AsType[*txops.Refusal](err); {
+	case refused && r.Code == txops.CodeInvalid && idempotency.From(ctx) == nil:
+		return inClient() // only the Go type knows that a key field which its JSON omits is zero
+	case refused && r.Code == txops.CodeDuplicate:
 		d := &tables.DuplicateError{Table: t.Name(), Index: r.Index}
 		d.Values, _ = tuple.Parse(r.Values)
 		d.Key, _ = tuple.Parse(r.Key)

@@ -2,6 +2,8 @@ package tables
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
 	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"
@@ -33,7 +35,9 @@ func (t *Table) AddIndex(ctx context.Context, run Runner, x Index) error {
 			return err
 		})
 	}
-	if err != nil {
+	if errors.As(err, new(*DuplicateError)) || errors.As(err, new(*RecordError)) {
+		return fmt.Errorf("%w; writers go on maintaining the unfinished index %q, so correct the record and add the index again, or drop it", err, x.Name)
+	} else if err != nil {
 		return err
 	}
 	return t.refreshCopies(ctx, run)
@@ -45,6 +49,7 @@ func (t *Table) announce(tx txn.Tx, x Index) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+	x = x.WithKeyTypes(s.spec.Key)
 	if existing := s.index(x.Name); existing != nil && existing.State == Dropping {
 		return 0, t.Errorf(ErrIndexNotReady, "the index %q is being dropped; drop it again to finish that first", x.Name)
 	} else if existing != nil {

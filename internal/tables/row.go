@@ -56,8 +56,11 @@ func (t *Table) pack(r *Row, fields []Field, sparse bool) (packed []byte, omitte
 // row cannot be in the index.
 func (t *Table) entry(r *Row, x *index) ([]byte, error) {
 	values, omitted, err := t.pack(r, x.Fields, x.Sparse)
-	if err != nil || omitted {
-		return nil, err
+	if err != nil {
+		return nil, fmt.Errorf("%w (index %q)", err, x.Name)
+	}
+	if omitted {
+		return nil, nil
 	}
 	entry := x.entries.place(append(values, r.key...))
 	if len(entry) > maxKeyBytes {

@@ -2,6 +2,7 @@ package tables
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -77,11 +78,12 @@ func (f Field) String() string { return f.Name + ":" + f.Type + "??"[:f.Missing]
 // MarshalText implements encoding.TextMarshaler.
 func (f Field) MarshalText() ([]byte, error) { return []byte(f.String()), nil }
 
-// UnmarshalText implements encoding.TextUnmarshaler.
+// UnmarshalText implements encoding.TextUnmarshaler. A name without a type is valid only in an index; see WithKeyTypes.
 func (f *Field) UnmarshalText(text []byte) error {
 	colon := bytes.LastIndexByte(text, ':')
 	if colon < 0 {
-		return fmt.Errorf("the field %q needs a type, as in %q; the types are %s", text, string(text)+":string", strings.Join(fieldTypes, ", "))
+		*f = Field{Name: string(text)}
+		return nil
 	}
 	f.Name, f.Type, f.Missing = string(text[:colon]), string(text[colon+1:]), Zero
 	for ; f.Missing < NullByParent && strings.HasSuffix(f.Type, "?"); f.Missing++ {
@@ -106,7 +108,21 @@ func ParseSpec(text []byte) (Spec, error) {
 	if decoder.More() {
 		return s, fmt.Errorf("%w: the definition is followed by more text", ErrInvalid)
 	}
+	for i, x := range s.Indexes {
+		s.Indexes[i] = x.WithKeyTypes(s.Key)
+	}
 	return s, nil
+}
+
+// WithKeyTypes returns the index with the types that a primary key gives to its fields without one.
+func (x Index) WithKeyTypes(key []Field) Index {
+	x.Fields = slices.Clone(x.Fields)
+	for i, f := range x.Fields {
+		if k := slices.IndexFunc(key, func(k Field) bool { return k.Name == f.Name }); k >= 0 && f.Type == "" {
+			x.Fields[i] = key[k]
+		}
+	}
+	return x
 }
 
 // Validate returns an error that wraps ErrInvalid unless the table can have a definition.
@@ -139,8 +155,8 @@ func (s Spec) validate(partitioned bool) error {
 		fields = append(fields, x.Fields...)
 	}
 	for i, f := range fields {
-		if f.Type == "" { // null in JSON
-			return errors.New(`a field needs a name and a type, as in "id:integer"`)
+		if f.Type == "" {
+			return fmt.Errorf("the field %q needs a type, as in %q; the types are %s", f.Name, cmp.Or(f.Name, "id")+":string", strings.Join(fieldTypes, ", "))
 		}
 		for _, g := range fields[:i] {
 			if f.Name == g.Name && (f.Type != g.Type || partitioned && g == s.Key[0] && f != g) {

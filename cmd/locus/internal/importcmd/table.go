@@ -1,11 +1,11 @@
 package importcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,9 +24,10 @@ func TableCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "import TABLE FILE...", Short: "Load files of records into a table",
 		Long: `Load files in the formats of "locus import"; "-" reads standard input. The table derives the keys and index entries.
+Their fields are converted to the table's types where that loses nothing; a time without a zone counts as UTC.
 A record replaces one with the same primary key. A record that the table refuses is reported and left out, and the exit
 status is 1. Records are written in many transactions: after a failure, importing again writes the rest.`,
-		Example: "  locus table import box:seats seats.csv --types code=text\n  locus table scan orders | locus table import archive -",
+		Example: "  locus table import box:seats seats.csv\n  locus table scan orders | locus table import archive -",
 		Args:    cobra.MinimumNArgs(2),
 	}
 	o.flags(c.Flags())
@@ -50,22 +51,26 @@ status is 1. Records are written in many transactions: after a failure, importin
 
 // tableImported is the result of an import into a table.
 type tableImported struct {
-	Records int64 `json:"records"`
-	Refused int64 `json:"refused"`
-	Expired int64 `json:"expired,omitempty"`
+	Records  int64 `json:"records"`
+	Replaced int64 `json:"replaced"` // of Records: those whose key existed, perhaps from the same import
+	Refused  int64 `json:"refused"`
+	Expired  int64 `json:"expired,omitempty"`
 }
 
 func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table, l *load) error {
 	var sum tableImported
+	var firstReplaced int64
 	begun, write := time.Now(), (*tables.Table).Put
 	if l.options.noReplace {
 		write = (*tables.Table).Insert
 	}
 	w, err := tableclient.NewLoader(ctx, db, t, write, func(r tableclient.Record, refusal error) {
 		if refusal == nil {
-			sum.Records++
+			if sum.Records++; r.Replaced {
+				sum.Replaced, firstReplaced = sum.Replaced+1, min(cmp.Or(firstReplaced, r.Number), r.Number)
+			}
 		} else if sum.Refused++; sum.Refused <= listedUnfit {
-			l.progress.Note(fmt.Sprintf("%s is left out: %s", l.counts.name(uint64(r.Number)), output.Printable([]byte(withTypesAdvice(refusal.Error())))))
+			l.progress.Note(fmt.Sprintf("%s is left out: %s", l.counts.name(uint64(r.Number)), output.Printable([]byte(refusal.Error()))))
 		}
 	})
 	if err == nil && l.exported {
@@ -80,6 +85,9 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 		return fmt.Errorf("after %s: %w", output.Quantity(sum.Records, "record"), err)
 	}
 	sum.Refused, sum.Expired = sum.Refused+l.counts.unfit, l.counts.expired
+	if sum.Replaced > 0 {
+		l.progress.Note(fmt.Sprintf("%s replaced others with the same key, first %s", output.Quantity(sum.Replaced, "record"), l.counts.name(uint64(firstReplaced))))
+	}
 	if took := time.Since(begun); env.JSON() {
 		err = output.JSON(env.Out, sum)
 	} else {
@@ -89,13 +97,6 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 		return fmt.Errorf("%s left out; up to %d are listed", output.Quantity(sum.Refused, "record"), listedUnfit)
 	}
 	return err
-}
-
-func withTypesAdvice(refusal string) string {
-	if strings.Contains(refusal, "must be a string") {
-		return refusal + "; in CSV, --types FIELD=text keeps digits as text"
-	}
-	return refusal
 }
 
 // copyToTable returns nil also if the loader has failed.

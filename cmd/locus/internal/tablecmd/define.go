@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -25,16 +24,12 @@ records out.`
 	ttlHelp = `the time to live that each write gives a record, or "per-record" to let only writes with --ttl do that`
 )
 
-// parseFields parses FIELD,... A field of the key needs no type.
-func parseFields(words []string, key []tables.Field) (fields []tables.Field, _ error) {
-	for _, word := range words {
-		var f tables.Field
-		if i := slices.IndexFunc(key, func(k tables.Field) bool { return k.Name == word }); i >= 0 {
-			f = key[i]
-		} else if err := f.UnmarshalText([]byte(word)); err != nil {
+func parseFields(words []string) ([]tables.Field, error) {
+	fields := make([]tables.Field, len(words))
+	for i, word := range words {
+		if err := fields[i].UnmarshalText([]byte(word)); err != nil {
 			return nil, err
 		}
-		fields = append(fields, f)
 	}
 	return fields, nil
 }
@@ -49,8 +44,8 @@ func parseIndex(arg string, key []tables.Field) (x tables.Index, err error) {
 		x.Unique, x.Sparse, words = x.Unique || words[n-1] == "unique", x.Sparse || words[n-1] == "sparse", words[:n-1]
 	}
 	x.Name = name
-	x.Fields, err = parseFields(words, key)
-	return x, err
+	x.Fields, err = parseFields(words)
+	return x.WithKeyTypes(key), err
 }
 
 // definitionFlags are the flags of "table create".
@@ -69,7 +64,7 @@ func (f *definitionFlags) spec(env *cli.Env) (s tables.Spec, err error) {
 		return tables.ParseSpec(definition)
 	}
 	s = tables.Spec{TTL: f.ttl, Protected: !f.unprotected}
-	s.Key, err = parseFields(f.key, nil)
+	s.Key, err = parseFields(f.key)
 	for i := 0; err == nil && i < len(f.indexes); i++ {
 		var x tables.Index
 		x, err = parseIndex(f.indexes[i], s.Key)
@@ -151,9 +146,7 @@ func addIndexCommand(env *cli.Env) *cobra.Command {
 			}
 			run, done := counting(env, db, "indexing")
 			defer done()
-			if err := t.AddIndex(ctx, run, x); errors.As(err, new(*tables.DuplicateError)) || errors.As(err, new(*tables.RecordError)) {
-				return cli.WithAdvice(err, "correct the record and run this command again, or run locus table drop-index")
-			} else if err != nil {
+			if err := t.AddIndex(ctx, run, x); err != nil {
 				return err
 			}
 			done()
