@@ -54,6 +54,9 @@ func functionRegister(env *cli.Env) *cobra.Command {
 				}
 				notePruned(env, versionsOf(before, f.Name), versionsOf(after, f.Name))
 			}
+			if !inactive {
+				noteJobs(ctx, env, db, registered)
+			}
 			if len(args) == 1 && !inactive {
 				noteLeftBehind(env, before, registered)
 			}
@@ -93,6 +96,21 @@ func notePruned(env *cli.Env, before, after []client.FunctionInfo) {
 	for _, f := range before {
 		if len(after) > 0 && !slices.ContainsFunc(after, func(kept client.FunctionInfo) bool { return kept.Version == f.Version }) {
 			fmt.Fprintf(env.Err, "pruned %s version %d, which was old and unused\n", f.Name, f.Version)
+		}
+	}
+}
+
+// noteJobs names the jobs that keep running another version of a function, since a job does not follow the active one.
+func noteJobs(ctx context.Context, env *cli.Env, db *client.DB, registered []client.FunctionInfo) {
+	ctx, cancel := env.WithHintTimeout(ctx, 2*time.Second)
+	defer cancel()
+	jobs, _ := db.ListJobs(ctx, client.JobFilter{Unfinished: true, Brief: true})
+	for _, j := range jobs {
+		for _, f := range registered {
+			if id := output.Printable([]byte(j.ID)); j.Work == f.Name && j.Version != 0 && j.Version != f.Version {
+				fmt.Fprintf(env.Err, "warning: %s %s still runs %s version %d; to change that: locus job pause %[2]s; locus job resume %[2]s --version %[5]d\n",
+					j.Kind, id, f.Name, j.Version, f.Version)
+			}
 		}
 	}
 }
