@@ -21,7 +21,7 @@ var functionMutations = map[string]struct {
 		Right: "if err := r.complete(); err != nil {\n		return err\n	}", Wrong: "r.segments = append(r.segments, r.segments[0])",
 	}},
 	"accumulators are merged as they come": {"server/gateway/segment.go", clustertest.Break{
-		Right: "accs[i] = p.acc", Wrong: "accs[len(accs)-1-i] = p.acc",
+		Right: "accs = append(accs, p.acc)", Wrong: "accs = append([][]byte{p.acc}, accs...)",
 	}},
 	"a continuation says that what is under way is done": {"server/gateway/checkpoint.go", clustertest.Break{
 		Right: "if s.status != done {", Wrong: "if s.status != done && !s.running {",
