@@ -30,15 +30,22 @@ func appendKey(dst []byte, name string, key []byte) []byte {
 	return dst
 }
 
-// AppendExact is Append, but a key that Printable changes is there in base64, and as a tuple if it is one. So a program
-// that knows nothing of Printable never takes the escaped text for the key.
+// AppendExact is Append, but a key that Printable changes is there in base64 only. So a program that knows nothing of
+// Printable never takes the escaped text for the key.
 func AppendExact(dst, key, value []byte, written, expires hlc.Timestamp) []byte {
+	return appendRest(appendExactKey(dst, key), value, written, expires)
+}
+
+// AppendWithTuple is AppendExact, and adds the text of a key that is a tuple.
+func AppendWithTuple(dst, key, value []byte, written, expires hlc.Timestamp) []byte {
+	return appendRest(appendTuple(appendExactKey(dst, key), key), value, written, expires)
+}
+
+func appendExactKey(dst, key []byte) []byte {
 	if name := Printable(key); name == string(key) {
-		dst = AppendJSON(append(dst, `{"key":`...), name)
-	} else {
-		dst = appendTuple(appendBase64(append(dst, `{"key_base64":`...), key), key)
+		return AppendJSON(append(dst, `{"key":`...), name)
 	}
-	return appendRest(dst, value, written, expires)
+	return appendBase64(append(dst, `{"key_base64":`...), key)
 }
 
 // appendRest appends what follows the key in a line.

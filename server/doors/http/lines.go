@@ -3,7 +3,6 @@ package httpdoor
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net"
 	"net/http"
 	"strconv"
@@ -12,7 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/recordtext"
 	"github.com/locuskv/locus/internal/tableclient"
-	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/internal/txops"
 )
 
 const (
@@ -31,6 +30,10 @@ func scan(ks *client.Keyspace, w http.ResponseWriter, r *http.Request, p *parame
 	if p.flag("reverse") {
 		opts = append(opts, client.Reverse())
 	}
+	appendLine := recordtext.AppendExact
+	if p.flag("tuple_keys") {
+		appendLine = recordtext.AppendWithTuple
+	}
 	if err := p.end(); err != nil {
 		return err
 	}
@@ -46,7 +49,7 @@ func scan(ks *client.Keyspace, w http.ResponseWriter, r *http.Request, p *parame
 		if err != nil {
 			return out.fail(err)
 		}
-		out.part = recordtext.AppendExact(out.part, item.Key, item.Value, hlc.Timestamp(item.Timestamp), hlc.Timestamp(item.Expires))
+		out.part = appendLine(out.part, item.Key, item.Value, hlc.Timestamp(item.Timestamp), hlc.Timestamp(item.Expires))
 		out.send(partBytes)
 	}
 	out.end()
@@ -81,10 +84,7 @@ func scopeOf(ctx context.Context, db *client.DB, name string, s keySource) (tabl
 		s.fail("partition is empty")
 	}
 	scope, err := tableclient.ScopeOf(ctx, db, name, partition)
-	if errors.Is(err, tables.ErrInvalid) || errors.Is(err, tables.ErrNotCreated) {
-		err = invalid("%s", err)
-	}
-	return scope, err
+	return scope, txops.Refuse(err)
 }
 
 // asOf returns the options of a read at a timestamp; 0 stands for the present.

@@ -3,6 +3,7 @@ package httpdoor
 import (
 	"context"
 	"net/http"
+	"strings"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/recordtext"
@@ -17,8 +18,8 @@ func (d *Door) query(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 	if err != nil {
 		return err
 	}
-	span, scope := sourceOf(r.Context(), db, r.PathValue("keyspace"), o)
-	q := queryOf(r.Context(), db, o)
+	span, scope := sourceOf(r.Context(), db, r.PathValue("keyspace"), o, tableclient.Scope{})
+	q := queryOf(r.Context(), db, o, scope)
 	q.Where = scope.And(q.Where)
 	var access []string
 	out := &lines{w: w, r: r, kind: jsonType}
@@ -57,21 +58,25 @@ func (d *Door) query(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 	return nil
 }
 
-// sourceOf takes what chooses the records of a query or a join.
-func sourceOf(ctx context.Context, db *client.DB, name string, o *object) (client.Span, tableclient.Scope) {
+// sourceOf takes what chooses the records of a query, or of a join in a query with the scope outer. A joined table of
+// the same keyspace is limited to the query's partition, unless it has bounds of its own.
+func sourceOf(ctx context.Context, db *client.DB, name string, o *object, outer tableclient.Scope) (client.Span, tableclient.Scope) {
 	scope, err := scopeOf(ctx, db, name, o)
+	if scope.Prefix == nil && strings.HasPrefix(name, outer.Keyspace+":") && !o.has(spanFields...) {
+		scope.Prefix = outer.Prefix
+	}
 	if o.refuse(err); scope.Prefix != nil { // other bounds are left over and refused
 		return db.Keyspace(scope.Keyspace).Prefix(scope.Prefix), scope
 	}
 	return spanOf(db.Keyspace(scope.Keyspace), o), scope
 }
 
-func queryOf(ctx context.Context, db *client.DB, o *object) client.Query {
+func queryOf(ctx context.Context, db *client.DB, o *object, scope tableclient.Scope) client.Query {
 	q := client.Query{
 		Where: o.optional("where"), GroupBy: o.texts("group_by"), Aggregates: o.texts("aggregates"), Having: o.optional("having"),
 		Select: o.texts("select"), By: o.optional("by"), Top: o.count("top", 0), Offset: o.count("offset", 0),
 		Key: o.optional("key"), Delimiter: o.optional("delimiter"), Layout: o.optional("layout"),
-		Joins: objectsOf(o, "joins", maxTexts, func(o *object) client.Join { return joinOf(ctx, db, o) }),
+		Joins: objectsOf(o, "joins", maxTexts, func(o *object) client.Join { return joinOf(ctx, db, o, scope) }),
 		Map:   o.optional("map"), MapVersion: uint32(o.count("map_version", 1)),
 	}
 	if argument := o.take("map_argument"); argument != nil {
@@ -80,7 +85,7 @@ func queryOf(ctx context.Context, db *client.DB, o *object) client.Query {
 	return q
 }
 
-func joinOf(ctx context.Context, db *client.DB, o *object) client.Join {
+func joinOf(ctx context.Context, db *client.DB, o *object, outer tableclient.Scope) client.Join {
 	required := func(name string) string {
 		text := o.optional(name)
 		if text == "" {
@@ -88,7 +93,7 @@ func joinOf(ctx context.Context, db *client.DB, o *object) client.Join {
 		}
 		return text
 	}
-	span, scope := sourceOf(ctx, db, required("keyspace"), o)
+	span, scope := sourceOf(ctx, db, required("keyspace"), o, outer)
 	j := client.Join{
 		Span: span, As: required("as"), On: required("on"),
 		Where: scope.And(o.optional("where")), Key: o.optional("key"), Delimiter: o.optional("delimiter"), Layout: o.optional("layout"),

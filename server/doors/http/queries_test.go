@@ -89,12 +89,13 @@ func TestTupleKeys(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "v", string(item.Value))
 		const shown = `"(\"acme\", 7)"`
-		require.Contains(t, string(post[json.RawMessage](t, node, "/v1/get/"+ks.Name(), `{"keys_tuple":[%s]}`, shown)), `"key_tuple":`+shown)
+		require.Contains(t, string(post[json.RawMessage](t, node, "/v1/get/"+ks.Name(), `{"keys_tuple":[%s]}`, shown)), `"value":"v"`)
 		require.Contains(t, string(post[json.RawMessage](t, node, "/v1/query/"+ks.Name(), `{"select":["key"],"tuple_keys":true}`)), `[[`+shown+`]]`)
 		get := func(query string) string {
 			return node.ask(t, node.HTTPAddr(), "GET /v1/kv/"+ks.Name()+"?"+query, "").body
 		}
-		require.Contains(t, get(`prefix_tuple=('acme')`), `"key_tuple":`+shown)
+		require.Contains(t, get(`prefix_tuple=('acme')&tuple_keys=true`), `"key_tuple":`+shown)
+		require.NotContains(t, get(`prefix_tuple=('acme')`), "key_tuple", "the import of earlier releases refuses unknown fields")
 		require.Contains(t, get(`key_tuple=(acme)`), "key_tuple: element 0")
 		require.Contains(t, get(`key_tuple=(1)&key=a`), "can't be combined")
 	})
@@ -112,8 +113,11 @@ func TestQueryOfATable(t *testing.T) {
 		got := string(post[json.RawMessage](t, node, "/v1/query/box:seats", `{"partition":"7","where":"Row == 5","select":["ID"],"explain":true}`))
 		require.Contains(t, got, `"rows":[[1]],"records":1`)
 		require.Contains(t, got, `the index \"by-row\" selects`)
-		for _, request := range []string{"GET /v1/watch/box:seats?partition=x", "GET /v1/watch/box:seat", "POST /v1/call/f?keyspace=box&partition=x"} {
+		for _, request := range []string{"GET /v1/watch/box:seats?partition=x", "POST /v1/call/f?keyspace=box&partition=x"} {
 			require.Equal(t, 400, node.ask(t, node.HTTPAddr(), request, "").code, request)
 		}
+		require.Equal(t, 404, node.ask(t, node.HTTPAddr(), "GET /v1/watch/box:seat", "").code)
+		changes := node.watch(t, node.HTTPAddr(), "box:seats?partition=8&existing=true&tuple_keys=true")
+		require.Equal(t, `(8, "seats", 3)`, changes.change().KeyTuple)
 	})
 }

@@ -23,7 +23,6 @@ const jsonType = "application/json"
 type record struct {
 	Key         string  `json:"key,omitempty"`
 	KeyBase64   []byte  `json:"key_base64,omitempty"`
-	KeyTuple    string  `json:"key_tuple,omitempty"`
 	Value       *string `json:"value,omitempty"`
 	ValueBase64 []byte  `json:"value_base64,omitempty"`
 	Timestamp   string  `json:"timestamp"`
@@ -34,7 +33,6 @@ func recordOf(item client.Item) record {
 	r := record{Timestamp: item.Timestamp.String()}
 	if r.Key = recordtext.Printable(item.Key); r.Key != string(item.Key) {
 		r.Key, r.KeyBase64 = "", item.Key
-		r.KeyTuple, _ = recordtext.Tuple(item.Key)
 	}
 	r.Value, r.ValueBase64 = textOrBytes(item.Value)
 	if item.Expires != 0 {

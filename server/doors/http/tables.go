@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"math"
 	"net/http"
+	"strings"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/idempotency"
@@ -97,19 +99,50 @@ func listTables(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 	return err
 }
 
-// changeTable answers with the definition after a change, which may be nil. A change is safe to repeat, so it needs no
-// idempotency key.
+// changeTable answers with the definition after a change, which may be nil.
 func changeTable(change func(context.Context, tableRequest) error) tableOperation {
 	return func(*parameters) func(context.Context, tableRequest) (any, error) {
 		return func(ctx context.Context, r tableRequest) (any, error) {
-			if ctx = idempotency.Without(ctx); change != nil {
-				if err := change(ctx, r); err != nil {
+			if change != nil {
+				if err := finishOnce(ctx, r.db, r.table.Name(), func(ctx context.Context) error { return change(ctx, r) }); err != nil {
 					return nil, err
 				}
 			}
 			return tableclient.Describe(ctx, r.db, r.table)
 		}
 	}
+}
+
+// finishOnce makes a change of a table that is safe to repeat until it has succeeded. From then on, copies of a request with
+// an idempotency key do nothing, because they might undo a later change. The outcome is kept in the keyspace default, which
+// outlasts the table, or else in the table's own.
+func finishOnce(ctx context.Context, db *client.DB, table string, change func(context.Context) error) error {
+	if idempotency.From(ctx) == nil {
+		return change(ctx)
+	}
+	var home client.Key
+	outcome := func(ctx context.Context, done bool) (bool, error) {
+		done, _, err := client.TransactOnce(ctx, home, func(*client.Tx) (bool, error) { return done, nil })
+		return done, err
+	}
+	own, _, _ := strings.Cut(table, ":")
+	for _, keyspace := range []string{"default", own} {
+		home = db.Keyspace(keyspace).Key([]byte("/v1/tables/" + table))
+		switch done, err := outcome(idempotency.OnlyWrites(ctx), false); {
+		case errors.Is(err, client.ErrPermission) && keyspace != own:
+			continue
+		case done || err != nil && !errors.As(err, new(*client.KeyspaceNotFoundError)):
+			return err
+		}
+		break
+	}
+	if err := change(idempotency.Without(ctx)); err != nil {
+		return err
+	}
+	if _, err := outcome(ctx, true); !errors.As(err, new(*client.KeyspaceNotFoundError)) {
+		return err
+	}
+	return nil
 }
 
 func defineTable(ctx context.Context, r tableRequest) error {
@@ -158,7 +191,8 @@ func (d *Door) dropTable(db *client.DB, w http.ResponseWriter, r *http.Request) 
 	if err := cmp.Or(parametersOf(r).end(), d.checkWanted(r)); err != nil {
 		return err
 	}
-	return noContent(w, txops.Refuse(tableclient.DropNamed(idempotency.Without(r.Context()), db, r.PathValue("table"))))
+	name := r.PathValue("table")
+	return noContent(w, txops.Refuse(finishOnce(r.Context(), db, name, func(ctx context.Context) error { return tableclient.DropNamed(ctx, db, name) })))
 }
 
 func listRecords(p *parameters) func(context.Context, tableRequest) (any, error) {

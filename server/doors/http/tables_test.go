@@ -12,7 +12,9 @@ import (
 
 func TestTables(t *testing.T) {
 	for _, name := range []string{"seats", "box:seats"} {
-		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { testTables(t, start(t), " /v1/tables/"+name) }) })
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { testTables(t, start(t), " /v1/tables/"+name) })
+		})
 	}
 }
 
@@ -65,4 +67,36 @@ func testTables(t *testing.T, node *testNode, path string) {
 	require.NotContains(t, node.expect(t, 200, "DELETE"+path+"/indexes/by-price", ""), "by-price")
 	has(204, "DELETE"+path, "", "")
 	has(404, "GET"+path, "", `"table_not_found"`)
+}
+
+// TestALateCopyOfADropSparesTheSuccessor repeats requests after their table or index has been created again.
+func TestALateCopyOfADropSparesTheSuccessor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		for _, drop := range [][2]string{{"t", "t"}, {"t", "t/indexes/x"}, {"box:t", "box:t"}, {"box:t", "box:*"}} {
+			table := " /v1/tables/" + drop[0]
+			for range 2 {
+				node.expect(t, 200, "PUT"+table, `{"key":["id:integer"],"indexes":[{"name":"x","fields":["id"]}]}`)
+				require.Less(t, node.ask(t, node.HTTPAddr(), "DELETE /v1/tables/"+drop[1], "", "Idempotency-Key: "+drop[1]).code, 300)
+			}
+			require.Contains(t, node.expect(t, 200, "GET"+table, ""), `"name":"x"`, drop[1])
+		}
+	})
+}
+
+func TestQueriesStayInTheirTableAndPartition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		for name, records := range map[string]string{"orders": `{"t":"x","id":1,"c":1}`, "people": `{"t":"x","id":1,"name":"X"} {"t":"y","id":1,"name":"Y"}`} {
+			node.expect(t, 200, "PUT /v1/tables/m:"+name, `{"key":["t:string","id:integer"],"indexes":[{"name":"c","fields":["t","c:integer"]}]}`)
+			require.Equal(t, 204, node.ask(t, node.HTTPAddr(), "PUT /v1/tables/m:"+name+"/records", records, "Content-Type: application/x-ndjson").code)
+		}
+		const query = "POST /v1/query/m:orders"
+		joined := node.expect(t, 200, query, `{"partition":"x","joins":[{"keyspace":"m:people","as":"p","on":"c == p.id"}],"select":["p.name"]}`)
+		require.Contains(t, joined, `"rows":[["X"]]`)
+		require.NotContains(t, joined, "skipped", "index entries are no records of the wrong type")
+		node.expect(t, 400, query, `{"where":"true) or (true","select":["value"]}`)
+		require.Contains(t, node.expect(t, 200, query, `{"where":"t != ')'","select":["id"]}`), `"rows":[[1]]`)
+		require.Contains(t, node.expect(t, 404, "POST /v1/query/m:none", `{}`), "table_not_found")
+	})
 }

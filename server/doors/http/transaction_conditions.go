@@ -36,12 +36,15 @@ func allHold(ctx context.Context, tx *client.Tx, read *reads, conditions []condi
 	return all, err
 }
 
+// spanFields are those that spanOf takes.
+var spanFields = []string{"prefix", "prefix_base64", "prefix_tuple", "start", "start_base64", "start_tuple", "end", "end_base64", "end_tuple"}
+
 func conditionOf(o *object, keyspaceOf func(*object) *client.Keyspace) condition {
 	if o.has("table") {
 		return condition{check: recordTestOf(o)}
 	}
 	ks := keyspaceOf(o)
-	if o.has("prefix", "prefix_base64", "prefix_tuple", "start", "start_base64", "start_tuple", "end", "end_base64", "end_tuple") {
+	if o.has(spanFields...) {
 		return condition{check: spanTestOf(o, ks)}
 	}
 	return condition{key: keyOf(o, ks), holds: testOf(o)}

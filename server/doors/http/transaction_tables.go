@@ -1,9 +1,13 @@
 package httpdoor
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"math/big"
+	"reflect"
 	"strings"
 
 	"github.com/locuskv/locus/client"
@@ -64,12 +68,14 @@ func (t *typedOp) home(ctx context.Context, db *client.DB) (client.Key, error) {
 	return db.Keyspace(key.Keyspace).Key(key.Key), t.locate(err)
 }
 
-// recordTestOf takes what a condition asks of a table's record. No field of a missing record equals anything.
+// recordTestOf takes what a condition asks of a table's record. No comparison holds for a missing field, or one of
+// another type.
 func recordTestOf(o *object) check {
 	exists, byExistence := o.flag("exists")
 	field, byField := o.text("field")
 	want := o.take("equals")
-	if byExistence == byField || byField != (want != nil) {
+	holds, compares := comparisonOf(o)
+	if byExistence == byField || compares && !byField || byField != (want != nil) {
 		o.fail("a condition on a table must have either exists, or field and equals")
 	} else if byField && strings.ContainsAny(string(want[:1]), "[{n") {
 		o.must("equals", "a string, a number, true or false")
@@ -77,22 +83,34 @@ func recordTestOf(o *object) check {
 	get := typedOpOf(o, txops.Op{Op: "table.get"})
 	return func(_ context.Context, tx *client.Tx, read *reads) (bool, error) {
 		record, err := get.run(tx, read)
-		var fields map[string]json.RawMessage
-		if err == nil {
-			err = json.Unmarshal(record, &fields)
+		if err != nil || byExistence {
+			return exists == (string(record) != "null"), err
 		}
-		return byExistence && exists == (fields != nil) || byField && sameScalar(fields[field], want), err
+		for name := range strings.SplitSeq(field, ".") {
+			var fields map[string]json.RawMessage
+			_ = json.Unmarshal(record, &fields) // only an object has any
+			record = fields[name]
+		}
+		order, comparable := compareScalars(record, want)
+		return comparable && holds[1+order], nil
 	}
 }
 
-// sameScalar compares two JSON values that are not arrays or objects. Two integers are compared exactly.
-func sameScalar(a, b json.RawMessage) bool {
+// compareScalars compares two JSON values, if both are strings, numbers or booleans. Integers are compared exactly.
+func compareScalars(a, b json.RawMessage) (order int, comparable bool) {
 	var x, y any
-	if json.Unmarshal(a, &x) != nil || json.Unmarshal(b, &y) != nil {
-		return false
+	if json.Unmarshal(a, &x) != nil || json.Unmarshal(b, &y) != nil || reflect.TypeOf(x) != reflect.TypeOf(y) {
+		return 0, false
 	}
-	if _, number := y.(float64); number && !strings.ContainsAny(string(a)+string(b), ".eE") {
-		return string(a) == string(b)
+	switch x := x.(type) {
+	case string:
+		return strings.Compare(x, y.(string)), true
+	case float64:
+		m, whole := new(big.Int).SetString(string(a), 10)
+		if n, both := new(big.Int).SetString(string(b), 10); whole && both {
+			return m.Cmp(n), true
+		}
+		return cmp.Compare(x, y.(float64)), true
 	}
-	return x == y // it cannot panic, because y is a scalar
+	return bytes.Compare(a, b), true // false sorts before true
 }

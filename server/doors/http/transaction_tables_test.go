@@ -45,7 +45,8 @@ func TestTransactionsOnTablesAndQueues(t *testing.T) {
 			`"key":[1],"exists":true`: true, `"key":[2],"exists":true`: false, `"key":[2],"exists":false`: true,
 			`"index":"mail","key":["<a>"],"field":"id","equals":1.0`: true, `"key":[1],"field":"mail","equals":"\u003ca>"`: true,
 			`"key":[1],"field":"n","equals":9007199254740992`: false, `"key":[1],"field":"id","equals":"1"`: false,
-			`"key":[2],"field":"id","equals":2`: false,
+			`"key":[2],"field":"id","equals":2`: false, `"key":[1],"field":"id.x","compare":"!=","equals":1`: false,
+			`"key":[1],"field":"n","compare":">","equals":9007199254740992`: true, `"key":[1],"field":"id","compare":"<","equals":0.5`: false,
 		} {
 			require.Contains(t, run(http.StatusOK, `"if":[{"table":"people",%s}]`, condition), fmt.Sprint(`"succeeded":`, want), condition)
 		}

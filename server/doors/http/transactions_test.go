@@ -209,7 +209,7 @@ func TestWrongBodies(t *testing.T) {
 			{get, `{"keys":["\\ufffd` + "\xff" + `"]}`, "keys[0] must be valid Unicode"},
 			{get, `{"keys_base64":["!"]}`, "keys_base64[0] must be base64"},
 			{get, `{"keys":["a"],"keys_base64":["YQ"]}`, "mutually exclusive"},
-			{get, `{"key":["a"]}`, `the body takes no field "key": it takes keys, keys_base64, at`},
+			{get, `{"key":["a"]}`, `the body takes no field "key": it takes keys, keys_base64, keys_tuple, at`},
 			{get, `{"keys":["a"],"at":1767225600000.00001}`, "at must be a string"},
 			{get, `{"keys":["a"],"at":"0.00000"}`, "at must be a timestamp"},
 			{get + "?keys=a", `{"keys":["a"]}`, `no parameter "keys"`},

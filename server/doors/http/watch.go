@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/recordtext"
 	"github.com/locuskv/locus/internal/tableclient"
 	"github.com/locuskv/locus/server/doors"
 )
@@ -31,7 +32,7 @@ const (
 func (d *Door) watch(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 	p := parametersOf(r)
 	scope, err := scopeOf(r.Context(), db, r.PathValue("keyspace"), p)
-	ks, opts := db.Keyspace(scope.Keyspace), watchOptionsOf(p, r, scope)
+	ks, opts, tuples := db.Keyspace(scope.Keyspace), watchOptionsOf(p, r, scope), p.flag("tuple_keys")
 	span := ks.Prefix(scope.Prefix)
 	if scope.Prefix == nil { // beside a partition, other bounds are left over and refused
 		span = watchedSpan(ks, p)
@@ -64,7 +65,7 @@ func (d *Door) watch(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 	defer helpers.Wait()
 	defer watcher.Close()
 	defer close(done)
-	if err := d.relay(ctx, changes, out); err != nil {
+	if err := d.relay(ctx, changes, out, tuples); err != nil {
 		err = explain(err)
 		audit(r, caller, err)
 		out.fail(err)
@@ -133,7 +134,7 @@ func follow(w *client.Watcher, to chan<- change, done <-chan struct{}) {
 }
 
 // relay sends changes and heartbeats. It returns why the watch has ended, or nil if the client can't be told.
-func (d *Door) relay(ctx context.Context, changes <-chan change, out *events) error {
+func (d *Door) relay(ctx context.Context, changes <-chan change, out *events, tuples bool) error {
 	heartbeat := time.NewTicker(d.o.Heartbeat)
 	defer heartbeat.Stop()
 	for more := false; ctx.Err() == nil; {
@@ -148,7 +149,11 @@ func (d *Door) relay(ctx context.Context, changes <-chan change, out *events) er
 			if len(c.id) > maxIDBytes {
 				return exceeds("the ids of this watch are longer than the limit of %d bytes: watch a span with fewer ranges", maxIDBytes)
 			}
-			out.add(c.Kind.String(), c.id, dataOf(c.Change))
+			data := dataOf(c.Change)
+			if tuples {
+				data.KeyTuple, _ = recordtext.Tuple(c.Key)
+			}
+			out.add(c.Kind.String(), c.id, data)
 			more = c.more
 		case <-heartbeat.C:
 			out.heartbeat()
@@ -163,6 +168,7 @@ func (d *Door) relay(ctx context.Context, changes <-chan change, out *events) er
 type changeData struct {
 	Kind string `json:"kind"`
 	record
+	KeyTuple       string  `json:"key_tuple,omitempty"`
 	Previous       *string `json:"previous,omitempty"`
 	PreviousBase64 []byte  `json:"previous_base64,omitempty"`
 }

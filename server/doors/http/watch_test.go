@@ -29,6 +29,7 @@ const asEventSource = "Accept: text/event-stream"
 type event struct {
 	name, id, retry string
 	record
+	KeyTuple       string `json:"key_tuple"`
 	Previous, Code string
 	Status         int
 }

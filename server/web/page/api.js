@@ -72,7 +72,7 @@ const prefixOf = (scope) => (scope.tuple ? { prefix_tuple: scope.tuple } : { pre
  * @type {(scope: Scope, after: Uint8Array | undefined, limit: number, signal: AbortSignal) => Promise<{items: Item[], more: boolean}>}
  */
 export async function scanRecords(scope, after, limit, signal) {
-  const parameters = new URLSearchParams({ ...prefixOf(scope), limit: String(limit + 1) });
+  const parameters = new URLSearchParams({ ...prefixOf(scope), limit: String(limit + 1), tuple_keys: "true" });
   if (after) parameters.set("after_base64", toBase64(after));
   const { text, complete } = await readText(await request(`kv/${encodeURIComponent(scope.keyspace)}?${parameters}`, { signal }));
   const lines = text.split("\n").slice(0, -1);
