@@ -37,7 +37,7 @@ var seats, plainSeats = defineSeats("box:seats"), defineSeats("seats")
 
 // createBox creates tables. The definitions of the partitioned ones are in another range than their tenants.
 func createBox(t *testing.T, db *client.DB, all ...*table.Table[seat]) {
-	o := client.KeyspaceOptions{Group: client.GroupRule{Elements: 1}, SplitAt: [][]byte{tuple.MustPack(0)}}
+	o := client.KeyspaceOptions{Group: client.GroupRule{Elements: 1}, SplitAt: [][]byte{tuple.MustPack(0), tuple.MustPack(1000)}}
 	require.NoError(t, db.CreateKeyspace(t.Context(), "box", o))
 	for _, x := range all {
 		require.NoError(t, tabledb.Create(t.Context(), db, x))

@@ -43,7 +43,7 @@ func newWorld(t *testing.T) *world {
 	w.ks = w.create(t, ordered, 12, client.KeyspaceOptions{SplitAt: boundaries(12)})
 	w.hashed = w.create(t, "hashed", 12, client.KeyspaceOptions{Partition: client.PartitionHash, SplitInto: 12})
 	w.wide = w.create(t, "wide", 48, client.KeyspaceOptions{SplitAt: boundaries(48)})
-	createBox(t, w.db, seats, plainSeats)
+	createBox(t, w.db, seats, plainSeats) // two ranges for each node; with a remainder, the least work would move a lease
 	require.NoError(t, c.WaitHealthy(w.ctx))
 	for tries := 0; len(w.misplaced(t)) > 0; tries++ {
 		require.Less(t, tries, 10, "the leases do not stay where they are put")
