@@ -19,8 +19,8 @@ import (
 const (
 	indexHelp = `An index is NAME=FIELD,... and may end with ",unique" and ",sparse". A field is NAME:TYPE, or only the name of a field of
 the key; a nested one is written address.city. The types are string, integer, float64, float32, bool, time, uuid and
-bytes. A missing field counts as the zero value, or as null if its type ends with "?". A sparse index leaves such
-records out.`
+bytes. A missing field counts as the zero value, or as null if its type ends with "?". With "??", it is null only if the
+object around it is missing, like a Go field behind a pointer. A sparse index leaves records with a missing field out.`
 	ttlHelp = `the time to live that each write gives a record, or "per-record" to let only writes with --ttl do that`
 )
 
