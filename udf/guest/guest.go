@@ -56,6 +56,9 @@ type (
 	//	Key []byte
 	//	// Keys are those of a call on several keys, as the caller has named them; Key is the first. Other calls have none.
 	//	Keys [][]byte
+	//	// Caller is the name of the user who has called a procedure. It is empty for other kinds of functions, and in a
+	//	// cluster without permissions.
+	//	Caller string
 	Info = shape.Info
 	// CallID identifies a call uniquely. A retry of the call has the same one.
 	CallID = shape.CallID
