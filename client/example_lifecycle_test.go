@@ -56,7 +56,7 @@ func ExampleDB_ActivateFunction() {
 }
 
 func ExampleDB_RegisterModule() {
-	db, _ := newKeyspace("modules", client.KeyspaceOptions{})
+	db, _ := newKeyspace("deployments", client.KeyspaceOptions{})
 	module := must(os.ReadFile("../examples/guests/c/fixedsum.wasm"))
 	var stages []string
 	all := must(db.RegisterModule(ctx, module, client.OnRegisterStage(func(stage string) { stages = append(stages, stage) })))

@@ -320,9 +320,7 @@ func TestProcedureCallErrors(t *testing.T) {
 			_, err = p.Call(t.Context(), target, 0)
 			require.ErrorAs(t, err, new(*InvalidArgumentError))
 		}
-		_, err = p.Call(t.Context(), &home, 0, DryRun())
-		require.ErrorAs(t, err, new(*InvalidArgumentError))
-		_, err = p.Later(t.Context(), home, 0)
+		_, err = p.Later(t.Context(), &home, 0, DryRun())
 		require.ErrorAs(t, err, new(*InvalidArgumentError))
 	})
 }

@@ -50,7 +50,7 @@ func TestBench(t *testing.T) {
 func TestBenchWrongUse(t *testing.T) {
 	for line, want := range map[string]string{
 		"bench bogus":                              `unknown command "bogus" for "locus bench"`,
-		"bench run":                                "--workload is required: put, get, scan, mix, counter, transfer, ycsb-a",
+		"bench run":                                "--workload is required: put, get, scan, mix, counter, transfer, keyed-put",
 		"bench run --workload x":                   `--workload "x" is none of put`,
 		"bench run --workload put --target x":      `invalid --target "x": must be locus or etcd`,
 		"bench run --workload put --clients 0":     "--clients 0 is not between 1 and",

@@ -150,7 +150,7 @@ func TestLogFailedBatch(t *testing.T) {
 		want    string
 	}{
 		{records("odd", "short"), `in the record "odd"`},
-		{records("a", "12345678", "odd", "short", "z"+long, "12345678"), `in one of the 3 records from "a" to "z` + long[:63] + `"...`},
+		{records("a", "12345678", "odd", "short", "z"+long, "12345678"), `in one of the 3 records from "a" to "z` + long[:63] + `"... (71 bytes)`},
 	} {
 		report, err := Run(ctx, module(t, "c/fixedsum"), Options{Records: c.records, Parts: 1, Argument: []byte("0")})
 		require.ErrorContains(t, err, "a value ends before the field does")

@@ -47,7 +47,7 @@ func TestShellCompletes(t *testing.T) {
 		"keyspace cr":                {"create "},
 		"scan --lim":                 {"--limit "},
 		"get -o ":                    {"text", "json", "csv"},
-		"set t":                      {"timing", "timeout", "tls-ca", "tls-cert", "tls-key", "token-file"},
+		"set t":                      {"timing", "timeout", "tls-ca", "tls-cert", "tls-key", "token-file", "tuple"},
 		"set output j":               {"json "},
 		"use fl":                     {"flights "},
 		"help sca":                   {"scan "},
