@@ -3,6 +3,7 @@ package table_test
 import (
 	"encoding/json"
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -47,7 +48,7 @@ func TestAllWritersDeriveTheSameEntries(t *testing.T) {
 		}
 		db, _ := start(t)
 		records, name := create[record](t, db, indexes...)
-		full := record{-9, "é\x00<\"\\", 1<<64 - 1, 0.1, new(-0.0), true, time.Unix(5, 6), uuid.New(), [16]byte{1, 15: 2}, []byte{0, 255}, nil}
+		full := record{-9, "é\x00<\"\\", 1<<64 - 1, 0.1, new(math.Copysign(0, -1)), true, time.Unix(5, 6), uuid.New(), [16]byte{1, 15: 2}, []byte{0, 255}, nil}
 		for _, text := range []string{
 			string(must(json.Marshal(full))), `{"id":1}`, `{"id":2,"home":{},"price":null,"at":null,"bytes":null,"sold":null}`,
 			`{"x":{"big":"}","y":[{"id":"a,b:"}]}, "\u0049D" : 3, "HOME":{"City":"\ud83d\ude00"}, "small":1e-3, "at":"2030-01-01T01:00:00.5+01:00"}`,

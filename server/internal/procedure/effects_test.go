@@ -31,8 +31,6 @@ type bed struct {
 // paths are the ways in which a procedure can run. Each is the name of a procedure, and with "-as-caller" of another.
 var paths = []string{"inline", "loop"}
 
-var appendTo = client.NewFunc[string, any]("append")
-
 func newBed(t *testing.T, options ...locustest.Option) *bed {
 	b := &bed{t: t}
 	run := func(ctx context.Context, tx txn.Tx, _ any) (string, error) { return (*b.body.Load())(ctx, tx) }
