@@ -317,11 +317,14 @@ func (c *Core) handleError(o *op, m *locuspb.Error, current bool) {
 	case api.CodeTimestampUnavailable:
 		c.tooOld(o, m, current)
 	case api.CodeSessionExpired:
-		if o.session != nil && !o.mayHaveApplied {
+		switch {
+		case o.session != nil && !o.mayHaveApplied:
 			c.renumber(o, current)
-			return
+		case o.session != nil && o.tmpl.Idempotency != nil: // the key outlasts the session, so the caller can repeat it
+			c.end(o, api.FromProto(m))
+		default:
+			c.finish(o, Done{Err: api.FromProto(m)})
 		}
-		c.finish(o, Done{Err: api.FromProto(m)})
 	case api.CodeConditionFailed, api.CodeConflict, api.CodeFunction, api.CodeFuelExhausted, api.CodeNotOneGroup, api.CodeResultNotKept,
 		api.CodeKeyReused:
 		// The sequencer gives these answers after it has looked up the command's number, so they are the outcome of the

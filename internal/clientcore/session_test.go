@@ -240,3 +240,15 @@ func TestALongTimeoutNeverMakesAWriteSlower(t *testing.T) {
 	require.Equal(t, first.Session.Number, third.Session.Number)
 	require.Equal(t, until(first), until(third))
 }
+
+// A caller can repeat a command with an idempotency key, so it must not be told that its time is over.
+func TestAKeyOutlastsTheSession(t *testing.T) {
+	b, req := newBench(t), put(modelKey(1))
+	req.Idempotency = &locuspb.Idempotency{Id: []byte("key")}
+	_, err := b.core.Submit(b.now, Op{Request: req, Deadline: b.now + time.Minute})
+	require.NoError(t, err)
+	b.answer(b.next(), &api.RetryError{Reason: "the leader has changed"})
+	b.answer(b.next(), api.ErrSessionExpired)
+	require.Len(t, b.done, 1)
+	require.ErrorAs(t, b.done[0].Err, new(*api.AmbiguousError))
+}

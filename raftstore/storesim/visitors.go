@@ -273,6 +273,7 @@ func (v *visitor) incrementOnce() {
 				v.later(0, "has paid", v.end)
 			}
 			return
+		case identity == nil && errors.As(d.Err, new(*api.AmbiguousError)): // whatever it wraps
 		case errors.Is(d.Err, api.ErrSessionExpired) && w.Now()-v.identityAt < time.Hour-2*time.Second:
 			v.r.c.violate(fmt.Errorf("B2: visitor %d's name ended after %s", v.id, w.Now()-v.identityAt))
 		case errors.Is(d.Err, api.ErrSessionExpired):
