@@ -128,7 +128,7 @@ func (r *tour) take(t *testing.T, s tourStep) {
 	if s.answer == "" { // otherwise the README may show a command that fails
 		require.NoError(t, err, "%s", notes.String())
 	}
-	if strings.Contains(command, " --follow") {
+	if strings.HasPrefix(command, "locus fn logs ") {
 		return // the log may still be empty
 	}
 	if !s.shown {
