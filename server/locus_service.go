@@ -69,7 +69,7 @@ func (s *locusService) run(req *locuspb.RunRequest, stream grpc.ServerStreamingS
 		err = rangerun.CheckSecret(api.SpanFromProto(req.Span))
 	}
 	if err == nil {
-		req.Argument, err = operators.AdmitRun(req.Function, req.Argument, s.n.jobs.ExpressionGate())
+		req.Argument, err = s.n.jobs.ExpressionGate().AdmitRun(req.Function, req.Argument)
 	}
 	if err == nil {
 		var r *functions.Reducer

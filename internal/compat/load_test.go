@@ -32,7 +32,10 @@ var (
 
 // moved maps an internal package to the released one that has aliases of its types. The internal package is checked under
 // the released path, because apidiff would report every use of a type whose package has another path.
-var moved = map[string]string{module + "/internal/ophistory": module + "/bench/history"}
+var moved = map[string]string{
+	module + "/internal/ophistory": module + "/bench/history",
+	module + "/internal/tables":    module + "/table",
+}
 
 type platform struct{ os, arch string }
 

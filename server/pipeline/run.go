@@ -53,8 +53,6 @@ type Options struct {
 	Version version.Number
 	// BroadcastBytes is the size up to which joined sources are broadcast; the default and the maximum is MaxJoined.
 	BroadcastBytes uint64
-	// Selections narrow what is read of some sources of the pipeline. Runs with the same name must not have any.
-	Selections map[*locuspb.Source]*gateway.Selection
 }
 
 // Run coordinates one execution of a pipeline. It is not safe for concurrent use.
@@ -95,9 +93,9 @@ func NewRun(o Options, name string, def *locuspb.Pipeline, ts hlc.Timestamp) (*R
 		side, scan = locuspb.Stage_STAGE_SIDE, locuspb.Stage_STAGE_PROBE
 	}
 	for i, j := range def.Joins {
-		r.joined = append(r.joined, add(o.reading(j.GetSource(), &stage{kind: side, join: uint32(i)})))
+		r.joined = append(r.joined, add(&stage{kind: side, join: uint32(i), span: api.SpanFromProto(j.GetSource().GetSpan())}))
 	}
-	r.scan = add(o.reading(def.GetSource(), &stage{kind: scan, inputs: r.joined}))
+	r.scan = add(&stage{kind: scan, span: api.SpanFromProto(def.GetSource().GetSpan()), inputs: r.joined})
 	r.last, r.scans, r.planned = r.scan, []*stage{r.scan}, scan == locuspb.Stage_STAGE_SCAN
 	if compiled.Grouped() {
 		r.groups = add(&stage{kind: locuspb.Stage_STAGE_GROUPS, inputs: []*stage{r.last}})
@@ -114,12 +112,18 @@ func NewRun(o Options, name string, def *locuspb.Pipeline, ts hlc.Timestamp) (*R
 	return r, nil
 }
 
-// reading lets a stage read a source.
-func (o Options) reading(source *locuspb.Source, s *stage) *stage {
-	if s.span, s.selection = api.SpanFromProto(source.GetSpan()), o.Selections[source]; s.selection != nil {
-		s.span = s.selection.Span
+// Select narrows what is read of some sources of the pipeline. It must be called before any other method, and only if no
+// other run has the same name.
+func (r *Run) Select(selections map[*locuspb.Source]*gateway.Selection) {
+	narrow := func(s *stage, source *locuspb.Source) {
+		if s.selection = selections[source]; s.selection != nil {
+			s.span = s.selection.Span
+		}
 	}
-	return s
+	narrow(r.scan, r.def.GetSource())
+	for i, j := range r.def.Joins {
+		narrow(r.joined[i], j.GetSource())
+	}
 }
 
 // Close ends the run's goroutine. Its outputs stay until End is called, or until they are orphans.

@@ -39,7 +39,7 @@ func TestAdmission(t *testing.T) {
 	admit := func(q Query, gate error) (out Query, err error) {
 		argument, err := json.Marshal(q)
 		require.NoError(t, err)
-		if argument, err = AdmitRun(api.FunctionQuery, argument, Gate{Queries: gate}); err == nil {
+		if argument, err = AdmitRun(api.FunctionQuery, argument, gate); err == nil {
 			err = json.Unmarshal(argument, &out)
 		}
 		return out, err
@@ -52,7 +52,7 @@ func TestAdmission(t *testing.T) {
 		require.ErrorIs(t, err, closed, q)
 		m := pipelineOf(q)
 		m.Offset = uint64(q.Offset)
-		require.ErrorIs(t, AdmitPipeline(m, Gate{Queries: closed}), closed, q)
+		require.ErrorIs(t, AdmitPipeline(m, closed), closed, q)
 		got, err := admit(q, nil)
 		require.NoError(t, err)
 		require.Equal(t, q, got)
@@ -71,14 +71,14 @@ func TestAdmission(t *testing.T) {
 
 	m := selecting("key", &locuspb.Join{As: "s", On: "a == s.a", Source: &locuspb.Source{Where: decimals.Where}})
 	m.Source = &locuspb.Source{}
-	require.NoError(t, AdmitPipeline(m, Gate{}))
+	require.NoError(t, AdmitPipeline(m, nil))
 	require.True(t, m.ExactDecimals)
-	require.NoError(t, AdmitPipeline(m, Gate{Queries: closed}))
+	require.NoError(t, AdmitPipeline(m, closed))
 	require.Equal(t, []any{false, "d <= 0.07"}, []any{m.ExactDecimals, m.Joins[0].Source.Where})
 
-	require.ErrorIs(t, AdmitJob(&locuspb.JobOptions{Where: decimals.Where}, Gate{Queries: closed}), closed)
-	require.ErrorIs(t, AdmitJob(&locuspb.JobOptions{Window: &locuspb.Window{Aggregates: []string{"max(a) - 1"}}}, Gate{Queries: closed}), closed)
-	require.NoError(t, AdmitJob(&locuspb.JobOptions{Where: "d < 0.5 + 0.25"}, Gate{Queries: closed}))
-	require.ErrorIs(t, AdmitJob(&locuspb.JobOptions{Where: "in_table('a')"}, Gate{Tables: closed}), closed)
-	require.NoError(t, AdmitJob(nil, Gate{Queries: closed}))
+	require.ErrorIs(t, AdmitJob(&locuspb.JobOptions{Where: decimals.Where}, closed), closed)
+	require.ErrorIs(t, AdmitJob(&locuspb.JobOptions{Window: &locuspb.Window{Aggregates: []string{"max(a) - 1"}}}, closed), closed)
+	require.NoError(t, AdmitJob(&locuspb.JobOptions{Where: "d < 0.5 + 0.25"}, closed))
+	require.ErrorIs(t, Gate{Tables: closed}.AdmitJob(&locuspb.JobOptions{Where: "in_table('a')"}), closed)
+	require.NoError(t, AdmitJob(nil, closed))
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // Nodes below cluster version 11 know a smaller language, and compute decimal constants as floats. The node that begins a
-// query or a job therefore admits it with one of the functions below (rule R1). They leave it to the compiler to refuse
+// query or a job therefore admits it with one of the methods of Gate (rule R1). They leave it to the compiler to refuse
 // what is invalid.
 //
 // A node computes the decimals of a query exactly only if the query says so, and only the node that admits it does. So
@@ -45,7 +45,7 @@ func (u *usage) add(o usage) {
 }
 
 // AdmitRun returns the argument with which a range or map function is to run. Only those of queries change.
-func AdmitRun(function string, argument []byte, gate Gate) ([]byte, error) {
+func (g Gate) AdmitRun(function string, argument []byte) ([]byte, error) {
 	compile := (*schema).aggregation
 	if function == api.FunctionSelect {
 		compile = (*schema).projection
@@ -64,11 +64,11 @@ func AdmitRun(function string, argument []byte, gate Gate) ([]byte, error) {
 	switch {
 	case err != nil:
 		return argument, nil
-	case gate.refuse(s.usage) != nil:
-		return nil, gate.refuse(s.usage)
+	case g.refuse(s.usage) != nil:
+		return nil, g.refuse(s.usage)
 	case !s.decimals:
 		return argument, nil
-	case gate.Queries != nil:
+	case g.Queries != nil:
 		q.ExactDecimals, q.Where = false, withFoldedDecimals(q.Where)
 	}
 	return json.Marshal(q)
@@ -84,20 +84,20 @@ func QueryOf(function string, argument []byte) *Query {
 }
 
 // AdmitPipeline changes a pipeline into the form in which it is to run.
-func AdmitPipeline(m *locuspb.Pipeline, gate Gate) error {
+func (g Gate) AdmitPipeline(m *locuspb.Pipeline) error {
 	asked := m.ExactDecimals
 	m.ExactDecimals = true
 	p, err := NewPipeline(m)
 	if m.ExactDecimals = asked; err != nil {
 		return nil
 	}
-	if err := gate.refuse(p.usage); err != nil {
+	if err := g.refuse(p.usage); err != nil {
 		return err
 	}
 	if m.Map != "" && RequirementsOf(queryOf(m.Source)).Table != "" {
 		return &api.InvalidArgumentError{Reason: "the outputs of a map function have no keys, so they belong to no table"}
 	}
-	if m.ExactDecimals = p.usage.decimals && gate.Queries == nil; p.usage.decimals && gate.Queries != nil && m.Source != nil {
+	if m.ExactDecimals = p.usage.decimals && g.Queries == nil; p.usage.decimals && g.Queries != nil && m.Source != nil {
 		m.Source.Where = withFoldedDecimals(m.Source.Where)
 		for _, j := range m.Joins {
 			if j.On = withFoldedDecimals(j.On); j.Source != nil {
@@ -110,7 +110,7 @@ func AdmitPipeline(m *locuspb.Pipeline, gate Gate) error {
 
 // AdmitJob checks the condition of a job, and the expressions of its window. Their decimals are always exact, so the job
 // needs the version if that matters.
-func AdmitJob(o *locuspb.JobOptions, gate Gate) error {
+func (g Gate) AdmitJob(o *locuspb.JobOptions) error {
 	w, s := o.GetWindow(), &schema{delimiter: defaultDelimiter}
 	_, err := s.aggregation(&Query{Where: o.GetWhere(), GroupBy: w.GetGroupBy(), Aggregates: w.GetAggregates()})
 	if err == nil && w.GetTime() != "" {
@@ -120,5 +120,16 @@ func AdmitJob(o *locuspb.JobOptions, gate Gate) error {
 		return nil
 	}
 	s.extended = s.extended || s.differs
-	return gate.refuse(s.usage)
+	return g.refuse(s.usage)
 }
+
+// AdmitRun is Gate.AdmitRun with one error for all versions.
+func AdmitRun(function string, argument []byte, gate error) ([]byte, error) {
+	return Gate{gate, gate}.AdmitRun(function, argument)
+}
+
+// AdmitPipeline is Gate.AdmitPipeline with one error for all versions.
+func AdmitPipeline(m *locuspb.Pipeline, gate error) error { return Gate{gate, gate}.AdmitPipeline(m) }
+
+// AdmitJob is Gate.AdmitJob with one error for all versions.
+func AdmitJob(o *locuspb.JobOptions, gate error) error { return Gate{gate, gate}.AdmitJob(o) }

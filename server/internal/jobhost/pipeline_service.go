@@ -17,7 +17,6 @@ import (
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/pipeline"
 	"github.com/locuskv/locus/udf"
-	"github.com/locuskv/locus/udf/operators"
 )
 
 const (
@@ -48,15 +47,16 @@ func (p *Pipelines) QueryRows(ctx context.Context, by share.Claimant, req *locus
 			return err
 		}
 	}
-	name, o, first := uuid.NewString(), p.options(by.Owner), &locuspb.QueryRowsResponse{Timestamp: uint64(ts)}
-	o.Selections, first.Access = p.selections(ctx, req, ts)
-	run, err := pipeline.NewRun(o, name, def, ts)
+	name := uuid.NewString()
+	run, err := pipeline.NewRun(p.options(by.Owner), name, def, ts)
 	if err != nil {
 		return err
 	}
 	defer run.Close()
 	defer pipeline.End(p.host.life, p, name)
-	out := &rowSender{clock: p.host.Clock, send: send, next: first}
+	selections, access := p.selections(ctx, req, ts)
+	run.Select(selections)
+	out := &rowSender{clock: p.host.Clock, send: send, next: &locuspb.QueryRowsResponse{Timestamp: uint64(ts), Access: access}}
 	if err := out.summary(run, false); err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (p *Pipelines) QueryRows(ctx context.Context, by share.Claimant, req *locus
 	return out.summary(run, true)
 }
 
-// selections returns pipeline.Options.Selections and, if the request asks for that, how they were made.
+// selections returns the argument of pipeline.Run.Select and, if the request asks for that, how they were made.
 func (p *Pipelines) selections(ctx context.Context, req *locuspb.QueryRowsRequest, ts hlc.Timestamp) (all map[*locuspb.Source]*gateway.Selection, access []string) {
 	def := req.Pipeline
 	var sources []*locuspb.Source
@@ -106,7 +106,7 @@ func (p *Pipelines) check(ctx context.Context, def *locuspb.Pipeline) (mapVersio
 	if size := proto.Size(def); size > MaxJobWork { // it is sent with each part
 		return 0, &api.LimitError{What: "size of a query with the argument of its map function", Limit: MaxJobWork, Got: int64(size)}
 	}
-	if err := operators.AdmitPipeline(def, p.host.ExpressionGate()); err != nil {
+	if err := p.host.ExpressionGate().AdmitPipeline(def); err != nil {
 		return 0, err
 	}
 	if _, err := pipeline.Compile(def); err != nil {

@@ -193,7 +193,7 @@ func (h *Host) checkWork(ctx context.Context, req *locuspb.CreateJobRequest) (ve
 
 // admitExpressions refuses a job with expressions that some nodes would not understand.
 func (h *Host) admitExpressions(w *locuspb.JobWork) error {
-	return operators.AdmitJob(w.Options, h.ExpressionGate())
+	return h.ExpressionGate().AdmitJob(w.Options)
 }
 
 // ExpressionGate says which parts of the query language some nodes would not understand.
