@@ -65,7 +65,7 @@ async function readText(answer) {
 }
 
 /** @type {(scope: Scope) => Record<string, string>} */
-const prefixOf = (scope) => (scope.tuple ? { prefix_tuple: scope.tuple } : { prefix_base64: toBase64(scope.prefix) });
+const prefixOf = (scope) => ({ [scope.tuple ? "prefix_tuple" : "prefix_base64"]: scope.tuple || toBase64(scope.prefix) });
 
 /**
  * scanRecords returns up to limit records behind a key, or fewer if they are large.
