@@ -203,7 +203,7 @@ func (h *Host) countSkipped(ctx context.Context, j *locuspb.Job) (skipped uint64
 // Run looks for changes of records, leases and nodes until ctx ends. Then it waits for the coordinators and for the steps
 // of jobs.
 func (h *Host) Run(ctx context.Context) {
-	defer h.worker.wg.Wait()
+	defer h.worker.awaitRuns()
 	defer h.coordinators.Wait()
 	l, err := h.Records.Layout() // the keyspace is never dropped
 	for ; err != nil; l, err = h.Records.Layout() {

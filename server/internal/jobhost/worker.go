@@ -60,7 +60,8 @@ type jobWorker struct {
 
 	mu struct {
 		sync.Mutex
-		jobs map[string]*jobLease // by api.JobName
+		jobs    map[string]*jobLease // by api.JobName
+		stopped bool                 // no further run may be added to wg
 	}
 }
 
@@ -199,6 +200,10 @@ func (w *jobWorker) work(ctx context.Context, g *jobLease, o *locuspb.JobOrder) 
 		}
 	}
 	begins := g.run == nil
+	if begins && !w.addRun() {
+		g.mu.Unlock()
+		return nil, &api.UnavailableError{Reason: "the node is stopping"}
+	}
 	if begins {
 		g.run = newJobRun(w, g, o.Job)
 		g.run.rows = o.Rows
@@ -209,10 +214,31 @@ func (w *jobWorker) work(ctx context.Context, g *jobLease, o *locuspb.JobOrder) 
 		defer r.keep()()
 	}
 	if begins {
-		w.wg.Go(r.loop)
+		go func() {
+			defer w.wg.Done()
+			r.loop()
+		}()
 	}
 	g.mu.Unlock()
 	return r.report(ctx, o), nil
+}
+
+// addRun adds a run to wg, unless the node is stopping. The caller may hold jobLease.mu.
+func (w *jobWorker) addRun() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.mu.stopped {
+		w.wg.Add(1)
+	}
+	return !w.mu.stopped
+}
+
+// awaitRuns refuses further runs, and waits for those that have begun.
+func (w *jobWorker) awaitRuns() {
+	w.mu.Lock()
+	w.mu.stopped = true
+	w.mu.Unlock()
+	w.wg.Wait()
 }
 
 // sameSettings reports whether two records of a job agree in all that a resume can change. The run of an idle job gets no
