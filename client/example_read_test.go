@@ -124,6 +124,16 @@ func ExampleKeyspace_OneGroup() {
 }
 
 // A snapshot is the data of the whole cluster as of one timestamp.
+func ExampleDB_Now() {
+	db, ks := newKeyspace("now", client.KeyspaceOptions{})
+	must(ks.Put(ctx, []byte("a"), []byte("1")))
+
+	now := must(db.Now(ctx))
+	_, err := ks.Get(ctx, []byte("a"), client.AtTimestamp(now.Add(-time.Hour)))
+	fmt.Println(errors.As(err, new(*client.TimestampUnavailableError))) // the cluster keeps ten minutes by default
+	// Output: true
+}
+
 func ExampleDB_Snapshot() {
 	db, ks := newKeyspace("snapshot", client.KeyspaceOptions{SplitAt: [][]byte{[]byte("m")}})
 	must(ks.Put(ctx, []byte("a"), []byte("1")))

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 )
 
@@ -26,4 +27,21 @@ func tokenOf(ctx context.Context) hlc.Timestamp {
 // Token returns a point in time at or after everything that this DB has read or written. See WithToken.
 func (db *DB) Token() Token {
 	return Token(db.driver.Token())
+}
+
+// Now returns the time on the clock of one node, from which a program can count back to a timestamp for AtTimestamp.
+// Unlike the timestamp of DB.Snapshot, it may be slightly below the latest writes.
+func (db *DB) Now(ctx context.Context) (Timestamp, error) {
+	m, err := call(ctx, db, true, func(ctx context.Context, c service) (*locuspb.RoutesResponse, error) {
+		m, err := c.Routes(ctx, &locuspb.RoutesRequest{Span: &locuspb.Span{}, Limit: 1})
+		if err == nil && m.Clock == 0 {
+			err = &UnavailableError{Reason: "the node has just started, and has not learned the cluster's time yet"}
+		}
+		return m, err
+	})
+	if err != nil {
+		return 0, public(err, nil)
+	}
+	db.learn(m)
+	return Timestamp(m.Clock), nil
 }

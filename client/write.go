@@ -113,17 +113,9 @@ func (db *DB) NewRequestID(ctx context.Context) (RequestID, error) {
 		if id, ok := db.driver.NewIdentity(); ok {
 			return RequestID{id.Session, id.FirstAttempt}, nil
 		}
-		m, err := call(ctx, db, true, func(ctx context.Context, c service) (*locuspb.RoutesResponse, error) {
-			m, err := c.Routes(ctx, &locuspb.RoutesRequest{Span: &locuspb.Span{}, Limit: 1})
-			if err == nil && m.Clock == 0 {
-				err = &UnavailableError{Reason: "the node has just started, and has not learned the cluster's time yet"}
-			}
-			return m, err
-		})
-		if err != nil {
-			return RequestID{}, public(err, nil)
+		if _, err := db.Now(ctx); err != nil {
+			return RequestID{}, err
 		}
-		db.learn(m)
 	}
 }
 

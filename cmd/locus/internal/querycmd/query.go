@@ -36,7 +36,8 @@ type queryFlags struct {
 	ordered bool
 	hold    time.Duration
 	explain bool
-	at      timestampFlag
+	at      cli.AtFlag
+	asOf    client.RunOption // reads at the time of --at
 }
 
 // QueryCommand returns "locus query".
@@ -106,7 +107,7 @@ func (f *queryFlags) register(c *cobra.Command) {
 	flags.StringArrayVar(&f.agg, "agg", nil, "the values to compute for each group: 'count(), mean(delay)' (default count())")
 	flags.Var(conditionFlag(&f.q.Having), "having", "only groups for which this is true: 'count() > 100'")
 	flags.IntVar(&f.q.Offset, "offset", 0, "leave out this many rows before the first one")
-	flags.Var(&f.at, "at", "read the data as of this timestamp, such as 1767225600000.00001, or this RFC 3339 time")
+	f.at.Register(c, "read the data as of this time")
 	flags.IntVar(&f.q.Top, "top", 0, "print at most this many rows, those with the greatest value of --by or else of the first aggregate; 0: all, in order")
 	flags.Var(listFlag(f.addOrder), "by", "columns or expressions to sort rows by, in descending order; add asc after a column for ascending order")
 	flags.StringArrayVar(&f.selects, "select", nil, "comma-separated expressions to print for each record instead of aggregates: 'key, delay'")
@@ -177,10 +178,14 @@ func (f *queryFlags) complete(c *cobra.Command) error {
 }
 
 func query(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, span client.Span) error {
-	if f.needsPipeline() {
+	at, err := f.at.Resolve(ctx, db)
+	if err != nil {
+		return err
+	}
+	if f.asOf = client.AtTimestamp(at); f.needsPipeline() {
 		return pipeline(ctx, env, db, f, span)
 	}
-	opts := []client.RunOption{client.Hold(f.hold), f.at.option()}
+	opts := []client.RunOption{client.Hold(f.hold), f.asOf}
 	if f.explain {
 		opts = append(opts, fncmd.Explain(env))
 	}
@@ -284,7 +289,7 @@ func selected(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, s
 	}
 	q := f.q
 	q.Offset = 0
-	return env.ExplainQuery(ctx, db, q, span, explainTime, f.at.option())
+	return env.ExplainQuery(ctx, db, q, span, explainTime, f.asOf)
 }
 
 // explainTime bounds the query that finds out why rows or values may be missing.

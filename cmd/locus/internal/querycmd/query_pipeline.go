@@ -177,7 +177,7 @@ func runPipeline(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags
 	var w rowWriter
 	var result *client.QueryResult
 	opts := []client.RunOption{
-		f.at.option(),
+		f.asOf,
 		client.OnProgress(func(p client.Progress) {
 			if reading {
 				step.Set(int64(p.Records))
