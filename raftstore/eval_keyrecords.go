@@ -7,10 +7,10 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
-	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
 // Key records (package keyrecord) lie in the engine beside the data, under a prefix of their own. An entry writes them

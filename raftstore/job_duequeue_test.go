@@ -10,8 +10,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/ordered"
-	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
 // dueLog notes which tasks the due queues of a cluster have started, instead of running them.

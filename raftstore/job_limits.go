@@ -4,8 +4,8 @@ import (
 	"sync/atomic"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
 // A range's tasks and messages have a limit (rule Q4). Their size is kept by the leaseholder's evaluation. It begins with

@@ -11,9 +11,9 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/jobeval"
-	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
 // procedureBank is a bank in which the function "procedure" is one. The test ends the attempts of its tasks.

@@ -133,17 +133,16 @@ var components = []component{
 		because: "the row cache knows keys, sequences and bytes; the store decides what to put into it",
 	},
 	{
-		path: "raftstore/internal/entry", knows: with(), tests: []string{"raftstore/internal/codectest"}, never: []string{"net", "os"},
+		path: "raftstore/internal/entry", knows: with(), never: []string{"net", "os"},
 		because: "what an entry says depends on its bytes only, so that all replicas read the same",
 	},
 	{
 		path: "raftstore/internal/session", knows: with("api", "raftstore/engine", "raftstore/internal/entry"),
-		tests: []string{"raftstore/internal/codectest"}, never: []string{"net", "os"},
+		never:   []string{"net", "os"},
 		because: "sessions are read from the engine, and change by what the entries of the range write",
 	},
 	{
-		path: "raftstore/internal/merge", knows: with("api", "raftstore/internal/entry"),
-		tests: []string{"raftstore/internal/codectest"}, never: []string{"net", "os"},
+		path: "raftstore/internal/merge", knows: with("api", "raftstore/internal/entry"), never: []string{"net", "os"},
 		because: "the next step of a merge depends only on descriptors and applied states",
 	},
 	{
@@ -158,12 +157,12 @@ var components = []component{
 		because: "a tail has entries and those who wait for them; the store decides what becomes of both",
 	},
 	{
-		path: "raftstore/internal/locks", knows: with("raftstore/internal/entry", "raftstore/internal/keyrecord"), never: []string{"net", "os"},
+		path: "raftstore/internal/locks", knows: with("raftstore/internal/entry"), never: []string{"net", "os"},
 		because: "locks know what conflicts with what; the store decides who waits",
 	},
 	{
 		path: "raftstore/internal/jobeval", never: []string{"net", "os"},
-		knows:   with("api", "internal/frontier", "internal/message", "raftstore/internal/entry", "raftstore/internal/keyrecord", "raftstore/internal/storefmt"),
+		knows:   with("api", "internal/frontier", "internal/message", "raftstore/internal/entry", "raftstore/internal/storefmt"),
 		because: "the steps of jobs see one batch through interfaces, and know neither the store nor its replicas",
 	},
 	{
@@ -184,12 +183,8 @@ var components = []component{
 	},
 	{
 		path: "raftstore/internal/retention", knows: with("api", "raftstore/engine"),
-		tests: []string{"raftstore/internal/codectest"}, never: []string{"net", "os"},
+		never:   []string{"net", "os"},
 		because: "what is kept depends on times, sequences and the versions in the engine",
-	},
-	{
-		path: "raftstore/internal/codectest", knows: nil,
-		because: "the tests of decoders know bytes only",
 	},
 	{
 		path: "placement", knows: with("api", "internal/message", "internal/version"), never: []string{"net", "os"},

@@ -11,10 +11,10 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/ophistory"
 	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
 const (

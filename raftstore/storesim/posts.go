@@ -10,11 +10,11 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/clientcore"
+	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/raftstore/engine"
-	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
 // posts are calls and tasks that add 1 to a counter, and send a message that adds 1 to another one, usually in another

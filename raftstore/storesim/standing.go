@@ -10,10 +10,10 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
-	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
 // standing runs a trigger, a window job (windows.go) and a schedule. The first two follow the writes to some source keys

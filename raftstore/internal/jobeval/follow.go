@@ -8,8 +8,8 @@ import (
 	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
 // Follow is one step of a trigger or a window job in one range. raftstore.Follow describes its fields.

@@ -10,8 +10,8 @@ import (
 	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
 // Progress says how far a job has come in a part of its span.

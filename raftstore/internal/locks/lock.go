@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/entry"
-	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
 const (

@@ -4,10 +4,10 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/internal/entry"
-	"github.com/locuskv/locus/raftstore/internal/keyrecord"
 )
 
 // Table has the locks of a range. A nil table has none, and can be read. Any number of goroutines may read a table that nobody

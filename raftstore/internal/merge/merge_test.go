@@ -5,8 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/internal/codectest"
 	"github.com/locuskv/locus/internal/topology"
-	"github.com/locuskv/locus/raftstore/internal/codectest"
 )
 
 var wanting = State{Phase: Wanting, Peer: 8, Epoch: topology.Epoch{Conf: 1, Bounds: 300}, Attempt: 5}

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/locuskv/locus/internal/codectest"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
-	"github.com/locuskv/locus/raftstore/internal/codectest"
 	"github.com/locuskv/locus/raftstore/internal/merge"
 )
 

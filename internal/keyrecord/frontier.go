@@ -7,7 +7,7 @@ import (
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/internal/wire"
 )
 
 // The versions of the encoding of a Frontier. The second is used only for one with a timestamp.
@@ -41,7 +41,7 @@ func (f *Frontier) Encode() []byte {
 	if f.Next == nil {
 		done = 1
 	}
-	out = entry.AppendBytes(append(out, done), f.Next)
+	out = wire.AppendBytes(append(out, done), f.Next)
 	out = binary.AppendUvarint(out, f.Visited)
 	out = binary.AppendUvarint(out, f.Changed)
 	return binary.AppendUvarint(out, f.Failed)
@@ -49,7 +49,7 @@ func (f *Frontier) Encode() []byte {
 
 // DecodeFrontier decodes the data of a piece. Next points into data.
 func DecodeFrontier(data []byte) (Frontier, error) {
-	d := entry.NewDecoder(data)
+	d := wire.NewReader(data, errShort)
 	var f Frontier
 	if len(data) > 0 && data[0] == timedFormat {
 		d.Byte()
@@ -57,7 +57,7 @@ func DecodeFrontier(data []byte) (Frontier, error) {
 			d.Fail()
 		}
 	} else {
-		d.Format("frontier of a job", frontierFormat)
+		readFormat(&d, "frontier of a job", frontierFormat)
 	}
 	done := d.Byte()
 	f.Next = d.Bytes()
@@ -67,7 +67,7 @@ func DecodeFrontier(data []byte) (Frontier, error) {
 		d.Fail()
 	}
 	f.Visited, f.Changed, f.Failed = d.Uvarint(), d.Uvarint(), d.Uvarint()
-	return f, d.End("frontier of a job")
+	return f, end(&d, "frontier of a job")
 }
 
 // cutFrontier divides a piece's data at a key. The counts stay with the left part, so that the sum of all pieces remains

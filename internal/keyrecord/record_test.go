@@ -6,9 +6,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/locuskv/locus/internal/codectest"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/raftstore/internal/codectest"
-	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/internal/wire"
 )
 
 func samples() []*Record {
@@ -23,9 +23,9 @@ func samples() []*Record {
 
 // recode decodes a key and a value that are joined as two fields, because a Decoder of codectest has one input.
 func recode(b []byte) ([]byte, error) {
-	d := entry.NewDecoder(b)
+	d := wire.NewReader(b, errShort)
 	key, value := d.Bytes(), d.Bytes()
-	if err := d.End("pair"); err != nil {
+	if err := end(&d, "pair"); err != nil {
 		return nil, err
 	}
 	r, err := Decode(key, value)
@@ -36,7 +36,7 @@ func recode(b []byte) ([]byte, error) {
 }
 
 func join(r *Record) []byte {
-	return entry.AppendBytes(entry.AppendBytes(nil, r.EncodeKey()), r.EncodeValue())
+	return wire.AppendBytes(wire.AppendBytes(nil, r.EncodeKey()), r.EncodeValue())
 }
 
 var decoder = codectest.Decoder{

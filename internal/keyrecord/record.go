@@ -3,11 +3,12 @@ package keyrecord
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/raftstore/internal/entry"
+	"github.com/locuskv/locus/internal/wire"
 )
 
 // format is the version of the encoding of a record's value.
@@ -30,6 +31,10 @@ const (
 
 // Kinds has all kinds, in the order of their records in the engine.
 var Kinds = []Kind{Outcome, Lock, Outbox, Progress, Receipt, Task, Window, Exclusive}
+
+// Saved has the kinds that backups read and restores write, in the same order. The others last only as long as a client's
+// request or transaction.
+var Saved = []Kind{Outbox, Progress, Receipt, Task, Window}
 
 // Record is a key record.
 type Record struct {
@@ -73,27 +78,27 @@ func (r *Record) EncodeValue() []byte {
 	out = binary.AppendUvarint(out, r.Revision)
 	out = binary.AppendUvarint(out, uint64(len(r.Pieces)))
 	for _, p := range r.Pieces {
-		out = entry.AppendBytes(out, p.Span.Start)
-		out = entry.AppendBytes(out, p.Span.End)
-		out = entry.AppendBytes(out, p.Data)
+		out = wire.AppendBytes(out, p.Span.Start)
+		out = wire.AppendBytes(out, p.Span.End)
+		out = wire.AppendBytes(out, p.Data)
 	}
-	return entry.AppendBytes(out, r.Body)
+	return wire.AppendBytes(out, r.Body)
 }
 
 // Decode decodes a record. The result's slices point into value, but for Key and ID, which are copies.
 func Decode(key, value []byte) (*Record, error) {
 	if len(key) == 0 || !bytes.Contains(kindBytes, key[:1]) {
-		return nil, fmt.Errorf("raftstore: %x is not the key of a key record", key)
+		return nil, fmt.Errorf("keyrecord: %x is not the key of a key record", key)
 	}
 	r := &Record{Kind: Kind(key[0]), Stored: len(value)}
 	var rest []byte
 	var ok bool
 	if r.Key, rest, ok = decodeOrdered(key[1:]); !ok {
-		return nil, fmt.Errorf("raftstore: %x is not the key of a key record", key)
+		return nil, fmt.Errorf("keyrecord: %x is not the key of a key record", key)
 	}
 	r.ID = bytes.Clone(rest)
-	d := entry.NewDecoder(value)
-	d.Format("key record", format)
+	d := wire.NewReader(value, errShort)
+	readFormat(&d, "key record", format)
 	r.Due = hlc.Timestamp(d.Uint64())
 	r.Revision = d.Uvarint()
 	for n := d.Count(3); n > 0 && d.Err() == nil; n-- {
@@ -104,7 +109,24 @@ func Decode(key, value []byte) (*Record, error) {
 		r.Pieces = append(r.Pieces, p)
 	}
 	r.Body = d.Bytes()
-	return r, d.End("key record")
+	return r, end(&d, "key record")
+}
+
+var errShort = errors.New("keyrecord: a record ends early")
+
+// readFormat reads the format number that a value begins with, and fails if it is not version.
+func readFormat(d *wire.Reader, what string, version byte) {
+	if f := d.Byte(); !d.Failed() && f != version {
+		d.FailWith(fmt.Errorf("keyrecord: %s has format %d, this version reads %d", what, f, version))
+	}
+}
+
+// end returns the reader's first error, or an error if bytes are left.
+func end(d *wire.Reader, what string) error {
+	if d.Len() != 0 {
+		d.FailWith(fmt.Errorf("keyrecord: %d bytes after a %s", d.Len(), what))
+	}
+	return d.Err()
 }
 
 var kindBytes = func() (out []byte) {
