@@ -144,6 +144,8 @@ type creator struct {
 	plan       *plan
 	place      place
 	files      [][]file // of each part that is complete; nil for others
+	pending    *pendingWork
+	version    uint32 // of the cluster
 }
 
 // packingRate is how much faster than they are read records may be compressed. A file is compressed while the next one of
@@ -169,7 +171,8 @@ func (c *creator) begin(ctx context.Context, o CreateOptions) error {
 	if err := c.enoughRoom(ctx, status); err != nil {
 		return err
 	}
-	if c.restricted, err = restricted(ctx, c.db, status.Upgrade.Version); err != nil {
+	c.version = status.Upgrade.Version
+	if c.restricted, err = restricted(ctx, c.db, c.version); err != nil {
 		return err
 	}
 	if o.Users { // fail before the records are read
@@ -273,6 +276,9 @@ func (c *creator) run(ctx context.Context) (*manifest, error) {
 }
 
 func (c *creator) save(ctx context.Context) (*manifest, error) {
+	if err := c.writePending(ctx); err != nil {
+		return nil, err
+	}
 	small, large := make(chan int, len(c.plan.Parts)), make(chan int, len(c.plan.Parts))
 	for i, p := range c.plan.Parts {
 		switch {
@@ -347,7 +353,7 @@ func (c *creator) newManifest(ctx context.Context) (*manifest, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &manifest{plan: *c.plan, Functions: functions, Jobs: jobs, Omitted: omitted}
+	m := &manifest{plan: *c.plan, Functions: functions, Jobs: jobs, Omitted: omitted, Pending: c.pending}
 	if c.users || c.plan.WithUsers {
 		if m.Users, err = savedUsers(ctx, c.db); err != nil {
 			return nil, err

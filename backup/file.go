@@ -25,6 +25,7 @@ const (
 	manifestFile kind = 'm'
 	dataFile     kind = 'd'
 	functionFile kind = 'f'
+	entriesFile  kind = 'e'
 )
 
 // The header of a file. It is a skippable frame of zstd, so that "zstd -d" reads files that are not sealed.

@@ -55,6 +55,8 @@ type manifest struct {
 	Jobs      *savedJobs `json:"jobs,omitempty"`    // nil: the backup did not look at jobs
 	// Users is a list of user; nil: the backup did not look at users. Releases without users ignore it.
 	Users json.RawMessage `json:"users,omitempty"`
+	// Pending has the work that was waiting at the timestamp; nil: the backup did not save it.
+	Pending *pendingWork `json:"pending,omitempty"`
 	// Omitted is what the user who made the backup was not allowed to see.
 	Omitted []Omission `json:"omitted,omitempty"`
 }
@@ -246,6 +248,9 @@ func (m *manifest) check(cluster, id string) error {
 		if err := m.checkFiles(i, m.Parts[i].Files); err != nil {
 			return err
 		}
+	}
+	if m.Pending != nil && slices.ContainsFunc(m.Pending.Files, entryFile.invalid) {
+		return errors.New("a file of pending work has an invalid entry")
 	}
 	for _, f := range m.Functions {
 		if !fileName.MatchString(f.File) || !f.valid() {

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/locuskv/locus/backup/internal/changelog"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
 )
@@ -83,6 +84,10 @@ func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o Res
 	if err := s.chooseUsers(ctx); err != nil {
 		return Restored{}, err
 	}
+	if err := s.sort(ctx); err != nil {
+		return Restored{}, err
+	}
+	defer s.index.Close()
 	err := s.fill(ctx)
 	if err == nil && len(o.Keyspaces) == 0 {
 		err = s.register(ctx)
@@ -108,6 +113,7 @@ type restorer struct {
 	version  uint32 // of the cluster
 	place    place
 	manifest *manifest
+	index    *changelog.Index // the pending work of the backup, and the log from there on
 	targets  []*target
 	users    []client.User
 	done     Restored

@@ -2,12 +2,11 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/feedread"
 	"github.com/locuskv/locus/internal/retry"
 )
 
@@ -32,7 +31,7 @@ func (p *patience) do(ctx context.Context, attempt func() (advanced bool, err er
 		if advanced || stuckSince.IsZero() {
 			stuckSince = time.Now()
 		}
-		if !passing(err) || ctx.Err() != nil || time.Since(stuckSince) >= p.longest {
+		if !feedread.Passing(err) || ctx.Err() != nil || time.Since(stuckSince) >= p.longest {
 			return err
 		}
 		p.tell(err)
@@ -49,10 +48,4 @@ func (p *patience) tell(err error) {
 		p.notedAt = time.Now()
 		p.note("the backup is waiting for the cluster, and keeps trying: " + strings.TrimPrefix(err.Error(), "locus: "))
 	}
-}
-
-// passing reports whether an error is a rate limit, an overload or an outage of the cluster.
-func passing(err error) bool {
-	return errors.As(err, new(*client.OverloadedError)) || errors.As(err, new(*client.UnavailableError)) ||
-		errors.As(err, new(*client.SpanUnavailableError)) || errors.As(err, new(*client.DeadlineError))
 }

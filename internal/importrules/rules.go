@@ -40,6 +40,14 @@ var components = []component{
 		because: "stores, clients and the simulation judge coverage in one way: it knows api and leaf packages",
 	},
 	{
+		path: "internal/feedread", knows: with("api", "client", "internal/clientcore", "internal/frontier", "internal/rawclient"), tests: []string{"locustest"},
+		because: "changes are read through a client, with its user's rights",
+	},
+	{
+		path: "internal/rawclient", knows: with("internal/clientcore"),
+		because: "the client imports this package to fill it",
+	},
+	{
 		path: "internal/frontier", knows: with("api"), never: []string{"net", "os"},
 		because: "how far changes are read is counted in one way by clients and triggers: it knows api and leaf packages",
 	},
@@ -227,7 +235,7 @@ var components = []component{
 		because: "the guest SDK is compiled into WebAssembly modules and must stay small",
 	},
 	{
-		path: "client", knows: with("api", "internal/clientcore", "internal/coverage", "internal/frontier", "internal/message", "internal/onnode", "internal/version"), tests: []string{"locustest", "server", "udf", "examples"},
+		path: "client", knows: with("api", "internal/clientcore", "internal/coverage", "internal/frontier", "internal/message", "internal/onnode", "internal/rawclient", "internal/version"), tests: []string{"locustest", "server", "udf", "examples"},
 		because: "programs that call a cluster must not link a node",
 	},
 	{
@@ -239,7 +247,7 @@ var components = []component{
 		because: "tracing uses the client's public hook, so that programs that do not trace do not link OpenTelemetry",
 	},
 	{
-		path: "backup", knows: with("client"), tests: []string{"locustest", "server", "udf"},
+		path: "backup", knows: with("api", "client", "internal/clientcore", "internal/feedread", "internal/rawclient", "internal/version", "server/shuffle"), tests: []string{"locustest", "server", "udf"},
 		because: "a backup reads the cluster as every program can, with its user's rights",
 	},
 	{

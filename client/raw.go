@@ -1,0 +1,18 @@
+package client
+
+import (
+	"context"
+
+	"github.com/locuskv/locus/internal/clientcore"
+	"github.com/locuskv/locus/internal/rawclient"
+)
+
+func init() {
+	rawclient.Do = func(ctx context.Context, through any, op clientcore.Op) clientcore.Done {
+		db := through.(*DB)
+		op.Deadline, op.Token = budget(ctx, db.o.Timeout), tokenOf(ctx)
+		done := db.driver.Do(ctx, op)
+		done.Err = public(done.Err, nil)
+		return done
+	}
+}
