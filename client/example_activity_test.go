@@ -32,3 +32,18 @@ func ExampleDB_EndActivities() {
 	}
 	// Output: true <nil>
 }
+
+// The position of a continuous backup stays in the status until it is removed.
+func ExampleDB_AdvanceBackup() {
+	_, db := startNode()
+	at := must(db.Snapshot(ctx)).Timestamp()
+	fmt.Println(db.AdvanceBackup(ctx, client.BackupPosition{Name: "offsite", From: at, Restorable: at}, time.Hour))
+	b := must(db.Status(ctx)).Backups[0]
+	fmt.Println(b.Name, b.Restorable == at)
+	must(db.EndActivities(ctx, b.ID))
+	fmt.Println(len(must(db.Status(ctx)).Backups))
+	// Output:
+	// <nil>
+	// offsite true
+	// 0
+}

@@ -68,6 +68,7 @@ type Status struct {
 	Damage    []Damage // the first few hundred damaged replicas; see DB.CheckRange
 	// FaultTolerance is nil if the answer is from an earlier release.
 	FaultTolerance *FaultTolerance
+	Backups        []BackupStatus // the continuous backups, up to 20, the one that is furthest behind first
 }
 
 // FaultTolerance says how many failures a cluster survives at present.
@@ -112,7 +113,7 @@ func (db *DB) Status(ctx context.Context) (Status, error) {
 	return Status{
 		CrowdedRanges: idsOf[RangeID](m.CrowdedRanges), FaultTolerance: faultTolerance(m.FaultTolerance),
 		Full: convert(m.Full, fullStore), WithoutRoom: convert(m.WithoutRoom, fullStore), NodesNeeded: m.NodesNeeded, LocalView: localView(m.LocalView),
-		Largest:    convert(m.Largest, keyspaceSize),
+		Largest: convert(m.Largest, keyspaceSize), Backups: convert(m.Backups, backupStatus),
 		NearlyFull: idsOf[StoreID](m.NearlyFull), ClockOff: idsOf[StoreID](m.ClockOff),
 		ClusterID: m.ClusterId, NodeID: m.NodeId, Store: StoreID(m.StoreId), Version: m.Version, Ranges: m.Ranges,
 		UnderReplicated: m.Underreplicated, Unavailable: m.Unavailable, LiveNodes: m.LiveNodes, DeadNodes: m.DeadNodes, SuspectNodes: m.SuspectNodes,

@@ -64,6 +64,7 @@ func (d *core) nodesReported() error {
 }
 
 // Held returns the number of timestamps that are held (rule C9), and the oldest of them, or 0 if there is none.
+// The positions of continuous backups are not counted.
 func (d *Driver) Held() (n int, oldest hlc.Timestamp) {
 	d.step(func(c *core) {
 		if c.ready() == nil {
@@ -74,11 +75,12 @@ func (d *Driver) Held() (n int, oldest hlc.Timestamp) {
 }
 
 func (d *core) held() (n int, oldest hlc.Timestamp) {
-	all := d.cat.holds.All()
-	if len(all) > 0 {
-		oldest = hlc.Timestamp(all[0].Timestamp)
+	for _, h := range slices.Backward(d.cat.holds.All()) {
+		if !h.Position {
+			n, oldest = n+1, hlc.Timestamp(h.Timestamp)
+		}
 	}
-	return len(all), oldest
+	return n, oldest
 }
 
 // status REQUIRES that the lists are complete.
@@ -125,6 +127,7 @@ func (d *core) status() *locuspb.StatusResponse {
 	}
 	d.describeVersion(s)
 	d.describeDamage(s)
+	d.describeBackups(s)
 	return s
 }
 

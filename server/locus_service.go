@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/internal/activity"
@@ -273,6 +274,27 @@ func (s *locusService) Hold(ctx context.Context, req *locuspb.HoldRequest) (*loc
 		return nil, err
 	}
 	return &locuspb.HoldResponse{Deadline: resp.Deadline, RenewableUntil: resp.RenewableUntil, Clock: uint64(s.n.clock.Hint())}, nil
+}
+
+func (s *locusService) AdvanceBackup(ctx context.Context, req *locuspb.AdvanceBackupRequest) (*locuspb.AdvanceBackupResponse, error) {
+	if authorize.CallerOf(ctx) != nil { // rule R1
+		if err := s.n.gate.Refuse(version.Restores); err != nil {
+			return nil, err
+		}
+	}
+	req.Holder = holderOf(ctx, req.Holder)
+	return currentDriverCall(ctx, s.n,
+		func(ctx context.Context, d *placement.Driver) (*locuspb.AdvanceBackupResponse, error) {
+			if err := s.n.clock.Update(hlc.Timestamp(max(req.Timestamp, req.Restorable))); err != nil {
+				return nil, err
+			}
+			return placement.Await(ctx, func(done func(*locuspb.AdvanceBackupResponse, error)) {
+				d.AdvanceBackup(req, s.n.clock.Now(), func(err error) { done(&locuspb.AdvanceBackupResponse{}, err) })
+			})
+		},
+		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.AdvanceBackupResponse, error) {
+			return locuspb.NewLocusClient(conn).AdvanceBackup(ctx, req)
+		})
 }
 
 // holderOf returns who asks for a hold or its release. Only a node is believed when it names somebody.

@@ -94,6 +94,14 @@ func heldBy(d *placement.Driver, now hlc.Timestamp) (h heldStats) {
 	return h
 }
 
+// backupAge returns the age of the continuous backup that is furthest behind, in seconds.
+func backupAge(s *sample) float64 {
+	if all := s.cluster.GetBackups(); len(all) > 0 {
+		return float64(all[0].AgeMs) / 1000
+	}
+	return 0
+}
+
 func takeSample(n *Node) *sample {
 	s := &sample{
 		store: n.store.Collect(), transport: n.raft.Stats(), clockRefusals: n.receiver.ClockRefusals(), clock: n.store.ClockState(), ahead: n.clock.Ahead(),
@@ -253,6 +261,7 @@ var metricTable = []struct {
 	{"locus_driver_ranges", "Ranges of the cluster, if the placement driver runs here.", gauge, func(s *sample) float64 { return float64(s.cluster.GetRanges()) }},
 	{"locus_driver_ranges_unavailable", "Ranges of the cluster that have no leaseholder, if the placement driver runs here.", gauge, func(s *sample) float64 { return float64(s.cluster.GetUnavailable()) }},
 	{"locus_driver_ranges_underreplicated", "Ranges of the cluster that have too few replicas on live nodes, if the placement driver runs here.", gauge, func(s *sample) float64 { return float64(s.cluster.GetUnderreplicated()) }},
+	{"locus_driver_backup_age_seconds", "Age of the newest restorable moment of the continuous backup that is furthest behind, if the placement driver runs here; 0: none.", gauge, backupAge},
 	{"locus_driver_holds", "Timestamps that are held in the whole cluster, if the placement driver runs here.", gauge, func(s *sample) float64 { return float64(s.driverHeld.count) }},
 	{"locus_driver_oldest_hold_age_seconds", "Age of the oldest timestamp that is held, if the placement driver runs here; 0: none.", gauge, func(s *sample) float64 { return s.driverHeld.age.Seconds() }},
 

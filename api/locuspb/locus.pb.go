@@ -5013,14 +5013,16 @@ func (*ReleaseResponse) Descriptor() ([]byte, []int) {
 // Hold keeps a timestamp readable beyond the retention window.
 type Hold struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // 16 bytes
+	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // 16 bytes, or 12 for a position
 	Timestamp     uint64                 `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
 	Created       uint64                 `protobuf:"varint,3,opt,name=created,proto3" json:"created,omitempty"` // by the driver's clock, like deadline
 	Deadline      uint64                 `protobuf:"varint,4,opt,name=deadline,proto3" json:"deadline,omitempty"`
 	Owner         string                 `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`   // the label
 	Holder        string                 `protobuf:"bytes,6,opt,name=holder,proto3" json:"holder,omitempty"` // Holder.owner of the request that made it
 	Name          string                 `protobuf:"bytes,7,opt,name=name,proto3" json:"name,omitempty"`
-	Backup        *bool                  `protobuf:"varint,8,opt,name=backup,proto3,oneof" json:"backup,omitempty"` // as in HoldRequest
+	Backup        *bool                  `protobuf:"varint,8,opt,name=backup,proto3,oneof" json:"backup,omitempty"`    // as in HoldRequest
+	Position      bool                   `protobuf:"varint,9,opt,name=position,proto3" json:"position,omitempty"`      // of a continuous backup: its timestamp moves, and its record outlives its deadline
+	Restorable    uint64                 `protobuf:"varint,10,opt,name=restorable,proto3" json:"restorable,omitempty"` // as in AdvanceBackupRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5111,6 +5113,226 @@ func (x *Hold) GetBackup() bool {
 	return false
 }
 
+func (x *Hold) GetPosition() bool {
+	if x != nil {
+		return x.Position
+	}
+	return false
+}
+
+func (x *Hold) GetRestorable() uint64 {
+	if x != nil {
+		return x.Restorable
+	}
+	return 0
+}
+
+// AdvanceBackupRequest makes the position that its user has with a name, or moves it forward.
+type AdvanceBackupRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                                // at most 256 bytes
+	Timestamp     uint64                 `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                     // the changes above it are kept
+	Restorable    uint64                 `protobuf:"varint,3,opt,name=restorable,proto3" json:"restorable,omitempty"`                   // the newest moment that can be restored; 0: none
+	DurationMs    int64                  `protobuf:"varint,4,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"` // from now; at most 24 h
+	Holder        *Holder                `protobuf:"bytes,5,opt,name=holder,proto3" json:"holder,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdvanceBackupRequest) Reset() {
+	*x = AdvanceBackupRequest{}
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdvanceBackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdvanceBackupRequest) ProtoMessage() {}
+
+func (x *AdvanceBackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdvanceBackupRequest.ProtoReflect.Descriptor instead.
+func (*AdvanceBackupRequest) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *AdvanceBackupRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *AdvanceBackupRequest) GetTimestamp() uint64 {
+	if x != nil {
+		return x.Timestamp
+	}
+	return 0
+}
+
+func (x *AdvanceBackupRequest) GetRestorable() uint64 {
+	if x != nil {
+		return x.Restorable
+	}
+	return 0
+}
+
+func (x *AdvanceBackupRequest) GetDurationMs() int64 {
+	if x != nil {
+		return x.DurationMs
+	}
+	return 0
+}
+
+func (x *AdvanceBackupRequest) GetHolder() *Holder {
+	if x != nil {
+		return x.Holder
+	}
+	return nil
+}
+
+type AdvanceBackupResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdvanceBackupResponse) Reset() {
+	*x = AdvanceBackupResponse{}
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdvanceBackupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdvanceBackupResponse) ProtoMessage() {}
+
+func (x *AdvanceBackupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdvanceBackupResponse.ProtoReflect.Descriptor instead.
+func (*AdvanceBackupResponse) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
+}
+
+// BackupStatus is the position of a continuous backup.
+type BackupStatus struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // of its Activity
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Owner         string                 `protobuf:"bytes,3,opt,name=owner,proto3" json:"owner,omitempty"`
+	Timestamp     uint64                 `protobuf:"varint,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	Restorable    uint64                 `protobuf:"varint,5,opt,name=restorable,proto3" json:"restorable,omitempty"`
+	AgeMs         int64                  `protobuf:"varint,6,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"` // of restorable or, if that is 0, of the position
+	Lapsed        bool                   `protobuf:"varint,7,opt,name=lapsed,proto3" json:"lapsed,omitempty"`            // its deadline has passed
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupStatus) Reset() {
+	*x = BackupStatus{}
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupStatus) ProtoMessage() {}
+
+func (x *BackupStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
+func (*BackupStatus) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *BackupStatus) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *BackupStatus) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *BackupStatus) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *BackupStatus) GetTimestamp() uint64 {
+	if x != nil {
+		return x.Timestamp
+	}
+	return 0
+}
+
+func (x *BackupStatus) GetRestorable() uint64 {
+	if x != nil {
+		return x.Restorable
+	}
+	return 0
+}
+
+func (x *BackupStatus) GetAgeMs() int64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *BackupStatus) GetLapsed() bool {
+	if x != nil {
+		return x.Lapsed
+	}
+	return false
+}
+
 type SplitRangeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"` // 0: the range that holds key
@@ -5122,7 +5344,7 @@ type SplitRangeRequest struct {
 
 func (x *SplitRangeRequest) Reset() {
 	*x = SplitRangeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5134,7 +5356,7 @@ func (x *SplitRangeRequest) String() string {
 func (*SplitRangeRequest) ProtoMessage() {}
 
 func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5147,7 +5369,7 @@ func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeRequest.ProtoReflect.Descriptor instead.
 func (*SplitRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SplitRangeRequest) GetRangeId() uint64 {
@@ -5182,7 +5404,7 @@ type SplitRangeResponse struct {
 
 func (x *SplitRangeResponse) Reset() {
 	*x = SplitRangeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5194,7 +5416,7 @@ func (x *SplitRangeResponse) String() string {
 func (*SplitRangeResponse) ProtoMessage() {}
 
 func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5207,7 +5429,7 @@ func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeResponse.ProtoReflect.Descriptor instead.
 func (*SplitRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SplitRangeResponse) GetLeft() uint64 {
@@ -5241,7 +5463,7 @@ type TransferRangeRequest struct {
 
 func (x *TransferRangeRequest) Reset() {
 	*x = TransferRangeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5253,7 +5475,7 @@ func (x *TransferRangeRequest) String() string {
 func (*TransferRangeRequest) ProtoMessage() {}
 
 func (x *TransferRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5266,7 +5488,7 @@ func (x *TransferRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRangeRequest.ProtoReflect.Descriptor instead.
 func (*TransferRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *TransferRangeRequest) GetRangeId() uint64 {
@@ -5291,7 +5513,7 @@ type TransferRangeResponse struct {
 
 func (x *TransferRangeResponse) Reset() {
 	*x = TransferRangeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5303,7 +5525,7 @@ func (x *TransferRangeResponse) String() string {
 func (*TransferRangeResponse) ProtoMessage() {}
 
 func (x *TransferRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5316,7 +5538,7 @@ func (x *TransferRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRangeResponse.ProtoReflect.Descriptor instead.
 func (*TransferRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
 }
 
 type ListNodesRequest struct {
@@ -5327,7 +5549,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5339,7 +5561,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5352,7 +5574,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
 }
 
 type ListNodesResponse struct {
@@ -5365,7 +5587,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5377,7 +5599,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5390,7 +5612,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -5415,7 +5637,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5427,7 +5649,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5440,7 +5662,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
 }
 
 type StatusResponse struct {
@@ -5477,13 +5699,14 @@ type StatusResponse struct {
 	Damage         []*Damage       `protobuf:"bytes,26,rep,name=damage,proto3" json:"damage,omitempty"`                                       // the first few hundred damaged replicas
 	Misplaced      uint64          `protobuf:"varint,27,opt,name=misplaced,proto3" json:"misplaced,omitempty"`                                // ranges whose replicas or lease are not where the rules of their keyspace want them
 	FaultTolerance *FaultTolerance `protobuf:"bytes,30,opt,name=fault_tolerance,json=faultTolerance,proto3" json:"fault_tolerance,omitempty"` // absent: the release does not compute it
+	Backups        []*BackupStatus `protobuf:"bytes,60,rep,name=backups,proto3" json:"backups,omitempty"`                                     // the 20 continuous backups that are furthest behind, in that order
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5495,7 +5718,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5508,7 +5731,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -5714,6 +5937,13 @@ func (x *StatusResponse) GetFaultTolerance() *FaultTolerance {
 	return nil
 }
 
+func (x *StatusResponse) GetBackups() []*BackupStatus {
+	if x != nil {
+		return x.Backups
+	}
+	return nil
+}
+
 type Damage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
@@ -5725,7 +5955,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5737,7 +5967,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5750,7 +5980,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Damage) GetRangeId() uint64 {
@@ -5782,7 +6012,7 @@ type FinishUpgradeRequest struct {
 
 func (x *FinishUpgradeRequest) Reset() {
 	*x = FinishUpgradeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5794,7 +6024,7 @@ func (x *FinishUpgradeRequest) String() string {
 func (*FinishUpgradeRequest) ProtoMessage() {}
 
 func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5807,7 +6037,7 @@ func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
 }
 
 type FinishUpgradeResponse struct {
@@ -5819,7 +6049,7 @@ type FinishUpgradeResponse struct {
 
 func (x *FinishUpgradeResponse) Reset() {
 	*x = FinishUpgradeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5831,7 +6061,7 @@ func (x *FinishUpgradeResponse) String() string {
 func (*FinishUpgradeResponse) ProtoMessage() {}
 
 func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5844,7 +6074,7 @@ func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *FinishUpgradeResponse) GetClusterVersion() *ClusterVersion {
@@ -5869,7 +6099,7 @@ type FullStore struct {
 
 func (x *FullStore) Reset() {
 	*x = FullStore{}
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5881,7 +6111,7 @@ func (x *FullStore) String() string {
 func (*FullStore) ProtoMessage() {}
 
 func (x *FullStore) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5894,7 +6124,7 @@ func (x *FullStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullStore.ProtoReflect.Descriptor instead.
 func (*FullStore) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *FullStore) GetStoreId() uint64 {
@@ -5952,7 +6182,7 @@ type RegisterFunctionRequest struct {
 
 func (x *RegisterFunctionRequest) Reset() {
 	*x = RegisterFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5964,7 +6194,7 @@ func (x *RegisterFunctionRequest) String() string {
 func (*RegisterFunctionRequest) ProtoMessage() {}
 
 func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5977,7 +6207,7 @@ func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RegisterFunctionRequest) GetName() string {
@@ -6024,7 +6254,7 @@ type RegisterFunctionResponse struct {
 
 func (x *RegisterFunctionResponse) Reset() {
 	*x = RegisterFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6036,7 +6266,7 @@ func (x *RegisterFunctionResponse) String() string {
 func (*RegisterFunctionResponse) ProtoMessage() {}
 
 func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6049,7 +6279,7 @@ func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *RegisterFunctionResponse) GetFunction() *FunctionInfo {
@@ -6069,7 +6299,7 @@ type RegisterModuleRequest struct {
 
 func (x *RegisterModuleRequest) Reset() {
 	*x = RegisterModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6081,7 +6311,7 @@ func (x *RegisterModuleRequest) String() string {
 func (*RegisterModuleRequest) ProtoMessage() {}
 
 func (x *RegisterModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6094,7 +6324,7 @@ func (x *RegisterModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterModuleRequest.ProtoReflect.Descriptor instead.
 func (*RegisterModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *RegisterModuleRequest) GetModule() []byte {
@@ -6121,7 +6351,7 @@ type RegisterModuleResponse struct {
 
 func (x *RegisterModuleResponse) Reset() {
 	*x = RegisterModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6133,7 +6363,7 @@ func (x *RegisterModuleResponse) String() string {
 func (*RegisterModuleResponse) ProtoMessage() {}
 
 func (x *RegisterModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6146,7 +6376,7 @@ func (x *RegisterModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterModuleResponse.ProtoReflect.Descriptor instead.
 func (*RegisterModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RegisterModuleResponse) GetStage() string {
@@ -6183,7 +6413,7 @@ type FunctionInfo struct {
 
 func (x *FunctionInfo) Reset() {
 	*x = FunctionInfo{}
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6195,7 +6425,7 @@ func (x *FunctionInfo) String() string {
 func (*FunctionInfo) ProtoMessage() {}
 
 func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6208,7 +6438,7 @@ func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionInfo.ProtoReflect.Descriptor instead.
 func (*FunctionInfo) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *FunctionInfo) GetName() string {
@@ -6304,7 +6534,7 @@ type ListFunctionsRequest struct {
 
 func (x *ListFunctionsRequest) Reset() {
 	*x = ListFunctionsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6316,7 +6546,7 @@ func (x *ListFunctionsRequest) String() string {
 func (*ListFunctionsRequest) ProtoMessage() {}
 
 func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6329,7 +6559,7 @@ func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsRequest.ProtoReflect.Descriptor instead.
 func (*ListFunctionsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ListFunctionsRequest) GetName() string {
@@ -6348,7 +6578,7 @@ type ListFunctionsResponse struct {
 
 func (x *ListFunctionsResponse) Reset() {
 	*x = ListFunctionsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6360,7 +6590,7 @@ func (x *ListFunctionsResponse) String() string {
 func (*ListFunctionsResponse) ProtoMessage() {}
 
 func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6373,7 +6603,7 @@ func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsResponse.ProtoReflect.Descriptor instead.
 func (*ListFunctionsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ListFunctionsResponse) GetFunctions() []*FunctionInfo {
@@ -6392,7 +6622,7 @@ type FetchModuleRequest struct {
 
 func (x *FetchModuleRequest) Reset() {
 	*x = FetchModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6404,7 +6634,7 @@ func (x *FetchModuleRequest) String() string {
 func (*FetchModuleRequest) ProtoMessage() {}
 
 func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6417,7 +6647,7 @@ func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleRequest.ProtoReflect.Descriptor instead.
 func (*FetchModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *FetchModuleRequest) GetHash() []byte {
@@ -6436,7 +6666,7 @@ type FetchModuleResponse struct {
 
 func (x *FetchModuleResponse) Reset() {
 	*x = FetchModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6448,7 +6678,7 @@ func (x *FetchModuleResponse) String() string {
 func (*FetchModuleResponse) ProtoMessage() {}
 
 func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6461,7 +6691,7 @@ func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleResponse.ProtoReflect.Descriptor instead.
 func (*FetchModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *FetchModuleResponse) GetModule() []byte {
@@ -6482,7 +6712,7 @@ type ActivateFunctionRequest struct {
 
 func (x *ActivateFunctionRequest) Reset() {
 	*x = ActivateFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6494,7 +6724,7 @@ func (x *ActivateFunctionRequest) String() string {
 func (*ActivateFunctionRequest) ProtoMessage() {}
 
 func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6507,7 +6737,7 @@ func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionRequest.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ActivateFunctionRequest) GetName() string {
@@ -6541,7 +6771,7 @@ type ActivateFunctionResponse struct {
 
 func (x *ActivateFunctionResponse) Reset() {
 	*x = ActivateFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6553,7 +6783,7 @@ func (x *ActivateFunctionResponse) String() string {
 func (*ActivateFunctionResponse) ProtoMessage() {}
 
 func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6566,7 +6796,7 @@ func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionResponse.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ActivateFunctionResponse) GetFunction() *FunctionInfo {
@@ -6593,7 +6823,7 @@ type RemoveFunctionRequest struct {
 
 func (x *RemoveFunctionRequest) Reset() {
 	*x = RemoveFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[80]
+	mi := &file_locus_v1_locus_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6605,7 +6835,7 @@ func (x *RemoveFunctionRequest) String() string {
 func (*RemoveFunctionRequest) ProtoMessage() {}
 
 func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[80]
+	mi := &file_locus_v1_locus_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6618,7 +6848,7 @@ func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RemoveFunctionRequest) GetName() string {
@@ -6644,7 +6874,7 @@ type RemoveFunctionResponse struct {
 
 func (x *RemoveFunctionResponse) Reset() {
 	*x = RemoveFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[81]
+	mi := &file_locus_v1_locus_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6656,7 +6886,7 @@ func (x *RemoveFunctionResponse) String() string {
 func (*RemoveFunctionResponse) ProtoMessage() {}
 
 func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[81]
+	mi := &file_locus_v1_locus_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6669,7 +6899,7 @@ func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *RemoveFunctionResponse) GetRemoved() []*FunctionInfo {
@@ -6688,7 +6918,7 @@ type DescribeFunctionRequest struct {
 
 func (x *DescribeFunctionRequest) Reset() {
 	*x = DescribeFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[82]
+	mi := &file_locus_v1_locus_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6700,7 +6930,7 @@ func (x *DescribeFunctionRequest) String() string {
 func (*DescribeFunctionRequest) ProtoMessage() {}
 
 func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[82]
+	mi := &file_locus_v1_locus_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6713,7 +6943,7 @@ func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionRequest.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *DescribeFunctionRequest) GetName() string {
@@ -6733,7 +6963,7 @@ type DescribeFunctionResponse struct {
 
 func (x *DescribeFunctionResponse) Reset() {
 	*x = DescribeFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[83]
+	mi := &file_locus_v1_locus_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6745,7 +6975,7 @@ func (x *DescribeFunctionResponse) String() string {
 func (*DescribeFunctionResponse) ProtoMessage() {}
 
 func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[83]
+	mi := &file_locus_v1_locus_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6758,7 +6988,7 @@ func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionResponse.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{83}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *DescribeFunctionResponse) GetVersions() []*FunctionInfo {
@@ -6788,7 +7018,7 @@ type FunctionOnNode struct {
 
 func (x *FunctionOnNode) Reset() {
 	*x = FunctionOnNode{}
-	mi := &file_locus_v1_locus_proto_msgTypes[84]
+	mi := &file_locus_v1_locus_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6800,7 +7030,7 @@ func (x *FunctionOnNode) String() string {
 func (*FunctionOnNode) ProtoMessage() {}
 
 func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[84]
+	mi := &file_locus_v1_locus_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6813,7 +7043,7 @@ func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionOnNode.ProtoReflect.Descriptor instead.
 func (*FunctionOnNode) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{84}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *FunctionOnNode) GetStoreId() uint64 {
@@ -6854,7 +7084,7 @@ type FunctionStatsRequest struct {
 
 func (x *FunctionStatsRequest) Reset() {
 	*x = FunctionStatsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[85]
+	mi := &file_locus_v1_locus_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6866,7 +7096,7 @@ func (x *FunctionStatsRequest) String() string {
 func (*FunctionStatsRequest) ProtoMessage() {}
 
 func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[85]
+	mi := &file_locus_v1_locus_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6879,7 +7109,7 @@ func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStatsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{85}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *FunctionStatsRequest) GetName() string {
@@ -6906,7 +7136,7 @@ type FunctionStatsResponse struct {
 
 func (x *FunctionStatsResponse) Reset() {
 	*x = FunctionStatsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[86]
+	mi := &file_locus_v1_locus_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6918,7 +7148,7 @@ func (x *FunctionStatsResponse) String() string {
 func (*FunctionStatsResponse) ProtoMessage() {}
 
 func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[86]
+	mi := &file_locus_v1_locus_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6931,7 +7161,7 @@ func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStatsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{86}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *FunctionStatsResponse) GetFunctions() []*FunctionStats {
@@ -6971,7 +7201,7 @@ type FunctionStats struct {
 
 func (x *FunctionStats) Reset() {
 	*x = FunctionStats{}
-	mi := &file_locus_v1_locus_proto_msgTypes[87]
+	mi := &file_locus_v1_locus_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6983,7 +7213,7 @@ func (x *FunctionStats) String() string {
 func (*FunctionStats) ProtoMessage() {}
 
 func (x *FunctionStats) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[87]
+	mi := &file_locus_v1_locus_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6996,7 +7226,7 @@ func (x *FunctionStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStats.ProtoReflect.Descriptor instead.
 func (*FunctionStats) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{87}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *FunctionStats) GetName() string {
@@ -7501,7 +7731,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x0eReleaseRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12(\n" +
 	"\x06holder\x18\x02 \x01(\v2\x10.locus.v1.HolderR\x06holder\"\x11\n" +
-	"\x0fReleaseResponse\"\xd4\x01\n" +
+	"\x0fReleaseResponse\"\x90\x02\n" +
 	"\x04Hold\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12\x18\n" +
@@ -7510,8 +7740,33 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05owner\x18\x05 \x01(\tR\x05owner\x12\x16\n" +
 	"\x06holder\x18\x06 \x01(\tR\x06holder\x12\x12\n" +
 	"\x04name\x18\a \x01(\tR\x04name\x12\x1b\n" +
-	"\x06backup\x18\b \x01(\bH\x00R\x06backup\x88\x01\x01B\t\n" +
-	"\a_backup\"V\n" +
+	"\x06backup\x18\b \x01(\bH\x00R\x06backup\x88\x01\x01\x12\x1a\n" +
+	"\bposition\x18\t \x01(\bR\bposition\x12\x1e\n" +
+	"\n" +
+	"restorable\x18\n" +
+	" \x01(\x04R\n" +
+	"restorableB\t\n" +
+	"\a_backup\"\xb3\x01\n" +
+	"\x14AdvanceBackupRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
+	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12\x1e\n" +
+	"\n" +
+	"restorable\x18\x03 \x01(\x04R\n" +
+	"restorable\x12\x1f\n" +
+	"\vduration_ms\x18\x04 \x01(\x03R\n" +
+	"durationMs\x12(\n" +
+	"\x06holder\x18\x05 \x01(\v2\x10.locus.v1.HolderR\x06holder\"\x17\n" +
+	"\x15AdvanceBackupResponse\"\xb5\x01\n" +
+	"\fBackupStatus\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
+	"\x05owner\x18\x03 \x01(\tR\x05owner\x12\x1c\n" +
+	"\ttimestamp\x18\x04 \x01(\x04R\ttimestamp\x12\x1e\n" +
+	"\n" +
+	"restorable\x18\x05 \x01(\x04R\n" +
+	"restorable\x12\x15\n" +
+	"\x06age_ms\x18\x06 \x01(\x03R\x05ageMs\x12\x16\n" +
+	"\x06lapsed\x18\a \x01(\bR\x06lapsed\"V\n" +
 	"\x11SplitRangeRequest\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -7529,7 +7784,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05nodes\x18\x01 \x03(\v2\x12.locus.v1.NodeInfoR\x05nodes\x122\n" +
 	"\n" +
 	"local_view\x18\x02 \x01(\v2\x13.locus.v1.LocalViewR\tlocalView\"\x0f\n" +
-	"\rStatusRequest\"\xbf\b\n" +
+	"\rStatusRequest\"\xf1\b\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -7566,7 +7821,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\aawaited\x18\x19 \x03(\x04R\aawaited\x12(\n" +
 	"\x06damage\x18\x1a \x03(\v2\x10.locus.v1.DamageR\x06damage\x12\x1c\n" +
 	"\tmisplaced\x18\x1b \x01(\x04R\tmisplaced\x12A\n" +
-	"\x0ffault_tolerance\x18\x1e \x01(\v2\x18.locus.v1.FaultToleranceR\x0efaultTolerance\"\\\n" +
+	"\x0ffault_tolerance\x18\x1e \x01(\v2\x18.locus.v1.FaultToleranceR\x0efaultTolerance\x120\n" +
+	"\abackups\x18< \x03(\v2\x16.locus.v1.BackupStatusR\abackups\"\\\n" +
 	"\x06Damage\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\x12\x1c\n" +
@@ -7673,7 +7929,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05Codec\x12\a\n" +
 	"\x03RAW\x10\x00\x12\b\n" +
 	"\x04JSON\x10\x01\x12\t\n" +
-	"\x05PROTO\x10\x022\xa1\x1b\n" +
+	"\x05PROTO\x10\x022\xf3\x1b\n" +
 	"\x05Locus\x12<\n" +
 	"\x05Batch\x12\x16.locus.v1.BatchRequest\x1a\x17.locus.v1.BatchResponse(\x010\x01\x124\n" +
 	"\x03Run\x12\x14.locus.v1.RunRequest\x1a\x15.locus.v1.RunResponse0\x01\x12F\n" +
@@ -7688,7 +7944,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x0eRenameKeyspace\x12\x1f.locus.v1.RenameKeyspaceRequest\x1a .locus.v1.RenameKeyspaceResponse\x12P\n" +
 	"\rAlterKeyspace\x12\x1e.locus.v1.AlterKeyspaceRequest\x1a\x1f.locus.v1.AlterKeyspaceResponse\x125\n" +
 	"\x04Hold\x12\x15.locus.v1.HoldRequest\x1a\x16.locus.v1.HoldResponse\x12>\n" +
-	"\aRelease\x12\x18.locus.v1.ReleaseRequest\x1a\x19.locus.v1.ReleaseResponse\x12M\n" +
+	"\aRelease\x12\x18.locus.v1.ReleaseRequest\x1a\x19.locus.v1.ReleaseResponse\x12P\n" +
+	"\rAdvanceBackup\x12\x1e.locus.v1.AdvanceBackupRequest\x1a\x1f.locus.v1.AdvanceBackupResponse\x12M\n" +
 	"\fListActivity\x12\x1d.locus.v1.ListActivityRequest\x1a\x1e.locus.v1.ListActivityResponse\x12J\n" +
 	"\vEndActivity\x12\x1c.locus.v1.EndActivityRequest\x1a\x1d.locus.v1.EndActivityResponse\x12G\n" +
 	"\n" +
@@ -7741,7 +7998,7 @@ func file_locus_v1_locus_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_locus_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
+var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
 var file_locus_v1_locus_proto_goTypes = []any{
 	(ConsistencyLevel)(0),            // 0: locus.v1.ConsistencyLevel
 	(Codec)(0),                       // 1: locus.v1.Codec
@@ -7804,106 +8061,109 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*ReleaseRequest)(nil),           // 58: locus.v1.ReleaseRequest
 	(*ReleaseResponse)(nil),          // 59: locus.v1.ReleaseResponse
 	(*Hold)(nil),                     // 60: locus.v1.Hold
-	(*SplitRangeRequest)(nil),        // 61: locus.v1.SplitRangeRequest
-	(*SplitRangeResponse)(nil),       // 62: locus.v1.SplitRangeResponse
-	(*TransferRangeRequest)(nil),     // 63: locus.v1.TransferRangeRequest
-	(*TransferRangeResponse)(nil),    // 64: locus.v1.TransferRangeResponse
-	(*ListNodesRequest)(nil),         // 65: locus.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 66: locus.v1.ListNodesResponse
-	(*StatusRequest)(nil),            // 67: locus.v1.StatusRequest
-	(*StatusResponse)(nil),           // 68: locus.v1.StatusResponse
-	(*Damage)(nil),                   // 69: locus.v1.Damage
-	(*FinishUpgradeRequest)(nil),     // 70: locus.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),    // 71: locus.v1.FinishUpgradeResponse
-	(*FullStore)(nil),                // 72: locus.v1.FullStore
-	(*RegisterFunctionRequest)(nil),  // 73: locus.v1.RegisterFunctionRequest
-	(*RegisterFunctionResponse)(nil), // 74: locus.v1.RegisterFunctionResponse
-	(*RegisterModuleRequest)(nil),    // 75: locus.v1.RegisterModuleRequest
-	(*RegisterModuleResponse)(nil),   // 76: locus.v1.RegisterModuleResponse
-	(*FunctionInfo)(nil),             // 77: locus.v1.FunctionInfo
-	(*ListFunctionsRequest)(nil),     // 78: locus.v1.ListFunctionsRequest
-	(*ListFunctionsResponse)(nil),    // 79: locus.v1.ListFunctionsResponse
-	(*FetchModuleRequest)(nil),       // 80: locus.v1.FetchModuleRequest
-	(*FetchModuleResponse)(nil),      // 81: locus.v1.FetchModuleResponse
-	(*ActivateFunctionRequest)(nil),  // 82: locus.v1.ActivateFunctionRequest
-	(*ActivateFunctionResponse)(nil), // 83: locus.v1.ActivateFunctionResponse
-	(*RemoveFunctionRequest)(nil),    // 84: locus.v1.RemoveFunctionRequest
-	(*RemoveFunctionResponse)(nil),   // 85: locus.v1.RemoveFunctionResponse
-	(*DescribeFunctionRequest)(nil),  // 86: locus.v1.DescribeFunctionRequest
-	(*DescribeFunctionResponse)(nil), // 87: locus.v1.DescribeFunctionResponse
-	(*FunctionOnNode)(nil),           // 88: locus.v1.FunctionOnNode
-	(*FunctionStatsRequest)(nil),     // 89: locus.v1.FunctionStatsRequest
-	(*FunctionStatsResponse)(nil),    // 90: locus.v1.FunctionStatsResponse
-	(*FunctionStats)(nil),            // 91: locus.v1.FunctionStats
-	nil,                              // 92: locus.v1.FunctionStats.ErrorsEntry
-	(*TaskRequest)(nil),              // 93: locus.v1.TaskRequest
-	(*DeliverRequest)(nil),           // 94: locus.v1.DeliverRequest
-	(*SettleRequest)(nil),            // 95: locus.v1.SettleRequest
-	(*ChangesRequest)(nil),           // 96: locus.v1.ChangesRequest
-	(*Unlock)(nil),                   // 97: locus.v1.Unlock
-	(*ReservationRequest)(nil),       // 98: locus.v1.ReservationRequest
-	(*Error)(nil),                    // 99: locus.v1.Error
-	(*TaskResponse)(nil),             // 100: locus.v1.TaskResponse
-	(*DeliverResponse)(nil),          // 101: locus.v1.DeliverResponse
-	(*SettleResponse)(nil),           // 102: locus.v1.SettleResponse
-	(*ChangesResponse)(nil),          // 103: locus.v1.ChangesResponse
-	(*UnlockResponse)(nil),           // 104: locus.v1.UnlockResponse
-	(*ReservationResponse)(nil),      // 105: locus.v1.ReservationResponse
-	(*Reserve)(nil),                  // 106: locus.v1.Reserve
-	(*Span)(nil),                     // 107: locus.v1.Span
-	(*Message)(nil),                  // 108: locus.v1.Message
-	(*Txn)(nil),                      // 109: locus.v1.Txn
-	(*Route)(nil),                    // 110: locus.v1.Route
-	(*NodeInfo)(nil),                 // 111: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 112: locus.v1.Keyspace
-	(*GroupRule)(nil),                // 113: locus.v1.GroupRule
-	(*LocalView)(nil),                // 114: locus.v1.LocalView
-	(*ClusterVersion)(nil),           // 115: locus.v1.ClusterVersion
-	(*FaultTolerance)(nil),           // 116: locus.v1.FaultTolerance
-	(*QueryRowsRequest)(nil),         // 117: locus.v1.QueryRowsRequest
-	(*AlterKeyspaceRequest)(nil),     // 118: locus.v1.AlterKeyspaceRequest
-	(*ListActivityRequest)(nil),      // 119: locus.v1.ListActivityRequest
-	(*EndActivityRequest)(nil),       // 120: locus.v1.EndActivityRequest
-	(*MergeRangeRequest)(nil),        // 121: locus.v1.MergeRangeRequest
-	(*DrainNodeRequest)(nil),         // 122: locus.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 123: locus.v1.DecommissionNodeRequest
-	(*NodeStatusRequest)(nil),        // 124: locus.v1.NodeStatusRequest
-	(*ExplainRangeRequest)(nil),      // 125: locus.v1.ExplainRangeRequest
-	(*HotKeysRequest)(nil),           // 126: locus.v1.HotKeysRequest
-	(*PlacementLogRequest)(nil),      // 127: locus.v1.PlacementLogRequest
-	(*CheckRangeRequest)(nil),        // 128: locus.v1.CheckRangeRequest
-	(*RepairRangeRequest)(nil),       // 129: locus.v1.RepairRangeRequest
-	(*FunctionLogRequest)(nil),       // 130: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 131: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 132: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 133: locus.v1.ChangeJobRequest
-	(*DeleteJobRequest)(nil),         // 134: locus.v1.DeleteJobRequest
-	(*ClaimSinkRequest)(nil),         // 135: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 136: locus.v1.ReportSinkRequest
-	(*PlanRecoveryRequest)(nil),      // 137: locus.v1.PlanRecoveryRequest
-	(*ApplyRecoveryRequest)(nil),     // 138: locus.v1.ApplyRecoveryRequest
-	(*QueryRowsResponse)(nil),        // 139: locus.v1.QueryRowsResponse
-	(*AlterKeyspaceResponse)(nil),    // 140: locus.v1.AlterKeyspaceResponse
-	(*ListActivityResponse)(nil),     // 141: locus.v1.ListActivityResponse
-	(*EndActivityResponse)(nil),      // 142: locus.v1.EndActivityResponse
-	(*MergeRangeResponse)(nil),       // 143: locus.v1.MergeRangeResponse
-	(*DrainNodeResponse)(nil),        // 144: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 145: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 146: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 147: locus.v1.ExplainRangeResponse
-	(*HotKeysResponse)(nil),          // 148: locus.v1.HotKeysResponse
-	(*PlacementLogResponse)(nil),     // 149: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 150: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 151: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 152: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 153: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 154: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 155: locus.v1.ChangeJobResponse
-	(*DeleteJobResponse)(nil),        // 156: locus.v1.DeleteJobResponse
-	(*ClaimSinkResponse)(nil),        // 157: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 158: locus.v1.ReportSinkResponse
-	(*PlanRecoveryResponse)(nil),     // 159: locus.v1.PlanRecoveryResponse
-	(*ApplyRecoveryResponse)(nil),    // 160: locus.v1.ApplyRecoveryResponse
+	(*AdvanceBackupRequest)(nil),     // 61: locus.v1.AdvanceBackupRequest
+	(*AdvanceBackupResponse)(nil),    // 62: locus.v1.AdvanceBackupResponse
+	(*BackupStatus)(nil),             // 63: locus.v1.BackupStatus
+	(*SplitRangeRequest)(nil),        // 64: locus.v1.SplitRangeRequest
+	(*SplitRangeResponse)(nil),       // 65: locus.v1.SplitRangeResponse
+	(*TransferRangeRequest)(nil),     // 66: locus.v1.TransferRangeRequest
+	(*TransferRangeResponse)(nil),    // 67: locus.v1.TransferRangeResponse
+	(*ListNodesRequest)(nil),         // 68: locus.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 69: locus.v1.ListNodesResponse
+	(*StatusRequest)(nil),            // 70: locus.v1.StatusRequest
+	(*StatusResponse)(nil),           // 71: locus.v1.StatusResponse
+	(*Damage)(nil),                   // 72: locus.v1.Damage
+	(*FinishUpgradeRequest)(nil),     // 73: locus.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),    // 74: locus.v1.FinishUpgradeResponse
+	(*FullStore)(nil),                // 75: locus.v1.FullStore
+	(*RegisterFunctionRequest)(nil),  // 76: locus.v1.RegisterFunctionRequest
+	(*RegisterFunctionResponse)(nil), // 77: locus.v1.RegisterFunctionResponse
+	(*RegisterModuleRequest)(nil),    // 78: locus.v1.RegisterModuleRequest
+	(*RegisterModuleResponse)(nil),   // 79: locus.v1.RegisterModuleResponse
+	(*FunctionInfo)(nil),             // 80: locus.v1.FunctionInfo
+	(*ListFunctionsRequest)(nil),     // 81: locus.v1.ListFunctionsRequest
+	(*ListFunctionsResponse)(nil),    // 82: locus.v1.ListFunctionsResponse
+	(*FetchModuleRequest)(nil),       // 83: locus.v1.FetchModuleRequest
+	(*FetchModuleResponse)(nil),      // 84: locus.v1.FetchModuleResponse
+	(*ActivateFunctionRequest)(nil),  // 85: locus.v1.ActivateFunctionRequest
+	(*ActivateFunctionResponse)(nil), // 86: locus.v1.ActivateFunctionResponse
+	(*RemoveFunctionRequest)(nil),    // 87: locus.v1.RemoveFunctionRequest
+	(*RemoveFunctionResponse)(nil),   // 88: locus.v1.RemoveFunctionResponse
+	(*DescribeFunctionRequest)(nil),  // 89: locus.v1.DescribeFunctionRequest
+	(*DescribeFunctionResponse)(nil), // 90: locus.v1.DescribeFunctionResponse
+	(*FunctionOnNode)(nil),           // 91: locus.v1.FunctionOnNode
+	(*FunctionStatsRequest)(nil),     // 92: locus.v1.FunctionStatsRequest
+	(*FunctionStatsResponse)(nil),    // 93: locus.v1.FunctionStatsResponse
+	(*FunctionStats)(nil),            // 94: locus.v1.FunctionStats
+	nil,                              // 95: locus.v1.FunctionStats.ErrorsEntry
+	(*TaskRequest)(nil),              // 96: locus.v1.TaskRequest
+	(*DeliverRequest)(nil),           // 97: locus.v1.DeliverRequest
+	(*SettleRequest)(nil),            // 98: locus.v1.SettleRequest
+	(*ChangesRequest)(nil),           // 99: locus.v1.ChangesRequest
+	(*Unlock)(nil),                   // 100: locus.v1.Unlock
+	(*ReservationRequest)(nil),       // 101: locus.v1.ReservationRequest
+	(*Error)(nil),                    // 102: locus.v1.Error
+	(*TaskResponse)(nil),             // 103: locus.v1.TaskResponse
+	(*DeliverResponse)(nil),          // 104: locus.v1.DeliverResponse
+	(*SettleResponse)(nil),           // 105: locus.v1.SettleResponse
+	(*ChangesResponse)(nil),          // 106: locus.v1.ChangesResponse
+	(*UnlockResponse)(nil),           // 107: locus.v1.UnlockResponse
+	(*ReservationResponse)(nil),      // 108: locus.v1.ReservationResponse
+	(*Reserve)(nil),                  // 109: locus.v1.Reserve
+	(*Span)(nil),                     // 110: locus.v1.Span
+	(*Message)(nil),                  // 111: locus.v1.Message
+	(*Txn)(nil),                      // 112: locus.v1.Txn
+	(*Route)(nil),                    // 113: locus.v1.Route
+	(*NodeInfo)(nil),                 // 114: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 115: locus.v1.Keyspace
+	(*GroupRule)(nil),                // 116: locus.v1.GroupRule
+	(*LocalView)(nil),                // 117: locus.v1.LocalView
+	(*ClusterVersion)(nil),           // 118: locus.v1.ClusterVersion
+	(*FaultTolerance)(nil),           // 119: locus.v1.FaultTolerance
+	(*QueryRowsRequest)(nil),         // 120: locus.v1.QueryRowsRequest
+	(*AlterKeyspaceRequest)(nil),     // 121: locus.v1.AlterKeyspaceRequest
+	(*ListActivityRequest)(nil),      // 122: locus.v1.ListActivityRequest
+	(*EndActivityRequest)(nil),       // 123: locus.v1.EndActivityRequest
+	(*MergeRangeRequest)(nil),        // 124: locus.v1.MergeRangeRequest
+	(*DrainNodeRequest)(nil),         // 125: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 126: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 127: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 128: locus.v1.ExplainRangeRequest
+	(*HotKeysRequest)(nil),           // 129: locus.v1.HotKeysRequest
+	(*PlacementLogRequest)(nil),      // 130: locus.v1.PlacementLogRequest
+	(*CheckRangeRequest)(nil),        // 131: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 132: locus.v1.RepairRangeRequest
+	(*FunctionLogRequest)(nil),       // 133: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 134: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 135: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 136: locus.v1.ChangeJobRequest
+	(*DeleteJobRequest)(nil),         // 137: locus.v1.DeleteJobRequest
+	(*ClaimSinkRequest)(nil),         // 138: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 139: locus.v1.ReportSinkRequest
+	(*PlanRecoveryRequest)(nil),      // 140: locus.v1.PlanRecoveryRequest
+	(*ApplyRecoveryRequest)(nil),     // 141: locus.v1.ApplyRecoveryRequest
+	(*QueryRowsResponse)(nil),        // 142: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 143: locus.v1.AlterKeyspaceResponse
+	(*ListActivityResponse)(nil),     // 144: locus.v1.ListActivityResponse
+	(*EndActivityResponse)(nil),      // 145: locus.v1.EndActivityResponse
+	(*MergeRangeResponse)(nil),       // 146: locus.v1.MergeRangeResponse
+	(*DrainNodeResponse)(nil),        // 147: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 148: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 149: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 150: locus.v1.ExplainRangeResponse
+	(*HotKeysResponse)(nil),          // 151: locus.v1.HotKeysResponse
+	(*PlacementLogResponse)(nil),     // 152: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 153: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 154: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 155: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 156: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 157: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 158: locus.v1.ChangeJobResponse
+	(*DeleteJobResponse)(nil),        // 159: locus.v1.DeleteJobResponse
+	(*ClaimSinkResponse)(nil),        // 160: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 161: locus.v1.ReportSinkResponse
+	(*PlanRecoveryResponse)(nil),     // 162: locus.v1.PlanRecoveryResponse
+	(*ApplyRecoveryResponse)(nil),    // 163: locus.v1.ApplyRecoveryResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	8,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -7918,204 +8178,208 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	21,  // 9: locus.v1.Request.call:type_name -> locus.v1.CallRequest
 	24,  // 10: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
 	10,  // 11: locus.v1.Request.release_sessions:type_name -> locus.v1.ReleaseSessionsRequest
-	93,  // 12: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
-	94,  // 13: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
-	95,  // 14: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
-	96,  // 15: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
+	96,  // 12: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
+	97,  // 13: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
+	98,  // 14: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
+	99,  // 15: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
 	29,  // 16: locus.v1.Request.transact:type_name -> locus.v1.TransactRequest
 	33,  // 17: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
 	35,  // 18: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
-	97,  // 19: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
-	98,  // 20: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
+	100, // 19: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
+	101, // 20: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
 	29,  // 21: locus.v1.Request.transact_adds:type_name -> locus.v1.TransactRequest
 	21,  // 22: locus.v1.Request.procedure:type_name -> locus.v1.CallRequest
 	8,   // 23: locus.v1.Request.keyed:type_name -> locus.v1.Request
 	29,  // 24: locus.v1.Request.transact_sends:type_name -> locus.v1.TransactRequest
 	11,  // 25: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
-	99,  // 26: locus.v1.Response.error:type_name -> locus.v1.Error
+	102, // 26: locus.v1.Response.error:type_name -> locus.v1.Error
 	14,  // 27: locus.v1.Response.get:type_name -> locus.v1.GetResponse
 	16,  // 28: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
 	20,  // 29: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
 	22,  // 30: locus.v1.Response.call:type_name -> locus.v1.CallResponse
 	25,  // 31: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
-	100, // 32: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
-	101, // 33: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
-	102, // 34: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
-	103, // 35: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
+	103, // 32: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
+	104, // 33: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
+	105, // 34: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
+	106, // 35: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
 	34,  // 36: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
 	36,  // 37: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
-	104, // 38: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
-	105, // 39: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
-	106, // 40: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
-	107, // 41: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
+	107, // 38: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
+	108, // 39: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
+	109, // 40: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
+	110, // 41: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
 	2,   // 42: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
 	17,  // 43: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
 	18,  // 44: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
-	107, // 45: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
+	110, // 45: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
 	17,  // 46: locus.v1.WriteRequest.extra:type_name -> locus.v1.Mutation
 	1,   // 47: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
 	17,  // 48: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
 	23,  // 49: locus.v1.CallResponse.effects:type_name -> locus.v1.Effect
 	17,  // 50: locus.v1.Effect.write:type_name -> locus.v1.Mutation
-	108, // 51: locus.v1.Effect.message:type_name -> locus.v1.Message
-	107, // 52: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
+	111, // 51: locus.v1.Effect.message:type_name -> locus.v1.Message
+	110, // 52: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
 	28,  // 53: locus.v1.StoreClockResponse.coverage:type_name -> locus.v1.Coverage
-	107, // 54: locus.v1.Coverage.spans:type_name -> locus.v1.Span
+	110, // 54: locus.v1.Coverage.spans:type_name -> locus.v1.Span
 	17,  // 55: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
 	18,  // 56: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
 	32,  // 57: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
 	21,  // 58: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
-	109, // 59: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
+	112, // 59: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
 	30,  // 60: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
 	31,  // 61: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
-	108, // 62: locus.v1.TransactRequest.messages:type_name -> locus.v1.Message
+	111, // 62: locus.v1.TransactRequest.messages:type_name -> locus.v1.Message
 	22,  // 63: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
-	99,  // 64: locus.v1.Outcome.error:type_name -> locus.v1.Error
+	102, // 64: locus.v1.Outcome.error:type_name -> locus.v1.Error
 	18,  // 65: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
 	32,  // 66: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
-	109, // 67: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
+	112, // 67: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
 	3,   // 68: locus.v1.LockRequest.on_full_disk:type_name -> locus.v1.LockRequest.OnFullDisk
 	14,  // 69: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
 	14,  // 70: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
-	99,  // 71: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
+	102, // 71: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
 	1,   // 72: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
-	107, // 73: locus.v1.RunRequest.span:type_name -> locus.v1.Span
+	110, // 73: locus.v1.RunRequest.span:type_name -> locus.v1.Span
 	42,  // 74: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
-	99,  // 75: locus.v1.RunResponse.error:type_name -> locus.v1.Error
-	107, // 76: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
-	107, // 77: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
+	102, // 75: locus.v1.RunResponse.error:type_name -> locus.v1.Error
+	110, // 76: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
+	110, // 77: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
 	39,  // 78: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
 	41,  // 79: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
 	40,  // 80: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
-	107, // 81: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
-	107, // 82: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
-	110, // 83: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
-	111, // 84: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
-	112, // 85: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	113, // 86: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
-	112, // 87: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	112, // 88: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
-	114, // 89: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
+	110, // 81: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
+	110, // 82: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
+	113, // 83: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
+	114, // 84: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
+	115, // 85: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	116, // 86: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
+	115, // 87: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	115, // 88: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
+	117, // 89: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
 	53,  // 90: locus.v1.RenameKeyspaceRequest.together:type_name -> locus.v1.RenameKeyspaceRequest
 	56,  // 91: locus.v1.HoldRequest.holder:type_name -> locus.v1.Holder
 	56,  // 92: locus.v1.ReleaseRequest.holder:type_name -> locus.v1.Holder
-	111, // 93: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
-	114, // 94: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
-	72,  // 95: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	112, // 96: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
-	114, // 97: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
-	72,  // 98: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	115, // 99: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	69,  // 100: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
-	116, // 101: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
-	115, // 102: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	77,  // 103: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
-	77,  // 104: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	77,  // 105: locus.v1.RegisterModuleResponse.functions:type_name -> locus.v1.FunctionInfo
-	77,  // 106: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	77,  // 107: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	77,  // 108: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	77,  // 109: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	88,  // 110: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	91,  // 111: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	92,  // 112: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	4,   // 113: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	37,  // 114: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	117, // 115: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
-	43,  // 116: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	26,  // 117: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
-	45,  // 118: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	47,  // 119: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	49,  // 120: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	51,  // 121: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	53,  // 122: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	118, // 123: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
-	55,  // 124: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	58,  // 125: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	119, // 126: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
-	120, // 127: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
-	61,  // 128: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	121, // 129: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
-	63,  // 130: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	65,  // 131: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	67,  // 132: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	122, // 133: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	123, // 134: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	124, // 135: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	125, // 136: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	126, // 137: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
-	127, // 138: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	128, // 139: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	129, // 140: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	70,  // 141: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	73,  // 142: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	75,  // 143: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
-	78,  // 144: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	82,  // 145: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	84,  // 146: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	86,  // 147: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	89,  // 148: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	130, // 149: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	80,  // 150: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	131, // 151: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	132, // 152: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	133, // 153: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	134, // 154: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
-	135, // 155: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	136, // 156: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	137, // 157: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
-	138, // 158: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
-	5,   // 159: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	38,  // 160: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	139, // 161: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	44,  // 162: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	27,  // 163: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
-	46,  // 164: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	48,  // 165: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	50,  // 166: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	52,  // 167: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	54,  // 168: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	140, // 169: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	57,  // 170: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	59,  // 171: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	141, // 172: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
-	142, // 173: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
-	62,  // 174: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	143, // 175: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
-	64,  // 176: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	66,  // 177: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	68,  // 178: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	144, // 179: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	145, // 180: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	146, // 181: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	147, // 182: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	148, // 183: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
-	149, // 184: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	150, // 185: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	151, // 186: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	71,  // 187: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	74,  // 188: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	76,  // 189: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
-	79,  // 190: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	83,  // 191: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	85,  // 192: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	87,  // 193: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	90,  // 194: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	152, // 195: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	81,  // 196: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	153, // 197: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	154, // 198: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	155, // 199: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	156, // 200: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
-	157, // 201: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	158, // 202: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	159, // 203: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
-	160, // 204: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
-	159, // [159:205] is the sub-list for method output_type
-	113, // [113:159] is the sub-list for method input_type
-	113, // [113:113] is the sub-list for extension type_name
-	113, // [113:113] is the sub-list for extension extendee
-	0,   // [0:113] is the sub-list for field type_name
+	56,  // 93: locus.v1.AdvanceBackupRequest.holder:type_name -> locus.v1.Holder
+	114, // 94: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
+	117, // 95: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
+	75,  // 96: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
+	115, // 97: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
+	117, // 98: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	75,  // 99: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
+	118, // 100: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	72,  // 101: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
+	119, // 102: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
+	63,  // 103: locus.v1.StatusResponse.backups:type_name -> locus.v1.BackupStatus
+	118, // 104: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	80,  // 105: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	80,  // 106: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	80,  // 107: locus.v1.RegisterModuleResponse.functions:type_name -> locus.v1.FunctionInfo
+	80,  // 108: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	80,  // 109: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	80,  // 110: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	80,  // 111: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	91,  // 112: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	94,  // 113: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	95,  // 114: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	4,   // 115: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	37,  // 116: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	120, // 117: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	43,  // 118: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	26,  // 119: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
+	45,  // 120: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	47,  // 121: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	49,  // 122: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	51,  // 123: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	53,  // 124: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	121, // 125: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	55,  // 126: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	58,  // 127: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	61,  // 128: locus.v1.Locus.AdvanceBackup:input_type -> locus.v1.AdvanceBackupRequest
+	122, // 129: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
+	123, // 130: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
+	64,  // 131: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	124, // 132: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
+	66,  // 133: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	68,  // 134: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	70,  // 135: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	125, // 136: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	126, // 137: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	127, // 138: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	128, // 139: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	129, // 140: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
+	130, // 141: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	131, // 142: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	132, // 143: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	73,  // 144: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	76,  // 145: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	78,  // 146: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
+	81,  // 147: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	85,  // 148: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	87,  // 149: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	89,  // 150: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	92,  // 151: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	133, // 152: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	83,  // 153: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	134, // 154: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	135, // 155: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	136, // 156: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	137, // 157: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
+	138, // 158: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	139, // 159: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	140, // 160: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
+	141, // 161: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
+	5,   // 162: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	38,  // 163: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	142, // 164: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	44,  // 165: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	27,  // 166: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
+	46,  // 167: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	48,  // 168: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	50,  // 169: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	52,  // 170: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	54,  // 171: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	143, // 172: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	57,  // 173: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	59,  // 174: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	62,  // 175: locus.v1.Locus.AdvanceBackup:output_type -> locus.v1.AdvanceBackupResponse
+	144, // 176: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
+	145, // 177: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
+	65,  // 178: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	146, // 179: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
+	67,  // 180: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	69,  // 181: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	71,  // 182: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	147, // 183: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	148, // 184: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	149, // 185: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	150, // 186: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	151, // 187: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
+	152, // 188: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	153, // 189: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	154, // 190: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	74,  // 191: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	77,  // 192: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	79,  // 193: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
+	82,  // 194: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	86,  // 195: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	88,  // 196: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	90,  // 197: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	93,  // 198: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	155, // 199: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	84,  // 200: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	156, // 201: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	157, // 202: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	158, // 203: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	159, // 204: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
+	160, // 205: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	161, // 206: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	162, // 207: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
+	163, // 208: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
+	162, // [162:209] is the sub-list for method output_type
+	115, // [115:162] is the sub-list for method input_type
+	115, // [115:115] is the sub-list for extension type_name
+	115, // [115:115] is the sub-list for extension extendee
+	0,   // [0:115] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }
@@ -8182,7 +8446,7 @@ func file_locus_v1_locus_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_locus_proto_rawDesc), len(file_locus_v1_locus_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   89,
+			NumMessages:   92,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

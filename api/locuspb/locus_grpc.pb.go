@@ -32,6 +32,7 @@ const (
 	Locus_AlterKeyspace_FullMethodName    = "/locus.v1.Locus/AlterKeyspace"
 	Locus_Hold_FullMethodName             = "/locus.v1.Locus/Hold"
 	Locus_Release_FullMethodName          = "/locus.v1.Locus/Release"
+	Locus_AdvanceBackup_FullMethodName    = "/locus.v1.Locus/AdvanceBackup"
 	Locus_ListActivity_FullMethodName     = "/locus.v1.Locus/ListActivity"
 	Locus_EndActivity_FullMethodName      = "/locus.v1.Locus/EndActivity"
 	Locus_SplitRange_FullMethodName       = "/locus.v1.Locus/SplitRange"
@@ -91,6 +92,8 @@ type LocusClient interface {
 	// Hold keeps a timestamp readable beyond the retention window. Release ends a hold before its deadline.
 	Hold(ctx context.Context, in *HoldRequest, opts ...grpc.CallOption) (*HoldResponse, error)
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error)
+	// AdvanceBackup moves the position of a continuous backup. It needs cluster version 15.
+	AdvanceBackup(ctx context.Context, in *AdvanceBackupRequest, opts ...grpc.CallOption) (*AdvanceBackupResponse, error)
 	// ListActivity lists the connections, queries, calls, watches and holds of all nodes. EndActivity ends some of them.
 	ListActivity(ctx context.Context, in *ListActivityRequest, opts ...grpc.CallOption) (*ListActivityResponse, error)
 	EndActivity(ctx context.Context, in *EndActivityRequest, opts ...grpc.CallOption) (*EndActivityResponse, error)
@@ -291,6 +294,16 @@ func (c *locusClient) Release(ctx context.Context, in *ReleaseRequest, opts ...g
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReleaseResponse)
 	err := c.cc.Invoke(ctx, Locus_Release_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *locusClient) AdvanceBackup(ctx context.Context, in *AdvanceBackupRequest, opts ...grpc.CallOption) (*AdvanceBackupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AdvanceBackupResponse)
+	err := c.cc.Invoke(ctx, Locus_AdvanceBackup_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -660,6 +673,8 @@ type LocusServer interface {
 	// Hold keeps a timestamp readable beyond the retention window. Release ends a hold before its deadline.
 	Hold(context.Context, *HoldRequest) (*HoldResponse, error)
 	Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error)
+	// AdvanceBackup moves the position of a continuous backup. It needs cluster version 15.
+	AdvanceBackup(context.Context, *AdvanceBackupRequest) (*AdvanceBackupResponse, error)
 	// ListActivity lists the connections, queries, calls, watches and holds of all nodes. EndActivity ends some of them.
 	ListActivity(context.Context, *ListActivityRequest) (*ListActivityResponse, error)
 	EndActivity(context.Context, *EndActivityRequest) (*EndActivityResponse, error)
@@ -753,6 +768,9 @@ func (UnimplementedLocusServer) Hold(context.Context, *HoldRequest) (*HoldRespon
 }
 func (UnimplementedLocusServer) Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Release not implemented")
+}
+func (UnimplementedLocusServer) AdvanceBackup(context.Context, *AdvanceBackupRequest) (*AdvanceBackupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AdvanceBackup not implemented")
 }
 func (UnimplementedLocusServer) ListActivity(context.Context, *ListActivityRequest) (*ListActivityResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListActivity not implemented")
@@ -1079,6 +1097,24 @@ func _Locus_Release_Handler(srv interface{}, ctx context.Context, dec func(inter
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(LocusServer).Release(ctx, req.(*ReleaseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Locus_AdvanceBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AdvanceBackupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).AdvanceBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_AdvanceBackup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).AdvanceBackup(ctx, req.(*AdvanceBackupRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1716,6 +1752,10 @@ var Locus_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Release",
 			Handler:    _Locus_Release_Handler,
+		},
+		{
+			MethodName: "AdvanceBackup",
+			Handler:    _Locus_AdvanceBackup_Handler,
 		},
 		{
 			MethodName: "ListActivity",

@@ -176,6 +176,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A sink is {{ $value | humanizeDuration }} behind, and loses changes after an hour: locus job list"
+      - alert: LocusBackupBehind
+        # Raise the limit if "backup follow --once" runs from cron. The two minutes bridge a change of the placement driver.
+        expr: max without (instance) (max_over_time(locus_driver_backup_age_seconds[2m])) > 600
+        labels: {severity: critical}
+        annotations:
+          summary: "A continuous backup can restore nothing of the last {{ $value | humanizeDuration }}: locus status"
       - alert: LocusJobOrphaned
         expr: sum without (instance) (locus_jobs_orphaned) > 0
         for: 5m

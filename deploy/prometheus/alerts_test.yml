@@ -404,3 +404,18 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: bad, instance: a}
             exp_annotations: {summary: "a gets no answers from the placement driver or from another live node: locus status"}
+
+  - name: a continuous backup stops, the placement driver moves, and an operator removes the position
+    interval: 1m
+    input_series:
+      - {series: 'locus_driver_backup_age_seconds{job="bad", instance="a"}', values: 0+60x15 0x15}
+      - {series: 'locus_driver_backup_age_seconds{job="bad", instance="b"}', values: 0x16 1020+60x3 0x10}
+      - {series: 'locus_driver_backup_age_seconds{job="well", instance="a"}', values: 7x30}
+    alert_rule_test:
+      - {alertname: LocusBackupBehind, eval_time: 10m}
+      - alertname: LocusBackupBehind
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad}
+            exp_annotations: {summary: "A continuous backup can restore nothing of the last 15m 0s: locus status"}
+      - {alertname: LocusBackupBehind, eval_time: 23m}

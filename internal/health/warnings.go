@@ -16,7 +16,7 @@ import (
 
 // Warning is something that an operator should know about a cluster, healthy or not.
 type Warning struct {
-	About string   `json:"about"` // one word: majority, damage, stalls, writes, locks, disks, limits, clocks, certs, sessions, stores, zones, holds, upgrade, jobs
+	About string   `json:"about"` // one word: majority, damage, stalls, writes, locks, disks, limits, clocks, certs, sessions, stores, zones, backup, holds, upgrade, jobs
 	Lines []string `json:"lines"` // at least one
 }
 
@@ -40,6 +40,7 @@ func Warnings(s client.Status, ranges []client.RangeInfo, nodes []client.NodeInf
 		}})
 	}
 	out = append(out, placement(s, nodes)...)
+	out = append(out, warning("backup", backups(s))...)
 	if s.Holds > 0 {
 		out = append(out, Warning{"holds", []string{fmt.Sprintf("%d, the oldest at %s (%s): what was overwritten since then is kept, for a backup, a sink or a long run; each ends by itself, an hour after it was last renewed",
 			s.Holds, s.OldestHold, s.OldestHold.Time().UTC().Format(time.RFC3339))}})

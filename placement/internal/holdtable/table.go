@@ -5,6 +5,7 @@ package holdtable
 import (
 	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"slices"
 
 	"github.com/locuskv/locus/api"
@@ -66,13 +67,15 @@ func (t *Table) Delete(id string) {
 	}
 }
 
-// Expired returns the ids of the holds whose deadlines have passed.
+// Expired returns the ids of the holds whose deadlines have passed, except for positions (rule C17).
 func (t *Table) Expired(now hlc.Timestamp) (ids []string) {
 	for _, h := range t.byDeadline {
 		if hlc.Timestamp(h.Deadline) > now {
 			break
 		}
-		ids = append(ids, string(h.Id))
+		if !h.Position {
+			ids = append(ids, string(h.Id))
+		}
 	}
 	return ids
 }
@@ -97,11 +100,22 @@ func (t *Table) Frontier() []*locuspb.Held {
 func (t *Table) Namesakes(h *locuspb.Hold) (ids []string) {
 	for _, other := range t.byTime {
 		sameUser := other.Holder == h.Holder || !share.IsUser(other.Holder) && !share.IsUser(h.Holder)
-		if h.Name != "" && other.Name == h.Name && sameUser && other != h {
+		if h.Name != "" && other.Name == h.Name && sameUser && other != h && !h.Position && !other.Position {
 			ids = append(ids, string(other.Id))
 		}
 	}
 	return ids
+}
+
+// PositionID returns the id of the position that a caller has with a name. As in Namesakes, owners that are no users
+// share their names. The id is shorter than those that callers choose for their holds, so it is never one of those.
+func PositionID(name string, by *locuspb.Holder) []byte {
+	user := ""
+	if share.IsUser(by.GetOwner()) {
+		user = by.GetOwner()
+	}
+	sum := sha256.Sum256([]byte(user + "\x00" + name))
+	return sum[:12]
 }
 
 // account is the owner whose share of the limit a hold uses. Released clients label the holds of backups like those of

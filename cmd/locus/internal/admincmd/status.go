@@ -34,6 +34,7 @@ type StatusJSON struct {
 	EndingCertificates   []uint64         `json:"ending_certificates"` // stores whose certificate or authority should be replaced
 	Holds                uint64           `json:"holds"`
 	OldestHold           string           `json:"oldest_hold,omitempty"`
+	Backups              []backupJSON     `json:"backups,omitempty"`
 	Keyspaces            uint64           `json:"keyspaces"`
 	Ranges               uint64           `json:"ranges"`
 	WantedReplicas       uint64           `json:"wanted_replicas"`
@@ -50,6 +51,15 @@ type StatusJSON struct {
 	ClusterVersion       uint32           `json:"cluster_version"` // 0: the placement driver's release has none
 	Warnings             []health.Warning `json:"warnings"`        // the lines of the text that are not always there
 	localViewJSON
+}
+
+// backupJSON is the state of a continuous backup.
+type backupJSON struct {
+	ID         string  `json:"id"`
+	Name       string  `json:"name"`
+	Restorable string  `json:"restorable,omitempty"` // the newest restorable timestamp
+	Age        float64 `json:"age_seconds"`          // of that or, without it, of the backup
+	Lapsed     bool    `json:"lapsed"`               // its hold has ended
 }
 
 // localViewJSON marks an answer that a node gave by itself, because no placement driver answered.
@@ -176,6 +186,16 @@ func printStatus(env *cli.Env, st client.Status, nodes []client.NodeInfo, failed
 			text += fmt.Sprintf("%-10s %s\n", w.About, line)
 		}
 	}
+	backups := make([]backupJSON, len(st.Backups))
+	for i, b := range st.Backups {
+		backups[i] = backupJSON{ID: b.ID, Name: b.Name, Age: b.Age.Seconds(), Lapsed: b.Lapsed}
+		if b.Restorable != 0 {
+			backups[i].Restorable = b.Restorable.String()
+		}
+		if !health.BackupIsBehind(b) { // the others are among the warnings
+			text += fmt.Sprintf("%-10s %s\n", "backup", health.Backup(b))
+		}
+	}
 	stuck := make([]uint64, 0, len(st.Full))
 	for _, f := range st.Full {
 		if f.Stuck {
@@ -193,7 +213,7 @@ func printStatus(env *cli.Env, st client.Status, nodes []client.NodeInfo, failed
 			survives = &t.Nodes
 		}
 		return output.JSON(env.Out, StatusJSON{
-			OldTransactions: len(old.IDs), OldTransactionRanges: cli.Numbers(old.Ranges),
+			OldTransactions: len(old.IDs), OldTransactionRanges: cli.Numbers(old.Ranges), Backups: backups,
 			localViewJSON: toLocalViewJSON(st.LocalView), StuckFull: stuck, Warnings: append([]health.Warning{}, warnings...),
 			CrowdedRanges: cli.Numbers(st.CrowdedRanges), DamagedRanges: cli.Numbers(health.DamagedRanges(st, nodes)), UnclearRanges: cli.Numbers(health.Unclear(nodes)),
 			NearlyFull: cli.Numbers(st.NearlyFull), ClockOff: cli.Numbers(st.ClockOff), EndingCertificates: cli.Numbers(health.Ending(nodes)), Holds: st.Holds, OldestHold: oldest,

@@ -25,3 +25,13 @@ func filterActivity(s *scope, _, resp any) any {
 	}
 	return resp
 }
+
+// filterStatus removes the names of other users' continuous backups.
+func filterStatus(s *scope, _, resp any) any {
+	for _, b := range resp.(*locuspb.StatusResponse).Backups {
+		if b.Owner != s.user.Name || s.user.MonitorsOnly() {
+			b.Name, b.Owner = "", ""
+		}
+	}
+	return resp
+}

@@ -50,10 +50,11 @@ var methods = map[string]rule{
 	locuspb.Locus_LookupKeyspace_FullMethodName:   plumbing,
 	locuspb.Locus_Release_FullMethodName:          plumbing, // the placement driver checks the owner (rule U19)
 	locuspb.Locus_Hold_FullMethodName:             anyUser,
+	locuspb.Locus_AdvanceBackup_FullMethodName:    anyUser, // each user has positions of its own (rule C17)
 	locuspb.Locus_ListKeyspaces_FullMethodName:    anyUser,
 	locuspb.Locus_ListNodes_FullMethodName:        anyUser,
 	locuspb.Locus_NodeStatus_FullMethodName:       anyUser,
-	locuspb.Locus_Status_FullMethodName:           anyUser,
+	locuspb.Locus_Status_FullMethodName:           {filter: filterStatus},
 	locuspb.Locus_ListFunctions_FullMethodName:    anyUser,
 	locuspb.Locus_DescribeFunction_FullMethodName: anyUser,
 	locuspb.Locus_ListActivity_FullMethodName:     {check: on(checkListActivity), filter: filterActivity},

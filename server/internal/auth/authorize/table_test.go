@@ -266,7 +266,7 @@ func methodRows(l, other keys.Layout, name, job, sink string) []row {
 	for _, method := range []string{
 		accesspb.Access_Identify_FullMethodName, accesspb.Access_Init_FullMethodName, accesspb.Access_Tunnel_FullMethodName, authpb.Auth_WhoAmI_FullMethodName,
 		pb.Locus_Routes_FullMethodName, pb.Locus_StoreClock_FullMethodName, pb.Locus_LookupKeyspace_FullMethodName,
-		pb.Locus_ListKeyspaces_FullMethodName, pb.Locus_Hold_FullMethodName,
+		pb.Locus_ListKeyspaces_FullMethodName, pb.Locus_Hold_FullMethodName, pb.Locus_AdvanceBackup_FullMethodName,
 		pb.Locus_Release_FullMethodName, pb.Locus_ListNodes_FullMethodName, pb.Locus_NodeStatus_FullMethodName, pb.Locus_Status_FullMethodName,
 		pb.Locus_ListFunctions_FullMethodName, pb.Locus_DescribeFunction_FullMethodName, pb.Locus_HotKeys_FullMethodName,
 		pb.Locus_ListActivity_FullMethodName, pb.Locus_EndActivity_FullMethodName,
