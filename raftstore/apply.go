@@ -88,6 +88,7 @@ type outcome struct {
 	merge        merge.Action         // 0 if the entry is not a step of a merge
 	absorbed     *absorption          // nil if the entry does not commit a merge
 	lastWrite    hlc.Timestamp
+	lastRecord   hlc.Timestamp
 	conf         *raftpb.ConfChangeV2
 	responses    []*raftpb.Message
 	committed    time.Duration // that of the applyItem
@@ -302,10 +303,11 @@ func (a *applier) plan(it *applyItem) (outcome, []engine.Op, error) {
 			if len(be.Data) > 0 || locked || r.apply.locks.Len() > 0 {
 				r.apply.lastWrite = be.TS
 			}
+			r.noteRecords(be)
 		}
 	}
 	o.locks = r.apply.locks
-	o.lastWrite = r.apply.lastWrite
+	o.lastWrite, o.lastRecord = r.apply.lastWrite, r.apply.lastRecord
 	if !o.accepted {
 		o.conf = nil
 	}
@@ -466,7 +468,7 @@ func (a *applier) publish(o *outcome, last bool) {
 		}
 		woken = r.feedLocked(o)
 		s.applied, s.visible = o.applied, o.seq
-		s.lastWrite = o.lastWrite
+		s.lastWrite, s.lastRecord = o.lastWrite, o.lastRecord
 		if absorb != nil {
 			absorb(s)
 		}

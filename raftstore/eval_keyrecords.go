@@ -136,3 +136,15 @@ func (b *batch) dropRecords(span keys.Span, limit int) (more bool, err error) {
 func (b *batch) hold(r *keyrecord.Record, size int) {
 	b.q.held.add(r.Kind, int64(size-r.Stored))
 }
+
+// noteRecords updates lastWrite and lastRecord for the key records of an entry that is being applied (rule M6).
+func (r *Replica) noteRecords(e *entry.Batch) {
+	for _, w := range e.Records {
+		if !keyrecord.IsSaved(w.Key) {
+			continue
+		}
+		if r.apply.lastRecord = e.TS; keyrecord.Kind(w.Key[0]) != keyrecord.Progress {
+			r.apply.lastWrite = e.TS
+		}
+	}
+}

@@ -173,7 +173,7 @@ func (f feedRange) WithState(span keys.Span, bounds uint64, use func(feed.State)
 	if !s.desc.Span.ContainsSpan(span) {
 		return &api.EpochMismatchError{Range: r.id}
 	}
-	return use(feed.State{Applied: s.applied.TS, Visible: s.visible, Locks: s.locks, LocksSince: s.locksSince, History: r.history})
+	return use(feed.State{Applied: s.applied.TS, LastRecord: s.lastRecord, Visible: s.visible, Locks: s.locks, LocksSince: s.locksSince, History: r.history})
 }
 
 func (f feedRange) Complete(s feed.State, span keys.Span, seq ids.Seq, at hlc.Timestamp) ([]*locks.Lock, iter.Seq2[keys.Span, ids.Seq], error) {

@@ -379,9 +379,29 @@ func (a *dueQueue) start() {
 	a.reschedule()
 	for _, d := range starting {
 		s.exec.Go(QueueRead, func() {
+			if s.dormant(&d) {
+				a.ended(leads, d, s.clock.Now().Add(blockedTaskPause))
+				return
+			}
 			s.handlers[d.kind](a.r, d, func(again hlc.Timestamp) { a.ended(leads, d, again) })
 		})
 	}
+}
+
+// dormant reports whether a record that is due has to wait for the end of a restore.
+//
+// Rule Q7: Restored work waits for its keyspace's name.
+// A restore puts tasks and messages before it renames their keyspaces, so a keyspace with its final name has them all.
+// No range runs or sends them until then, and none accepts a message for such a keyspace.
+//
+// Without it: a restored procedure writes to the keyspace that is about to be replaced, and its effect is lost.
+//
+// Also enforced in server/internal/dispatch/messages.go.
+//
+// Tests: TestQ7RestoredWorkWaitsForTheName in backup/internal/pending.
+func (s *Store) dormant(d *dueRecord) bool {
+	id, ok := keys.KeyspaceOf(d.key)
+	return ok && s.opts.Dormant != nil && s.opts.Dormant(id) && keyrecord.IsSaved([]byte(d.engineKey()))
 }
 
 // ended is called when a handler has acted on a record.

@@ -284,7 +284,7 @@ func (e jobEval) receive(d *locuspb.DeliverRequest) (*locuspb.Response, error) {
 				return nil, err
 			}
 		}
-		answer.Done, answer.PartsLeft = answer.Done+1, append(answer.PartsLeft, partsLeft(receipt))
+		answer.Done, answer.PartsLeft = answer.Done+1, append(answer.PartsLeft, receipt.PartsLeft())
 	}
 	return resp, nil
 }
@@ -307,16 +307,6 @@ func (e jobEval) receiveOne(d *locuspb.DeliverRequest, m *locuspb.Message) (_ *k
 	}
 	e.SetRecord(receipt)
 	return receipt, nil
-}
-
-// partsLeft returns how many parts of a receipt's message were not merged. A repeated Deliver must get the same number, whatever
-// has become of the range since.
-func partsLeft(receipt *keyrecord.Record) uint32 {
-	if len(receipt.Pieces) == 0 {
-		return 0
-	}
-	left, _ := binary.Uvarint(receipt.Pieces[0].Data)
-	return uint32(left)
 }
 
 // runMessage runs the call of a message. It returns an error if the message has to be delivered again.

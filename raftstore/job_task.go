@@ -206,6 +206,9 @@ func PreventedPause(err error) time.Duration {
 func (e jobEval) changeTask(t *locuspb.TaskRequest, by *locuspb.Session) (*locuspb.Response, error) {
 	answer := &locuspb.TaskResponse{}
 	resp := &locuspb.Response{Result: &locuspb.Response_Task{Task: answer}}
+	if t.Action == locuspb.TaskRequest_RESTORE {
+		return resp, e.Restore(t.Records, answer)
+	}
 	if t.Action == locuspb.TaskRequest_LATER {
 		if err := e.RoomFor(false); err != nil {
 			return nil, err
@@ -248,6 +251,8 @@ func checkTask(t *locuspb.TaskRequest, by *locuspb.Session) error {
 	switch {
 	case by == nil:
 		return &api.InvalidArgumentError{Reason: "a command that changes a task needs a session"}
+	case t.Action == locuspb.TaskRequest_RESTORE:
+		return jobeval.CheckRestore(t)
 	case t.Action == locuspb.TaskRequest_LATER && t.GetTask().GetFunction() == "":
 		return &api.InvalidArgumentError{Reason: "a task needs a function"}
 	case t.DelayMs < 0 || t.DelayMs > maxTaskDelay.Milliseconds():

@@ -86,6 +86,7 @@ func (a *applier) planAbsorption(o *outcome, st *storefmt.AppliedState, step mer
 		retention.Side{History: left.history, Span: left.apply.desc.Span, LastWrite: step.LeftWrite},
 		retention.Side{History: right.history, Span: right.apply.desc.Span, LastWrite: step.RightWrite})
 	left.apply.lastWrite = max(step.LeftWrite, step.RightWrite)
+	left.apply.lastRecord = max(left.apply.lastRecord, right.apply.lastRecord)
 	a.s.holds.RaiseMergeFloor(left.apply.lastWrite)
 	o.desc, o.absorbed = merge.Join(left.apply.desc, right.apply.desc), &absorption{right, history}
 

@@ -93,13 +93,16 @@ func (r *Replica) replicasReady(s *replicaState) error {
 // atRest returns an error if anybody may still read a range as of a time before its last write.
 //
 // Rule M6: Only ranges at rest merge.
-// A range's last write is its latest entry that changed data, including a sweep, or that was applied while it had
-// locks. Checkpoints, snapshots, splits and merges preserve it. Job progress, tasks and closed timestamps do not count,
-// so watchers and triggers do not prevent a merge.
+// A range's last write is its latest entry that changed data, including a sweep, or a key record that backups
+// save, or that was applied while it had locks. Checkpoints, snapshots, splits and merges preserve it. Job progress and
+// closed timestamps do not count, so watchers and triggers do not prevent a merge.
 //
 // Both ranges must be without locks, and their last writes must precede the retention window by twice the maximum clock
 // offset. No hold may be older than either last write, and no trigger or window may be behind the last write of its own
 // range. Stores grant no later hold below these writes.
+//
+// No hold may be older than the last change of job progress either, so a continuous backup reads all its versions. Any
+// other reader from before the merge sees the progress as of the merge. The steps in between have had no effects.
 //
 // One race remains. Until the commit is applied, only its proposer enforces that limit. If the proposer fails in
 // between, a hold can be granted on a timestamp that had already left the retention window. Reads at it are then
@@ -114,7 +117,7 @@ func (r *Replica) replicasReady(s *replicaState) error {
 //
 // Tests: TestM6OldTimestampsAreRightOrRefused, TestM6ReadersOfHistoryPreventAMerge, TestM6ALockPreventsAMerge,
 // TestM6AWriteBeforeTheCommitCancelsIt, TestM6TheLastWriteSurvivesRestartsAndSnapshots,
-// TestM6IdleWatchersAndTriggersContinue, TestM6AScanOfAnIdleRangeContinues.
+// TestM6IdleWatchersAndTriggersContinue, TestM6AScanOfAnIdleRangeContinues, TestM6KeyRecordsDelayAMerge.
 func (s *Store) atRest(st *replicaState) error {
 	id, now, rest := st.desc.ID, s.clock.Wall(), s.opts.Retention+2*s.clock.MaxOffset()
 	switch held := s.holds.OldestHeld(now); {
@@ -123,7 +126,7 @@ func (s *Store) atRest(st *replicaState) error {
 	case st.lastWrite > now.Add(-rest):
 		return invalidArgument("range %d was written %s ago: ranges merge once their data has not changed for %s",
 			id, max(0, now.Sub(st.lastWrite)).Truncate(time.Second), rest)
-	case held != 0 && held < st.lastWrite:
+	case held != 0 && held < max(st.lastWrite, st.lastRecord):
 		return invalidArgument("range %d can't merge while a hold keeps a timestamp from before its last write", id)
 	case !s.restart.holdsKnown.Load() && s.opts.Monotonic()-s.started < s.opts.Retention:
 		return &api.RetryError{Reason: "the store has just started and does not know the cluster's holds"}

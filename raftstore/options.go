@@ -190,6 +190,9 @@ type Options struct {
 	// Protected returns the error for a write that bypasses the tables of a keyspace; nil if the keyspace is not protected
 	// (rule A12). It must not wait. Default: none is.
 	Protected func(ids.KeyspaceID) error
+	// Dormant reports whether the tasks, messages and windows of a keyspace have to wait (rule Q7). It must not wait.
+	// Default: none has to.
+	Dormant func(ids.KeyspaceID) bool
 	// ReclaimKeys is the least number of deleted keys for which the store makes the engine rewrite its files, after the
 	// retention window has passed. A record counts once more for each 64 bytes. The records must also make up a quarter of
 	// the engine, unless the disk is nearly full. Default 100,000. If it is negative, the store never does this.

@@ -64,7 +64,8 @@ type Replica struct {
 		locks *locks.Table
 		// average is the average size of a record as of the counted bytes in averageAt (see recordSize).
 		average, averageAt uint64
-		lastWrite          hlc.Timestamp // as in replicaState
+		// lastWrite and lastRecord are as in replicaState.
+		lastWrite, lastRecord hlc.Timestamp
 	}
 	history *retention.History
 	// unread is the timestamp from which the triggers and window jobs of the range have yet to read changes; 0: none (job_retention.go).
@@ -94,9 +95,12 @@ type replicaState struct {
 	visible        ids.Seq // the effects of applied.Index and of all entries before it are visible at this sequence
 	// closed is the highest timestamp that this replica has closed in memory (rule C11).
 	closed hlc.Timestamp
-	// lastWrite is a timestamp above which no entry has changed data or locks (rule M6). It is not replicated, but
-	// checkpoints and snapshots carry it.
+	// lastWrite is a timestamp above which no entry has changed data, locks or pending work (rule M6). It is not
+	// replicated, but checkpoints and snapshots carry it.
 	lastWrite hlc.Timestamp
+	// lastRecord is a timestamp above which no entry has changed a key record that backups save. After a restart or a
+	// snapshot it begins at the applied timestamp.
+	lastRecord hlc.Timestamp
 	// locks has the locks of transactions; nil if there are none. It is never changed, and has been the range's table from the
 	// sequence locksSince on.
 	locks      *locks.Table

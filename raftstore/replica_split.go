@@ -143,6 +143,7 @@ func (s *Store) openChild(parent *Replica, c *childRange) {
 	r.mu.state.gen = from.gen // the data stays where it is
 	r.mu.state.change.settled = true
 	r.apply.lastWrite, r.mu.state.lastWrite = parent.apply.lastWrite, parent.apply.lastWrite
+	r.apply.lastRecord, r.mu.state.lastRecord = parent.apply.lastRecord, parent.apply.lastRecord
 	r.mu.state.damaged = from.damaged // the damage may be on either side
 	r.unread.Store(parent.unread.Load())
 	if s.hasQuota(from.desc) {

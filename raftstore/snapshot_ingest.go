@@ -253,7 +253,7 @@ func (g *ingest) finish() {
 	}
 	r.apply.state, r.apply.desc, r.apply.locks = g.applied, g.desc, held
 	lastWrite := cmp.Or(hlc.Timestamp(g.in.head.LastWrite), g.applied.TS)
-	r.apply.lastWrite = lastWrite
+	r.apply.lastWrite, r.apply.lastRecord = lastWrite, g.applied.TS
 	a.ingest = nil
 	w := g.task.write
 	w.Reset = &raftlog.Position{Index: g.applied.Index, Term: g.applied.Term}
@@ -270,7 +270,7 @@ func (g *ingest) finish() {
 		st.desc, st.applied, st.visible, st.ingesting = g.desc, g.applied, seq, false
 		st.gen, st.change = a.s.gens.Add(1), lastChangeOf(g.applied)
 		st.locks, st.locksSince = held, seq
-		st.lastWrite, st.roughAt = lastWrite, g.applied.Count
+		st.lastWrite, st.lastRecord, st.roughAt = lastWrite, g.applied.TS, g.applied.Count
 		st.reserved = keys.Span{}
 		st.damaged = false // nothing of the old data is left
 		r.mu.Unlock()

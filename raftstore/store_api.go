@@ -103,7 +103,7 @@ type RangeInfo struct {
 	Settled bool
 	// Damaged: a check has found that this replica differs from a majority of the voters. It serves nothing (rule O12).
 	Damaged bool
-	// LastWrite is a timestamp above which neither the range's data nor its locks have changed.
+	// LastWrite is a timestamp above which the range's data, locks, tasks and messages have not changed.
 	LastWrite hlc.Timestamp
 	// Merge is the merge attempt in which the range takes part. Merging says that there is one, and Frozen that the range
 	// is its right side and serves no commands.

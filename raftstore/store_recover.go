@@ -284,6 +284,7 @@ func (s *Store) openReplica(id ids.RangeID, seq ids.Seq, saved *locuspb.AppliedI
 	r.mu.state.roughAt = st.Count // it is not recorded which entries were exact (rule A11)
 	r.apply.lastWrite = cmp.Or(hlc.Timestamp(saved.GetLastWrite()), st.TS)
 	r.mu.state.lastWrite = r.apply.lastWrite
+	r.apply.lastRecord, r.mu.state.lastRecord = st.TS, st.TS
 	s.holds.RaiseMergeFloor(h.MergeFloor())
 	if m := saved.GetMeasured(); m != nil {
 		r.mu.state.noteMeasured(m)

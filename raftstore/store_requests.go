@@ -206,6 +206,9 @@ func commandSize(req *locuspb.Request, limit int) (size int, err error) {
 		size = keys.CallBytes(op.Call.Key, op.Call.Argument)
 	case *locuspb.Request_Task:
 		size = keys.CallBytes(op.Task.Key, op.Task.GetTask().GetArgument())
+		for _, r := range op.Task.GetRecords() {
+			size += len(r.Key) + len(r.Value) + keys.WriteOverhead
+		}
 	case *locuspb.Request_Deliver:
 		size = op.Deliver.SizeVT()
 	case *locuspb.Request_Transact:

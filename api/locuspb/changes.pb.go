@@ -29,6 +29,10 @@ const (
 	// BEGIN asks for no changes. Every write that begins after the answer has a timestamp above its `to`. That is `from`,
 	// unless `from` is 0.
 	ChangesRequest_BEGIN ChangesRequest_Kind = 2
+	// RECORDS asks for the versions of the span's key records above `from` and up to `up_to`, or without `from` for the
+	// records as of `up_to`. Each change has the key and the value of package keyrecord. It is for administrators, from
+	// cluster version 15.
+	ChangesRequest_RECORDS ChangesRequest_Kind = 3
 )
 
 // Enum value maps for ChangesRequest_Kind.
@@ -37,11 +41,13 @@ var (
 		0: "CHANGES",
 		1: "EXISTING",
 		2: "BEGIN",
+		3: "RECORDS",
 	}
 	ChangesRequest_Kind_value = map[string]int32{
 		"CHANGES":  0,
 		"EXISTING": 1,
 		"BEGIN":    2,
+		"RECORDS":  3,
 	}
 )
 
@@ -84,13 +90,14 @@ type ChangesRequest struct {
 	WaitMs int64 `protobuf:"varint,6,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// If the time to wait ends and the range's newest entry is older than this, the range writes an empty one, so that `to`
 	// is recent. 0: it never does.
-	MaxAgeMs      int64  `protobuf:"varint,7,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`
-	Where         string `protobuf:"bytes,8,opt,name=where,proto3" json:"where,omitempty"`                               // an expression of queries, which selects records (rule W8); empty: all
-	Previous      bool   `protobuf:"varint,9,opt,name=previous,proto3" json:"previous,omitempty"`                        // send the values that the changes have replaced
-	AnyReplica    bool   `protobuf:"varint,10,opt,name=any_replica,json=anyReplica,proto3" json:"any_replica,omitempty"` // a follower may answer, because the leaseholder's history does not reach back to `from`
-	Causes        bool   `protobuf:"varint,11,opt,name=causes,proto3" json:"causes,omitempty"`                           // say which trigger or message has written a change (rule Y6)
-	Expiries      bool   `protobuf:"varint,12,opt,name=expiries,proto3" json:"expiries,omitempty"`                       // also send the deletes of expired records (rule C10)
-	Watch         uint64 `protobuf:"fixed64,13,opt,name=watch,proto3" json:"watch,omitempty"`                            // random, and the same in all requests of a watch, so that it can be listed and ended; 0: not known
+	MaxAgeMs      int64         `protobuf:"varint,7,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`
+	Where         string        `protobuf:"bytes,8,opt,name=where,proto3" json:"where,omitempty"`                               // an expression of queries, which selects records (rule W8); empty: all
+	Previous      bool          `protobuf:"varint,9,opt,name=previous,proto3" json:"previous,omitempty"`                        // send the values that the changes have replaced
+	AnyReplica    bool          `protobuf:"varint,10,opt,name=any_replica,json=anyReplica,proto3" json:"any_replica,omitempty"` // a follower may answer, because the leaseholder's history does not reach back to `from`
+	Causes        bool          `protobuf:"varint,11,opt,name=causes,proto3" json:"causes,omitempty"`                           // say which trigger or message has written a change (rule Y6)
+	Expiries      bool          `protobuf:"varint,12,opt,name=expiries,proto3" json:"expiries,omitempty"`                       // also send the deletes of expired records (rule C10)
+	Watch         uint64        `protobuf:"fixed64,13,opt,name=watch,proto3" json:"watch,omitempty"`                            // random, and the same in all requests of a watch, so that it can be listed and ended; 0: not known
+	Cursor        *RecordCursor `protobuf:"bytes,14,opt,name=cursor,proto3" json:"cursor,omitempty"`                            // RECORDS: the `next` of the previous page
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -216,6 +223,67 @@ func (x *ChangesRequest) GetWatch() uint64 {
 	return 0
 }
 
+func (x *ChangesRequest) GetCursor() *RecordCursor {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+// RecordCursor is the first version of a key record that a page lacks. Pages are in the order of the records' keys, and have
+// the newest version of a record first. A cursor is valid for every part of the page's span.
+type RecordCursor struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Timestamp     uint64                 `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordCursor) Reset() {
+	*x = RecordCursor{}
+	mi := &file_locus_v1_changes_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordCursor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordCursor) ProtoMessage() {}
+
+func (x *RecordCursor) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_changes_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordCursor.ProtoReflect.Descriptor instead.
+func (*RecordCursor) Descriptor() ([]byte, []int) {
+	return file_locus_v1_changes_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *RecordCursor) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *RecordCursor) GetTimestamp() uint64 {
+	if x != nil {
+		return x.Timestamp
+	}
+	return 0
+}
+
 // ChangesResponse is a page: all changes of `span` above the request's `from`, up to `to`.
 type ChangesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -224,13 +292,14 @@ type ChangesResponse struct {
 	Changes       []*Change              `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`    // by timestamp and key; if `existing`, by key
 	Existing      bool                   `protobuf:"varint,4,opt,name=existing,proto3" json:"existing,omitempty"` // the request was for the records as of `to`
 	Expiries      bool                   `protobuf:"varint,5,opt,name=expiries,proto3" json:"expiries,omitempty"` // the request's `expiries` was understood; nodes of earlier releases ignore it
+	Next          *RecordCursor          `protobuf:"bytes,6,opt,name=next,proto3" json:"next,omitempty"`          // RECORDS: unset if the page is the last one of `span`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChangesResponse) Reset() {
 	*x = ChangesResponse{}
-	mi := &file_locus_v1_changes_proto_msgTypes[1]
+	mi := &file_locus_v1_changes_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -242,7 +311,7 @@ func (x *ChangesResponse) String() string {
 func (*ChangesResponse) ProtoMessage() {}
 
 func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_changes_proto_msgTypes[1]
+	mi := &file_locus_v1_changes_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -255,7 +324,7 @@ func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesResponse.ProtoReflect.Descriptor instead.
 func (*ChangesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_changes_proto_rawDescGZIP(), []int{1}
+	return file_locus_v1_changes_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ChangesResponse) GetSpan() *Span {
@@ -293,6 +362,13 @@ func (x *ChangesResponse) GetExpiries() bool {
 	return false
 }
 
+func (x *ChangesResponse) GetNext() *RecordCursor {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
 type Change struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // global key
@@ -309,7 +385,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_locus_v1_changes_proto_msgTypes[2]
+	mi := &file_locus_v1_changes_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -321,7 +397,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_changes_proto_msgTypes[2]
+	mi := &file_locus_v1_changes_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -334,7 +410,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_locus_v1_changes_proto_rawDescGZIP(), []int{2}
+	return file_locus_v1_changes_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Change) GetKey() []byte {
@@ -403,7 +479,7 @@ type Causes struct {
 
 func (x *Causes) Reset() {
 	*x = Causes{}
-	mi := &file_locus_v1_changes_proto_msgTypes[3]
+	mi := &file_locus_v1_changes_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -415,7 +491,7 @@ func (x *Causes) String() string {
 func (*Causes) ProtoMessage() {}
 
 func (x *Causes) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_changes_proto_msgTypes[3]
+	mi := &file_locus_v1_changes_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -428,7 +504,7 @@ func (x *Causes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Causes.ProtoReflect.Descriptor instead.
 func (*Causes) Descriptor() ([]byte, []int) {
-	return file_locus_v1_changes_proto_rawDescGZIP(), []int{3}
+	return file_locus_v1_changes_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Causes) GetCauses() []*Cause {
@@ -450,7 +526,7 @@ type Cause struct {
 
 func (x *Cause) Reset() {
 	*x = Cause{}
-	mi := &file_locus_v1_changes_proto_msgTypes[4]
+	mi := &file_locus_v1_changes_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -462,7 +538,7 @@ func (x *Cause) String() string {
 func (*Cause) ProtoMessage() {}
 
 func (x *Cause) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_changes_proto_msgTypes[4]
+	mi := &file_locus_v1_changes_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -475,7 +551,7 @@ func (x *Cause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cause.ProtoReflect.Descriptor instead.
 func (*Cause) Descriptor() ([]byte, []int) {
-	return file_locus_v1_changes_proto_rawDescGZIP(), []int{4}
+	return file_locus_v1_changes_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Cause) GetJob() []byte {
@@ -503,7 +579,7 @@ var File_locus_v1_changes_proto protoreflect.FileDescriptor
 
 const file_locus_v1_changes_proto_rawDesc = "" +
 	"\n" +
-	"\x16locus/v1/changes.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xaf\x03\n" +
+	"\x16locus/v1/changes.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xec\x03\n" +
 	"\x0eChangesRequest\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.locus.v1.ChangesRequest.KindR\x04kind\x12\"\n" +
 	"\x04span\x18\x02 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x12\n" +
@@ -520,17 +596,23 @@ const file_locus_v1_changes_proto_rawDesc = "" +
 	"anyReplica\x12\x16\n" +
 	"\x06causes\x18\v \x01(\bR\x06causes\x12\x1a\n" +
 	"\bexpiries\x18\f \x01(\bR\bexpiries\x12\x14\n" +
-	"\x05watch\x18\r \x01(\x06R\x05watch\",\n" +
+	"\x05watch\x18\r \x01(\x06R\x05watch\x12.\n" +
+	"\x06cursor\x18\x0e \x01(\v2\x16.locus.v1.RecordCursorR\x06cursor\"9\n" +
 	"\x04Kind\x12\v\n" +
 	"\aCHANGES\x10\x00\x12\f\n" +
 	"\bEXISTING\x10\x01\x12\t\n" +
-	"\x05BEGIN\x10\x02\"\xa9\x01\n" +
+	"\x05BEGIN\x10\x02\x12\v\n" +
+	"\aRECORDS\x10\x03\">\n" +
+	"\fRecordCursor\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1c\n" +
+	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xd5\x01\n" +
 	"\x0fChangesResponse\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12*\n" +
 	"\achanges\x18\x03 \x03(\v2\x10.locus.v1.ChangeR\achanges\x12\x1a\n" +
 	"\bexisting\x18\x04 \x01(\bR\bexisting\x12\x1a\n" +
-	"\bexpiries\x18\x05 \x01(\bR\bexpiries\"\xd8\x01\n" +
+	"\bexpiries\x18\x05 \x01(\bR\bexpiries\x12*\n" +
+	"\x04next\x18\x06 \x01(\v2\x16.locus.v1.RecordCursorR\x04next\"\xd8\x01\n" +
 	"\x06Change\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
@@ -561,27 +643,30 @@ func file_locus_v1_changes_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_changes_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_locus_v1_changes_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_locus_v1_changes_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_locus_v1_changes_proto_goTypes = []any{
 	(ChangesRequest_Kind)(0), // 0: locus.v1.ChangesRequest.Kind
 	(*ChangesRequest)(nil),   // 1: locus.v1.ChangesRequest
-	(*ChangesResponse)(nil),  // 2: locus.v1.ChangesResponse
-	(*Change)(nil),           // 3: locus.v1.Change
-	(*Causes)(nil),           // 4: locus.v1.Causes
-	(*Cause)(nil),            // 5: locus.v1.Cause
-	(*Span)(nil),             // 6: locus.v1.Span
+	(*RecordCursor)(nil),     // 2: locus.v1.RecordCursor
+	(*ChangesResponse)(nil),  // 3: locus.v1.ChangesResponse
+	(*Change)(nil),           // 4: locus.v1.Change
+	(*Causes)(nil),           // 5: locus.v1.Causes
+	(*Cause)(nil),            // 6: locus.v1.Cause
+	(*Span)(nil),             // 7: locus.v1.Span
 }
 var file_locus_v1_changes_proto_depIdxs = []int32{
 	0, // 0: locus.v1.ChangesRequest.kind:type_name -> locus.v1.ChangesRequest.Kind
-	6, // 1: locus.v1.ChangesRequest.span:type_name -> locus.v1.Span
-	6, // 2: locus.v1.ChangesResponse.span:type_name -> locus.v1.Span
-	3, // 3: locus.v1.ChangesResponse.changes:type_name -> locus.v1.Change
-	5, // 4: locus.v1.Causes.causes:type_name -> locus.v1.Cause
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	7, // 1: locus.v1.ChangesRequest.span:type_name -> locus.v1.Span
+	2, // 2: locus.v1.ChangesRequest.cursor:type_name -> locus.v1.RecordCursor
+	7, // 3: locus.v1.ChangesResponse.span:type_name -> locus.v1.Span
+	4, // 4: locus.v1.ChangesResponse.changes:type_name -> locus.v1.Change
+	2, // 5: locus.v1.ChangesResponse.next:type_name -> locus.v1.RecordCursor
+	6, // 6: locus.v1.Causes.causes:type_name -> locus.v1.Cause
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_changes_proto_init() }
@@ -590,14 +675,14 @@ func file_locus_v1_changes_proto_init() {
 		return
 	}
 	file_locus_v1_types_proto_init()
-	file_locus_v1_changes_proto_msgTypes[2].OneofWrappers = []any{}
+	file_locus_v1_changes_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_changes_proto_rawDesc), len(file_locus_v1_changes_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

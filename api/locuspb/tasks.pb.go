@@ -79,6 +79,9 @@ const (
 	TaskRequest_CANCEL  TaskRequest_Action = 3 // deletes the task if it waits
 	TaskRequest_RETRY   TaskRequest_Action = 4 // lets a dead task run again
 	TaskRequest_DISCARD TaskRequest_Action = 5 // deletes a dead task
+	// RESTORE puts the first of `records`, as many as belong to the range. It leaves records that exist as they are. It is
+	// for administrators, from cluster version 15.
+	TaskRequest_RESTORE TaskRequest_Action = 6
 )
 
 // Enum value maps for TaskRequest_Action.
@@ -90,6 +93,7 @@ var (
 		3: "CANCEL",
 		4: "RETRY",
 		5: "DISCARD",
+		6: "RESTORE",
 	}
 	TaskRequest_Action_value = map[string]int32{
 		"LATER":   0,
@@ -98,6 +102,7 @@ var (
 		"CANCEL":  3,
 		"RETRY":   4,
 		"DISCARD": 5,
+		"RESTORE": 6,
 	}
 )
 
@@ -341,7 +346,8 @@ type TaskRequest struct {
 	Limit   uint64                 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"` // LIST
 	// GET: while the task waits, the leaseholder may hold the answer back until the task changes, for so long at most. It
 	// may also answer at once.
-	WaitMs        int64 `protobuf:"varint,9,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	WaitMs        int64     `protobuf:"varint,9,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	Records       []*Change `protobuf:"bytes,10,rep,name=records,proto3" json:"records,omitempty"` // RESTORE: key records of one keyspace, as ChangesRequest.RECORDS returns them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -439,12 +445,21 @@ func (x *TaskRequest) GetWaitMs() int64 {
 	return 0
 }
 
+func (x *TaskRequest) GetRecords() []*Change {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
 type TaskResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Tasks []*Task                `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"` // LATER: with the id only; CANCEL, RETRY and DISCARD: the task, if it was changed
-	// LIST: where the next request goes on; no key: nowhere.
+	// LIST: where the next request goes on; no key: nowhere. RESTORE: the range's end, if the next record has pieces on both
+	// sides of it.
 	NextKey       []byte `protobuf:"bytes,2,opt,name=next_key,json=nextKey,proto3" json:"next_key,omitempty"`
 	NextId        []byte `protobuf:"bytes,3,opt,name=next_id,json=nextId,proto3" json:"next_id,omitempty"`
+	Restored      uint32 `protobuf:"varint,4,opt,name=restored,proto3" json:"restored,omitempty"` // RESTORE: the number of records that the range has taken
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -500,6 +515,13 @@ func (x *TaskResponse) GetNextId() []byte {
 	return nil
 }
 
+func (x *TaskResponse) GetRestored() uint32 {
+	if x != nil {
+		return x.Restored
+	}
+	return 0
+}
+
 var File_locus_v1_tasks_proto protoreflect.FileDescriptor
 
 const file_locus_v1_tasks_proto_rawDesc = "" +
@@ -533,7 +555,7 @@ const file_locus_v1_tasks_proto_rawDesc = "" +
 	"\x05State\x12\v\n" +
 	"\aWAITING\x10\x00\x12\b\n" +
 	"\x04DONE\x10\x01\x12\b\n" +
-	"\x04DEAD\x10\x02\"\xd7\x02\n" +
+	"\x04DEAD\x10\x02\"\x90\x03\n" +
 	"\vTaskRequest\x124\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1c.locus.v1.TaskRequest.ActionR\x06action\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x0e\n" +
@@ -543,7 +565,9 @@ const file_locus_v1_tasks_proto_rawDesc = "" +
 	"\x04span\x18\x06 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x12\n" +
 	"\x04dead\x18\a \x01(\bR\x04dead\x12\x14\n" +
 	"\x05limit\x18\b \x01(\x04R\x05limit\x12\x17\n" +
-	"\await_ms\x18\t \x01(\x03R\x06waitMs\"J\n" +
+	"\await_ms\x18\t \x01(\x03R\x06waitMs\x12*\n" +
+	"\arecords\x18\n" +
+	" \x03(\v2\x10.locus.v1.ChangeR\arecords\"W\n" +
 	"\x06Action\x12\t\n" +
 	"\x05LATER\x10\x00\x12\a\n" +
 	"\x03GET\x10\x01\x12\b\n" +
@@ -551,11 +575,13 @@ const file_locus_v1_tasks_proto_rawDesc = "" +
 	"\n" +
 	"\x06CANCEL\x10\x03\x12\t\n" +
 	"\x05RETRY\x10\x04\x12\v\n" +
-	"\aDISCARD\x10\x05\"h\n" +
+	"\aDISCARD\x10\x05\x12\v\n" +
+	"\aRESTORE\x10\x06\"\x84\x01\n" +
 	"\fTaskResponse\x12$\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x0e.locus.v1.TaskR\x05tasks\x12\x19\n" +
 	"\bnext_key\x18\x02 \x01(\fR\anextKey\x12\x17\n" +
-	"\anext_id\x18\x03 \x01(\fR\x06nextIdB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
+	"\anext_id\x18\x03 \x01(\fR\x06nextId\x12\x1a\n" +
+	"\brestored\x18\x04 \x01(\rR\brestoredB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
 
 var (
 	file_locus_v1_tasks_proto_rawDescOnce sync.Once
@@ -588,12 +614,13 @@ var file_locus_v1_tasks_proto_depIdxs = []int32{
 	1, // 3: locus.v1.TaskRequest.action:type_name -> locus.v1.TaskRequest.Action
 	2, // 4: locus.v1.TaskRequest.task:type_name -> locus.v1.Task
 	7, // 5: locus.v1.TaskRequest.span:type_name -> locus.v1.Span
-	2, // 6: locus.v1.TaskResponse.tasks:type_name -> locus.v1.Task
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	6, // 6: locus.v1.TaskRequest.records:type_name -> locus.v1.Change
+	2, // 7: locus.v1.TaskResponse.tasks:type_name -> locus.v1.Task
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_tasks_proto_init() }

@@ -235,6 +235,9 @@ func classify(o *op, in *Op) bool {
 	case *locuspb.Request_Task:
 		o.kind, o.key = kindCommand, x.Task.GetKey()
 		o.size = len(x.Task.GetTask().GetArgument())
+		if len(x.Task.GetRecords()) > 0 {
+			o.size = x.Task.SizeVT()
+		}
 		if a := x.Task.GetAction(); a == locuspb.TaskRequest_GET || a == locuspb.TaskRequest_LIST {
 			o.kind = kindRead
 		}
@@ -316,6 +319,7 @@ func (o *op) changes(c *locuspb.ChangesRequest) *locuspb.ChangesRequest {
 	out := &locuspb.ChangesRequest{
 		Kind: c.Kind, Span: api.SpanToProto(o.covered), From: c.From, UpTo: c.UpTo, MaxBytes: c.MaxBytes, MaxAgeMs: c.MaxAgeMs,
 		Where: c.Where, Previous: c.Previous, Causes: c.Causes, Expiries: c.Expiries, AnyReplica: o.refusals.Any(), Watch: c.Watch,
+		Cursor: c.Cursor,
 	}
 	if o.covered.Equal(o.span) {
 		out.WaitMs = c.WaitMs

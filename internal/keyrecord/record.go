@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
@@ -36,6 +37,22 @@ var Kinds = []Kind{Outcome, Lock, Outbox, Progress, Receipt, Task, Window, Exclu
 // request or transaction.
 var Saved = []Kind{Outbox, Progress, Receipt, Task, Window}
 
+// MessageIDLen is the length of the id of a message that is not the end of a lock.
+const MessageIDLen = 24
+
+// IsSaved reports whether an encoded key is that of a record that backups save. Messages that end locks are left out,
+// because reads and feeds show the writes of a transaction from its commit on.
+func IsSaved(key []byte) bool {
+	if Kind(key[0]) != Outbox {
+		return slices.Contains(Saved, Kind(key[0]))
+	}
+	rest := key[1:]
+	for len(rest) > group && rest[group] == 0xff { // only the last group of a key is filled up
+		rest = rest[group+1:]
+	}
+	return len(rest) == group+1+MessageIDLen
+}
+
 // Record is a key record.
 type Record struct {
 	Kind Kind
@@ -56,6 +73,16 @@ type Record struct {
 type Piece struct {
 	Span keys.Span
 	Data []byte
+}
+
+// PartsLeft returns how many parts of a receipt's message were not merged. A repeated Deliver must get the same number,
+// whatever has become of the range since.
+func (r *Record) PartsLeft() uint32 {
+	if len(r.Pieces) == 0 {
+		return 0
+	}
+	left, _ := binary.Uvarint(r.Pieces[0].Data)
+	return uint32(left)
 }
 
 // EncodeKey returns the record's key in the engine, without the prefix that all key records have.

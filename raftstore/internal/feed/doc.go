@@ -11,6 +11,8 @@
 // The client's position records how far it has read each piece of its span, and it repeats the request from there. No
 // store remembers a watcher between two requests, so splits, moves and new leaders need no handover.
 //
+// Backups read key records by the same kind of request, which is never parked (records.go).
+//
 // # Rules
 //
 // A page ends at the applied timestamp (rule W1), is complete (rule W3), and gives deletes their timestamps (rule W4),

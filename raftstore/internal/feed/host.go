@@ -34,6 +34,8 @@ type Range interface {
 type State struct {
 	Applied hlc.Timestamp // of the newest visible entry
 	Visible ids.Seq       // of the same entry
+	// LastRecord is a timestamp above which no key record that backups save has changed.
+	LastRecord hlc.Timestamp
 	// Locks is never changed, and has been the range's table from the sequence LocksSince on.
 	Locks      *locks.Table
 	LocksSince ids.Seq

@@ -47,6 +47,8 @@ type page struct {
 	most    int // bytes
 	// held are the locks that have to end before a page of changes can go further, or before another page can be made.
 	held []*locks.Lock
+	// cursor is where the next page of key records begins; nil if there is none.
+	cursor *locuspb.RecordCursor
 }
 
 func newPage(q *request) *page {
@@ -62,6 +64,9 @@ func (p *page) full() bool { return p.bytes >= p.most }
 // read fills the page, from the range's newest entries if they reach back far enough.
 func (p *page) read(watched *Watched) error {
 	q := p.q
+	if q.op.Kind == locuspb.ChangesRequest_RECORDS {
+		return p.readKeyRecords()
+	}
 	if watched != nil && q.op.Kind == locuspb.ChangesRequest_CHANGES {
 		var st State
 		if err := q.r.WithState(q.span, q.Req.BoundsEpoch, func(s State) error { st = s; return nil }); err != nil {

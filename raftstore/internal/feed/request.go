@@ -88,9 +88,10 @@ func checkChanges(op *locuspb.ChangesRequest, span keys.Span) error {
 	switch {
 	case span.Empty():
 		return &api.InvalidArgumentError{Reason: "the span's start must be before its end"}
-	case op.Kind < 0 || op.Kind > locuspb.ChangesRequest_BEGIN:
+	case op.Kind < 0 || op.Kind > locuspb.ChangesRequest_RECORDS:
 		return &api.InvalidArgumentError{Reason: "the request for changes is of an unknown kind"}
-	case op.From == 0 && (op.Kind != locuspb.ChangesRequest_BEGIN || op.AnyReplica):
+	case op.Kind == locuspb.ChangesRequest_RECORDS && op.UpTo == 0,
+		op.Kind != locuspb.ChangesRequest_RECORDS && op.From == 0 && (op.Kind != locuspb.ChangesRequest_BEGIN || op.AnyReplica):
 		return &api.InvalidArgumentError{Reason: "a request for changes needs a timestamp"}
 	case op.UpTo != 0 && op.UpTo < op.From:
 		return &api.InvalidArgumentError{Reason: "a request for changes ends before it begins"}
@@ -216,6 +217,6 @@ func (q *request) answer(p *page) {
 	q.feeds.o.Changes.Add(uint64(len(p.changes)))
 	q.reply(&locuspb.Response{Timestamp: uint64(p.to), Result: &locuspb.Response_Changes{Changes: &locuspb.ChangesResponse{
 		Span: api.SpanToProto(p.span), To: uint64(p.to), Changes: p.changes, Existing: q.op.Kind == locuspb.ChangesRequest_EXISTING,
-		Expiries: q.op.Expiries,
+		Expiries: q.op.Expiries, Next: p.cursor,
 	}}})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/rangerun"
@@ -34,6 +35,10 @@ func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, from Ori
 			return false, &api.InvalidArgumentError{Reason: fmt.Sprintf("the span %s is not inside one keyspace", span)}
 		case size > maxChangesRequest:
 			return false, &api.LimitError{What: "size of a watch's span and condition", Limit: maxChangesRequest, Got: int64(size)}
+		case op.Kind == locuspb.ChangesRequest_RECORDS:
+			if err := d.c.Gate.Refuse(version.Restores); err != nil {
+				return false, err
+			}
 		}
 		feed.Check = func() error { // the records of a dropped keyspace are deleted, which is no change of them
 			if d.c.Map.Gone(l.ID) {

@@ -27,6 +27,10 @@ func (d *Dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locus
 	// Commands of clients need a session; a message has its id instead.
 	admitted := &locuspb.Request{RangeId: req.RangeId, Session: &locuspb.Session{}}
 	tl.Enter(timeline.Load)
+	if l, err := d.Layout(ctx, m.Key); err == nil && d.names().Dormant(l.ID) { // rule Q7
+		end(kvclient.ErrorResponse(&api.RetryError{Reason: "the keyspace is being restored"}))
+		return
+	}
 	for i, x := range m.Messages {
 		call := &locuspb.CallRequest{Key: m.Key, Function: x.Function, Codec: locuspb.Codec(x.Codec)}
 		var f functions.Function

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/locuskv/locus/api"
@@ -29,6 +30,9 @@ func (d *Dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.
 				return false, &api.InvalidArgumentError{Reason: "the span of a list of tasks is not inside the keyspace"}
 			}
 			return true, nil
+		}
+		if t.Action == locuspb.TaskRequest_RESTORE { // the key of a job's progress need not be one that a user could write
+			return true, cmp.Or(d.c.Gate.Refuse(version.Restores), d.c.Disk.Check(ids.RangeID(req.RangeId)))
 		}
 		return true, l.CheckGlobalKey(t.Key)
 	}

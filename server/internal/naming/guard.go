@@ -44,6 +44,12 @@ func (g Guard) CheckAll() error { return g.check(0, g.Map.LastNamed(), 0) }
 // Pending reports whether a keyspace is being renamed, so that some nodes may still serve the one that it replaces.
 func (g Guard) Pending(id ids.KeyspaceID) bool { return g.Map.NamedAt(id) == placement.NamePending }
 
+// Dormant reports whether a keyspace may be one that a restore has not given its name yet (rule Q7).
+func (g Guard) Dormant(id ids.KeyspaceID) bool {
+	name := g.Map.NameOf(id)
+	return !g.Map.Gone(id) && (name == "" || keys.ForRestores(name) || g.Pending(id))
+}
+
 func (g Guard) check(id ids.KeyspaceID, named, ts hlc.Timestamp) error {
 	switch {
 	case named == 0:

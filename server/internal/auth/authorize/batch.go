@@ -229,6 +229,9 @@ func (s *scope) request(req *locuspb.Request) {
 	case *locuspb.Request_Scan:
 		s.span(api.PermissionRead, api.SpanFromProto(op.Scan.GetSpan()), "")
 	case *locuspb.Request_Changes:
+		if op.Changes.GetKind() == locuspb.ChangesRequest_RECORDS { // they have the arguments and results of all users' tasks
+			s.adminOnly()
+		}
 		s.span(api.PermissionRead, api.SpanFromProto(op.Changes.GetSpan()), "")
 	case *locuspb.Request_Write:
 		s.write(op.Write)

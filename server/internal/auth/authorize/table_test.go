@@ -165,6 +165,7 @@ func operationRows(l keys.Layout) []row {
 	add(nobody, "scan", &pb.ScanRequest{Span: &pb.Span{Start: span.Start}})
 	add(readers, "changes", &pb.ChangesRequest{Span: span})
 	add("owner", "changes", &pb.ChangesRequest{Span: beyond})
+	add(nobody, "changes", &pb.ChangesRequest{Kind: pb.ChangesRequest_RECORDS, Span: span})
 	add(writers, "write", &pb.WriteRequest{Mutations: put})
 	add("owner", "write", &pb.WriteRequest{Mutations: []*pb.Mutation{{Key: key}, {Key: foreign, Delete: true}}})
 	add(both, "write", &pb.WriteRequest{Mutations: put, Conditions: condition})
@@ -194,6 +195,7 @@ func operationRows(l keys.Layout) []row {
 	}
 	add(executors, "task", &pb.TaskRequest{Action: pb.TaskRequest_LATER, Key: key, Task: &pb.Task{Function: "bump"}})
 	add(nobody, "task", &pb.TaskRequest{Action: pb.TaskRequest_LATER, Key: key, Task: &pb.Task{Function: "bump", Change: &pb.Change{}}})
+	add(nobody, "task", &pb.TaskRequest{Action: pb.TaskRequest_RESTORE, Key: key})
 	add(readers, "task", &pb.TaskRequest{Action: pb.TaskRequest_LIST, Key: key, Span: span}) // the others are in TestTasks
 	add(readers, "reservation", &pb.ReservationRequest{Keys: [][]byte{key}})
 	add(everybody, "clock_at", &pb.ClockRequest{})

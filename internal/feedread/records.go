@@ -1,0 +1,43 @@
+package feedread
+
+import (
+	"context"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/keys"
+)
+
+// Records calls emit with each version of the span's key records, on one goroutine at a time and in no particular order.
+// If r.From is 0, these are the records as of r.To. keyrecord.Decode reads the key and the value of a change.
+// REQUIRES: the user is an administrator, and the cluster has version.Restores.
+func Records(ctx context.Context, db *client.DB, r Request, emit func(*locuspb.Change) error) error {
+	return r.eachRange(ctx, db, emit, func(ctx context.Context, span keys.Span, emit emitter) error {
+		// After a split, a page covers only the first part of its request. The rest keeps the request's cursor.
+		for open := []*locuspb.ChangesRequest{r.records(span, nil)}; len(open) > 0; {
+			ask := open[len(open)-1]
+			open = open[:len(open)-1]
+			page, err := r.page(ctx, db, ask)
+			if err == nil {
+				err = emit(page.Changes)
+			}
+			if err != nil {
+				return err
+			}
+			if asked, got := api.SpanFromProto(ask.Span), api.SpanFromProto(page.Span); !got.Equal(asked) {
+				open = append(open, r.records(keys.Span{Start: got.End, End: asked.End}, ask.Cursor))
+			}
+			if page.Next != nil {
+				open = append(open, r.records(api.SpanFromProto(page.Span), page.Next))
+			}
+		}
+		return nil
+	})
+}
+
+func (r Request) records(span keys.Span, cursor *locuspb.RecordCursor) *locuspb.ChangesRequest {
+	return &locuspb.ChangesRequest{
+		Kind: locuspb.ChangesRequest_RECORDS, Span: api.SpanToProto(span), From: uint64(r.From), UpTo: uint64(r.To), Cursor: cursor,
+	}
+}
