@@ -47,8 +47,9 @@ func TestKubernetes(t *testing.T) {
 	}, 2*time.Minute, 200*time.Millisecond, "the API server does not start")
 	run(t, nil, "kubectl", kubectl("create", "namespace", "locus")...)
 	run(t, nil, "kubectl", kubectl("label", "namespace", "locus", "pod-security.kubernetes.io/enforce=restricted", "pod-security.kubernetes.io/warn=restricted")...)
-	out := run(t, nil, "kubectl", kubectl("apply", "--namespace", "locus", "--dry-run=server", "--validate=strict", "--filename", "kubernetes")...)
-	require.Equal(t, "service/locus created (server dry run)\nservice/locus-client created (server dry run)\n"+
+	out := run(t, nil, "kubectl", kubectl("apply", "--namespace", "locus", "--dry-run=server", "--validate=strict", "--recursive", "--filename", "kubernetes")...)
+	require.Equal(t, "deployment.apps/locus-backup created (server dry run)\n"+
+		"service/locus created (server dry run)\nservice/locus-client created (server dry run)\n"+
 		"poddisruptionbudget.policy/locus created (server dry run)\n"+
 		"statefulset.apps/locus created (server dry run)\n", out)
 }

@@ -37,9 +37,11 @@ func TestCompose(t *testing.T) {
 func TestService(t *testing.T) {
 	self, err := os.Executable()
 	require.NoError(t, err)
-	// The program must exist, and this one does.
-	unit := strings.ReplaceAll(read(t, "systemd/locus.service"), "/usr/local/bin/locus", self)
-	file := filepath.Join(t.TempDir(), "locus.service")
-	require.NoError(t, os.WriteFile(file, []byte(unit), 0o600))
-	require.Empty(t, run(t, nil, "systemd-analyze", "verify", file))
+	for _, name := range []string{"locus.service", "locus-backup.service"} {
+		// The program must exist, and this one does.
+		unit := strings.ReplaceAll(read(t, "systemd/"+name), "/usr/local/bin/locus", self)
+		file := filepath.Join(t.TempDir(), name)
+		require.NoError(t, os.WriteFile(file, []byte(unit), 0o600))
+		require.Empty(t, run(t, nil, "systemd-analyze", "verify", file))
+	}
 }
