@@ -134,7 +134,7 @@ func (n *Node) storeOptions() raftstore.Options {
 		ScanCacheBytes: n.o.ScanCacheBytes, DiskNearlyFull: func() bool { return n.disk.State().NearlyFull },
 		Disks: storeDisks{n.diskAdmission, n.functions}, HasQuota: n.cmap.HasQuota, Protected: n.cmap.Protected,
 		Dormant: naming.Guard{Map: n.cmap}.Dormant,
-		Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
+		Rand:    rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		// One range may fill a quarter of the commands' memory, and a sixteenth of that of the tails.
 		RowCacheBytes: plan.RowCache, MaxQueuedBytes: int(min(32<<20, plan.Commands/4)), TailBytes: plan.Tails / 16,
 		WaitingBytes: share.Each(plan.Waiting), ExpiryBytes: plan.Expiries,

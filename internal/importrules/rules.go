@@ -40,7 +40,7 @@ var components = []component{
 		because: "stores, clients and the simulation judge coverage in one way: it knows api and leaf packages",
 	},
 	{
-		path: "internal/feedread", knows: with("api", "client", "internal/clientcore", "internal/frontier", "internal/rawclient"), tests: []string{"locustest"},
+		path: "internal/feedread", knows: with("api", "client", "internal/clientcore", "internal/frontier", "internal/rawclient", "internal/version"), tests: []string{"locustest"},
 		because: "changes are read through a client, with its user's rights",
 	},
 	{
