@@ -23,14 +23,14 @@ import (
 // A restore leaves out the records of locks. Before a keyspace is replaced, the client has all nodes pause its locks, reads
 // them at a fresh timestamp, and makes the lock records of the new keyspace equal to them. Nodes accept that copy, and the
 // placement driver the rename, only while the same pause lasts (server/internal/functions/locks.go, placement/lockpause.go).
-// Nodes of earlier releases do not pause, nor do those that are cut off from the driver.
+// Nodes of earlier releases do not pause, nor do those that are cut off from the driver. A rewind leaves locks alone.
 //
 // Without it: a process holds a lock while its keyspace is restored, and another process finds the lock free. Or the backup
 // has the holder's record, and a fencing token that was superseded is valid again. Without the pause, a lock that is acquired
 // between the copy and the rename has two holders.
 //
 // Tests: in lock, TestLocksSurviveARestore, TestOneHolderWhileKeyspacesAreReplaced, TestLateCopy; in placement,
-// TestRenameNeedsItsLockPause.
+// TestRenameNeedsItsLockPause; in rewind, TestO17LocksAreNotRewound.
 type lockMove struct {
 	db     *DB
 	rename *locuspb.RenameKeyspaceRequest // run adds the pause to it

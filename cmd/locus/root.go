@@ -58,7 +58,7 @@ func newRoot(env *cli.Env) *cobra.Command {
 	group("Change feeds and events", jobcmd.WatchCommand(env), jobcmd.SinkCommand(env), jobcmd.TriggerCommand(env),
 		jobcmd.ScheduleCommand(env), jobcmd.WindowCommand(env), jobcmd.TaskCommand(env))
 	group("Import, export and backup", importcmd.ImportCommand(env), importcmd.ExportCommand(env),
-		backupcmd.BackupCommand(env), backupcmd.RestoreCommand(env))
+		backupcmd.BackupCommand(env), backupcmd.RestoreCommand(env), backupcmd.RewindCommand(env))
 	group("Cluster administration", startcmd.InitCommand(env), admincmd.StatusCommand(env), activitycmd.Command(env),
 		admincmd.NodeCommand(env), admincmd.RangeCommand(env),
 		admincmd.PlacementCommand(env), admincmd.UpgradeCommand(env), admincmd.RecoverCommand(env), startcmd.CertCommand(env))

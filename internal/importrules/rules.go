@@ -259,6 +259,10 @@ var components = []component{
 		because: "the server of the tests is a program like any other",
 	},
 	{
+		path: "rewind", knows: with("client", "internal/inventory", "internal/tableclient"), tests: []string{"backup", "lock", "locustest", "queue", "server", "table", "udf"},
+		because: "a rewind reads and writes as every program can, with its user's rights",
+	},
+	{
 		path: "queue", knows: with("client", "internal/inventory"), tests: []string{"locustest", "udf"},
 		because: "producers and workers are clients, and must not link a node",
 	},
@@ -322,7 +326,7 @@ var components = []component{
 		because: "the page is a client, like a door, and tells what commands tell",
 	},
 	{
-		path: "cmd", knows: with(".", "api", "backup", "bench", "client", "examples", "internal/health", "internal/inventory", "internal/tableclient", "lock", "placement/simulate", "queue", "raftstore/storesim", "server", "sink", "udf"),
+		path: "cmd", knows: with(".", "api", "backup", "bench", "client", "examples", "internal/health", "internal/inventory", "internal/tableclient", "lock", "placement/simulate", "queue", "raftstore/storesim", "rewind", "server", "sink", "udf"),
 		tests:   []string{"table", "locustest", "internal/version"},
 		because: "a command has flags and wiring only: all other work belongs to the components",
 	},

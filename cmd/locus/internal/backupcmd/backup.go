@@ -1,4 +1,4 @@
-// Package backupcmd implements the commands backup and restore.
+// Package backupcmd implements the commands backup, restore and rewind.
 package backupcmd
 
 import (

@@ -67,6 +67,8 @@ type statusError struct {
 	status int
 }
 
+func (e *statusError) Is(target error) bool { return errors.Is(e.error, target) }
+
 // WithStatus returns an error that ends the process with the given status.
 func WithStatus(err error, status int) error { return &statusError{err, status} }
 

@@ -181,11 +181,20 @@ func (f *SpanFlags) Span(env *Env) (func(*client.Keyspace) client.Span, error) {
 // select almost every key.
 func (f *SpanFlags) SpanToChange(env *Env) (func(*client.Keyspace) client.Span, error) {
 	span, err := f.Span(env)
-	cure := func(text string) string {
-		key, _ := env.Keys().Parse(text) // an error is in err
+	return span, cmp.Or(err, f.checkPasted(env))
+}
+
+// BoundsToChange is SpanToChange for a command that needs the bounds.
+func (f *SpanFlags) BoundsToChange(env *Env) (keys.Span, error) {
+	_, bounds, err := f.Parse(env)
+	return bounds, cmp.Or(err, f.checkPasted(env))
+}
+
+func (f *SpanFlags) checkPasted(env *Env) error {
+	return checkPasted([]string{f.prefix, f.start, f.end}, func(text string) string {
+		key, _ := env.Keys().Parse(text) // Parse reports an error
 		return fmt.Sprintf("add --hex and write all bounds in hexadecimal, this one as %x", key)
-	}
-	return span, cmp.Or(err, checkPasted([]string{f.prefix, f.start, f.end}, cure))
+	})
 }
 
 // Parse returns the prefix, if there is one, and the bounds of the selected keys.

@@ -77,6 +77,9 @@ func (f *SpanFlags) Selects() func(key []byte) bool {
 	return func([]byte) bool { return true }
 }
 
+// Table returns the value of --table.
+func (f *SpanFlags) Table() string { return string(f.table) }
+
 // Partition returns the value of --partition.
 func (f *SpanFlags) Partition() string { return string(f.partition) }
 

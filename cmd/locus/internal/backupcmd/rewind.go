@@ -1,0 +1,168 @@
+package backupcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/cmd/locus/internal/progress"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/moment"
+	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/rewind"
+)
+
+// rewindFlags holds the flags of "rewind".
+type rewindFlags struct {
+	rewind.Options
+	at    cli.AtFlag
+	span  cli.SpanFlags
+	apply bool
+}
+
+// RewindCommand returns "locus rewind".
+func RewindCommand(env *cli.Env) *cobra.Command {
+	var f rewindFlags
+	c := &cobra.Command{
+		Use: "rewind --at TIME", Short: "Put a keyspace, a span or a table back to an earlier time",
+		Long: `Put a keyspace, a span or a table back to an earlier time: deleted records are put back, changed ones are reverted, and
+newer ones are deleted. Without --apply, the command only shows what it would change. To undo a wrong delete and keep what has
+been written since, add --only-missing.
+
+Applications can go on meanwhile. The rewind makes ordinary writes, which watchers and triggers see, and leaves a key alone if
+another client writes it first. It is not atomic: after an interruption, run it again with the same absolute time.
+
+Records keep their expiry times, and tables their present indexes. Locks are left alone, and queues are refused.`,
+		Example: "  locus rewind -k users --prefix eu/ --at -1h --only-missing\n" +
+			"  locus rewind --table orders --at 2026-12-18T09:30:00Z --apply",
+		Args: cli.ExactArgs(0),
+	}
+	f.span.RegisterWithTable(c)
+	f.at.Register(c, "the time to go back to")
+	c.Flags().BoolVar(&f.apply, "apply", false, "make the changes, instead of showing them")
+	c.Flags().BoolVar(&f.OnlyMissing, "only-missing", false, "only put back deleted records; change and delete none")
+	c.Flags().IntVar(&f.Rate, "rate", 0, "keys written per second; 0: no limit")
+	c.RunE = env.WithoutDeadline(func([]string) (cli.Action, error) {
+		switch {
+		case !f.at.Given():
+			return nil, errors.New("--at is required: give a time just before the mistake, such as --at -15m")
+		case f.Rate < 0:
+			return nil, fmt.Errorf("--rate %d is negative", f.Rate)
+		}
+		bounds, err := f.span.BoundsToChange(env)
+		if errors.Is(err, tables.ErrNotCreated) {
+			err = cli.WithAdvice(err, `if it was dropped, "locus restore REPO --at TIME" brings it back`)
+		}
+		f.Keyspace, f.Table, f.Start, f.End = env.Keyspace, f.span.Table(), bounds.Start, bounds.End
+		return func(ctx context.Context, db *client.DB) error { return f.run(ctx, env, db) }, err
+	})
+	return c
+}
+
+func (f *rewindFlags) run(ctx context.Context, env *cli.Env, db *client.DB) (err error) {
+	if f.At, err = f.at.Resolve(ctx, db); err != nil {
+		return err
+	}
+	do, name, reporter := rewind.Plan, "comparing keys", env.Progress()
+	if f.apply {
+		do, name = rewind.Apply, "rewinding keys"
+	}
+	f.warnOfJobs(ctx, db, reporter)
+	step := reporter.Step(name, 0, progress.Things)
+	f.Progress, f.Note = step.Set, reporter.Note
+	report, err := do(ctx, db, f.Options)
+	step.Done()
+	if lost, ok := errors.AsType[*client.TimestampUnavailableError](err); ok && lost.Timestamp == f.At {
+		err = cli.WithAdvice(err, "to read that time from a continuous backup, add --repository REPO")
+	}
+	written := report.PutBack.Records + report.Reverted.Records + report.Deleted.Records
+	switch {
+	case err == nil && !f.apply && written > 0:
+		defer reporter.Note(fmt.Sprintf("nothing was changed; to make these changes, repeat the command with --at %s --apply", f.At))
+	case err == nil || errors.Is(err, rewind.ErrIncomplete):
+	case f.apply && written > 0:
+		defer reporter.Note(fmt.Sprintf("the rewind is not finished; to continue it, repeat the command with --at %s", f.At))
+	default:
+		return err
+	}
+	return cmp.Or(err, f.print(env, report))
+}
+
+// warnOfJobs names the jobs that can spoil the result. It says nothing if the jobs cannot be listed.
+func (f *rewindFlags) warnOfJobs(ctx context.Context, db *client.DB, reporter *progress.Reporter) {
+	jobs, _ := db.ListJobs(ctx, client.JobFilter{Unfinished: true, Brief: true})
+	for _, j := range jobs {
+		switch {
+		case j.Keyspace != f.Keyspace || !(keys.Span{Start: f.Start, End: f.End}).Overlaps(keys.Span{Start: j.Start, End: j.End}):
+		case j.Kind == client.JobTrigger:
+			reporter.Note(fmt.Sprintf("warning: trigger %s runs for the writes of a rewind; do not also rewind what it maintains, such as a total", j.ID))
+		case j.Kind == client.JobOnKeys:
+			reporter.Note(fmt.Sprintf(`warning: job %[1]s (%s) has not ended, and may go on changing these keys; "locus job cancel %[1]s" stops it`, j.ID, j.Work))
+		}
+	}
+}
+
+// TallyJSON is a number of records with some of their keys.
+type TallyJSON struct {
+	Records  int64    `json:"records"`
+	Examples []string `json:"examples"`
+}
+
+// ProblemJSON says why a record was not rewound.
+type ProblemJSON struct {
+	Key     string `json:"key"`
+	Message string `json:"message"`
+}
+
+func (f *rewindFlags) print(env *cli.Env, r rewind.Report) error {
+	out := map[string]any{
+		"keyspace": f.Keyspace, "time": moment.Format(f.At), "timestamp": f.At.String(), "applied": f.apply,
+		"unchanged": r.Unchanged, "refused": r.Refused,
+	}
+	text := fmt.Sprintf("keyspace %q as of %s:\n", f.Keyspace, moment.Format(f.At))
+	tense := func(would, did string) string { return map[bool]string{false: "would " + would, true: did}[f.apply] }
+	for i, row := range []struct {
+		rewind.Tally
+		field, verb, why string
+	}{
+		{r.PutBack, "put_back", tense("put back", "put back"), ""},
+		{r.Reverted, "reverted", tense("revert", "reverted"), ""},
+		{r.Deleted, "deleted", tense("delete", "deleted"), ""},
+		{r.Kept, "kept", tense("keep", "kept"), " written since (--only-missing)"},
+		{r.Overtaken, "overtaken", tense("keep", "kept"), " written by others during the rewind"},
+		{r.Expired, "expired", tense("leave out", "left out"), " that would have expired by now"},
+		{r.Locks, "locks", tense("leave", "left"), " of locks alone"},
+	} {
+		examples := []string{}
+		for _, key := range row.Examples {
+			examples = append(examples, env.Keys().Text(key))
+		}
+		if out[row.field] = (TallyJSON{row.Records, examples}); row.Records > int64(len(examples)) {
+			examples = append(examples, "...")
+		}
+		if i < 3 || row.Records > 0 {
+			line := fmt.Sprintf("%s %s%s", row.verb, output.Quantity(row.Records, "record"), row.why)
+			text += strings.Join(append([]string{line}, examples...), "\n  ") + "\n"
+		}
+	}
+	if r.Refused > 0 {
+		text += fmt.Sprintf("cannot rewind %s\n", output.Quantity(r.Refused, "record"))
+	}
+	problems := []ProblemJSON{}
+	for _, p := range r.Problems {
+		problems = append(problems, ProblemJSON{env.Keys().Text(p.Key), p.Err.Error()})
+		text += fmt.Sprintf("  %s: %s\n", env.Keys().Text(p.Key), output.Printable([]byte(p.Err.Error())))
+	}
+	if out["problems"] = problems; env.JSON() {
+		return output.JSON(env.Out, out)
+	}
+	_, err := fmt.Fprintf(env.Out, "%s%s unchanged\n", text, output.Quantity(r.Unchanged, "record"))
+	return err
+}
