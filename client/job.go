@@ -23,6 +23,8 @@ import (
 type Job struct {
 	db *DB
 	id string
+	// name is how key records refer to a job that RestoreJob has returned.
+	name string
 }
 
 // JobOption is an option of Func.Apply, DB.DeleteSpan, DB.ExpireSpan and DB.QueryInto.
@@ -251,7 +253,7 @@ func createJob(ctx context.Context, ks *Keyspace, id string, work *locuspb.JobWo
 	db := ks.db
 	ctx, cancel := db.limited(ctx)
 	defer cancel()
-	job := &Job{db, id}
+	job := &Job{db: db, id: id}
 	return job, ks.withLayout(ctx, func(l *keys.Layout) error {
 		global, err := in(l)
 		if err != nil {
@@ -283,7 +285,7 @@ func ambiguousIfEnded(ctx context.Context, sent bool, err error) error {
 
 // Job returns a handle to the job with this id. If several users have a job with one name, the name means the caller's
 // own, or else the only one that the caller may see. NAME/OWNER means that of a particular user.
-func (db *DB) Job(id string) *Job { return &Job{db, id} }
+func (db *DB) Job(id string) *Job { return &Job{db: db, id: id} }
 
 func jobStatus(j *locuspb.Job) JobStatus {
 	s := JobStatus{

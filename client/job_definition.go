@@ -27,6 +27,11 @@ type JobDefinition struct {
 	Rate     uint64
 	Paused   bool
 	Work     []byte // the rest, in an opaque form that later releases can read
+
+	// A backup needs these to let the job continue.
+	Names    []string  // how the cluster's records refer to the job, and then to those that it was restored from
+	Complete Timestamp // from when a restored job has all its state; 0: it has none from a backup
+	Expiries bool      // it is a trigger that gets expiry events
 }
 
 // JobDefinitions returns the definitions of the jobs that have not ended, by id.
@@ -48,7 +53,11 @@ func (db *DB) JobDefinitions(ctx context.Context) ([]JobDefinition, error) {
 		all = append(all, JobDefinition{
 			ID: j.Id, Owner: j.Owner, Kind: s.Kind, Keyspace: uint32(on), Into: j.Work.GetOptions().GetWindow().GetInto(),
 			Function: api.JobFunction(j.Work), Version: j.Version, Rate: j.Rate, Paused: s.State == JobPaused, Work: work,
+			Complete: Timestamp(j.Complete), Expiries: j.Work.GetOptions().GetTrigger().GetExpiries(),
 		})
+		if j.Name != "" { // nodes of earlier releases don't tell it
+			all[len(all)-1].Names = append([]string{j.Name}, j.FormerNames...)
+		}
 	}
 	return all, nil
 }
@@ -58,7 +67,7 @@ func (db *DB) JobDefinitions(ctx context.Context) ([]JobDefinition, error) {
 // the original one. Owner counts only if the caller administers the cluster; other users own what they restore.
 //
 // The first Job.Resume of a trigger or a window job needs FromNow or FromExisting. Errors are as for CreateTrigger, but the
-// cluster must be at version 9.
+// cluster must be at version 9. Package backup also restores the job's progress.
 func (db *DB) RestoreJob(ctx context.Context, d JobDefinition) (*Job, error) {
 	w := new(locuspb.JobWork)
 	if proto.Unmarshal(d.Work, w) != nil || !moveSpan(w.Span, ids.KeyspaceID(d.Keyspace)) {
@@ -74,9 +83,12 @@ func (db *DB) RestoreJob(ctx context.Context, d JobDefinition) (*Job, error) {
 	defer cancel()
 	req := &locuspb.CreateJobRequest{
 		Id: d.ID, Restored: w, RestoredVersion: d.Version, RestoredOwner: d.Owner, Rate: d.Rate, Clock: uint64(db.Token()),
+		RestoredNames: d.Names,
 	}
 	resp, err := callNew(ctx, db, "jobs", rpc(service.CreateJob, req))
-	return db.Job(cmp.Or(resp.GetJob().GetId(), d.ID)), ambiguousIfEnded(ctx, true, public(err, nil))
+	job := db.Job(cmp.Or(resp.GetJob().GetId(), d.ID))
+	job.name = resp.GetJob().GetName()
+	return job, ambiguousIfEnded(ctx, true, public(err, nil))
 }
 
 // moveSpan changes a span to the same keys of another keyspace. It returns false if the span is not inside one keyspace.

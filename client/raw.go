@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/rawclient"
 )
@@ -14,5 +15,9 @@ func init() {
 		done := db.driver.Do(ctx, op)
 		done.Err = public(done.Err, nil)
 		return done
+	}
+	rawclient.JobName = func(job any) string { return job.(*Job).name }
+	rawclient.CompleteJob = func(ctx context.Context, job any, at uint64) error {
+		return job.(*Job).change(ctx, &locuspb.ChangeJobRequest{Complete: at})
 	}
 }

@@ -122,7 +122,20 @@ type Follow struct {
 	Counts FollowCounts
 	// Calls are those of a trigger, for the changes behind Done; nil: there are none.
 	Calls *Calls
+	// Backlog makes it a step for the backlog of a restored job (rule Y8). Folded are the changes of a backlog that Done has passed.
+	Backlog BacklogAction
+	Folded  []*locuspb.Change
 }
+
+// BacklogAction says what a step does with a backlog. See [jobeval.BacklogAction].
+type BacklogAction = jobeval.BacklogAction
+
+const (
+	// ReadBacklog only returns the page behind Follow.Done, which must have a backlog.
+	ReadBacklog = jobeval.ReadBacklog
+	// DiscardBacklog deletes some of the backlog. Once none is left, the job begins anew where it had one.
+	DiscardBacklog = jobeval.DiscardBacklog
+)
 
 // Followed is the outcome of a Follow.
 type Followed struct {
@@ -134,6 +147,8 @@ type Followed struct {
 	Err   error
 	// Burying is Calls.Bury for the next step.
 	Burying bool
+	// Backlog is the page that ReadBacklog has asked for.
+	Backlog *locuspb.ChangesResponse
 }
 
 // FollowCounts has the numbers of changes that were Visited, Changed, Failed and Late. Its method Fail counts a change
@@ -220,6 +235,7 @@ func (f *Follow) internal() *jobeval.Follow {
 	in := &jobeval.Follow{
 		Job: f.Job, Span: f.Span, Deadline: f.Deadline, Revision: f.Revision, Restart: f.Restart, Existing: f.Existing, Done: f.Done,
 		Parts: make([]jobeval.Part, len(f.Parts)), Counts: jobeval.FollowCounts(f.Counts), Calls: (*jobeval.Calls)(f.Calls),
+		Backlog: f.Backlog, Folded: f.Folded,
 	}
 	for i, p := range f.Parts {
 		in.Parts[i] = jobeval.Part(p)
@@ -228,5 +244,5 @@ func (f *Follow) internal() *jobeval.Follow {
 }
 
 func followedOf(out jobeval.Followed) Followed {
-	return Followed{Progress: Progress(out.Progress), Stale: out.Stale, Taken: out.Taken, Err: out.Err, Burying: out.Burying}
+	return Followed{Progress: Progress(out.Progress), Stale: out.Stale, Taken: out.Taken, Err: out.Err, Burying: out.Burying, Backlog: out.Backlog}
 }

@@ -176,7 +176,17 @@ func (s *Store) Forget(id ids.RangeID, job []byte, span keys.Span, deadline hlc.
 		done(keys.Span{}, &api.RangeNotFoundError{Range: id})
 		return
 	}
-	r.seq.submit(jobCommand(func(e jobEval) (keys.Span, error) { return e.Forget(job, span, deadline) }, done))
+	more := false
+	r.seq.submit(jobCommand(func(e jobEval) (part keys.Span, err error) {
+		part, more, err = e.Forget(job, span, deadline)
+		return part, err
+	}, func(part keys.Span, err error) {
+		if err != nil || !more {
+			done(part, err)
+			return
+		}
+		s.exec.Go(QueueRead, func() { s.Forget(id, job, span, deadline, done) })
+	}))
 }
 
 // actOnWindow is the dueHandler of windows.

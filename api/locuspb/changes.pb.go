@@ -90,14 +90,17 @@ type ChangesRequest struct {
 	WaitMs int64 `protobuf:"varint,6,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// If the time to wait ends and the range's newest entry is older than this, the range writes an empty one, so that `to`
 	// is recent. 0: it never does.
-	MaxAgeMs      int64         `protobuf:"varint,7,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`
-	Where         string        `protobuf:"bytes,8,opt,name=where,proto3" json:"where,omitempty"`                               // an expression of queries, which selects records (rule W8); empty: all
-	Previous      bool          `protobuf:"varint,9,opt,name=previous,proto3" json:"previous,omitempty"`                        // send the values that the changes have replaced
-	AnyReplica    bool          `protobuf:"varint,10,opt,name=any_replica,json=anyReplica,proto3" json:"any_replica,omitempty"` // a follower may answer, because the leaseholder's history does not reach back to `from`
-	Causes        bool          `protobuf:"varint,11,opt,name=causes,proto3" json:"causes,omitempty"`                           // say which trigger or message has written a change (rule Y6)
-	Expiries      bool          `protobuf:"varint,12,opt,name=expiries,proto3" json:"expiries,omitempty"`                       // also send the deletes of expired records (rule C10)
-	Watch         uint64        `protobuf:"fixed64,13,opt,name=watch,proto3" json:"watch,omitempty"`                            // random, and the same in all requests of a watch, so that it can be listed and ended; 0: not known
-	Cursor        *RecordCursor `protobuf:"bytes,14,opt,name=cursor,proto3" json:"cursor,omitempty"`                            // RECORDS: the `next` of the previous page
+	MaxAgeMs   int64         `protobuf:"varint,7,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`
+	Where      string        `protobuf:"bytes,8,opt,name=where,proto3" json:"where,omitempty"`                               // an expression of queries, which selects records (rule W8); empty: all
+	Previous   bool          `protobuf:"varint,9,opt,name=previous,proto3" json:"previous,omitempty"`                        // send the values that the changes have replaced
+	AnyReplica bool          `protobuf:"varint,10,opt,name=any_replica,json=anyReplica,proto3" json:"any_replica,omitempty"` // a follower may answer, because the leaseholder's history does not reach back to `from`
+	Causes     bool          `protobuf:"varint,11,opt,name=causes,proto3" json:"causes,omitempty"`                           // say which trigger or message has written a change (rule Y6)
+	Expiries   bool          `protobuf:"varint,12,opt,name=expiries,proto3" json:"expiries,omitempty"`                       // also send the deletes of expired records (rule C10)
+	Watch      uint64        `protobuf:"fixed64,13,opt,name=watch,proto3" json:"watch,omitempty"`                            // random, and the same in all requests of a watch, so that it can be listed and ended; 0: not known
+	Cursor     *RecordCursor `protobuf:"bytes,14,opt,name=cursor,proto3" json:"cursor,omitempty"`                            // RECORDS: the `next` of the previous page
+	// EXISTING: only the records that expire up to this timestamp, also those that have expired and are not removed yet. It needs
+	// cluster version 15.
+	ExpiringBy    uint64 `protobuf:"varint,15,opt,name=expiring_by,json=expiringBy,proto3" json:"expiring_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -228,6 +231,13 @@ func (x *ChangesRequest) GetCursor() *RecordCursor {
 		return x.Cursor
 	}
 	return nil
+}
+
+func (x *ChangesRequest) GetExpiringBy() uint64 {
+	if x != nil {
+		return x.ExpiringBy
+	}
+	return 0
 }
 
 // RecordCursor is the first version of a key record that a page lacks. Pages are in the order of the records' keys, and have
@@ -579,7 +589,7 @@ var File_locus_v1_changes_proto protoreflect.FileDescriptor
 
 const file_locus_v1_changes_proto_rawDesc = "" +
 	"\n" +
-	"\x16locus/v1/changes.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xec\x03\n" +
+	"\x16locus/v1/changes.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\x8d\x04\n" +
 	"\x0eChangesRequest\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.locus.v1.ChangesRequest.KindR\x04kind\x12\"\n" +
 	"\x04span\x18\x02 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x12\n" +
@@ -597,7 +607,9 @@ const file_locus_v1_changes_proto_rawDesc = "" +
 	"\x06causes\x18\v \x01(\bR\x06causes\x12\x1a\n" +
 	"\bexpiries\x18\f \x01(\bR\bexpiries\x12\x14\n" +
 	"\x05watch\x18\r \x01(\x06R\x05watch\x12.\n" +
-	"\x06cursor\x18\x0e \x01(\v2\x16.locus.v1.RecordCursorR\x06cursor\"9\n" +
+	"\x06cursor\x18\x0e \x01(\v2\x16.locus.v1.RecordCursorR\x06cursor\x12\x1f\n" +
+	"\vexpiring_by\x18\x0f \x01(\x04R\n" +
+	"expiringBy\"9\n" +
 	"\x04Kind\x12\v\n" +
 	"\aCHANGES\x10\x00\x12\f\n" +
 	"\bEXISTING\x10\x01\x12\t\n" +

@@ -49,6 +49,11 @@ func (m *ChangesRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.ExpiringBy != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ExpiringBy))
+		i--
+		dAtA[i] = 0x78
+	}
 	if m.Cursor != nil {
 		size, err := m.Cursor.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -426,6 +431,9 @@ func (m *ChangesRequest) SizeVT() (n int) {
 	if m.Cursor != nil {
 		l = m.Cursor.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.ExpiringBy != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.ExpiringBy))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -856,6 +864,25 @@ func (m *ChangesRequest) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 15:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ExpiringBy", wireType)
+			}
+			m.ExpiringBy = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ExpiringBy |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

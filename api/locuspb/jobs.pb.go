@@ -87,6 +87,7 @@ const (
 	Job_UNDECIDED     Job_Restored = 1 // the first resume must choose
 	Job_FROM_NOW      Job_Restored = 2
 	Job_FROM_EXISTING Job_Restored = 3
+	Job_CONTINUED     Job_Restored = 4 // with its backlog (rule Y8); from cluster version 15
 )
 
 // Enum value maps for Job_Restored.
@@ -96,12 +97,14 @@ var (
 		1: "UNDECIDED",
 		2: "FROM_NOW",
 		3: "FROM_EXISTING",
+		4: "CONTINUED",
 	}
 	Job_Restored_value = map[string]int32{
 		"NOT_RESTORED":  0,
 		"UNDECIDED":     1,
 		"FROM_NOW":      2,
 		"FROM_EXISTING": 3,
+		"CONTINUED":     4,
 	}
 )
 
@@ -762,6 +765,11 @@ type Job struct {
 	Summary  []byte       `protobuf:"bytes,32,opt,name=summary,proto3" json:"summary,omitempty"`
 	KeySum   uint64       `protobuf:"fixed64,33,opt,name=key_sum,json=keySum,proto3" json:"key_sum,omitempty"`
 	Restored Job_Restored `protobuf:"varint,34,opt,name=restored,proto3,enum=locus.v1.Job_Restored" json:"restored,omitempty"`
+	// complete is the timestamp from which the ranges have all the state of a restored job, so that its first resume need not
+	// choose. 0: they don't, or that resume has discarded it.
+	Complete uint64 `protobuf:"varint,39,opt,name=complete,proto3" json:"complete,omitempty"`
+	// The names of the jobs that it was restored from, newest first. The writes of their dead tasks count as its own (rule Y6).
+	FormerNames []string `protobuf:"bytes,41,rep,name=former_names,json=formerNames,proto3" json:"former_names,omitempty"`
 	// These are written from cluster version 13.
 	Owner     string `protobuf:"bytes,36,opt,name=owner,proto3" json:"owner,omitempty"`                          // who has created the job (rule U17); empty: it is not known
 	StoppedBy string `protobuf:"bytes,37,opt,name=stopped_by,json=stoppedBy,proto3" json:"stopped_by,omitempty"` // who has paused or canceled it; empty once it is resumed
@@ -776,6 +784,7 @@ type Job struct {
 	Into          string   `protobuf:"bytes,29,opt,name=into,proto3" json:"into,omitempty"`                         // name of the keyspace of a window job's results
 	Keys          *Span    `protobuf:"bytes,30,opt,name=keys,proto3" json:"keys,omitempty"`                         // the span in keys of the keyspace; a bound that is missing is that of the keyspace
 	Restricted    bool     `protobuf:"varint,35,opt,name=restricted,proto3" json:"restricted,omitempty"`            // the caller may not read the span, so the counts are left out
+	Name          string   `protobuf:"bytes,40,opt,name=name,proto3" json:"name,omitempty"`                         // how key records and the causes of changes refer to the job
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -992,6 +1001,20 @@ func (x *Job) GetRestored() Job_Restored {
 	return Job_NOT_RESTORED
 }
 
+func (x *Job) GetComplete() uint64 {
+	if x != nil {
+		return x.Complete
+	}
+	return 0
+}
+
+func (x *Job) GetFormerNames() []string {
+	if x != nil {
+		return x.FormerNames
+	}
+	return nil
+}
+
 func (x *Job) GetOwner() string {
 	if x != nil {
 		return x.Owner
@@ -1076,6 +1099,13 @@ func (x *Job) GetRestricted() bool {
 	return false
 }
 
+func (x *Job) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 type CreateJobRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1087,6 +1117,7 @@ type CreateJobRequest struct {
 	Restored        *JobWork `protobuf:"bytes,5,opt,name=restored,proto3" json:"restored,omitempty"`
 	RestoredVersion uint32   `protobuf:"varint,6,opt,name=restored_version,json=restoredVersion,proto3" json:"restored_version,omitempty"` // of the function; 0: as in the work
 	RestoredOwner   string   `protobuf:"bytes,7,opt,name=restored_owner,json=restoredOwner,proto3" json:"restored_owner,omitempty"`        // counts only for an administrator of the cluster; other users own what they restore
+	RestoredNames   []string `protobuf:"bytes,8,rep,name=restored_names,json=restoredNames,proto3" json:"restored_names,omitempty"`        // Job.former_names
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1168,6 +1199,13 @@ func (x *CreateJobRequest) GetRestoredOwner() string {
 		return x.RestoredOwner
 	}
 	return ""
+}
+
+func (x *CreateJobRequest) GetRestoredNames() []string {
+	if x != nil {
+		return x.RestoredNames
+	}
+	return nil
 }
 
 type CreateJobResponse struct {
@@ -1491,8 +1529,10 @@ type ChangeJobRequest struct {
 	// When a job is resumed: see Job.restart.
 	Restart         bool `protobuf:"varint,5,opt,name=restart,proto3" json:"restart,omitempty"`
 	RestartExisting bool `protobuf:"varint,6,opt,name=restart_existing,json=restartExisting,proto3" json:"restart_existing,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// A restore has written all the state of the job, up to this timestamp: see Job.complete. It needs cluster version 15.
+	Complete      uint64 `protobuf:"varint,7,opt,name=complete,proto3" json:"complete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChangeJobRequest) Reset() {
@@ -1565,6 +1605,13 @@ func (x *ChangeJobRequest) GetRestartExisting() bool {
 		return x.RestartExisting
 	}
 	return false
+}
+
+func (x *ChangeJobRequest) GetComplete() uint64 {
+	if x != nil {
+		return x.Complete
+	}
+	return 0
 }
 
 type ChangeJobResponse struct {
@@ -1994,7 +2041,8 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\n" +
 	"SkippedKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xc0\t\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xa2\n" +
+	"\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x04R\acreated\x12%\n" +
@@ -2023,7 +2071,9 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x04rows\x18\x1f \x01(\x04H\x00R\x04rows\x88\x01\x01\x12\x18\n" +
 	"\asummary\x18  \x01(\fR\asummary\x12\x17\n" +
 	"\akey_sum\x18! \x01(\x06R\x06keySum\x122\n" +
-	"\brestored\x18\" \x01(\x0e2\x16.locus.v1.Job.RestoredR\brestored\x12\x14\n" +
+	"\brestored\x18\" \x01(\x0e2\x16.locus.v1.Job.RestoredR\brestored\x12\x1a\n" +
+	"\bcomplete\x18' \x01(\x04R\bcomplete\x12!\n" +
+	"\fformer_names\x18) \x03(\tR\vformerNames\x12\x14\n" +
 	"\x05owner\x18$ \x01(\tR\x05owner\x12\x1d\n" +
 	"\n" +
 	"stopped_by\x18% \x01(\tR\tstoppedBy\x12\x18\n" +
@@ -2038,13 +2088,15 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x04keys\x18\x1e \x01(\v2\x0e.locus.v1.SpanR\x04keys\x12\x1e\n" +
 	"\n" +
 	"restricted\x18# \x01(\bR\n" +
-	"restricted\"L\n" +
+	"restricted\x12\x12\n" +
+	"\x04name\x18( \x01(\tR\x04name\"[\n" +
 	"\bRestored\x12\x10\n" +
 	"\fNOT_RESTORED\x10\x00\x12\r\n" +
 	"\tUNDECIDED\x10\x01\x12\f\n" +
 	"\bFROM_NOW\x10\x02\x12\x11\n" +
-	"\rFROM_EXISTING\x10\x03B\a\n" +
-	"\x05_rows\"\xf4\x01\n" +
+	"\rFROM_EXISTING\x10\x03\x12\r\n" +
+	"\tCONTINUED\x10\x04B\a\n" +
+	"\x05_rows\"\x9b\x02\n" +
 	"\x10CreateJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x04work\x18\x02 \x01(\v2\x11.locus.v1.JobWorkR\x04work\x12\x14\n" +
@@ -2052,7 +2104,8 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x04rate\x18\x04 \x01(\x04R\x04rate\x12-\n" +
 	"\brestored\x18\x05 \x01(\v2\x11.locus.v1.JobWorkR\brestored\x12)\n" +
 	"\x10restored_version\x18\x06 \x01(\rR\x0frestoredVersion\x12%\n" +
-	"\x0erestored_owner\x18\a \x01(\tR\rrestoredOwner\"J\n" +
+	"\x0erestored_owner\x18\a \x01(\tR\rrestoredOwner\x12%\n" +
+	"\x0erestored_names\x18\b \x03(\tR\rrestoredNames\"J\n" +
 	"\x11CreateJobResponse\x12\x1f\n" +
 	"\x03job\x18\x01 \x01(\v2\r.locus.v1.JobR\x03job\x12\x14\n" +
 	"\x05clock\x18\x02 \x01(\x04R\x05clock\"\xf9\x01\n" +
@@ -2076,14 +2129,15 @@ const file_locus_v1_jobs_proto_rawDesc = "" +
 	"\x05paged\x18\x03 \x01(\bR\x05paged\"\"\n" +
 	"\x10DeleteJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x13\n" +
-	"\x11DeleteJobResponse\"\xcf\x01\n" +
+	"\x11DeleteJobResponse\"\xeb\x01\n" +
 	"\x10ChangeJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06wanted\x18\x02 \x01(\x0e2\x12.locus.v1.JobStateR\x06wanted\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\rR\aversion\x12\x17\n" +
 	"\x04rate\x18\x04 \x01(\x04H\x00R\x04rate\x88\x01\x01\x12\x18\n" +
 	"\arestart\x18\x05 \x01(\bR\arestart\x12)\n" +
-	"\x10restart_existing\x18\x06 \x01(\bR\x0frestartExistingB\a\n" +
+	"\x10restart_existing\x18\x06 \x01(\bR\x0frestartExisting\x12\x1a\n" +
+	"\bcomplete\x18\a \x01(\x04R\bcompleteB\a\n" +
 	"\x05_rate\"H\n" +
 	"\x11ChangeJobResponse\x12\x1f\n" +
 	"\x03job\x18\x01 \x01(\v2\r.locus.v1.JobR\x03job\x12\x12\n" +

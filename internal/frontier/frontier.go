@@ -26,6 +26,8 @@ type Piece struct {
 	Done hlc.Timestamp
 	// Existing: the records that the span had at Done are still to be read, before its later changes.
 	Existing bool
+	// Backlog, together with Existing: the backlog of a restored job takes the place of these records. Positions never have it.
+	Backlog bool
 }
 
 // Frontier is a list of pieces in key order, without gaps. Its methods never modify it.
@@ -37,7 +39,7 @@ func (f Frontier) Append(p Piece) Frontier {
 	if p.Span.Empty() {
 		return f
 	}
-	if n := len(f) - 1; n >= 0 && f[n].Done == p.Done && f[n].Existing == p.Existing {
+	if n := len(f) - 1; n >= 0 && f[n].Done == p.Done && f[n].Existing == p.Existing && f[n].Backlog == p.Backlog {
 		f[n].Span.End = p.Span.End
 		return f
 	}
@@ -75,6 +77,14 @@ func (f Frontier) Resolved() hlc.Timestamp {
 	return f.Oldest()
 }
 
+// Backlog returns the first piece whose backlog is still to be read.
+func (f Frontier) Backlog() (Piece, bool) {
+	if i := slices.IndexFunc(f, func(p Piece) bool { return p.Backlog }); i >= 0 {
+		return f[i], true
+	}
+	return Piece{}, false
+}
+
 // Raise returns the frontier in which a span is done at least up to a timestamp, with its existing records.
 func (f Frontier) Raise(span keys.Span, to hlc.Timestamp) Frontier {
 	out := make(Frontier, 0, len(f)+1)
@@ -85,11 +95,11 @@ func (f Frontier) Raise(span keys.Span, to hlc.Timestamp) Frontier {
 			continue
 		}
 		if bytes.Compare(p.Span.Start, inside.Start) < 0 {
-			out = out.Append(Piece{keys.Span{Start: p.Span.Start, End: inside.Start}, p.Done, p.Existing})
+			out = out.Append(Piece{keys.Span{Start: p.Span.Start, End: inside.Start}, p.Done, p.Existing, p.Backlog})
 		}
 		out = out.Append(Piece{Span: inside, Done: max(p.Done, to)})
 		if inside.End != nil {
-			out = out.Append(Piece{keys.Span{Start: inside.End, End: p.Span.End}, p.Done, p.Existing})
+			out = out.Append(Piece{keys.Span{Start: inside.End, End: p.Span.End}, p.Done, p.Existing, p.Backlog})
 		}
 	}
 	return out
@@ -126,6 +136,9 @@ func (f Frontier) After(page *locuspb.ChangesResponse, n int) Frontier {
 	last := page.Changes[n-1]
 	before := keys.Span{Start: span.Start, End: keys.Next(last.Key)}
 	if page.Existing {
+		if bytes.Equal(page.Changes[n].Key, last.Key) { // a backlog can have several changes of a key
+			before.End = last.Key
+		}
 		return f.Raise(before, to)
 	}
 	at := hlc.Timestamp(last.Timestamp)

@@ -92,7 +92,7 @@ func sealed(body []byte) []byte {
 	return binary.BigEndian.AppendUint32(slices.Clone(body), crc32.Checksum(body, castagnoli))
 }
 
-var sample = Frontier{{keys.Span{Start: []byte("a"), End: []byte("m")}, 7, true}, {keys.Span{Start: []byte("m")}, 9, false}}
+var sample = Frontier{{keys.Span{Start: []byte("a"), End: []byte("m")}, 7, true, false}, {keys.Span{Start: []byte("m")}, 9, false, false}}
 
 // Users keep positions across releases, so the encoding is fixed.
 func TestPositions(t *testing.T) {

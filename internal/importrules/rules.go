@@ -32,6 +32,10 @@ var components = []component{
 		because: "a leaf package knows no component, so that every component may know it",
 	},
 	{
+		path: "internal/backlog", knows: with("api"), never: []string{"net", "os"},
+		because: "restores and stores encode a backlog in one way: it knows api and leaf packages",
+	},
+	{
 		path: "internal/clientcore", knows: with("api", "internal/frontier", "internal/message"), never: []string{"net", "os"},
 		because: "the client's core is driven by simulations: it knows api and leaf packages, and does no I/O",
 	},
@@ -170,7 +174,7 @@ var components = []component{
 	},
 	{
 		path: "raftstore/internal/jobeval", never: []string{"net", "os"},
-		knows:   with("api", "internal/frontier", "internal/message", "raftstore/internal/entry", "raftstore/internal/storefmt"),
+		knows:   with("api", "internal/backlog", "internal/frontier", "internal/message", "raftstore/internal/entry", "raftstore/internal/storefmt"),
 		because: "the steps of jobs see one batch through interfaces, and know neither the store nor its replicas",
 	},
 	{

@@ -10,10 +10,12 @@ import (
 	"github.com/locuskv/locus/internal/wire"
 )
 
-// The versions of the encoding of a Frontier. The second is used only for one with a timestamp.
+// The versions of the encoding of a Frontier. The second is used only for one with a timestamp, and the third only for one
+// with a backlog.
 const (
 	frontierFormat = 1
 	timedFormat    = 2
+	backlogFormat  = 3
 )
 
 // Frontier is the data of a piece of a Progress record: how far a job has come in the piece's span, and what it has
@@ -28,13 +30,18 @@ type Frontier struct {
 	// existed at Done, and its counts are of changes.
 	Done hlc.Timestamp
 	Late uint64 // puts that came too late for their windows
+	// Backlog: the job was restored, and has to handle its Backlog records in the span before the changes above Done. Next is
+	// then the key from which there may be such records.
+	Backlog bool
 }
 
 // Encode returns the data of a piece.
 func (f *Frontier) Encode() []byte {
 	out := append(make([]byte, 0, 16+len(f.Next)), frontierFormat)
 	if f.Done != 0 {
-		out[0] = timedFormat
+		if out[0] = timedFormat; f.Backlog {
+			out[0] = backlogFormat
+		}
 		out = binary.AppendUvarint(binary.BigEndian.AppendUint64(out, uint64(f.Done)), f.Late)
 	}
 	done := byte(0)
@@ -51,8 +58,8 @@ func (f *Frontier) Encode() []byte {
 func DecodeFrontier(data []byte) (Frontier, error) {
 	d := wire.NewReader(data, errShort)
 	var f Frontier
-	if len(data) > 0 && data[0] == timedFormat {
-		d.Byte()
+	if len(data) > 0 && (data[0] == timedFormat || data[0] == backlogFormat) {
+		f.Backlog = d.Byte() == backlogFormat
 		if f.Done, f.Late = hlc.Timestamp(d.Uint64()), d.Uvarint(); f.Done == 0 {
 			d.Fail()
 		}
@@ -77,7 +84,7 @@ func cutFrontier(data, at []byte) (left, right []byte, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	l, r := f, Frontier{Next: f.Next, Done: f.Done}
+	l, r := f, Frontier{Next: f.Next, Done: f.Done, Backlog: f.Backlog}
 	if f.Next == nil || bytes.Compare(f.Next, at) >= 0 {
 		l.Next = nil
 	} else {

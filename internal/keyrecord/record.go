@@ -28,14 +28,15 @@ const (
 	Progress  Kind = 'p' // how far a job is done
 	Window    Kind = 'w' // the state of one window of time
 	Outcome   Kind = 'i' // the response to a command with an idempotency key
+	Backlog   Kind = 'b' // a change that a restored job has yet to handle
 )
 
 // Kinds has all kinds, in the order of their records in the engine.
-var Kinds = []Kind{Outcome, Lock, Outbox, Progress, Receipt, Task, Window, Exclusive}
+var Kinds = []Kind{Backlog, Outcome, Lock, Outbox, Progress, Receipt, Task, Window, Exclusive}
 
 // Saved has the kinds that backups read and restores write, in the same order. The others last only as long as a client's
 // request or transaction.
-var Saved = []Kind{Outbox, Progress, Receipt, Task, Window}
+var Saved = []Kind{Backlog, Outbox, Progress, Receipt, Task, Window}
 
 // MessageIDLen is the length of the id of a message that is not the end of a lock.
 const MessageIDLen = 24

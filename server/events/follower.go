@@ -3,6 +3,7 @@ package events
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -40,6 +41,8 @@ type follower struct {
 	// saved is the progress as the last step has returned it. done is at or above its frontier.
 	saved raftstore.Progress
 	done  frontier.Frontier
+	// inBacklog: the last page that was read is a part of a restored job's backlog (rule Y8).
+	inBacklog bool
 }
 
 // restShare: a frontier is saved after this part of the retention window at the latest. So it needs no history beyond the window.
@@ -53,8 +56,16 @@ func follow(r Range, job *locuspb.Job, retention time.Duration) (*follower, erro
 	if job.Restored != locuspb.Job_NOT_RESTORED {
 		existing = job.Restored == locuspb.Job_FROM_EXISTING
 	}
-	_, err := f.step(&raftstore.Follow{Existing: existing})
-	return f, err
+	for {
+		begin := &raftstore.Follow{Existing: existing}
+		if job.Restored != locuspb.Job_CONTINUED {
+			begin.Backlog = raftstore.DiscardBacklog
+		}
+		_, err := f.step(begin)
+		if _, left := f.saved.Frontier.Backlog(); err != nil || f.saved.Frontier != nil && (!left || job.Restored == locuspb.Job_CONTINUED) {
+			return f, err
+		}
+	}
 }
 
 // step takes a step from done.
@@ -73,6 +84,12 @@ func (f *follower) step(s *raftstore.Follow) (raftstore.Followed, error) {
 // read returns the next page, which may be empty, after wait at the latest.
 func (f *follower) read(ctx context.Context, wait time.Duration) (*locuspb.ChangesResponse, error) {
 	for {
+		if _, f.inBacklog = f.done.Backlog(); f.inBacklog {
+			if out, err := f.step(&raftstore.Follow{Backlog: raftstore.ReadBacklog}); err != nil || !out.Stale {
+				return out.Backlog, err
+			}
+			continue
+		}
 		page, err := Read(ctx, f.Range, f.job, f.done, wait)
 		lost, isGap := errors.AsType[*api.TimestampUnavailableError](err)
 		if !isGap {
@@ -112,7 +129,7 @@ func Read(ctx context.Context, r Reader, job *locuspb.Job, done frontier.Frontie
 	}
 	name, others := api.JobName(job), page.Changes[:0]
 	for _, c := range page.Changes {
-		if string(c.Job) != name { // rule Y6
+		if string(c.Job) != name && !slices.Contains(job.FormerNames, string(c.Job)) { // rule Y6
 			others = append(others, c)
 		}
 	}

@@ -46,7 +46,8 @@ type window struct {
 	parts  map[string]*part // by the user key of the result
 	bytes  int
 	counts raftstore.FollowCounts
-	since  time.Time // when the first change was folded; zero: none was
+	folded []*locuspb.Change // those of a backlog, which the step deletes
+	since  time.Time         // when the first change was folded; zero: none was
 }
 
 type part struct {
@@ -96,14 +97,16 @@ func (w *window) next(ctx context.Context) error {
 			w.since = time.Now()
 			w.Behind(max(hlc.Timestamp(c.Timestamp), w.done.Oldest()))
 		}
-		w.fold(c)
+		if w.fold(c); w.inBacklog {
+			w.folded = append(w.folded, c)
+		}
 	}
 	w.done = w.done.After(page, len(page.Changes))
 	behind := len(w.done) > 1 || len(page.Changes) > 0 && w.Now().Sub(hlc.Timestamp(page.To)) > linger
 	switch folded := time.Since(w.since); {
 	case w.since.IsZero():
 		return w.idle()
-	case w.bytes >= foldBytes || folded >= longLinger || folded >= linger && !behind:
+	case w.inBacklog || w.bytes >= foldBytes || folded >= longLinger || folded >= linger && !behind:
 		_, err = w.send(ctx)
 	}
 	return err
@@ -188,7 +191,7 @@ func (w *window) partOf(from []byte, startMs int64) *part {
 
 // send takes the step that sends the parts. If that is stale, they are dropped, and their puts are read again.
 func (w *window) send(ctx context.Context) (stale bool, err error) {
-	step := raftstore.Follow{Parts: w.encodeParts(), Counts: w.counts}
+	step := raftstore.Follow{Parts: w.encodeParts(), Counts: w.counts, Folded: w.folded}
 	for {
 		if _, err := w.Admit(ctx, 0); err != nil {
 			return false, err
@@ -209,7 +212,7 @@ func (w *window) send(ctx context.Context) (stale bool, err error) {
 
 func (w *window) clear() {
 	clear(w.parts)
-	w.bytes, w.counts, w.since = 0, raftstore.FollowCounts{}, time.Time{}
+	w.bytes, w.counts, w.folded, w.since = 0, raftstore.FollowCounts{}, nil, time.Time{}
 	w.Behind(0)
 }
 

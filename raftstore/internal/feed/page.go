@@ -382,7 +382,11 @@ func (p *page) addRecords(span keys.Span, seq ids.Seq) error {
 		if err != nil {
 			return p.damaged(err)
 		}
-		if v.Expired(p.to) {
+		skipped := v.Expired(p.to)
+		if by := hlc.Timestamp(p.q.op.ExpiringBy); by != 0 {
+			skipped = !v.Expired(by)
+		}
+		if skipped {
 			p.bytes += ChangeOverhead
 		} else if _, err := p.add(key, v, false, 0); err != nil {
 			return err

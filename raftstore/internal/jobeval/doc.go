@@ -25,7 +25,7 @@
 //
 // Triggers and window jobs consume the change feed inside each range, and store their progress there as a frontier.
 // Package server/events reads the changes and prepares the steps. Rules Y1, Y2, Y4 and Y5 apply to both kinds, rules Y3
-// and Y6 to triggers, and rule Y7 to schedules.
+// and Y6 to triggers, rule Y7 to schedules, and rule Y8 to restored jobs.
 //
 // A window job aggregates puts into parts (partial aggregates), and sends them as messages to the keys of its results:
 //

@@ -5,6 +5,7 @@ import (
 	"cmp"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/invariant"
@@ -23,6 +24,8 @@ type Follow struct {
 	Parts             []Part
 	Counts            FollowCounts
 	Calls             *Calls
+	Backlog           BacklogAction
+	Folded            []*locuspb.Change
 }
 
 // FollowCounts are numbers of changes.
@@ -56,6 +59,7 @@ type Followed struct {
 	Stale, Burying bool
 	Taken          int
 	Err            error
+	Backlog        *locuspb.ChangesResponse
 }
 
 // Follow evaluates a step of a trigger or a window job. If attempt is not nil, it replaces the step's only call.
@@ -80,8 +84,11 @@ func (e Eval) Follow(f *Follow, attempt Attempt) (out Followed, err error) {
 		return out, err
 	}
 	stored := p.frontier()
+	discards := f.Backlog == DiscardBacklog && p.hasBacklog()
 	switch {
-	case stored == nil || f.Restart && p.revision == f.Revision:
+	case discards && e.discardBacklog(p):
+		return Followed{Progress: p.public(), Stale: true}, e.Failure()
+	case stored == nil || discards || f.Restart && p.revision == f.Revision:
 		// The holder of a lock could commit later, and yet below this entry (rule Y2).
 		if err := e.MayScan(f.Span.Intersect(e.Span)); err != nil {
 			return out, err
@@ -91,6 +98,8 @@ func (e Eval) Follow(f *Follow, attempt Attempt) (out Followed, err error) {
 		return Followed{Progress: p.public(), Stale: true}, nil
 	case p.outdates(f):
 		return Followed{Progress: p.public(), Stale: true}, nil
+	case f.Backlog == ReadBacklog:
+		return Followed{Progress: p.public(), Backlog: e.readBacklog(f)}, e.Failure()
 	}
 	done, counts := f.Done, f.Counts
 	if err := checkFrontier(done); err != nil {
@@ -114,8 +123,9 @@ func (e Eval) Follow(f *Follow, attempt Attempt) (out Followed, err error) {
 			out.Progress = p.public()
 			return out, nil
 		}
-		done = done.After(f.Calls.Page, out.Taken)
+		done = e.pass(f, out.Taken)
 	}
+	e.dropBacklog(f.Job, f.Folded)
 	for _, s := range counts.samples[:min(len(counts.samples), maxSamples-int(min(p.public().Skipped, maxSamples)))] {
 		e.noteSkipped(f.Job, s.key, s.err)
 	}
@@ -201,16 +211,16 @@ func (p *progress) frontier() (f frontier.Frontier) {
 			return nil
 		}
 		span := piece.span.Clone()
-		if next := bytes.Clone(piece.Next); next != nil {
+		if next := bytes.Clone(piece.Next); next != nil && !piece.Backlog {
 			f = f.Append(frontier.Piece{Span: keys.Span{Start: span.Start, End: next}, Done: piece.Done})
 			span.Start = next
 		}
-		f = f.Append(frontier.Piece{Span: span, Done: piece.Done, Existing: piece.Next != nil})
+		f = f.Append(frontier.Piece{Span: span, Done: piece.Done, Existing: piece.Next != nil || piece.Backlog, Backlog: piece.Backlog})
 	}
 	return f
 }
 
-// begin sets the frontier to a timestamp in the pieces that have none, or in all.
+// begin sets the frontier to a timestamp in the pieces that have none or whose backlog was discarded, or in all.
 //
 // Rule Y2: A job starts at an entry in each range.
 // The first step in a range only records its own entry's timestamp as the frontier, after waiting for transactions that
@@ -222,8 +232,8 @@ func (p *progress) frontier() (f frontier.Frontier) {
 // Tests: TestY2AJobBeginsAtItsOwnEntry, TestY2ExistingRecordsSurviveASplit, TestY2ABeginningWaitsForLocks.
 func (p *progress) begin(at hlc.Timestamp, existing, all bool) {
 	for i := range p.pieces {
-		if piece := &p.pieces[i]; piece.Done == 0 || all {
-			piece.Done, piece.Next = at, nil
+		if piece := &p.pieces[i]; piece.Done == 0 || piece.Backlog || all {
+			piece.Done, piece.Next, piece.Backlog = at, nil, false
 			if existing {
 				piece.Next = piece.span.Start
 			}
@@ -237,7 +247,7 @@ func (p *progress) advance(f frontier.Frontier, more FollowCounts) {
 	sum.count(p.pieces)
 	p.pieces = make([]progressPiece, len(f))
 	for i, piece := range f {
-		p.pieces[i].span, p.pieces[i].Done = piece.Span, piece.Done
+		p.pieces[i].span, p.pieces[i].Done, p.pieces[i].Backlog = piece.Span, piece.Done, piece.Backlog
 		if piece.Existing {
 			p.pieces[i].Next = piece.Span.Start
 		}

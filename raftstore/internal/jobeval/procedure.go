@@ -64,7 +64,7 @@ func (e Eval) PassChanges(f *Follow, ran Ran) (Followed, error) {
 		return Followed{}, err
 	}
 	taken := f.Calls.Taken + ran.Calls
-	p.advance(f.Done.After(f.Calls.Page, taken), FollowCounts{Visited: uint64(ran.Calls), Changed: uint64(ran.Changed)})
+	p.advance(e.pass(f, taken), FollowCounts{Visited: uint64(ran.Calls), Changed: uint64(ran.Changed)})
 	e.saveProgress(p)
 	return Followed{Progress: p.public(), Taken: taken}, nil
 }

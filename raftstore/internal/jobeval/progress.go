@@ -138,7 +138,7 @@ func (p *progress) compact() {
 	out := p.pieces[:1]
 	for _, piece := range p.pieces[1:] {
 		last := &out[len(out)-1]
-		if last.Next != nil || last.Done != piece.Done {
+		if last.Next != nil || last.Done != piece.Done || last.Backlog || piece.Backlog {
 			out = append(out, piece)
 			continue
 		}
@@ -274,7 +274,8 @@ func FrontierOf(rec *keyrecord.Record) (frontier.Frontier, error) {
 	return p.frontier(), err
 }
 
-// Forget removes a job's progress, and returns the part of span that lies in the range.
+// Forget removes a job's progress, and returns the part of span that lies in the range. If the job has a backlog there, it
+// removes only some of that, and more is true.
 //
 // Rule R13: Progress outlives every job lease.
 // A job's progress is deleted only in an entry that is later than the deadline of its last job lease.
@@ -282,17 +283,20 @@ func FrontierOf(rec *keyrecord.Record) (frontier.Frontier, error) {
 // Without it: a delayed step finds no progress and starts from the beginning.
 //
 // Tests: TestR13ProgressOutlivesTheGrant; simulation.
-func (e Eval) Forget(job []byte, span keys.Span, deadline hlc.Timestamp) (keys.Span, error) {
+func (e Eval) Forget(job []byte, span keys.Span, deadline hlc.Timestamp) (part keys.Span, more bool, _ error) {
 	if e.TS <= deadline {
-		return keys.Span{}, &api.RetryError{Reason: "steps of the job may still be under way"}
+		return part, false, &api.RetryError{Reason: "steps of the job may still be under way"}
 	}
-	part := span.Intersect(e.Span).Clone()
-	if part.Empty() {
-		return part, nil
+	if part = span.Intersect(e.Span).Clone(); part.Empty() {
+		return part, false, nil
+	}
+	p, err := loadProgress(e.Reader, job, part)
+	if err != nil || e.discardBacklog(p) {
+		return part, true, cmp.Or(e.Fail(err), e.Failure())
 	}
 	var old []*keyrecord.Record
 	skipped := skippedID(job)
-	err := e.Records(keyrecord.Progress, part, func(r *keyrecord.Record) bool {
+	err = e.Records(keyrecord.Progress, part, func(r *keyrecord.Record) bool {
 		if bytes.Equal(r.ID, job) || bytes.Equal(r.ID, skipped) {
 			old = append(old, r)
 		}
@@ -301,5 +305,5 @@ func (e Eval) Forget(job []byte, span keys.Span, deadline hlc.Timestamp) (keys.S
 	for _, r := range old {
 		e.DropRecord(r)
 	}
-	return part, e.Fail(err)
+	return part, false, e.Fail(err)
 }

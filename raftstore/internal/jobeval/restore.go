@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/backlog"
 	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
 )
@@ -76,6 +77,8 @@ func checkRestored(rec *keyrecord.Record, keyspace keys.Span) (err error) {
 	switch rec.Kind {
 	case keyrecord.Task:
 		_, err = DecodeTask(rec)
+	case keyrecord.Backlog:
+		err = backlog.Check(rec)
 	case keyrecord.Window:
 		_, err = decodeWindow(rec)
 	case keyrecord.Progress:

@@ -234,7 +234,8 @@ func (w *jobWorker) addUnread(ctx context.Context, o *locuspb.JobOrder, i raftst
 	done, at := p.Frontier, hlc.Timestamp(o.Timestamp)
 	l, err := w.Layout(ctx, p.Span.Start)
 	reader := &rangeReader{w: w, desc: i.Descriptor, layout: l}
-	for pages := 0; err == nil && done.Resolved() < at && pages < unreadPages && part.Unread == 0; pages++ {
+	_, backlog := done.Backlog() // it holds the frontier back until the job has found it empty (rule Y8)
+	for pages := 0; err == nil && !backlog && done.Resolved() < at && pages < unreadPages && part.Unread == 0; pages++ {
 		var page *locuspb.ChangesResponse
 		if page, err = events.Read(ctx, reader, o.Job, done, 0); err != nil {
 			break

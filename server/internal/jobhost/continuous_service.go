@@ -162,7 +162,7 @@ func (h *Host) awaitBeginning(ctx context.Context, j *locuspb.Job) error {
 	if !api.ReadsChanges(j.Work) {
 		return nil
 	}
-	if j.Restored == locuspb.Job_UNDECIDED {
+	if j.Restored == locuspb.Job_UNDECIDED && j.Complete == 0 {
 		return invalid("job %q %s", j.Id, restoredAdvice(j))
 	}
 	ctx, cancel := context.WithTimeout(ctx, JobAnswer)

@@ -159,6 +159,7 @@ func (h *Host) complete(ctx context.Context, list []*locuspb.Job, progress bool)
 			j.WaitsFor = append(j.WaitsFor, "the counts are incomplete: a range has not answered yet")
 		}
 		h.present(j)
+		j.Name = api.JobName(j)
 		return nil
 	})
 }

@@ -10,6 +10,9 @@ import (
 	"github.com/locuskv/locus/server/internal/jobcatalog"
 )
 
+// maxFormerNames bounds the bytes of a job's former names. Older ones are forgotten.
+const maxFormerNames = 2 << 10
+
 // admitRestored checks a request for a job from a backup, and moves its work to the usual field.
 func (h *Host) admitRestored(req *locuspb.CreateJobRequest) error {
 	w := req.Restored
@@ -18,6 +21,13 @@ func (h *Host) admitRestored(req *locuspb.CreateJobRequest) error {
 	}
 	if !api.ReadsChanges(w) && w.Options.GetSchedule() == nil {
 		return invalid("only triggers, schedules and window jobs can be restored")
+	}
+	size := 0
+	for i, name := range req.RestoredNames {
+		if size += len(name) + 1; size > maxFormerNames {
+			req.RestoredNames = req.RestoredNames[:i]
+			break
+		}
 	}
 	req.Id, req.Work = jobcatalog.Name(req.Id), w // a backup has the ids of a list
 	return h.Gate.Refuse(version.Merges)
@@ -35,7 +45,7 @@ func wantedVersion(req *locuspb.CreateJobRequest) uint32 {
 // Rule O16: A restored job is created paused.
 // The first record of a restored job is already paused. The restore (backup/restore_jobs.go) sends the job's work in a
 // field that older nodes do not know, so they reject the request. The first resume of a trigger or a window job must
-// choose where it begins, and returns once it has begun in all ranges (rule Y2).
+// choose where it begins, and returns once it has begun in all ranges (rule Y2), unless the job can continue (rule Y8).
 //
 // Without it: a billing schedule runs on a trial copy between its creation and its pause. Or a trigger that was defined
 // with --existing handles every restored order a second time.
@@ -52,6 +62,19 @@ func pauseRestored(j *locuspb.Job) {
 	j.Reason = api.ToProto(&api.UnavailableError{Reason: "the schedule was restored from a backup, and does not run until you resume it"})
 }
 
+// completeRestored notes that the ranges have the state of a restored job from a timestamp on.
+func (h *Host) completeRestored(j *locuspb.Job, at hlc.Timestamp) error {
+	if err := cmp.Or(h.Gate.Refuse(version.Restores), h.Clock.Update(at)); err != nil || j.Complete != 0 {
+		return err
+	}
+	if j.Restored != locuspb.Job_UNDECIDED {
+		return invalid("job %q has already begun", j.Id)
+	}
+	j.Complete = uint64(at)
+	j.Reason = api.ToProto(&api.UnavailableError{Reason: "the job was restored from a backup, and continues where it was when you resume it"})
+	return nil
+}
+
 func restoredAdvice(j *locuspb.Job) string {
 	text := "was restored from a backup, and does not see the changes before it is resumed: resume it with --from-now to skip them"
 	if canReadExisting(j) {
@@ -66,9 +89,9 @@ func canReadExisting(j *locuspb.Job) bool {
 	return w == nil || w.Time != ""
 }
 
-// checkFirstResume requires the first resume of a restored job to say where it begins.
+// checkFirstResume requires the first resume of a restored job to say where it begins, unless it can continue.
 func checkFirstResume(j *locuspb.Job, req *locuspb.ChangeJobRequest) error {
-	if !req.Restart || req.RestartExisting && !canReadExisting(j) {
+	if !req.Restart && j.Complete == 0 || req.RestartExisting && !canReadExisting(j) {
 		return invalid("job %q %s", j.Id, restoredAdvice(j))
 	}
 	return nil
@@ -79,9 +102,11 @@ func checkFirstResume(j *locuspb.Job, req *locuspb.ChangeJobRequest) error {
 func decideBeginning(j *locuspb.Job) {
 	switch {
 	case j.Restored != locuspb.Job_UNDECIDED:
+	case j.Restart == 0:
+		j.Restored = locuspb.Job_CONTINUED
 	case j.RestartExisting:
-		j.Restored = locuspb.Job_FROM_EXISTING
+		j.Restored, j.Complete = locuspb.Job_FROM_EXISTING, 0
 	default:
-		j.Restored = locuspb.Job_FROM_NOW
+		j.Restored, j.Complete = locuspb.Job_FROM_NOW, 0
 	}
 }

@@ -64,6 +64,7 @@ func (h *Host) CreateJob(ctx context.Context, by jobcatalog.Caller, req *locuspb
 			return nil, &api.UnavailableError{Reason: "the job has begun, but what is written now may still be affected: " + err.Error()}
 		}
 	}
+	job.Name = api.JobName(job)
 	if job.Id, err = h.shownID(ctx, by, job); err != nil {
 		return nil, err
 	}
@@ -116,6 +117,7 @@ func (h *Host) newJob(ctx context.Context, by share.Claimant, req *locuspb.Creat
 	}
 	h.nameKeys(job)
 	if req.Restored != nil {
+		job.FormerNames = req.RestoredNames
 		pauseRestored(job)
 	}
 	return job, nil
@@ -457,6 +459,10 @@ func (h *Host) changed(ctx context.Context, j *locuspb.Job, req *locuspb.ChangeJ
 				"restart the sink's process, and then resume it with --existing or --from-now", j.Id)
 		}
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("job %q has ended", j.Id)}
+	case req.Complete != 0:
+		if err := h.completeRestored(next, hlc.Timestamp(req.Complete)); err != nil {
+			return nil, err
+		}
 	case req.Wanted == 0:
 	case req.Wanted == running && j.State == running && j.Wanted == running:
 		if req.Restart && !h.repeatsRestart(j, req) {
@@ -479,8 +485,8 @@ func (h *Host) changed(ctx context.Context, j *locuspb.Job, req *locuspb.ChangeJ
 		}
 		if req.Restart {
 			next.Restart, next.RestartExisting = uint64(h.Clock.Now()), req.RestartExisting
-			decideBeginning(next)
 		}
+		decideBeginning(next)
 		if req.Version != 0 {
 			if api.JobFunction(j.Work) == "" {
 				return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("job %q runs no function whose version can change", j.Id)}

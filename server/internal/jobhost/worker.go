@@ -294,6 +294,9 @@ func (w *jobWorker) count(ctx context.Context, o *locuspb.JobOrder) *locuspb.Job
 				Span: api.SpanToProto(p.Span), Visited: p.Visited, Changed: p.Changed, Skipped: p.Skipped, SkippedKeys: p.SkippedKeys, Total: i.Records,
 				Late: p.Late, Begun: p.Frontier != nil, Frontier: uint64(p.Ran),
 			}
+			if _, backlog := p.Frontier.Backlog(); backlog && o.Job.Complete == 0 { // the job will begin anew here
+				part.Begun = false
+			}
 			if !part.Begun {
 				done(part)
 				return

@@ -72,7 +72,7 @@ func redactJob(j *locuspb.Job) *locuspb.Job {
 	function := api.JobFunction(j.Work)
 	out := &locuspb.Job{
 		Id: j.Id, Created: j.Created, Work: j.Work, Version: j.Version, Wanted: j.Wanted, State: j.State, Reason: redact.Error(j.Reason, function),
-		Rate: j.Rate, Run: j.Run, Revision: j.Revision, EndedMs: j.EndedMs, Restored: j.Restored, Keyspace: j.Keyspace, Into: j.Into, Keys: j.Keys,
+		Rate: j.Rate, Run: j.Run, Revision: j.Revision, EndedMs: j.EndedMs, Restored: j.Restored, Complete: j.Complete, Keyspace: j.Keyspace, Into: j.Into, Keys: j.Keys,
 		LagMs: j.LagMs, Next: j.Next, Frontier: j.Frontier, Owner: j.Owner, StoppedBy: j.StoppedBy,
 	}
 	if j.Work.GetDelete() || j.Work.GetExpireMs() > 0 { // whoever deletes records may know how many
