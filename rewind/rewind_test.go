@@ -16,10 +16,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/parallel"
 	"github.com/locuskv/locus/lock"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/queue"
 	"github.com/locuskv/locus/rewind"
+	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 )
@@ -399,4 +401,47 @@ func TestRefusals(t *testing.T) {
 		}
 		require.Equal(w, map[string]string{"new": "1"}, w.records(ks))
 	})
+}
+
+// TestHistoryIsHeld: a rewind takes longer than the retention window and than one hold.
+func TestHistoryIsHeld(t *testing.T) {
+	inWorld(t, func(w world) {
+		ks := w.create("slow", client.KeyspaceOptions{})
+		w.put(ks, series(200, "%d=1"))
+		at := w.now()
+		w.put(ks, series(200, "%d"))
+		readOld := func() error {
+			w.put(ks, "other=1")
+			time.Sleep(time.Minute)
+			_, err := ks.Get(w.ctx, []byte("0"), client.AtTimestamp(at))
+			return err
+		}
+		w.apply(rewind.Options{Keyspace: "slow", At: at, Progress: func(int64) {
+			time.Sleep(11 * time.Minute)
+			require.NoError(w, readOld())
+		}})
+		require.ErrorAs(w, readOld(), new(*client.TimestampUnavailableError))
+	}, locustest.Configure(func(_ int, o *server.Options) { o.Retention = 5 * time.Second }))
+}
+
+// TestLimitedUser has a rate limit, and gets no hold.
+func TestLimitedUser(t *testing.T) {
+	inWorld(t, func(w world) {
+		ks := w.create("limited", client.KeyspaceOptions{})
+		w.put(ks, series(400, "%d=1"))
+		at := w.now()
+		w.put(ks, series(400, "%d"))
+		db := w.User(w.T, "ann", client.Grant{Permission: client.PermissionRead, Keyspace: "limited"},
+			client.Grant{Permission: client.PermissionWrite, Keyspace: "limited"})
+		err := parallel.All(1100, func(int) error {
+			_, err := db.Snapshot(w.ctx, client.AtTimestamp(at), client.Hold(time.Hour))
+			return err
+		})
+		require.ErrorAs(w, err, new(*client.LimitError))
+		_, err = w.DB.Auth().SetLimits(w.ctx, "ann", client.UserLimits{RequestsPerSecond: 50})
+		require.NoError(w, err)
+		r, err := rewind.Apply(w.ctx, db, rewind.Options{Keyspace: "limited", At: at})
+		require.NoError(w, err)
+		require.Equal(w, "back=400", summary(r))
+	}, locustest.Permissions())
 }

@@ -137,7 +137,7 @@ func TestMoreConflictsThanFit(t *testing.T) {
 		}
 		u := w.users("people", byEmail)
 		u.replace(emails(0, addresses...)...)
-		o := rewind.Options{Keyspace: "people", At: w.now()}
+		o := rewind.Options{Keyspace: "people", At: w.now(), Rate: 200} // so that the deletions come last
 		u.replace(emails(1000, addresses...)...)
 		r, err := rewind.ApplyWithFewConflicts(w.ctx, w.DB, o, 10)
 		require.NoError(w, err)
