@@ -45,6 +45,8 @@ type CreateOptions struct {
 	Progress Progress
 	// Note, if not nil, gets a log message while the backup waits for the cluster. Calls don't overlap.
 	Note func(text string)
+
+	follower bool // see plan.Follower
 }
 
 const (
@@ -87,7 +89,7 @@ func create(ctx context.Context, db *client.DB, r *Repository, o CreateOptions, 
 		return Info{}, fmt.Errorf("backup: BytesPerSecond %d is negative", o.BytesPerSecond)
 	}
 	c := &creator{db: db, repo: r, process: randomName(), pace: p, noJobs: o.NoJobs, users: o.Users, limit: rate.NewLimiter(rate.Inf, 0)}
-	c.patience = patience{longest: p.wait, note: o.Note}
+	c.patience = patience{longest: p.wait, notes: notes{to: o.Note}}
 	if o.BytesPerSecond > 0 {
 		c.limit = rate.NewLimiter(rate.Limit(o.BytesPerSecond), pageBytes+keys.MaxKeyLen+keys.MaxValueLen)
 		c.packing = rate.NewLimiter(packingRate*rate.Limit(o.BytesPerSecond), packedAtOnce)
@@ -157,10 +159,7 @@ func randomName() string { return fmt.Sprintf("%08x", rand.Uint32()) }
 // begin checks that a backup can be made, and takes a snapshot for it.
 func (c *creator) begin(ctx context.Context, o CreateOptions) error {
 	if !o.Init || o.Resume != "" {
-		if _, err := c.repo.root(ctx); err != nil {
-			return err
-		}
-		if err := c.repo.checkKey(ctx); err != nil {
+		if err := c.repo.checkWritable(ctx); err != nil {
 			return err
 		}
 	}
@@ -183,9 +182,9 @@ func (c *creator) begin(ctx context.Context, o CreateOptions) error {
 	if o.Resume != "" {
 		return c.resume(ctx, status.ClusterID, o)
 	}
-	c.plan = &plan{Cluster: status.ClusterID, Selected: nameSet(o.Keyspaces), Excluded: nameSet(o.Exclude), WithUsers: o.Users}
+	c.plan = &plan{Cluster: status.ClusterID, selection: selection{nameSet(o.Keyspaces), nameSet(o.Exclude)}, WithUsers: o.Users, Follower: o.follower}
 	if c.plan.Selected != nil && c.plan.Excluded != nil {
-		return errors.New("a backup of selected keyspaces already excludes all others")
+		return errSelectedAndExcluded
 	}
 	if err := c.take(ctx, c.db.Snapshot); err != nil {
 		return err
@@ -205,6 +204,8 @@ func (c *creator) begin(ctx context.Context, o CreateOptions) error {
 	}
 	return nil
 }
+
+var errSelectedAndExcluded = errors.New("a backup of selected keyspaces already excludes all others")
 
 // nameSet returns names in order, each once.
 func nameSet(list []string) []string { return slices.Compact(slices.Sorted(slices.Values(list))) }

@@ -84,7 +84,7 @@ const abandoned = 48 * time.Hour
 // Keep deletes old backups, and returns their ids. own is the backup that the caller has just made. Keep retains the n
 // newest complete backups of the same cluster and keyspaces. It also retains own and all newer ones, because another
 // process may have just made them and be about to delete own. It deletes the cluster's incomplete backups that are 48 h
-// older than own.
+// older than own. Of a continuous backup it deletes the changes before the oldest backup that it retains.
 //
 // Backups that can't be read are kept, because they may cover other keyspaces. If there are any, the error is
 // *UnreadableError.
@@ -107,7 +107,17 @@ func (r *Repository) Keep(ctx context.Context, own Info, n int) (deleted []strin
 	if len(unreadable) > 0 {
 		return deleted, &UnreadableError{unreadable}
 	}
-	return deleted, nil
+	return deleted, r.pruneLog(ctx, own)
+}
+
+// pruneLog deletes the changes before the oldest backup that has the keyspaces of own. One that is still being made counts.
+func (r *Repository) pruneLog(ctx context.Context, own Info) error {
+	log := r.log(own.Cluster, selection{own.Selected, own.Excluded})
+	oldest, err := log.oldestBackup(ctx, own.Timestamp, func(b planned) bool { return b.complete || own.Time.Sub(b.at().Time()) < heldFor })
+	if err != nil {
+		return err
+	}
+	return log.prune(ctx, oldest)
 }
 
 // UnreadableError says that Repository.Keep has left backups that it can't read. They may be damaged, or encrypted with

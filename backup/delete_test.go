@@ -20,7 +20,7 @@ func put(t *testing.T, r *Repository, cluster string, hours int, complete bool, 
 	t.Helper()
 	at := time.Date(2026, 12, 24, 0, 0, 0, 0, time.UTC).Add(-time.Duration(hours) * time.Hour)
 	l := plan{
-		Cluster: cluster, Backup: newID(at), Timestamp: uint64(at.UnixMilli()) << 16, Selected: selected,
+		Cluster: cluster, Backup: newID(at), Timestamp: uint64(at.UnixMilli()) << 16, selection: selection{Selected: selected},
 		Keyspaces: []keyspace{{Name: "default", ID: 1, Replicas: 3}}, Parts: []part{{Keyspace: 1}},
 	}
 	p := place{cluster, l.Backup}

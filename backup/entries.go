@@ -62,6 +62,17 @@ func (w *entryWriter) flushLocked(ctx context.Context) error {
 	return nil
 }
 
+// discard removes the files, if it can. Otherwise they are deleted with their folder.
+func (w *entryWriter) discard(ctx context.Context) {
+	var names []string
+	for _, f := range w.files {
+		names = append(names, w.folder+"/"+f.Name)
+	}
+	if len(names) > 0 {
+		_ = w.repo.files.Remove(ctx, names)
+	}
+}
+
 // entries calls add with the entries of some files in a folder.
 func (r *Repository) entries(ctx context.Context, folder string, files []entryFile, add func(changelog.Entry) error) error {
 	for _, f := range files {

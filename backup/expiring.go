@@ -7,7 +7,6 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/expiry"
 	"github.com/locuskv/locus/internal/lockqueue"
-	"github.com/locuskv/locus/internal/packed"
 )
 
 // delay is how much later than in the backup a restored record may expire. A node of the first release takes only a time to
@@ -15,7 +14,7 @@ import (
 // is an error, because the machine may have slept for any time (rule O9).
 const delay = time.Minute
 
-// expiring compares the records that expire in a file with those that were restored, in the order of the file.
+// expiring compares the records that expire in a piece with those that were restored, in the order of their keys.
 //
 // Rule O9: Expiry times use the cluster's clock.
 // A copied record gets its remaining TTL according to the cluster's clock (expiry.Clock), and expired records are
@@ -27,18 +26,27 @@ const delay = time.Minute
 // Tests: TestRestoreToAnotherCluster, TestReadBack; in internal/expiry, TestClockOfTheCluster.
 type expiring struct {
 	clock expiry.Clock
-	next  packed.Reader // the zero value has no records
+	pull  func() (client.Item, error, bool) // the saved records; nil: none of them expires
+	next  client.Item
+	err   error // why pull has ended early
 }
 
-// has says whether the file has a restored record, and no other one before it that must have been restored.
-func (e *expiring) has(item client.Item) bool {
-	for e.next.Next() {
-		if e.next.Expires() == 0 {
-			continue
+// advance goes to the next saved record that expires, and reports whether there is one.
+func (e *expiring) advance() (ok bool) {
+	for e.pull != nil && e.err == nil {
+		if e.next, e.err, ok = e.pull(); !ok || e.next.Expires != 0 {
+			return ok
 		}
-		if bytes.Equal(e.next.Key(), item.Key) {
-			later := item.Expires.Time().Sub(client.Timestamp(e.next.Expires()).Time())
-			return later.Abs() <= delay && bytes.Equal(e.next.Value(), item.Value)
+	}
+	return false
+}
+
+// has says whether the piece has a restored record, and no other one before it that must have been restored.
+func (e *expiring) has(item client.Item) bool {
+	for e.advance() {
+		if bytes.Equal(e.next.Key, item.Key) {
+			later := item.Expires.Time().Sub(e.next.Expires.Time())
+			return later.Abs() <= delay && bytes.Equal(e.next.Value, item.Value)
 		}
 		if e.lives() {
 			return false
@@ -47,18 +55,18 @@ func (e *expiring) has(item client.Item) bool {
 	return false
 }
 
-// end says whether no other record of the file must have been restored.
+// end says whether no other record of the piece must have been restored.
 func (e *expiring) end() bool {
-	for e.next.Next() {
-		if e.next.Expires() != 0 && e.lives() {
+	for e.advance() {
+		if e.lives() {
 			return false
 		}
 	}
-	return true
+	return e.err == nil
 }
 
 // lives says whether the next record has not expired, and is not about to. The queue of a lock is never restored.
 func (e *expiring) lives() bool {
-	left, _ := e.clock.Left(client.Timestamp(e.next.Expires()).Time())
-	return left > delay && !lockqueue.IsRecord(e.next.Key(), e.next.Value())
+	left, _ := e.clock.Left(e.next.Expires.Time())
+	return left > delay && !lockqueue.IsRecord(e.next.Key, e.next.Value)
 }

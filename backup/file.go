@@ -20,12 +20,14 @@ import (
 type kind byte
 
 const (
-	planFile     kind = 'p'
-	partFile     kind = 'r'
-	manifestFile kind = 'm'
-	dataFile     kind = 'd'
-	functionFile kind = 'f'
-	entriesFile  kind = 'e'
+	planFile        kind = 'p'
+	partFile        kind = 'r'
+	manifestFile    kind = 'm'
+	dataFile        kind = 'd'
+	functionFile    kind = 'f'
+	entriesFile     kind = 'e'
+	segmentFile     kind = 's'
+	definitionsFile kind = 'c'
 )
 
 // The header of a file. It is a skippable frame of zstd, so that "zstd -d" reads files that are not sealed.

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"hash"
+	"iter"
 	"sync/atomic"
 	"time"
 
@@ -16,18 +17,15 @@ import (
 	"github.com/locuskv/locus/internal/expiry"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/lockqueue"
-	"github.com/locuskv/locus/internal/packed"
 	"github.com/locuskv/locus/internal/parallel"
 )
 
 // fill restores all keyspaces under their temporary names, and reads them back.
 func (s *restorer) fill(ctx context.Context) error {
-	info := s.manifest.info()
-	s.done.Backup = info
 	total, fillers := int64(0), make([]*filler, len(s.targets))
 	for i, t := range s.targets {
-		fillers[i] = &filler{restorer: s, target: t, files: t.files()}
-		total += sizeOfFiles(fillers[i].files)
+		fillers[i] = &filler{restorer: s, target: t, pieces: pieces(t.parts)}
+		total += sizeOfFiles(t.files())
 	}
 	each := func(do func(*filler) error) error {
 		return eachBySize(ctx, fillers, 1, (*filler).size, func(f *filler) error { return f.named(do(f)) })
@@ -66,9 +64,9 @@ func (t *target) named(err error) error {
 type filler struct {
 	*restorer
 	*target
-	files []file
-	sums  []content // of what was written, for each file
-	// expiring says which files have records that expire.
+	pieces []piece
+	sums   []content // of what was written, for each piece
+	// expiring says which pieces have records that expire.
 	expiring []bool
 	// What was written, and left out.
 	records, bytes, expired atomic.Int64
@@ -76,9 +74,9 @@ type filler struct {
 }
 
 // size counts each range as some data, so that a keyspace with many ranges is created by itself.
-func (f *filler) size() int64 { return sizeOfFiles(f.files) + int64(len(f.parts))*pageBytes/16 }
+func (f *filler) size() int64 { return sizeOfFiles(f.files()) + int64(len(f.parts))*pageBytes/16 }
 
-// content is the count and the SHA-256 of the records of a file that never expire.
+// content is the count and the SHA-256 of the records of a piece that never expire.
 type content struct {
 	records int64
 	sum     [sha256.Size]byte
@@ -160,15 +158,15 @@ func thinOut(starts [][]byte) [][]byte {
 // write writes the records of the keyspace.
 func (f *filler) write(ctx context.Context, progress *counter) (err error) {
 	f.result = RestoredKeyspace{Name: f.name, From: f.Name}
-	f.sums, f.expiring = make([]content, len(f.files)), make([]bool, len(f.files))
+	f.sums, f.expiring = make([]content, len(f.pieces)), make([]bool, len(f.pieces))
 	ks := f.db.Keyspace(f.filling)
 	if err := f.ask(ctx, ks); err != nil {
 		return err
 	}
 	w := ks.BulkWriter(ctx, client.BulkOptions{MaxInFlight: writesAtOnce})
 	err = parallel.Each(ctx, atOnce, func(ctx context.Context, worker int) error {
-		// The files of a worker are next to each other, so the workers write to different ranges.
-		for i := worker * len(f.files) / atOnce; i < (worker+1)*len(f.files)/atOnce; i++ {
+		// The pieces of a worker are next to each other, so the workers write to different ranges.
+		for i := worker * len(f.pieces) / atOnce; i < (worker+1)*len(f.pieces)/atOnce; i++ {
 			if err := f.copy(ctx, w, i, meter{counter: progress}); err != nil {
 				return err
 			}
@@ -192,25 +190,24 @@ func (f *filler) ask(ctx context.Context, ks *client.Keyspace) (err error) {
 // writesAtOnce is how many writes may be without an answer.
 const writesAtOnce = 8192
 
-// copy writes the records of a file.
+// copy writes the records of a piece.
 func (f *filler) copy(ctx context.Context, w *client.BulkWriter, i int, read meter) error {
 	defer read.flush()
-	batch, err := f.repo.records(ctx, f.place, f.files[i], f.layout(), f.end(i))
-	if err != nil {
-		return err
-	}
 	d := newDigest()
-	for r := packed.NewReader(batch); r.Next(); {
-		read.add(r.Key(), r.Value())
-		if lockqueue.IsRecord(r.Key(), r.Value()) { // rule O17
+	for r, err := range f.savedIn(ctx, i) {
+		if err != nil {
+			return err
+		}
+		read.add(r.Key, r.Value)
+		if lockqueue.IsRecord(r.Key, r.Value) { // rule O17
 			continue
 		}
 		var o []client.WriteOption
-		if r.Expires() == 0 {
-			d.add(r.Key(), r.Value())
+		if r.Expires == 0 {
+			d.add(r.Key, r.Value)
 		} else {
 			f.expiring[i] = true
-			expires := client.Timestamp(r.Expires()).Time()
+			expires := r.Expires.Time()
 			left, ok := f.clock.Left(expires)
 			if !ok {
 				f.expired.Add(1)
@@ -218,33 +215,30 @@ func (f *filler) copy(ctx context.Context, w *client.BulkWriter, i int, read met
 			}
 			o = append(o, client.ExpiresAt(expires), client.TTL(left))
 		}
-		if err := w.Put(r.Key(), r.Value(), o...); err != nil {
+		if err := w.Put(r.Key, r.Value, o...); err != nil {
 			return err
 		}
 		f.records.Add(1)
-		f.bytes.Add(int64(len(r.Key()) + len(r.Value())))
+		f.bytes.Add(int64(len(r.Key) + len(r.Value)))
 	}
 	f.sums[i] = d.content()
 	return nil
 }
 
-// end returns the position where the records of a file end; nil: the end of the keyspace.
-func (f *filler) end(i int) []byte {
-	if i+1 < len(f.files) {
-		return f.files[i+1].First
-	}
-	return nil
+// savedIn yields the records of a piece.
+func (f *filler) savedIn(ctx context.Context, i int) iter.Seq2[client.Item, error] {
+	return f.Moment.records(ctx, f.keyspace, f.pieces[i], keys.Span{})
 }
 
 var errDiffers = errors.New("what was read back is not what was written")
 
-// compare reads the keyspace back, and compares it with what was written, file by file.
+// compare reads the keyspace back, and compares it with what was written, piece by piece.
 func (f *filler) compare(ctx context.Context, progress *counter) error {
 	ks := f.db.Keyspace(f.filling)
 	if err := f.ask(ctx, ks); err != nil {
 		return err
 	}
-	return parallel.Limited(ctx, len(f.files), atOnce, func(ctx context.Context, i int) error {
+	return parallel.Limited(ctx, len(f.pieces), atOnce, func(ctx context.Context, i int) error {
 		got, err := f.readBack(ctx, ks, i, meter{counter: progress})
 		if err == nil && got != f.sums[i] {
 			err = errDiffers
@@ -253,21 +247,15 @@ func (f *filler) compare(ctx context.Context, progress *counter) error {
 	})
 }
 
-// readBack returns the content that the keyspace has in the place of a file, and checks the records that expire. The places
-// of all files together are the whole keyspace.
+// readBack returns the content that the keyspace has in a piece, and checks the records that expire.
 func (f *filler) readBack(ctx context.Context, ks *client.Keyspace, i int, read meter) (content, error) {
 	defer read.flush()
-	place := client.RangeInfo{Keyspace: f.filling, Start: f.files[i].First, End: f.end(i)}
-	if i == 0 {
-		place.Start = nil
-	}
+	place := client.RangeInfo{Keyspace: f.filling, Start: f.pieces[i].span.Start, End: f.pieces[i].span.End}
 	saved := &expiring{clock: f.clock}
 	if f.expiring[i] {
-		batch, err := f.repo.records(ctx, f.place, f.files[i], f.layout(), f.end(i))
-		if err != nil {
-			return content{}, err
-		}
-		saved.next = packed.NewReader(batch)
+		var stop func()
+		saved.pull, stop = iter.Pull2(f.savedIn(ctx, i))
+		defer stop()
 	}
 	d := newDigest()
 	for item, err := range ks.Scan(ctx, ks.RangeSpan(place), client.PageBytes(pageBytes)) {
@@ -278,16 +266,16 @@ func (f *filler) readBack(ctx context.Context, ks *client.Keyspace, i int, read 
 		if item.Expires == 0 {
 			d.add(item.Key, item.Value)
 		} else if !saved.has(item) {
-			return content{}, errDiffers
+			return content{}, cmp.Or(saved.err, errDiffers)
 		}
 	}
 	if !saved.end() {
-		return content{}, errDiffers
+		return content{}, cmp.Or(saved.err, errDiffers)
 	}
 	return d.content(), nil
 }
 
-// digest computes the content of a file.
+// digest computes the content of a piece.
 type digest struct {
 	hash    hash.Hash
 	buffer  bytes.Buffer // collects short records, because each call of hash costs

@@ -5,43 +5,46 @@ import (
 	"fmt"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/hlc"
 )
 
 // maxModule is the greatest size of a WebAssembly module, in bytes.
 const maxModule = 64 << 20
 
-// functions saves the modules of the active functions. Native functions are part of the nodes' program. Only
-// administrators may fetch modules, so a backup by another user names them instead.
-func (c *creator) functions(ctx context.Context) (saved []function, omitted []Omission, err error) {
-	all, err := c.db.Functions(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
+// activeFunctions returns the active functions that have modules, without files. Native functions are part of the nodes'
+// program. Only administrators may fetch modules, so a backup by another user names them instead.
+func activeFunctions(all []client.FunctionInfo, restricted bool) (active []function, omitted []Omission) {
 	for _, f := range all {
-		if !f.Active || f.Hash == "" {
-			continue
-		}
-		if c.restricted {
+		switch {
+		case !f.Active || f.Hash == "":
+		case restricted:
 			omitted = append(omitted, Omission{Kind: "function", Name: f.Name, Reason: "only an administrator of the cluster can back up its code"})
-			continue
+		default:
+			active = append(active, function{Name: f.Name, Hash: f.Hash, Registered: client.Timestamp(hlc.FromTime(f.Registered))})
 		}
-		one, err := c.function(ctx, f, len(saved))
-		if err != nil {
-			return nil, nil, err
-		}
-		saved = append(saved, one)
 	}
-	return saved, omitted, nil
+	return active, omitted
 }
 
-func (c *creator) function(ctx context.Context, f client.FunctionInfo, n int) (function, error) {
-	module, err := c.db.FunctionModule(ctx, f.Hash)
-	if err != nil {
-		return function{}, fmt.Errorf("function %q: %w", f.Name, err)
+// functions saves the modules of the active functions.
+func (c *creator) functions(ctx context.Context) (saved []function, omitted []Omission, err error) {
+	all, err := c.db.Functions(ctx)
+	saved, omitted = activeFunctions(all, c.restricted)
+	for i := 0; i < len(saved) && err == nil; i++ {
+		saved[i], err = c.repo.saveModule(ctx, c.db, c.place.folder(), fmt.Sprintf("%d-%s", i, c.process), saved[i])
 	}
-	one := function{Name: f.Name, File: fmt.Sprintf("%s/%d-%s", functionFolder, n, c.process)}
-	name := c.place.file(one.File)
-	file := c.repo.codec.encode(nil, functionFile, name, module)
-	one.stored = describe(file)
-	return one, c.repo.wrong(name, c.repo.files.Put(ctx, name, file))
+	return saved, omitted, err
+}
+
+// saveModule stores the module of a function among those of a folder, and returns the function with its file.
+func (r *Repository) saveModule(ctx context.Context, db *client.DB, folder, name string, f function) (function, error) {
+	module, err := db.FunctionModule(ctx, f.Hash)
+	if err != nil {
+		return f, fmt.Errorf("function %q: %w", f.Name, err)
+	}
+	f.File = functionFolder + "/" + name
+	name = folder + "/" + f.File
+	file := r.codec.encode(nil, functionFile, name, module)
+	f.stored = describe(file)
+	return f, r.wrong(name, r.files.Put(ctx, name, file))
 }

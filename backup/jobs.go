@@ -47,6 +47,8 @@ type job struct {
 	Rate     uint64         `json:"rate,omitempty"`
 	Paused   bool           `json:"paused,omitempty"`
 	Work     []byte         `json:"work"` // client.JobDefinition.Work
+	// Created tells a restore whether the job existed at its moment.
+	Created client.Timestamp `json:"created,omitempty,string"`
 }
 
 // jobs returns the jobs of a backup, which may have been made without looking at them.
@@ -69,16 +71,21 @@ func readCatalog(ctx context.Context, db *client.DB) (c catalog, err error) {
 	if c.jobs, err = db.JobDefinitions(ctx); err != nil {
 		return c, err
 	}
-	all, err := db.Keyspaces(ctx)
-	if err != nil {
-		return c, err
+	_, err = c.readRest(ctx, db)
+	return c, err
+}
+
+// readRest reads all but the jobs, and returns the list of the keyspaces.
+func (c *catalog) readRest(ctx context.Context, db *client.DB) (all []client.KeyspaceInfo, err error) {
+	if all, err = db.Keyspaces(ctx); err != nil {
+		return nil, err
 	}
 	c.keyspaces = make(map[uint32]keyspace)
 	for _, k := range all {
 		c.keyspaces[k.ID] = newKeyspace(k)
 	}
 	c.functions, err = db.Functions(ctx)
-	return c, err
+	return all, err
 }
 
 // orphaned reports whether a keyspace of a job was dropped, so that it can never run again.
@@ -144,7 +151,7 @@ func (s *savedJobs) add(d client.JobDefinition, cluster catalog) {
 	default:
 		j := job{
 			ID: jobName(d.ID), Owner: d.Owner, Kind: d.Kind, On: on, Into: cluster.keyspaces[d.Into], Function: d.Function, Rate: d.Rate,
-			Paused: d.Paused, Work: d.Work,
+			Paused: d.Paused, Work: d.Work, Created: d.Created,
 		}
 		for _, f := range cluster.functions {
 			if f.Name == d.Function && f.Version == d.Version {

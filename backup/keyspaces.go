@@ -42,12 +42,12 @@ const listings = 10
 // TestReplacedDriverAnswersNothing.
 func (c *creator) take(ctx context.Context, snapshot func(context.Context, ...client.ReadOption) (*client.Snapshot, error)) error {
 	for range listings {
-		before, err := c.choose(ctx)
+		before, err := c.plan.chooseNow(ctx, c.db)
 		if err != nil {
 			return err
 		}
 		c.clock, err = expiry.Ask(func() (at time.Time, err error) {
-			fresh, err := c.freshFor(ctx, before.chosen)
+			fresh, err := c.plan.freshFor(ctx, c.db, before.chosen)
 			if err != nil {
 				return at, err
 			}
@@ -59,7 +59,7 @@ func (c *creator) take(ctx context.Context, snapshot func(context.Context, ...cl
 		if err != nil {
 			return err
 		}
-		after, err := c.choose(ctx)
+		after, err := c.plan.chooseNow(ctx, c.db)
 		if err == nil && slices.Equal(before.chosen, after.chosen) && slices.Equal(before.unfinished, after.unfinished) {
 			c.plan.Keyspaces, c.plan.Unfinished = after.chosen, after.unfinished
 			return nil
@@ -74,18 +74,18 @@ func (c *creator) take(ctx context.Context, snapshot func(context.Context, ...cl
 
 // freshFor returns the option for a snapshot that is fresh in the keyspaces of the backup. If the user has left out some
 // keyspaces, their ranges need not be available. A timestamp of all keyspaces is tried first, because it wakes no range.
-func (c *creator) freshFor(ctx context.Context, chosen []keyspace) (client.ReadOption, error) {
-	if len(c.plan.Selected)+len(c.plan.Excluded) == 0 {
+func (s selection) freshFor(ctx context.Context, db *client.DB, chosen []keyspace) (client.ReadOption, error) {
+	if len(s.Selected)+len(s.Excluded) == 0 {
 		return client.Linearizable(), nil
 	}
 	briefly, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	if all, err := c.db.Snapshot(briefly); err == nil {
+	if all, err := db.Snapshot(briefly); err == nil {
 		return client.AtTimestamp(all.Timestamp()), nil
 	}
 	fresh := make([]client.Timestamp, len(chosen)+1)
 	err := parallel.Limited(ctx, len(chosen), smallAtOnce, func(ctx context.Context, i int) (err error) {
-		ks := c.db.Keyspace(chosen[i].Name)
+		ks := db.Keyspace(chosen[i].Name)
 		if fresh[i], err = ks.Fresh(ctx, ks.All()); errors.As(err, new(*client.KeyspaceNotFoundError)) {
 			return nil // the next list of the keyspaces shows that it was dropped
 		}
@@ -103,18 +103,23 @@ type choice struct {
 	unfinished []uint32 // ids of the keyspaces that restores are filling
 }
 
-// choose lists the keyspaces of the backup.
-func (c *creator) choose(ctx context.Context) (found choice, err error) {
-	all, err := c.db.Keyspaces(ctx)
+// chooseNow lists the keyspaces of the selection. Those that it names must exist.
+func (s selection) chooseNow(ctx context.Context, db *client.DB) (found choice, err error) {
+	all, err := db.Keyspaces(ctx)
 	if err != nil {
 		return found, err
 	}
-	for _, name := range c.plan.Selected {
+	for _, name := range s.Selected {
 		if !slices.ContainsFunc(all, func(k client.KeyspaceInfo) bool { return k.Name == name }) {
 			return found, &client.KeyspaceNotFoundError{Name: name}
 		}
 	}
-	selected, err := c.plan.withPartners(all)
+	return s.choose(all)
+}
+
+// choose returns the keyspaces of the selection among all.
+func (s selection) choose(all []client.KeyspaceInfo) (found choice, err error) {
+	selected, err := s.withPartners(all)
 	if err != nil {
 		return found, err
 	}
@@ -125,7 +130,7 @@ func (c *creator) choose(ctx context.Context) (found choice, err error) {
 			return found, fmt.Errorf("keyspace %q is being restored, so it may be incomplete", k.Name)
 		case unfinished:
 			found.unfinished = append(found.unfinished, k.ID)
-		case wanted || len(c.plan.Selected) == 0 && !slices.Contains(c.plan.Excluded, k.Name):
+		case wanted || len(s.Selected) == 0 && !slices.Contains(s.Excluded, k.Name):
 			found.chosen = append(found.chosen, newKeyspace(k))
 		}
 	}

@@ -28,16 +28,17 @@ var folders = []string{partFolder, functionFolder, dataFolder}
 
 // plan says what a backup is going to have. It is written first, and a backup exists only as long as it does.
 type plan struct {
-	Backup    string     `json:"backup"`
-	Cluster   string     `json:"cluster"`
-	Timestamp uint64     `json:"timestamp,string"`
-	Selected  []string   `json:"selected,omitempty"` // the keyspaces that the user chose; empty: all
-	Excluded  []string   `json:"excluded,omitempty"` // the keyspaces that the user left out of all
+	Backup    string `json:"backup"`
+	Cluster   string `json:"cluster"`
+	Timestamp uint64 `json:"timestamp,string"`
+	selection
 	Keyspaces []keyspace `json:"keyspaces"`
 	// Unfinished are the ids of the keyspaces that restores were filling at the timestamp. They are not in the backup.
 	Unfinished []uint32 `json:"unfinished,omitempty"`
 	// WithUsers says that the manifest gets the users, also if the backup is resumed.
 	WithUsers bool `json:"with_users,omitempty"`
+	// Follower says that Follow has begun the backup, so that another follower may resume it.
+	Follower bool `json:"follower,omitempty"`
 	// Hold is the id of the hold on the timestamp. A process that resumes the backup takes one of its own, and releases this.
 	Hold []byte `json:"hold,omitempty"`
 	// Parts are the spans of the keyspaces that are read by themselves. Those of a keyspace follow each other in the
@@ -125,6 +126,10 @@ type function struct {
 	Name string `json:"name"`
 	File string `json:"file"`
 	stored
+	Hash       string           `json:"module,omitempty"`
+	Registered client.Timestamp `json:"registered,omitempty,string"`
+
+	folder string // that File is relative to; empty: that of the backup
 }
 
 func newKeyspace(k client.KeyspaceInfo) keyspace {
@@ -202,6 +207,21 @@ func (p *plan) checkParts(known map[uint32]bool) error {
 	return nil
 }
 
+func (p *plan) at() client.Timestamp { return client.Timestamp(p.Timestamp) }
+
+// named returns the keyspace with a name.
+func (p *plan) named(name string) (keyspace, bool) {
+	if i := slices.IndexFunc(p.Keyspaces, func(k keyspace) bool { return k.Name == name }); i >= 0 {
+		return p.Keyspaces[i], true
+	}
+	return keyspace{}, false
+}
+
+// partsOf returns the parts of a keyspace.
+func (p *plan) partsOf(id uint32) []part {
+	return slices.DeleteFunc(slices.Clone(p.Parts), func(p part) bool { return p.Keyspace != id })
+}
+
 // size is the approximate size of the keys and values.
 func (p *plan) size() (n int64) {
 	for _, part := range p.Parts {
@@ -252,7 +272,11 @@ func (m *manifest) check(cluster, id string) error {
 	if m.Pending != nil && slices.ContainsFunc(m.Pending.Files, entryFile.invalid) {
 		return errors.New("a file of pending work has an invalid entry")
 	}
-	for _, f := range m.Functions {
+	return checkFunctions(m.Functions)
+}
+
+func checkFunctions(all []function) error {
+	for _, f := range all {
 		if !fileName.MatchString(f.File) || !f.valid() {
 			return fmt.Errorf("function %q has an invalid entry", f.Name)
 		}

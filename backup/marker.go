@@ -49,6 +49,14 @@ var (
 	errWrongKey = errors.New("its backups are encrypted with another key file")
 )
 
+// checkWritable returns an error unless the repository exists, and takes files with its key.
+func (r *Repository) checkWritable(ctx context.Context) error {
+	if _, err := r.root(ctx); err != nil {
+		return err
+	}
+	return r.checkKey(ctx)
+}
+
 // checkKey returns an error unless new backups are sealed with the key file that the repository was made with. One that was
 // made without a key file takes any.
 func (r *Repository) checkKey(ctx context.Context) error {

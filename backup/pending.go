@@ -34,13 +34,3 @@ func (c *creator) savePending(ctx context.Context, emit func(changelog.Entry) er
 	c.pending = nil
 	return nil
 }
-
-// sort builds the index of the restore.
-func (s *restorer) sort(ctx context.Context) (err error) {
-	if s.manifest.Pending != nil {
-		s.index, err = changelog.Build(ctx, "", func(add func(changelog.Entry) error) error {
-			return s.repo.entries(ctx, s.place.folder(), s.manifest.Pending.Files, add)
-		})
-	}
-	return err
-}

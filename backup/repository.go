@@ -113,6 +113,8 @@ type Info struct {
 	Omitted []Omission
 	// Users says that it has the users, with their grants and limits.
 	Users bool
+	// Segments is how many segments of a continuous backup Repository.Verify has read.
+	Segments int
 	// Problem says why the description of the backup can't be read. The fields above that come from it are not set.
 	Problem error
 }

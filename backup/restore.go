@@ -9,13 +9,15 @@ import (
 	"sync"
 	"time"
 
-	"github.com/locuskv/locus/backup/internal/changelog"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
 )
 
 // RestoreOptions configure Restore. The zero value restores all that a backup has, under the old names.
 type RestoreOptions struct {
+	// At is the moment to restore, which a continuous backup must cover. 0: that of the backup with the given id, or else
+	// Newest. A moment that the repository lacks is a *NotRestorableError.
+	At client.Timestamp
 	// Keyspaces are the names, in the backup, of the keyspaces to restore. Empty: all, and the functions too.
 	// The keyspace with the records of a protected table stands for that with its indexes too, here and in As.
 	Keyspaces []string
@@ -31,13 +33,14 @@ type RestoreOptions struct {
 	// names of their keyspaces, whatever Keyspaces and As say. It does not enable permissions, and restores no tokens.
 	Users bool
 	// Progress, if not nil, is called while records are written. It counts bytes of keys and values. Checked is called in
-	// the same way while they are read back.
-	Progress, Checked Progress
+	// the same way while they are read back. Before both, Sorted counts the segments of a continuous backup.
+	Progress, Checked, Sorted Progress
 }
 
 // Restored says what Restore has done.
 type Restored struct {
 	Backup    Info
+	At        client.Timestamp // of the data; above that of Backup if a continuous backup has added changes
 	Keyspaces []RestoredKeyspace
 	Functions []string // that were registered
 	Jobs      []RestoredJob
@@ -57,8 +60,9 @@ type RestoredKeyspace struct {
 	Expired int64 // records that had expired since the backup. They are left out
 }
 
-// Restore writes the keyspaces of a backup to the original cluster or another one. An empty id selects the newest
-// complete backup with the keyspaces, made from this cluster or else from the repository's only cluster.
+// Restore writes the keyspaces of a backup to the original cluster or another one. An empty id selects the last
+// complete backup with the keyspaces up to o.At, made from this cluster or else from the repository's only cluster. The
+// changes from there to o.At are read, checked and sorted first, in the directory for temporary files.
 //
 // Each keyspace is filled under a name that begins with Unfinished. When all of them are complete, and were read back and
 // compared, they get names that begin with Unnamed, and then their own, all in one step. If Restore fails before that,
@@ -73,21 +77,11 @@ type RestoredKeyspace struct {
 // Finally the triggers, schedules and window jobs of the keyspaces are created, paused (see client.DB.RestoreJob). Each
 // replaces a job with its id whose keyspace is gone. If any other job has the id, "." and the keyspace's name are appended.
 func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o RestoreOptions) (Restored, error) {
-	s := &restorer{db: db, repo: r, o: o}
-	if err := s.find(ctx, id); err != nil {
+	s := &restorer{db: db, o: o}
+	if err := s.prepare(ctx, r, id); err != nil {
 		return Restored{}, err
 	}
-	if err := s.choose(ctx); err != nil {
-		return Restored{}, err
-	}
-	s.done.Omitted = append(slices.Clone(s.manifest.Omitted), s.done.Omitted...)
-	if err := s.chooseUsers(ctx); err != nil {
-		return Restored{}, err
-	}
-	if err := s.sort(ctx); err != nil {
-		return Restored{}, err
-	}
-	defer s.index.Close()
+	defer s.Close()
 	err := s.fill(ctx)
 	if err == nil && len(o.Keyspaces) == 0 {
 		err = s.register(ctx)
@@ -102,21 +96,48 @@ func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o Res
 	return s.done, err
 }
 
+// prepare finds and sorts what is to be restored, and checks all that can be checked before anything is written.
+func (s *restorer) prepare(ctx context.Context, r *Repository, id string) error {
+	status, err := s.db.Status(ctx)
+	if err != nil {
+		return err
+	}
+	s.version = status.Upgrade.Version
+	if s.Moment, err = r.locate(ctx, id, MomentOptions{At: s.o.At, Keyspaces: s.o.Keyspaces, Cluster: status.ClusterID}); err != nil {
+		return err
+	}
+	check := func() error {
+		s.targets, s.users, s.done.Omitted = nil, nil, nil
+		return cmp.Or(s.choose(ctx), s.chooseUsers(ctx))
+	}
+	if err := check(); err != nil {
+		return err
+	}
+	if err := s.load(ctx, func(k keyspace) bool { return s.wanted(k.Name) }, s.o.Sorted); err != nil {
+		return err
+	}
+	if len(s.segments) > 0 { // only the log shows whether "default" is empty
+		if err := check(); err != nil {
+			s.Close()
+			return err
+		}
+	}
+	s.done.Backup, s.done.At, s.done.Omitted = s.base, s.at, slices.Concat(s.manifest.Omitted, s.done.Omitted)
+	return nil
+}
+
 // The cluster versions from which jobs and merge policies, and quotas, can be restored.
 const jobsAndMerges, quotas = 9, 13
 
 // restorer is one restore.
 type restorer struct {
-	db       *client.DB
-	repo     *Repository
-	o        RestoreOptions
-	version  uint32 // of the cluster
-	place    place
-	manifest *manifest
-	index    *changelog.Index // the pending work of the backup, and the log from there on
-	targets  []*target
-	users    []client.User
-	done     Restored
+	*Moment
+	db      *client.DB
+	o       RestoreOptions
+	version uint32 // of the cluster
+	targets []*target
+	users   []client.User
+	done    Restored
 }
 
 // target is a keyspace that is being restored.
@@ -138,7 +159,7 @@ func (s *restorer) choose(ctx context.Context) error {
 		return err
 	}
 	for name := range s.o.As {
-		if !slices.ContainsFunc(s.manifest.Keyspaces, func(k keyspace) bool { return k.Name == name }) {
+		if _, ok := s.manifest.named(name); !ok {
 			return fmt.Errorf("backup %s has no keyspace %q", s.place.id, name)
 		}
 	}
@@ -155,7 +176,13 @@ func (s *restorer) choose(ctx context.Context) error {
 	}
 	for _, k := range saved {
 		as := s.o.As[k.Name]
-		if !s.wanted(k.Name) || k.Name == "default" && len(s.o.Keyspaces) == 0 && as == "" && s.manifest.isEmpty(k.ID) {
+		skip := !s.wanted(k.Name)
+		if k.Name == "default" && len(s.o.Keyspaces) == 0 && as == "" {
+			if skip, err = s.isEmpty(ctx, k); err != nil {
+				return err
+			}
+		}
+		if skip {
 			continue
 		}
 		t := &target{keyspace: k, parts: parts[k.ID], name: cmp.Or(as, k.Name)}
@@ -203,11 +230,6 @@ func (s *restorer) isFree(ctx context.Context, t *target) (bool, error) {
 		return false, err
 	}
 	return true, nil
-}
-
-// isEmpty says whether a backup has no records of a keyspace.
-func (m *manifest) isEmpty(id uint32) bool {
-	return !slices.ContainsFunc(m.Parts, func(p part) bool { return p.Keyspace == id && len(p.Files) > 0 })
 }
 
 // register registers the functions that the cluster lacks.

@@ -345,7 +345,7 @@ func TestLostAnswer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		db := startCluster(t, 1)
-		f := &filler{restorer: &restorer{db: db, manifest: new(manifest)}, target: &target{name: "orders"}}
+		f := &filler{restorer: &restorer{db: db}, target: &target{name: "orders"}}
 		lost := ""
 		require.NoError(t, f.create(t.Context(), func(ctx context.Context, name string, o client.KeyspaceOptions) error {
 			err := db.CreateKeyspace(ctx, name, o)

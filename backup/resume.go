@@ -36,7 +36,7 @@ func (c *creator) resume(ctx context.Context, cluster string, o CreateOptions) e
 		return fmt.Errorf("backup %s covers different keyspaces", p.id)
 	}
 	c.clock, err = expiry.Ask(func() (time.Time, error) {
-		fresh, err := c.freshFor(ctx, c.plan.Keyspaces)
+		fresh, err := c.plan.freshFor(ctx, c.db, c.plan.Keyspaces)
 		if err != nil {
 			return time.Time{}, err
 		}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -57,4 +58,31 @@ func TestBackupsInABucket(t *testing.T) {
 	require.NoError(t, err)
 	_, err = Create(t.Context(), db, elsewhere, CreateOptions{})
 	require.ErrorContains(t, err, "has no bucket none: create it first")
+}
+
+// TestContinuousBackupInABucket follows a cluster to a real server, and restores a moment from there to another cluster.
+func TestContinuousBackupInABucket(t *testing.T) {
+	require.NoError(t, os.Mkdir(filepath.Join(s3test.Start(t), "backups"), 0o700))
+	db, o := startCluster(t, 1), FollowOptions{FullEvery: time.Millisecond, Keep: 2}
+	ks := db.Keyspace("default")
+	fill(t, ks, 1000)
+	r, err := Open("s3://backups/my cluster", Options{})
+	require.NoError(t, err)
+	once(t, db, r, FollowOptions{Init: true})
+	pruned := stateOf(t, db)
+	once(t, db, r, o)
+	putText(t, ks, "k00001", "before the mistake")
+	want, good := values(t, ks), stateOf(t, db, "default")
+	putText(t, ks, "k00001", "the mistake")
+	once(t, db, r, o)
+	_, err = r.Verify(t.Context(), "", VerifyOptions{})
+	require.NoError(t, err)
+	good.requireIn(t, r)
+
+	other := startCluster(t, 1)
+	_, err = Restore(t.Context(), other, r, "", RestoreOptions{At: pruned.at})
+	require.ErrorAs(t, err, new(*NotRestorableError))
+	_, err = Restore(t.Context(), other, r, "", RestoreOptions{At: good.at})
+	require.NoError(t, err)
+	require.Equal(t, want, values(t, other.Keyspace("default")))
 }

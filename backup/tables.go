@@ -24,8 +24,8 @@ import (
 // Tests: TestO20….
 
 // withPartners returns the keyspaces that a backup selects, with the other halves of protected tables.
-func (p *plan) withPartners(all []client.KeyspaceInfo) ([]string, error) {
-	selected, exists := slices.Clone(p.Selected), make(map[string]bool)
+func (s selection) withPartners(all []client.KeyspaceInfo) ([]string, error) {
+	selected, exists := slices.Clone(s.Selected), make(map[string]bool)
 	for _, k := range all {
 		exists[k.Name] = true
 	}
@@ -33,9 +33,9 @@ func (p *plan) withPartners(all []client.KeyspaceInfo) ([]string, error) {
 		partner := keys.Partner(k.Name)
 		switch {
 		case !k.Protected || !exists[partner] || keys.ForRestores(k.Name):
-		case slices.Contains(p.Excluded, k.Name) != slices.Contains(p.Excluded, partner):
+		case slices.Contains(s.Excluded, k.Name) != slices.Contains(s.Excluded, partner):
 			return nil, fmt.Errorf("keyspaces %q and %q hold a protected table: exclude both, or neither", k.Name, partner)
-		case slices.Contains(p.Selected, k.Name) || slices.Contains(p.Selected, partner):
+		case slices.Contains(s.Selected, k.Name) || slices.Contains(s.Selected, partner):
 			selected = append(selected, k.Name, partner)
 		}
 	}

@@ -2,12 +2,15 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/locuskv/locus/backup/internal/changelog"
+	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/packed"
 )
@@ -17,6 +20,7 @@ type VerifyOptions struct {
 	// Keyspaces must be in the backup. The whole backup is verified in any case.
 	Keyspaces []string
 	Progress  Progress // counts the bytes of the files; nil: not wanted
+	Segments  Progress // then counts the segments of a continuous backup
 	// Cluster is the id of the cluster whose newest backup is meant, as in a restore to that cluster. Without it and without
 	// the id of a backup, the error for a shared repository is ErrSeveralClusters.
 	Cluster string
@@ -94,6 +98,9 @@ func (r *Repository) toVerify(ctx context.Context, id string, o VerifyOptions) (
 
 // Verify reads a whole backup, and checks the checksums of its files and the order of its records. It needs no cluster.
 // An empty id selects the newest complete backup that has o.Keyspaces. An error about a file is a *FileError.
+//
+// If a continuous backup has the same keyspaces, Verify also reads its segments, and checks that none is missing: those
+// after the backup with the id, or without an id those after the oldest backup.
 func (r *Repository) Verify(ctx context.Context, id string, o VerifyOptions) (Info, error) {
 	p, m, err := r.toVerify(ctx, id, o)
 	if err == nil {
@@ -112,6 +119,11 @@ func (r *Repository) Verify(ctx context.Context, id string, o VerifyOptions) (In
 	for _, f := range m.Functions {
 		checks = append(checks, check{f.Stored, maxModule, func() ([]byte, error) { return r.module(ctx, p, f) }})
 	}
+	if m.Pending != nil {
+		for _, f := range m.Pending.Files {
+			checks = append(checks, check{0, fullEntries, func() ([]byte, error) { return nil, r.entries(ctx, p.folder(), []entryFile{f}, ignore) }})
+		}
+	}
 	for i := range m.Parts {
 		layout := m.keyspace(i).layout()
 		for j, f := range m.Parts[i].Files {
@@ -122,11 +134,57 @@ func (r *Repository) Verify(ctx context.Context, id string, o VerifyOptions) (In
 			checks = append(checks, check{f.Stored, f.Bytes, func() ([]byte, error) { return r.records(ctx, p, f, layout, end) }})
 		}
 	}
-	return info, eachBySize(ctx, checks, atOnce, func(c check) int64 { return c.bytes }, func(c check) error {
+	err = eachBySize(ctx, checks, atOnce, func(c check) int64 { return c.bytes }, func(c check) error {
 		defer read.advance(c.stored)
 		_, err := c.run()
 		return err
 	})
+	if err != nil {
+		return info, err
+	}
+	log, from := r.log(p.cluster, m.selection), info.Timestamp
+	if id == "" {
+		if from, err = log.oldestBackup(ctx, from, func(b planned) bool { return b.complete }); err != nil {
+			return info, err
+		}
+	}
+	info.Segments, err = log.verify(ctx, from, o.Segments)
+	return info, err
+}
+
+func ignore(changelog.Entry) error { return nil }
+
+// verify reads the segments that moments from a timestamp on need, with their definitions and modules, and returns their number.
+func (l changeLog) verify(ctx context.Context, from client.Timestamp, progress Progress) (int, error) {
+	all, err := l.segments(ctx, from, Newest)
+	if err != nil {
+		return 0, err
+	}
+	exists, needed := make(map[link]bool), make(map[link]bool)
+	for _, n := range all {
+		if exists[n.end] = true; n.end.at > from && !exists[n.after] {
+			return 0, l.missing(n)
+		} else if n.end.at > from {
+			needed[n.end], needed[n.after] = true, true
+		}
+	}
+	all = slices.DeleteFunc(all, func(n segmentName) bool { return !needed[n.end] })
+	done, checked := newCounter(progress, int64(len(all))), make(map[string]bool)
+	return len(all), l.each(ctx, all, func(s *segment) error {
+		done.advance(1)
+		if checked[s.Definitions.Name] {
+			return nil
+		}
+		checked[s.Definitions.Name] = true
+		d, err := l.definitions(ctx, s)
+		for i := 0; err == nil && i < len(d.Functions); i++ {
+			if f := d.Functions[i]; !checked[f.File] {
+				checked[f.File] = true
+				_, err = l.repo.module(ctx, place{}, f)
+			}
+		}
+		return err
+	}, ignore)
 }
 
 // stored returns the content of a file that a manifest describes.
@@ -144,7 +202,7 @@ func (r *Repository) stored(ctx context.Context, k kind, name string, s stored, 
 
 // module returns the module of a function.
 func (r *Repository) module(ctx context.Context, p place, f function) ([]byte, error) {
-	return r.stored(ctx, functionFile, p.file(f.File), f.stored, maxModule)
+	return r.stored(ctx, functionFile, cmp.Or(f.folder, p.folder())+"/"+f.File, f.stored, maxModule)
 }
 
 // records returns the records of a file, which lie before the position end, as a packed batch. It checks them: the

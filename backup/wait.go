@@ -14,14 +14,8 @@ import (
 // concurrent use. The zero value does not wait.
 type patience struct {
 	longest time.Duration // of a wait without progress
-	note    func(string)  // may be nil
-
-	mu      sync.Mutex
-	notedAt time.Time
+	notes   notes
 }
-
-// noteEvery is the least time between two notes about a wait.
-const noteEvery = time.Minute
 
 // do calls attempt until it succeeds, fails for good, or has not advanced for too long.
 func (p *patience) do(ctx context.Context, attempt func() (advanced bool, err error)) error {
@@ -34,18 +28,41 @@ func (p *patience) do(ctx context.Context, attempt func() (advanced bool, err er
 		if !feedread.Passing(err) || ctx.Err() != nil || time.Since(stuckSince) >= p.longest {
 			return err
 		}
-		p.tell(err)
+		p.notes.seldom("the backup is waiting for the cluster, and keeps trying: ", err)
 		if retry.Sleep(ctx, time.Second) != nil {
 			return err
 		}
 	}
 }
 
-func (p *patience) tell(err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.note != nil && time.Since(p.notedAt) >= noteEvery {
-		p.notedAt = time.Now()
-		p.note("the backup is waiting for the cluster, and keeps trying: " + strings.TrimPrefix(err.Error(), "locus: "))
+// notes passes log messages on, one at a time. It is safe for concurrent use.
+type notes struct {
+	to func(string) // may be nil
+
+	mu       sync.Mutex
+	seldomAt time.Time
+}
+
+// noteEvery is the least time between two notes about failures that are retried.
+const noteEvery = time.Minute
+
+func (n *notes) tell(text string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.to != nil {
+		n.to(text)
 	}
 }
+
+// seldom tells of a failure, unless it has done so within noteEvery.
+func (n *notes) seldom(text string, err error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.to != nil && time.Since(n.seldomAt) >= noteEvery {
+		n.seldomAt = time.Now()
+		n.to(text + plain(err))
+	}
+}
+
+// plain returns the text of an error for use within another.
+func plain(err error) string { return strings.TrimPrefix(err.Error(), "locus: ") }

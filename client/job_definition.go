@@ -29,7 +29,8 @@ type JobDefinition struct {
 	Work     []byte // the rest, in an opaque form that later releases can read
 
 	// A backup needs these to let the job continue.
-	Names    []string  // how the cluster's records refer to the job, and then to those that it was restored from
+	Names    []string // how the cluster's records refer to the job, and then to those that it was restored from
+	Created  Timestamp
 	Complete Timestamp // from when a restored job has all its state; 0: it has none from a backup
 	Expiries bool      // it is a trigger that gets expiry events
 }
@@ -53,7 +54,7 @@ func (db *DB) JobDefinitions(ctx context.Context) ([]JobDefinition, error) {
 		all = append(all, JobDefinition{
 			ID: j.Id, Owner: j.Owner, Kind: s.Kind, Keyspace: uint32(on), Into: j.Work.GetOptions().GetWindow().GetInto(),
 			Function: api.JobFunction(j.Work), Version: j.Version, Rate: j.Rate, Paused: s.State == JobPaused, Work: work,
-			Complete: Timestamp(j.Complete), Expiries: j.Work.GetOptions().GetTrigger().GetExpiries(),
+			Created: Timestamp(j.Created), Complete: Timestamp(j.Complete), Expiries: j.Work.GetOptions().GetTrigger().GetExpiries(),
 		})
 		if j.Name != "" { // nodes of earlier releases don't tell it
 			all[len(all)-1].Names = append([]string{j.Name}, j.FormerNames...)

@@ -20,9 +20,9 @@ import (
 
 // BackupCommand returns "locus backup".
 func BackupCommand(env *cli.Env) *cobra.Command {
-	return cli.CommandGroup("backup", "Create, list, verify and delete backups of the cluster",
-		"  locus backup create /mnt/backups/locus\n  locus backup list /mnt/backups/locus",
-		backupCreate(env), backupList(env), backupVerify(env), backupDelete(env))
+	return cli.CommandGroup("backup", "Back up the cluster, once or continuously, and manage the backups",
+		"  locus backup create /mnt/backups/locus\n  locus backup follow /mnt/backups/locus --keep 7\n  locus backup list /mnt/backups/locus",
+		backupCreate(env), backupFollow(env), backupList(env), backupVerify(env), backupDelete(env))
 }
 
 // repositoryFlags are the flags of all commands that use a repository.
@@ -69,31 +69,41 @@ keyspaces that tests drop and create again, which would make a backup fail.`,
 			"  locus backup create /mnt/backups/locus --resume 20261218T035700Z-7c1e09ab",
 		Args: cli.ExactArgs(1),
 	}
-	o.register(c)
-	chosen := keyspacesFlag(c)
-	c.Flags().IntVar(&o.keep, "keep", 0, "delete older backups of the same keyspaces beyond this number; default: none")
-	c.Flags().BoolVar(&o.init, "init", false, "create the repository for its first backup")
-	c.Flags().BoolVar(&o.noJobs, "no-jobs", false, "leave out triggers, schedules and windows")
-	c.Flags().BoolVar(&o.users, "users", false, "also save all users with their grants and limits, but not their tokens")
-	c.Flags().StringSliceVar(&o.leave, "exclude", nil, "keyspaces to exclude from a backup of all keyspaces: NAME,...")
+	chosen := o.declare(c)
 	c.Flags().StringVar(&o.resume, "resume", "", "resume this incomplete backup")
-	c.Flags().Float64Var(&o.rate, "rate", 0, "read rate limit in MB per second; default: no limit")
 	_ = c.RegisterFlagCompletionFunc("resume", env.BackupIDs) // the flag exists
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		return env.WithoutDeadline(func(args []string) (cli.Action, error) {
-			repo, err := o.open(args[0])
-			if o.keep < 0 || o.keep == 0 && cmd.Flag("keep").Changed {
-				err = fmt.Errorf("--keep %d is less than 1", o.keep)
-			}
-			if cmd.Flag("rate").Changed && !(o.rate >= 0.001 && o.rate <= 1e6) {
-				err = fmt.Errorf("--rate %v is not between 0.001 and 1000000 MB a second", o.rate)
-			}
+			repo, err := o.check(cmd, args[0])
 			return func(ctx context.Context, db *client.DB) error {
 				return createBackup(ctx, env, db, repo, chosen(), o)
 			}, err
 		})(cmd, args)
 	}
 	return c
+}
+
+// declare gives a command the flags that "backup create" and "backup follow" share.
+func (o *backupOptions) declare(c *cobra.Command) (chosen func() []string) {
+	o.register(c)
+	c.Flags().IntVar(&o.keep, "keep", 0, "delete older backups of the same keyspaces beyond this number; default: none")
+	c.Flags().BoolVar(&o.init, "init", false, "create the repository for its first backup")
+	c.Flags().BoolVar(&o.noJobs, "no-jobs", false, "leave out triggers, schedules, windows, tasks and messages")
+	c.Flags().BoolVar(&o.users, "users", false, "also save all users with their grants and limits, but not their tokens")
+	c.Flags().StringSliceVar(&o.leave, "exclude", nil, "keyspaces to exclude from a backup of all keyspaces: NAME,...")
+	c.Flags().Float64Var(&o.rate, "rate", 0, "read rate limit of a full backup in MB per second; default: no limit")
+	return keyspacesFlag(c)
+}
+
+// check checks those flags, and opens the repository.
+func (o *backupOptions) check(cmd *cobra.Command, repository string) (*backup.Repository, error) {
+	if o.keep < 0 || o.keep == 0 && cmd.Flag("keep").Changed {
+		return nil, fmt.Errorf("--keep %d is less than 1", o.keep)
+	}
+	if cmd.Flag("rate").Changed && !(o.rate >= 0.001 && o.rate <= 1e6) {
+		return nil, fmt.Errorf("--rate %v is not between 0.001 and 1000000 MB a second", o.rate)
+	}
+	return o.open(repository)
 }
 
 // keyspacesFlag gives a command a -k of its own, which names several keyspaces and may be repeated. Neither LOCUS_KEYSPACE nor
@@ -128,13 +138,17 @@ type BackupJSON struct {
 	Users   bool              `json:"users,omitempty"`
 	Jobs    []string          `json:"jobs,omitempty"`
 	Omitted []backup.Omission `json:"omitted,omitempty"`
+
+	// RestorableUntil is the timestamp up to which a continuous backup leads from this backup. Only "backup list" sets it.
+	RestorableUntil string `json:"restorable_until,omitempty"`
+	Segments        int    `json:"segments,omitempty"` // that "backup verify" has read
 }
 
 func toBackupJSON(i backup.Info) BackupJSON {
 	out := BackupJSON{
 		ID: i.ID, Cluster: i.Cluster, Time: i.Time.UTC().Format(time.RFC3339), Complete: i.Complete, Functions: i.Functions,
 		Keyspaces: append([]string{}, i.Keyspaces...), Dropped: i.Dropped, Records: i.Records, Bytes: i.Bytes, Stored: i.Stored,
-		Jobs: i.Jobs, Omitted: i.Omitted, Users: i.Users,
+		Jobs: i.Jobs, Omitted: i.Omitted, Users: i.Users, Segments: i.Segments,
 	}
 	if i.Timestamp != 0 {
 		out.Timestamp = i.Timestamp.String()
@@ -215,6 +229,7 @@ func speed(n int64, took time.Duration) string {
 type sizeBar struct {
 	reporter *progress.Reporter
 	name     string
+	counts   bool     // it counts things, not bytes
 	before   *sizeBar // is done when this one begins; may be nil
 	begin    sync.Once
 	step     *progress.Step
@@ -225,7 +240,11 @@ func (b *sizeBar) set(done, total int64) {
 		if b.before != nil {
 			b.before.done()
 		}
-		b.step = b.reporter.Step(b.name, total, progress.Bytes)
+		unit := progress.Bytes
+		if b.counts {
+			unit = progress.Things
+		}
+		b.step = b.reporter.Step(b.name, total, unit)
 	})
 	b.step.Set(done)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -46,16 +47,24 @@ func backupList(env *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return printBackups(env, all)
+		intervals, err := repo.Intervals(ctx)
+		return errors.Join(printBackups(env, all, intervals), err)
 	})
 	return c
 }
 
-func printBackups(env *cli.Env, all []backup.Info) error {
+func printBackups(env *cli.Env, all []backup.Info, intervals []backup.Interval) error {
 	if env.JSON() {
 		out := make([]BackupJSON, 0, len(all))
 		for _, i := range all {
-			out = append(out, toBackupJSON(i))
+			one := toBackupJSON(i)
+			for _, in := range intervals {
+				if i.Complete && in.Cluster == i.Cluster && slices.Equal(in.Selected, i.Selected) && slices.Equal(in.Excluded, i.Excluded) &&
+					in.From <= i.Timestamp && i.Timestamp <= in.To {
+					one.RestorableUntil = in.To.String()
+				}
+			}
+			out = append(out, one)
 		}
 		return output.JSON(env.Out, out)
 	}
@@ -74,7 +83,19 @@ func printBackups(env *cli.Env, all []backup.Info) error {
 		}
 		t.Row(i.ID, i.Cluster, state, records, size, stored, strings.Join(i.Keyspaces, ", "))
 	}
-	return t.Write(env.Out, "")
+	err := t.Write(env.Out, "")
+	for _, in := range intervals {
+		what := "all keyspaces"
+		if len(in.Selected) > 0 {
+			what = strings.Join(in.Selected, ", ")
+		} else if len(in.Excluded) > 0 {
+			what += " but " + strings.Join(in.Excluded, ", ")
+		}
+		if err == nil {
+			_, err = fmt.Fprintf(env.Out, "restorable: %s, %s of cluster %s\n", in, what, in.Cluster)
+		}
+	}
+	return err
 }
 
 func backupVerify(env *cli.Env) *cobra.Command {
@@ -83,7 +104,9 @@ func backupVerify(env *cli.Env) *cobra.Command {
 		Use: "verify REPO [ID]", Short: "Read a whole backup, and check that nothing is missing or damaged",
 		Long: `Read a whole backup, and check that every file is present and intact, and every record is in the right place. No
 cluster is needed. Without an ID it is the newest complete backup, or with -k the newest that has these keyspaces.
-If several clusters share the repository, it is the newest of the cluster at --addr, as in a restore.`,
+If several clusters share the repository, it is the newest of the cluster at --addr, as in a restore.
+
+The segments of a continuous backup are checked too: all of them, or with an ID those after that backup.`,
 		Example: "  locus backup verify /mnt/backups/locus\n  locus backup verify /mnt/backups/locus 20261218T035700Z-7c1e09ab",
 		Args:    repositoryAndBackup,
 	}
@@ -92,8 +115,11 @@ If several clusters share the repository, it is the newest of the cluster at --a
 	c.Flags().Lookup("keyspace").Usage = "keyspaces that the backup must have: NAME,..."
 	c.RunE = inRepository(env, &flags, func(ctx context.Context, repo *backup.Repository, args []string) error {
 		begun, bar := time.Now(), &sizeBar{reporter: env.Progress(), name: "verifying"}
-		info, err := verify(ctx, env, repo, strings.Join(args, ""), backup.VerifyOptions{Keyspaces: chosen(), Progress: bar.set})
+		segments := &sizeBar{reporter: bar.reporter, name: "verifying segments", counts: true, before: bar}
+		o := backup.VerifyOptions{Keyspaces: chosen(), Progress: bar.set, Segments: segments.set}
+		info, err := verify(ctx, env, repo, strings.Join(args, ""), o)
 		bar.done()
+		segments.done()
 		if err != nil {
 			return err
 		}
@@ -110,6 +136,9 @@ If several clusters share the repository, it is the newest of the cluster at --a
 		fmt.Fprintf(env.Err, "the backup is of cluster %s\n", info.Cluster)
 		_, err = fmt.Fprintf(env.Out, "backup %s is whole: %s (%s) in %s, read in %s: %s\n",
 			info.ID, output.Quantity(info.Records, "record"), output.Bytes(info.Bytes), output.Bytes(info.Stored), output.Duration(took), speed(info.Stored, took))
+		if err == nil && info.Segments > 0 {
+			_, err = fmt.Fprintf(env.Out, "the continuous backup is whole: %s\n", output.Quantity(int64(info.Segments), "segment"))
+		}
 		return err
 	})
 	return c

@@ -14,15 +14,30 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/internal/moment"
 )
 
 // restoreFlags holds the flags of "restore".
 type restoreFlags struct {
 	repositoryFlags
 	as      string
+	at      momentFlag
 	replace bool
 	noJobs  bool
 	users   bool
+}
+
+// momentFlag is a time, or "newest".
+type momentFlag struct {
+	cli.AtFlag
+	newest bool
+}
+
+func (f *momentFlag) Set(text string) error {
+	if f.newest = text == "newest"; f.newest {
+		return nil
+	}
+	return f.AtFlag.Set(text)
 }
 
 // RestoreCommand returns "locus restore".
@@ -31,7 +46,9 @@ func RestoreCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "restore REPO [ID]", Short: "Restore the keyspaces of a backup to this cluster",
 		Long: `Restore the keyspaces of a backup to this cluster, which may differ from the one that was backed up: all, or with -k one
-or several. Without an ID, the newest complete backup that has them is restored.
+or several. Without an ID, the newest moment that the repository has is restored. --at names an earlier one, which
+"locus backup follow" must have covered; "locus backup list" shows those times. With an ID it is that full backup alone,
+unless --at is given. The changes are sorted in $TMPDIR.
 
 A keyspace gets its name when all of its records are there and were read back. --as gives it another one: try a backup with
 -k orders --as orders-test. A name that is taken is refused, before anything is written. With --replace the restored keyspace
@@ -46,12 +63,14 @@ the cluster has none of its name; it gets a new number.
 Triggers, schedules and windows are restored paused: "locus job resume" starts them. Sinks, other jobs and tasks are not in
 a backup, and the restore names those that the keyspaces had.`,
 		Example: "  locus restore /mnt/backups/locus\n" +
+			"  locus restore /mnt/backups/locus --at 2026-12-18T09:41:00Z --replace\n" +
 			"  locus restore s3://backups/locus 20261218T035700Z-7c1e09ab -k orders --replace\n" +
 			"  locus restore /mnt/backups/locus -k orders --as orders-test",
 		Args: repositoryAndBackup,
 	}
 	f.register(c)
 	chosen := keyspacesFlag(c)
+	c.Flags().Var(&f.at, "at", `restore the data as of this time: -15m, 2026-01-01T00:00:00Z, a timestamp, or "newest"`)
 	c.Flags().StringVar(&f.as, "as", "", "new names for the keyspaces of -k, NAME,...")
 	c.Flags().BoolVar(&f.replace, "replace", false, "drop existing keyspaces with the same names")
 	c.Flags().BoolVar(&f.noJobs, "no-jobs", false, "leave out triggers, schedules and windows")
@@ -64,7 +83,15 @@ a backup, and the restore names those that the keyspaces had.`,
 			}
 			repo, err := f.open(args[0])
 			id := strings.Join(args[1:], "")
-			return func(ctx context.Context, db *client.DB) error { return restore(ctx, env, db, repo, id, o) }, err
+			return func(ctx context.Context, db *client.DB) (err error) {
+				if o.At, err = f.at.Resolve(ctx, db); err != nil {
+					return err
+				}
+				if f.at.newest {
+					o.At = backup.Newest
+				}
+				return restore(ctx, env, db, repo, id, o)
+			}, err
 		})(cmd, args)
 	}
 	return c
@@ -89,6 +116,7 @@ func (f *restoreFlags) options(keyspaces []string) (backup.RestoreOptions, error
 type RestoredJSON struct {
 	Backup    string                 `json:"backup"`
 	Time      string                 `json:"time"` // of the data
+	Timestamp string                 `json:"timestamp"`
 	Keyspaces []RestoredKeyspaceJSON `json:"keyspaces"`
 	Functions []string               `json:"functions,omitempty"` // that were registered
 	Seconds   float64                `json:"seconds"`
@@ -109,14 +137,16 @@ type RestoredKeyspaceJSON struct {
 
 func restore(ctx context.Context, env *cli.Env, db *client.DB, repo *backup.Repository, id string, o backup.RestoreOptions) error {
 	begun, reporter := time.Now(), env.Progress()
-	writing := &sizeBar{reporter: reporter, name: "restoring"}
+	sorting := &sizeBar{reporter: reporter, name: "sorting changes", counts: true}
+	writing := &sizeBar{reporter: reporter, name: "restoring", before: sorting}
 	checking := &sizeBar{reporter: reporter, name: "reading back", before: writing}
-	o.Progress, o.Checked = writing.set, checking.set
+	o.Sorted, o.Progress, o.Checked = sorting.set, writing.set, checking.set
 	var jobs []client.JobStatus
 	if o.Replace {
 		jobs, _ = db.ListJobs(ctx, client.JobFilter{Unfinished: true, Brief: true}) // they are only named, and version 1 has none
 	}
 	done, err := backup.Restore(ctx, db, repo, id, o)
+	sorting.done()
 	writing.done()
 	checking.done()
 	for _, j := range jobs {
@@ -151,7 +181,7 @@ func restore(ctx context.Context, env *cli.Env, db *client.DB, repo *backup.Repo
 }
 
 func printRestored(env *cli.Env, r backup.Restored, took time.Duration) error {
-	out := RestoredJSON{Backup: r.Backup.ID, Time: r.Backup.Time.UTC().Format(time.RFC3339), Functions: r.Functions, Seconds: took.Seconds()}
+	out := RestoredJSON{Backup: r.Backup.ID, Time: r.At.Time().UTC().Format(time.RFC3339), Timestamp: r.At.String(), Functions: r.Functions, Seconds: took.Seconds()}
 	out.Jobs, out.Omitted, out.Users = r.Jobs, r.Omitted, r.Users
 	for _, k := range r.Keyspaces {
 		out.Keyspaces = append(out.Keyspaces, RestoredKeyspaceJSON(k))
@@ -184,7 +214,11 @@ func printRestored(env *cli.Env, r backup.Restored, took time.Duration) error {
 			return err
 		}
 	}
-	_, err := fmt.Fprintf(env.Out, "the data is of %s, from backup %s; took %s\n", out.Time, out.Backup, output.Duration(took))
+	from := out.Backup
+	if r.At > r.Backup.Timestamp {
+		out.Time, from = moment.Format(r.At), from+" and the changes since"
+	}
+	_, err := fmt.Fprintf(env.Out, "the data is of %s, from backup %s; took %s\n", out.Time, from, output.Duration(took))
 	return err
 }
 

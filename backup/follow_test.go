@@ -1,0 +1,446 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/locustest"
+)
+
+// following runs Follow until stop is called, which returns its notes.
+func following(t *testing.T, db *client.DB, r *Repository, o FollowOptions) (stop func() string) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var notes strings.Builder
+	var done sync.WaitGroup
+	o.Note = func(text string) { fmt.Fprintln(&notes, text) }
+	done.Go(func() { assert.ErrorIs(t, Follow(ctx, db, r, o), context.Canceled) })
+	stop = func() string { cancel(); done.Wait(); return notes.String() }
+	t.Cleanup(func() { stop() })
+	return stop
+}
+
+// once brings the log up to the present, and returns its end.
+func once(t *testing.T, db *client.DB, r *Repository, o FollowOptions) client.Timestamp {
+	t.Helper()
+	o.Once = true
+	require.NoError(t, Follow(t.Context(), db, r, o))
+	intervals, err := r.Intervals(t.Context())
+	require.NoError(t, err)
+	return intervals[0].To
+}
+
+// state is what some keyspaces had at a timestamp.
+type state struct {
+	at      client.Timestamp
+	records map[string]string
+}
+
+func stateOf(t *testing.T, db *client.DB, names ...string) state {
+	t.Helper()
+	now, err := db.Snapshot(t.Context())
+	require.NoError(t, err)
+	s := state{now.Timestamp(), map[string]string{}}
+	for _, name := range names {
+		s.records[name] = scanned(t, db.Keyspace(name), s.at)
+	}
+	return s
+}
+
+// requireIn checks that a repository has the state, with the timestamps of its records.
+func (s state) requireIn(t *testing.T, r *Repository) {
+	t.Helper()
+	m, err := r.OpenMoment(t.Context(), MomentOptions{At: s.at})
+	require.NoError(t, err)
+	defer m.Close()
+	for name, want := range s.records {
+		var got strings.Builder
+		for item, err := range m.Scan(t.Context(), client.RangeInfo{Keyspace: name}) {
+			require.NoError(t, err)
+			got.WriteString(text(item.Key, item.Value, item.Timestamp, item.Expires))
+		}
+		require.Equal(t, want, got.String(), "keyspace %s at %s", name, s.at)
+	}
+}
+
+// values returns the keys and values of a keyspace.
+func values(t *testing.T, ks *client.Keyspace, o ...client.ReadOption) (all []string) {
+	t.Helper()
+	for item, err := range ks.Scan(t.Context(), ks.All(), o...) {
+		require.NoError(t, err)
+		all = append(all, fmt.Sprintf("%s=%s", item.Key, item.Value))
+	}
+	return all
+}
+
+func newKeyspaces(t *testing.T, db *client.DB, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		require.NoError(t, db.CreateKeyspace(t.Context(), name, client.KeyspaceOptions{}))
+	}
+}
+
+// logFiles returns the paths of the segments in a directory, in the order of their ends.
+func logFiles(t *testing.T, r *Repository) []string {
+	all, err := filepath.Glob(filepath.Join(r.name, "*", "log-*", "*", "*", "*-after-*"))
+	require.NoError(t, err)
+	return all
+}
+
+func TestO21EveryMomentEqualsItsSnapshot(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, r, ctx := locustest.New(t, locustest.Nodes(3)), openDir(t), t.Context()
+		db := c.DB
+		newKeyspaces(t, db, "ordered")
+		require.NoError(t, db.CreateKeyspace(ctx, "hashed", client.KeyspaceOptions{Partition: client.PartitionHash, SplitInto: 3}))
+		ordered, hashed := db.Keyspace("ordered"), db.Keyspace("hashed")
+		fill(t, ordered, 200)
+		fill(t, hashed, 200)
+		key := func() []byte { return fmt.Appendf(nil, "k%05d", rand.IntN(300)) }
+		writing, stopWriting := context.WithCancel(ctx)
+		var writer sync.WaitGroup
+		writer.Go(func() { // a failed write is as good as another, because snapshots say what has happened
+			for i := 0; writing.Err() == nil; i++ {
+				value := fmt.Append(nil, i)
+				_, _ = db.Transact(writing, func(tx *client.Tx) error {
+					tx.Put(ordered.Key(key()), value)
+					tx.Put(hashed.Key(key()), value)
+					tx.Delete(hashed.Key(key()))
+					return nil
+				})
+				_, _ = ordered.Delete(writing, key())
+				_, _ = ordered.Put(writing, key(), value, client.TTL(3*time.Second))
+				time.Sleep(150 * time.Millisecond)
+			}
+		})
+		o := FollowOptions{Interval: time.Second, FullEvery: 15 * time.Second}
+		once(t, db, r, o)
+		stop := following(t, db, r, o)
+		var states []state
+		for i := range 24 {
+			time.Sleep(rand.N(3 * time.Second))
+			switch i % 8 {
+			case 1:
+				_, err := ordered.Split(ctx, key())
+				require.NoError(t, err)
+			case 2:
+				stop()
+			case 4:
+				stop = following(t, db, r, o)
+			case 5:
+				c.Nodes[i%3].Crash()
+				require.NoError(t, c.Nodes[i%3].Restart(ctx))
+			case 6: // forks the log
+				once(t, db, r, o)
+			}
+			states = append(states, stateOf(t, db, "ordered", "hashed"))
+		}
+		stopWriting()
+		writer.Wait()
+		stop()
+		once(t, db, r, o)
+		intervals, err := r.Intervals(ctx)
+		require.NoError(t, err)
+		require.Len(t, intervals, 1)
+		for _, s := range states {
+			s.requireIn(t, r)
+		}
+		info, err := r.Verify(ctx, "", VerifyOptions{})
+		require.NoError(t, err)
+		require.Greater(t, info.Segments, 10)
+
+		time.Sleep(5 * time.Second) // the short lives are over
+		at := states[10].at
+		want := slices.Collect(func(yield func(string) bool) {
+			for item, err := range ordered.Scan(ctx, ordered.All(), client.AtTimestamp(at)) {
+				if require.NoError(t, err); item.Expires == 0 || item.Expires.Time().After(time.Now()) {
+					yield(fmt.Sprintf("%s=%s", item.Key, item.Value))
+				}
+			}
+		})
+		wantHashed := values(t, hashed, client.AtTimestamp(at))
+		done, err := Restore(ctx, db, r, "", RestoreOptions{At: at, Replace: true})
+		require.NoError(t, err)
+		require.Equal(t, at, done.At)
+		require.Equal(t, want, values(t, ordered))
+		require.Equal(t, wantHashed, values(t, hashed))
+	})
+}
+
+func TestO21BrokenChainsAreRefused(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		db, ctx, dir := startCluster(t, 1), t.Context(), t.TempDir()
+		open := func(key string) *Repository {
+			require.NoError(t, os.WriteFile(filepath.Join(dir, "key"), []byte(strings.Repeat(key, 32)), 0o600))
+			r, err := Open(filepath.Join(dir, "backups"), Options{KeyFile: filepath.Join(dir, "key")})
+			require.NoError(t, err)
+			return r
+		}
+		r, ks := open("a"), db.Keyspace("default")
+		early := stateOf(t, db).at
+		once(t, db, r, FollowOptions{Init: true})
+		var ends []client.Timestamp
+		for i := range 3 {
+			putText(t, ks, fmt.Sprint(i), "saved")
+			if i == 1 { // too much for the segment's own file
+				for j := range 20 {
+					putText(t, ks, fmt.Sprint("large", j), strings.Repeat("x", 500<<10))
+				}
+			}
+			ends = append(ends, once(t, db, r, FollowOptions{}))
+		}
+		putText(t, ks, "0", "live")
+		live, files := values(t, ks), logFiles(t, r)
+		refused := func(r *Repository, at client.Timestamp, reason string) {
+			t.Helper()
+			_, err := Restore(ctx, db, r, "", RestoreOptions{At: at, Replace: true})
+			require.Regexp(t, reason, fmt.Sprint(err))
+			all, err := db.Keyspaces(ctx)
+			require.NoError(t, err)
+			require.Len(t, all, 1)
+			require.True(t, slices.Equal(live, values(t, ks)))
+		}
+		refused(r, early, "no full backup of these keyspaces is as old; restorable are 2000-")
+		refused(r, ends[2]+1, "no continuous backup has saved the changes until then")
+		refused(open("b"), ends[1], "another key")
+		require.ErrorIs(t, Follow(ctx, db, open("b"), FollowOptions{}), errWrongKey)
+
+		extra, err := filepath.Glob(filepath.Join(filepath.Dir(files[0]), dataFolder, "*"))
+		require.NoError(t, err)
+		definitions, err := filepath.Glob(filepath.Join(filepath.Dir(files[0]), "..", dataFolder, "*"))
+		require.NoError(t, err)
+		for _, file := range []string{files[len(files)-3], files[len(files)-2], extra[0], definitions[0]} {
+			whole, err := os.ReadFile(file)
+			require.NoError(t, err)
+			for reason, damage := range map[string]func() error{
+				"is missing|no such file": func() error { return os.Remove(file) },
+				"it is damaged":           func() error { return os.WriteFile(file, whole[:len(whole)-1], 0o600) },
+			} {
+				require.NoError(t, damage())
+				refused(r, 0, reason)
+				_, err = r.Verify(ctx, "", VerifyOptions{})
+				require.Regexp(t, reason, fmt.Sprint(err))
+				require.ErrorContains(t, err, filepath.Base(file)[:25])
+				require.NoError(t, os.WriteFile(file, whole, 0o600))
+			}
+		}
+
+		// What comes before the damage can be restored, and a follower begins again after it.
+		require.NoError(t, os.WriteFile(files[len(files)-1], []byte("garbage"), 0o600))
+		_, err = Restore(ctx, db, r, "", RestoreOptions{At: ends[0], Keyspaces: []string{"default"}, As: map[string]string{"default": "old"}})
+		require.NoError(t, err)
+		require.Equal(t, []string{"0=saved"}, values(t, db.Keyspace("old")))
+		once(t, db, r, FollowOptions{})
+		s := stateOf(t, db, "old")
+		once(t, db, r, FollowOptions{})
+		s.requireIn(t, r)
+	})
+}
+
+func TestO21AGapIsRecorded(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		db, r, ctx := startCluster(t, 1), openDir(t), t.Context()
+		ks, o := db.Keyspace("default"), FollowOptions{Hold: 30 * time.Minute}
+		write := func(d time.Duration) state {
+			for range d / time.Minute {
+				putText(t, ks, "k", time.Now().String())
+				time.Sleep(time.Minute)
+			}
+			return stateOf(t, db, "default")
+		}
+		once(t, db, r, o)
+		held := write(time.Minute)
+		write(25 * time.Minute) // longer than the retention window
+		once(t, db, r, o)
+		held.requireIn(t, r)
+
+		lost := write(time.Minute)
+		write(45 * time.Minute)
+		status, err := db.Status(ctx)
+		require.NoError(t, err)
+		require.Greater(t, status.Backups[0].Age, 45*time.Minute)
+		stop := following(t, db, r, o)
+		time.Sleep(time.Minute)
+		after := write(time.Minute)
+		time.Sleep(10 * time.Second)
+		require.Contains(t, stop(), "the log has a gap after")
+		status, err = db.Status(ctx)
+		require.NoError(t, err)
+		require.Less(t, status.Backups[0].Age, 10*time.Second)
+
+		held.requireIn(t, r)
+		after.requireIn(t, r)
+		_, err = Restore(ctx, db, r, "", RestoreOptions{At: lost.at, Replace: true})
+		var refused *NotRestorableError
+		require.ErrorAs(t, err, &refused)
+		require.ErrorIs(t, err, errGap)
+		require.Len(t, refused.Intervals, 2)
+		_, err = r.Verify(ctx, "", VerifyOptions{})
+		require.NoError(t, err)
+	})
+}
+
+func TestO22KeyspacesComeAndGo(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		db, r, ctx, o := startCluster(t, 1), openDir(t), t.Context(), FollowOptions{}
+		newKeyspaces(t, db, "old", "other")
+		fill(t, db.Keyspace("old"), 50)
+		once(t, db, r, o)
+
+		newKeyspaces(t, db, "new")
+		putText(t, db.Keyspace("new"), "a", "1")
+		created := stateOf(t, db, "new", "old")
+		putText(t, db.Keyspace("new"), "a", "2")
+		putText(t, db.Keyspace("old"), "late", "1")
+		beforeDrop := once(t, db, r, o)
+		created.requireIn(t, r)
+
+		putText(t, db.Keyspace("other"), "a", "1")
+		unknown := stateOf(t, db, "other")
+		require.NoError(t, db.DropKeyspace(ctx, "old"))
+		afterDrop := once(t, db, r, o)
+		_, err := r.OpenMoment(ctx, MomentOptions{At: unknown.at})
+		require.ErrorContains(t, err, `keyspace "old" was dropped or replaced`)
+		require.ErrorContains(t, err, "restore it as of "+beforeDrop.String())
+		_, err = r.OpenMoment(ctx, MomentOptions{At: afterDrop, Keyspaces: []string{"old"}})
+		require.ErrorContains(t, err, `there was no keyspace "old"`)
+		_, err = Restore(ctx, db, r, "", RestoreOptions{At: unknown.at, Keyspaces: []string{"other"}, Replace: true})
+		require.NoError(t, err)
+		once(t, db, r, o)
+
+		// A restored keyspace has records that no feed shows. It is never restored half full.
+		var filling client.Timestamp
+		_, err = Restore(ctx, db, r, "", RestoreOptions{At: beforeDrop, Keyspaces: []string{"old"}, Checked: func(done, _ int64) {
+			if done == 0 {
+				filling = stateOf(t, db).at
+			}
+		}})
+		require.NoError(t, err)
+		require.Len(t, values(t, db.Keyspace("old")), 51)
+		putText(t, db.Keyspace("old"), "later", "1")
+		restored := stateOf(t, db, "old", "new", "other")
+		once(t, db, r, o)
+		restored.requireIn(t, r)
+		m, err := r.OpenMoment(ctx, MomentOptions{At: filling})
+		require.NoError(t, err)
+		defer m.Close()
+		_, has := m.Keyspace("old")
+		require.False(t, has)
+
+		// The name changes hands between the choice of a segment's end and the list of keyspaces.
+		f := &follower{db: db, o: FollowOptions{Hold: time.Hour}, notes: new(notes)}
+		require.NoError(t, f.begin(ctx, r))
+		early := stateOf(t, db).at
+		require.NoError(t, f.findLast(ctx, early))
+		require.NoError(t, db.DropKeyspace(ctx, "new"))
+		require.NoError(t, f.extend(ctx, early))
+		_, err = r.OpenMoment(ctx, MomentOptions{At: early})
+		require.ErrorContains(t, err, `keyspace "new" was dropped or replaced`)
+		ids, err := r.IDs(ctx)
+		require.NoError(t, err)
+		require.Len(t, ids, 1, "no other full backup was needed")
+	})
+}
+
+func TestKeepRetainsTheLogOfItsBackups(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(22*time.Hour + 30*time.Minute) // the day changes
+		db, r, ctx := startCluster(t, 1), openDir(t), t.Context()
+		ks, o := db.Keyspace("default"), FollowOptions{FullEvery: 55 * time.Minute, Keep: 2}
+		var states []state
+		for i := range 13 {
+			putText(t, ks, fmt.Sprint(i%3), fmt.Sprint(i))
+			states = append(states, stateOf(t, db, "default"))
+			once(t, db, r, o)
+			time.Sleep(20 * time.Minute)
+		}
+		backups, err := r.List(ctx)
+		require.NoError(t, err)
+		require.Len(t, backups, 2)
+		for _, s := range states[10:] {
+			s.requireIn(t, r)
+		}
+		_, err = r.OpenMoment(ctx, MomentOptions{At: states[9].at})
+		require.ErrorAs(t, err, new(*NotRestorableError))
+		days, err := filepath.Glob(filepath.Join(r.name, "*", "log-*", "*"))
+		require.NoError(t, err)
+		require.Len(t, days, 1, "the first day is deleted")
+		_, err = r.Verify(ctx, "", VerifyOptions{})
+		require.NoError(t, err)
+	})
+}
+
+// limited is a storage that can be full.
+type limited struct {
+	storage
+	full atomic.Bool
+}
+
+func (l *limited) Put(ctx context.Context, name string, data []byte) error {
+	if l.full.Load() {
+		return &os.PathError{Op: "write", Path: name, Err: syscall.ENOSPC}
+	}
+	return l.storage.Put(ctx, name, data)
+}
+
+func TestFollowerOutlastsAFullRepository(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		db, r := startCluster(t, 1), openDir(t)
+		disk := &limited{storage: r.files}
+		r.files = disk
+		stop := following(t, db, r, FollowOptions{})
+		time.Sleep(20 * time.Second)
+		disk.full.Store(true)
+		putText(t, db.Keyspace("default"), "k", "v")
+		s := stateOf(t, db, "default")
+		time.Sleep(3 * time.Minute)
+		require.ErrorIs(t, Follow(t.Context(), db, r, FollowOptions{Once: true}), syscall.ENOSPC)
+		status, err := db.Status(t.Context())
+		require.NoError(t, err)
+		require.GreaterOrEqual(t, status.Backups[0].Age, 3*time.Minute)
+		disk.full.Store(false)
+		time.Sleep(10 * time.Second)
+		notes := stop()
+		require.Contains(t, notes, "no space left on device")
+		require.Contains(t, notes, "works again")
+		s.requireIn(t, r)
+	})
+}
+
+func TestSecondFollowerStandsBy(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		db, r := startCluster(t, 1), openDir(t)
+		stopFirst := following(t, db, r, FollowOptions{})
+		time.Sleep(12 * time.Second)
+		following(t, db, r, FollowOptions{})
+		before := len(logFiles(t, r))
+		time.Sleep(time.Minute)
+		require.Len(t, logFiles(t, r), before+12)
+		stopFirst()
+		putText(t, db.Keyspace("default"), "k", "v")
+		s := stateOf(t, db, "default")
+		time.Sleep(10 * time.Second)
+		s.requireIn(t, r)
+	})
+}

@@ -1,0 +1,207 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/keys"
+)
+
+// locate finds a moment, and reads its definitions. An id names the full backup, which is the whole moment unless o.At is
+// set. A backup or a segment that can't be read is an error, not a reason to take an older moment.
+func (r *Repository) locate(ctx context.Context, id string, o MomentOptions) (*Moment, error) {
+	if id != "" && o.At == 0 {
+		return r.momentOf(r.complete(ctx, id, o.Keyspaces...))
+	}
+	if id != "" {
+		return r.locateAfter(ctx, id, o)
+	}
+	places, err := r.placesFor(ctx, o.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	if o.At == 0 || o.At == Newest {
+		if o.At, err = r.lastLogged(ctx, places, o.Keyspaces); err != nil {
+			return nil, err
+		}
+		m, err := r.momentOf(r.newestWith(ctx, places, o.Keyspaces, len(o.Keyspaces) == 0))
+		if o.At == 0 || err == nil && m.at >= o.At {
+			return m, err
+		}
+	}
+	return r.locateAt(ctx, places, o)
+}
+
+func (r *Repository) momentOf(p place, m *manifest, err error) (*Moment, error) {
+	if err != nil {
+		return nil, err
+	}
+	found := &Moment{repo: r, place: p, base: m.info(), manifest: m, at: m.at(), log: r.log(p.cluster, m.selection), saved: map[uint32]bool{}}
+	for _, k := range m.Keyspaces {
+		found.saved[k.ID] = true
+	}
+	return found, nil
+}
+
+// locateAfter finds a moment from a given full backup.
+func (r *Repository) locateAfter(ctx context.Context, id string, o MomentOptions) (*Moment, error) {
+	m, err := r.momentOf(r.complete(ctx, id))
+	if err != nil {
+		return nil, err
+	}
+	if o.At == Newest {
+		last, _, err := m.log.newest(ctx, Newest)
+		if err != nil {
+			return nil, err
+		}
+		o.At = max(m.at, last.end.at)
+	}
+	if err := m.advance(ctx, o); err != nil {
+		return nil, r.notRestorable(ctx, o.At, err)
+	}
+	return m, nil
+}
+
+// locateAt finds a moment from the newest full backup before it that leads there.
+func (r *Repository) locateAt(ctx context.Context, places []place, o MomentOptions) (*Moment, error) {
+	var failed error
+	tried := make(map[changeLog]bool)
+	for _, p := range places {
+		if p.time().After(o.At.Time()) {
+			continue
+		}
+		names, err := r.files.List(ctx, p.folder())
+		if err != nil {
+			return nil, r.unreachable(err)
+		}
+		if !isComplete(names) {
+			continue
+		}
+		saved, err := r.manifest(ctx, p)
+		if err != nil {
+			return nil, cmp.Or(failed, fmt.Errorf("the last backup before %s can't be read; name an older one by its id: %w", timeOf(o.At), err))
+		}
+		m, _ := r.momentOf(p, saved, nil)
+		if m.at > o.At || tried[m.log] || !saved.mayHave(o.Keyspaces) {
+			continue
+		}
+		if err = m.advance(ctx, o); err == nil {
+			return m, nil
+		}
+		// An older backup of the same log helps only if it has a keyspace that this one lacks.
+		if tried[m.log] = !errors.Is(err, errNotSaved); failed == nil || errors.Is(failed, errNoLog) {
+			failed = err
+		}
+	}
+	return nil, r.notRestorable(ctx, o.At, cmp.Or(failed, errors.New("no full backup of these keyspaces is as old")))
+}
+
+// advance makes m, which is a full backup, the moment that the options name.
+func (m *Moment) advance(ctx context.Context, o MomentOptions) error {
+	switch name, lacks := m.manifest.lacks(o.Keyspaces); {
+	case o.At < m.at:
+		return fmt.Errorf("backup %s is later, of %s", m.place.id, timeOf(m.at))
+	case o.At > m.at:
+		return m.continueTo(ctx, o.At, o.Keyspaces)
+	case lacks:
+		return fmt.Errorf("backup %s has no keyspace %q", m.place.id, name)
+	}
+	return nil
+}
+
+func (r *Repository) notRestorable(ctx context.Context, at client.Timestamp, cause error) error {
+	intervals, err := r.Intervals(ctx)
+	if err != nil {
+		return cause
+	}
+	return &NotRestorableError{At: at, Intervals: intervals, Cause: cause}
+}
+
+// lastLogged returns the end of the newest segment that may have some keyspaces; 0 if there is none.
+func (r *Repository) lastLogged(ctx context.Context, places []place, keyspaces []string) (last client.Timestamp, err error) {
+	logs, err := r.logs(ctx, places)
+	for _, l := range logs {
+		name, ok, err := l.newest(ctx, Newest)
+		if err != nil {
+			return 0, err
+		}
+		if !ok || name.end.at < last {
+			continue
+		}
+		s, _, err := l.read(ctx, name)
+		if err != nil {
+			return 0, fmt.Errorf("the newest segment can't be read; restore as of %s (--at), or name a backup by its id: %w", name.after.at, err)
+		}
+		if s.mayHave(keyspaces) {
+			last = name.end.at
+		}
+	}
+	return last, err
+}
+
+// mayHave reports whether the selection covers some keyspaces, if they exist; none stands for a restore of all.
+func (s selection) mayHave(keyspaces []string) bool {
+	if len(s.Selected) > 0 && len(keyspaces) == 0 {
+		return false
+	}
+	return !slices.ContainsFunc(keyspaces, func(name string) bool {
+		selected := len(s.Selected) == 0 || slices.Contains(s.Selected, name) || slices.Contains(s.Selected, keys.Partner(name))
+		return !selected || slices.Contains(s.Excluded, name)
+	})
+}
+
+// ErrSeveralClusters says that a backup must be named, because the newest one may be that of the wrong cluster.
+var ErrSeveralClusters = errors.New("the repository has backups of several other clusters: name one by its id")
+
+// placesFor returns the backups of a cluster or, if it has none, those of the repository's only cluster.
+func (r *Repository) placesFor(ctx context.Context, cluster string) ([]place, error) {
+	places, err := r.places(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case slices.ContainsFunc(places, func(p place) bool { return p.cluster == cluster }):
+		return slices.DeleteFunc(places, func(p place) bool { return p.cluster != cluster }), nil
+	case slices.ContainsFunc(places, func(p place) bool { return p.cluster != places[0].cluster }):
+		return nil, ErrSeveralClusters
+	}
+	return places, nil
+}
+
+// newestWith returns the newest complete backup that has some keyspaces. ofAll: it must have been made of all that there were.
+func (r *Repository) newestWith(ctx context.Context, places []place, keyspaces []string, ofAll bool) (place, *manifest, error) {
+	missing := &NotFoundError{Repository: r.name, Wanted: keyspaces}
+	for _, p := range places {
+		names, err := r.files.List(ctx, p.folder())
+		if err != nil {
+			return p, nil, r.unreachable(err)
+		}
+		if !isComplete(names) {
+			continue
+		}
+		m, err := r.manifest(ctx, p)
+		if err != nil {
+			return p, nil, fmt.Errorf("the newest backup can't be read; name an older one by its id: %w", err)
+		}
+		if _, lacks := m.lacks(keyspaces); !lacks && (!ofAll || len(m.Selected) == 0) {
+			return p, m, nil
+		}
+		if missing.Newest == nil {
+			missing.Newest = m.info().Keyspaces
+		}
+	}
+	return place{}, nil, missing
+}
+
+// lacks returns the first of some keyspaces that the backup does not have.
+func (m *manifest) lacks(keyspaces []string) (name string, lacks bool) {
+	for _, name := range keyspaces {
+		if _, ok := m.named(name); !ok {
+			return name, true
+		}
+	}
+	return "", false
+}

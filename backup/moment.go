@@ -1,0 +1,329 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"sort"
+
+	"github.com/locuskv/locus/backup/internal/changelog"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/packed"
+)
+
+// MomentOptions select a moment of a repository.
+type MomentOptions struct {
+	At        client.Timestamp // 0: Newest
+	Keyspaces []string         // that are wanted; empty: all
+	// Cluster is the id of the cluster that is meant. If the repository has no backup of it, its only cluster is.
+	Cluster string
+}
+
+// Moment is the data of a cluster at one timestamp, as a repository has it: a full backup, and the changes since then. It
+// is safe for concurrent use.
+type Moment struct {
+	repo  *Repository
+	place place
+	base  Info // the full backup
+	// manifest is that of the full backup, with the keyspaces, functions and jobs of the moment. A keyspace that the
+	// backup lacks has no parts.
+	manifest *manifest
+	saved    map[uint32]bool             // the ids of the keyspaces that the backup has
+	since    map[uint32]client.Timestamp // of the other keyspaces: see loggedKeyspace.Since
+	at       client.Timestamp
+	log      changeLog
+	segments []segmentName    // that have the changes after the backup
+	index    *changelog.Index // the pending work of the backup, and the entries of segments; see load
+}
+
+// OpenMoment makes a moment readable without a cluster. It reads and checks all changes since the full backup before it,
+// and sorts those of the wanted keyspaces into temporary files, which Close deletes.
+func (r *Repository) OpenMoment(ctx context.Context, o MomentOptions) (*Moment, error) {
+	m, err := r.locate(ctx, "", o)
+	if err != nil {
+		return nil, err
+	}
+	wanted := func(k keyspace) bool {
+		return len(o.Keyspaces) == 0 || slices.Contains(o.Keyspaces, k.Name) || slices.Contains(o.Keyspaces, keys.Partner(k.Name))
+	}
+	m.manifest.Keyspaces = slices.DeleteFunc(m.manifest.Keyspaces, func(k keyspace) bool { return !wanted(k) })
+	m.manifest.Pending = nil
+	if err := m.load(ctx, wanted, nil); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+// Close deletes the temporary files.
+func (m *Moment) Close() { m.index.Close() }
+
+// Timestamp returns the timestamp of the data.
+func (m *Moment) Timestamp() client.Timestamp { return m.at }
+
+// Keyspace describes a keyspace as it was. The other half of a wanted table counts as wanted.
+func (m *Moment) Keyspace(name string) (client.KeyspaceInfo, bool) {
+	k, ok := m.manifest.named(name)
+	info := client.KeyspaceInfo{
+		Name: k.Name, ID: k.ID, Group: client.GroupRule(k.layout().Group), Replicas: k.Replicas, Merge: client.MergePolicy(k.Merge),
+		Quota: k.Quota, Protected: k.Protected,
+	}
+	if k.Hashed {
+		info.Partition = client.PartitionHash
+	}
+	return info, ok
+}
+
+// Scan yields the records of in.Keyspace from in.Start to in.End, in the order of the keyspace. They include those of
+// locks, and those that have expired since the moment. An error is the last thing that it yields.
+func (m *Moment) Scan(ctx context.Context, in client.RangeInfo) iter.Seq2[client.Item, error] {
+	return func(yield func(client.Item, error) bool) {
+		k, ok := m.manifest.named(in.Keyspace)
+		if !ok {
+			yield(client.Item{}, &client.KeyspaceNotFoundError{Name: in.Keyspace})
+			return
+		}
+		span := keys.Span{Start: in.Start}
+		if len(in.End) > 0 {
+			span.End = in.End
+		}
+		all := pieces(m.manifest.partsOf(k.ID))
+		first := sort.Search(len(all), func(i int) bool { return all[i].span.End == nil || bytes.Compare(all[i].span.End, in.Start) > 0 })
+		for _, p := range all[first:] {
+			if p.span.Intersect(span).Empty() {
+				return
+			}
+			for item, err := range m.records(ctx, k, p, span) {
+				if !yield(item, err) || err != nil {
+					return
+				}
+			}
+		}
+	}
+}
+
+// piece is a span of positions, with the one file of the full backup that has records in it.
+type piece struct {
+	span keys.Span
+	file *file // nil: there is none
+}
+
+// pieces divides a whole keyspace by the files of its parts.
+func pieces(parts []part) []piece {
+	all := []piece{{}}
+	for _, p := range parts {
+		for i := range p.Files {
+			if last := &all[len(all)-1]; last.file == nil {
+				last.file = &p.Files[i]
+			} else {
+				last.span.End = p.Files[i].First
+				all = append(all, piece{keys.Span{Start: p.Files[i].First}, &p.Files[i]})
+			}
+		}
+	}
+	return all
+}
+
+// records yields the records that a piece has at the moment, within a span of positions: those of its file, and in their
+// place the last change of each key.
+func (m *Moment) records(ctx context.Context, k keyspace, p piece, span keys.Span) iter.Seq2[client.Item, error] {
+	return func(yield func(client.Item, error) bool) {
+		layout, span := k.layout(), span.Intersect(p.span)
+		var batch []byte
+		if p.file != nil {
+			var err error
+			if batch, err = m.repo.records(ctx, m.place, *p.file, layout, p.span.End); err != nil {
+				yield(client.Item{}, err)
+				return
+			}
+		}
+		live := func(item client.Item) bool { return item.Expires != 0 && item.Expires <= m.at || yield(item, nil) }
+		saved := packed.NewReader(batch)
+		more, at := saved.Next(), []byte(nil) // at is the position of saved, if that was needed
+		// savedUntil yields the saved records below a position, and skips the one at it.
+		savedUntil := func(end []byte) bool {
+			for ; more; more, at = saved.Next(), nil {
+				if at == nil && (end != nil || !span.Equal(p.span)) {
+					at = position(layout, saved.Key())
+				}
+				if end != nil && bytes.Compare(at, end) > 0 {
+					break
+				}
+				if at != nil && (bytes.Equal(at, end) || !span.Contains(at)) {
+					continue
+				}
+				if !live(client.Item{
+					Key: saved.Key(), Value: saved.Value(), Timestamp: client.Timestamp(saved.Timestamp()), Expires: client.Timestamp(saved.Expires()),
+				}) {
+					return false
+				}
+			}
+			return true
+		}
+		prefix, since := keys.KeyspacePrefix(layout.ID), m.savedAt(k.ID)
+		global := keys.Span{Start: slices.Concat(prefix, span.Start), End: layout.All().End}
+		if span.End != nil {
+			global.End = slices.Concat(prefix, span.End)
+		}
+		for c, err := range changelog.Last(m.index.Changes(global)) {
+			if err == nil && len(c.Key) <= layout.HeaderLen() {
+				err = changelog.ErrInvalid
+			}
+			if err = cmp.Or(err, ctx.Err()); err != nil {
+				yield(client.Item{}, err)
+				return
+			}
+			if client.Timestamp(c.Timestamp) <= since { // a job had not handled it, but the file has its outcome
+				continue
+			}
+			item := client.Item{
+				Key: c.Key[layout.HeaderLen():], Value: c.Value, Timestamp: client.Timestamp(c.Timestamp), Expires: client.Timestamp(c.Expires),
+			}
+			if !savedUntil(c.Key[len(prefix):]) || !c.Deleted && !live(item) {
+				return
+			}
+		}
+		savedUntil(nil)
+	}
+}
+
+// savedAt returns the timestamp at which the full backup has the records of a keyspace; 0 if the log has all of them.
+func (m *Moment) savedAt(id uint32) client.Timestamp {
+	if m.saved[id] {
+		return m.base.Timestamp
+	}
+	return 0
+}
+
+// isEmpty reports whether a keyspace has no records. Before load, only those of the full backup count.
+func (m *Moment) isEmpty(ctx context.Context, k keyspace) (bool, error) {
+	if len(m.segments) == 0 || m.index == nil {
+		return pieces(m.manifest.partsOf(k.ID))[0].file == nil, nil
+	}
+	for _, err := range m.Scan(ctx, client.RangeInfo{Keyspace: k.Name}) {
+		return false, err
+	}
+	return true, nil
+}
+
+// load reads and sorts the pending work of the full backup, the key records of the log, and the changes of the wanted
+// keyspaces. If a segment lacks key records, the moment has no pending work. progress counts segments, and may be nil.
+func (m *Moment) load(ctx context.Context, wanted func(keyspace) bool, progress Progress) (err error) {
+	if m.manifest.Pending == nil && len(m.segments) == 0 {
+		return nil
+	}
+	changesOf := make(map[ids.KeyspaceID]bool)
+	for _, k := range m.manifest.Keyspaces {
+		changesOf[ids.KeyspaceID(k.ID)] = wanted(k)
+	}
+	if len(m.segments) == 0 {
+		progress = nil
+	}
+	pending, done := m.manifest.Pending, newCounter(progress, int64(len(m.segments)))
+	m.index, err = changelog.Build(ctx, "", func(add func(changelog.Entry) error) error {
+		needed := func(e changelog.Entry) error {
+			if id, _ := keys.KeyspaceOf(e.Key); e.Record && pending == nil || !e.Record && !changesOf[id] {
+				return nil
+			}
+			return add(e)
+		}
+		if pending != nil {
+			if err := m.repo.entries(ctx, m.place.folder(), pending.Files, needed); err != nil {
+				return err
+			}
+		}
+		// The first segment may begin before the backup. Its early key records do no harm, because the last version counts.
+		between := func(e changelog.Entry) error {
+			id, _ := keys.KeyspaceOf(e.Key)
+			if at := client.Timestamp(e.Timestamp); at > m.at || !e.Record && at <= m.savedAt(uint32(id)) {
+				return nil
+			}
+			return needed(e)
+		}
+		return m.log.each(ctx, m.segments, func(s *segment) error {
+			if done.advance(1); s.NoRecords != "" && m.manifest.Pending != nil {
+				m.manifest.Pending = nil
+				m.manifest.Omitted = append(m.manifest.Omitted, Omission{Kind: "tasks", Reason: "the log has no pending work: " + s.NoRecords})
+			}
+			return nil
+		}, between)
+	})
+	return err
+}
+
+// continueTo makes m, which is a full backup, the moment at a later timestamp. It reads only definitions. wanted are the
+// names of the keyspaces that must be right; empty: all.
+func (m *Moment) continueTo(ctx context.Context, at client.Timestamp, wanted []string) error {
+	all, err := m.log.segments(ctx, m.base.Timestamp, at)
+	if err != nil {
+		return err
+	}
+	chain, err := m.log.chain(all, m.base.Timestamp, at)
+	if err != nil {
+		return err
+	}
+	var two [2]*definitions
+	for i, name := range chain[len(chain)-2:] {
+		s, _, err := m.log.read(ctx, name)
+		if err == nil {
+			two[i], err = m.log.definitions(ctx, s)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	m.at, m.segments = at, chain[1:]
+	return m.describe(chain[len(chain)-1], two[0], two[1], wanted)
+}
+
+// errNotSaved says that a full backup lacks a keyspace whose earlier records the log lacks too.
+var errNotSaved = errors.New("was being dropped or restored while the full backup was made")
+
+// describe gives the manifest the definitions of the moment, which lies in a segment. before and end are the definitions at
+// the two ends of the segment.
+func (m *Moment) describe(last segmentName, before, end *definitions, wanted []string) error {
+	isWanted := func(k loggedKeyspace) bool { return len(wanted) == 0 || slices.Contains(wanted, k.Name) }
+	d, base := end, m.manifest
+	m.since = make(map[uint32]client.Timestamp)
+	if m.at < last.end.at {
+		for _, k := range before.lost(end) {
+			// The full backup may be within the segment. It then lacks a keyspace that was dropped before it.
+			if isWanted(k) && (m.saved[k.ID] || last.after.at >= m.base.Timestamp || slices.Contains(base.Dropped, k.Name)) {
+				return fmt.Errorf("keyspace %q was dropped or replaced between %s and %s, and its last changes are not saved: "+
+					"restore it as of %s, or select other keyspaces (-k)", k.Name, timeOf(last.after.at), timeOf(last.end.at), last.after.at)
+			}
+		}
+		d = within(before, end, m.at)
+	}
+	base.Keyspaces, base.Functions, base.Jobs, base.Omitted = nil, d.Functions, d.Jobs, d.Omitted
+	if d.Users != nil {
+		base.Users = d.Users
+	}
+	for _, k := range d.Keyspaces {
+		unsaved := !m.saved[k.ID] && k.Since <= m.base.Timestamp && slices.Contains(base.Unfinished, k.ID) ||
+			!m.saved[k.ID] && k.Since < m.base.Timestamp && slices.Contains(base.Dropped, k.Name)
+		switch {
+		case unsaved && isWanted(k):
+			return fmt.Errorf("keyspace %q %w", k.Name, errNotSaved)
+		case unsaved:
+		case k.Since > m.at && !m.saved[k.ID]:
+			reason := "it was created or restored later, by " + timeOf(k.Since)
+			base.Omitted = append(base.Omitted, Omission{Kind: "records", Keyspace: k.Name, Reason: reason})
+		default:
+			if base.Keyspaces = append(base.Keyspaces, k.keyspace); !m.saved[k.ID] {
+				m.since[k.ID] = k.Since
+			}
+		}
+	}
+	base.index()
+	base.Parts = slices.DeleteFunc(base.Parts, func(p part) bool { return base.byID[p.Keyspace].Name == "" })
+	if name, lacks := base.lacks(wanted); lacks {
+		return fmt.Errorf("there was no keyspace %q then", name)
+	}
+	return nil
+}
