@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/health"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
 )
@@ -51,7 +50,7 @@ func TestC17APositionKeepsHistoryAndOutlivesItsDeadline(t *testing.T) {
 		advance(first, 0)
 		second := write(time.Minute)
 		require.NoError(t, read(first))
-		require.Contains(t, health.Backup(backupsOf(t, c.DB)[0]), "nothing is restorable yet")
+		require.Zero(t, backupsOf(t, c.DB)[0].Restorable)
 
 		advance(second, second)
 		advance(first, first) // a slower process
@@ -67,7 +66,7 @@ func TestC17APositionKeepsHistoryAndOutlivesItsDeadline(t *testing.T) {
 		require.Len(t, s.Backups, 1)
 		require.Equal(t, client.BackupPosition{Name: "b", From: second, Restorable: second}, s.Backups[0].BackupPosition)
 		require.InDelta(t, 180, s.Backups[0].Age.Seconds(), 10)
-		require.Contains(t, health.Warnings(s, nil, nil)[0].Lines[0], "its hold has ended")
+		require.True(t, s.Backups[0].Lapsed)
 
 		advance(third, 0) // after a gap
 		write(time.Minute)
