@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/locuskv/locus/backup"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
@@ -22,9 +23,11 @@ import (
 // rewindFlags holds the flags of "rewind".
 type rewindFlags struct {
 	rewind.Options
-	at    cli.AtFlag
-	span  cli.SpanFlags
-	apply bool
+	repositoryFlags
+	repository string
+	at         cli.AtFlag
+	span       cli.SpanFlags
+	apply      bool
 }
 
 // RewindCommand returns "locus rewind".
@@ -39,13 +42,16 @@ been written since, add --only-missing.
 Applications can go on meanwhile. The rewind makes ordinary writes, which watchers and triggers see, and leaves a key alone if
 another client writes it first. It is not atomic: after an interruption, run it again with the same absolute time.
 
+The old records come from the cluster's history or, with --repository, from a continuous backup.
 Records keep their expiry times, and tables their present indexes. Locks are left alone, and queues are refused.`,
 		Example: "  locus rewind -k users --prefix eu/ --at -1h --only-missing\n" +
-			"  locus rewind --table orders --at 2026-12-18T09:30:00Z --apply",
+			"  locus rewind --table orders --at 2026-12-18T09:30:00Z --repository /mnt/backups/locus --apply",
 		Args: cli.ExactArgs(0),
 	}
 	f.span.RegisterWithTable(c)
 	f.at.Register(c, "the time to go back to")
+	f.register(c)
+	c.Flags().StringVar(&f.repository, "repository", "", "read the old records from this backup repository, not from the cluster's history")
 	c.Flags().BoolVar(&f.apply, "apply", false, "make the changes, instead of showing them")
 	c.Flags().BoolVar(&f.OnlyMissing, "only-missing", false, "only put back deleted records; change and delete none")
 	c.Flags().IntVar(&f.Rate, "rate", 0, "keys written per second; 0: no limit")
@@ -55,6 +61,8 @@ Records keep their expiry times, and tables their present indexes. Locks are lef
 			return nil, errors.New("--at is required: give a time just before the mistake, such as --at -15m")
 		case f.Rate < 0:
 			return nil, fmt.Errorf("--rate %d is negative", f.Rate)
+		case f.keyFile != "" && f.repository == "":
+			return nil, errors.New("--key-file needs --repository")
 		}
 		bounds, err := f.span.BoundsToChange(env)
 		if errors.Is(err, tables.ErrNotCreated) {
@@ -73,6 +81,14 @@ func (f *rewindFlags) run(ctx context.Context, env *cli.Env, db *client.DB) (err
 	do, name, reporter := rewind.Plan, "comparing keys", env.Progress()
 	if f.apply {
 		do, name = rewind.Apply, "rewinding keys"
+	}
+	if f.repository != "" {
+		m, err := f.openMoment(ctx, db, reporter)
+		if err != nil {
+			return err
+		}
+		defer m.Close()
+		f.Source = m
 	}
 	f.warnOfJobs(ctx, db, reporter)
 	step := reporter.Step(name, 0, progress.Things)
@@ -93,6 +109,19 @@ func (f *rewindFlags) run(ctx context.Context, env *cli.Env, db *client.DB) (err
 		return err
 	}
 	return cmp.Or(err, f.print(env, report))
+}
+
+func (f *rewindFlags) openMoment(ctx context.Context, db *client.DB, reporter *progress.Reporter) (*backup.Moment, error) {
+	repo, err := f.open(f.repository)
+	if err != nil {
+		return nil, err
+	}
+	status, err := db.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer reporter.Step("reading the repository", 0, progress.Things).Done()
+	return repo.OpenMoment(ctx, backup.MomentOptions{At: f.At, Cluster: status.ClusterID, Keyspaces: []string{f.Keyspace}})
 }
 
 // warnOfJobs names the jobs that can spoil the result. It says nothing if the jobs cannot be listed.
