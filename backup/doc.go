@@ -1,9 +1,13 @@
-// Package backup saves the data of a cluster as of one timestamp, and restores it to the same or another cluster.
+// Package backup saves the data of a cluster, once or continuously, and restores it to the same or another cluster.
 //
 //	Create:   client.Scan ── partWriter ── codec ── storage (a directory or a bucket)
 //	          (one range)    (16 MiB)      (zstd, seal)
 //
-//	Restore:  storage ── codec ── filler ── client.BulkWriter ── read back ── rename
+//	Follow:   feedread ── entryWriter ── segment ── codec ── storage
+//	          (all ranges, from the last segment up to now)
+//
+//	Restore:  storage ── codec ── Moment ── filler ── client.BulkWriter ── read back ── rename
+//	                              (a backup's files, merged with the sorted entries of segments)
 //
 // A backup is a folder of the repository. Its files are written in this order:
 //
@@ -21,8 +25,8 @@
 // It never reads the files of nodes: the data comes through the client, with its user's rights. It keeps no secrets in
 // names, errors or files.
 //
-// docs/operations/backup.md describes the commands, and docs/internals/format.md the files. Rules O2 to O9 stand in this
+// docs/operations/backup.md describes the commands, and docs/internals/format.md the files. The rules stand in this
 // package's source, at the functions that enforce them, and say what goes wrong without each.
 //
-// Start reading at Create and Restore, then manifest.
+// Start reading at Create and Restore, then manifest. For continuous backups, read segmentName, Follow and Moment.
 package backup

@@ -16,7 +16,8 @@ import (
 
 // FollowOptions configure Follow. The zero value follows all keyspaces, and deletes nothing.
 type FollowOptions struct {
-	// These are as in CreateOptions. BytesPerSecond limits only the full backups.
+	// These are as in CreateOptions. But Init accepts a repository that exists, so that a service can be restarted with it,
+	// and BytesPerSecond limits only the full backups.
 	Keyspaces, Exclude  []string
 	Init, NoJobs, Users bool
 	BytesPerSecond      int64
@@ -114,10 +115,10 @@ type follower struct {
 
 // begin checks what waiting would not cure.
 func (f *follower) begin(ctx context.Context, r *Repository) error {
-	if !f.o.Init {
-		if err := r.checkWritable(ctx); err != nil {
-			return err
-		}
+	err := r.checkWritable(ctx)
+	absent := errors.As(err, new(*NoRepositoryError))
+	if err != nil && (!absent || !f.o.Init) {
+		return err
 	}
 	status, err := f.db.Status(ctx)
 	if err != nil {
@@ -130,10 +131,13 @@ func (f *follower) begin(ctx context.Context, r *Repository) error {
 		return err
 	}
 	f.log = r.log(status.ClusterID, f.selection)
-	if _, err := f.chooseNow(ctx, f.db); err != nil || !f.o.Init {
+	if _, err := f.chooseNow(ctx, f.db); err != nil || !absent {
 		return err
 	}
-	return r.init(ctx)
+	if err = r.init(ctx); err != nil && r.checkWritable(ctx) == nil {
+		return nil // another follower was faster
+	}
+	return err
 }
 
 // hopeless reports whether an error stays until somebody restarts the follower with other arguments.

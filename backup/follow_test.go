@@ -444,3 +444,24 @@ func TestSecondFollowerStandsBy(t *testing.T) {
 		s.requireIn(t, r)
 	})
 }
+
+// A service that follows the address of a lost cluster backs up the empty one that replaces it.
+func TestMomentOfALostCluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		lost, r, ctx, o := startCluster(t, 1), openDir(t), t.Context(), FollowOptions{Init: true, Keep: 1}
+		once(t, lost, r, o)
+		putText(t, lost.Keyspace("default"), "k", "v")
+		at := once(t, lost, r, o)
+		db := startCluster(t, 1)
+		once(t, db, r, o)
+		_, err := Restore(ctx, db, r, "", RestoreOptions{At: at})
+		var refused *NotRestorableError
+		require.ErrorAs(t, err, &refused)
+		require.ErrorContains(t, err, "add its id, "+refused.Other)
+		done, err := Restore(ctx, db, r, refused.Other, RestoreOptions{At: Newest})
+		require.NoError(t, err)
+		require.Equal(t, at, done.At)
+		require.Equal(t, []string{"k=v"}, values(t, db.Keyspace("default")))
+	})
+}

@@ -169,21 +169,24 @@ func (l changeLog) intervals(ctx context.Context, places []place) (all []Interva
 // NotRestorableError says that a repository does not have a moment.
 type NotRestorableError struct {
 	At        client.Timestamp
-	Intervals []Interval // that the repository has, the newest first
+	Intervals []Interval // that the repository has of the cluster, the newest first
 	Cause     error
+	// Other is the id of a backup of another cluster, from which the moment can be restored; empty: there is none.
+	Other string
 }
 
 func (e *NotRestorableError) Error() string {
 	text := fmt.Sprintf("%s can't be restored: %v", timeOf(e.At), e.Cause)
+	if e.Other != "" {
+		return fmt.Sprintf("%s; a backup of another cluster leads there: add its id, %s", text, e.Other)
+	}
 	if len(e.Intervals) == 0 {
 		return text + "; no continuous backup covers any time, and locus backup list shows the full backups"
 	}
 	const most = 3
 	var some []string
 	for _, i := range e.Intervals[:min(len(e.Intervals), most)] {
-		if some = append(some, i.String()); i.Cluster != e.Intervals[0].Cluster {
-			some[len(some)-1] += " of another cluster, by the id of one of its backups"
-		}
+		some = append(some, i.String())
 	}
 	if len(e.Intervals) > most {
 		some = append(some, "more in locus backup list")

@@ -61,7 +61,7 @@ func (r *Repository) locateAfter(ctx context.Context, id string, o MomentOptions
 		o.At = max(m.at, last.end.at)
 	}
 	if err := m.advance(ctx, o); err != nil {
-		return nil, r.notRestorable(ctx, o.At, err)
+		return nil, r.notRestorable(ctx, m.place.cluster, o.At, err)
 	}
 	return m, nil
 }
@@ -97,7 +97,10 @@ func (r *Repository) locateAt(ctx context.Context, places []place, o MomentOptio
 			failed = err
 		}
 	}
-	return nil, r.notRestorable(ctx, o.At, cmp.Or(failed, errors.New("no full backup of these keyspaces is as old")))
+	if len(places) == 0 {
+		return nil, &NotFoundError{Repository: r.name}
+	}
+	return nil, r.notRestorable(ctx, places[0].cluster, o.At, cmp.Or(failed, errors.New("no full backup of these keyspaces is as old")))
 }
 
 // advance makes m, which is a full backup, the moment that the options name.
@@ -113,12 +116,27 @@ func (m *Moment) advance(ctx context.Context, o MomentOptions) error {
 	return nil
 }
 
-func (r *Repository) notRestorable(ctx context.Context, at client.Timestamp, cause error) error {
+// notRestorable explains why a moment of a cluster can't be restored. A cluster that replaces a lost one may have backups
+// of its own already, so the error also names a backup of another cluster that leads to the moment.
+func (r *Repository) notRestorable(ctx context.Context, cluster string, at client.Timestamp, cause error) error {
 	intervals, err := r.Intervals(ctx)
-	if err != nil {
+	places, failed := r.places(ctx)
+	if err != nil || failed != nil {
 		return cause
 	}
-	return &NotRestorableError{At: at, Intervals: intervals, Cause: cause}
+	e := &NotRestorableError{At: at, Cause: cause}
+	for _, in := range intervals {
+		if in.Cluster == cluster {
+			e.Intervals = append(e.Intervals, in)
+		} else if in.From <= at && at <= in.To {
+			for b, err := range r.log(in.Cluster, selection{in.Selected, in.Excluded}).backups(ctx, places) {
+				if err == nil && b.complete && b.at() <= at && e.Other == "" {
+					e.Other = b.Backup
+				}
+			}
+		}
+	}
+	return e
 }
 
 // lastLogged returns the end of the newest segment that may have some keyspaces; 0 if there is none.

@@ -24,7 +24,7 @@ var rows = []*row{
 	holderRow,
 	waiterRow,
 	electionRow,
-	backupRow,
+	backupRow, followRow,
 	redisRow,
 }
 
