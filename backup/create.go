@@ -33,7 +33,8 @@ type CreateOptions struct {
 	// Init makes the repository, for its first backup. Otherwise a repository that does not exist is a *NoRepositoryError,
 	// because its disk may not be mounted. With Init a repository that exists is an error.
 	Init bool
-	// NoJobs leaves out the definitions of triggers, schedules and window jobs, for a cluster that can't read them.
+	// NoJobs leaves out the definitions of triggers, schedules and window jobs, and all tasks and messages, for a
+	// cluster that can't read them.
 	NoJobs bool
 	// Users adds all users with their grants and limits, as they are when the backup ends, but never their tokens. It needs
 	// an administrator of the cluster.
@@ -347,7 +348,8 @@ func (c *creator) newManifest(ctx context.Context) (*manifest, error) {
 			return nil, fmt.Errorf("reading jobs and tasks, which --no-jobs (CreateOptions.NoJobs) leaves out: %w", err)
 		}
 		if c.restricted {
-			omitted = append(omitted, Omission{Kind: "jobs", Reason: "any triggers, schedules, windows, sinks and tasks that the backup's user may not manage"})
+			omitted = append(omitted, Omission{Kind: "jobs", Reason: "any triggers, schedules, windows, sinks and tasks that the backup's user may not manage"},
+				Omission{Kind: "messages", Reason: "only an administrator of the cluster can back up those that are undelivered"})
 		}
 	}
 	dropped, err := c.dropped(ctx)

@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/lockqueue"
 	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/rawclient"
 )
 
 // fill restores all keyspaces under their temporary names, and reads them back.
@@ -111,7 +112,7 @@ func (f *filler) create(ctx context.Context, createKeyspace func(context.Context
 	for range attempts {
 		name := Unfinished + randomName() + "-" + f.name
 		name = name[:min(len(name), keys.MaxNameLen)]
-		err = createKeyspace(ctx, name, o)
+		err = createKeyspace(rawclient.WithFormerIDs(ctx, f.formerIDs(f.target)), name, o)
 		// Before cluster version 7, a retry is not recognized, and the name may be taken by this restore itself.
 		if exists := (*client.KeyspaceExistsError)(nil); !errors.As(err, &exists) {
 			f.filling = name // it may exist in spite of an error

@@ -12,7 +12,7 @@ import (
 
 // Omission names something that a backup does not have, or that a restore has not brought back.
 type Omission struct {
-	Kind     string `json:"kind"`               // "sink", "trigger", "schedule", "window", "job", "tasks", "jobs" for all of them, "function", "users", "locks", "quota" or "atomicity"
+	Kind     string `json:"kind"`               // "sink", "trigger", "schedule", "window", "job", "tasks", "jobs" for all of them, "messages", "function", "versions", "users", "locks", "quota" or "atomicity"
 	Name     string `json:"name,omitempty"`     // the id of a job, or the name of a function
 	Keyspace string `json:"keyspace,omitempty"` // its name in the backup
 	Reason   string `json:"reason"`
@@ -105,6 +105,8 @@ func restorable(k client.JobKind) bool {
 	return k == client.JobTrigger || k == client.JobSchedule || k == client.JobWindow
 }
 
+const tasksOmitted = "waiting and dead tasks are backed up only by an administrator, from cluster version 15"
+
 // jobs saves the definitions of the jobs of the backup's keyspaces, and names what it can't save.
 func (c *creator) jobs(ctx context.Context) (*savedJobs, error) {
 	cluster, err := readCatalog(ctx, c.db)
@@ -116,6 +118,9 @@ func (c *creator) jobs(ctx context.Context) (*savedJobs, error) {
 		if c.plan.byID[d.Keyspace].Name != "" || c.plan.byID[d.Into].Name != "" {
 			saved.add(d, cluster)
 		}
+	}
+	if c.pending != nil {
+		return saved, nil
 	}
 	has := make([]bool, len(c.plan.Keyspaces))
 	err = parallel.Limited(ctx, len(has), smallAtOnce, func(ctx context.Context, i int) (err error) {
@@ -130,7 +135,7 @@ func (c *creator) jobs(ctx context.Context) (*savedJobs, error) {
 	}
 	for i, k := range c.plan.Keyspaces {
 		if has[i] {
-			saved.Omitted = append(saved.Omitted, Omission{Kind: "tasks", Keyspace: k.Name, Reason: "waiting and dead tasks are not backed up"})
+			saved.Omitted = append(saved.Omitted, Omission{Kind: "tasks", Keyspace: k.Name, Reason: tasksOmitted})
 		}
 	}
 	return saved, nil

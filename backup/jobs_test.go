@@ -66,7 +66,7 @@ func backupWithJobs(t *testing.T) (*client.DB, *Repository) {
 	info, err := Create(ctx, db, r, CreateOptions{})
 	require.NoError(t, err)
 	require.Equal(t, []string{"schedule", "trigger", "window"}, info.Jobs)
-	require.Regexp(t, "sink crm of keyspace orders.*tasks of keyspace orders", info.Omitted)
+	require.Regexp(t, "sink crm of keyspace orders", info.Omitted)
 	return db, r
 }
 
@@ -93,7 +93,7 @@ func TestO16JobsAreRestoredPaused(t *testing.T) {
 		db, ctx := jobCluster(t), t.Context()
 		require.NoError(t, db.CreateKeyspace(ctx, "shifts-the-ids", client.KeyspaceOptions{}))
 		done := restorePaused(t, db, r, RestoreOptions{}, "schedule", "trigger", "window")
-		require.Regexp(t, "sink crm of keyspace orders.*tasks of keyspace orders", done.Omitted)
+		require.Regexp(t, "sink crm of keyspace orders", done.Omitted)
 		ks, sums := db.Keyspace("orders"), db.Keyspace("sums")
 		create := func() error {
 			_, err := db.CreateTrigger(ctx, "trigger", client.Trigger{On: ks.Prefix([]byte("o/")), Run: "mark", Existing: true})

@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/rawclient"
 )
 
 // Names of a backup's files, below the folder of the backup. The folders have names that are never used twice: each
@@ -75,6 +76,8 @@ type keyspace struct {
 	Merge     uint32 `json:"merge,omitempty"` // a client.MergePolicy; 0: the default
 	Quota     uint64 `json:"quota,omitempty,string"`
 	Protected bool   `json:"protected,omitempty"`
+
+	Former rawclient.FormerIDs `json:"former_ids,omitzero"`
 }
 
 // part is a part of a keyspace: what was one range when the backup began.
@@ -136,6 +139,7 @@ func newKeyspace(k client.KeyspaceInfo) keyspace {
 	return keyspace{
 		Name: k.Name, ID: k.ID, Hashed: k.Partition == client.PartitionHash, Replicas: k.Replicas, Merge: uint32(k.Merge),
 		Delimiter: k.Group.Delimiter, Depth: k.Group.Depth, Length: k.Group.Length, Elements: k.Group.Elements, Quota: k.Quota, Protected: k.Protected,
+		Former: rawclient.FormerIDsOf(k),
 	}
 }
 

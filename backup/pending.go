@@ -2,8 +2,15 @@ package backup
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/backup/internal/changelog"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/feedread"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/parallel"
 	"github.com/locuskv/locus/internal/version"
 )
 
@@ -15,13 +22,13 @@ type pendingWork struct {
 // writePending saves the work that is waiting at the backup's timestamp. It comes before the records, because jobs keep the
 // changes that they have not handled only until they have.
 func (c *creator) writePending(ctx context.Context) error {
-	if c.noJobs || c.version < uint32(version.Restores) {
+	if c.noJobs || c.restricted || c.version < uint32(version.Restores) {
 		return nil
 	}
 	w := &entryWriter{repo: c.repo, folder: c.place.folder(), prefix: "pending-" + c.process}
 	c.pending = new(pendingWork)
 	err := c.savePending(ctx, func(e changelog.Entry) error { return w.add(ctx, e) })
-	if err == nil && c.pending != nil {
+	if err == nil {
 		err = w.flush(ctx)
 		c.pending.Files = w.files
 	}
@@ -31,6 +38,14 @@ func (c *creator) writePending(ctx context.Context) error {
 // savePending emits the key records as of the backup's timestamp, and the changes that jobs have not handled. emit is safe
 // for concurrent use, and an entry may be emitted twice.
 func (c *creator) savePending(ctx context.Context, emit func(changelog.Entry) error) error {
-	c.pending = nil
-	return nil
+	room := feedread.NewRoom()
+	return parallel.Limited(ctx, len(c.plan.Keyspaces), smallAtOnce, func(ctx context.Context, i int) error {
+		k := c.plan.Keyspaces[i]
+		r := feedread.Request{Span: k.layout().All(), To: hlc.Timestamp(c.plan.Timestamp), Patience: c.patience.longest, Room: room}
+		err := feedread.Records(ctx, c.db, r, func(rec *locuspb.Change) error { return emit(changelog.Entry{Record: true, Change: rec}) })
+		if err != nil && !errors.As(err, new(*client.KeyspaceNotFoundError)) { // complete decides what a drop means
+			return fmt.Errorf("reading the tasks and messages of keyspace %q: %w", k.Name, err)
+		}
+		return nil
+	})
 }

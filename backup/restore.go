@@ -27,7 +27,7 @@ type RestoreOptions struct {
 	// an error, before anything is written. The cluster's keyspace "default" is replaced without this as long as it has
 	// no records. Don't write to it while the restore runs.
 	Replace bool
-	// NoJobs leaves out the triggers, schedules and window jobs.
+	// NoJobs leaves out the triggers, schedules, window jobs, tasks and undelivered messages.
 	NoJobs bool
 	// Users creates the backup's users that the cluster lacks, adds their grants and sets their limits. Grants keep the
 	// names of their keyspaces, whatever Keyspaces and As say. It does not enable permissions, and restores no tokens.
@@ -58,6 +58,9 @@ type RestoredKeyspace struct {
 	Records int64
 	Bytes   int64 // of keys and values
 	Expired int64 // records that had expired since the backup. They are left out
+
+	Tasks    int64 // that were waiting or dead
+	Messages int64 // to the keyspace that had not been delivered
 }
 
 // Restore writes the keyspaces of a backup to the original cluster or another one. An empty id selects the last
@@ -74,6 +77,9 @@ type RestoredKeyspace struct {
 // data exceeds that.
 // Functions are registered unless the cluster has one of the same name.
 //
+// Tasks and undelivered messages continue as soon as their keyspace has its name, and the tasks' tickets stay valid. A keyspace
+// that gets a new name by RestoreOptions.As has neither.
+//
 // Finally the triggers, schedules and window jobs of the keyspaces are created, paused (see client.DB.RestoreJob). Each
 // replaces a job with its id whose keyspace is gone. If any other job has the id, "." and the keyspace's name are appended.
 func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o RestoreOptions) (Restored, error) {
@@ -85,6 +91,9 @@ func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o Res
 	err := s.fill(ctx)
 	if err == nil && len(o.Keyspaces) == 0 {
 		err = s.register(ctx)
+	}
+	if err == nil {
+		err = s.restoreTasks(ctx)
 	}
 	if err == nil {
 		err = s.markComplete(ctx)

@@ -36,7 +36,7 @@ func TestUsers(t *testing.T) {
 		partial, err := Create(ctx, reader, repo, CreateOptions{Keyspaces: []string{"orders"}})
 		require.NoError(t, err)
 		require.EqualValues(t, 20, partial.Records)
-		require.Len(t, partial.Omitted, 2)
+		require.Len(t, partial.Omitted, 3)
 		require.Contains(t, partial.Omitted[0].String(), "function square: ")
 		require.Equal(t, "jobs", partial.Omitted[1].Kind)
 		full, err := Create(ctx, c.DB, repo, CreateOptions{Users: true})

@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/rawclient"
 )
 
 // Partition says in which order a keyspace keeps its keys.
@@ -81,6 +82,7 @@ type KeyspaceInfo struct {
 	Quota     uint64 // in bytes; 0: none
 	OverQuota bool   // writes that add data fail with *DiskFullError
 	Protected bool   // only tables write to it
+	former    rawclient.FormerIDs
 }
 
 // Zones returns the zones in which the keyspace's replicas should be; nil: all. DB.AlterKeyspace sets them.
@@ -102,6 +104,7 @@ func (db *DB) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions
 			Delimiter: uint32(o.Group.Delimiter), Depth: uint32(o.Group.Depth), Length: uint32(o.Group.Length),
 			Elements: uint32(o.Group.Elements),
 		},
+		FormerIds: rawclient.FormerIDsIn(ctx),
 	}
 	if k := idempotency.From(ctx); k != nil && k.Request != nil { // the keyspace's record keeps the ID
 		req.RequestId = binary.BigEndian.Uint64(idempotency.Sum([]byte(k.Name), k.Request()))
@@ -194,11 +197,13 @@ func (db *DB) askKeyspaces(ctx context.Context, req *locuspb.ListKeyspacesReques
 }
 
 func keyspaceInfo(k *locuspb.Keyspace) KeyspaceInfo {
+	var former rawclient.FormerIDs
+	copy(former[:], k.GetFormerIds())
 	return KeyspaceInfo{
 		Name: k.GetName(), ID: k.GetId(), Partition: Partition(k.GetPartition()), Replicas: int(max(k.GetReplicas(), 0)),
 		Quota: k.GetQuotaBytes(), OverQuota: k.GetOverQuota(),
 		zones: strings.Join(k.GetZones(), ","), LeaseZone: k.GetLeaseZone(), Merge: cmp.Or(MergePolicy(k.GetMerge()), MergeOff),
-		Group: GroupRule(message.Layout(k).Group), Protected: k.GetProtected(),
+		Group: GroupRule(message.Layout(k).Group), Protected: k.GetProtected(), former: former,
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 )
 
 func init() {
+	rawclient.FormerIDsOf = func(keyspace any) rawclient.FormerIDs { return keyspace.(KeyspaceInfo).former }
 	rawclient.Do = func(ctx context.Context, through any, op clientcore.Op) clientcore.Done {
 		db := through.(*DB)
 		op.Deadline, op.Token = budget(ctx, db.o.Timeout), tokenOf(ctx)

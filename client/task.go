@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/clientcore"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/readahead"
@@ -132,7 +134,7 @@ func decodeTicket(ticket string) (key, id []byte, err error) {
 // ticketPrefix keeps an id from beginning with a dash, which command lines take for a flag.
 const ticketPrefix = "t"
 
-// ID names the task permanently. It may be saved, and given to another process; see Func.Ticket.
+// ID names the task permanently, also after a restore. It may be saved, and given to another process; see Func.Ticket.
 func (t *Ticket[Out]) ID() string { return t.id }
 
 // Wait waits until the task has run, and returns its result, or the function's error if the task is dead. Results are
@@ -183,12 +185,41 @@ func (db *DB) askForTask(ctx context.Context, key, id []byte) (*locuspb.Response
 	return db.run(ctx, nil, taskRequest(req), nil)
 }
 
-// awaitTask asks for a task until it has ended. The leaseholder parks each request until the task changes.
-func (db *DB) awaitTask(ctx context.Context, ticket string) ([]byte, error) {
+// findTask calls try with the key and the id of a ticket. As long as try misses the task, it calls try again with the key
+// in each keyspace that a restore has made of the ticket's. It returns the last error of try.
+func (db *DB) findTask(ctx context.Context, ticket string, try func(key, id []byte) (missed bool, err error)) error {
 	key, id, err := decodeTicket(ticket)
 	if err != nil {
-		return nil, err
+		return err
 	}
+	missed, err := try(key, id)
+	former, ok := keys.KeyspaceOf(key)
+	if !missed || !ok {
+		return err
+	}
+	restored, failed := db.askKeyspaces(ctx, &locuspb.ListKeyspacesRequest{FormerId: uint32(former)})
+	if failed != nil {
+		return public(failed, nil)
+	}
+	for _, k := range restored.Keyspaces {
+		if missed && slices.Contains(k.FormerIds, uint32(former)) && !keys.ForRestores(k.Name) {
+			missed, err = try(keys.Rekey(key, ids.KeyspaceID(k.Id)), id)
+		}
+	}
+	return err
+}
+
+// awaitTask returns the result of a task once it has ended.
+func (db *DB) awaitTask(ctx context.Context, ticket string) (result []byte, err error) {
+	err = db.findTask(ctx, ticket, func(key, id []byte) (_ bool, err error) {
+		result, err = db.awaitTaskOn(ctx, key, id)
+		return errors.Is(err, ErrNoTask), err
+	})
+	return result, err
+}
+
+// awaitTaskOn asks for a task until it has ended. The leaseholder parks each request until the task changes.
+func (db *DB) awaitTaskOn(ctx context.Context, key, id []byte) ([]byte, error) {
 	var failure error // of the last attempt that is known
 	explained := func(err error) error {
 		if failure == nil {
@@ -221,13 +252,13 @@ func (db *DB) awaitTask(ctx context.Context, ticket string) ([]byte, error) {
 }
 
 // changeTask cancels, retries or discards a task, and reports whether it was in the right state for that.
-func (db *DB) changeTask(ctx context.Context, action locuspb.TaskRequest_Action, ticket string) (bool, error) {
-	key, id, err := decodeTicket(ticket)
-	if err != nil {
-		return false, err
-	}
-	resp, err := db.run(ctx, nil, taskRequest(&locuspb.TaskRequest{Action: action, Key: key, Id: id}), nil)
-	return len(resp.GetTask().GetTasks()) > 0, err
+func (db *DB) changeTask(ctx context.Context, action locuspb.TaskRequest_Action, ticket string) (changed bool, err error) {
+	err = db.findTask(ctx, ticket, func(key, id []byte) (bool, error) {
+		resp, err := db.run(ctx, nil, taskRequest(&locuspb.TaskRequest{Action: action, Key: key, Id: id}), nil)
+		changed = len(resp.GetTask().GetTasks()) > 0
+		return err == nil && !changed || errors.As(err, new(*KeyspaceNotFoundError)), err
+	})
+	return changed, err
 }
 
 // RetryTask lets a dead task run again, with 10 new attempts. It returns false if there is no dead task with this id.

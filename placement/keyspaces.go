@@ -153,6 +153,9 @@ func newKeyspace(req *locuspb.CreateKeyspaceRequest, id uint32) *locuspb.Keyspac
 	if g := req.Group; g.GetDepth() > 0 || g.GetLength() > 0 || g.GetElements() > 0 {
 		ks.Group = proto.CloneOf(g)
 	}
+	if keys.ForRestores(req.Name) { // only an administrator can give it another name, and so redirect tickets to it
+		ks.FormerIds = slices.Clone(req.FormerIds[:min(len(req.FormerIds), keys.MaxFormerIDs)])
+	}
 	ks.SplitAt = splitPoints(message.Layout(ks), req)
 	return ks
 }

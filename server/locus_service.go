@@ -177,6 +177,10 @@ func (s *locusService) ListKeyspaces(ctx context.Context, req *locuspb.ListKeysp
 func isOwn(k *locuspb.Keyspace) bool { return placement.IsOwn(k.Name) }
 
 func (s *locusService) allKeyspaces(ctx context.Context, req *locuspb.ListKeyspacesRequest) (*locuspb.ListKeyspacesResponse, error) {
+	if req.FormerId != 0 { // clients ask whenever they miss a task, and all nodes know of a rename when it returns
+		other := func(k *locuspb.Keyspace) bool { return !slices.Contains(k.FormerIds, req.FormerId) }
+		return &locuspb.ListKeyspacesResponse{Keyspaces: slices.DeleteFunc(s.n.knownKeyspaces(), other)}, nil
+	}
 	if !req.LocalViewWillDo {
 		return s.keyspaces(ctx, req)
 	}

@@ -4177,7 +4177,8 @@ type CreateKeyspaceRequest struct {
 	QuotaBytes uint64 `protobuf:"varint,30,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"` // 0: none
 	Creator    string `protobuf:"bytes,31,opt,name=creator,proto3" json:"creator,omitempty"`                          // as in Keyspace; the node that receives the request sets it
 	// Earlier releases ignore protected and group.elements, which the keyspace in the response shows.
-	Protected     bool `protobuf:"varint,32,opt,name=protected,proto3" json:"protected,omitempty"`
+	Protected     bool     `protobuf:"varint,32,opt,name=protected,proto3" json:"protected,omitempty"`
+	FormerIds     []uint32 `protobuf:"varint,40,rep,packed,name=former_ids,json=formerIds,proto3" json:"former_ids,omitempty"` // as in Keyspace; only with the name of a restore
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4289,6 +4290,13 @@ func (x *CreateKeyspaceRequest) GetProtected() bool {
 	return false
 }
 
+func (x *CreateKeyspaceRequest) GetFormerIds() []uint32 {
+	if x != nil {
+		return x.FormerIds
+	}
+	return nil
+}
+
 type CreateKeyspaceResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      *Keyspace              `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
@@ -4339,9 +4347,10 @@ type ListKeyspacesRequest struct {
 	LocalViewWillDo bool                   `protobuf:"varint,1,opt,name=local_view_will_do,json=localViewWillDo,proto3" json:"local_view_will_do,omitempty"` // if no placement driver answers, return what the node itself knows
 	Own             bool                   `protobuf:"varint,2,opt,name=own,proto3" json:"own,omitempty"`                                                    // also the keyspaces of the cluster itself, as nodes always get them
 	// Earlier releases ignore the next fields, and return all keyspaces.
-	Paged         bool   `protobuf:"varint,3,opt,name=paged,proto3" json:"paged,omitempty"`                    // the keyspaces are ordered by id and not by name, and the response may end early
-	AfterId       uint32 `protobuf:"varint,4,opt,name=after_id,json=afterId,proto3" json:"after_id,omitempty"` // with paged: only keyspaces with a higher id
-	Name          string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`                       // only the keyspace with this name; empty: all
+	Paged         bool   `protobuf:"varint,3,opt,name=paged,proto3" json:"paged,omitempty"`                       // the keyspaces are ordered by id and not by name, and the response may end early
+	AfterId       uint32 `protobuf:"varint,4,opt,name=after_id,json=afterId,proto3" json:"after_id,omitempty"`    // with paged: only keyspaces with a higher id
+	Name          string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`                          // only the keyspace with this name; empty: all
+	FormerId      uint32 `protobuf:"varint,6,opt,name=former_id,json=formerId,proto3" json:"former_id,omitempty"` // only the keyspaces that have it among their former_ids, as far as the node knows; 0: all
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4416,6 +4425,13 @@ func (x *ListKeyspacesRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *ListKeyspacesRequest) GetFormerId() uint32 {
+	if x != nil {
+		return x.FormerId
+	}
+	return 0
 }
 
 type ListKeyspacesResponse struct {
@@ -7666,7 +7682,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"^\n" +
 	"\x16LookupKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\x12\x14\n" +
-	"\x05clock\x18\x02 \x01(\x04R\x05clock\"\xd8\x02\n" +
+	"\x05clock\x18\x02 \x01(\x04R\x05clock\"\xf7\x02\n" +
 	"\x15CreateKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12)\n" +
@@ -7681,16 +7697,19 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\vquota_bytes\x18\x1e \x01(\x04R\n" +
 	"quotaBytes\x12\x18\n" +
 	"\acreator\x18\x1f \x01(\tR\acreator\x12\x1c\n" +
-	"\tprotected\x18  \x01(\bR\tprotected\"H\n" +
+	"\tprotected\x18  \x01(\bR\tprotected\x12\x1d\n" +
+	"\n" +
+	"former_ids\x18( \x03(\rR\tformerIds\"H\n" +
 	"\x16CreateKeyspaceResponse\x12.\n" +
-	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"\xb0\x01\n" +
+	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"\xcd\x01\n" +
 	"\x14ListKeyspacesRequest\x12\x14\n" +
 	"\x05sizes\x18\x1e \x01(\bR\x05sizes\x12+\n" +
 	"\x12local_view_will_do\x18\x01 \x01(\bR\x0flocalViewWillDo\x12\x10\n" +
 	"\x03own\x18\x02 \x01(\bR\x03own\x12\x14\n" +
 	"\x05paged\x18\x03 \x01(\bR\x05paged\x12\x19\n" +
 	"\bafter_id\x18\x04 \x01(\rR\aafterId\x12\x12\n" +
-	"\x04name\x18\x05 \x01(\tR\x04name\"\xb9\x01\n" +
+	"\x04name\x18\x05 \x01(\tR\x04name\x12\x1b\n" +
+	"\tformer_id\x18\x06 \x01(\rR\bformerId\"\xb9\x01\n" +
 	"\x15ListKeyspacesResponse\x120\n" +
 	"\tkeyspaces\x18\x01 \x03(\v2\x12.locus.v1.KeyspaceR\tkeyspaces\x122\n" +
 	"\n" +

@@ -321,6 +321,9 @@ type Keyspace struct {
 	Creator       string `protobuf:"bytes,33,opt,name=creator,proto3" json:"creator,omitempty"`
 	InitialRanges uint32 `protobuf:"varint,34,opt,name=initial_ranges,json=initialRanges,proto3" json:"initial_ranges,omitempty"`
 	Protected     bool   `protobuf:"varint,35,opt,name=protected,proto3" json:"protected,omitempty"` // it holds tables, and accepts only mutations with by_table
+	// The ids that it had before restores, the latest first. The tickets of its restored tasks have them. They may be the ids
+	// of other keyspaces of this cluster too.
+	FormerIds     []uint32 `protobuf:"varint,40,rep,packed,name=former_ids,json=formerIds,proto3" json:"former_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -500,6 +503,13 @@ func (x *Keyspace) GetProtected() bool {
 		return x.Protected
 	}
 	return false
+}
+
+func (x *Keyspace) GetFormerIds() []uint32 {
+	if x != nil {
+		return x.FormerIds
+	}
+	return nil
 }
 
 // Route says where a range can be reached, as far as the sender knows.
@@ -1886,7 +1896,7 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\tdelimiter\x18\x01 \x01(\rR\tdelimiter\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x16\n" +
 	"\x06length\x18\x03 \x01(\rR\x06length\x12\x1a\n" +
-	"\belements\x18\x04 \x01(\rR\belements\"\xfe\x04\n" +
+	"\belements\x18\x04 \x01(\rR\belements\"\x9d\x05\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x1c\n" +
@@ -1913,7 +1923,9 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\x05bytes\x18  \x01(\x04H\x00R\x05bytes\x88\x01\x01\x12\x18\n" +
 	"\acreator\x18! \x01(\tR\acreator\x12%\n" +
 	"\x0einitial_ranges\x18\" \x01(\rR\rinitialRanges\x12\x1c\n" +
-	"\tprotected\x18# \x01(\bR\tprotectedB\b\n" +
+	"\tprotected\x18# \x01(\bR\tprotected\x12\x1d\n" +
+	"\n" +
+	"former_ids\x18( \x03(\rR\tformerIdsB\b\n" +
 	"\x06_bytes\"\x9f\x02\n" +
 	"\x05Route\x129\n" +
 	"\n" +

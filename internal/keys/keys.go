@@ -57,6 +57,11 @@ func KeyspaceBounds(id ids.KeyspaceID) Span {
 	return Span{Start: KeyspacePrefix(id), End: KeyspacePrefix(id + 1)}
 }
 
+// Rekey returns a global key with the id of another keyspace. REQUIRES: the key has the id of a keyspace.
+func Rekey(global []byte, to ids.KeyspaceID) []byte {
+	return append(KeyspacePrefix(to), global[prefixLen:]...)
+}
+
 // KeyspaceOf reads the keyspace id of a global key; false if it is too short to have one.
 func KeyspaceOf(global []byte) (ids.KeyspaceID, bool) {
 	if len(global) < prefixLen {

@@ -81,3 +81,6 @@ func plainName(name string) bool {
 
 // MaxRenames is the most keyspaces that can be renamed in one step. It keeps that write within the limit of a command.
 const MaxRenames = 1000
+
+// MaxFormerIDs is the number of restores through which the tickets of a keyspace's tasks stay valid.
+const MaxFormerIDs = 4

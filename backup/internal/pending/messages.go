@@ -1,12 +1,10 @@
 package pending
 
 import (
-	"encoding/binary"
 	"fmt"
 	"iter"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
 )
@@ -114,11 +112,4 @@ func (s Source) dropReceived(batch []Message) error {
 		}
 	}
 	return nil
-}
-
-// Rekey returns a global key with the id of another keyspace. REQUIRES: the key has the id of a keyspace.
-func Rekey(key []byte, to ids.KeyspaceID) []byte {
-	out := append([]byte(nil), key...)
-	binary.BigEndian.PutUint32(out, uint32(to))
-	return out
 }

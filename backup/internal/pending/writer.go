@@ -1,11 +1,14 @@
 package pending
 
 import (
+	"bytes"
 	"context"
+	"slices"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/clientcore"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/rawclient"
@@ -14,11 +17,11 @@ import (
 // batchBytes is the size from which a Writer sends its records.
 const batchBytes = 256 << 10
 
-// Writer puts key records into their ranges, in batches. It is fastest if the records of a range follow each other. A
-// record that exists is left as it is. A Writer is not safe for concurrent use.
+// Writer puts key records into their ranges, in batches. A record that exists is left as it is. A Writer is not
+// safe for concurrent use.
 type Writer struct {
 	db      *client.DB
-	records []*keyrecord.Record // of one keyspace
+	records []*keyrecord.Record
 	bytes   int
 }
 
@@ -27,7 +30,7 @@ func NewWriter(db *client.DB) *Writer { return &Writer{db: db} }
 
 // Put adds a record, which the caller must not change afterwards.
 func (w *Writer) Put(ctx context.Context, rec *keyrecord.Record) error {
-	if w.bytes >= batchBytes || len(w.records) > 0 && keyspaceOf(w.records[0].Key) != keyspaceOf(rec.Key) {
+	if w.bytes >= batchBytes {
 		if err := w.Flush(ctx); err != nil {
 			return err
 		}
@@ -41,9 +44,13 @@ func (w *Writer) Put(ctx context.Context, rec *keyrecord.Record) error {
 func (w *Writer) Flush(ctx context.Context) error {
 	left := w.records
 	w.records, w.bytes = nil, 0
+	slices.SortFunc(left, func(a, b *keyrecord.Record) int { return bytes.Compare(a.Key, b.Key) })
 	for len(left) > 0 {
 		req := &locuspb.TaskRequest{Action: locuspb.TaskRequest_RESTORE, Key: left[0].Key}
 		for _, rec := range left {
+			if keyspaceOf(rec.Key) != keyspaceOf(req.Key) {
+				break
+			}
 			req.Records = append(req.Records, &locuspb.Change{Key: rec.EncodeKey(), Value: rec.EncodeValue()})
 		}
 		done := rawclient.Do(ctx, w.db, clientcore.Op{Request: &locuspb.Request{Op: &locuspb.Request_Task{Task: req}}})
@@ -65,7 +72,7 @@ func (w *Writer) Flush(ctx context.Context) error {
 	return nil
 }
 
-func keyspaceOf(key []byte) uint32 {
+func keyspaceOf(key []byte) ids.KeyspaceID {
 	id, _ := keys.KeyspaceOf(key)
-	return uint32(id)
+	return id
 }

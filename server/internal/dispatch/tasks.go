@@ -3,6 +3,7 @@ package dispatch
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -32,7 +33,11 @@ func (d *Dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.
 			return true, nil
 		}
 		if t.Action == locuspb.TaskRequest_RESTORE { // the key of a job's progress need not be one that a user could write
-			return true, cmp.Or(d.c.Gate.Refuse(version.Restores), d.c.Disk.Check(ids.RangeID(req.RangeId)))
+			err := d.c.Disk.Check(ids.RangeID(req.RangeId))
+			if full, ok := errors.AsType[*api.DiskFullError](err); ok && full.Keyspace != "" {
+				err = nil // a restore may exceed a quota
+			}
+			return true, cmp.Or(d.c.Gate.Refuse(version.Restores), err)
 		}
 		return true, l.CheckGlobalKey(t.Key)
 	}

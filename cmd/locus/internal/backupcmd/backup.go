@@ -53,8 +53,8 @@ func backupCreate(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "create REPO", Short: "Back up all keyspaces at one timestamp",
 		Long: `Save all keyspaces, or with -k one or several (-k orders,users), as they are at one timestamp: their records with expiry
-times, their options, the active WebAssembly functions, and the definitions of triggers, schedules and windows. Sinks, other
-jobs and tasks are named and left out. Writes continue meanwhile.
+times, their options, the active WebAssembly functions, triggers, schedules, windows, tasks and undelivered messages. Sinks
+and other jobs are named and left out. Writes continue meanwhile.
 
 REPO is a directory, or s3://BUCKET/FOLDER with credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and a server other
 than Amazon's in AWS_ENDPOINT_URL, or both in the profile AWS_PROFILE. The first backup creates it with --init. Leave that

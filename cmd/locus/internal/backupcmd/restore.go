@@ -60,8 +60,9 @@ unavailable, nobody knows its locks: stop the programs that hold one first.
 Records that have expired since the backup are left out. Without -k the active version of each function is restored, if
 the cluster has none of its name; it gets a new number.
 
-Triggers, schedules and windows are restored paused: "locus job resume" starts them. Sinks, other jobs and tasks are not in
-a backup, and the restore names those that the keyspaces had.`,
+Triggers, schedules and windows are restored paused: "locus job resume" starts them. Sinks and other jobs are not in
+a backup, and the restore names those that the keyspaces had. Tasks and undelivered messages continue at once, except in a
+keyspace that gets another name.`,
 		Example: "  locus restore /mnt/backups/locus\n" +
 			"  locus restore /mnt/backups/locus --at 2026-12-18T09:41:00Z --replace\n" +
 			"  locus restore s3://backups/locus 20261218T035700Z-7c1e09ab -k orders --replace\n" +
@@ -73,7 +74,7 @@ a backup, and the restore names those that the keyspaces had.`,
 	c.Flags().Var(&f.at, "at", `restore the data as of this time: -15m, 2026-01-01T00:00:00Z, a timestamp, or "newest"`)
 	c.Flags().StringVar(&f.as, "as", "", "new names for the keyspaces of -k, NAME,...")
 	c.Flags().BoolVar(&f.replace, "replace", false, "drop existing keyspaces with the same names")
-	c.Flags().BoolVar(&f.noJobs, "no-jobs", false, "leave out triggers, schedules and windows")
+	c.Flags().BoolVar(&f.noJobs, "no-jobs", false, "leave out triggers, schedules, windows, tasks and messages")
 	c.Flags().BoolVar(&f.users, "users", false, "also add the backup's users, grants and limits; does not enable permissions")
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		return env.WithoutDeadline(func(args []string) (cli.Action, error) {
@@ -133,6 +134,9 @@ type RestoredKeyspaceJSON struct {
 	Records int64  `json:"records"`
 	Bytes   int64  `json:"bytes"` // of keys and values
 	Expired int64  `json:"expired,omitempty"`
+
+	Tasks    int64 `json:"tasks,omitempty"`    // that were waiting or dead
+	Messages int64 `json:"messages,omitempty"` // to the keyspace that had not been delivered
 }
 
 func restore(ctx context.Context, env *cli.Env, db *client.DB, repo *backup.Repository, id string, o backup.RestoreOptions) error {
@@ -194,6 +198,9 @@ func printRestored(env *cli.Env, r backup.Restored, took time.Duration) error {
 		text := fmt.Sprintf("restored %s: %s (%s)", k.Name, output.Quantity(k.Records, "record"), output.Bytes(k.Bytes))
 		if k.Expired > 0 {
 			text += fmt.Sprintf("; left out %s that had expired", output.Count(k.Expired))
+		}
+		if k.Tasks+k.Messages > 0 {
+			text += fmt.Sprintf("; brought back %s and %s", output.Quantity(k.Tasks, "task"), output.Quantity(k.Messages, "undelivered message"))
 		}
 		if _, err := fmt.Fprintln(env.Out, text); err != nil {
 			return err

@@ -1,0 +1,4 @@
+package pending
+
+// JoinBytes lets tests use batches of a few messages.
+var JoinBytes = &joinBytes
