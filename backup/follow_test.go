@@ -364,14 +364,20 @@ func TestKeepRetainsTheLogOfItsBackups(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(22*time.Hour + 30*time.Minute) // the day changes
-		db, r, ctx := startCluster(t, 1), openDir(t), t.Context()
-		ks, o := db.Keyspace("default"), FollowOptions{FullEvery: 55 * time.Minute, Keep: 2}
+		c, r, ctx := locustest.New(t, locustest.Nodes(1)), openDir(t), t.Context()
+		db, ahead := c.DB, time.Duration(0)
+		ks, o := db.Keyspace("default"), FollowOptions{FullEvery: 55 * time.Minute, Keep: 2, Hold: 3 * time.Hour}
+		skip := func(d time.Duration) { // hours of fake time would cost seconds
+			ahead += d
+			c.Nodes[0].SetClockOffset(ahead)
+			time.Sleep(time.Second)
+		}
 		var states []state
 		for i := range 13 {
 			putText(t, ks, fmt.Sprint(i%3), fmt.Sprint(i))
 			states = append(states, stateOf(t, db, "default"))
 			once(t, db, r, o)
-			time.Sleep(20 * time.Minute)
+			skip(20 * time.Minute)
 		}
 		backups, err := r.List(ctx)
 		require.NoError(t, err)
@@ -384,6 +390,17 @@ func TestKeepRetainsTheLogOfItsBackups(t *testing.T) {
 		days, err := filepath.Glob(filepath.Join(r.name, "*", "log-*", "*"))
 		require.NoError(t, err)
 		require.Len(t, days, 1, "the first day is deleted")
+
+		// Another process makes a backup an hour after the last segment, which the follower must still continue.
+		skip(time.Hour)
+		nightly, err := Create(ctx, db, r, CreateOptions{})
+		require.NoError(t, err)
+		_, err = r.Keep(ctx, nightly, 1)
+		require.NoError(t, err)
+		putText(t, ks, "late", "1")
+		late := stateOf(t, db, "default")
+		once(t, db, r, o)
+		late.requireIn(t, r)
 		_, err = r.Verify(ctx, "", VerifyOptions{})
 		require.NoError(t, err)
 	})
