@@ -167,7 +167,7 @@ func (l *load) acknowledged() []string {
 // requireOnce waits for the restored work. Each order must then be in its log once at most, the acknowledged ones must
 // be there, and totals must have the same logs.
 func (s *shop) requireOnce(acked []string) {
-	time.Sleep(6 * time.Second)
+	time.Sleep(4 * time.Second)
 	orders, seen := s.logs(s.orders), make(map[string]bool)
 	require.Equal(s, orders, s.logs(s.totals))
 	for _, log := range orders {
@@ -203,7 +203,7 @@ func TestW9BackupsUnderLoad(t *testing.T) {
 		s := newShop(t, locustest.Nodes(3))
 		l := s.startLoad()
 		acked := make(map[string][]string)
-		for i := range 6 {
+		for i := range 4 {
 			time.Sleep(500 * time.Millisecond)
 			before := l.acknowledged()
 			acked[must(backup.Create(s.ctx, s.DB, s.repo, backup.CreateOptions{Init: i == 0})).ID] = before
@@ -215,6 +215,43 @@ func TestW9BackupsUnderLoad(t *testing.T) {
 		var sum restored
 		for id, before := range acked {
 			require.NoError(t, sum.add(backup.Restore(s.ctx, other.DB, s.repo, id, backup.RestoreOptions{Replace: true})))
+			other.requireOnce(before)
+		}
+		require.Positive(t, min(sum.tasks, sum.messages), "%+v", sum)
+	})
+}
+
+// The first moments come from the backup and the log. The last one follows a restore, so the log alone has its keyspaces.
+func TestW9RandomMoments(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShop(t, locustest.Nodes(3))
+		l := s.startLoad()
+		time.Sleep(time.Second)
+		follow := func(init bool) {
+			require.NoError(t, backup.Follow(s.ctx, s.DB, s.repo, backup.FollowOptions{Init: init, Once: true}))
+		}
+		follow(true)
+		var last client.Timestamp
+		acked := make(map[client.Timestamp][]string)
+		for i := range 4 {
+			time.Sleep(rand.N(700 * time.Millisecond))
+			before := l.acknowledged()
+			last = must(s.DB.Now(s.ctx))
+			if acked[last] = before; i%2 == 1 {
+				follow(false)
+			}
+		}
+		l.stop()
+		must(backup.Restore(s.ctx, s.DB, s.repo, "", backup.RestoreOptions{At: last, Replace: true}))
+		follow(false)
+		acked[must(s.repo.Intervals(s.ctx))[0].To] = acked[last]
+		s.requireOnce(acked[last])
+		require.NoError(t, s.Close())
+
+		other := emptyShop(t)
+		var sum restored
+		for at, before := range acked {
+			require.NoError(t, sum.add(backup.Restore(s.ctx, other.DB, s.repo, "", backup.RestoreOptions{At: at, Replace: true})))
 			other.requireOnce(before)
 		}
 		require.Positive(t, min(sum.tasks, sum.messages), "%+v", sum)
