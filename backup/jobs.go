@@ -49,6 +49,9 @@ type job struct {
 	Work     []byte         `json:"work"` // client.JobDefinition.Work
 	// Created tells a restore whether the job existed at its moment.
 	Created client.Timestamp `json:"created,omitempty,string"`
+	// Names and Complete are those of client.JobDefinition.
+	Names    string           `json:"names,omitempty"`
+	Complete client.Timestamp `json:"complete,omitempty,string"`
 }
 
 // jobs returns the jobs of a backup, which may have been made without looking at them.
@@ -156,7 +159,7 @@ func (s *savedJobs) add(d client.JobDefinition, cluster catalog) {
 	default:
 		j := job{
 			ID: jobName(d.ID), Owner: d.Owner, Kind: d.Kind, On: on, Into: cluster.keyspaces[d.Into], Function: d.Function, Rate: d.Rate,
-			Paused: d.Paused, Work: d.Work, Created: d.Created,
+			Paused: d.Paused, Work: d.Work, Created: d.Created, Names: d.Names, Complete: d.Complete,
 		}
 		for _, f := range cluster.functions {
 			if f.Name == d.Function && f.Version == d.Version {

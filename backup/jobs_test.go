@@ -99,16 +99,15 @@ func TestO16JobsAreRestoredPaused(t *testing.T) {
 			_, err := db.CreateTrigger(ctx, "trigger", client.Trigger{On: ks.Prefix([]byte("o/")), Run: "mark", Existing: true})
 			return err
 		}
-		require.ErrorContains(t, create(), "restored from a backup")
+		require.NoError(t, create())
+		require.Equal(t, client.JobPaused, statusOf(t, db, "trigger").State)
 		require.ErrorContains(t, db.Job("window").Resume(ctx, client.FromExisting()), "--from-now")
 		for _, id := range []string{"window", "trigger"} {
-			require.ErrorContains(t, db.Job(id).Resume(ctx), "--from-now")
 			require.NoError(t, db.Job(id).Resume(ctx, client.FromNow()))
 		}
 		putText(t, ks, "o/b", "new")
 		awaitText(t, ks, "o/b", "new!")
 		require.EqualValues(t, 1, statusOf(t, db, "trigger").Visited, "the restored record is not marked again")
-		require.NoError(t, create())
 		require.NoError(t, db.Job("trigger").Pause(ctx))
 		require.NoError(t, db.Job("trigger").Resume(ctx), "only the first resume needs a choice")
 		putText(t, ks, "json", "{}")

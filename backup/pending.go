@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/backup/internal/changelog"
+	"github.com/locuskv/locus/backup/internal/jobstate"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/feedread"
 	"github.com/locuskv/locus/internal/hlc"
@@ -17,6 +18,8 @@ import (
 // pendingWork is what a manifest says about the work that was waiting at its timestamp.
 type pendingWork struct {
 	Files []entryFile `json:"files,omitempty"`
+	// Jobs are the names of the triggers and window jobs whose unhandled changes the files have.
+	Jobs []string `json:"jobs,omitempty"`
 }
 
 // writePending saves the work that is waiting at the backup's timestamp. It comes before the records, because jobs keep the
@@ -38,14 +41,23 @@ func (c *creator) writePending(ctx context.Context) error {
 // savePending emits the key records as of the backup's timestamp, and the changes that jobs have not handled. emit is safe
 // for concurrent use, and an entry may be emitted twice.
 func (c *creator) savePending(ctx context.Context, emit func(changelog.Entry) error) error {
-	room := feedread.NewRoom()
-	return parallel.Limited(ctx, len(c.plan.Keyspaces), smallAtOnce, func(ctx context.Context, i int) error {
+	room, unread := feedread.NewRoom(), new(jobstate.Unread)
+	err := parallel.Limited(ctx, len(c.plan.Keyspaces), smallAtOnce, func(ctx context.Context, i int) error {
 		k := c.plan.Keyspaces[i]
 		r := feedread.Request{Span: k.layout().All(), To: hlc.Timestamp(c.plan.Timestamp), Patience: c.patience.longest, Room: room}
-		err := feedread.Records(ctx, c.db, r, func(rec *locuspb.Change) error { return emit(changelog.Entry{Record: true, Change: rec}) })
+		err := feedread.Records(ctx, c.db, r, func(rec *locuspb.Change) error {
+			return errors.Join(unread.Note(rec), emit(changelog.Entry{Record: true, Change: rec}))
+		})
 		if err != nil && !errors.As(err, new(*client.KeyspaceNotFoundError)) { // complete decides what a drop means
 			return fmt.Errorf("reading the tasks and messages of keyspace %q: %w", k.Name, err)
 		}
 		return nil
 	})
+	if err != nil {
+		return err
+	}
+	c.pending.Jobs, err = unread.Save(ctx, c.db, hlc.Timestamp(c.plan.Timestamp), c.patience.longest, func(change *locuspb.Change) error {
+		return emit(changelog.Entry{Change: change})
+	})
+	return err
 }

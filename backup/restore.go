@@ -29,6 +29,8 @@ type RestoreOptions struct {
 	Replace bool
 	// NoJobs leaves out the triggers, schedules, window jobs, tasks and undelivered messages.
 	NoJobs bool
+	// ResumeJobs resumes the jobs that were running, if they can continue exactly and with the same code.
+	ResumeJobs bool
 	// Users creates the backup's users that the cluster lacks, adds their grants and sets their limits. Grants keep the
 	// names of their keyspaces, whatever Keyspaces and As say. It does not enable permissions, and restores no tokens.
 	Users bool
@@ -80,7 +82,7 @@ type RestoredKeyspace struct {
 // Tasks and undelivered messages continue as soon as their keyspace has its name, and the tasks' tickets stay valid. A keyspace
 // that gets a new name by RestoreOptions.As has neither.
 //
-// Finally the triggers, schedules and window jobs of the keyspaces are created, paused (see client.DB.RestoreJob). Each
+// Finally the triggers, schedules and window jobs of the keyspaces are created, paused (see RestoredJob.Continues). Each
 // replaces a job with its id whose keyspace is gone. If any other job has the id, "." and the keyspace's name are appended.
 func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o RestoreOptions) (Restored, error) {
 	s := &restorer{db: db, o: o}
@@ -89,6 +91,9 @@ func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o Res
 	}
 	defer s.Close()
 	err := s.fill(ctx)
+	if err == nil {
+		err = s.markBeginnings(ctx)
+	}
 	if err == nil && len(o.Keyspaces) == 0 {
 		err = s.register(ctx)
 	}
@@ -101,7 +106,7 @@ func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o Res
 	if err != nil {
 		return s.done, s.abandon(ctx, err)
 	}
-	err = errors.Join(s.rename(ctx), s.restoreJobs(ctx), s.restoreUsers(ctx))
+	err = errors.Join(s.rename(ctx), s.restoreJobs(ctx), s.restoreUsers(ctx), s.resumeJobs(ctx))
 	return s.done, err
 }
 
@@ -147,6 +152,8 @@ type restorer struct {
 	targets []*target
 	users   []client.User
 	done    Restored
+	// resumable has the indexes of those done.Jobs that RestoreOptions.ResumeJobs applies to.
+	resumable []int
 }
 
 // target is a keyspace that is being restored.
@@ -159,6 +166,8 @@ type target struct {
 	filling  string // the name until the keyspace is complete
 	complete string // the name from then on, once it may have it; empty before
 	result   RestoredKeyspace
+	// beginning is the timestamp above which its triggers and window jobs read its changes.
+	beginning client.Timestamp
 }
 
 // choose lists the keyspaces to restore, and checks that they can have their names.

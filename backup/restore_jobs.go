@@ -11,7 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/share"
 )
 
-// RestoredJob describes a trigger, a schedule or a window job that was restored. It is paused.
+// RestoredJob describes a trigger, a schedule or a window job that was restored. It is paused, unless Resumed is set.
 type RestoredJob struct {
 	ID       string         `json:"id"`
 	From     string         `json:"from"` // its id in the backup
@@ -19,6 +19,11 @@ type RestoredJob struct {
 	Kind     client.JobKind `json:"kind"`
 	Keyspace string         `json:"keyspace"`
 	Notes    []string       `json:"notes,omitempty"` // what to know before resuming it
+	// Continues says that a plain client.Job.Resume continues exactly where the job was. Backlog is the number of changes that it
+	// had not handled.
+	Continues bool  `json:"continues"`
+	Backlog   int64 `json:"backlog,omitempty"`
+	Resumed   bool  `json:"resumed,omitempty"` // because of RestoreOptions.ResumeJobs
 }
 
 // skipped is why a job does not fit into this restore. It is reported, and the restore succeeds.
@@ -35,6 +40,7 @@ func (s *restorer) restoreJobs(ctx context.Context) (failed error) {
 			s.done.Omitted = append(s.done.Omitted, o)
 		}
 	}
+	s.noteOtherTriggers(saved.Definitions)
 	jobs := slices.DeleteFunc(slices.Clone(saved.Definitions), func(j job) bool { return !s.wanted(j.On.Name) && !s.wanted(j.Into.Name) })
 	if len(jobs) == 0 {
 		return nil
@@ -79,7 +85,7 @@ func (s *restorer) restoreJob(ctx context.Context, j job, cluster catalog) error
 	if err != nil {
 		return err
 	}
-	d := client.JobDefinition{Owner: j.Owner, Keyspace: on.ID, Into: into.ID, Rate: j.Rate, Work: j.Work}
+	d := client.JobDefinition{Owner: j.Owner, Keyspace: on.ID, Into: into.ID, Rate: j.Rate, Work: j.Work, Names: j.Names}
 	done := RestoredJob{From: j.ID, Owner: j.Owner, Kind: j.Kind, Keyspace: on.Name}
 	if j.Function != "" {
 		f, ok := cluster.functionOf(j)
@@ -98,19 +104,27 @@ func (s *restorer) restoreJob(ctx context.Context, j job, cluster catalog) error
 	}
 	name := jobName(j.ID)
 	qualified := name[:min(len(name), maxJobID-len(on.Name)-1)] + "." + on.Name
+	var created *client.Job
 	for _, d.ID = range []string{name, qualified} {
-		if done.ID, err = s.createJob(ctx, d, cluster); !errors.As(err, new(*client.JobExistsError)) {
+		if created, err = s.createJob(ctx, d, cluster); !errors.As(err, new(*client.JobExistsError)) {
 			break
 		}
 	}
-	if err == nil {
-		s.done.Jobs = append(s.done.Jobs, done)
+	if err != nil {
+		return err
 	}
+	done.ID = created.ID()
+	resumable := len(done.Notes) == 0 // it was running, with the same code
+	err = s.continueJob(ctx, j, d, created, &done)
+	if resumable && done.Continues {
+		s.resumable = append(s.resumable, len(s.done.Jobs))
+	}
+	s.done.Jobs = append(s.done.Jobs, done)
 	return err
 }
 
-// createJob creates a job, in place of one with its name and owner that can never run again. It returns the job's id.
-func (s *restorer) createJob(ctx context.Context, d client.JobDefinition, cluster catalog) (string, error) {
+// createJob creates a job, in place of one with its name and owner that can never run again.
+func (s *restorer) createJob(ctx context.Context, d client.JobDefinition, cluster catalog) (*client.Job, error) {
 	competes := func(id, owner string) bool {
 		return jobName(id) == d.ID && (owner == d.Owner || !share.IsUser(owner) || !share.IsUser(d.Owner))
 	}
@@ -118,21 +132,17 @@ func (s *restorer) createJob(ctx context.Context, d client.JobDefinition, cluste
 		other := cluster.jobs[at]
 		switch {
 		case other.Keyspace == d.Keyspace && other.Into == d.Into:
-			return "", skipped("the keyspace already has a job with this id")
+			return nil, skipped("the keyspace already has a job with this id")
 		case !restorable(other.Kind) || !cluster.orphaned(other),
 			slices.ContainsFunc(s.done.Jobs, func(r RestoredJob) bool { return competes(r.ID, r.Owner) }):
-			return "", &client.JobExistsError{ID: d.ID}
+			return nil, &client.JobExistsError{ID: d.ID}
 		}
 		// The cancellation is refused if the job has just failed by itself.
 		if err := s.db.Job(other.ID).Cancel(ctx); err != nil && !errors.As(err, new(*client.InvalidArgumentError)) {
-			return "", err
+			return nil, err
 		}
 	}
-	job, err := s.db.RestoreJob(ctx, d)
-	if err != nil {
-		return "", err
-	}
-	return job.ID(), nil
+	return s.db.RestoreJob(ctx, d)
 }
 
 // counterpart returns the keyspace of the cluster that takes the place of k in a job whose second keyspace, if any, is other.

@@ -368,7 +368,7 @@ func (j *Job) Pause(ctx context.Context) error {
 
 // Resume continues a paused job where it stopped. The option Version names another version of its function, which runs
 // from there on. FromNow and FromExisting are for a job that has lost changes. A sink that has reported such a loss
-// needs one of them.
+// needs one of them, and so does a restored job that can't continue. One that can discards its backlog with them.
 func (j *Job) Resume(ctx context.Context, opts ...FuncOption) error {
 	o := funcOptionsOf(opts)
 	return j.change(ctx, &locuspb.ChangeJobRequest{

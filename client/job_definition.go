@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -29,7 +30,7 @@ type JobDefinition struct {
 	Work     []byte // the rest, in an opaque form that later releases can read
 
 	// A backup needs these to let the job continue.
-	Names    []string // how the cluster's records refer to the job, and then to those that it was restored from
+	Names    string // how the cluster's records refer to the job, and then to those that it was restored from; one in each line
 	Created  Timestamp
 	Complete Timestamp // from when a restored job has all its state; 0: it has none from a backup
 	Expiries bool      // it is a trigger that gets expiry events
@@ -55,10 +56,8 @@ func (db *DB) JobDefinitions(ctx context.Context) ([]JobDefinition, error) {
 			ID: j.Id, Owner: j.Owner, Kind: s.Kind, Keyspace: uint32(on), Into: j.Work.GetOptions().GetWindow().GetInto(),
 			Function: api.JobFunction(j.Work), Version: j.Version, Rate: j.Rate, Paused: s.State == JobPaused, Work: work,
 			Created: Timestamp(j.Created), Complete: Timestamp(j.Complete), Expiries: j.Work.GetOptions().GetTrigger().GetExpiries(),
+			Names: strings.Join(append([]string{j.Name}, j.FormerNames...), "\n"),
 		})
-		if j.Name != "" { // nodes of earlier releases don't tell it
-			all[len(all)-1].Names = append([]string{j.Name}, j.FormerNames...)
-		}
 	}
 	return all, nil
 }
@@ -84,7 +83,7 @@ func (db *DB) RestoreJob(ctx context.Context, d JobDefinition) (*Job, error) {
 	defer cancel()
 	req := &locuspb.CreateJobRequest{
 		Id: d.ID, Restored: w, RestoredVersion: d.Version, RestoredOwner: d.Owner, Rate: d.Rate, Clock: uint64(db.Token()),
-		RestoredNames: d.Names,
+		RestoredNames: strings.FieldsFunc(d.Names, func(c rune) bool { return c == '\n' }),
 	}
 	resp, err := callNew(ctx, db, "jobs", rpc(service.CreateJob, req))
 	job := db.Job(cmp.Or(resp.GetJob().GetId(), d.ID))

@@ -123,6 +123,11 @@ func TestWindowCommand(t *testing.T) {
 		locus(t, env, "delete", "x%2Fy/2001-01-01T10:00:00Z", "-k", "stats").is(t, "")
 		locus(t, env, "job", "resume", "w", "--existing").is(t, "")
 		require.Eventually(t, func() bool { return locus(t, env, "scan", "-k", "stats").out == want }, time.Minute, 100*time.Millisecond)
+
+		locus(t, env, "backup", "create", repository)
+		locus(t, env, "restore", repository, "--resume-jobs", "--no-jobs").fails(t, "can't be combined")
+		require.Contains(t, locus(t, env, "restore", repository, "--replace").out, `paused: "locus job resume w" within an hour continues where it was`)
+		require.Contains(t, locus(t, env, "restore", repository, "--replace", "--resume-jobs").out, "restored window w on default, running")
 	})
 }
 

@@ -255,6 +255,11 @@ var components = []component{
 		because: "a backup reads the cluster as every program can, with its user's rights",
 	},
 	{
+		path: "backup/internal/jobstate", tests: []string{"backup", "locustest", "udf"},
+		knows:   with("api", "backup/internal", "client", "internal/backlog", "internal/feedread", "internal/frontier", "internal/rawclient", "udf/operators"),
+		because: "a backlog has the changes that a trigger's condition selects, so the restore evaluates that as a node would",
+	},
+	{
 		path: "backup/s3", knows: []string{"internal/parallel", "internal/retry"}, tests: []string{"internal/testport"},
 		because: "a bucket keeps files and does not know what is in them",
 	},

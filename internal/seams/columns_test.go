@@ -290,7 +290,7 @@ func (w *world) backUp() {
 }
 
 func (w *world) restore() {
-	_, err := backup.Restore(w.t.Context(), w.admin(), w.repository, "", backup.RestoreOptions{Replace: true})
+	_, err := backup.Restore(w.t.Context(), w.admin(), w.repository, "", backup.RestoreOptions{Replace: true, ResumeJobs: true})
 	require.NoError(w.t, err)
 }
 

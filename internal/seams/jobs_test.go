@@ -10,14 +10,14 @@ import (
 
 // jobExpectations are those of a job that runs on the nodes. It has the cluster's own permissions and needs no client, so
 // nothing that happens to its creator affects it.
-func jobExpectations(restored, recovered expectation) expectations {
+func jobExpectations(recovered expectation) expectations {
 	return expectations{
-		restore:       restored,
+		restore:       goesOn,
 		rename:        endsWith("was replaced"),
 		recreate:      endsWith("was replaced"),
 		flush:         goesOn,
 		recovery:      recovered,
-		rebuild:       restored,
+		rebuild:       goesOn,
 		fullDisk:      goesOn,
 		quota:         goesOn,
 		rateLimit:     goesOn,

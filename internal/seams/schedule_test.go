@@ -25,7 +25,7 @@ var scheduleRow = &row{
 	})},
 	grants: []client.Grant{{Permission: client.PermissionExecute, Keyspace: "schedule", Function: "log-period"}},
 	run:    runSchedule,
-	expect: jobExpectations(endsWith("restored from a backup.*resume"), goesOn),
+	expect: jobExpectations(goesOn),
 }
 
 func period(t time.Time) int64 { return t.UnixNano() / int64(schedulePeriod) }
@@ -61,7 +61,7 @@ func runSchedule(c *cell) error {
 			gaps++
 		}
 	}
-	if outage := c.column.full || c.column == recovery || c.column == dayApart; gaps > 1 || gaps == 1 && !outage {
+	if outage := c.column.full || c.column == recovery || c.column == restore || c.column == rebuild || c.column == dayApart; gaps > 1 || gaps == 1 && !outage {
 		c.Errorf("the schedule has skipped due times: %v", periods[1:])
 	}
 	return nil

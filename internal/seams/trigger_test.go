@@ -28,7 +28,7 @@ var triggerRow = &row{
 	})},
 	grants: []client.Grant{{Permission: client.PermissionExecute, Keyspace: "trigger", Function: "log-change"}},
 	run:    func(c *cell) error { return runTrigger(c, "log-change") },
-	expect: jobExpectations(endsWith("restored from a backup.*--from-now"), endsWith(`discarded by "locus recover"`)),
+	expect: jobExpectations(endsWith(`discarded by "locus recover"`)),
 }
 
 // procedureTriggerRow is triggerRow with a procedure, which keeps each log in the other range.
@@ -67,6 +67,8 @@ func runTrigger(c *cell, function string) error {
 	})
 	if c.column.empties {
 		want = ""
+	} else if c.column == restore || c.column == rebuild {
+		want = "before;"
 	}
 	return change("after")
 }

@@ -18,7 +18,7 @@ var windowRow = &row{
 	name:   "window",
 	grants: []client.Grant{{Permission: client.PermissionAdmin, Keyspace: windowResults}},
 	run:    runWindow,
-	expect: jobExpectations(endsWith("restored from a backup.*--from-now"), endsWith(`discarded by "locus recover"`)),
+	expect: jobExpectations(endsWith(`discarded by "locus recover"`)),
 }
 
 func runWindow(c *cell) error {
@@ -41,11 +41,15 @@ func runWindow(c *cell) error {
 	put()
 	require.NoError(c, counted())
 	put()
+	saved := want
 	c.event(func() {
 		if !c.column.full {
 			put()
 		}
 	})
+	if c.column == restore || c.column == rebuild {
+		want = saved
+	}
 	put()
 	return counted()
 }

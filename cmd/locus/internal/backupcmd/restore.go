@@ -25,6 +25,8 @@ type restoreFlags struct {
 	replace bool
 	noJobs  bool
 	users   bool
+
+	resumeJobs bool
 }
 
 // momentFlag is a time, or "newest".
@@ -60,9 +62,9 @@ unavailable, nobody knows its locks: stop the programs that hold one first.
 Records that have expired since the backup are left out. Without -k the active version of each function is restored, if
 the cluster has none of its name; it gets a new number.
 
-Triggers, schedules and windows are restored paused: "locus job resume" starts them. Sinks and other jobs are not in
-a backup, and the restore names those that the keyspaces had. Tasks and undelivered messages continue at once, except in a
-keyspace that gets another name.`,
+Triggers, schedules and windows are restored paused: "locus job resume" or --resume-jobs continues them exactly once. Sinks
+and other jobs are not in a backup, and the restore names those that the keyspaces had. Tasks and undelivered messages
+continue at once, except in a keyspace that gets another name.`,
 		Example: "  locus restore /mnt/backups/locus\n" +
 			"  locus restore /mnt/backups/locus --at 2026-12-18T09:41:00Z --replace\n" +
 			"  locus restore s3://backups/locus 20261218T035700Z-7c1e09ab -k orders --replace\n" +
@@ -75,6 +77,7 @@ keyspace that gets another name.`,
 	c.Flags().StringVar(&f.as, "as", "", "new names for the keyspaces of -k, NAME,...")
 	c.Flags().BoolVar(&f.replace, "replace", false, "drop existing keyspaces with the same names")
 	c.Flags().BoolVar(&f.noJobs, "no-jobs", false, "leave out triggers, schedules, windows, tasks and messages")
+	c.Flags().BoolVar(&f.resumeJobs, "resume-jobs", false, "resume the triggers, schedules and windows that were running and can continue")
 	c.Flags().BoolVar(&f.users, "users", false, "also add the backup's users, grants and limits; does not enable permissions")
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		return env.WithoutDeadline(func(args []string) (cli.Action, error) {
@@ -100,6 +103,9 @@ keyspace that gets another name.`,
 
 func (f *restoreFlags) options(keyspaces []string) (backup.RestoreOptions, error) {
 	o := backup.RestoreOptions{Keyspaces: keyspaces, Replace: f.replace, NoJobs: f.noJobs, Users: f.users, As: map[string]string{}}
+	if o.ResumeJobs = f.resumeJobs; f.resumeJobs && f.noJobs {
+		return o, errors.New("--resume-jobs can't be combined with --no-jobs")
+	}
 	if f.as == "" {
 		return o, nil
 	}
@@ -229,7 +235,7 @@ func printRestored(env *cli.Env, r backup.Restored, took time.Duration) error {
 	return err
 }
 
-// resumeAdvice says how a restored job of each kind is resumed, and what it then misses.
+// resumeAdvice says how a restored job of each kind is resumed if it can't continue, and what it then misses.
 var resumeAdvice = map[client.JobKind]string{
 	client.JobSchedule: `"locus job resume %s" starts it; runs that were due before the restore are not made up`,
 	client.JobTrigger:  `"locus job resume %s --from-now" skips the changes until then, and --existing runs it for all records first`,
@@ -237,7 +243,20 @@ var resumeAdvice = map[client.JobKind]string{
 }
 
 func jobText(j backup.RestoredJob) string {
-	text := fmt.Sprintf("restored %s %s on %s, paused: ", j.Kind, j.ID, j.Keyspace) + fmt.Sprintf(resumeAdvice[j.Kind], j.ID)
+	text, from := fmt.Sprintf("restored %s %s on %s, ", j.Kind, j.ID, j.Keyspace), "where it was"
+	if j.Backlog > 0 {
+		from += ", with a backlog of " + output.Quantity(j.Backlog, "change")
+	}
+	switch {
+	case j.Resumed:
+		text += "running: it continues " + from
+	case j.Continues && j.Kind == client.JobSchedule:
+		text += fmt.Sprintf(`paused: "locus job resume %s" continues it, with one run for all times that it has missed`, j.ID)
+	case j.Continues:
+		text += fmt.Sprintf(`paused: "locus job resume %s" within an hour continues %s`, j.ID, from)
+	default:
+		text += "paused: " + fmt.Sprintf(resumeAdvice[j.Kind], j.ID)
+	}
 	return strings.Join(append([]string{text}, j.Notes...), "\n  ")
 }
 
