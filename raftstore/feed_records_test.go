@@ -43,6 +43,7 @@ func (c *testCluster) keyRecords(id ids.RangeID, from, to hlc.Timestamp) (list s
 			out, at = append(out, fmt.Sprintf("%c:%s%d", rec.Kind, rec.Key[4:], rec.Revision)), append(at, hlc.Timestamp(x.Timestamp))
 		}
 		op.Cursor = p.page().Next
+		require.Less(c.t, len(out), 100, "the cursor does not advance")
 	}
 	return strings.Join(out, " "), at
 }
@@ -53,8 +54,8 @@ func TestW9VersionsOfKeyRecords(t *testing.T) {
 	c.countCalls(nil)
 	n := c.node(1)
 	from := c.ok(testRange, put("~", "")).ts()
-	n.takeCheckpoint()
 	created := c.ok(testRange, laterOf("x", time.Second, &locuspb.Task{Function: "add", KeepResult: true})).ts()
+	n.takeCheckpoint()
 	waiting := c.ok(testRange, laterOf("b", time.Hour, &locuspb.Task{Function: "add"}))
 	c.elapse(2 * time.Second)
 	c.tick(1)

@@ -291,6 +291,13 @@ func (m *Map) Keyspace(name string) (*locuspb.Keyspace, bool) {
 // NameOf is the name of a keyspace; empty if it is not known.
 func (m *Map) NameOf(id ids.KeyspaceID) string { return m.load().keyspaces.get(id).GetName() }
 
+// Restoring reports whether a restore has made a keyspace and has not given it its name. Users may also create keyspaces
+// with keys.RestoredPrefix, which do not count.
+func (m *Map) Restoring(id ids.KeyspaceID) bool {
+	k := m.load().keyspaces.get(id)
+	return strings.HasPrefix(k.GetName(), keys.RestoringPrefix) || strings.HasPrefix(k.GetRenamedFrom(), keys.RestoringPrefix)
+}
+
 // NamedAt returns the Keyspace.NamedAt of a keyspace; 0 if it is dropped or not known.
 func (m *Map) NamedAt(id ids.KeyspaceID) hlc.Timestamp {
 	if k := m.load().keyspaces.get(id); k != nil && !k.Dropped {

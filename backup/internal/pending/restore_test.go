@@ -118,6 +118,12 @@ func TestQ7RestoredWorkWaitsForTheName(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		require.Equal(t, map[string]string{"task": "1 ", "in": "3 "}, s.logs(s.DB.Keyspace("x")))
 		require.Equal(t, map[string]string{"out": "2 "}, s.logs(s.orders))
+
+		// Users fill keyspaces with such a name themselves, to publish them at once.
+		require.NoError(t, s.DB.CreateKeyspace(s.ctx, "restored-y", client.KeyspaceOptions{}))
+		must(client.NewFunc[int, int]("append").Later(s.ctx, s.DB.Keyspace("restored-y").Key([]byte("task")), 4))
+		time.Sleep(time.Second)
+		require.Equal(t, map[string]string{"task": "4 "}, s.logs(s.DB.Keyspace("restored-y")))
 	})
 }
 

@@ -46,8 +46,7 @@ func (g Guard) Pending(id ids.KeyspaceID) bool { return g.Map.NamedAt(id) == pla
 
 // Dormant reports whether a keyspace may be one that a restore has not given its name yet (rule Q7).
 func (g Guard) Dormant(id ids.KeyspaceID) bool {
-	name := g.Map.NameOf(id)
-	return !g.Map.Gone(id) && (name == "" || keys.ForRestores(name) || g.Pending(id))
+	return !g.Map.Gone(id) && (g.Map.NameOf(id) == "" || g.Map.Restoring(id) || g.Pending(id))
 }
 
 func (g Guard) check(id ids.KeyspaceID, named, ts hlc.Timestamp) error {
