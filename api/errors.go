@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/moment"
 	"github.com/locuskv/locus/internal/recordtext"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/internal/units"
@@ -221,7 +222,9 @@ type TimestampUnavailableError struct {
 }
 
 func (e *TimestampUnavailableError) Error() string {
-	return fmt.Sprintf("locus: data as of timestamp %s can't be read: %s; the oldest timestamp that can be read is %s", e.Timestamp, e.Reason, e.Oldest)
+	readable := e.Oldest.Prev().AddMillis(1) // a time has no counter, so it is rounded up
+	return fmt.Sprintf("locus: data as of timestamp %s (%s) can't be read: %s; the oldest timestamp that can be read is %s (%s)",
+		e.Timestamp, moment.Format(e.Timestamp), e.Reason, e.Oldest, moment.Format(readable))
 }
 
 // SpanUnavailableError says that part of a span could not be reached.

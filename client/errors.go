@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client/internal/transport"
+	"github.com/locuskv/locus/internal/hlc"
 )
 
 // Sentinel errors, for errors.Is.
@@ -284,7 +285,7 @@ type TimestampUnavailableError struct {
 }
 
 func (e *TimestampUnavailableError) Error() string {
-	return fmt.Sprintf("locus: data as of timestamp %s can't be read: %s; the oldest timestamp that can be read is %s", e.Timestamp, e.Reason, e.Oldest)
+	return (&api.TimestampUnavailableError{Timestamp: hlc.Timestamp(e.Timestamp), Oldest: hlc.Timestamp(e.Oldest), Reason: e.Reason}).Error()
 }
 
 // SpanUnavailableError says that part of a span could not be reached. Start and End are global keys: the user's key

@@ -66,6 +66,8 @@ type Status struct {
 	// DB.ExplainRange says what happens to one.
 	Misplaced uint64
 	Damage    []Damage // the first few hundred damaged replicas; see DB.CheckRange
+	// Retention is the retention window; see DB.SetRetention. It is 0 if the answer is from an earlier release.
+	Retention time.Duration
 	// FaultTolerance is nil if the answer is from an earlier release.
 	FaultTolerance *FaultTolerance
 	Backups        []BackupStatus // the continuous backups, up to 20, the one that is furthest behind first
@@ -113,7 +115,8 @@ func (db *DB) Status(ctx context.Context) (Status, error) {
 	return Status{
 		CrowdedRanges: idsOf[RangeID](m.CrowdedRanges), FaultTolerance: faultTolerance(m.FaultTolerance),
 		Full: convert(m.Full, fullStore), WithoutRoom: convert(m.WithoutRoom, fullStore), NodesNeeded: m.NodesNeeded, LocalView: localView(m.LocalView),
-		Largest: convert(m.Largest, keyspaceSize), Backups: convert(m.Backups, backupStatus),
+		Retention: time.Duration(m.RetentionMs) * time.Millisecond,
+		Largest:   convert(m.Largest, keyspaceSize), Backups: convert(m.Backups, backupStatus),
 		NearlyFull: idsOf[StoreID](m.NearlyFull), ClockOff: idsOf[StoreID](m.ClockOff),
 		ClusterID: m.ClusterId, NodeID: m.NodeId, Store: StoreID(m.StoreId), Version: m.Version, Ranges: m.Ranges,
 		UnderReplicated: m.Underreplicated, Unavailable: m.Unavailable, LiveNodes: m.LiveNodes, DeadNodes: m.DeadNodes, SuspectNodes: m.SuspectNodes,

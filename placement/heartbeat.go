@@ -51,7 +51,7 @@ func (d *core) heartbeat(now time.Duration, req *locuspb.HeartbeatRequest) (*loc
 	d.finishPropagations(now)
 	resp := &locuspb.HeartbeatResponse{
 		Operators: d.handOut(now, n), Gone: d.cl.gone(n), FunctionsMs: d.functionMapLease().Milliseconds(),
-		Silences: d.silences(now, n), ClusterVersion: d.cat.version.told(),
+		Silences: d.silences(now, n), ClusterVersion: d.cat.version.told(), RetentionMs: d.cat.retentionMs,
 	}
 	if current && n.taken {
 		resp.Taken = req.Clock

@@ -33,6 +33,7 @@ import (
 //	freed/<name>     when a keyspace with this name was last dropped
 //	hold/<id>        Hold, its id in hexadecimal
 //	conf/version     ClusterVersion; absent at version 1
+//	conf/retention   the retention window in milliseconds; absent until it is set
 //	conf/repair      Repairs; absent until a damaged replica is found
 //
 // Numbers in values are 8 bytes, big endian.
@@ -51,6 +52,7 @@ const (
 	keyNextStore    = prefixID + "store"
 	keyNextKeyspace = prefixID + "keyspace"
 	keyVersion      = prefixConf + "version"
+	keyRetention    = prefixConf + "retention"
 	keyRepair       = prefixConf + "repair"
 )
 
@@ -116,6 +118,8 @@ type catalog struct {
 	repairs []*locuspb.Repair
 	version clusterVersion
 
+	retentionMs uint64 // 0: it was never set
+
 	live       ordered.Map[ids.KeyspaceID, struct{}] // the keys of byID
 	own        map[ids.KeyspaceID]bool               // those that belong to the cluster itself
 	unfinished map[ids.KeyspaceID]*locuspb.Keyspace  // those that are being created or renamed
@@ -152,7 +156,7 @@ func (c *catalog) read(rec Record) error {
 
 func (c *catalog) parse(user string, v []byte) error {
 	switch {
-	case strings.HasPrefix(user, prefixID):
+	case strings.HasPrefix(user, prefixID), user == keyRetention:
 		return c.parseCounter(user, v)
 	case strings.HasPrefix(user, prefixStore):
 		var info locuspb.NodeInfo
@@ -217,6 +221,8 @@ func (c *catalog) parseCounter(user string, v []byte) error {
 		c.nextStore = n
 	case keyNextKeyspace:
 		c.nextKeyspace = n
+	case keyRetention:
+		c.retentionMs = n
 	}
 	return nil
 }

@@ -20,11 +20,20 @@ type Hold = retention.Hold
 // everything that a hold at or above this timestamp needs until the hold's deadline, unless a later call omits the
 // hold. The caller must not modify the list afterwards.
 func (s *Store) Retain(holds []Hold) (from hlc.Timestamp) {
-	start := s.holds.Retain(holds)
-	if start != 0 {
-		start = start.Add(s.clock.MaxOffset())
+	s.holds.Retain(holds)
+	if s.Window() > s.opts.Retention {
+		// Merges drop only history that is best effort (rule C18), and the holder may not even read the merged ranges.
+		return s.keptFrom()
 	}
-	return max(start, s.holds.MergeFloor())
+	return max(s.keptFrom(), s.holds.MergeFloor())
+}
+
+// keptFrom returns the oldest timestamp that garbage collection has certainly spared; 0: it has dropped nothing.
+func (s *Store) keptFrom() hlc.Timestamp {
+	if start := s.holds.KeptFrom(); start != 0 {
+		return start.Add(s.clock.MaxOffset())
+	}
+	return 0
 }
 
 // ConfirmHolds tells the store that it knows all holds of the cluster: those of the last call of Retain, or none. Until

@@ -105,7 +105,7 @@ func (s *Store) reclaimDue(discard ids.Seq) {
 	case c.idle >= reclaimIdleRounds && s.worthReclaiming(dead+retained):
 		// Only an idle store needs this checkpoint. A busy store takes checkpoints anyway.
 		now := s.clock.Wall()
-		if now.Sub(hlc.Timestamp(c.lastAt.Load())) > s.opts.Retention+sampleSlack && now.Sub(c.checkpointAt) > reclaimCheckpoints {
+		if now.Sub(hlc.Timestamp(c.lastAt.Load())) > s.affordedWindow()+sampleSlack && now.Sub(c.checkpointAt) > reclaimCheckpoints {
 			c.checkpointAt = now
 			s.checkpoint(raftlog.Batch{}, nil)
 		}

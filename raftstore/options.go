@@ -197,7 +197,7 @@ type Options struct {
 	// retention window has passed. A record counts once more for each 64 bytes. The records must also make up a quarter of
 	// the engine, unless the disk is nearly full. Default 100,000. If it is negative, the store never does this.
 	ReclaimKeys int64
-	// Retention is how far back a timestamp can be read. Default 10 minutes.
+	// Retention is how far back a timestamp can be read at least; see Store.SetWindow. Default 10 minutes.
 	Retention time.Duration
 	// UnreadKept bounds how long changes are kept for a trigger or a window job that does not read them (rule Y4). Default 1 hour.
 	UnreadKept time.Duration

@@ -167,19 +167,13 @@ func (r *Replica) readable(s *replicaState, bounds uint64) error {
 	return nil
 }
 
-// oldestReadable returns approximately the oldest timestamp that can be read here: the start of the retention window,
-// or the oldest hold if that is older, but not before this replica's history begins.
-func (r *Replica) oldestReadable() hlc.Timestamp {
-	return max(r.history.Oldest(), r.store.oldestKept())
-}
-
 // tooOld returns the error for a timestamp that can't be read here. Elsewhere is set if another replica may still have
-// it: this one was created by a snapshot, its store was told too late of a hold, or its store's clock is not confirmed, so
-// that it can't know where the retention window begins.
+// it: this one was created by a snapshot, its store was told too late of a hold or has shortened the window, or its
+// store's clock is not confirmed, so that it can't know where the retention window begins.
 func (r *Replica) tooOld(ts hlc.Timestamp) error {
-	oldest := r.oldestReadable() // read before oldestWanted, which advances with time
-	elsewhere := !r.store.clock.Anchored() || oldest > r.oldestWanted()
-	const reason = `it is older than what this replica keeps (history expires, and "locus recover" discards it)`
+	s := r.store
+	oldest, reason := r.oldestReadable() // read before the start of the window, which advances with time
+	elsewhere := !s.clock.Anchored() || oldest > min(r.oldestWanted(), s.clock.Wall().Add(-s.Window()))
 	return &api.TimestampUnavailableError{Timestamp: ts, Oldest: oldest, Reason: reason, Elsewhere: elsewhere}
 }
 

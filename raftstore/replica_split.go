@@ -94,7 +94,7 @@ func (a *applier) planChild(o *outcome) ([]engine.Op, error) {
 		Index: initialIndex, Term: initialTerm, Count: from.Count, TS: o.entry.TS, Closed: o.entry.TS,
 		Bytes: from.Bytes / 2, Records: from.Records / 2, Expiries: from.Expiries,
 	}
-	c.history = parent.history.Child(parent.id, c.desc.ID, o.seq)
+	c.history = parent.history.Child(parent.id, c.desc.ID, o.seq, o.entry.TS)
 	sessions, err := session.Split(a.s.engine, storefmt.LocalSpan(parent.id, storefmt.SuffixSession), o.seq-1, from.Count-1)
 	if err != nil {
 		return nil, err

@@ -85,6 +85,7 @@ type Store struct {
 	rows      *rowcache.Cache
 	scans     *scancache.Cache
 	gaps      *gapcache.Cache
+	window    window
 	// published is the highest sequence such that everything at or below it is visible to readers.
 	published   atomic.Uint64
 	checkpoints checkpoints
@@ -308,7 +309,9 @@ func (s *Store) housekeeping() {
 	}
 	discard := s.holds.Advance()
 	s.engine.SetDiscard(discard)
-	s.gaps.Merge(discard, s.oldestKept())
+	oldest := s.oldestKept() // the gaps of a wider window would be too many, so its readers do without them
+	s.gaps.Merge(max(discard, s.holds.SeqAt(oldest)), oldest)
+	s.followWindow()
 	s.checkpointDue()
 	s.reclaimDue(discard)
 	s.recountDue(visited)

@@ -3,6 +3,7 @@ package raftstore
 import (
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -104,7 +105,9 @@ func joinBatches(a, b raftlog.Batch) raftlog.Batch {
 func (s *Store) checkpointNow(extra raftlog.Batch, durable func()) {
 	invariant.Check(s.applier.ingest == nil, "a checkpoint is taken during an ingest (E4)")
 	cut := &locuspb.Checkpoint{Seq: uint64(s.applier.seq), Clock: uint64(s.clock.Last())}
-	discard, kept := s.holds.WindowStart(s.clock.Wall(), s.opts.Retention, s.clock.MaxOffset())
+	cut.RetentionMs = uint64(time.Duration(s.window.option.Load()).Milliseconds())
+	now := s.clock.Wall()
+	discard, kept := s.holds.WindowStart(now, s.collectedWindow(now), s.clock.MaxOffset())
 	invariant.Check(discard <= s.applier.seq, "the checkpoint at sequence %d discards up to %d (C8)", cut.Seq, discard)
 	cut.Discard, cut.KeptFrom = uint64(discard), uint64(kept)
 	cut.Samples = s.holds.SavedSamples(s.opts.Retention)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -74,6 +75,8 @@ func Open(o Options) (*Store, error) {
 		return nil, err
 	}
 	s.holds = retention.NewHolds(checkpoint, undone)
+	s.SetWindow(time.Duration(checkpoint.RetentionMs) * time.Millisecond)
+	s.window.wanted, s.window.afforded = s.Window(), s.Window()
 	s.engine.SetDiscard(ids.Seq(checkpoint.Discard))
 	s.feeds = feed.New(feed.Options{
 		Store: feedStore{s}, Engine: s.engine, Holds: s.holds, Clock: s.clock, Monotonic: o.Monotonic,

@@ -261,6 +261,19 @@ func (s *locusService) FinishUpgrade(ctx context.Context, req *locuspb.FinishUpg
 		})
 }
 
+func (s *locusService) SetRetention(ctx context.Context, req *locuspb.SetRetentionRequest) (*locuspb.SetRetentionResponse, error) {
+	return currentDriverCall(ctx, s.n,
+		func(ctx context.Context, d *placement.Driver) (*locuspb.SetRetentionResponse, error) {
+			return placement.Await(ctx, func(done func(*locuspb.SetRetentionResponse, error)) {
+				d.SetRetention(req.Ms, func(err error) { done(&locuspb.SetRetentionResponse{}, err) })
+			})
+		},
+		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.SetRetentionResponse, error) {
+			resp, err := locuspb.NewLocusClient(conn).SetRetention(ctx, req)
+			return resp, explainOlderDriver(ctx, conn, err, "can't change the retention window")
+		})
+}
+
 func (s *locusService) Hold(ctx context.Context, req *locuspb.HoldRequest) (*locuspb.HoldResponse, error) {
 	req.Holder = holderOf(ctx, req.Holder)
 	resp, err := currentDriverCall(ctx, s.n,
@@ -395,6 +408,7 @@ func (s *locusService) Status(ctx context.Context, req *locuspb.StatusRequest) (
 	}
 	resp.ClusterId, resp.NodeId = s.n.ident.ClusterID, s.n.ident.NodeID
 	resp.StoreId, resp.Version = uint64(s.n.ident.StoreID), s.n.o.Version
+	resp.RetentionMs = uint64(s.n.store.Window().Milliseconds())
 	return resp, nil
 }
 

@@ -53,6 +53,7 @@ type sample struct {
 	// held are the timestamps that this store keeps beyond the retention window; driverHeld are those that the driver
 	// knows, if it runs here.
 	held, driverHeld heldStats
+	history          time.Duration
 	// cluster is what the driver knows of the cluster, if it runs here and the nodes have reported to it.
 	cluster *locuspb.StatusResponse
 	jobs    jobs.Counts // of the jobs that this node coordinates
@@ -118,6 +119,7 @@ func takeSample(n *Node) *sample {
 	t := n.replicaCounter.Totals(n.store)
 	s.replicas, s.leases, s.leaderless, s.deadTasks, s.sessions = t.Replicas, t.Leases, t.Leaderless, t.DeadTasks, t.Sessions
 	s.held.count, s.held.age = n.store.Held()
+	s.history = n.store.HistoryAge()
 	if d, err := n.driverHost.Driver(); err == nil {
 		s.driver, s.driverHeld = true, heldBy(d, n.clock.Wall())
 		if d.CheckNodesReported() == nil {
@@ -236,6 +238,7 @@ var metricTable = []struct {
 	{"locus_disk_full_refusals_total", "Puts and calls refused here because a disk is nearly full, this store's or another replica's.", counter, func(s *sample) float64 { return float64(s.diskRefusals + s.store.DiskRefusals) }},
 	{"locus_session_table_fullest", "Highest session table utilization among ranges led here, from 0 to 1. Also covers the half of a table for commands with request ids or long timeouts. A full table rejects commands.", gauge, func(s *sample) float64 { return s.sessions }},
 	{"locus_session_refusals_total", "Commands refused here because the session table of their range was full.", counter, func(s *sample) float64 { return float64(s.store.SessionRefusals) }},
+	{"locus_history_seconds", "The part of the retention window whose history this store has not discarded. Ranges that were moved or merged may have less.", gauge, func(s *sample) float64 { return s.history.Seconds() }},
 	{"locus_holds", "Timestamps that this store keeps readable beyond the retention window; a younger one counts only if it is held longer than all older ones.", gauge, func(s *sample) float64 { return float64(s.held.count) }},
 	{"locus_oldest_hold_age_seconds", "Age of the oldest timestamp that this store keeps beyond the retention window, or 0 if none. Versions overwritten since then use disk space.", gauge, func(s *sample) float64 { return s.held.age.Seconds() }},
 	{"locus_log_bytes", "Bytes of the Raft log's segments.", gauge, func(s *sample) float64 { return float64(s.logBytes) }},

@@ -176,8 +176,8 @@ type Options struct {
 	// MergeAfter is how long the data of small ranges must be unchanged before they merge automatically. They wait for
 	// the retention window in any case. Default 1 hour.
 	MergeAfter time.Duration
-	// Retention is how long overwritten versions stay readable. It is meant for tests, and must be the same on all
-	// nodes. Default 10 minutes.
+	// Retention is how long overwritten versions stay readable at least; client.DB.SetRetention keeps them longer.
+	// It is meant for tests, and must be the same on all nodes. Default 10 minutes.
 	Retention time.Duration
 	// loadSampling and loadMinBusy stand in for the constants in tests.
 	loadSampling uint32

@@ -5714,6 +5714,7 @@ type StatusResponse struct {
 	Awaited        []uint64        `protobuf:"varint,25,rep,packed,name=awaited,proto3" json:"awaited,omitempty"`
 	Damage         []*Damage       `protobuf:"bytes,26,rep,name=damage,proto3" json:"damage,omitempty"`                                       // the first few hundred damaged replicas
 	Misplaced      uint64          `protobuf:"varint,27,opt,name=misplaced,proto3" json:"misplaced,omitempty"`                                // ranges whose replicas or lease are not where the rules of their keyspace want them
+	RetentionMs    uint64          `protobuf:"varint,70,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`         // the retention window, as the answering node knows it; 0: its release does not report it
 	FaultTolerance *FaultTolerance `protobuf:"bytes,30,opt,name=fault_tolerance,json=faultTolerance,proto3" json:"fault_tolerance,omitempty"` // absent: the release does not compute it
 	Backups        []*BackupStatus `protobuf:"bytes,60,rep,name=backups,proto3" json:"backups,omitempty"`                                     // the 20 continuous backups that are furthest behind, in that order
 	unknownFields  protoimpl.UnknownFields
@@ -5946,6 +5947,13 @@ func (x *StatusResponse) GetMisplaced() uint64 {
 	return 0
 }
 
+func (x *StatusResponse) GetRetentionMs() uint64 {
+	if x != nil {
+		return x.RetentionMs
+	}
+	return 0
+}
+
 func (x *StatusResponse) GetFaultTolerance() *FaultTolerance {
 	if x != nil {
 		return x.FaultTolerance
@@ -6020,6 +6028,86 @@ func (x *Damage) GetRepairing() bool {
 	return false
 }
 
+type SetRetentionRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ms            int64                  `protobuf:"varint,1,opt,name=ms,proto3" json:"ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetRetentionRequest) Reset() {
+	*x = SetRetentionRequest{}
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetRetentionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetRetentionRequest) ProtoMessage() {}
+
+func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
+func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
+}
+
+func (x *SetRetentionRequest) GetMs() int64 {
+	if x != nil {
+		return x.Ms
+	}
+	return 0
+}
+
+type SetRetentionResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetRetentionResponse) Reset() {
+	*x = SetRetentionResponse{}
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetRetentionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetRetentionResponse) ProtoMessage() {}
+
+func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetRetentionResponse.ProtoReflect.Descriptor instead.
+func (*SetRetentionResponse) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
+}
+
 type FinishUpgradeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -6028,7 +6116,7 @@ type FinishUpgradeRequest struct {
 
 func (x *FinishUpgradeRequest) Reset() {
 	*x = FinishUpgradeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6040,7 +6128,7 @@ func (x *FinishUpgradeRequest) String() string {
 func (*FinishUpgradeRequest) ProtoMessage() {}
 
 func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6053,7 +6141,7 @@ func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
 }
 
 type FinishUpgradeResponse struct {
@@ -6065,7 +6153,7 @@ type FinishUpgradeResponse struct {
 
 func (x *FinishUpgradeResponse) Reset() {
 	*x = FinishUpgradeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6077,7 +6165,7 @@ func (x *FinishUpgradeResponse) String() string {
 func (*FinishUpgradeResponse) ProtoMessage() {}
 
 func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6090,7 +6178,7 @@ func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *FinishUpgradeResponse) GetClusterVersion() *ClusterVersion {
@@ -6115,7 +6203,7 @@ type FullStore struct {
 
 func (x *FullStore) Reset() {
 	*x = FullStore{}
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6127,7 +6215,7 @@ func (x *FullStore) String() string {
 func (*FullStore) ProtoMessage() {}
 
 func (x *FullStore) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6140,7 +6228,7 @@ func (x *FullStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullStore.ProtoReflect.Descriptor instead.
 func (*FullStore) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *FullStore) GetStoreId() uint64 {
@@ -6198,7 +6286,7 @@ type RegisterFunctionRequest struct {
 
 func (x *RegisterFunctionRequest) Reset() {
 	*x = RegisterFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6210,7 +6298,7 @@ func (x *RegisterFunctionRequest) String() string {
 func (*RegisterFunctionRequest) ProtoMessage() {}
 
 func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6223,7 +6311,7 @@ func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *RegisterFunctionRequest) GetName() string {
@@ -6270,7 +6358,7 @@ type RegisterFunctionResponse struct {
 
 func (x *RegisterFunctionResponse) Reset() {
 	*x = RegisterFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6282,7 +6370,7 @@ func (x *RegisterFunctionResponse) String() string {
 func (*RegisterFunctionResponse) ProtoMessage() {}
 
 func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6295,7 +6383,7 @@ func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RegisterFunctionResponse) GetFunction() *FunctionInfo {
@@ -6315,7 +6403,7 @@ type RegisterModuleRequest struct {
 
 func (x *RegisterModuleRequest) Reset() {
 	*x = RegisterModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6327,7 +6415,7 @@ func (x *RegisterModuleRequest) String() string {
 func (*RegisterModuleRequest) ProtoMessage() {}
 
 func (x *RegisterModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6340,7 +6428,7 @@ func (x *RegisterModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterModuleRequest.ProtoReflect.Descriptor instead.
 func (*RegisterModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RegisterModuleRequest) GetModule() []byte {
@@ -6367,7 +6455,7 @@ type RegisterModuleResponse struct {
 
 func (x *RegisterModuleResponse) Reset() {
 	*x = RegisterModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6379,7 +6467,7 @@ func (x *RegisterModuleResponse) String() string {
 func (*RegisterModuleResponse) ProtoMessage() {}
 
 func (x *RegisterModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6392,7 +6480,7 @@ func (x *RegisterModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterModuleResponse.ProtoReflect.Descriptor instead.
 func (*RegisterModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RegisterModuleResponse) GetStage() string {
@@ -6429,7 +6517,7 @@ type FunctionInfo struct {
 
 func (x *FunctionInfo) Reset() {
 	*x = FunctionInfo{}
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6441,7 +6529,7 @@ func (x *FunctionInfo) String() string {
 func (*FunctionInfo) ProtoMessage() {}
 
 func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6454,7 +6542,7 @@ func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionInfo.ProtoReflect.Descriptor instead.
 func (*FunctionInfo) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *FunctionInfo) GetName() string {
@@ -6550,7 +6638,7 @@ type ListFunctionsRequest struct {
 
 func (x *ListFunctionsRequest) Reset() {
 	*x = ListFunctionsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6562,7 +6650,7 @@ func (x *ListFunctionsRequest) String() string {
 func (*ListFunctionsRequest) ProtoMessage() {}
 
 func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6575,7 +6663,7 @@ func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsRequest.ProtoReflect.Descriptor instead.
 func (*ListFunctionsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ListFunctionsRequest) GetName() string {
@@ -6594,7 +6682,7 @@ type ListFunctionsResponse struct {
 
 func (x *ListFunctionsResponse) Reset() {
 	*x = ListFunctionsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6606,7 +6694,7 @@ func (x *ListFunctionsResponse) String() string {
 func (*ListFunctionsResponse) ProtoMessage() {}
 
 func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6619,7 +6707,7 @@ func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsResponse.ProtoReflect.Descriptor instead.
 func (*ListFunctionsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ListFunctionsResponse) GetFunctions() []*FunctionInfo {
@@ -6638,7 +6726,7 @@ type FetchModuleRequest struct {
 
 func (x *FetchModuleRequest) Reset() {
 	*x = FetchModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6650,7 +6738,7 @@ func (x *FetchModuleRequest) String() string {
 func (*FetchModuleRequest) ProtoMessage() {}
 
 func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6663,7 +6751,7 @@ func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleRequest.ProtoReflect.Descriptor instead.
 func (*FetchModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *FetchModuleRequest) GetHash() []byte {
@@ -6682,7 +6770,7 @@ type FetchModuleResponse struct {
 
 func (x *FetchModuleResponse) Reset() {
 	*x = FetchModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[80]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6694,7 +6782,7 @@ func (x *FetchModuleResponse) String() string {
 func (*FetchModuleResponse) ProtoMessage() {}
 
 func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[80]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6707,7 +6795,7 @@ func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleResponse.ProtoReflect.Descriptor instead.
 func (*FetchModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *FetchModuleResponse) GetModule() []byte {
@@ -6728,7 +6816,7 @@ type ActivateFunctionRequest struct {
 
 func (x *ActivateFunctionRequest) Reset() {
 	*x = ActivateFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[81]
+	mi := &file_locus_v1_locus_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6740,7 +6828,7 @@ func (x *ActivateFunctionRequest) String() string {
 func (*ActivateFunctionRequest) ProtoMessage() {}
 
 func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[81]
+	mi := &file_locus_v1_locus_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6753,7 +6841,7 @@ func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionRequest.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ActivateFunctionRequest) GetName() string {
@@ -6787,7 +6875,7 @@ type ActivateFunctionResponse struct {
 
 func (x *ActivateFunctionResponse) Reset() {
 	*x = ActivateFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[82]
+	mi := &file_locus_v1_locus_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6799,7 +6887,7 @@ func (x *ActivateFunctionResponse) String() string {
 func (*ActivateFunctionResponse) ProtoMessage() {}
 
 func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[82]
+	mi := &file_locus_v1_locus_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6812,7 +6900,7 @@ func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionResponse.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ActivateFunctionResponse) GetFunction() *FunctionInfo {
@@ -6839,7 +6927,7 @@ type RemoveFunctionRequest struct {
 
 func (x *RemoveFunctionRequest) Reset() {
 	*x = RemoveFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[83]
+	mi := &file_locus_v1_locus_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6851,7 +6939,7 @@ func (x *RemoveFunctionRequest) String() string {
 func (*RemoveFunctionRequest) ProtoMessage() {}
 
 func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[83]
+	mi := &file_locus_v1_locus_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6864,7 +6952,7 @@ func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{83}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RemoveFunctionRequest) GetName() string {
@@ -6890,7 +6978,7 @@ type RemoveFunctionResponse struct {
 
 func (x *RemoveFunctionResponse) Reset() {
 	*x = RemoveFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[84]
+	mi := &file_locus_v1_locus_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6902,7 +6990,7 @@ func (x *RemoveFunctionResponse) String() string {
 func (*RemoveFunctionResponse) ProtoMessage() {}
 
 func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[84]
+	mi := &file_locus_v1_locus_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6915,7 +7003,7 @@ func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{84}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *RemoveFunctionResponse) GetRemoved() []*FunctionInfo {
@@ -6934,7 +7022,7 @@ type DescribeFunctionRequest struct {
 
 func (x *DescribeFunctionRequest) Reset() {
 	*x = DescribeFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[85]
+	mi := &file_locus_v1_locus_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6946,7 +7034,7 @@ func (x *DescribeFunctionRequest) String() string {
 func (*DescribeFunctionRequest) ProtoMessage() {}
 
 func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[85]
+	mi := &file_locus_v1_locus_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6959,7 +7047,7 @@ func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionRequest.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{85}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *DescribeFunctionRequest) GetName() string {
@@ -6979,7 +7067,7 @@ type DescribeFunctionResponse struct {
 
 func (x *DescribeFunctionResponse) Reset() {
 	*x = DescribeFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[86]
+	mi := &file_locus_v1_locus_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6991,7 +7079,7 @@ func (x *DescribeFunctionResponse) String() string {
 func (*DescribeFunctionResponse) ProtoMessage() {}
 
 func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[86]
+	mi := &file_locus_v1_locus_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7004,7 +7092,7 @@ func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionResponse.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{86}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *DescribeFunctionResponse) GetVersions() []*FunctionInfo {
@@ -7034,7 +7122,7 @@ type FunctionOnNode struct {
 
 func (x *FunctionOnNode) Reset() {
 	*x = FunctionOnNode{}
-	mi := &file_locus_v1_locus_proto_msgTypes[87]
+	mi := &file_locus_v1_locus_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7046,7 +7134,7 @@ func (x *FunctionOnNode) String() string {
 func (*FunctionOnNode) ProtoMessage() {}
 
 func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[87]
+	mi := &file_locus_v1_locus_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7059,7 +7147,7 @@ func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionOnNode.ProtoReflect.Descriptor instead.
 func (*FunctionOnNode) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{87}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *FunctionOnNode) GetStoreId() uint64 {
@@ -7100,7 +7188,7 @@ type FunctionStatsRequest struct {
 
 func (x *FunctionStatsRequest) Reset() {
 	*x = FunctionStatsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[88]
+	mi := &file_locus_v1_locus_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7112,7 +7200,7 @@ func (x *FunctionStatsRequest) String() string {
 func (*FunctionStatsRequest) ProtoMessage() {}
 
 func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[88]
+	mi := &file_locus_v1_locus_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7125,7 +7213,7 @@ func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStatsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{88}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *FunctionStatsRequest) GetName() string {
@@ -7152,7 +7240,7 @@ type FunctionStatsResponse struct {
 
 func (x *FunctionStatsResponse) Reset() {
 	*x = FunctionStatsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[89]
+	mi := &file_locus_v1_locus_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7164,7 +7252,7 @@ func (x *FunctionStatsResponse) String() string {
 func (*FunctionStatsResponse) ProtoMessage() {}
 
 func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[89]
+	mi := &file_locus_v1_locus_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7177,7 +7265,7 @@ func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStatsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{89}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *FunctionStatsResponse) GetFunctions() []*FunctionStats {
@@ -7217,7 +7305,7 @@ type FunctionStats struct {
 
 func (x *FunctionStats) Reset() {
 	*x = FunctionStats{}
-	mi := &file_locus_v1_locus_proto_msgTypes[90]
+	mi := &file_locus_v1_locus_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7229,7 +7317,7 @@ func (x *FunctionStats) String() string {
 func (*FunctionStats) ProtoMessage() {}
 
 func (x *FunctionStats) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[90]
+	mi := &file_locus_v1_locus_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7242,7 +7330,7 @@ func (x *FunctionStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStats.ProtoReflect.Descriptor instead.
 func (*FunctionStats) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{90}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *FunctionStats) GetName() string {
@@ -7803,7 +7891,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05nodes\x18\x01 \x03(\v2\x12.locus.v1.NodeInfoR\x05nodes\x122\n" +
 	"\n" +
 	"local_view\x18\x02 \x01(\v2\x13.locus.v1.LocalViewR\tlocalView\"\x0f\n" +
-	"\rStatusRequest\"\xf1\b\n" +
+	"\rStatusRequest\"\x94\t\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -7839,13 +7927,17 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\fnext_version\x18\x18 \x01(\rR\vnextVersion\x12\x18\n" +
 	"\aawaited\x18\x19 \x03(\x04R\aawaited\x12(\n" +
 	"\x06damage\x18\x1a \x03(\v2\x10.locus.v1.DamageR\x06damage\x12\x1c\n" +
-	"\tmisplaced\x18\x1b \x01(\x04R\tmisplaced\x12A\n" +
+	"\tmisplaced\x18\x1b \x01(\x04R\tmisplaced\x12!\n" +
+	"\fretention_ms\x18F \x01(\x04R\vretentionMs\x12A\n" +
 	"\x0ffault_tolerance\x18\x1e \x01(\v2\x18.locus.v1.FaultToleranceR\x0efaultTolerance\x120\n" +
 	"\abackups\x18< \x03(\v2\x16.locus.v1.BackupStatusR\abackups\"\\\n" +
 	"\x06Damage\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\x12\x1c\n" +
-	"\trepairing\x18\x03 \x01(\bR\trepairing\"\x16\n" +
+	"\trepairing\x18\x03 \x01(\bR\trepairing\"%\n" +
+	"\x13SetRetentionRequest\x12\x0e\n" +
+	"\x02ms\x18\x01 \x01(\x03R\x02ms\"\x16\n" +
+	"\x14SetRetentionResponse\"\x16\n" +
 	"\x14FinishUpgradeRequest\"Z\n" +
 	"\x15FinishUpgradeResponse\x12A\n" +
 	"\x0fcluster_version\x18\x01 \x01(\v2\x18.locus.v1.ClusterVersionR\x0eclusterVersion\"\xca\x01\n" +
@@ -7948,7 +8040,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05Codec\x12\a\n" +
 	"\x03RAW\x10\x00\x12\b\n" +
 	"\x04JSON\x10\x01\x12\t\n" +
-	"\x05PROTO\x10\x022\xf3\x1b\n" +
+	"\x05PROTO\x10\x022\xc2\x1c\n" +
 	"\x05Locus\x12<\n" +
 	"\x05Batch\x12\x16.locus.v1.BatchRequest\x1a\x17.locus.v1.BatchResponse(\x010\x01\x124\n" +
 	"\x03Run\x12\x14.locus.v1.RunRequest\x1a\x15.locus.v1.RunResponse0\x01\x12F\n" +
@@ -7984,7 +8076,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\n" +
 	"CheckRange\x12\x1b.locus.v1.CheckRangeRequest\x1a\x1c.locus.v1.CheckRangeResponse\x12J\n" +
 	"\vRepairRange\x12\x1c.locus.v1.RepairRangeRequest\x1a\x1d.locus.v1.RepairRangeResponse\x12P\n" +
-	"\rFinishUpgrade\x12\x1e.locus.v1.FinishUpgradeRequest\x1a\x1f.locus.v1.FinishUpgradeResponse\x12Y\n" +
+	"\rFinishUpgrade\x12\x1e.locus.v1.FinishUpgradeRequest\x1a\x1f.locus.v1.FinishUpgradeResponse\x12M\n" +
+	"\fSetRetention\x12\x1d.locus.v1.SetRetentionRequest\x1a\x1e.locus.v1.SetRetentionResponse\x12Y\n" +
 	"\x10RegisterFunction\x12!.locus.v1.RegisterFunctionRequest\x1a\".locus.v1.RegisterFunctionResponse\x12U\n" +
 	"\x0eRegisterModule\x12\x1f.locus.v1.RegisterModuleRequest\x1a .locus.v1.RegisterModuleResponse0\x01\x12P\n" +
 	"\rListFunctions\x12\x1e.locus.v1.ListFunctionsRequest\x1a\x1f.locus.v1.ListFunctionsResponse\x12Y\n" +
@@ -8017,7 +8110,7 @@ func file_locus_v1_locus_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_locus_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
+var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
 var file_locus_v1_locus_proto_goTypes = []any{
 	(ConsistencyLevel)(0),            // 0: locus.v1.ConsistencyLevel
 	(Codec)(0),                       // 1: locus.v1.Codec
@@ -8092,97 +8185,99 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*StatusRequest)(nil),            // 70: locus.v1.StatusRequest
 	(*StatusResponse)(nil),           // 71: locus.v1.StatusResponse
 	(*Damage)(nil),                   // 72: locus.v1.Damage
-	(*FinishUpgradeRequest)(nil),     // 73: locus.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),    // 74: locus.v1.FinishUpgradeResponse
-	(*FullStore)(nil),                // 75: locus.v1.FullStore
-	(*RegisterFunctionRequest)(nil),  // 76: locus.v1.RegisterFunctionRequest
-	(*RegisterFunctionResponse)(nil), // 77: locus.v1.RegisterFunctionResponse
-	(*RegisterModuleRequest)(nil),    // 78: locus.v1.RegisterModuleRequest
-	(*RegisterModuleResponse)(nil),   // 79: locus.v1.RegisterModuleResponse
-	(*FunctionInfo)(nil),             // 80: locus.v1.FunctionInfo
-	(*ListFunctionsRequest)(nil),     // 81: locus.v1.ListFunctionsRequest
-	(*ListFunctionsResponse)(nil),    // 82: locus.v1.ListFunctionsResponse
-	(*FetchModuleRequest)(nil),       // 83: locus.v1.FetchModuleRequest
-	(*FetchModuleResponse)(nil),      // 84: locus.v1.FetchModuleResponse
-	(*ActivateFunctionRequest)(nil),  // 85: locus.v1.ActivateFunctionRequest
-	(*ActivateFunctionResponse)(nil), // 86: locus.v1.ActivateFunctionResponse
-	(*RemoveFunctionRequest)(nil),    // 87: locus.v1.RemoveFunctionRequest
-	(*RemoveFunctionResponse)(nil),   // 88: locus.v1.RemoveFunctionResponse
-	(*DescribeFunctionRequest)(nil),  // 89: locus.v1.DescribeFunctionRequest
-	(*DescribeFunctionResponse)(nil), // 90: locus.v1.DescribeFunctionResponse
-	(*FunctionOnNode)(nil),           // 91: locus.v1.FunctionOnNode
-	(*FunctionStatsRequest)(nil),     // 92: locus.v1.FunctionStatsRequest
-	(*FunctionStatsResponse)(nil),    // 93: locus.v1.FunctionStatsResponse
-	(*FunctionStats)(nil),            // 94: locus.v1.FunctionStats
-	nil,                              // 95: locus.v1.FunctionStats.ErrorsEntry
-	(*TaskRequest)(nil),              // 96: locus.v1.TaskRequest
-	(*DeliverRequest)(nil),           // 97: locus.v1.DeliverRequest
-	(*SettleRequest)(nil),            // 98: locus.v1.SettleRequest
-	(*ChangesRequest)(nil),           // 99: locus.v1.ChangesRequest
-	(*Unlock)(nil),                   // 100: locus.v1.Unlock
-	(*ReservationRequest)(nil),       // 101: locus.v1.ReservationRequest
-	(*Error)(nil),                    // 102: locus.v1.Error
-	(*TaskResponse)(nil),             // 103: locus.v1.TaskResponse
-	(*DeliverResponse)(nil),          // 104: locus.v1.DeliverResponse
-	(*SettleResponse)(nil),           // 105: locus.v1.SettleResponse
-	(*ChangesResponse)(nil),          // 106: locus.v1.ChangesResponse
-	(*UnlockResponse)(nil),           // 107: locus.v1.UnlockResponse
-	(*ReservationResponse)(nil),      // 108: locus.v1.ReservationResponse
-	(*Reserve)(nil),                  // 109: locus.v1.Reserve
-	(*Span)(nil),                     // 110: locus.v1.Span
-	(*Message)(nil),                  // 111: locus.v1.Message
-	(*Txn)(nil),                      // 112: locus.v1.Txn
-	(*Route)(nil),                    // 113: locus.v1.Route
-	(*NodeInfo)(nil),                 // 114: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 115: locus.v1.Keyspace
-	(*GroupRule)(nil),                // 116: locus.v1.GroupRule
-	(*LocalView)(nil),                // 117: locus.v1.LocalView
-	(*ClusterVersion)(nil),           // 118: locus.v1.ClusterVersion
-	(*FaultTolerance)(nil),           // 119: locus.v1.FaultTolerance
-	(*QueryRowsRequest)(nil),         // 120: locus.v1.QueryRowsRequest
-	(*AlterKeyspaceRequest)(nil),     // 121: locus.v1.AlterKeyspaceRequest
-	(*ListActivityRequest)(nil),      // 122: locus.v1.ListActivityRequest
-	(*EndActivityRequest)(nil),       // 123: locus.v1.EndActivityRequest
-	(*MergeRangeRequest)(nil),        // 124: locus.v1.MergeRangeRequest
-	(*DrainNodeRequest)(nil),         // 125: locus.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 126: locus.v1.DecommissionNodeRequest
-	(*NodeStatusRequest)(nil),        // 127: locus.v1.NodeStatusRequest
-	(*ExplainRangeRequest)(nil),      // 128: locus.v1.ExplainRangeRequest
-	(*HotKeysRequest)(nil),           // 129: locus.v1.HotKeysRequest
-	(*PlacementLogRequest)(nil),      // 130: locus.v1.PlacementLogRequest
-	(*CheckRangeRequest)(nil),        // 131: locus.v1.CheckRangeRequest
-	(*RepairRangeRequest)(nil),       // 132: locus.v1.RepairRangeRequest
-	(*FunctionLogRequest)(nil),       // 133: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 134: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 135: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 136: locus.v1.ChangeJobRequest
-	(*DeleteJobRequest)(nil),         // 137: locus.v1.DeleteJobRequest
-	(*ClaimSinkRequest)(nil),         // 138: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 139: locus.v1.ReportSinkRequest
-	(*PlanRecoveryRequest)(nil),      // 140: locus.v1.PlanRecoveryRequest
-	(*ApplyRecoveryRequest)(nil),     // 141: locus.v1.ApplyRecoveryRequest
-	(*QueryRowsResponse)(nil),        // 142: locus.v1.QueryRowsResponse
-	(*AlterKeyspaceResponse)(nil),    // 143: locus.v1.AlterKeyspaceResponse
-	(*ListActivityResponse)(nil),     // 144: locus.v1.ListActivityResponse
-	(*EndActivityResponse)(nil),      // 145: locus.v1.EndActivityResponse
-	(*MergeRangeResponse)(nil),       // 146: locus.v1.MergeRangeResponse
-	(*DrainNodeResponse)(nil),        // 147: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 148: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 149: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 150: locus.v1.ExplainRangeResponse
-	(*HotKeysResponse)(nil),          // 151: locus.v1.HotKeysResponse
-	(*PlacementLogResponse)(nil),     // 152: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 153: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 154: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 155: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 156: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 157: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 158: locus.v1.ChangeJobResponse
-	(*DeleteJobResponse)(nil),        // 159: locus.v1.DeleteJobResponse
-	(*ClaimSinkResponse)(nil),        // 160: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 161: locus.v1.ReportSinkResponse
-	(*PlanRecoveryResponse)(nil),     // 162: locus.v1.PlanRecoveryResponse
-	(*ApplyRecoveryResponse)(nil),    // 163: locus.v1.ApplyRecoveryResponse
+	(*SetRetentionRequest)(nil),      // 73: locus.v1.SetRetentionRequest
+	(*SetRetentionResponse)(nil),     // 74: locus.v1.SetRetentionResponse
+	(*FinishUpgradeRequest)(nil),     // 75: locus.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),    // 76: locus.v1.FinishUpgradeResponse
+	(*FullStore)(nil),                // 77: locus.v1.FullStore
+	(*RegisterFunctionRequest)(nil),  // 78: locus.v1.RegisterFunctionRequest
+	(*RegisterFunctionResponse)(nil), // 79: locus.v1.RegisterFunctionResponse
+	(*RegisterModuleRequest)(nil),    // 80: locus.v1.RegisterModuleRequest
+	(*RegisterModuleResponse)(nil),   // 81: locus.v1.RegisterModuleResponse
+	(*FunctionInfo)(nil),             // 82: locus.v1.FunctionInfo
+	(*ListFunctionsRequest)(nil),     // 83: locus.v1.ListFunctionsRequest
+	(*ListFunctionsResponse)(nil),    // 84: locus.v1.ListFunctionsResponse
+	(*FetchModuleRequest)(nil),       // 85: locus.v1.FetchModuleRequest
+	(*FetchModuleResponse)(nil),      // 86: locus.v1.FetchModuleResponse
+	(*ActivateFunctionRequest)(nil),  // 87: locus.v1.ActivateFunctionRequest
+	(*ActivateFunctionResponse)(nil), // 88: locus.v1.ActivateFunctionResponse
+	(*RemoveFunctionRequest)(nil),    // 89: locus.v1.RemoveFunctionRequest
+	(*RemoveFunctionResponse)(nil),   // 90: locus.v1.RemoveFunctionResponse
+	(*DescribeFunctionRequest)(nil),  // 91: locus.v1.DescribeFunctionRequest
+	(*DescribeFunctionResponse)(nil), // 92: locus.v1.DescribeFunctionResponse
+	(*FunctionOnNode)(nil),           // 93: locus.v1.FunctionOnNode
+	(*FunctionStatsRequest)(nil),     // 94: locus.v1.FunctionStatsRequest
+	(*FunctionStatsResponse)(nil),    // 95: locus.v1.FunctionStatsResponse
+	(*FunctionStats)(nil),            // 96: locus.v1.FunctionStats
+	nil,                              // 97: locus.v1.FunctionStats.ErrorsEntry
+	(*TaskRequest)(nil),              // 98: locus.v1.TaskRequest
+	(*DeliverRequest)(nil),           // 99: locus.v1.DeliverRequest
+	(*SettleRequest)(nil),            // 100: locus.v1.SettleRequest
+	(*ChangesRequest)(nil),           // 101: locus.v1.ChangesRequest
+	(*Unlock)(nil),                   // 102: locus.v1.Unlock
+	(*ReservationRequest)(nil),       // 103: locus.v1.ReservationRequest
+	(*Error)(nil),                    // 104: locus.v1.Error
+	(*TaskResponse)(nil),             // 105: locus.v1.TaskResponse
+	(*DeliverResponse)(nil),          // 106: locus.v1.DeliverResponse
+	(*SettleResponse)(nil),           // 107: locus.v1.SettleResponse
+	(*ChangesResponse)(nil),          // 108: locus.v1.ChangesResponse
+	(*UnlockResponse)(nil),           // 109: locus.v1.UnlockResponse
+	(*ReservationResponse)(nil),      // 110: locus.v1.ReservationResponse
+	(*Reserve)(nil),                  // 111: locus.v1.Reserve
+	(*Span)(nil),                     // 112: locus.v1.Span
+	(*Message)(nil),                  // 113: locus.v1.Message
+	(*Txn)(nil),                      // 114: locus.v1.Txn
+	(*Route)(nil),                    // 115: locus.v1.Route
+	(*NodeInfo)(nil),                 // 116: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 117: locus.v1.Keyspace
+	(*GroupRule)(nil),                // 118: locus.v1.GroupRule
+	(*LocalView)(nil),                // 119: locus.v1.LocalView
+	(*ClusterVersion)(nil),           // 120: locus.v1.ClusterVersion
+	(*FaultTolerance)(nil),           // 121: locus.v1.FaultTolerance
+	(*QueryRowsRequest)(nil),         // 122: locus.v1.QueryRowsRequest
+	(*AlterKeyspaceRequest)(nil),     // 123: locus.v1.AlterKeyspaceRequest
+	(*ListActivityRequest)(nil),      // 124: locus.v1.ListActivityRequest
+	(*EndActivityRequest)(nil),       // 125: locus.v1.EndActivityRequest
+	(*MergeRangeRequest)(nil),        // 126: locus.v1.MergeRangeRequest
+	(*DrainNodeRequest)(nil),         // 127: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 128: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 129: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 130: locus.v1.ExplainRangeRequest
+	(*HotKeysRequest)(nil),           // 131: locus.v1.HotKeysRequest
+	(*PlacementLogRequest)(nil),      // 132: locus.v1.PlacementLogRequest
+	(*CheckRangeRequest)(nil),        // 133: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 134: locus.v1.RepairRangeRequest
+	(*FunctionLogRequest)(nil),       // 135: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 136: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 137: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 138: locus.v1.ChangeJobRequest
+	(*DeleteJobRequest)(nil),         // 139: locus.v1.DeleteJobRequest
+	(*ClaimSinkRequest)(nil),         // 140: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 141: locus.v1.ReportSinkRequest
+	(*PlanRecoveryRequest)(nil),      // 142: locus.v1.PlanRecoveryRequest
+	(*ApplyRecoveryRequest)(nil),     // 143: locus.v1.ApplyRecoveryRequest
+	(*QueryRowsResponse)(nil),        // 144: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 145: locus.v1.AlterKeyspaceResponse
+	(*ListActivityResponse)(nil),     // 146: locus.v1.ListActivityResponse
+	(*EndActivityResponse)(nil),      // 147: locus.v1.EndActivityResponse
+	(*MergeRangeResponse)(nil),       // 148: locus.v1.MergeRangeResponse
+	(*DrainNodeResponse)(nil),        // 149: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 150: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 151: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 152: locus.v1.ExplainRangeResponse
+	(*HotKeysResponse)(nil),          // 153: locus.v1.HotKeysResponse
+	(*PlacementLogResponse)(nil),     // 154: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 155: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 156: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 157: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 158: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 159: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 160: locus.v1.ChangeJobResponse
+	(*DeleteJobResponse)(nil),        // 161: locus.v1.DeleteJobResponse
+	(*ClaimSinkResponse)(nil),        // 162: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 163: locus.v1.ReportSinkResponse
+	(*PlanRecoveryResponse)(nil),     // 164: locus.v1.PlanRecoveryResponse
+	(*ApplyRecoveryResponse)(nil),    // 165: locus.v1.ApplyRecoveryResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	8,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -8197,112 +8292,112 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	21,  // 9: locus.v1.Request.call:type_name -> locus.v1.CallRequest
 	24,  // 10: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
 	10,  // 11: locus.v1.Request.release_sessions:type_name -> locus.v1.ReleaseSessionsRequest
-	96,  // 12: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
-	97,  // 13: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
-	98,  // 14: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
-	99,  // 15: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
+	98,  // 12: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
+	99,  // 13: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
+	100, // 14: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
+	101, // 15: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
 	29,  // 16: locus.v1.Request.transact:type_name -> locus.v1.TransactRequest
 	33,  // 17: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
 	35,  // 18: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
-	100, // 19: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
-	101, // 20: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
+	102, // 19: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
+	103, // 20: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
 	29,  // 21: locus.v1.Request.transact_adds:type_name -> locus.v1.TransactRequest
 	21,  // 22: locus.v1.Request.procedure:type_name -> locus.v1.CallRequest
 	8,   // 23: locus.v1.Request.keyed:type_name -> locus.v1.Request
 	29,  // 24: locus.v1.Request.transact_sends:type_name -> locus.v1.TransactRequest
 	11,  // 25: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
-	102, // 26: locus.v1.Response.error:type_name -> locus.v1.Error
+	104, // 26: locus.v1.Response.error:type_name -> locus.v1.Error
 	14,  // 27: locus.v1.Response.get:type_name -> locus.v1.GetResponse
 	16,  // 28: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
 	20,  // 29: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
 	22,  // 30: locus.v1.Response.call:type_name -> locus.v1.CallResponse
 	25,  // 31: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
-	103, // 32: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
-	104, // 33: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
-	105, // 34: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
-	106, // 35: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
+	105, // 32: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
+	106, // 33: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
+	107, // 34: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
+	108, // 35: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
 	34,  // 36: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
 	36,  // 37: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
-	107, // 38: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
-	108, // 39: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
-	109, // 40: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
-	110, // 41: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
+	109, // 38: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
+	110, // 39: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
+	111, // 40: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
+	112, // 41: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
 	2,   // 42: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
 	17,  // 43: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
 	18,  // 44: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
-	110, // 45: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
+	112, // 45: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
 	17,  // 46: locus.v1.WriteRequest.extra:type_name -> locus.v1.Mutation
 	1,   // 47: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
 	17,  // 48: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
 	23,  // 49: locus.v1.CallResponse.effects:type_name -> locus.v1.Effect
 	17,  // 50: locus.v1.Effect.write:type_name -> locus.v1.Mutation
-	111, // 51: locus.v1.Effect.message:type_name -> locus.v1.Message
-	110, // 52: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
+	113, // 51: locus.v1.Effect.message:type_name -> locus.v1.Message
+	112, // 52: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
 	28,  // 53: locus.v1.StoreClockResponse.coverage:type_name -> locus.v1.Coverage
-	110, // 54: locus.v1.Coverage.spans:type_name -> locus.v1.Span
+	112, // 54: locus.v1.Coverage.spans:type_name -> locus.v1.Span
 	17,  // 55: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
 	18,  // 56: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
 	32,  // 57: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
 	21,  // 58: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
-	112, // 59: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
+	114, // 59: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
 	30,  // 60: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
 	31,  // 61: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
-	111, // 62: locus.v1.TransactRequest.messages:type_name -> locus.v1.Message
+	113, // 62: locus.v1.TransactRequest.messages:type_name -> locus.v1.Message
 	22,  // 63: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
-	102, // 64: locus.v1.Outcome.error:type_name -> locus.v1.Error
+	104, // 64: locus.v1.Outcome.error:type_name -> locus.v1.Error
 	18,  // 65: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
 	32,  // 66: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
-	112, // 67: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
+	114, // 67: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
 	3,   // 68: locus.v1.LockRequest.on_full_disk:type_name -> locus.v1.LockRequest.OnFullDisk
 	14,  // 69: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
 	14,  // 70: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
-	102, // 71: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
+	104, // 71: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
 	1,   // 72: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
-	110, // 73: locus.v1.RunRequest.span:type_name -> locus.v1.Span
+	112, // 73: locus.v1.RunRequest.span:type_name -> locus.v1.Span
 	42,  // 74: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
-	102, // 75: locus.v1.RunResponse.error:type_name -> locus.v1.Error
-	110, // 76: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
-	110, // 77: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
+	104, // 75: locus.v1.RunResponse.error:type_name -> locus.v1.Error
+	112, // 76: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
+	112, // 77: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
 	39,  // 78: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
 	41,  // 79: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
 	40,  // 80: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
-	110, // 81: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
-	110, // 82: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
-	113, // 83: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
-	114, // 84: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
-	115, // 85: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	116, // 86: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
-	115, // 87: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	115, // 88: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
-	117, // 89: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
+	112, // 81: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
+	112, // 82: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
+	115, // 83: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
+	116, // 84: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
+	117, // 85: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	118, // 86: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
+	117, // 87: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	117, // 88: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
+	119, // 89: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
 	53,  // 90: locus.v1.RenameKeyspaceRequest.together:type_name -> locus.v1.RenameKeyspaceRequest
 	56,  // 91: locus.v1.HoldRequest.holder:type_name -> locus.v1.Holder
 	56,  // 92: locus.v1.ReleaseRequest.holder:type_name -> locus.v1.Holder
 	56,  // 93: locus.v1.AdvanceBackupRequest.holder:type_name -> locus.v1.Holder
-	114, // 94: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
-	117, // 95: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
-	75,  // 96: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	115, // 97: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
-	117, // 98: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
-	75,  // 99: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	118, // 100: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	116, // 94: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
+	119, // 95: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
+	77,  // 96: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
+	117, // 97: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
+	119, // 98: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	77,  // 99: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
+	120, // 100: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
 	72,  // 101: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
-	119, // 102: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
+	121, // 102: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
 	63,  // 103: locus.v1.StatusResponse.backups:type_name -> locus.v1.BackupStatus
-	118, // 104: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	80,  // 105: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
-	80,  // 106: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	80,  // 107: locus.v1.RegisterModuleResponse.functions:type_name -> locus.v1.FunctionInfo
-	80,  // 108: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	80,  // 109: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	80,  // 110: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	80,  // 111: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	91,  // 112: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	94,  // 113: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	95,  // 114: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	120, // 104: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	82,  // 105: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	82,  // 106: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	82,  // 107: locus.v1.RegisterModuleResponse.functions:type_name -> locus.v1.FunctionInfo
+	82,  // 108: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	82,  // 109: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	82,  // 110: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	82,  // 111: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	93,  // 112: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	96,  // 113: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	97,  // 114: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
 	4,   // 115: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
 	37,  // 116: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	120, // 117: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	122, // 117: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
 	43,  // 118: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
 	26,  // 119: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
 	45,  // 120: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
@@ -8310,92 +8405,94 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	49,  // 122: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
 	51,  // 123: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
 	53,  // 124: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	121, // 125: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	123, // 125: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
 	55,  // 126: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
 	58,  // 127: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
 	61,  // 128: locus.v1.Locus.AdvanceBackup:input_type -> locus.v1.AdvanceBackupRequest
-	122, // 129: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
-	123, // 130: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
+	124, // 129: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
+	125, // 130: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
 	64,  // 131: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	124, // 132: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
+	126, // 132: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
 	66,  // 133: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
 	68,  // 134: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
 	70,  // 135: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	125, // 136: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	126, // 137: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	127, // 138: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	128, // 139: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	129, // 140: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
-	130, // 141: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	131, // 142: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	132, // 143: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	73,  // 144: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	76,  // 145: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	78,  // 146: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
-	81,  // 147: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	85,  // 148: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	87,  // 149: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	89,  // 150: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	92,  // 151: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	133, // 152: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	83,  // 153: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	134, // 154: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	135, // 155: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	136, // 156: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	137, // 157: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
-	138, // 158: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	139, // 159: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	140, // 160: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
-	141, // 161: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
-	5,   // 162: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	38,  // 163: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	142, // 164: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	44,  // 165: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	27,  // 166: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
-	46,  // 167: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	48,  // 168: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	50,  // 169: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	52,  // 170: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	54,  // 171: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	143, // 172: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	57,  // 173: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	59,  // 174: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	62,  // 175: locus.v1.Locus.AdvanceBackup:output_type -> locus.v1.AdvanceBackupResponse
-	144, // 176: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
-	145, // 177: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
-	65,  // 178: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	146, // 179: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
-	67,  // 180: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	69,  // 181: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	71,  // 182: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	147, // 183: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	148, // 184: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	149, // 185: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	150, // 186: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	151, // 187: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
-	152, // 188: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	153, // 189: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	154, // 190: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	74,  // 191: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	77,  // 192: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	79,  // 193: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
-	82,  // 194: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	86,  // 195: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	88,  // 196: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	90,  // 197: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	93,  // 198: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	155, // 199: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	84,  // 200: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	156, // 201: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	157, // 202: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	158, // 203: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	159, // 204: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
-	160, // 205: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	161, // 206: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	162, // 207: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
-	163, // 208: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
-	162, // [162:209] is the sub-list for method output_type
-	115, // [115:162] is the sub-list for method input_type
+	127, // 136: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	128, // 137: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	129, // 138: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	130, // 139: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	131, // 140: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
+	132, // 141: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	133, // 142: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	134, // 143: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	75,  // 144: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	73,  // 145: locus.v1.Locus.SetRetention:input_type -> locus.v1.SetRetentionRequest
+	78,  // 146: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	80,  // 147: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
+	83,  // 148: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	87,  // 149: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	89,  // 150: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	91,  // 151: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	94,  // 152: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	135, // 153: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	85,  // 154: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	136, // 155: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	137, // 156: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	138, // 157: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	139, // 158: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
+	140, // 159: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	141, // 160: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	142, // 161: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
+	143, // 162: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
+	5,   // 163: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	38,  // 164: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	144, // 165: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	44,  // 166: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	27,  // 167: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
+	46,  // 168: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	48,  // 169: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	50,  // 170: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	52,  // 171: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	54,  // 172: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	145, // 173: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	57,  // 174: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	59,  // 175: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	62,  // 176: locus.v1.Locus.AdvanceBackup:output_type -> locus.v1.AdvanceBackupResponse
+	146, // 177: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
+	147, // 178: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
+	65,  // 179: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	148, // 180: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
+	67,  // 181: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	69,  // 182: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	71,  // 183: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	149, // 184: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	150, // 185: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	151, // 186: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	152, // 187: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	153, // 188: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
+	154, // 189: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	155, // 190: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	156, // 191: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	76,  // 192: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	74,  // 193: locus.v1.Locus.SetRetention:output_type -> locus.v1.SetRetentionResponse
+	79,  // 194: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	81,  // 195: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
+	84,  // 196: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	88,  // 197: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	90,  // 198: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	92,  // 199: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	95,  // 200: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	157, // 201: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	86,  // 202: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	158, // 203: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	159, // 204: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	160, // 205: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	161, // 206: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
+	162, // 207: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	163, // 208: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	164, // 209: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
+	165, // 210: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
+	163, // [163:211] is the sub-list for method output_type
+	115, // [115:163] is the sub-list for method input_type
 	115, // [115:115] is the sub-list for extension type_name
 	115, // [115:115] is the sub-list for extension extendee
 	0,   // [0:115] is the sub-list for field type_name
@@ -8465,7 +8562,7 @@ func file_locus_v1_locus_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_locus_proto_rawDesc), len(file_locus_v1_locus_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   92,
+			NumMessages:   94,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

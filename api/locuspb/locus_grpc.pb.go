@@ -49,6 +49,7 @@ const (
 	Locus_CheckRange_FullMethodName       = "/locus.v1.Locus/CheckRange"
 	Locus_RepairRange_FullMethodName      = "/locus.v1.Locus/RepairRange"
 	Locus_FinishUpgrade_FullMethodName    = "/locus.v1.Locus/FinishUpgrade"
+	Locus_SetRetention_FullMethodName     = "/locus.v1.Locus/SetRetention"
 	Locus_RegisterFunction_FullMethodName = "/locus.v1.Locus/RegisterFunction"
 	Locus_RegisterModule_FullMethodName   = "/locus.v1.Locus/RegisterModule"
 	Locus_ListFunctions_FullMethodName    = "/locus.v1.Locus/ListFunctions"
@@ -114,6 +115,8 @@ type LocusClient interface {
 	// FinishUpgrade begins to raise the cluster's version to the highest that all nodes support. It does not wait for the
 	// end; Status tells how far it is.
 	FinishUpgrade(ctx context.Context, in *FinishUpgradeRequest, opts ...grpc.CallOption) (*FinishUpgradeResponse, error)
+	// SetRetention returns when every node that the placement driver is in contact with has the new retention window.
+	SetRetention(ctx context.Context, in *SetRetentionRequest, opts ...grpc.CallOption) (*SetRetentionResponse, error)
 	RegisterFunction(ctx context.Context, in *RegisterFunctionRequest, opts ...grpc.CallOption) (*RegisterFunctionResponse, error)
 	// RegisterModule registers all functions of a module in one write. It reports each stage, and then the versions.
 	RegisterModule(ctx context.Context, in *RegisterModuleRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RegisterModuleResponse], error)
@@ -470,6 +473,16 @@ func (c *locusClient) FinishUpgrade(ctx context.Context, in *FinishUpgradeReques
 	return out, nil
 }
 
+func (c *locusClient) SetRetention(ctx context.Context, in *SetRetentionRequest, opts ...grpc.CallOption) (*SetRetentionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetRetentionResponse)
+	err := c.cc.Invoke(ctx, Locus_SetRetention_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *locusClient) RegisterFunction(ctx context.Context, in *RegisterFunctionRequest, opts ...grpc.CallOption) (*RegisterFunctionResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RegisterFunctionResponse)
@@ -695,6 +708,8 @@ type LocusServer interface {
 	// FinishUpgrade begins to raise the cluster's version to the highest that all nodes support. It does not wait for the
 	// end; Status tells how far it is.
 	FinishUpgrade(context.Context, *FinishUpgradeRequest) (*FinishUpgradeResponse, error)
+	// SetRetention returns when every node that the placement driver is in contact with has the new retention window.
+	SetRetention(context.Context, *SetRetentionRequest) (*SetRetentionResponse, error)
 	RegisterFunction(context.Context, *RegisterFunctionRequest) (*RegisterFunctionResponse, error)
 	// RegisterModule registers all functions of a module in one write. It reports each stage, and then the versions.
 	RegisterModule(*RegisterModuleRequest, grpc.ServerStreamingServer[RegisterModuleResponse]) error
@@ -819,6 +834,9 @@ func (UnimplementedLocusServer) RepairRange(context.Context, *RepairRangeRequest
 }
 func (UnimplementedLocusServer) FinishUpgrade(context.Context, *FinishUpgradeRequest) (*FinishUpgradeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FinishUpgrade not implemented")
+}
+func (UnimplementedLocusServer) SetRetention(context.Context, *SetRetentionRequest) (*SetRetentionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetRetention not implemented")
 }
 func (UnimplementedLocusServer) RegisterFunction(context.Context, *RegisterFunctionRequest) (*RegisterFunctionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RegisterFunction not implemented")
@@ -1407,6 +1425,24 @@ func _Locus_FinishUpgrade_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Locus_SetRetention_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetRetentionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).SetRetention(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_SetRetention_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).SetRetention(ctx, req.(*SetRetentionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Locus_RegisterFunction_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RegisterFunctionRequest)
 	if err := dec(in); err != nil {
@@ -1820,6 +1856,10 @@ var Locus_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FinishUpgrade",
 			Handler:    _Locus_FinishUpgrade_Handler,
+		},
+		{
+			MethodName: "SetRetention",
+			Handler:    _Locus_SetRetention_Handler,
 		},
 		{
 			MethodName: "RegisterFunction",

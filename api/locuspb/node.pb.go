@@ -1670,6 +1670,7 @@ type HeartbeatResponse struct {
 	Lost                 []*Span         `protobuf:"bytes,17,rep,name=lost,proto3" json:"lost,omitempty"`                                      // of ranges that will never answer again (rule T16); sent together with the nodes
 	AuthPolicy           []byte          `protobuf:"bytes,18,opt,name=auth_policy,json=authPolicy,proto3,oneof" json:"auth_policy,omitempty"`  // locus.auth.v1.Policy; only if the node has reported an earlier revision
 	AuthCompared         bool            `protobuf:"varint,19,opt,name=auth_compared,json=authCompared,proto3" json:"auth_compared,omitempty"` // the driver has read the policy, and compared it with the node's
+	RetentionMs          uint64          `protobuf:"varint,60,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`    // the retention window of the cluster; 0: it was never set
 	Page                 *MapPage        `protobuf:"bytes,30,opt,name=page,proto3" json:"page,omitempty"`                                      // unset: the request has no position, or the driver's release knows no pages
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -1843,6 +1844,13 @@ func (x *HeartbeatResponse) GetAuthCompared() bool {
 		return x.AuthCompared
 	}
 	return false
+}
+
+func (x *HeartbeatResponse) GetRetentionMs() uint64 {
+	if x != nil {
+		return x.RetentionMs
+	}
+	return 0
 }
 
 func (x *HeartbeatResponse) GetPage() *MapPage {
@@ -3680,7 +3688,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"conf_epoch\x18\x02 \x01(\x04R\tconfEpoch\x12!\n" +
 	"\fbounds_epoch\x18\x03 \x01(\x04R\vboundsEpoch\x12%\n" +
-	"\x05error\x18\x04 \x01(\v2\x0f.locus.v1.ErrorR\x05error\"\xe2\x06\n" +
+	"\x05error\x18\x04 \x01(\v2\x0f.locus.v1.ErrorR\x05error\"\x85\a\n" +
 	"\x11HeartbeatResponse\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12\x1f\n" +
 	"\vmap_version\x18\x02 \x01(\x04R\n" +
@@ -3704,7 +3712,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x04lost\x18\x11 \x03(\v2\x0e.locus.v1.SpanR\x04lost\x12$\n" +
 	"\vauth_policy\x18\x12 \x01(\fH\x00R\n" +
 	"authPolicy\x88\x01\x01\x12#\n" +
-	"\rauth_compared\x18\x13 \x01(\bR\fauthCompared\x12%\n" +
+	"\rauth_compared\x18\x13 \x01(\bR\fauthCompared\x12!\n" +
+	"\fretention_ms\x18< \x01(\x04R\vretentionMs\x12%\n" +
 	"\x04page\x18\x1e \x01(\v2\x11.locus.v1.MapPageR\x04pageB\x0e\n" +
 	"\f_auth_policy\"P\n" +
 	"\vGoneReplica\x12\x19\n" +

@@ -100,7 +100,8 @@ type Checkpoint struct {
 	Discard uint64                 `protobuf:"varint,5,opt,name=discard,proto3" json:"discard,omitempty"` // the engine may have dropped versions that are only visible below this sequence
 	// kept_from: all versions that are visible at or above this timestamp are kept. 0: no version was dropped.
 	KeptFrom      uint64       `protobuf:"varint,6,opt,name=kept_from,json=keptFrom,proto3" json:"kept_from,omitempty"`
-	Samples       []*SeqSample `protobuf:"bytes,7,rep,name=samples,proto3" json:"samples,omitempty"` // oldest first; garbage collection resumes from them after a restart
+	Samples       []*SeqSample `protobuf:"bytes,7,rep,name=samples,proto3" json:"samples,omitempty"`                             // oldest first; garbage collection resumes from them after a restart
+	RetentionMs   uint64       `protobuf:"varint,8,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"` // the retention window of the cluster; 0: it was never set
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -182,6 +183,13 @@ func (x *Checkpoint) GetSamples() []*SeqSample {
 		return x.Samples
 	}
 	return nil
+}
+
+func (x *Checkpoint) GetRetentionMs() uint64 {
+	if x != nil {
+		return x.RetentionMs
+	}
+	return 0
 }
 
 // SeqSample says that the store had applied everything up to seq at a time of its wall clock.
@@ -1222,7 +1230,7 @@ const file_locus_v1_storage_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x03 \x01(\tR\x06nodeId\x12\x19\n" +
-	"\bstore_id\x18\x04 \x01(\x04R\astoreId\"\xfb\x01\n" +
+	"\bstore_id\x18\x04 \x01(\x04R\astoreId\"\x9e\x02\n" +
 	"\n" +
 	"Checkpoint\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x120\n" +
@@ -1231,7 +1239,8 @@ const file_locus_v1_storage_proto_rawDesc = "" +
 	"\x05clock\x18\x04 \x01(\x04R\x05clock\x12\x18\n" +
 	"\adiscard\x18\x05 \x01(\x04R\adiscard\x12\x1b\n" +
 	"\tkept_from\x18\x06 \x01(\x04R\bkeptFrom\x12-\n" +
-	"\asamples\x18\a \x03(\v2\x13.locus.v1.SeqSampleR\asamples\"3\n" +
+	"\asamples\x18\a \x03(\v2\x13.locus.v1.SeqSampleR\asamples\x12!\n" +
+	"\fretention_ms\x18\b \x01(\x04R\vretentionMs\"3\n" +
 	"\tSeqSample\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xbd\x01\n" +

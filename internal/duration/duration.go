@@ -29,3 +29,8 @@ func withUnit(text string) string {
 	}
 	return text
 }
+
+// Format prints a duration without the zero units at its end: 2h and 1h30m, not 2h0m0s and 1h30m0s.
+func Format(d time.Duration) string {
+	return strings.Replace(strings.Replace(d.String(), "m0s", "m", 1), "h0m", "h", 1)
+}

@@ -162,6 +162,14 @@ func (e *Engine) Rewrite() (complete bool, err error) {
 	return e.base.Rewrite()
 }
 
+// ExcessVersions implements engine.Crowded.
+func (e *Engine) ExcessVersions() ids.Seq {
+	if base, ok := e.base.(engine.Crowded); ok {
+		return base.ExcessVersions()
+	}
+	return 0
+}
+
 // SetDiscard implements engine.Engine.
 func (e *Engine) SetDiscard(seq ids.Seq) {
 	for old := e.discard.Load(); old < uint64(seq) && !e.discard.CompareAndSwap(old, uint64(seq)); {

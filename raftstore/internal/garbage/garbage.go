@@ -44,6 +44,24 @@ func (l *Ledger) Deleted(seq ids.Seq, bytes int64) {
 	last.seq, last.bytes = seq, last.bytes+bytes
 }
 
+// RaiseTo raises the count to a total, if it is lower. The added bytes are retained up to a sequence, which may be an old one.
+func (l *Ledger) RaiseTo(total int64, seq ids.Seq) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	added, at := group{seq, total - l.dead}, 0
+	for _, g := range l.retained {
+		if added.bytes -= g.bytes; g.seq <= seq {
+			at++
+		}
+	}
+	if added.bytes > 0 {
+		l.retained, l.open = slices.Insert(l.retained, at, added), false
+	}
+	if len(l.retained) > maxGroups {
+		l.mergeSmallestLocked()
+	}
+}
+
 // mergeSmallestLocked merges the smallest two neighbours, under the later sequence so that nothing is dead too early.
 func (l *Ledger) mergeSmallestLocked() {
 	g, best := l.retained, 0

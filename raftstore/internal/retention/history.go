@@ -75,10 +75,10 @@ func NewHistory(id ids.RangeID, lo ids.Seq, oldest hlc.Timestamp) *History {
 	return &History{lineage: []lineageEntry{{source: id, lo: lo, oldest: oldest}}}
 }
 
-// Child returns the history of a range that is split off at seq: its own from seq on, and the parent's before.
-func (h *History) Child(parent, id ids.RangeID, seq ids.Seq) *History {
+// Child returns the history of a range that is split off at seq and ts: its own from then on, and the parent's before.
+func (h *History) Child(parent, id ids.RangeID, seq ids.Seq, ts hlc.Timestamp) *History {
 	invariant.Check(seq > h.lineage[0].lo, "range %s splits at sequence %d, before its own history (C6)", parent, seq)
-	c := NewHistory(id, seq-1, h.lineage[0].oldest)
+	c := NewHistory(id, seq-1, max(ts, h.lineage[0].oldest)) // Oldest returns this once maxLineage has cut off the parent
 	own := h.lineage[0]
 	own.source, own.hi = parent, seq-1
 	c.lineage = append(c.lineage, own)

@@ -15,7 +15,7 @@ var decoder = codectest.Decoder{
 	Proto: true,
 	Samples: func() [][]byte {
 		h := NewHistory(7, 3, 4)
-		return [][]byte{h.Encode(), h.Child(7, 8, 20).Encode()}
+		return [][]byte{h.Encode(), h.Child(7, 8, 20, 200).Encode()}
 	},
 	Recode: func(b []byte) ([]byte, error) {
 		h, err := DecodeHistory(b)
@@ -58,7 +58,7 @@ func TestAt(t *testing.T) {
 	}
 	write(2, 21)
 	write(2, 30)
-	child := parent.Child(1, 2, 21)
+	child := parent.Child(1, 2, 21, 210)
 	if parent.Oldest() != 10 || child.Oldest() != 10 {
 		t.Fatalf("the oldest timestamps are %s and %s", parent.Oldest(), child.Oldest())
 	}
@@ -85,5 +85,16 @@ func TestAt(t *testing.T) {
 		if err != nil || ok != (tc.want != 0) || seq != tc.want {
 			t.Errorf("%s: sequence %d, %v, %v; want %d", tc.what, seq, ok, err, tc.want)
 		}
+	}
+}
+
+// TestOldestAfterManySplits: a range that has forgotten its first ancestors does not claim their history.
+func TestOldestAfterManySplits(t *testing.T) {
+	h := NewHistory(1, 0, 10)
+	for id := ids.RangeID(2); id <= maxLineage+4; id++ {
+		h = h.Child(id-1, id, ids.Seq(10*id), hlc.Timestamp(100*id))
+	}
+	if got := h.Oldest(); got != 500 {
+		t.Fatalf("the oldest timestamp is %d, but the oldest ancestor was split off at 500", got)
 	}
 }

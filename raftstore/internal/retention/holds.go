@@ -215,6 +215,13 @@ func (h *Holds) Retain(clusterHolds []Hold) (keptFrom hlc.Timestamp) {
 	return h.keptFrom
 }
 
+// KeptFrom returns the timestamp from which all versions are kept; 0: none was ever dropped.
+func (h *Holds) KeptFrom() hlc.Timestamp {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.keptFrom
+}
+
 // KeepUnread holds a timestamp for the triggers of this store's ranges, in place of that of the last call (rule Y4). 0: none.
 // Versions are kept for it as for a hold of the cluster, but OldestHeld and Active don't count it.
 func (h *Holds) KeepUnread(from hlc.Timestamp) {

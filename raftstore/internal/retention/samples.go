@@ -2,9 +2,12 @@ package retention
 
 import (
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
 )
 
 const (
@@ -54,4 +57,26 @@ func (h *Holds) Resume() bool {
 	older := slices.DeleteFunc(h.restored, func(s sample) bool { return len(h.window) > 0 && s.ts > h.window[0].ts })
 	h.window, h.restored = append(older, h.window...), nil
 	return len(older) > 0
+}
+
+// SeqAt returns the sequence of the last sample at or before a time; 0 if there is none.
+func (h *Holds) SeqAt(t hlc.Timestamp) (seq ids.Seq) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, samples := range [][]sample{h.restored, h.window} {
+		if i := sort.Search(len(samples), func(i int) bool { return samples[i].ts > t }); i > 0 {
+			seq = samples[i-1].seq
+		}
+	}
+	return ClampUndone(seq, h.undone)
+}
+
+// TimeOf returns the time of the first sample that WindowStart can use at or above a sequence, or now if there is none.
+func (h *Holds) TimeOf(seq ids.Seq, now hlc.Timestamp) hlc.Timestamp {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if i := sort.Search(len(h.window), func(i int) bool { return h.window[i].seq >= seq }); i < len(h.window) {
+		return h.window[i].ts
+	}
+	return now
 }

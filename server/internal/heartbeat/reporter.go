@@ -36,6 +36,7 @@ const (
 type Store interface {
 	replicaStore
 	holdStore
+	SetWindow(retention time.Duration)
 	TakeChanged() []ids.RangeID
 	RunOperator(op *locuspb.Operator, done func(error))
 	RemoveReplica(id ids.RangeID, nextReplica ids.ReplicaID)
@@ -329,6 +330,7 @@ func (r *Reporter) handleAnswer(began time.Duration, resp *locuspb.HeartbeatResp
 		r.OnFunctions(r.Map.Functions())
 	}
 	r.OnVersion(resp.ClusterVersion)
+	r.Store.SetWindow(time.Duration(resp.RetentionMs) * time.Millisecond) // before the holds are confirmed (rule C9)
 	r.holder.update(r.Store, resp.Holds)
 	r.holder.answered(r.Store, began)
 	if len(resp.Nodes) > 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/jobcmd"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/progress"
+	"github.com/locuskv/locus/internal/duration"
 	"github.com/locuskv/locus/internal/health"
 	"github.com/locuskv/locus/internal/tlsfiles"
 )
@@ -35,6 +36,7 @@ type StatusJSON struct {
 	Holds                uint64           `json:"holds"`
 	OldestHold           string           `json:"oldest_hold,omitempty"`
 	Backups              []backupJSON     `json:"backups,omitempty"`
+	Retention            float64          `json:"retention_seconds,omitempty"` // absent: the answer is from an earlier release
 	Keyspaces            uint64           `json:"keyspaces"`
 	Ranges               uint64           `json:"ranges"`
 	WantedReplicas       uint64           `json:"wanted_replicas"`
@@ -218,11 +220,14 @@ func printStatus(env *cli.Env, st client.Status, nodes []client.NodeInfo, failed
 			CrowdedRanges: cli.Numbers(st.CrowdedRanges), DamagedRanges: cli.Numbers(health.DamagedRanges(st, nodes)), UnclearRanges: cli.Numbers(health.Unclear(nodes)),
 			NearlyFull: cli.Numbers(st.NearlyFull), ClockOff: cli.Numbers(st.ClockOff), EndingCertificates: cli.Numbers(health.Ending(nodes)), Holds: st.Holds, OldestHold: oldest,
 			Cluster: st.ClusterID, Healthy: missing == "", NotHealthyBecause: missing, LiveNodes: st.LiveNodes, SuspectNodes: st.SuspectNodes,
-			DeadNodes: st.DeadNodes, SurvivesFailures: survives,
+			DeadNodes: st.DeadNodes, SurvivesFailures: survives, Retention: st.Retention.Seconds(),
 			Keyspaces: st.Keyspaces, Ranges: st.Ranges, WantedReplicas: st.WantedReplicas,
 			UnderReplicated: st.UnderReplicated, Unavailable: st.Unavailable, Misplaced: st.Misplaced, Driver: st.DriverAddress,
 			AnsweredBy: st.NodeID, Version: st.Version, ClusterVersion: st.Upgrade.Version,
 		})
+	}
+	if st.Retention != 0 {
+		text = fmt.Sprintf("retention  %s\n%s", duration.Format(st.Retention), text)
 	}
 	state := "healthy"
 	if missing != "" {

@@ -78,7 +78,7 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	f.StringVar(&o.Reads, "reads", "lease", "how reads are confirmed: lease, or index, which asks a quorum each time; choose index if virtual machines are paused or migrated while they run")
 	f.Uint64Var(&o.MaxRangeBytes, "range-max-bytes", 0, "bytes of keys and values above which a range is split, at least 32768; the same on all nodes (default: 96 MiB until a keyspace has two ranges per node, then 768 MiB)")
 	f.Uint64Var(&o.MaxRangeRequests, "range-max-requests", server.DefaultMaxRangeRequests, "requests per second above which a range on a busy node is split, at least 10; the same on all nodes")
-	f.DurationVar(&o.MergeAfter, "merge-after", server.DefaultMergeAfter, "time without writes after which small ranges merge; they always wait for the retention window of 10 minutes")
+	f.DurationVar(&o.MergeAfter, "merge-after", server.DefaultMergeAfter, "time without writes after which small ranges merge; they always wait for at least 10 minutes")
 	f.DurationVar(&o.Retention, "retention", 0, "how long overwritten versions stay readable")
 	_ = f.MarkHidden("retention") // for tests that can't wait ten minutes for a merge
 	f.Uint64Var(&o.MinFreeBytes, "min-free-bytes", 0, "free disk space in bytes below which ranges with a replica here reject puts (default: 5%, at least 1 GiB and at most 4 GiB; on small disks 20%, or up to half if a compaction needs it)")

@@ -132,6 +132,24 @@ func (t *Tree) FirstKeys(level int) (keys [][]byte) {
 	return keys
 }
 
+// LargeTable is a table that has grown beyond the usual size, because its last key has many versions.
+type LargeTable struct {
+	Bytes          int64
+	Oldest, Newest uint64 // the oldest version of the last key, and the newest in the table
+}
+
+// LargeTables returns the tables below level 0 that have more than limit bytes.
+func (t *Tree) LargeTables(limit int64) (large []LargeTable) {
+	for _, l := range t.levels[1:] {
+		l.each(func(tb *table.Table) {
+			if tb.Size() > limit {
+				large = append(large, LargeTable{tb.Size(), y.ParseTs(tb.Biggest()), tb.MaxVersion()})
+			}
+		})
+	}
+	return large
+}
+
 // TableIDs returns the ids of the tables of a level.
 func (t *Tree) TableIDs(level int) (ids []uint64) {
 	t.levels[level].each(func(tb *table.Table) { ids = append(ids, tb.ID()) })

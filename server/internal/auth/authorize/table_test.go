@@ -263,6 +263,7 @@ func methodRows(l, other keys.Layout, name, job, sink string) []row {
 		{pb.Locus_CreateKeyspace_FullMethodName, &pb.CreateKeyspaceRequest{Name: name, QuotaBytes: 1 << 40}, nobody},
 		{pb.Locus_AlterKeyspace_FullMethodName, &pb.AlterKeyspaceRequest{Name: name, Changes: []string{api.AlterQuota}}, nobody},
 		{pb.Locus_DropKeyspace_FullMethodName, &pb.DropKeyspaceRequest{Name: name, Id: new(uint32(0))}, "owner"},
+		{pb.Locus_SetRetention_FullMethodName, empty, nobody},
 		{pb.Locus_FinishUpgrade_FullMethodName, empty, nobody},
 	}
 	for _, method := range []string{
