@@ -27,6 +27,9 @@ type CreateOptions struct {
 	// Exclude are the names of keyspaces that a backup of all leaves out. Such a keyspace may be dropped and created again
 	// while the backup is made, and need not exist.
 	Exclude []string
+	// At is the timestamp of the data, within the retention window. Default: the present. The keyspaces, functions and job
+	// definitions are those that exist now: a keyspace that was created later is empty, and one that was replaced is an error.
+	At client.Timestamp
 	// Resume is the id of an incomplete backup to continue, up to about an hour after its process died or failed. The
 	// backup keeps its original list of keyspaces.
 	Resume string
@@ -187,7 +190,7 @@ func (c *creator) begin(ctx context.Context, o CreateOptions) error {
 	if c.plan.Selected != nil && c.plan.Excluded != nil {
 		return errSelectedAndExcluded
 	}
-	if err := c.take(ctx, c.db.Snapshot); err != nil {
+	if err := c.takeAt(ctx, o.At); err != nil {
 		return err
 	}
 	if o.Init {

@@ -32,6 +32,9 @@ func (c *creator) resume(ctx context.Context, cluster string, o CreateOptions) e
 	if c.plan, err = c.repo.plan(ctx, p); err != nil {
 		return err
 	}
+	if o.At != 0 && o.At != client.Timestamp(c.plan.Timestamp) {
+		return fmt.Errorf("backup %s has another timestamp", p.id)
+	}
 	if selected := slices.Sorted(slices.Values(o.Keyspaces)); len(selected) > 0 && !slices.Equal(selected, c.plan.Selected) {
 		return fmt.Errorf("backup %s covers different keyspaces", p.id)
 	}

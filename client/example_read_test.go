@@ -124,6 +124,20 @@ func ExampleKeyspace_OneGroup() {
 }
 
 // A snapshot is the data of the whole cluster as of one timestamp.
+func ExampleSnapshot_View() {
+	db, ks := newKeyspace("view-then", client.KeyspaceOptions{})
+	first := must(ks.Put(ctx, []byte("a"), []byte("1")))
+	must(ks.Put(ctx, []byte("a"), []byte("2")))
+
+	then := must(db.Snapshot(ctx, client.AtTimestamp(first)))
+	done(then.View(ctx, func(tx *client.ReadTx) error {
+		item, err := tx.Get(ks.Key([]byte("a")))
+		fmt.Printf("%s\n", item.Value)
+		return err
+	}))
+	// Output: 1
+}
+
 func ExampleDB_Now() {
 	db, ks := newKeyspace("now", client.KeyspaceOptions{})
 	must(ks.Put(ctx, []byte("a"), []byte("1")))

@@ -40,6 +40,15 @@ func (db *DB) ViewAvailable(ctx context.Context, f func(tx *ReadTx) error) error
 	return err
 }
 
+// View is DB.View at the timestamp of the snapshot.
+func (s *Snapshot) View(ctx context.Context, f func(tx *ReadTx) error) error {
+	_, err := s.db.view(ctx, f, func(tx *ReadTx) error {
+		tx.at = s.at
+		return nil
+	})
+	return err
+}
+
 // view runs f on the snapshot that begin chooses.
 func (db *DB) view(ctx context.Context, f, begin func(*ReadTx) error) (_ Timestamp, err error) {
 	if f == nil {

@@ -91,7 +91,7 @@ func TestInterruptedExport(t *testing.T) {
 		name := filepath.Join(dir, "f")
 
 		ctx, interrupt := context.WithCancel(t.Context())
-		_, err = exporter.Run(ctx, ks, ks.All(), new(cli.SpanFlags).Selects(), exporter.JSONLines, func() (*exporter.File, error) {
+		_, err = exporter.Run(ctx, ks, ks.All(), 0, new(cli.SpanFlags).Selects(), exporter.JSONLines, func() (*exporter.File, error) {
 			defer interrupt()
 			return exporter.Create(name, false)
 		}, nil)
@@ -105,7 +105,7 @@ func TestInterruptedExport(t *testing.T) {
 
 		ctx, interrupt = context.WithCancel(t.Context())
 		var out strings.Builder
-		_, err = exporter.Run(ctx, ks, ks.All(), new(cli.SpanFlags).Selects(), exporter.JSONLines, func() (*exporter.File, error) {
+		_, err = exporter.Run(ctx, ks, ks.All(), 0, new(cli.SpanFlags).Selects(), exporter.JSONLines, func() (*exporter.File, error) {
 			defer interrupt()
 			return exporter.Stream(&out), nil
 		}, nil)

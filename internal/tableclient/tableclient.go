@@ -30,6 +30,18 @@ func Runner(db *client.DB) tables.Runner {
 	}
 }
 
+// View runs f on the data as of a timestamp, or on a fresh snapshot if that is 0.
+func View(ctx context.Context, db *client.DB, at client.Timestamp, f func(txn.Reader) error) error {
+	if at == 0 {
+		return Runner(db).View(ctx, f)
+	}
+	snapshot, err := db.Snapshot(ctx, client.AtTimestamp(at))
+	if err != nil {
+		return err
+	}
+	return snapshot.View(ctx, func(tx *client.ReadTx) error { return f(tx.Portable()) })
+}
+
 // Create creates a table and its keyspaces, and is safe to repeat. If the table exists, Create changes neither its
 // indexes nor its settings, and only compares them with s as tables.Table.Create does.
 func Create(ctx context.Context, db *client.DB, t *tables.Table, s tables.Spec) error {
@@ -168,14 +180,24 @@ func stored(ctx context.Context, db *client.DB, t *tables.Table) (s tables.Spec,
 }
 
 // Get returns the record with a primary key, or with values in a unique index.
-func Get(ctx context.Context, db *client.DB, t *tables.Table, index string, values []any) (record []byte, _ error) {
-	err := read(ctx, db, func(r txn.Tx) error {
+func Get(ctx context.Context, db *client.DB, t *tables.Table, index string, values []any) ([]byte, error) {
+	return GetAt(ctx, db, 0, t, index, values)
+}
+
+// GetAt is Get as of a timestamp; 0 stands for the present.
+func GetAt(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, index string, values []any) (record []byte, err error) {
+	get := func(r txn.Reader) error {
 		row, err := t.GetBy(r, index, values)
 		if err == nil {
 			record = row.JSON
 		}
 		return err
-	})
+	}
+	if at == 0 {
+		err = read(ctx, db, func(r txn.Tx) error { return get(r) })
+	} else {
+		err = View(ctx, db, at, get)
+	}
 	return record, Explain(t, err)
 }
 

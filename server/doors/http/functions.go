@@ -33,20 +33,20 @@ func callOf(r *http.Request, version client.FuncOption, target client.Target, ar
 }
 
 // runOf runs a range function in the encoding of the request.
-func runOf(r *http.Request, version client.FuncOption, span client.Span, argument []byte) ([]byte, error) {
+func runOf(r *http.Request, version client.FuncOption, span client.Span, argument []byte, at client.RunOption) ([]byte, error) {
 	name := r.PathValue("function")
 	if isRaw(r.Header) {
-		return client.NewRangeFunc[[]byte, []byte](name, version, client.Raw).Run(r.Context(), span, argument)
+		return client.NewRangeFunc[[]byte, []byte](name, version, client.Raw).Run(r.Context(), span, argument, at)
 	}
 	f := client.NewRangeFunc[json.RawMessage, json.RawMessage](name, version)
 	if name == queryFunction {
 		if noted := withNotes(argument); noted != nil {
-			if result, err := f.Run(r.Context(), span, noted); !failsWithNotes(err) {
+			if result, err := f.Run(r.Context(), span, noted, at); !failsWithNotes(err) {
 				return result, err
 			}
 		}
 	}
-	result, err := f.Run(r.Context(), span, argument)
+	result, err := f.Run(r.Context(), span, argument, at)
 	return result, hintRaw(err)
 }
 
@@ -148,6 +148,7 @@ func (d *Door) run(db *client.DB, w http.ResponseWriter, r *http.Request) error 
 	name, given := p.text("keyspace")
 	prefix, _ := p.bytes("prefix")
 	stream, version := p.flag("stream"), client.Version(p.version())
+	at := client.AtTimestamp(timeOf(r.Context(), db, p, "at"))
 	if !given {
 		p.fail("a run needs the parameter keyspace")
 	}
@@ -161,7 +162,7 @@ func (d *Door) run(db *client.DB, w http.ResponseWriter, r *http.Request) error 
 	}
 	span := db.Keyspace(name).Prefix(prefix)
 	if !stream {
-		result, err := runOf(r, version, span, argument)
+		result, err := runOf(r, version, span, argument, at)
 		if err == nil {
 			writeResult(w, r, result)
 		}
@@ -172,7 +173,7 @@ func (d *Door) run(db *client.DB, w http.ResponseWriter, r *http.Request) error 
 	}
 	f := client.NewRangeFunc[json.RawMessage, json.RawMessage](r.PathValue("function"), version)
 	out := &lines{w: w, r: r}
-	for result, err := range f.Stream(r.Context(), span, argument) {
+	for result, err := range f.Stream(r.Context(), span, argument, at) {
 		if err != nil {
 			return out.fail(err)
 		}

@@ -22,11 +22,11 @@ const (
 )
 
 // scan writes the records of a span, each as a line.
-func scan(ks *client.Keyspace, w http.ResponseWriter, r *http.Request, p *parameters) error {
+func scan(ks *client.Keyspace, at client.Timestamp, w http.ResponseWriter, r *http.Request, p *parameters) error {
 	after, _ := p.bytes("after") // the last key of the page before; with reverse that is before
 	before, _ := p.bytes("before")
 	span := spanOf(ks, p).After(after).Before(before)
-	opts := append(asOf(p.timestamp("at")), client.Limit(p.count("limit")), client.PageBytes(pageBytes))
+	opts := append(asOf(at), client.Limit(p.count("limit")), client.PageBytes(pageBytes))
 	if p.flag("reverse") {
 		opts = append(opts, client.Reverse())
 	}
@@ -61,6 +61,7 @@ type keySource interface {
 	text(name string) (value string, given bool)
 	bytes(name string) (value []byte, given bool)
 	fail(format string, args ...any)
+	refuse(err error)
 }
 
 // spanOf takes what chooses records: prefix, or start and end. Without these the span is the whole keyspace.

@@ -17,7 +17,7 @@ func (d *Door) getMany(db *client.DB, w http.ResponseWriter, r *http.Request) er
 	if err != nil {
 		return err
 	}
-	wanted, at := o.keys("keys", maxKeys), o.timestamp("at")
+	wanted, at := o.keys("keys", maxKeys), timeOf(r.Context(), db, o, "at")
 	if err := o.end(); err != nil {
 		return err
 	}

@@ -1,6 +1,8 @@
 package httpdoor
 
 import (
+	"cmp"
+	"context"
 	"encoding/base64"
 	"fmt"
 	"maps"
@@ -15,6 +17,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/duration"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/moment"
 	"github.com/locuskv/locus/tuple"
 )
 
@@ -39,6 +42,9 @@ func (p *parameters) fail(format string, args ...any) {
 		p.err = invalid(format, args...)
 	}
 }
+
+// refuse records an error, which may be nil, unless there is an earlier one.
+func (p *parameters) refuse(err error) { p.err = cmp.Or(p.err, err) }
 
 // text takes a parameter; given says whether the query has it.
 func (p *parameters) text(name string) (value string, given bool) {
@@ -113,13 +119,15 @@ func (p *parameters) duration(name string) time.Duration {
 	return d
 }
 
-// timestamp takes a parameter that is a timestamp; 0 if it is not given.
-func (p *parameters) timestamp(name string) client.Timestamp {
-	text, given := p.text(name)
-	at, ok := parseTimestamp(text)
-	if given && !ok {
-		p.fail("%s=%q is not %s", name, text, aTimestamp)
+// timeOf takes a point in time in any of its forms; 0 if it is not given. A relative one costs a request for the clock.
+func timeOf(ctx context.Context, db *client.DB, s keySource, name string) client.Timestamp {
+	text, given := s.text(name)
+	t, err := moment.Parse(text)
+	if given && err != nil {
+		s.fail("%s=%q: %v", name, text, err)
 	}
+	at, err := moment.Resolve(t, func() (client.Timestamp, error) { return db.Now(ctx) })
+	s.refuse(err)
 	return at
 }
 

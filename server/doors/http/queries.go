@@ -32,7 +32,7 @@ func (d *Door) query(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 	if q.Top > 0 {
 		opts = append(opts, client.KeyOrder()) // the first page has the order that an offset gives the later ones
 	}
-	if at := o.timestamp("at"); at != 0 {
+	if at := timeOf(r.Context(), db, o, "at"); at != 0 {
 		opts = append(opts, client.AtTimestamp(at))
 	}
 	if explain, _ := o.flag("explain"); explain {

@@ -27,9 +27,11 @@ func (d *Door) handleTables() {
 	})
 	d.handle(path+"/indexes/{index}", map[string]operation{http.MethodPut: on(changeTable(addIndex)), http.MethodDelete: on(changeTable(dropIndex))})
 	d.handle(path+"/records", map[string]operation{
-		http.MethodGet: on(listRecords), http.MethodPost: on(writeRecords("table.insert")), http.MethodPut: on(writeRecords("table.put")),
+		http.MethodGet: d.onTableAt(listRecords), http.MethodPost: on(writeRecords("table.insert")), http.MethodPut: on(writeRecords("table.put")),
 	})
-	d.handle(path+"/record", map[string]operation{http.MethodGet: on(getRecord), http.MethodPatch: on(updateRecord), http.MethodDelete: on(deleteRecord)})
+	d.handle(path+"/record", map[string]operation{
+		http.MethodGet: d.onTableAt(getRecord), http.MethodPatch: on(updateRecord), http.MethodDelete: on(deleteRecord),
+	})
 	d.handle(path+"/check", map[string]operation{http.MethodPost: on(surveyTable((*tables.Table).Check))})
 	d.handle(path+"/repair", map[string]operation{http.MethodPost: on(surveyTable((*tables.Table).Repair))})
 }
@@ -68,6 +70,15 @@ func (d *Door) onTable(parse tableOperation) operation {
 		writeJSON(w, answer)
 		return nil
 	})
+}
+
+// onTableAt is onTable for a read, which takes the parameter at.
+func (d *Door) onTableAt(parse func(*parameters, client.Timestamp) func(context.Context, tableRequest) (any, error)) operation {
+	return func(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+		return d.onTable(func(p *parameters) func(context.Context, tableRequest) (any, error) {
+			return parse(p, timeOf(r.Context(), db, p, "at"))
+		})(db, w, r)
+	}
 }
 
 func checkJSONLines(h http.Header) error {
@@ -195,7 +206,7 @@ func (d *Door) dropTable(db *client.DB, w http.ResponseWriter, r *http.Request) 
 	return noContent(w, txops.Refuse(finishOnce(r.Context(), db, name, func(ctx context.Context) error { return tableclient.DropNamed(ctx, db, name) })))
 }
 
-func listRecords(p *parameters) func(context.Context, tableRequest) (any, error) {
+func listRecords(p *parameters, at client.Timestamp) func(context.Context, tableRequest) (any, error) {
 	bound := func(name string) any {
 		if value, given := p.text(name); given {
 			return value
@@ -209,7 +220,7 @@ func listRecords(p *parameters) func(context.Context, tableRequest) (any, error)
 	q.Index, _ = p.text("index")
 	q.Cursor, _ = p.text("cursor")
 	return func(ctx context.Context, r tableRequest) (page any, _ error) {
-		err := tableclient.Runner(r.db).View(ctx, func(reader txn.Reader) (err error) {
+		err := tableclient.View(ctx, r.db, at, func(reader txn.Reader) (err error) {
 			page, err = txops.List(reader, r.table, q)
 			return err
 		})
@@ -217,11 +228,11 @@ func listRecords(p *parameters) func(context.Context, tableRequest) (any, error)
 	}
 }
 
-func getRecord(p *parameters) func(context.Context, tableRequest) (any, error) {
+func getRecord(p *parameters, at client.Timestamp) func(context.Context, tableRequest) (any, error) {
 	key := p.all("key")
 	index, _ := p.text("index")
 	return func(ctx context.Context, r tableRequest) (any, error) {
-		record, err := tableclient.Get(ctx, r.db, r.table, index, key)
+		record, err := tableclient.GetAt(ctx, r.db, at, r.table, index, key)
 		return json.RawMessage(record), err
 	}
 }

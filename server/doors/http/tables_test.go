@@ -3,6 +3,7 @@ package httpdoor_test
 import (
 	"encoding/json"
 	"net/http"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -98,5 +99,36 @@ func TestQueriesStayInTheirTableAndPartition(t *testing.T) {
 		node.expect(t, 400, query, `{"where":"true) or (true","select":["value"]}`)
 		require.Contains(t, node.expect(t, 200, query, `{"where":"t != ')'","select":["id"]}`), `"rows":[[1]]`)
 		require.Contains(t, node.expect(t, 404, "POST /v1/query/m:none", `{}`), "table_not_found")
+	})
+}
+
+func TestReadsAtAnEarlierTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		node.expect(t, 200, "PUT /v1/tables/people", `{"key":["id:integer"]}`)
+		node.expect(t, 204, "PUT /v1/tables/people/records", `{"id":1,"name":"before"}`)
+		node.expect(t, 204, "PUT /v1/kv/default?key=a", `{"name":"before"}`)
+		time.Sleep(time.Second)
+		then := time.Now().UTC().Format(time.RFC3339Nano)
+		time.Sleep(20 * time.Second)
+		node.expect(t, 204, "PUT /v1/tables/people/records", `{"id":1,"name":"after"}`)
+		node.expect(t, 204, "PUT /v1/kv/default?key=a", `{"name":"after"}`)
+		for request, body := range map[string]string{
+			"GET /v1/kv/default?key=a&at=TIME":                  "",
+			"GET /v1/kv/default?at=TIME":                        "",
+			"GET /v1/tables/people/record?key=1&at=TIME":        "",
+			"GET /v1/tables/people/records?at=TIME":             "",
+			"POST /v1/get/default":                              `{"keys":["a"],"at":"TIME"}`,
+			"POST /v1/query/default":                            `{"select":["name"],"at":"TIME"}`,
+			"POST /v1/run/locus.query?keyspace=default&at=TIME": `{"group_by":["name"],"aggregates":["count()"]}`,
+		} {
+			at := func(status int, time string) string {
+				return node.expect(t, status, strings.ReplaceAll(request, "TIME", time), strings.ReplaceAll(body, "TIME", time))
+			}
+			require.Contains(t, at(200, then), "before", request)
+			require.Contains(t, at(200, "-10s"), "before", request)
+			require.Contains(t, at(410, "-1d"), "the oldest timestamp that can be read", request)
+			require.Contains(t, at(400, "soon"), "expected a timestamp", request)
+		}
 	})
 }

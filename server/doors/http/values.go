@@ -16,14 +16,14 @@ import (
 // read serves GET and HEAD: of one key if there is the parameter key, otherwise of all keys or those with a prefix.
 func (d *Door) read(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 	ks, p := db.Keyspace(r.PathValue("keyspace")), parametersOf(r)
+	at := timeOf(r.Context(), db, p, "at")
 	key, one := p.bytes("key")
 	if !one {
 		if r.Header.Values("If-Match") != nil { // If-None-Match only asks to save a transfer
 			return errNoETag
 		}
-		return scan(ks, w, r, p)
+		return scan(ks, at, w, r, p)
 	}
-	at := p.timestamp("at")
 	match, err1 := tagsOf(r.Header, "If-Match", false)
 	none, err2 := tagsOf(r.Header, "If-None-Match", true)
 	if err := cmp.Or(p.end(), err1, err2); err != nil {

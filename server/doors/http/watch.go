@@ -32,7 +32,7 @@ const (
 func (d *Door) watch(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 	p := parametersOf(r)
 	scope, err := scopeOf(r.Context(), db, r.PathValue("keyspace"), p)
-	ks, opts, tuples := db.Keyspace(scope.Keyspace), watchOptionsOf(p, r, scope), p.flag("tuple_keys")
+	ks, opts, tuples := db.Keyspace(scope.Keyspace), watchOptionsOf(db, p, r, scope), p.flag("tuple_keys")
 	span := ks.Prefix(scope.Prefix)
 	if scope.Prefix == nil { // beside a partition, other bounds are left over and refused
 		span = watchedSpan(ks, p)
@@ -85,7 +85,7 @@ func watchedSpan(ks *client.Keyspace, p *parameters) client.Span {
 	return ks.Span(key, keys.Next(key))
 }
 
-func watchOptionsOf(p *parameters, r *http.Request, scope tableclient.Scope) []client.WatchOption {
+func watchOptionsOf(db *client.DB, p *parameters, r *http.Request, scope tableclient.Scope) []client.WatchOption {
 	p.text("last_event_id") // so that p accepts it
 	position, err := base64.RawURLEncoding.DecodeString(lastEventID(r))
 	if err != nil {
@@ -94,7 +94,7 @@ func watchOptionsOf(p *parameters, r *http.Request, scope tableclient.Scope) []c
 	opts := []client.WatchOption{
 		client.Resume(position), client.Resolved(cmp.Or(p.duration("resolved"), defaultResolved)), client.ReadAhead(pageBytes),
 	}
-	if at := p.timestamp("from"); at != 0 {
+	if at := timeOf(r.Context(), db, p, "from"); at != 0 {
 		opts = append(opts, client.From(at))
 	}
 	if condition, given := p.text("where"); given || scope.Where != "" {

@@ -46,6 +46,7 @@ type backupOptions struct {
 	noJobs bool
 	users  bool
 	rate   float64 // MB a second
+	at     cli.AtFlag
 }
 
 func backupCreate(env *cli.Env) *cobra.Command {
@@ -70,6 +71,7 @@ keyspaces that tests drop and create again, which would make a backup fail.`,
 		Args: cli.ExactArgs(1),
 	}
 	chosen := o.declare(c)
+	o.at.Register(c, "save the keyspaces that exist now with their records as of this time")
 	c.Flags().StringVar(&o.resume, "resume", "", "resume this incomplete backup")
 	_ = c.RegisterFlagCompletionFunc("resume", env.BackupIDs) // the flag exists
 	c.RunE = func(cmd *cobra.Command, args []string) error {
@@ -160,10 +162,14 @@ func toBackupJSON(i backup.Info) BackupJSON {
 }
 
 func createBackup(ctx context.Context, env *cli.Env, db *client.DB, repo *backup.Repository, keyspaces []string, o backupOptions) error {
+	at, err := o.at.Resolve(ctx, db)
+	if err != nil {
+		return err
+	}
 	begun, reporter := time.Now(), env.Progress()
 	bar := &sizeBar{reporter: reporter, name: "backing up"}
 	info, err := backup.Create(ctx, db, repo, backup.CreateOptions{
-		Keyspaces: keyspaces, Exclude: o.leave, Resume: o.resume, Init: o.init, NoJobs: o.noJobs, Users: o.users,
+		At: at, Keyspaces: keyspaces, Exclude: o.leave, Resume: o.resume, Init: o.init, NoJobs: o.noJobs, Users: o.users,
 		BytesPerSecond: int64(o.rate * 1e6), Progress: bar.set, Note: reporter.Note,
 	})
 	bar.done()

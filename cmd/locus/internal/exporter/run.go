@@ -46,9 +46,13 @@ var errInterrupted = errors.New("it was interrupted")
 //
 // Run calls open when the cluster has answered, so a keyspace that does not exist leaves no trace in the file system.
 // It calls seen, if that is not nil, after every seenEvery records, with that number.
-func Run(ctx context.Context, ks *client.Keyspace, span client.Span, selects func(key []byte) bool, format Format, open func() (*File, error), seen func(int64)) (r Result, err error) {
-	if r.Timestamp, err = ks.Fresh(ctx, span); err != nil {
-		return r, err
+//
+// It reads as of the timestamp at, or at a fresh one if that is 0.
+func Run(ctx context.Context, ks *client.Keyspace, span client.Span, at client.Timestamp, selects func(key []byte) bool, format Format, open func() (*File, error), seen func(int64)) (r Result, err error) {
+	if r.Timestamp = at; at == 0 {
+		if r.Timestamp, err = ks.Fresh(ctx, span); err != nil {
+			return r, err
+		}
 	}
 	f, err := open()
 	if err != nil {

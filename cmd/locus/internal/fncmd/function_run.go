@@ -29,6 +29,7 @@ type runFlags struct {
 	hold    time.Duration
 	resume  string
 	explain bool
+	at      cli.AtFlag
 }
 
 func functionRun(env *cli.Env) *cobra.Command {
@@ -49,6 +50,7 @@ func functionRun(env *cli.Env) *cobra.Command {
 	}
 	f.Register(c)
 	f.part.Register(c)
+	f.at.Register(c, "read the data as of this time")
 	c.Flags().BoolVar(&f.stream, "stream", false, "run a map function, and print its outputs as they come")
 	c.Flags().BoolVar(&f.ordered, "key-order", false, "print outputs in the order of the keys; with --stream")
 	c.Flags().DurationVar(&f.hold, "hold", 0, "keep the run's timestamp readable for this long, at most 1h; 0: 10 minutes")
@@ -64,7 +66,10 @@ func functionRun(env *cli.Env) *cobra.Command {
 			err4 = errors.New("--key-order requires --stream")
 		}
 		return func(ctx context.Context, db *client.DB) error {
-			err := runFunction(ctx, env, &f, name, span(db.Keyspace(env.Keyspace)), argument, from)
+			at, err := f.at.Resolve(ctx, db)
+			if err == nil {
+				err = runFunction(ctx, env, &f, name, span(db.Keyspace(env.Keyspace)), at, argument, from)
+			}
 			return f.SuggestUse(ctx, env, db, name, err, func(kind string) string { return runHint(kind, f.stream) })
 		}, cmp.Or(err0, err1, err2, err3, err4)
 	})
@@ -72,8 +77,8 @@ func functionRun(env *cli.Env) *cobra.Command {
 }
 
 // runFunction runs a function to its end, and then removes the file that held the continuation.
-func runFunction(ctx context.Context, env *cli.Env, f *runFlags, name string, span client.Span, argument []byte, from client.Continuation) error {
-	opts := []client.RunOption{client.Hold(f.hold), client.Continue(from)}
+func runFunction(ctx context.Context, env *cli.Env, f *runFlags, name string, span client.Span, at client.Timestamp, argument []byte, from client.Continuation) error {
+	opts := []client.RunOption{client.Hold(f.hold), client.Continue(from), client.AtTimestamp(at)}
 	var unwritten error
 	if f.resume != "" {
 		opts = append(opts, client.OnContinuation(func(c client.Continuation) { unwritten = writeContinuation(f.resume, c) }))

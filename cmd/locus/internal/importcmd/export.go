@@ -22,6 +22,7 @@ func ExportCommand(env *cli.Env) *cobra.Command {
 		part    cli.SpanFlags
 		replace bool
 		named   string
+		at      cli.AtFlag
 	)
 	c := &cobra.Command{
 		Use: "export FILE", Short: "Write a keyspace, or a part of it, to a file that import reads",
@@ -42,6 +43,7 @@ hour.`,
 		Args: cli.ExactArgs(1),
 	}
 	part.RegisterWithTable(c)
+	at.Register(c, "export the data as of this time")
 	c.Flags().BoolVar(&replace, "replace", false, "replace FILE if it exists")
 	c.Flags().StringVar(&named, "format", "", "json or parquet; default: parquet if FILE ends in .parquet, otherwise json")
 	run := env.WithoutDeadline(func(args []string) (cli.Action, error) {
@@ -54,8 +56,12 @@ hour.`,
 			err = exporter.Check(args[0], replace)
 		}
 		return func(ctx context.Context, db *client.DB) error {
+			ts, err := at.Resolve(ctx, db)
+			if err != nil {
+				return err
+			}
 			ks := db.Keyspace(env.Keyspace)
-			return export(ctx, env, ks, span(ks), part.Selects(), args[0], format, replace)
+			return export(ctx, env, ks, span(ks), ts, part.Selects(), args[0], format, replace)
 		}, err
 	})
 	c.RunE = func(cmd *cobra.Command, args []string) error {
@@ -82,7 +88,7 @@ type ExportedJSON struct {
 
 // export writes the records of a span to a file, and prints what it has done: on standard output, unless the records
 // are there.
-func export(ctx context.Context, env *cli.Env, ks *client.Keyspace, span client.Span, selects func(key []byte) bool, name string, format exporter.Format, replace bool) error {
+func export(ctx context.Context, env *cli.Env, ks *client.Keyspace, span client.Span, at client.Timestamp, selects func(key []byte) bool, name string, format exporter.Format, replace bool) error {
 	begun, reporter := time.Now(), env.Progress()
 	open := func() (*exporter.File, error) { return exporter.Stream(env.Out), nil }
 	answer, to := env.Err, ""
@@ -94,7 +100,7 @@ func export(ctx context.Context, env *cli.Env, ks *client.Keyspace, span client.
 		step := reporter.Step("exporting", 0, progress.Things)
 		seen, done = step.Add, step.Done
 	}
-	r, err := exporter.Run(ctx, ks, span, selects, format, open, seen)
+	r, err := exporter.Run(ctx, ks, span, at, selects, format, open, seen)
 	done()
 	if incomplete := (*exporter.IncompleteError)(nil); errors.As(err, &incomplete) && ctx.Err() != nil {
 		reporter.Note(fmt.Sprintf("stopped after %s: %s", output.Quantity(r.Records, "record"), incomplete.What())) // the error is not printed

@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/follower"
 	"github.com/locuskv/locus/internal/duration"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/moment"
 	"github.com/locuskv/locus/sink"
 )
 
@@ -176,7 +177,11 @@ func parseFrom(text string, now time.Time) (client.Timestamp, error) {
 	if ts, ok := hlc.Parse(text); ok {
 		return client.Timestamp(ts), nil
 	}
-	at, err := time.Parse(time.RFC3339Nano, text)
+	t, err := moment.Parse(text)
+	at := now.Add(-t.Ago)
+	if t.At != 0 {
+		at = t.At.Time()
+	}
 	if length, ok := strings.CutSuffix(text, " ago"); ok {
 		var d time.Duration
 		d, err = duration.Parse(length)
@@ -184,7 +189,7 @@ func parseFrom(text string, now time.Time) (client.Timestamp, error) {
 	}
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("--from %q is not a timestamp (1767225600000.00001), a time (2026-01-02T15:04:05Z) or an age ('5m ago')", text)
+		return 0, fmt.Errorf("--from %q is not a timestamp (1767225600000.00001), a time (2026-01-02T15:04:05Z) or an age (-5m or '5m ago')", text)
 	case at.After(now):
 		return 0, fmt.Errorf("--from %q is in the future", text)
 	}

@@ -10,15 +10,18 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/internal/duration"
-	"github.com/locuskv/locus/internal/hlc"
 )
 
-// consistencyFlag is --consistency: which writes a read may miss (docs/guide/consistency.md).
-type consistencyFlag struct{ text string }
+// consistencyFlag is --consistency and --at: which writes a read may miss (docs/guide/consistency.md).
+type consistencyFlag struct {
+	text string
+	at   cli.AtFlag
+}
 
 func (f *consistencyFlag) register(c *cobra.Command) {
 	c.Flags().StringVar(&f.text, "consistency", cli.LevelLinearizable,
 		"read consistency: linearizable (latest data), snapshot[=TIMESTAMP] (one timestamp), stale=DURATION (bounded staleness, any replica) or eventual (any replica)")
+	f.at.Register(c, "read the data as of this time")
 }
 
 // readOptions returns the options of a read. It asks the cluster for a timestamp if the level needs one.
@@ -31,6 +34,10 @@ func (f *consistencyFlag) parse() (readOptions, error) {
 	}
 	level, value, has := strings.Cut(f.text, "=")
 	switch {
+	case f.at.Given() && (has || level != cli.LevelLinearizable && level != cli.LevelSnapshot):
+		return nil, fmt.Errorf("--at and --consistency %s cannot be used together", f.text)
+	case f.at.Given():
+		return asOf(&f.at), nil
 	case level == cli.LevelLinearizable && !has:
 		return always(), nil
 	case level == cli.LevelEventual && !has:
@@ -38,8 +45,11 @@ func (f *consistencyFlag) parse() (readOptions, error) {
 	case level == cli.LevelSnapshot && !has:
 		return fresh, nil
 	case level == cli.LevelSnapshot:
-		ts, err := parseTimestamp(value)
-		return always(client.AtTimestamp(ts)), err
+		var at cli.AtFlag
+		if err := at.Set(value); err != nil {
+			return nil, fmt.Errorf("--consistency snapshot=%s: %w", value, err)
+		}
+		return asOf(&at), nil
 	case level == cli.LevelStale && has:
 		d, err := duration.Parse(value)
 		if err != nil || d < 0 {
@@ -59,10 +69,10 @@ func fresh(ctx context.Context, db *client.DB) ([]client.ReadOption, error) {
 	return []client.ReadOption{client.AtTimestamp(s.Timestamp())}, s.Close()
 }
 
-func parseTimestamp(text string) (client.Timestamp, error) {
-	ts, ok := hlc.Parse(text)
-	if !ok {
-		return 0, fmt.Errorf("--consistency snapshot=%s: %q is not a timestamp as \"put --output json\" prints it, such as 1767225600000.00001", text, text)
+// asOf returns the options to read at the time of a flag.
+func asOf(flag *cli.AtFlag) readOptions {
+	return func(ctx context.Context, db *client.DB) ([]client.ReadOption, error) {
+		at, err := flag.Resolve(ctx, db)
+		return []client.ReadOption{client.AtTimestamp(at)}, err
 	}
-	return client.Timestamp(ts), nil
 }

@@ -51,6 +51,7 @@ func GetCommand(env *cli.Env) *cobra.Command {
 		Example: "  locus get greeting\n" +
 			"  locus get greeting --output json\n" +
 			"  locus get greeting --consistency stale=2s\n" +
+			"  locus get greeting --at -5m\n" +
 			"  locus get logo --raw > logo.png\n" +
 			"  locus get user/1 user/2 user/3\n" +
 			"  cut -f1 wanted.tsv | locus get - -o csv",

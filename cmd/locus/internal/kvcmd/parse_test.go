@@ -7,22 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/text/encoding/unicode"
 
-	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/internal/hlc"
 )
-
-func TestParseTimestamp(t *testing.T) {
-	for _, ts := range []hlc.Timestamp{0, 1, hlc.Make(1_767_225_600_000, 42), hlc.Make(1, 65535)} {
-		got, err := parseTimestamp(ts.String())
-		require.NoError(t, err)
-		require.Equal(t, client.Timestamp(ts), got)
-	}
-	for _, text := range []string{"", "1", "1.", ".00001", "1.1", "1.65536", "1.00001x", "+1.00001"} {
-		_, err := parseTimestamp(text)
-		require.Error(t, err, text)
-	}
-}
 
 func TestStalenessInSeconds(t *testing.T) {
 	_, err := (&consistencyFlag{text: "stale=2"}).parse()

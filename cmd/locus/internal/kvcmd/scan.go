@@ -32,7 +32,7 @@ func ScanCommand(env *cli.Env) *cobra.Command {
 			"\\x and two digits, a tab as \\x09. \"get -\" and \"delete -\" read keys in that form. A scan at one timestamp can take up to an hour.",
 		Example: "  locus scan --prefix session/\n  locus scan --start a --end b --limit 10\n  locus scan --reverse --limit 1\n" +
 			"  locus scan --prefix user/ --after user/100 --limit 100\n" +
-			"  locus scan --consistency snapshot=1767225600000.00001\n" +
+			"  locus scan --prefix user/ --at -5m\n" +
 			"  locus scan --prefix session/ --keys-only | locus delete -",
 		Args: cli.ExactArgs(0),
 	}

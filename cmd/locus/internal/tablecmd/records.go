@@ -100,8 +100,14 @@ func getCommand(env *cli.Env) *cobra.Command {
 		Example: "  locus table get box:seats acme A7\n  locus table get people --index by-email ann@example.com",
 	}
 	index := c.Flags().String("index", "", "a unique index, whose values are given instead of the key")
+	var asOf cli.AtFlag
+	asOf.Register(c, "read the table as of this time")
 	c.RunE = env.WithDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
-		record, err := tableclient.Get(ctx, db, t, *index, values(args))
+		at, err := asOf.Resolve(ctx, db)
+		if err != nil {
+			return err
+		}
+		record, err := tableclient.GetAt(ctx, db, at, t, *index, values(args))
 		if err != nil {
 			return err
 		}
@@ -136,10 +142,16 @@ func scanCommand(env *cli.Env) *cobra.Command {
 	}
 	query := queryFlags(c)
 	reverse, limit := c.Flags().Bool("reverse", false, "begin with the highest values"), c.Flags().Int("limit", 0, "maximum number of records; 0: all")
+	var asOf cli.AtFlag
+	asOf.Register(c, "read the table as of this time")
 	c.RunE = env.WithoutDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
+		at, err := asOf.Resolve(ctx, db)
+		if err != nil {
+			return err
+		}
 		q, out := query(args), bufio.NewWriter(env.Out)
 		q.Reverse, q.Limit = *reverse, *limit
-		err := tableclient.Runner(db).View(ctx, func(r txn.Reader) error {
+		err = tableclient.View(ctx, db, at, func(r txn.Reader) error {
 			for row, err := range t.Scan(r, q) {
 				if err == nil {
 					err = writeRecord(out, row.JSON)
