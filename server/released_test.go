@@ -34,13 +34,14 @@ import (
 // format4 also has the rules of a keyspace, and a store that has left. format5 has instead the job of a query, and
 // format6 transactions that were under way. format7 has records that expire, format8 a procedure, format9 merged
 // ranges, format10 a user, and format11 and format12 jobs with the extended query language. format13
-// has a quota, owners and a pattern, and format14 a partitioned table, a queue and the task of a procedure.
+// has a quota, owners and a pattern, and format14 a partitioned table, a queue and the task of a procedure. format15
+// has a retention window, the position of a backup, and a restored keyspace with pending work.
 func TestOpensReleased(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{
 		"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed", "format5/killed", "format6/killed",
 		"format7/killed", "format8/killed", "format9/killed", "format10/killed", "format11/killed", "format11/4295ca58",
-		"format12/killed", "format13/killed", "format14/killed",
+		"format12/killed", "format13/killed", "format14/killed", "format15/killed",
 	} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
@@ -67,8 +68,11 @@ func TestOpensReleased(t *testing.T) {
 				f, err := db.DescribeFunction(ctx, "area")
 				require.NoError(t, err)
 				require.Len(t, f.Versions, 2)
-				latest := strings.HasPrefix(how, "format14")
+				latest := strings.HasPrefix(how, "format15")
 				if latest {
+					requireFormat15(ctx, t, db)
+				}
+				if strings.HasPrefix(how, "format14") {
 					requireFormat14(ctx, t, db)
 				}
 				if strings.HasPrefix(how, "format13") {
@@ -118,6 +122,25 @@ func TestOpensReleased(t *testing.T) {
 			})
 		})
 	}
+}
+
+// requireFormat15 checks the retention window, the backup's position and the restored keyspace in the directory of cluster
+// version 15.
+func requireFormat15(ctx context.Context, t *testing.T, db *client.DB) {
+	eventually(t, "the status has the window and the position", func() bool {
+		status, err := db.Status(ctx)
+		return err == nil && status.Retention == 2*time.Hour && len(status.Backups) == 1
+	})
+	discarded, err := db.DiscardTask(ctx, valuesOf(t, db.Keyspace("visits"))["ticket"])
+	require.NoError(t, err)
+	require.True(t, discarded, "the ticket is from before the restore")
+	require.NoError(t, db.Job("sorter").Resume(ctx))
+	eventually(t, "the trigger has handled its backlog", func() bool {
+		for task, err := range db.Keyspace("inbox").Tasks(ctx, true) {
+			return err == nil && string(task.Key) == "backlog"
+		}
+		return false
+	})
 }
 
 // requireFormat14 checks the table, the queue and the dead task in the directory of cluster version 14.

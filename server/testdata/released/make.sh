@@ -15,7 +15,8 @@
 # of the same run with the binary of that release. make.sh BINARY ../format12 has the same content, because version 12
 # stores nothing new. make.sh BINARY ../format13 has instead a keyspace above its quota, a deleted job, and a user with a
 # pattern and a token for monitoring. make.sh BINARY ../format14 has instead a partitioned table, a queue, the outcome of an
-# idempotency key, and the dead task of a trigger's procedure.
+# idempotency key, and the dead task of a trigger's procedure. make.sh BINARY ../format15 has instead a retention window, the
+# position of a continuous backup, and a restored keyspace with a dead task and the backlog of a trigger.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -64,7 +65,7 @@ for how in stopped killed; do
 		run put -k sales other none
 		run fn apply counter 1 -k sales --job stuck || true # at the key "other"
 	fi
-	if [[ ${2:-} == *format[3-9] || ${2:-} == *format1[0-4] ]]; then
+	if [[ ${2:-} == *format[3-9] || ${2:-} == *format1[0-5] ]]; then
 		run keyspace create visits
 		run keyspace create days
 		run schedule create daily counter 1 -k sales --key days --cron @daily
@@ -156,6 +157,18 @@ for how in stopped killed; do
 		until run task list --dead -k box | grep -q mirror; do sleep 0.2; done # the keyspace that it writes is missing
 		run queue create mail
 		curl -fsS -H 'Idempotency-Key: first' 127.0.0.1:37400/v1/queues/queues/mail/enqueue -d '{"payload":"hello"}'
+	fi
+	if [[ ${2:-} == *format15 ]]; then
+		run retention 2h
+		run keyspace create inbox
+		run trigger create sorter counter -k inbox # as with "broken", each change becomes a dead task
+		run put -k inbox before x
+		until run task list --dead -k inbox | grep -q before; do sleep 0.2; done
+		run put -k visits ticket "$(run task list --dead -k inbox | awk '/before/ { print $1 }')"
+		run job pause sorter
+		run put -k inbox backlog x
+		run backup follow "$work/$how-backups" -k inbox --init --once
+		run restore "$work/$how-backups" -k inbox --replace
 	fi
 	if [[ $how == stopped ]]; then kill -TERM $pid; else kill -9 $pid; fi
 	wait || true
