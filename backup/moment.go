@@ -184,6 +184,9 @@ func (m *Moment) records(ctx context.Context, k keyspace, p piece, span keys.Spa
 			item := client.Item{
 				Key: c.Key[layout.HeaderLen():], Value: c.Value, Timestamp: client.Timestamp(c.Timestamp), Expires: client.Timestamp(c.Expires),
 			}
+			if item.Value == nil {
+				item.Value = []byte{} // as in a scan of the cluster
+			}
 			if !savedUntil(c.Key[len(prefix):]) || !c.Deleted && !live(item) {
 				return
 			}
@@ -225,6 +228,10 @@ func (m *Moment) load(ctx context.Context, wanted func(keyspace) bool, progress 
 		progress = nil
 	}
 	pending, done := m.manifest.Pending, newCounter(progress, int64(len(m.segments)))
+	lacking := "" // why the moment has no pending work
+	if pending == nil {
+		lacking = "the full backup has no tasks and messages"
+	}
 	m.index, err = changelog.Build(ctx, "", func(add func(changelog.Entry) error) error {
 		needed := func(e changelog.Entry) error {
 			if id, _ := keys.KeyspaceOf(e.Key); e.Record && pending == nil || !e.Record && !changesOf[id] {
@@ -246,13 +253,17 @@ func (m *Moment) load(ctx context.Context, wanted func(keyspace) bool, progress 
 			return needed(e)
 		}
 		return m.log.each(ctx, m.segments, func(s *segment) error {
-			if done.advance(1); s.NoRecords != "" && m.manifest.Pending != nil {
-				m.manifest.Pending = nil
-				m.manifest.Omitted = append(m.manifest.Omitted, Omission{Kind: "tasks", Reason: "the log has no pending work: " + s.NoRecords})
-			}
+			done.advance(1)
+			lacking = cmp.Or(s.NoRecords, lacking)
 			return nil
 		}, between)
 	})
+	if lacking != "" && m.manifest.Jobs != nil { // otherwise the restore says that it has no jobs and tasks at all
+		m.manifest.Omitted = append(m.manifest.Omitted, Omission{Kind: "tasks", Reason: lacking})
+	}
+	if lacking != "" {
+		m.manifest.Pending = nil
+	}
 	return err
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/feedread"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/retry"
 )
@@ -144,7 +145,5 @@ func (r *run) patiently(ctx context.Context, attempt func() (advanced bool, err 
 // passing reports whether an error is a rate limit, an overload, an outage or contention. A write whose outcome is unknown
 // can be repeated, because it is conditional.
 func passing(err error) bool {
-	return errors.As(err, new(*client.OverloadedError)) || errors.As(err, new(*client.UnavailableError)) ||
-		errors.As(err, new(*client.SpanUnavailableError)) || errors.As(err, new(*client.DeadlineError)) ||
-		errors.As(err, new(*client.ConflictError)) || errors.As(err, new(*client.AmbiguousError))
+	return feedread.Passing(err) || errors.As(err, new(*client.ConflictError)) || errors.As(err, new(*client.AmbiguousError))
 }
