@@ -71,9 +71,6 @@ func (s *restorer) continueJob(ctx context.Context, j job, d client.JobDefinitio
 	default:
 		done.Backlog, err = state.Restore(ctx, created)
 	}
-	if errors.As(err, new(*client.DeniedError)) {
-		err = jobstate.Discontinued("only an administrator of the cluster can restore its progress")
-	}
 	if why, ok := errors.AsType[jobstate.Discontinued](err); ok {
 		done.Notes = append(done.Notes, "it can't continue where it was: "+string(why))
 		return nil

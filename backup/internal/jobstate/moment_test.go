@@ -122,3 +122,28 @@ func TestY8RecordsExpireOnceAtAnyMoment(t *testing.T) {
 		}
 	})
 }
+
+// TestAJobThatIsRestoredWhileTheLogRuns: the log has a restored keyspace only from its rename on, which is after the job's
+// beginning.
+func TestAJobThatIsRestoredWhileTheLogRuns(t *testing.T) {
+	inFakeTime(t, func(w *world, random *rand.Rand) {
+		w.trigger("total", client.Trigger{Run: "total", Previous: true})
+		w.write(random, 10, "total")
+		stop := w.follow()
+		w.restore(w, "", backup.RestoreOptions{})
+		time.Sleep(3 * time.Second) // the moments around a replacement can't be restored
+		paused := w.now()
+		w.resume("total")
+		w.pause("total")
+		w.write(random, 10, "total")
+		resumed := w.now()
+		stop()
+		done, err := backup.Restore(w.Context(), w.db, w.repo, "", backup.RestoreOptions{At: paused, Replace: true})
+		require.NoError(w, err)
+		require.Regexp(w, "the backup lacks changes", done.Jobs)
+		w.restore(w, "", backup.RestoreOptions{At: resumed})
+		w.resume("total")
+		amounts, total := w.sums("total")
+		require.Equal(w, amounts, total)
+	})
+}
