@@ -18,7 +18,7 @@ func init() {
 			"r.halt(func() { _ = appendSync(a.s.log, raftlog.Batch{Groups: []raftlog.Write{{Group: r.id, Destroy: true}}}) })",
 		}},
 		{"old timestamps stay readable (M6)", 10, edit{"internal/retention/history.go", " || t < lastWriteIn(le.unchanged, span)", ""}},
-		{"a merge ignores holds (M6)", 10, edit{"merge_eval.go", "case held != 0 && held < st.lastWrite:", "case held != 0 && false:"}},
+		{"a merge ignores holds (M6)", 10, edit{"merge_eval.go", "case held != 0 && held < max(st.lastWrite, st.lastRecord):", "case held != 0 && false:"}},
 		{"sessions are not united (M7)", 10, edit{"internal/session/merge.go", "\tt.now = max(t.now, other.now)\n", "\tclear(other.sessions)\n"}},
 		{"a leftover is removed before the commit arrives (M11)", 10, edit{"replica_destroy.go", " && !s.awaited(r) {", " {"}},
 	} {

@@ -213,7 +213,7 @@ var mutations = []mutant{
 		{"eval_keyrecords.go", "\t\t\tif !r.Crosses(at) {\n", "\t\t\tif true {\n"},
 	}},
 	{name: "a split copies a job's counts to both sides (J3)", seeds: 20, edits: []edit{
-		{"internal/keyrecord/frontier.go", "l, r := f, Frontier{Next: f.Next, Done: f.Done}", "l, r := f, f"},
+		{"../internal/keyrecord/frontier.go", "l, r := f, Frontier{Next: f.Next, Done: f.Done, Backlog: f.Backlog}", "l, r := f, f"},
 	}},
 	{name: "a job that goes by group moves on by one key (J1)", seeds: 20, edits: []edit{
 		{"internal/jobeval/step.go", "p.Next = target.End ", "p.Next = keys.Next(r.Key) "},
@@ -329,7 +329,7 @@ var mutations = []mutant{
 		{"internal/jobeval/follow.go", "\treturn p.revision != f.Revision || ", "\treturn "},
 	}},
 	{name: "a trigger's frontier passes the whole page (Y1)", seeds: 20, edits: []edit{
-		{"internal/jobeval/follow.go", "done.After(f.Calls.Page, out.Taken)", "done.After(f.Calls.Page, len(f.Calls.Page.Changes))"},
+		{"internal/jobeval/follow.go", "e.pass(f, out.Taken)", "e.pass(f, len(f.Calls.Page.Changes))"},
 	}},
 	{name: "a job rests above a change that it has not read (Y5)", seeds: 20, edits: []edit{
 		{"eval_context.go", "since < b.q.lastData", "false"},
