@@ -5,6 +5,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/locuskv/locus/bench/functions/native"
@@ -193,17 +196,9 @@ func readTallies(ctx context.Context, ks *client.Keyspace, suffix string) (*tall
 func (e *events) judgeWindowJob(ctx context.Context, truth *changes) (int, error) {
 	want := windowsOf(truth)
 	var got map[string]windowTotal
-	err := e.awaitJob(ctx, e.window, func() (bool, error) {
-		got = make(map[string]windowTotal)
-		for item, err := range e.windows.Scan(ctx, e.windows.All()) {
-			if err != nil {
-				return false, err
-			}
-			var total windowTotal
-			if err := json.Unmarshal(item.Value, &total); err != nil {
-				return false, violates("", "the window %s has the result %q", item.Key, item.Value)
-			}
-			got[string(item.Key)] = total
+	err := e.awaitJob(ctx, e.window, func() (_ bool, err error) {
+		if got, err = e.readWindows(ctx); err != nil {
+			return false, err
 		}
 		return len(got) >= len(want), judgeWindows(want, got)
 	})
@@ -211,6 +206,21 @@ func (e *events) judgeWindowJob(ctx context.Context, truth *changes) (int, error
 		return 0, err
 	}
 	return len(got), judgeWindows(want, got)
+}
+
+func (e *events) readWindows(ctx context.Context) (map[string]windowTotal, error) {
+	got := make(map[string]windowTotal)
+	for item, err := range e.windows.Scan(ctx, e.windows.All()) {
+		if err != nil {
+			return nil, err
+		}
+		var total windowTotal
+		if err := json.Unmarshal(item.Value, &total); err != nil {
+			return nil, violates("", "the window %s has the result %q", item.Key, item.Value)
+		}
+		got[string(item.Key)] = total
+	}
+	return got, nil
 }
 
 // judgeScheduleJob waits until the schedule is due once more, cancels it, checks its runs, and returns their number.
@@ -246,6 +256,28 @@ func (e *events) judgeScheduleJob(ctx context.Context) (int, error) {
 		return 0, err
 	}
 	return len(ticks), judgeSchedule(s.Created, s.Visited, e.mu.samples, ticks)
+}
+
+// judgeRestored checks the tallies and the windows in a cluster that was restored to a timestamp. e may be nil.
+func (e *events) judgeRestored(ctx context.Context, db *client.DB, at client.Timestamp) error {
+	if e == nil {
+		return nil
+	}
+	truth := byKeyOf(slices.DeleteFunc(slices.Clone(e.watchers[0].seen()), func(s seen) bool {
+		return s.kind != seenWrite || s.timestamp > uint64(at)
+	}))
+	restored := &events{watched: db.Keyspace(watchedKeyspace), tallies: db.Keyspace(native.TallyKeyspace), windows: db.Keyspace(windowKeyspace)}
+	inGroup, sent, err := restored.readTallies(ctx)
+	if err != nil {
+		return err
+	}
+	got, err := restored.readWindows(ctx)
+	if err != nil {
+		return err
+	}
+	// The trigger writes some of the tallies only after the restore, so they are in other windows.
+	maps.DeleteFunc(got, func(name string, _ windowTotal) bool { return strings.HasPrefix(name, native.TallyKind) })
+	return cmp.Or(judgeTallies(truth, inGroup, sent), judgeWindows(windowsOf(truth), got))
 }
 
 // about returns the writes of a watched key, and what each watcher saw of it and of its tally.

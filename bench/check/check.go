@@ -54,6 +54,8 @@ type Options struct {
 	NoEvents bool
 	// NoTransactions leaves out the workloads for transactions.
 	NoTransactions bool
+	// NoBackups leaves out the continuous backup and its restores.
+	NoBackups bool
 	// Keep keeps the logs and data of a run that found no violation.
 	Keep bool
 	// Log, if not nil, receives a line about each fault when it is over, for a table below Heading.
@@ -106,6 +108,7 @@ type Summary struct {
 	LongestPauseMS int64             `json:"longest_pause_ms"`
 	Verdict        Verdict           `json:"verdict"`
 	Transactions   TransactionCounts `json:"transactions"`
+	Backups        BackupCounts      `json:"backups"`
 	// RTTMS is Options.RTT, and MeasuredRTTMS a round trip through a proxy before the nodes have started.
 	RTTMS         float64 `json:"rtt_ms,omitempty"`
 	MeasuredRTTMS float64 `json:"measured_rtt_ms,omitempty"`
@@ -125,7 +128,7 @@ func Run(ctx context.Context, o Options) (s Summary, err error) {
 	}
 	o = o.WithDefaults()
 	s = Summary{Seed: o.Seed, Nodes: o.Nodes, Clients: o.Clients}
-	if !o.NoEvents || !o.NoTransactions {
+	if !o.NoEvents || !o.NoTransactions || !o.NoBackups {
 		o.Args = append(slices.Clone(o.Args), FunctionsFlag)
 	}
 	if slices.Contains(o.Faults, Merge) {
@@ -172,7 +175,12 @@ func startWorkloads(ctx context.Context, l *Load, o Options) error {
 		}
 	}
 	if slices.Contains(o.Faults, Merge) {
-		return l.startMerges(ctx, o.retention())
+		if err := l.startMerges(ctx, o.retention()); err != nil {
+			return err
+		}
+	}
+	if !o.NoBackups { // last, so that its first backup has all keyspaces
+		return l.startBackups(ctx, o)
 	}
 	return nil
 }
@@ -212,6 +220,9 @@ func run(ctx context.Context, c *cluster.Cluster, o Options, s *Summary) (err er
 		return err
 	}
 	if s.Verdict, err = l.Judge(ctx); err != nil {
+		return err
+	}
+	if s.Backups, err = l.backups.judge(ctx); err != nil {
 		return err
 	}
 	return s.checkMerged()

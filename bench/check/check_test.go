@@ -84,6 +84,15 @@ var mutations = []mutant{
 	{"a backfilled entry does not expire", "internal/tables/write.go", []clustertest.Break{
 		{Right: "put(txn.Write{Expires: expires},", Wrong: "put(txn.Write{},"},
 	}, "transfer", 0},
+	{"a restore ignores the deletes in the log", "backup/moment.go", []clustertest.Break{
+		{Right: "!c.Deleted && !live(item)", Wrong: "!live(item)"},
+	}, "transfer", briefly},
+	{"a restore leaves out tasks and messages", "backup/restore_tasks.go", []clustertest.Break{
+		{Right: "if s.manifest.Pending == nil {", Wrong: "if true {"},
+	}, "transfer", briefly},
+	{"a restored trigger has no backlog", "backup/internal/jobstate/backlog.go", []clustertest.Break{
+		{Right: "r.replayPiece(ctx))", Wrong: "nil)"},
+	}, "transfer", briefly},
 }
 
 const briefly = 10 * time.Second

@@ -24,6 +24,7 @@
 //   - Transfers between accounts keep their sum in every snapshot, scan and read-only transaction (accounts.go).
 //   - Transactions that append to lists are strictly serializable, together with gets and snapshots (lists.go).
 //   - Counters in ranges that merge and split are exact in every read, and their snapshots never change (merges.go).
+//   - A restore to a random moment equals a snapshot of that moment, and continues its work exactly once (backups.go).
 //   - The cluster recovers: a range that accepts no write for Pace.Patience after a fault is over is an error too.
 //
 // NB: operations have longer timeouts than any fault lasts, so that few outcomes stay unknown.

@@ -57,6 +57,7 @@ type Load struct {
 	transactions   *transactions // nil: there are no workloads for transactions
 	noTransactions string        // why the cluster can't have them
 
+	backups   *backups     // nil: there is no continuous backup
 	merges    *merges      // nil: there is no workload for merges
 	retention atomic.Int64 // the nodes' retention window, as a time.Duration
 }

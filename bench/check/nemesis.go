@@ -336,6 +336,9 @@ func (n *Nemesis) split(ctx context.Context, rng *rand.Rand) error {
 	if t := n.Load.transactions; t != nil {
 		defer t.split(ctx, rng)
 	}
+	if b := n.Load.backups; b != nil {
+		defer b.orders.split(ctx, rng)
+	}
 	id := rng.IntN(len(n.Load.writers))
 	_, err := n.Load.admin.Keyspace(keyspace).Split(ctx, uniqueKey(id, rng.IntN(n.Load.writers[id].len()+1)))
 	return err

@@ -41,6 +41,7 @@ func TestCheck(t *testing.T) {
 	require.Positive(t, min(e.Changes, e.Deliveries, e.Marks, e.Runs, e.Windows), "%+v", e)
 	x := s.Transactions
 	require.Positive(t, min(x.Transfers, x.Sums, x.Appends, x.ListReads, x.Procedures), "%+v", x)
+	require.Positive(t, min(s.Backups.Restores, s.Backups.Records, s.Backups.Effects), "%+v", s.Backups)
 	require.Equal(t, 1, strings.Count(p.err.String(), " lasted "), p.err.String())
 	left, err := os.ReadDir(tmp)
 	require.NoError(t, err)

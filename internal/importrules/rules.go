@@ -348,7 +348,7 @@ var components = []component{
 		because: "examples show what users can write, and users see no internal package",
 	},
 	{
-		path: "bench", knows: with("api", "queue", "client", "examples", "internal/health", "internal/tableclient", "lock", "internal/version", "server", "sink", "table", "tuple", "udf"),
+		path: "bench", knows: with("api", "backup", "queue", "client", "examples", "internal/health", "internal/tableclient", "lock", "internal/version", "server", "sink", "table", "tuple", "udf"),
 		tests:   []string{"locustest"},
 		because: "load generators and checkers see a cluster from outside",
 	},

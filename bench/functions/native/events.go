@@ -21,12 +21,18 @@ const (
 	tallySent   = "check-tally-sent"
 	// Tick counts its calls in its key, and writes the id of the n-th call under that key followed by "/n".
 	Tick = "check-tick"
+	// TotalChange is a trigger on numbers, with their previous values. It keeps their sum in the CounterKey of their group,
+	// and that of all groups, by messages, in TotalKey of EffectKeyspace.
+	TotalChange = "check-total-change"
+	totalSent   = "check-total-sent"
 )
 
-// Where TallyChange keeps its tallies.
+// Where TallyChange keeps its tallies, and TotalChange its total.
 const (
-	TallySuffix   = "/tally"
-	TallyKeyspace = "check-tallies"
+	TallySuffix    = "/tally"
+	TallyKeyspace  = "check-tallies"
+	EffectKeyspace = "check-effects"
+	TotalKey       = "all/n"
 )
 
 // Names of the functions of "locus bench watch". Each ends in one addition to the CounterKey of a group.
@@ -44,8 +50,12 @@ func eventFunctions() []udf.Function {
 		}),
 		udf.ReadWrite(tallySent, func(_ context.Context, tx udf.Tx, c udf.Change) (bool, error) { return true, tally(tx, c.Key, c) }),
 		udf.ReadWrite(Tick, tick),
-		udf.ReadWrite(Add, func(_ context.Context, tx udf.Tx, _ *struct{}) (int64, error) { return addInGroup(tx, tx.Call().Key) }),
-		udf.ReadWrite(AddChange, func(_ context.Context, tx udf.Tx, c udf.Change) (int64, error) { return addInGroup(tx, c.Key) }),
+		udf.ReadWrite(TotalChange, totalChange),
+		udf.ReadWrite(totalSent, func(_ context.Context, tx udf.Tx, n int64) (int64, error) { return increment(tx, tx.Call().Key, n) }),
+		udf.ReadWrite(Add, func(_ context.Context, tx udf.Tx, _ *struct{}) (int64, error) {
+			return addInGroup(tx, tx.Call().Key, 1)
+		}),
+		udf.ReadWrite(AddChange, func(_ context.Context, tx udf.Tx, c udf.Change) (int64, error) { return addInGroup(tx, c.Key, 1) }),
 		udf.ReadWrite(AddBySend, func(_ context.Context, tx udf.Tx, keyspace string) (int64, error) {
 			return 0, udf.Send[*struct{}](tx, keyspace, tx.Call().Key, Add, nil)
 		}),
@@ -88,19 +98,28 @@ func tally(tx udf.Tx, key []byte, c udf.Change) error {
 
 func tick(_ context.Context, tx udf.Tx, _ *struct{}) (int64, error) {
 	call := tx.Call()
-	n, err := increment(tx, call.Key)
+	n, err := increment(tx, call.Key, 1)
 	if err != nil {
 		return 0, err
 	}
 	return n, tx.Put(fmt.Appendf(nil, "%s/%08d", call.Key, n), fmt.Appendf(nil, "%x", call.ID[:]))
 }
 
-func addInGroup(tx udf.Tx, key []byte) (int64, error) {
-	group, _, _ := bytes.Cut(key, []byte("/"))
-	return increment(tx, []byte(string(group)+CounterKey))
+func totalChange(_ context.Context, tx udf.Tx, c udf.Change) (int64, error) {
+	value, _ := strconv.ParseInt(string(c.Value), 10, 64) // 0 if there is none
+	previous, _ := strconv.ParseInt(string(c.Previous), 10, 64)
+	if err := udf.Send(tx, EffectKeyspace, []byte(TotalKey), totalSent, value-previous); err != nil {
+		return 0, err
+	}
+	return addInGroup(tx, c.Key, value-previous)
 }
 
-func increment(tx udf.Tx, key []byte) (n int64, err error) {
+func addInGroup(tx udf.Tx, key []byte, by int64) (int64, error) {
+	group, _, _ := bytes.Cut(key, []byte("/"))
+	return increment(tx, []byte(string(group)+CounterKey), by)
+}
+
+func increment(tx udf.Tx, key []byte, by int64) (n int64, err error) {
 	value, found, err := tx.Get(key)
 	if found {
 		n, err = strconv.ParseInt(string(value), 10, 64)
@@ -108,5 +127,5 @@ func increment(tx udf.Tx, key []byte) (n int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	return n + 1, tx.Put(key, strconv.AppendInt(nil, n+1, 10))
+	return n + by, tx.Put(key, strconv.AppendInt(nil, n+by, 10))
 }

@@ -44,6 +44,7 @@ that
 - transfers between accounts keep their sum, and transactions that append to lists are strictly serializable
 - the indexes of a table match its records, also while one is added or dropped, and unique values stay unique
 - no fenced write of a former lock holder succeeds, and no job of a work queue is lost or takes effect twice
+- restores of a continuous backup equal snapshots of their moments, and continue triggers, tasks and messages exactly once
 - all replicas are equal
 - every range accepts writes again after each fault
 
@@ -72,6 +73,7 @@ Partitions need every address of 127.0.0.0/8 to belong to this machine, as on Li
 	rttFlag(c, &o.RTT)
 	f.BoolVar(&o.NoEvents, "no-events", false, "leave out watchers, triggers, schedules, windows and the webhook")
 	f.BoolVar(&o.NoTransactions, "no-transactions", false, "leave out the transactions on accounts and lists")
+	f.BoolVar(&o.NoBackups, "no-backups", false, "leave out the continuous backup and its restores")
 	f.BoolVar(&o.Keep, "keep", false, "keep logs and data, and print their directory, even without a violation")
 	f.BoolVar(&o.verbose, "verbose", false, "print each fault when it is over")
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -198,6 +200,7 @@ func printCheck(w io.Writer, s check.Summary, ok bool) {
 	}
 	if ok {
 		printEvents(w, s.Verdict.Events)
+		printBackups(w, s.Backups)
 		fmt.Fprintf(w, "nothing wrong: %s operations on %s registers, %s timestamps in order, equal replicas\n",
 			output.Count(int64(s.Verdict.Operations)), output.Count(int64(s.Verdict.Registers)), output.Count(int64(s.Verdict.Timestamps)))
 	}
@@ -238,4 +241,15 @@ func printEvents(w io.Writer, v check.EventsVerdict) {
 	fmt.Fprintf(w, "trigger        counted %s changes of %s acknowledged writes, in their groups and by messages\n",
 		output.Count(v.Changes), output.Count(v.Writes))
 	fmt.Fprintf(w, "other jobs     %s runs of a schedule, %s results of windows\n", output.Count(v.Runs), output.Count(v.Windows))
+}
+
+// printBackups prints how much was checked of the continuous backup, if there was one.
+func printBackups(w io.Writer, c check.BackupCounts) {
+	if c.Restores == 0 {
+		return
+	}
+	fmt.Fprintf(w, "backup         %d processes were killed and %d gave up; %d moments were refused because --keep had deleted them\n",
+		c.Kills, c.Exits, c.Refused)
+	fmt.Fprintf(w, "restores       %d moments with %s records; %s tasks and messages took effect once, %s of them after a restore\n",
+		c.Restores, output.Count(c.Records), output.Count(c.Effects), output.Count(c.Pending))
 }
