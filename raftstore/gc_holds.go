@@ -12,6 +12,7 @@ import (
 //	type Hold struct {
 //		Timestamp hlc.Timestamp
 //		Deadline  hlc.Timestamp // by this store's clock
+//		Yields    bool          // it gives way as the retention window does (rule C18)
 //	}
 type Hold = retention.Hold
 

@@ -16,8 +16,9 @@ import (
 // Rule C18: A wider retention window only delays garbage collection.
 // Moves and merges wait for Options.Retention alone (rules C9 and M6), and the history that is older is best effort. A
 // store drops it while its disk is nearly full, and shortens it while the versions of one key outgrow the engine's
-// tables. A read that needs dropped history is refused, and tries the other replicas. Checkpoints save the window, so it
-// also holds after a restart without a placement driver.
+// tables. The position of a continuous backup gives way likewise, because it may outlive its process by a day. A read
+// that needs dropped history is refused, and tries the other replicas. Checkpoints save the window, so it also holds
+// after a restart without a placement driver.
 //
 // Without it: a day of overwritten data fills the disks, and the cluster refuses puts until the day is over. Or a
 // decommission takes a day.
@@ -28,6 +29,7 @@ type window struct {
 
 	// The ticker's last view of Store.Window and of Store.affordedWindow.
 	wanted, afforded time.Duration
+	yields           bool // the ticker has seen a position of a backup that has to give way
 }
 
 // SetWindow tells the store the retention window of the cluster; 0: it has none, and Options.Retention applies.
@@ -52,29 +54,35 @@ func (s *Store) affordedWindow() time.Duration {
 	return s.Window()
 }
 
-// collectedWindow returns the age up to which a checkpoint keeps history, apart from holds.
+// collectedWindow returns the age up to which a checkpoint keeps history apart from holds, and bounds the positions of
+// backups in the same way.
 func (s *Store) collectedWindow(now hlc.Timestamp) time.Duration {
-	d := s.affordedWindow()
-	if e, ok := s.engine.(engine.Crowded); ok && d > s.opts.Retention {
+	var from hlc.Timestamp // of the history that the store has room for
+	if s.opts.DiskNearlyFull() {
+		from = now
+	} else if e, ok := s.engine.(engine.Crowded); ok {
 		if upTo := e.ExcessVersions(); upTo > s.holds.Discarded() {
-			d = min(d, max(s.opts.Retention, now.Sub(s.holds.TimeOf(upTo, now))))
+			from = s.holds.TimeOf(upTo, now)
 		}
 	}
-	return d
+	s.holds.Yield(min(from, now.Add(-s.opts.Retention)))
+	return min(s.Window(), max(s.opts.Retention, now.Sub(from)))
 }
 
-// followWindow takes a checkpoint if the window has changed, which saves it and lets the discard sequence advance.
-// REQUIRES: the ticker.
+// followWindow takes a checkpoint if the window has changed, or a backup's position has to give way. That saves the window,
+// and lets the discard sequence advance. REQUIRES: the ticker.
 func (s *Store) followWindow() {
-	w, wanted, afforded := &s.window, s.Window(), s.affordedWindow()
-	if afforded < w.afforded {
-		s.logger.Info("dropping history", "older_than", afforded, "disk_nearly_full", afforded < wanted)
-		s.countHistoryAsGarbage(s.clock.Wall().Add(-afforded))
+	w, wanted, afforded, now := &s.window, s.Window(), s.affordedWindow(), s.clock.Wall()
+	yields := s.opts.DiskNearlyFull() && s.holds.YieldsBelow(now.Add(-afforded), now)
+	drops := afforded < w.afforded || yields && !w.yields
+	if drops {
+		s.logger.Info("dropping history", "older_than", afforded, "disk_nearly_full", afforded < wanted || yields)
+		s.countHistoryAsGarbage(now.Add(-afforded))
 	}
-	if afforded < w.afforded || wanted != w.wanted {
+	if drops || wanted != w.wanted {
 		s.checkpoint(raftlog.Batch{}, nil)
 	}
-	w.wanted, w.afforded = wanted, afforded
+	w.wanted, w.afforded, w.yields = wanted, afforded, yields
 }
 
 // countHistoryAsGarbage makes the engine rewrite its files when the history before a timestamp is discarded. Otherwise

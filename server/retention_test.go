@@ -70,3 +70,46 @@ func TestRetentionOnAFullDisk(t *testing.T) {
 		require.ErrorContains(t, err, "nearly full disk")
 	})
 }
+
+// A backup that has stopped must not keep a full disk full for a day. Other holds stay firm.
+func TestRetentionOfABackupGivesWay(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var full atomic.Bool
+		c := startCluster(t, 1, func(o *Options) {
+			o.MinFreeBytes, o.Retention = 1000, 4*time.Second
+			o.fileSystem = func() (uint64, uint64, error) {
+				if full.Load() {
+					return 10_000, 999, nil
+				}
+				return 10_000, 5000, nil
+			}
+		})
+		ctx, db := t.Context(), openClient(t, c.nodes())
+		ks := db.Keyspace("default")
+		put := func() client.Timestamp {
+			at, err := ks.Put(ctx, []byte("k"), nil)
+			require.NoError(t, err)
+			time.Sleep(2 * time.Second)
+			return at
+		}
+		position := put()
+		require.NoError(t, db.AdvanceBackup(ctx, client.BackupPosition{Name: "stopped", From: position}, 24*time.Hour))
+		put()
+		held, err := db.Snapshot(ctx, client.Hold(time.Hour))
+		require.NoError(t, err)
+		defer held.Close()
+		for range 10 {
+			put()
+		}
+		_, err = ks.Get(ctx, []byte("k"), client.AtTimestamp(position))
+		require.NoError(t, err)
+
+		full.Store(true)
+		time.Sleep(20 * time.Second)
+		_, err = ks.Get(ctx, []byte("k"), client.AtTimestamp(position))
+		require.ErrorAs(t, err, new(*client.TimestampUnavailableError))
+		_, err = ks.Get(ctx, []byte("k"), client.AtTimestamp(held.Timestamp()))
+		require.NoError(t, err)
+	})
+}

@@ -1524,6 +1524,7 @@ type Held struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
 	Deadline      uint64                 `protobuf:"varint,2,opt,name=deadline,proto3" json:"deadline,omitempty"` // by the store's clock
+	Yields        bool                   `protobuf:"varint,3,opt,name=yields,proto3" json:"yields,omitempty"`     // it is the position of a backup, which gives way as the retention window does
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1570,6 +1571,13 @@ func (x *Held) GetDeadline() uint64 {
 		return x.Deadline
 	}
 	return 0
+}
+
+func (x *Held) GetYields() bool {
+	if x != nil {
+		return x.Yields
+	}
+	return false
 }
 
 // RefusedOperator says why a range did not execute an operator.
@@ -3679,10 +3687,11 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x02ms\x18\x02 \x01(\x03R\x02ms\"E\n" +
 	"\x05Holds\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\"\n" +
-	"\x04held\x18\x02 \x03(\v2\x0e.locus.v1.HeldR\x04held\"@\n" +
+	"\x04held\x18\x02 \x03(\v2\x0e.locus.v1.HeldR\x04held\"X\n" +
 	"\x04Held\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x1a\n" +
-	"\bdeadline\x18\x02 \x01(\x04R\bdeadline\"\x95\x01\n" +
+	"\bdeadline\x18\x02 \x01(\x04R\bdeadline\x12\x16\n" +
+	"\x06yields\x18\x03 \x01(\bR\x06yields\"\x95\x01\n" +
 	"\x0fRefusedOperator\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +

@@ -85,10 +85,13 @@ func (t *Table) Expired(now hlc.Timestamp) (ids []string) {
 // not modify the result.
 func (t *Table) Frontier() []*locuspb.Held {
 	if t.frontier == nil {
-		var last uint64
+		var last, lastFirm uint64 // a position may give way (rule C18), so it stands for no other hold
 		for _, h := range t.byTime {
-			if h.Deadline > last {
-				t.frontier, last = append(t.frontier, &locuspb.Held{Timestamp: h.Timestamp, Deadline: h.Deadline}), h.Deadline
+			if h.Deadline > last || h.Deadline > lastFirm && !h.Position {
+				t.frontier = append(t.frontier, &locuspb.Held{Timestamp: h.Timestamp, Deadline: h.Deadline, Yields: h.Position})
+			}
+			if last = max(last, h.Deadline); !h.Position {
+				lastFirm = max(lastFirm, h.Deadline)
 			}
 		}
 	}

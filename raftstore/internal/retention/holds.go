@@ -29,6 +29,7 @@ func (i Interval) Contains(seq ids.Seq) bool { return seq > i.Lo && seq <= i.Hi 
 type Hold struct {
 	Timestamp hlc.Timestamp
 	Deadline  hlc.Timestamp // by this store's clock
+	Yields    bool          // it keeps nothing below the timestamp of Holds.Yield
 }
 
 // Holds decides which old versions the engine may drop: those that no open reader, no timestamp within the retention
@@ -60,6 +61,8 @@ type Holds struct {
 	keptFrom hlc.Timestamp
 	// mergeFloor is the timestamp below which merges have dropped the history of some ranges.
 	mergeFloor hlc.Timestamp
+	// yieldTo is the argument of the last call of Yield.
+	yieldTo hlc.Timestamp
 }
 
 // NewHolds restores the state that a checkpoint names.
@@ -215,6 +218,20 @@ func (h *Holds) Retain(clusterHolds []Hold) (keptFrom hlc.Timestamp) {
 	return h.keptFrom
 }
 
+// Yield makes the holds that yield keep nothing below a timestamp, in place of that of the last call.
+func (h *Holds) Yield(to hlc.Timestamp) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.yieldTo = to
+}
+
+// YieldsBelow reports whether a hold that yields has a timestamp below t at the time now.
+func (h *Holds) YieldsBelow(t, now hlc.Timestamp) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.ContainsFunc(h.clusterHolds, func(p Hold) bool { return p.Yields && p.Timestamp < t && now < p.Deadline })
+}
+
 // KeptFrom returns the timestamp from which all versions are kept; 0: none was ever dropped.
 func (h *Holds) KeptFrom() hlc.Timestamp {
 	h.mu.Lock()
@@ -281,7 +298,11 @@ func (h *Holds) oldestKeptLocked(now hlc.Timestamp) (oldest hlc.Timestamp) {
 		oldest = max(h.unread, h.keptFrom)
 	}
 	for _, p := range h.clusterHolds {
-		if t := max(p.Timestamp, h.keptFrom); now < p.Deadline && (oldest == 0 || t < oldest) {
+		t := max(p.Timestamp, h.keptFrom)
+		if p.Yields {
+			t = max(t, h.yieldTo)
+		}
+		if now < p.Deadline && (oldest == 0 || t < oldest) {
 			oldest = t
 		}
 	}

@@ -45,7 +45,7 @@ func (h *holdTracker) update(s holdStore, m *locuspb.Holds) {
 	}
 	holds := make([]raftstore.Hold, len(m.Held))
 	for i, x := range m.Held {
-		holds[i] = raftstore.Hold{Timestamp: hlc.Timestamp(x.Timestamp), Deadline: hlc.Timestamp(x.Deadline)}
+		holds[i] = raftstore.Hold{Timestamp: hlc.Timestamp(x.Timestamp), Deadline: hlc.Timestamp(x.Deadline), Yields: x.Yields}
 	}
 	h.seen, h.kept = m.Version, m.Version
 	if h.from = s.Retain(holds); len(holds) == 0 {
