@@ -324,7 +324,9 @@ func TestO22KeyspacesComeAndGo(t *testing.T) {
 		require.ErrorContains(t, err, `there was no keyspace "old"`)
 		_, err = Restore(ctx, db, r, "", RestoreOptions{At: unknown.at, Keyspaces: []string{"other"}, Replace: true})
 		require.NoError(t, err)
+		replaced := stateOf(t, db, "other", "new")
 		once(t, db, r, o)
+		replaced.requireIn(t, r)
 
 		// A restored keyspace has records that no feed shows. It is never restored half full.
 		var filling client.Timestamp

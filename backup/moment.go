@@ -203,17 +203,6 @@ func (m *Moment) savedAt(id uint32) client.Timestamp {
 	return 0
 }
 
-// isEmpty reports whether a keyspace has no records. Before load, only those of the full backup count.
-func (m *Moment) isEmpty(ctx context.Context, k keyspace) (bool, error) {
-	if len(m.segments) == 0 || m.index == nil {
-		return pieces(m.manifest.partsOf(k.ID))[0].file == nil, nil
-	}
-	for _, err := range m.Scan(ctx, client.RangeInfo{Keyspace: k.Name}) {
-		return false, err
-	}
-	return true, nil
-}
-
 // load reads and sorts the pending work of the full backup, the key records of the log, and the changes of the wanted
 // keyspaces. If a segment lacks key records, the moment has no pending work. progress counts segments, and may be nil.
 func (m *Moment) load(ctx context.Context, wanted func(keyspace) bool, progress Progress) (err error) {
@@ -303,6 +292,9 @@ func (m *Moment) describe(last segmentName, before, end *definitions, wanted []s
 	m.since = make(map[uint32]client.Timestamp)
 	if m.at < last.end.at {
 		for _, k := range before.lost(end) {
+			if slices.ContainsFunc(end.Keyspaces, func(next loggedKeyspace) bool { return next.Name == k.Name && next.Since <= m.at }) {
+				continue // another keyspace had the name by then
+			}
 			// The full backup may be within the segment. It then lacks a keyspace that was dropped before it.
 			if isWanted(k) && (m.saved[k.ID] || last.after.at >= m.base.Timestamp || slices.Contains(base.Dropped, k.Name)) {
 				return fmt.Errorf("keyspace %q was dropped or replaced between %s and %s, and its last changes are not saved: "+

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/locuskv/locus/backup/internal/pending"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
 )
@@ -73,7 +74,7 @@ type RestoredKeyspace struct {
 // compared, they get names that begin with Unnamed, and then their own, all in one step. If Restore fails before that,
 // it drops them. If the process dies, they stay: drop those that are Unfinished with DB.DropKeyspace.
 //
-// An empty keyspace "default" in the backup is left out unless the options name it, because each cluster has one.
+// A keyspace "default" without records or pending work is left out unless the options name it, because each cluster has one.
 // The distributed locks in the backup are left out too, and a keyspace that is replaced passes on its own.
 // It also passes on its protection and its quota. Otherwise a keyspace gets the quota that it had in the backup, even if its
 // data exceeds that.
@@ -130,7 +131,7 @@ func (s *restorer) prepare(ctx context.Context, r *Repository, id string) error 
 	if err := s.load(ctx, func(k keyspace) bool { return s.wanted(k.Name) }, s.o.Sorted); err != nil {
 		return err
 	}
-	if len(s.segments) > 0 { // only the log shows whether "default" is empty
+	if s.index != nil { // only the index shows whether "default" is in use
 		if err := check(); err != nil {
 			s.Close()
 			return err
@@ -196,7 +197,7 @@ func (s *restorer) choose(ctx context.Context) error {
 		as := s.o.As[k.Name]
 		skip := !s.wanted(k.Name)
 		if k.Name == "default" && len(s.o.Keyspaces) == 0 && as == "" {
-			if skip, err = s.isEmpty(ctx, k); err != nil {
+			if skip, err = s.isUnused(ctx, k); err != nil {
 				return err
 			}
 		}
@@ -248,6 +249,29 @@ func (s *restorer) isFree(ctx context.Context, t *target) (bool, error) {
 		return false, err
 	}
 	return true, nil
+}
+
+// isUnused reports whether a keyspace has neither records nor pending work. Before load, only the full backup's records count.
+func (s *restorer) isUnused(ctx context.Context, k keyspace) (bool, error) {
+	if len(s.segments) == 0 || s.index == nil {
+		if pieces(s.manifest.partsOf(k.ID))[0].file != nil {
+			return false, nil
+		}
+	} else {
+		for _, err := range s.Scan(ctx, client.RangeInfo{Keyspace: k.Name}) {
+			return false, err
+		}
+	}
+	if s.manifest.Pending == nil || s.o.NoJobs {
+		return true, nil
+	}
+	if slices.ContainsFunc(s.manifest.jobs().Definitions, func(j job) bool {
+		return j.Kind != client.JobSchedule && (j.On.ID == k.ID || j.Into.ID == k.ID)
+	}) {
+		return false, nil
+	}
+	waits, err := pending.Waits(s.index.Records, k.layout().All())
+	return !waits, err
 }
 
 // register registers the functions that the cluster lacks.

@@ -103,3 +103,22 @@ func restoreMessage(ctx context.Context, w *Writer, m Message, from, to *Keyspac
 	}
 	return w.Put(ctx, m.Record)
 }
+
+// Waits reports whether a span has a task that is not done, or is the sender or the receiver of an undelivered message.
+func Waits(s Source, span keys.Span) (bool, error) {
+	for rec, err := range s.Records(keyrecord.Task, span) {
+		var task locuspb.Task
+		if err == nil {
+			err = task.UnmarshalVT(rec.Body)
+		}
+		if err != nil || task.State != locuspb.Task_DONE {
+			return true, err
+		}
+	}
+	for m, err := range Undelivered(s, keys.Span{}) {
+		if err != nil || span.Contains(m.Record.Key) || span.Contains(m.Key) {
+			return true, err
+		}
+	}
+	return false, nil
+}

@@ -238,3 +238,14 @@ func TestW9PagesSurviveSplits(t *testing.T) {
 		})
 	}
 }
+
+// A restore leaves out an empty keyspace "default", but not one in which a task waits.
+func TestTaskInAnEmptyDefaultKeyspace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, other := newShop(t), emptyShop(t)
+		must(send.Later(s.ctx, s.DB.Keyspace("default").Key([]byte("a")), 1, client.Delay(time.Hour)))
+		must(backup.Create(s.ctx, s.DB, s.repo, backup.CreateOptions{Init: true}))
+		must(backup.Restore(s.ctx, other.DB, s.repo, "", backup.RestoreOptions{}))
+		require.Len(t, other.tasks(other.DB.Keyspace("default")), 1)
+	})
+}
