@@ -77,7 +77,7 @@ func staggerOf(address string) (stagger int) {
 // of them, if there is the memory for that.
 func engineTuning(capacity uint64, largestTable int64, stagger int) engine.Tuning {
 	const smallDisk, tables = 32 << 30, 16_000
-	t := engine.Tuning{CompactionRate: 64 << 20}
+	t := engine.Tuning{CompactionRate: 64 << 20, KeyBytes: 16 * largestTable}
 	if capacity < smallDisk { // a compaction must fit into the space that stays free
 		t.Level0Tables = 3 + stagger%3
 		return t

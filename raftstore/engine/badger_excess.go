@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"slices"
+
 	"github.com/locuskv/locus/internal/ids"
 )
 
@@ -13,20 +15,16 @@ type Crowded interface {
 
 var _ Crowded = (*Badger)(nil)
 
-// keyBytes returns how much room the versions of one key may take. Badger keeps all that a level has of them in one table.
-// It builds that table in memory, and addresses it with 32 bits. A compaction joins two tables of up to twice this size.
-func keyBytes(tableBytes, memTableBytes int64) int64 {
-	return min(512<<20, max(16*tableBytes, 2*memTableBytes))
-}
-
-// ExcessVersions implements Crowded. Of a table that is a tenth above the limit, a tenth of the sequences is excess, and
-// so on. The result depends only on the tables, so it does not rise while a large one waits for its compaction.
+// ExcessVersions implements Crowded, for a limit of Tuning.KeyBytes. It samples the tables in which versions pile up: those
+// of level 0, and those that one key has stretched beyond the usual size.
 func (b *Badger) ExcessVersions() (upTo ids.Seq) {
-	o := b.db.Opts()
-	limit := keyBytes(o.BaseTableSize, o.MemTableSize)
-	for _, t := range b.tables.pacer.tree.LargeTables(limit) {
-		excess := min(1, float64(t.Bytes-limit)/float64(limit))
-		upTo = max(upTo, ids.Seq(t.Oldest)+ids.Seq(excess*float64(t.Newest-t.Oldest)))
+	const samplesInLimit = 128
+	t := b.tables.tuning
+	for _, versions := range b.tables.pacer.tree.SampleVersions(t.KeyBytes/samplesInLimit, 2*t.TableBytes) {
+		if excess := len(versions) - samplesInLimit; excess > 0 {
+			slices.Sort(versions)
+			upTo = max(upTo, ids.Seq(versions[excess]))
+		}
 	}
 	return upTo
 }

@@ -8,28 +8,37 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 )
 
-// Rule C18: Badger puts all versions of a key into one table. Discarding the excess brings that back below the limit.
+// Rule C18: the excess leaves as many of a key's newest versions as fit the limit, before and after Badger has put them all
+// into one table. Small records beside them, which have many more blocks, do not hide them.
 func TestC18ExcessVersions(t *testing.T) {
 	t.Parallel()
 	const limit, valueBytes = 8 << 20, 64 << 10
-	e, err := OpenBadger(BadgerOptions{Dir: t.TempDir(), MemTableBytes: limit / 2, MinBatchBytes: 512 << 10, Tuning: Tuning{TableBytes: 256 << 10}})
+	e, err := OpenBadger(BadgerOptions{
+		Dir: t.TempDir(), MemTableBytes: 4 << 20, MinBatchBytes: 512 << 10, Tuning: Tuning{TableBytes: 256 << 10, Level0Tables: 20, KeyBytes: limit},
+	})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, e.Close()) })
 	overwrite := func(bytes int) {
 		for range bytes / valueBytes {
-			require.NoError(t, e.Apply([]Batch{{Seq: e.MaxSeq() + 1, Ops: []Op{{Key: treeKey(0), Value: make([]byte, valueBytes)}}}}))
+			ops := []Op{{Key: treeKey(0), Value: make([]byte, valueBytes)}}
+			for i := range 32 {
+				ops = append(ops, Op{Key: treeKey(int(e.MaxSeq())*32 + i + 1), Value: make([]byte, 1000)})
+			}
+			require.NoError(t, e.Apply([]Batch{{Seq: e.MaxSeq() + 1, Ops: ops}}))
 		}
 		e.SetDiscard(max(1, ids.Seq(e.discard.Load())))
-		rewrite(t, e)
+		require.NoError(t, e.flush())
 	}
 	overwrite(limit * 3 / 4)
 	require.Zero(t, e.ExcessVersions())
 
 	overwrite(limit * 3 / 4)
-	excess := e.ExcessVersions()
-	require.InEpsilon(t, uint64(e.MaxSeq()/2), uint64(excess), 0.05, "the table is half above the limit")
+	require.InEpsilon(t, uint64(e.MaxSeq()/3), uint64(e.ExcessVersions()), 0.1, "in level 0")
+	rewrite(t, e)
+	require.InEpsilon(t, uint64(e.MaxSeq()/3), uint64(e.ExcessVersions()), 0.1, "in one table")
 
-	e.SetDiscard(excess)
+	e.SetDiscard(e.MaxSeq() / 2)
 	overwrite(valueBytes)
+	rewrite(t, e)
 	require.Zero(t, e.ExcessVersions())
 }

@@ -14,6 +14,9 @@ type Tuning struct {
 	// BaseMemTables is the target size of the level that receives them, in memtables. If it is much smaller than
 	// Level0Tables, almost everything moves on at once and is written one more time. Default 8.
 	BaseMemTables int
+	// KeyBytes is the size above which Crowded reports the versions of one key. Badger keeps all that a level has of them in
+	// one table, which it builds in memory and addresses with 32 bits. Default 128 MiB.
+	KeyBytes int64
 	// CompactionRate is the bytes a second that compactions write while they keep up. They get faster as they fall
 	// behind. Default: unlimited.
 	CompactionRate int64
@@ -21,6 +24,7 @@ type Tuning struct {
 
 func (t Tuning) withDefaults() Tuning {
 	t.TableBytes = cmp.Or(t.TableBytes, 2<<20)
+	t.KeyBytes = cmp.Or(t.KeyBytes, 128<<20)
 	t.Level0Tables = cmp.Or(t.Level0Tables, 5)
 	t.BaseMemTables = cmp.Or(t.BaseMemTables, 8)
 	return t

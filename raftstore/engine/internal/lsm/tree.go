@@ -14,6 +14,7 @@ package lsm
 import (
 	"fmt"
 	"reflect"
+	"sort"
 	"sync"
 	"time"
 
@@ -132,22 +133,25 @@ func (t *Tree) FirstKeys(level int) (keys [][]byte) {
 	return keys
 }
 
-// LargeTable is a table that has grown beyond the usual size, because its last key has many versions.
-type LargeTable struct {
-	Bytes          int64
-	Oldest, Newest uint64 // the oldest version of the last key, and the newest in the table
-}
-
-// LargeTables returns the tables below level 0 that have more than limit bytes.
-func (t *Tree) LargeTables(limit int64) (large []LargeTable) {
-	for _, l := range t.levels[1:] {
+// SampleVersions returns versions by key, one for every step bytes of the tables of level 0, and of other tables that have more
+// than large bytes. It reads only their indexes.
+func (t *Tree) SampleVersions(step, large int64) map[string][]uint64 {
+	samples := map[string][]uint64{}
+	for n, l := range t.levels {
 		l.each(func(tb *table.Table) {
-			if tb.Size() > limit {
-				large = append(large, LargeTable{tb.Size(), y.ParseTs(tb.Biggest()), tb.MaxVersion()})
+			if n > 0 && tb.Size() <= large {
+				return
+			}
+			index, block := t.indexField.of(reflect.ValueOf(tb)), new(fb.BlockOffset)
+			for at := step / 2; at < tb.Size(); at += step {
+				after := sort.Search(index.OffsetsLength(), func(i int) bool { return index.Offsets(block, i) && int64(block.Offset()) > at })
+				index.Offsets(block, after-1) // the first block is at offset 0
+				key := string(y.ParseKey(block.KeyBytes()))
+				samples[key] = append(samples[key], y.ParseTs(block.KeyBytes()))
 			}
 		})
 	}
-	return large
+	return samples
 }
 
 // TableIDs returns the ids of the tables of a level.
