@@ -29,7 +29,7 @@ func (f *AtFlag) Set(text string) (err error) {
 }
 
 func (f *AtFlag) String() string { return f.text }
-func (*AtFlag) Type() string     { return "time" }
+func (*AtFlag) Type() string     { return "timestamp" }
 
 // Given reports whether the command line has the flag.
 func (f *AtFlag) Given() bool { return f.text != "" }
