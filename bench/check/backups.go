@@ -74,7 +74,8 @@ func (b *backups) repository() string { return filepath.Join(b.load.cluster.Dir(
 // follow runs a backup process for a random time, and kills it. The goroutine with the id 1 runs a second one now and then.
 func (b *backups) follow(_ context.Context, id, _ int, rng *rand.Rand) {
 	period := max(b.o.Time/fullBackups, 2*time.Second)
-	b.load.sleep(time.Duration(rng.Int64N(int64(period)/4 + int64(id)*2*int64(period))))
+	life := min(period, 5*time.Second) // on average
+	b.load.sleep(time.Duration(rng.Int64N(int64(life)/4 + int64(id)*2*int64(life))))
 	p, err := child.Spec{
 		Name: "the backup process", Path: b.o.Binary, Log: filepath.Join(b.load.cluster.Dir(), fmt.Sprintf("backup%d.log", id+1)),
 		Env: slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "LOCUS_") }),
@@ -87,7 +88,7 @@ func (b *backups) follow(_ context.Context, id, _ int, rng *rand.Rand) {
 		b.load.fail(err)
 		return
 	}
-	b.load.sleep(time.Duration(rng.Float64() * rng.Float64() * float64(4*period))) // often briefly, and sometimes beyond a fault
+	b.load.sleep(time.Duration(rng.Float64() * rng.Float64() * float64(4*life))) // often briefly, and sometimes beyond a fault
 	p.Kill()
 	const killed, unavailable = -1, 5
 	switch p.ExitCode() {
