@@ -368,7 +368,9 @@ func (c *creator) newManifest(ctx context.Context) (*manifest, error) {
 	m.Keyspaces, m.Parts = nil, nil
 	for _, k := range c.plan.Keyspaces {
 		if dropped[k.ID] {
-			m.Dropped = append(m.Dropped, k.Name)
+			if m.Dropped = append(m.Dropped, k.Name); m.Follower {
+				m.Omitted = append(m.Omitted, Omission{Kind: "records", Keyspace: k.Name, Reason: "it was dropped or replaced during the full backup"})
+			}
 		} else {
 			m.Keyspaces = append(m.Keyspaces, k)
 		}

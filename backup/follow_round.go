@@ -225,8 +225,7 @@ func (f *follower) read(ctx context.Context, s *segment, d *definitions, w *entr
 	}
 	var refused sync.Once
 	room, copying := feedread.NewRoom(), make(chan struct{}, atOnce)
-	return parallel.Limited(ctx, len(d.Keyspaces), smallAtOnce, func(ctx context.Context, i int) (err error) {
-		k := &d.Keyspaces[i]
+	one := func(ctx context.Context, k *loggedKeyspace) (err error) {
 		before, known := f.definitions.keyspace(k.ID)
 		r := feedread.Request{
 			Span: k.layout().All(), From: hlc.Timestamp(s.name.after.at), To: hlc.Timestamp(s.name.end.at),
@@ -258,11 +257,23 @@ func (f *follower) read(ctx context.Context, s *segment, d *definitions, w *entr
 			}
 		}
 		return nil
-	})
+	}
+	// The round begins again if a keyspace is dropped before it is read. New ones are the likeliest to go, so they come
+	// first, the newest at the front, and don't compete with the others.
+	isNew := func(k loggedKeyspace) bool { _, known := f.definitions.keyspace(k.ID); return !known }
+	old := max(0, slices.IndexFunc(d.Keyspaces, isNew))
+	for _, some := range [][]loggedKeyspace{d.Keyspaces[old:], d.Keyspaces[:old]} {
+		err := parallel.Limited(ctx, len(some), smallAtOnce, func(ctx context.Context, i int) error { return one(ctx, &some[len(some)-1-i]) })
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // copy emits the records of a keyspace that has appeared, as of the earliest timestamp of a segment at which it can be
-// read, and returns that timestamp. Most such keyspaces are new, and empty then.
+// read, and returns that timestamp. Most such keyspaces are new, and empty then. The timestamp is below the segment's end,
+// so it shows which segment has the copy.
 func (f *follower) copy(ctx context.Context, k keyspace, n segmentName, emit func(*locuspb.Change) error) (client.Timestamp, error) {
 	ks, layout := f.db.Keyspace(k.Name), k.layout()
 	at, rest, begun := n.after.at, client.RangeInfo{Keyspace: k.Name}, false
@@ -285,12 +296,12 @@ func (f *follower) copy(ctx context.Context, k keyspace, n segmentName, emit fun
 		switch {
 		case !ok:
 			return at, err
-		case begun || at == n.end.at || early.Oldest > n.end.at:
+		case begun || at == n.end.at-1 || early.Oldest >= n.end.at:
 			return 0, errMoved
 		case early.Oldest > at:
 			at = early.Oldest
 		default:
-			at = n.end.at
+			at = n.end.at - 1
 		}
 	}
 }

@@ -29,7 +29,7 @@ const listings = 10
 // A keyspace must have the same ID before the timestamp is chosen, after it is chosen, and at the end of the backup
 // (creator.dropped). A keyspace that is in only one of the first two lists may or may not exist at the timestamp, so
 // take tries again. A keyspace that is dropped later is omitted and reported. The backup fails instead if the user
-// selected that keyspace, or if another keyspace has taken its name.
+// selected that keyspace, or if another keyspace has taken its name and no follower logs that one.
 //
 // Keyspaces that a restore is filling are never included, and the backup fails if one of them receives its final name
 // in the meantime. The placement driver confirms its term before it lists keyspaces (currentDriverCall in package
@@ -141,23 +141,26 @@ func (s selection) choose(all []client.KeyspaceInfo) (found choice, err error) {
 // meanwhile. They are left out, unless the user chose them (rule O2).
 //
 // It is an error if another keyspace has got the name of one, or if a restore has given a keyspace its real name. The
-// backup would have neither the old nor the new one, and seem to have all.
+// backup would have neither the old nor the new one, and seem to have all. A follower's backup of all keyspaces goes on,
+// because the log has the new one.
 func (c *creator) dropped(ctx context.Context) (gone map[uint32]bool, err error) {
 	all, err := c.db.Keyspaces(ctx)
 	if err != nil {
 		return nil, err
 	}
 	gone, exist, taken := make(map[uint32]bool), make(map[uint32]string), make(map[string]bool)
+	logged := c.plan.Follower && len(c.plan.Selected) == 0
 	for _, k := range all {
 		exist[k.ID], taken[k.Name] = k.Name, true
-		if len(c.plan.Selected) == 0 && !slices.Contains(c.plan.Excluded, k.Name) && slices.Contains(c.plan.Unfinished, k.ID) && !keys.ForRestores(k.Name) {
+		if !logged && len(c.plan.Selected) == 0 && !slices.Contains(c.plan.Excluded, k.Name) &&
+			slices.Contains(c.plan.Unfinished, k.ID) && !keys.ForRestores(k.Name) {
 			return nil, &KeyspaceChangedError{Name: k.Name, Again: true}
 		}
 	}
 	for _, k := range c.plan.Keyspaces {
 		switch {
 		case exist[k.ID] == k.Name:
-		case taken[k.Name] || exist[k.ID] != "":
+		case !logged && (taken[k.Name] || exist[k.ID] != ""):
 			return nil, &KeyspaceChangedError{Name: k.Name, Again: true}
 		case len(c.plan.Selected) > 0:
 			return nil, &KeyspaceChangedError{Name: k.Name}

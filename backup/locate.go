@@ -111,7 +111,7 @@ func (m *Moment) advance(ctx context.Context, o MomentOptions) error {
 	case o.At > m.at:
 		return m.continueTo(ctx, o.At, o.Keyspaces)
 	case lacks:
-		return fmt.Errorf("backup %s has no keyspace %q", m.place.id, name)
+		return fmt.Errorf("keyspace %q %w", name, errNotSaved)
 	}
 	return nil
 }

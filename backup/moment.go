@@ -278,16 +278,18 @@ func (m *Moment) continueTo(ctx context.Context, at client.Timestamp, wanted []s
 		}
 	}
 	m.at, m.segments = at, chain[1:]
-	return m.describe(chain[len(chain)-1], two[0], two[1], wanted)
+	return m.describe(chain[0].end.at, chain[len(chain)-1], two[0], two[1], wanted)
 }
 
-// errNotSaved says that a full backup lacks a keyspace whose earlier records the log lacks too.
-var errNotSaved = errors.New("was being dropped or restored while the full backup was made")
+// errNotSaved says that a full backup and the segments after it lack a part of a keyspace. An older backup may have it.
+var errNotSaved = errors.New("is missing from the full backup before that time, or from the changes that follow it")
 
 // describe gives the manifest the definitions of the moment, which lies in a segment. before and end are the definitions at
-// the two ends of the segment.
-func (m *Moment) describe(last segmentName, before, end *definitions, wanted []string) error {
-	isWanted := func(k loggedKeyspace) bool { return len(wanted) == 0 || slices.Contains(wanted, k.Name) }
+// the two ends of the segment. The segments of the moment begin at from.
+func (m *Moment) describe(from client.Timestamp, last segmentName, before, end *definitions, wanted []string) error {
+	isWanted := func(k loggedKeyspace) bool {
+		return len(wanted) == 0 || slices.Contains(wanted, k.Name) || k.Protected && slices.Contains(wanted, keys.Partner(k.Name))
+	}
 	d, base := end, m.manifest
 	m.since = make(map[uint32]client.Timestamp)
 	if m.at < last.end.at {
@@ -295,8 +297,7 @@ func (m *Moment) describe(last segmentName, before, end *definitions, wanted []s
 			if slices.ContainsFunc(end.Keyspaces, func(next loggedKeyspace) bool { return next.Name == k.Name && next.Since <= m.at }) {
 				continue // another keyspace had the name by then
 			}
-			// The full backup may be within the segment. It then lacks a keyspace that was dropped before it.
-			if isWanted(k) && (m.saved[k.ID] || last.after.at >= m.base.Timestamp || slices.Contains(base.Dropped, k.Name)) {
+			if isWanted(k) {
 				return fmt.Errorf("keyspace %q was dropped or replaced between %s and %s, and its last changes are not saved: "+
 					"restore it as of %s, or select other keyspaces (-k)", k.Name, timeOf(last.after.at), timeOf(last.end.at), last.after.at)
 			}
@@ -308,13 +309,13 @@ func (m *Moment) describe(last segmentName, before, end *definitions, wanted []s
 		base.Users = d.Users
 	}
 	for _, k := range d.Keyspaces {
-		unsaved := !m.saved[k.ID] && k.Since <= m.base.Timestamp && slices.Contains(base.Unfinished, k.ID) ||
-			!m.saved[k.ID] && k.Since < m.base.Timestamp && slices.Contains(base.Dropped, k.Name)
+		// Either the segments have the log's copy of the keyspace, or they have all its changes since the full backup.
+		unsaved := !m.saved[k.ID] && k.Since < from || m.saved[k.ID] && k.Since > m.base.Timestamp
 		switch {
 		case unsaved && isWanted(k):
 			return fmt.Errorf("keyspace %q %w", k.Name, errNotSaved)
 		case unsaved:
-		case k.Since > m.at && !m.saved[k.ID]:
+		case k.Since > m.at:
 			reason := "it was created or restored later, by " + timeOf(k.Since)
 			base.Omitted = append(base.Omitted, Omission{Kind: "records", Keyspace: k.Name, Reason: reason})
 		default:
