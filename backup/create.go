@@ -50,7 +50,7 @@ type CreateOptions struct {
 	// Note, if not nil, gets a log message while the backup waits for the cluster. Calls don't overlap.
 	Note func(text string)
 
-	follower bool // see plan.Follower
+	fullEvery time.Duration // see plan.FullEvery
 }
 
 const (
@@ -186,7 +186,7 @@ func (c *creator) begin(ctx context.Context, o CreateOptions) error {
 	if o.Resume != "" {
 		return c.resume(ctx, status.ClusterID, o)
 	}
-	c.plan = &plan{Cluster: status.ClusterID, selection: selection{nameSet(o.Keyspaces), nameSet(o.Exclude)}, WithUsers: o.Users, Follower: o.follower}
+	c.plan = &plan{Cluster: status.ClusterID, selection: selection{nameSet(o.Keyspaces), nameSet(o.Exclude)}, WithUsers: o.Users, FullEvery: o.fullEvery}
 	if c.plan.Selected != nil && c.plan.Excluded != nil {
 		return errSelectedAndExcluded
 	}
@@ -368,7 +368,7 @@ func (c *creator) newManifest(ctx context.Context) (*manifest, error) {
 	m.Keyspaces, m.Parts = nil, nil
 	for _, k := range c.plan.Keyspaces {
 		if dropped[k.ID] {
-			if m.Dropped = append(m.Dropped, k.Name); m.Follower {
+			if m.Dropped = append(m.Dropped, k.Name); m.byFollower() {
 				m.Omitted = append(m.Omitted, Omission{Kind: "records", Keyspace: k.Name, Reason: "it was dropped or replaced during the full backup"})
 			}
 		} else {

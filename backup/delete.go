@@ -84,7 +84,9 @@ const abandoned = 48 * time.Hour
 // Keep deletes old backups, and returns their ids. own is the backup that the caller has just made. Keep retains the n
 // newest complete backups of the same cluster and keyspaces. It also retains own and all newer ones, because another
 // process may have just made them and be about to delete own. It deletes the cluster's incomplete backups that are 48 h
-// older than own. Of a continuous backup it deletes the changes before the oldest backup that it retains.
+// older than own. Of a continuous backup it deletes the changes before the oldest backup that it retains. It does not count
+// a follower's backup that the next one follows within half of FollowOptions.FullEvery, as after a gap or with two followers,
+// because that would shorten the restorable time.
 //
 // Backups that can't be read are kept, because they may cover other keyspaces. If there are any, the error is
 // *UnreadableError.
@@ -134,7 +136,7 @@ func (r *Repository) outdated(ctx context.Context, own Info, n int) (old []place
 	if err != nil {
 		return nil, nil, err
 	}
-	kept := 0 // complete backups that stay
+	kept, counted := 0, Newest // how many complete backups count towards n, and the timestamp of the last
 	for _, p := range places {
 		if p.cluster != own.Cluster {
 			continue
@@ -164,10 +166,10 @@ func (r *Repository) outdated(ctx context.Context, own Info, n int) (old []place
 			if !slices.Equal(l.Selected, own.Selected) || !slices.Equal(l.Excluded, own.Excluded) {
 				continue
 			}
-			if kept < n || p.id >= own.ID {
-				kept++
-			} else {
+			if kept >= n && p.id < own.ID {
 				old = append(old, p)
+			} else if counted == Newest || counted.Time().Sub(l.at().Time()) >= l.FullEvery/2 {
+				kept, counted = kept+1, l.at()
 			}
 		}
 	}

@@ -131,7 +131,7 @@ func (f *follower) begin(ctx context.Context, r *Repository) error {
 		return err
 	}
 	f.log = r.log(status.ClusterID, f.selection)
-	if _, err := f.chooseNow(ctx, f.db); err != nil || !absent {
+	if _, err := f.chooseNow(ctx, f.db, true); err != nil || !absent {
 		return err
 	}
 	if err = r.init(ctx); err != nil && r.checkWritable(ctx) == nil {

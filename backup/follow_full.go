@@ -106,7 +106,7 @@ func (b *fullBackups) look(ctx context.Context, from client.Timestamp) (unfinish
 			newest = found.at()
 			break
 		}
-		if unfinished == "" && found.Follower && found.at() >= from {
+		if unfinished == "" && found.byFollower() && found.at() >= from {
 			unfinished = found.Backup
 		}
 	}
@@ -130,7 +130,7 @@ func (b *fullBackups) take(ctx context.Context, unfinished string) error {
 	repo := b.log.repo
 	o := CreateOptions{
 		Keyspaces: b.Selected, Exclude: b.Excluded, NoJobs: b.o.NoJobs, Users: b.o.Users, BytesPerSecond: b.o.BytesPerSecond,
-		Note: b.notes.tell, Resume: unfinished, follower: true,
+		Note: b.notes.tell, Resume: unfinished, fullEvery: b.o.FullEvery,
 	}
 	info, err := Create(ctx, b.db, repo, o)
 	if failed, begun := errors.AsType[*IncompleteError](err); unfinished != "" && err != nil && ctx.Err() == nil && (!begun || !failed.Resumable) {
@@ -139,6 +139,10 @@ func (b *fullBackups) take(ctx context.Context, unfinished string) error {
 		}
 		o.Resume = ""
 		info, err = Create(ctx, b.db, repo, o)
+		// Otherwise each failure would leave its files until one succeeds. If the delete fails, Keep repeats it.
+		if _, _, state := repo.complete(ctx, unfinished); info.ID != "" && errors.Is(state, errIncomplete) {
+			_ = repo.Delete(ctx, unfinished)
+		}
 	}
 	if err != nil {
 		return err

@@ -61,7 +61,7 @@ func (f *follower) fresh(ctx context.Context) (client.Timestamp, error) {
 		for _, k := range f.definitions.Keyspaces {
 			known = append(known, k.keyspace)
 		}
-	} else if found, err := f.chooseNow(ctx, f.db); err == nil {
+	} else if found, err := f.chooseNow(ctx, f.db, false); err == nil {
 		known = found.chosen
 	}
 	fresh, err := f.freshFor(ctx, f.db, known)

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/locustest"
 )
 
@@ -482,5 +483,57 @@ func TestMomentOfALostCluster(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, at, done.At)
 		require.Equal(t, []string{"k=v"}, values(t, db.Keyspace("default")))
+	})
+}
+
+// Two followers may begin a full backup at the same time. If both counted, --keep 2 would leave seconds of history.
+func TestKeepCountsTwinBackupsOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		db, r, ctx, o := startCluster(t, 1), openDir(t), t.Context(), FollowOptions{FullEvery: 20 * time.Second, Keep: 2}
+		once(t, db, r, o)
+		putText(t, db.Keyspace("default"), "k", "v")
+		early := stateOf(t, db, "default")
+		time.Sleep(o.FullEvery)
+		once(t, db, r, o)
+		twin, err := Create(ctx, db, r, CreateOptions{fullEvery: o.FullEvery})
+		require.NoError(t, err)
+		deleted, err := r.Keep(ctx, twin, o.Keep)
+		require.NoError(t, err)
+		require.Empty(t, deleted)
+		early.requireIn(t, r)
+	})
+}
+
+// Without full backups that complete, or with failed ones that stay, the repository would grow for ever.
+func TestFollowerGetsOverFailedFullBackups(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		db, r, ctx := startCluster(t, 1), openDir(t), t.Context()
+		newKeyspaces(t, db, "a", "b")
+		o := FollowOptions{Keyspaces: []string{"a", "b"}, FullEvery: 20 * time.Second}
+		once(t, db, r, o)
+		failed, err := Create(ctx, db, r.with(func(name string) error {
+			if strings.HasSuffix(name, manifestName) {
+				return errKilled
+			}
+			return nil
+		}), CreateOptions{Keyspaces: o.Keyspaces, fullEvery: o.FullEvery})
+		require.ErrorIs(t, err, errKilled)
+		saved, err := r.plan(ctx, place{failed.Cluster, failed.ID})
+		require.NoError(t, err)
+		saved.Timestamp = uint64(hlc.Timestamp(saved.Timestamp).Add(time.Hour)) // the cluster refuses to resume that
+		require.NoError(t, r.write(ctx, planFile, place{failed.Cluster, failed.ID}.file(planName), saved))
+
+		stop := following(t, db, r, o)
+		time.Sleep(time.Second)
+		require.NoError(t, db.DropKeyspace(ctx, "b"))
+		time.Sleep(30 * time.Second)
+		require.Contains(t, stop(), "is complete")
+		all, err := r.List(ctx)
+		require.NoError(t, err)
+		require.Len(t, all, 2)
+		require.Equal(t, []string{"a"}, all[0].Keyspaces)
+		require.True(t, all[0].Complete && all[1].Complete)
 	})
 }

@@ -28,8 +28,8 @@ const listings = 10
 // Rule O2: A backup includes only keyspaces whose identity did not change.
 // A keyspace must have the same ID before the timestamp is chosen, after it is chosen, and at the end of the backup
 // (creator.dropped). A keyspace that is in only one of the first two lists may or may not exist at the timestamp, so
-// take tries again. A keyspace that is dropped later is omitted and reported. The backup fails instead if the user
-// selected that keyspace, or if another keyspace has taken its name and no follower logs that one.
+// take tries again. A keyspace that is dropped later is omitted and reported. Unless a follower makes it, the backup
+// fails instead if the user selected that keyspace, or if another keyspace has taken its name.
 //
 // Keyspaces that a restore is filling are never included, and the backup fails if one of them receives its final name
 // in the meantime. The placement driver confirms its term before it lists keyspaces (currentDriverCall in package
@@ -42,7 +42,7 @@ const listings = 10
 // TestReplacedDriverAnswersNothing.
 func (c *creator) take(ctx context.Context, snapshot func(context.Context, ...client.ReadOption) (*client.Snapshot, error)) error {
 	for range listings {
-		before, err := c.plan.chooseNow(ctx, c.db)
+		before, err := c.plan.chooseNow(ctx, c.db, !c.plan.byFollower())
 		if err != nil {
 			return err
 		}
@@ -59,7 +59,7 @@ func (c *creator) take(ctx context.Context, snapshot func(context.Context, ...cl
 		if err != nil {
 			return err
 		}
-		after, err := c.plan.chooseNow(ctx, c.db)
+		after, err := c.plan.chooseNow(ctx, c.db, !c.plan.byFollower())
 		if err == nil && slices.Equal(before.chosen, after.chosen) && slices.Equal(before.unfinished, after.unfinished) {
 			c.plan.Keyspaces, c.plan.Unfinished = after.chosen, after.unfinished
 			return nil
@@ -103,14 +103,14 @@ type choice struct {
 	unfinished []uint32 // ids of the keyspaces that restores are filling
 }
 
-// chooseNow lists the keyspaces of the selection. Those that it names must exist.
-func (s selection) chooseNow(ctx context.Context, db *client.DB) (found choice, err error) {
+// chooseNow lists the keyspaces of the selection. If strict is set, those that it names must exist.
+func (s selection) chooseNow(ctx context.Context, db *client.DB, strict bool) (found choice, err error) {
 	all, err := db.Keyspaces(ctx)
 	if err != nil {
 		return found, err
 	}
 	for _, name := range s.Selected {
-		if !slices.ContainsFunc(all, func(k client.KeyspaceInfo) bool { return k.Name == name }) {
+		if strict && !slices.ContainsFunc(all, func(k client.KeyspaceInfo) bool { return k.Name == name }) {
 			return found, &client.KeyspaceNotFoundError{Name: name}
 		}
 	}
@@ -141,15 +141,15 @@ func (s selection) choose(all []client.KeyspaceInfo) (found choice, err error) {
 // meanwhile. They are left out, unless the user chose them (rule O2).
 //
 // It is an error if another keyspace has got the name of one, or if a restore has given a keyspace its real name. The
-// backup would have neither the old nor the new one, and seem to have all. A follower's backup of all keyspaces goes on,
-// because the log has the new one.
+// backup would have neither the old nor the new one, and seem to have all. A follower's backup goes on in all these
+// cases, because the log has the new one.
 func (c *creator) dropped(ctx context.Context) (gone map[uint32]bool, err error) {
 	all, err := c.db.Keyspaces(ctx)
 	if err != nil {
 		return nil, err
 	}
 	gone, exist, taken := make(map[uint32]bool), make(map[uint32]string), make(map[string]bool)
-	logged := c.plan.Follower && len(c.plan.Selected) == 0
+	logged := c.plan.byFollower()
 	for _, k := range all {
 		exist[k.ID], taken[k.Name] = k.Name, true
 		if !logged && len(c.plan.Selected) == 0 && !slices.Contains(c.plan.Excluded, k.Name) &&
@@ -162,7 +162,7 @@ func (c *creator) dropped(ctx context.Context) (gone map[uint32]bool, err error)
 		case exist[k.ID] == k.Name:
 		case !logged && (taken[k.Name] || exist[k.ID] != ""):
 			return nil, &KeyspaceChangedError{Name: k.Name, Again: true}
-		case len(c.plan.Selected) > 0:
+		case !logged && len(c.plan.Selected) > 0:
 			return nil, &KeyspaceChangedError{Name: k.Name}
 		default:
 			gone[k.ID] = true

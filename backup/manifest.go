@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"time"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
@@ -38,8 +39,8 @@ type plan struct {
 	Unfinished []uint32 `json:"unfinished,omitempty"`
 	// WithUsers says that the manifest gets the users, also if the backup is resumed.
 	WithUsers bool `json:"with_users,omitempty"`
-	// Follower says that Follow has begun the backup, so that another follower may resume it.
-	Follower bool `json:"follower,omitempty"`
+	// FullEvery is set if Follow has begun the backup. A log then continues it, and another follower may resume it.
+	FullEvery time.Duration `json:"full_every_ns,omitempty"`
 	// Hold is the id of the hold on the timestamp. A process that resumes the backup takes one of its own, and releases this.
 	Hold []byte `json:"hold,omitempty"`
 	// Parts are the spans of the keyspaces that are read by themselves. Those of a keyspace follow each other in the
@@ -212,6 +213,8 @@ func (p *plan) checkParts(known map[uint32]bool) error {
 }
 
 func (p *plan) at() client.Timestamp { return client.Timestamp(p.Timestamp) }
+
+func (p *plan) byFollower() bool { return p.FullEvery > 0 }
 
 // named returns the keyspace with a name.
 func (p *plan) named(name string) (keyspace, bool) {
