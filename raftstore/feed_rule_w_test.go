@@ -3,16 +3,21 @@ package raftstore
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/feed"
 )
 
@@ -383,6 +388,46 @@ func TestW7AHotKey(t *testing.T) {
 			}
 		}
 	})
+}
+
+// versionCounter counts the versions that an engine has yielded.
+type versionCounter struct {
+	engine.Engine
+	count int
+}
+
+func (e *versionCounter) Versions(span keys.Span, after, upTo ids.Seq, f func(engine.Record) bool) error {
+	return e.Engine.Versions(span, after, upTo, func(r engine.Record) bool { e.count++; return f(r) })
+}
+
+// Rule W7: the work for a page of a hot key does not grow with the key's later changes.
+//
+// *Breaks:* a backup that has fallen behind reads a busy key more slowly than it is written, and never catches up.
+func TestW7CatchingUpTakesLinearWork(t *testing.T) {
+	versions := new(versionCounter)
+	c := newTestCluster(t, 1, func(o *Options) { o.TailBytes, versions.Engine, o.Engine = 1, o.Engine, versions })
+	from := c.ok(testRange, put("~", "")).ts()
+	const writes = 1000
+	want, got, last := map[string][]string{}, map[string][]string{}, from
+	for i := range writes {
+		name := []string{"x", "x", "x", "y"}[i/50%4] // each key has pauses
+		if i%333 == 0 {
+			name = fmt.Sprint("x", i) // between the hot keys
+		}
+		last = c.ok(testRange, put(name, fmt.Sprint(i))).ts()
+		want[string(key(name))] = append(want[string(key(name))], fmt.Sprint(i))
+	}
+	for done := (frontier.Frontier{{Span: keys.Span{Start: key("a"), End: key("z")}, Done: from}}); done.Resolved() < last; {
+		piece := done[slices.IndexFunc(done, func(p frontier.Piece) bool { return p.Done < last })]
+		op := &locuspb.ChangesRequest{Span: api.SpanToProto(piece.Span), From: uint64(piece.Done), MaxBytes: 10 * feed.ChangeOverhead}
+		page := c.node(1).readChanges(testRange, op).page()
+		for _, change := range page.Changes {
+			got[string(change.Key)] = append(got[string(change.Key)], string(change.Value))
+		}
+		done = done.After(page, len(page.Changes))
+	}
+	require.Equal(t, want, got)
+	require.Less(t, versions.count, 5*writes)
 }
 
 // Rule W8: a record that leaves the selection arrives as a delete.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/locuskv/locus/api/locuspb"
@@ -395,44 +396,51 @@ func (p *page) addRecords(span keys.Span, seq ids.Seq) error {
 	return p.damaged(it.Err())
 }
 
-// keyVersions are the versions of one key, newest first.
+// keyVersions are versions of one key, newest first.
 type keyVersions struct {
 	key   []byte
-	list  []engine.Record // without keys; without values once these would not fit into a page
+	list  []engine.Record // without keys
 	bytes int
+	// hot says that the key has more versions than fill a page, so that the list lacks the oldest.
+	hot bool
+}
+
+// add appends a version and returns true, unless the list already fills a page of most bytes.
+func (k *keyVersions) add(r engine.Record, most int) bool {
+	if k.hot = k.bytes >= most; !k.hot {
+		k.list = append(k.list, engine.Record{Version: r.Version, Deleted: r.Deleted, Value: bytes.Clone(r.Value)})
+		k.bytes += len(r.Value) + ChangeOverhead
+	}
+	return !k.hot
+}
+
+// eachVersion is Engine.Versions without the versions that recovery has taken back, which later ones repeat (rule W3).
+func (p *page) eachVersion(span keys.Span, after, upTo ids.Seq, v *versions, f func(engine.Record) bool) error {
+	return p.o.Engine.Versions(span, after, upTo, func(r engine.Record) bool {
+		return slices.ContainsFunc(v.undone, func(u retention.Interval) bool { return u.Contains(r.Version) }) || f(r)
+	})
 }
 
 // addVersions adds the changes of key after key from the engine, and then sorts them by timestamp.
-func (p *page) addVersions(v *versions) error {
-	var k keyVersions
-	var failed error
-	more, most := true, p.most/ChangeOverhead+3 // so many versions of one key fill a page, whatever their size
-	err := p.o.Engine.Versions(storefmt.DataSpan(p.span), v.after, v.upTo, func(r engine.Record) bool {
-		// Recovery has taken such a version back, and a later one repeats it (rule W3).
-		if slices.ContainsFunc(v.undone, func(u retention.Interval) bool { return u.Contains(r.Version) }) {
-			return true
-		}
-		if !bytes.Equal(r.Key[1:], k.key) {
-			if more, failed = p.addKey(&k, v); !more {
-				return false
+func (p *page) addVersions(v *versions) (failed error) {
+	for rest, more := p.span, true; more && !rest.Empty(); {
+		var k keyVersions
+		err := p.eachVersion(storefmt.DataSpan(rest), v.after, v.upTo, v, func(r engine.Record) bool {
+			if !bytes.Equal(r.Key[1:], k.key) {
+				if more, failed = p.addKey(&k, v); !more {
+					return false
+				}
+				k = keyVersions{key: bytes.Clone(r.Key[1:]), list: k.list[:0]}
 			}
-			k = keyVersions{key: bytes.Clone(r.Key[1:]), list: k.list[:0]}
+			return k.add(r, p.most)
+		})
+		if err != nil {
+			return p.damaged(err)
 		}
-		kept := engine.Record{Version: r.Version, Deleted: r.Deleted}
-		if k.bytes < p.most && !r.Deleted {
-			kept.Value, k.bytes = bytes.Clone(r.Value), k.bytes+len(r.Value)
+		if more {
+			more, failed = p.addKey(&k, v)
 		}
-		if len(k.list) == 2*most {
-			k.list = slices.Delete(k.list, 0, most)
-		}
-		k.list = append(k.list, kept)
-		return true
-	})
-	if err != nil {
-		return p.damaged(err)
-	}
-	if more {
-		_, failed = p.addKey(&k, v)
+		rest.Start, more = keys.Next(k.key), more && k.hot // a hot key has ended the scan
 	}
 	slices.SortFunc(p.changes, func(a, b *locuspb.Change) int {
 		if a.Timestamp != b.Timestamp {
@@ -443,6 +451,36 @@ func (p *page) addVersions(v *versions) error {
 	return failed
 }
 
+// oldestFirst yields all versions of a key, until an error. The engine has the newest first, so those of a hot key are read
+// in windows of sequences that fit into a page. Otherwise each page would visit all later versions, and catching up would
+// take quadratic time.
+func (p *page) oldestFirst(of *keyVersions, v *versions) iter.Seq2[engine.Record, error] {
+	return func(yield func(engine.Record, error) bool) {
+		for after, width := v.after, ids.Seq(1); after < v.upTo; {
+			k, upTo := of, v.upTo
+			if of.hot {
+				window := new(keyVersions)
+				k, upTo = window, min(after+width, v.upTo)
+				add := func(r engine.Record) bool { return window.add(r, p.most) }
+				if err := p.eachVersion(keys.KeySpan(storefmt.DataKey(of.key)), after, upTo, v, add); err != nil {
+					yield(engine.Record{}, err)
+					return
+				}
+			}
+			if k.hot {
+				width = (upTo - after) / 2 // the window has at least two versions
+				continue
+			}
+			for _, r := range slices.Backward(k.list) {
+				if !yield(r, nil) {
+					return
+				}
+			}
+			after, width = upTo, 2*width
+		}
+	}
+}
+
 // addKey adds the changes of one key, and reports whether the page goes on. If they don't fit, the page ends before the key.
 //
 // Rule W7: A hot key gets its own pages.
@@ -451,11 +489,14 @@ func (p *page) addVersions(v *versions) error {
 //
 // Without it: a counter with 60,000 changes per minute blocks the feed.
 //
-// Tests: TestW7AHotKey.
+// Tests: TestW7….
 func (p *page) addKey(k *keyVersions, v *versions) (more bool, err error) {
 	first, kept := p.bytes == 0, len(p.changes)
 	var last hlc.Timestamp
-	for _, r := range slices.Backward(k.list) {
+	for r, err := range p.oldestFirst(k, v) {
+		if err != nil {
+			return false, p.damaged(err)
+		}
 		value, facts, err := p.version(k.key, r, v)
 		switch {
 		case err != nil:
@@ -517,11 +558,6 @@ func (p *page) version(key []byte, r engine.Record, v *versions) (value engine.V
 		}
 		value.Timestamp = cmp.Or(value.Timestamp, facts.ts)
 		return value, facts, err
-	}
-	if r.Value == nil {
-		if r.Value, _, _, err = p.o.Engine.Get(storefmt.DataKey(key), r.Version); err != nil {
-			return value, facts, err
-		}
 	}
 	value, err = engine.ParseValue(r.Value)
 	return value, facts, err
