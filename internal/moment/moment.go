@@ -22,13 +22,17 @@ type Time struct {
 	Ago time.Duration
 }
 
-// Parse reads one of the Forms. A time may have a space instead of the T, and must name its zone. It stands for the
-// beginning of its millisecond. The error does not repeat the text.
+// Parse reads one of the Forms, or "15m ago". A time may have a space instead of the T, and must name its zone. It stands
+// for the beginning of its millisecond. The error does not repeat the text.
 func Parse(text string) (Time, error) {
 	if at, ok := hlc.Parse(text); ok && at != 0 {
 		return Time{At: at}, nil
 	}
-	if distance, relative := strings.CutPrefix(text, "-"); relative {
+	distance, relative := strings.CutPrefix(text, "-")
+	if !relative {
+		distance, relative = strings.CutSuffix(text, " ago")
+	}
+	if _, timestamp := hlc.Parse(distance); relative && !timestamp {
 		if d, err := duration.Parse(distance); err == nil && d >= time.Millisecond {
 			return Time{Ago: d}, nil
 		}

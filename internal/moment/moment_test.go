@@ -26,6 +26,7 @@ func TestParse(t *testing.T) {
 		"2026-01-01T00:00:00.25Z":   {At: hlc.Make(newYear+250, 0)},
 		Format(midnight.At):         midnight,
 		"-15m":                      {Ago: 15 * time.Minute},
+		"15m ago":                   {Ago: 15 * time.Minute},
 		"-1h30m":                    {Ago: 90 * time.Minute},
 		"-2d":                       {Ago: 48 * time.Hour},
 	} {
@@ -33,7 +34,7 @@ func TestParse(t *testing.T) {
 		require.NoError(t, err, text)
 		require.Equal(t, want, got, text)
 	}
-	for _, text := range []string{"", "0.00000", "15m", "--15m", "-0s", "-", "yesterday", "1767225600", "2026-01-01", "1969-01-01T00:00:00Z"} {
+	for _, text := range []string{"", "0.00000", "15m", "--15m", "-1.00000", "-0s", "-", "yesterday", "1767225600", "2026-01-01", "1969-01-01T00:00:00Z"} {
 		_, err := Parse(text)
 		require.ErrorContains(t, err, "expected a timestamp", text)
 	}

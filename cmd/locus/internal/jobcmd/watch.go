@@ -177,10 +177,11 @@ func parseFrom(text string, now time.Time) (client.Timestamp, error) {
 	if ts, ok := hlc.Parse(text); ok {
 		return client.Timestamp(ts), nil
 	}
-	t, err := moment.Parse(text)
-	at := now.Add(-t.Ago)
-	if t.At != 0 {
-		at = t.At.Time()
+	at, err := time.Parse(time.RFC3339Nano, text) // unlike a moment, it may be any year, and an age may be 0
+	if t, other := moment.Parse(text); other == nil && t.Ago > 0 {
+		at, err = now.Add(-t.Ago), nil
+	} else if other == nil {
+		at, err = t.At.Time(), nil
 	}
 	if length, ok := strings.CutSuffix(text, " ago"); ok {
 		var d time.Duration
