@@ -75,7 +75,7 @@ func (s *restorer) continueJob(ctx context.Context, j job, d client.JobDefinitio
 		done.Notes = append(done.Notes, "it can't continue where it was: "+string(why))
 		return nil
 	}
-	partial := len(s.o.Keyspaces)+len(s.o.As)+len(s.manifest.Selected)+len(s.manifest.Excluded) > 0
+	partial := len(s.o.Keyspaces)+len(s.o.Exclude)+len(s.o.As)+len(s.manifest.Selected)+len(s.manifest.Excluded) > 0
 	if done.Continues = err == nil; done.Continues && partial && j.Kind == client.JobTrigger {
 		done.Notes = append(done.Notes, "if it writes to a keyspace that was not restored under its own name, that one keeps the effects "+
 			"of later changes, and may get those of the backlog twice")

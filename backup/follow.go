@@ -69,7 +69,7 @@ func Follow(ctx context.Context, db *client.DB, r *Repository, o FollowOptions) 
 	}
 	fulls := &fullBackups{db: db, log: f.log, selection: f.selection, o: o, notes: f.notes}
 	defer fulls.stop()
-	for {
+	for announced := o.Once; ; {
 		began, idle := time.Now(), !fulls.running()
 		wrote, err := f.round(ctx)
 		if err == nil && wrote {
@@ -88,6 +88,9 @@ func Follow(ctx context.Context, db *client.DB, r *Repository, o FollowOptions) 
 		case f.failing && wrote:
 			f.failing = false
 			f.notes.tell("the continuous backup works again, and has reached " + timeOf(f.last.name.end.at))
+		case wrote && !announced:
+			announced = true
+			f.notes.tell("this process writes the continuous backup, and has reached " + timeOf(f.last.name.end.at))
 		}
 		wait := o.Interval - time.Since(began)
 		if err == nil && !wrote {

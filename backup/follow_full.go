@@ -21,6 +21,9 @@ type fullBackups struct {
 
 	newest   client.Timestamp // of the newest complete backup; 0: there is none
 	lookedAt time.Time        // when newest was read
+	// brokenAt is the end of a segment to which no chain leads from the backups before it. tracedAt is when that was checked.
+	brokenAt client.Timestamp
+	tracedAt time.Time
 	cancel   context.CancelFunc
 	done     chan struct{} // closed when the running backup has ended with err; nil: none is running
 	err      error
@@ -72,15 +75,19 @@ func (b *fullBackups) check(ctx context.Context, s *segment) (based bool, err er
 		}
 	default:
 	}
+	from := func() client.Timestamp { return max(s.Began, b.brokenAt) } // no older backup leads to the segment
 	due := func() bool {
 		old := s.name.end.at.Time().Sub(b.newest.Time()) >= b.o.FullEvery
 		if b.o.Once && b.cancel != nil { // a backup that took longer than FullEvery must not be followed by another
 			old = false
 		}
-		return (old || b.newest < s.Began) && !b.running() && !time.Now().Before(b.notUntil)
+		return (old || b.newest < from()) && !b.running() && !time.Now().Before(b.notUntil)
 	}
 	if due() || time.Since(b.lookedAt) >= time.Minute { // others may make and delete backups too
-		unfinished, err := b.look(ctx, s.Began)
+		unfinished, err := b.look(ctx, from())
+		if err == nil && b.newest >= from() {
+			err = b.trace(ctx, s)
+		}
 		if err != nil {
 			return false, err
 		}
@@ -88,7 +95,26 @@ func (b *fullBackups) check(ctx context.Context, s *segment) (based bool, err er
 			b.start(ctx, unfinished)
 		}
 	}
-	return b.newest >= s.Began, nil
+	return b.newest >= from(), nil
+}
+
+// traceEvery is the time between two checks of the chain, each of which lists all segments since the last full backup.
+const traceEvery = 5 * time.Minute
+
+// trace checks that no segment is missing between the newest backup and s. Otherwise the follower would report moments as
+// restorable that are not.
+func (b *fullBackups) trace(ctx context.Context, s *segment) error {
+	if time.Since(b.tracedAt) < traceEvery {
+		return nil
+	}
+	if _, err := b.log.chain(ctx, b.newest, s.name.end.at); errors.Is(err, errMissing) {
+		b.brokenAt = s.name.end.at
+		b.notes.tell(fmt.Sprintf("the log has a gap, and begins again with a full backup: %s", err))
+	} else if err != nil {
+		return err
+	}
+	b.tracedAt = time.Now()
+	return nil
 }
 
 // look finds the newest complete backup. It returns the id of a newer one, from a timestamp on, that a follower has begun.

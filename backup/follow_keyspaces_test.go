@@ -162,3 +162,61 @@ func TestRoundsOutlastShortLivedKeyspaces(t *testing.T) {
 		once(t, c.DB, r, FollowOptions{})
 	})
 }
+
+// The log does not say when a keyspace was created within a segment. A restore must not empty one that is younger than its moment.
+func TestO22YoungerKeyspacesAreSpared(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		db, r := startCluster(t, 1), openDir(t)
+		once(t, db, r, FollowOptions{})
+		newKeyspaces(t, db, "empty")
+		once(t, db, r, FollowOptions{})
+		newKeyspaces(t, db, "older")
+		putText(t, db.Keyspace("older"), "k", "saved")
+		at := stateOf(t, db).at
+		newKeyspaces(t, db, "younger")
+		want := map[string][]string{"empty": nil, "older": {"k=saved"}, "younger": {"k=live"}}
+		for name := range want {
+			putText(t, db.Keyspace(name), "k", "live")
+		}
+		once(t, db, r, FollowOptions{})
+		done, err := Restore(t.Context(), db, r, "", RestoreOptions{At: at, Replace: true})
+		require.NoError(t, err)
+		for name, records := range want {
+			require.Equal(t, records, values(t, db.Keyspace(name)), name)
+		}
+		require.Contains(t, fmt.Sprint(done.Omitted), "keyspace younger: it was empty at that time or did not exist yet")
+	})
+}
+
+// A keyspace that is dropped just after a moment must not keep the others from being restored.
+func TestRestoreExcludesKeyspaces(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		db, r, ctx, o := startCluster(t, 1), openDir(t), t.Context(), FollowOptions{Exclude: []string{"unsaved"}}
+		newKeyspaces(t, db, "orders", "kept", "drill", "unsaved")
+		for _, name := range []string{"people", "people-indexes"} {
+			require.NoError(t, db.CreateKeyspace(ctx, name, client.KeyspaceOptions{Protected: true}))
+		}
+		once(t, db, r, o)
+		putText(t, db.Keyspace("orders"), "k", "saved")
+		at := stateOf(t, db).at
+		putText(t, db.Keyspace("orders"), "k", "live")
+		putText(t, db.Keyspace("kept"), "k", "live")
+		require.NoError(t, db.DropKeyspace(ctx, "drill"))
+		once(t, db, r, o)
+		without := func(names ...string) (Restored, error) {
+			return Restore(ctx, db, r, "", RestoreOptions{At: at, Replace: true, Exclude: names})
+		}
+		_, err := without()
+		require.ErrorContains(t, err, "--exclude drill")
+		_, err = without("drill", "kpet")
+		require.ErrorContains(t, err, `no keyspace "kpet"`)
+		done, err := without("drill", "kept", "people")
+		require.NoError(t, err)
+		require.Len(t, done.Keyspaces, 1)
+		require.Equal(t, []string{"k=saved"}, values(t, db.Keyspace("orders")))
+		require.Equal(t, []string{"k=live"}, values(t, db.Keyspace("kept")))
+		require.Contains(t, fmt.Sprint(done.Omitted), "keyspace unsaved: the backup was made with --exclude")
+	})
+}

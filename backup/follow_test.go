@@ -219,7 +219,7 @@ func TestO21BrokenChainsAreRefused(t *testing.T) {
 		}
 		refused(r, early, "no full backup of these keyspaces is as old; restorable are 2000-")
 		refused(r, ends[2]+1, "no continuous backup has saved the changes until then")
-		refused(open("b"), ends[1], "another key")
+		refused(open("b"), ends[1], "give the key file that the repository was made with.*another key")
 		require.ErrorIs(t, Follow(ctx, db, open("b"), FollowOptions{}), errWrongKey)
 
 		extra, err := filepath.Glob(filepath.Join(filepath.Dir(files[0]), dataFolder, "*"))
@@ -535,5 +535,32 @@ func TestFollowerGetsOverFailedFullBackups(t *testing.T) {
 		require.Len(t, all, 2)
 		require.Equal(t, []string{"a"}, all[0].Keyspaces)
 		require.True(t, all[0].Complete && all[1].Complete)
+	})
+}
+
+// Without a new full backup, nothing that a follower writes after a missing segment could be restored.
+func TestO21FollowerNoticesAMissingSegment(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		db, r := startCluster(t, 1), openDir(t)
+		loseSegment := func() {
+			files := logFiles(t, r)
+			require.NoError(t, os.Remove(files[len(files)-2]))
+			putText(t, db.Keyspace("default"), "k", time.Now().String())
+		}
+		stop := following(t, db, r, FollowOptions{Interval: 20 * time.Second})
+		time.Sleep(90 * time.Second)
+		loseSegment()
+		time.Sleep(traceEvery + time.Minute)
+		s := stateOf(t, db, "default")
+		time.Sleep(time.Minute)
+		s.requireIn(t, r)
+		require.Equal(t, 1, strings.Count(stop(), "is missing"))
+
+		loseSegment()
+		once(t, db, r, FollowOptions{})
+		s = stateOf(t, db, "default")
+		once(t, db, r, FollowOptions{})
+		s.requireIn(t, r)
 	})
 }

@@ -11,14 +11,14 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// locate finds a moment, and reads its definitions. An id names the full backup, which is the whole moment unless o.At is
-// set. A backup or a segment that can't be read is an error, not a reason to take an older moment.
-func (r *Repository) locate(ctx context.Context, id string, o MomentOptions) (*Moment, error) {
-	if id != "" && o.At == 0 {
-		return r.momentOf(r.complete(ctx, id, o.Keyspaces...))
+// locate finds a moment, and reads its definitions. A backup or a segment that can't be read is an error, not a reason to
+// take an older moment.
+func (r *Repository) locate(ctx context.Context, o MomentOptions) (*Moment, error) {
+	if o.Backup != "" && o.At == 0 {
+		return r.momentOf(r.complete(ctx, o.Backup, o.Keyspaces...))
 	}
-	if id != "" {
-		return r.locateAfter(ctx, id, o)
+	if o.Backup != "" {
+		return r.locateAfter(ctx, o)
 	}
 	places, err := r.placesFor(ctx, o.Cluster)
 	if err != nil {
@@ -48,8 +48,8 @@ func (r *Repository) momentOf(p place, m *manifest, err error) (*Moment, error) 
 }
 
 // locateAfter finds a moment from a given full backup.
-func (r *Repository) locateAfter(ctx context.Context, id string, o MomentOptions) (*Moment, error) {
-	m, err := r.momentOf(r.complete(ctx, id))
+func (r *Repository) locateAfter(ctx context.Context, o MomentOptions) (*Moment, error) {
+	m, err := r.momentOf(r.complete(ctx, o.Backup))
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +83,7 @@ func (r *Repository) locateAt(ctx context.Context, places []place, o MomentOptio
 		}
 		saved, err := r.manifest(ctx, p)
 		if err != nil {
-			return nil, cmp.Or(failed, fmt.Errorf("the last backup before %s can't be read; name an older one by its id: %w", timeOf(o.At), err))
+			return nil, cmp.Or(failed, r.unreadable(ctx, err, "the last backup before "+timeOf(o.At), "name an older one by its id"))
 		}
 		m, _ := r.momentOf(p, saved, nil)
 		if m.at > o.At || tried[m.log] || !saved.mayHave(o.Keyspaces) {
@@ -109,7 +109,7 @@ func (m *Moment) advance(ctx context.Context, o MomentOptions) error {
 	case o.At < m.at:
 		return fmt.Errorf("backup %s is later, of %s", m.place.id, timeOf(m.at))
 	case o.At > m.at:
-		return m.continueTo(ctx, o.At, o.Keyspaces)
+		return m.continueTo(ctx, o)
 	case lacks:
 		return fmt.Errorf("keyspace %q %w", name, errNotSaved)
 	}
@@ -139,6 +139,14 @@ func (r *Repository) notRestorable(ctx context.Context, cluster string, at clien
 	return e
 }
 
+// unreadable adds advice to the error of a file. If the key does not fit the repository, no other file would help.
+func (r *Repository) unreadable(ctx context.Context, err error, what, advice string) error {
+	if (errors.Is(err, errOtherKey) || errors.Is(err, errSealed)) && r.checkKey(ctx) != nil {
+		advice = "give the key file that the repository was made with (--key-file)"
+	}
+	return fmt.Errorf("%s can't be read; %s: %w", what, advice, err)
+}
+
 // lastLogged returns the end of the newest segment that may have some keyspaces; 0 if there is none.
 func (r *Repository) lastLogged(ctx context.Context, places []place, keyspaces []string) (last client.Timestamp, err error) {
 	logs, err := r.logs(ctx, places)
@@ -152,7 +160,7 @@ func (r *Repository) lastLogged(ctx context.Context, places []place, keyspaces [
 		}
 		s, _, err := l.read(ctx, name)
 		if err != nil {
-			return 0, fmt.Errorf("the newest segment can't be read; restore as of %s (--at), or name a backup by its id: %w", name.after.at, err)
+			return 0, r.unreadable(ctx, err, "the newest segment", "restore as of "+name.after.at.String()+" (--at), or name a backup by its id")
 		}
 		if s.mayHave(keyspaces) {
 			last = name.end.at
@@ -202,7 +210,7 @@ func (r *Repository) newestWith(ctx context.Context, places []place, keyspaces [
 		}
 		m, err := r.manifest(ctx, p)
 		if err != nil {
-			return p, nil, fmt.Errorf("the newest backup can't be read; name an older one by its id: %w", err)
+			return p, nil, r.unreadable(ctx, err, "the newest backup", "name an older one by its id")
 		}
 		if _, lacks := m.lacks(keyspaces); !lacks && (!ofAll || len(m.Selected) == 0) {
 			return p, m, nil

@@ -138,7 +138,12 @@ const segmentsAtOnce = 16
 // each reads segments, and calls found with the header and add with the entries of each, in no order and one at a time.
 func (l changeLog) each(ctx context.Context, names []segmentName, found func(*segment) error, add func(changelog.Entry) error) error {
 	turn := make(chan struct{}, 1)
-	return parallel.Limited(ctx, len(names), segmentsAtOnce, func(ctx context.Context, i int) error {
+	return parallel.Limited(ctx, len(names), segmentsAtOnce, func(ctx context.Context, i int) (err error) {
+		defer func() {
+			if isDamage(err) {
+				err = fmt.Errorf("the changes after %s can't be read: %w", timeOf(names[i].after.at), err)
+			}
+		}()
 		s, entries, err := l.read(ctx, names[i])
 		if err != nil {
 			return err
@@ -235,13 +240,18 @@ func (l changeLog) newest(ctx context.Context, guess client.Timestamp) (n segmen
 
 // The reasons why a log does not lead from one timestamp to another.
 var (
-	errNoLog = errors.New("no continuous backup has saved the changes until then")
-	errGap   = errors.New("the continuous backup has a gap")
+	errNoLog   = errors.New("no continuous backup has saved the changes until then")
+	errGap     = errors.New("the continuous backup has a gap")
+	errMissing = errors.New("is missing")
 )
 
 // chain returns the segments that lead from one timestamp to a later one, in order. The first ends at from or before, and
-// the last at to or later. all are in the order of their ends.
-func (l changeLog) chain(all []segmentName, from, to client.Timestamp) (chain []segmentName, err error) {
+// the last at to or later.
+func (l changeLog) chain(ctx context.Context, from, to client.Timestamp) (chain []segmentName, err error) {
+	all, err := l.segments(ctx, from, to)
+	if err != nil {
+		return nil, err
+	}
 	i, _ := slices.BinarySearchFunc(all, to, func(n segmentName, at client.Timestamp) int { return cmp.Compare(n.end.at, at) })
 	if i == len(all) {
 		return nil, errNoLog
@@ -265,7 +275,7 @@ func (l changeLog) chain(all []segmentName, from, to client.Timestamp) (chain []
 // missing returns the error for a segment whose predecessor does not exist.
 func (l changeLog) missing(n segmentName) error {
 	name := fmt.Sprintf("%s/%s/%016x-%08x-after-*", l.folder(), hourOf(n.after.at), uint64(n.after.at), n.after.random)
-	return l.repo.wrong(name, fmt.Errorf("this segment, which has the changes up to %s, is missing", timeOf(n.after.at)))
+	return l.repo.wrong(name, fmt.Errorf("this segment, which has the changes up to %s, %w", timeOf(n.after.at), errMissing))
 }
 
 // prune deletes the hours that no moment from a timestamp on needs. It keeps the last segment before the timestamp,

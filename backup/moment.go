@@ -23,6 +23,18 @@ type MomentOptions struct {
 	Keyspaces []string         // that are wanted; empty: all
 	// Cluster is the id of the cluster that is meant. If the repository has no backup of it, its only cluster is.
 	Cluster string
+	// Backup is the id of the full backup to begin with, whatever its cluster. It is the whole moment unless At is set.
+	Backup string
+
+	exclude []string // see RestoreOptions.Exclude
+}
+
+// wants reports whether the options select a keyspace. Either half of a protected table stands for both.
+func (o MomentOptions) wants(k keyspace) bool {
+	among := func(names []string) bool {
+		return slices.Contains(names, k.Name) || k.Protected && slices.Contains(names, keys.Partner(k.Name))
+	}
+	return (len(o.Keyspaces) == 0 || among(o.Keyspaces)) && !among(o.exclude)
 }
 
 // Moment is the data of a cluster at one timestamp, as a repository has it: a full backup, and the changes since then. It
@@ -36,6 +48,9 @@ type Moment struct {
 	manifest *manifest
 	saved    map[uint32]bool             // the ids of the keyspaces that the backup has
 	since    map[uint32]client.Timestamp // of the other keyspaces: see loggedKeyspace.Since
+	// recent has the ids of the keyspaces that have appeared within the moment's segment, before or after the moment.
+	recent   map[uint32]bool
+	nearby   []string // the names of the keyspaces at both ends of that segment
 	at       client.Timestamp
 	log      changeLog
 	segments []segmentName    // that have the changes after the backup
@@ -45,7 +60,7 @@ type Moment struct {
 // OpenMoment makes a moment readable without a cluster. It reads and checks all changes since the full backup before it,
 // and sorts those of the wanted keyspaces into temporary files, which Close deletes.
 func (r *Repository) OpenMoment(ctx context.Context, o MomentOptions) (*Moment, error) {
-	m, err := r.locate(ctx, "", o)
+	m, err := r.locate(ctx, o)
 	if err != nil {
 		return nil, err
 	}
@@ -62,6 +77,9 @@ func (r *Repository) OpenMoment(ctx context.Context, o MomentOptions) (*Moment, 
 
 // Close deletes the temporary files.
 func (m *Moment) Close() { m.index.Close() }
+
+// Backup describes the full backup that the moment begins with.
+func (m *Moment) Backup() Info { return m.base }
 
 // Timestamp returns the timestamp of the data.
 func (m *Moment) Timestamp() client.Timestamp { return m.at }
@@ -256,14 +274,10 @@ func (m *Moment) load(ctx context.Context, wanted func(keyspace) bool, progress 
 	return err
 }
 
-// continueTo makes m, which is a full backup, the moment at a later timestamp. It reads only definitions. wanted are the
-// names of the keyspaces that must be right; empty: all.
-func (m *Moment) continueTo(ctx context.Context, at client.Timestamp, wanted []string) error {
-	all, err := m.log.segments(ctx, m.base.Timestamp, at)
-	if err != nil {
-		return err
-	}
-	chain, err := m.log.chain(all, m.base.Timestamp, at)
+// continueTo makes m, which is a full backup, the moment at a later timestamp. It reads only definitions. Only the
+// keyspaces that the options want must be right.
+func (m *Moment) continueTo(ctx context.Context, o MomentOptions) error {
+	chain, err := m.log.chain(ctx, m.base.Timestamp, o.At)
 	if err != nil {
 		return err
 	}
@@ -277,8 +291,8 @@ func (m *Moment) continueTo(ctx context.Context, at client.Timestamp, wanted []s
 			return err
 		}
 	}
-	m.at, m.segments = at, chain[1:]
-	return m.describe(chain[0].end.at, chain[len(chain)-1], two[0], two[1], wanted)
+	m.at, m.segments = o.At, chain[1:]
+	return m.describe(chain[0].end.at, chain[len(chain)-1], two[0], two[1], o)
 }
 
 // errNotSaved says that a full backup and the segments after it lack a part of a keyspace. An older backup may have it.
@@ -286,20 +300,20 @@ var errNotSaved = errors.New("is missing from the full backup before that time, 
 
 // describe gives the manifest the definitions of the moment, which lies in a segment. before and end are the definitions at
 // the two ends of the segment. The segments of the moment begin at from.
-func (m *Moment) describe(from client.Timestamp, last segmentName, before, end *definitions, wanted []string) error {
-	isWanted := func(k loggedKeyspace) bool {
-		return len(wanted) == 0 || slices.Contains(wanted, k.Name) || k.Protected && slices.Contains(wanted, keys.Partner(k.Name))
-	}
+func (m *Moment) describe(from client.Timestamp, last segmentName, before, end *definitions, o MomentOptions) error {
 	d, base := end, m.manifest
-	m.since = make(map[uint32]client.Timestamp)
+	m.since, m.recent = make(map[uint32]client.Timestamp), make(map[uint32]bool)
+	for _, k := range slices.Concat(before.Keyspaces, end.Keyspaces) {
+		m.nearby = append(m.nearby, k.Name)
+	}
 	if m.at < last.end.at {
 		for _, k := range before.lost(end) {
 			if slices.ContainsFunc(end.Keyspaces, func(next loggedKeyspace) bool { return next.Name == k.Name && next.Since <= m.at }) {
 				continue // another keyspace had the name by then
 			}
-			if isWanted(k) {
+			if o.wants(k.keyspace) {
 				return fmt.Errorf("keyspace %q was dropped or replaced between %s and %s, and its last changes are not saved: "+
-					"restore it as of %s, or select other keyspaces (-k)", k.Name, timeOf(last.after.at), timeOf(last.end.at), last.after.at)
+					"restore it as of %s, or leave it out (--exclude %[1]s)", k.Name, timeOf(last.after.at), timeOf(last.end.at), last.after.at)
 			}
 		}
 		d = within(before, end, m.at)
@@ -312,21 +326,21 @@ func (m *Moment) describe(from client.Timestamp, last segmentName, before, end *
 		// Either the segments have the log's copy of the keyspace, or they have all its changes since the full backup.
 		unsaved := !m.saved[k.ID] && k.Since < from || m.saved[k.ID] && k.Since > m.base.Timestamp
 		switch {
-		case unsaved && isWanted(k):
+		case unsaved && o.wants(k.keyspace):
 			return fmt.Errorf("keyspace %q %w", k.Name, errNotSaved)
-		case unsaved:
+		case unsaved, k.Since > m.at && !o.wants(k.keyspace):
 		case k.Since > m.at:
 			reason := "it was created or restored later, by " + timeOf(k.Since)
 			base.Omitted = append(base.Omitted, Omission{Kind: "records", Keyspace: k.Name, Reason: reason})
 		default:
 			if base.Keyspaces = append(base.Keyspaces, k.keyspace); !m.saved[k.ID] {
-				m.since[k.ID] = k.Since
+				m.since[k.ID], m.recent[k.ID] = k.Since, k.Since == last.after.at && m.at < last.end.at
 			}
 		}
 	}
 	base.index()
 	base.Parts = slices.DeleteFunc(base.Parts, func(p part) bool { return base.byID[p.Keyspace].Name == "" })
-	if name, lacks := base.lacks(wanted); lacks {
+	if name, lacks := base.lacks(o.Keyspaces); lacks {
 		return fmt.Errorf("there was no keyspace %q then", name)
 	}
 	return nil

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/locuskv/locus/backup/internal/pending"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
 )
@@ -22,6 +21,8 @@ type RestoreOptions struct {
 	// Keyspaces are the names, in the backup, of the keyspaces to restore. Empty: all, and the functions too.
 	// The keyspace with the records of a protected table stands for that with its indexes too, here and in As.
 	Keyspaces []string
+	// Exclude names keyspaces to leave out of a restore of all. Either half of a protected table stands for both.
+	Exclude []string
 	// As maps the names of keyspaces in the backup to new names.
 	As map[string]string
 	// Replace drops existing keyspaces of the same names when the restore completes. Otherwise a name that is taken is
@@ -118,7 +119,14 @@ func (s *restorer) prepare(ctx context.Context, r *Repository, id string) error 
 		return err
 	}
 	s.version = status.Upgrade.Version
-	if s.Moment, err = r.locate(ctx, id, MomentOptions{At: s.o.At, Keyspaces: s.o.Keyspaces, Cluster: status.ClusterID}); err != nil {
+	if denied, err := restricted(ctx, s.db, s.version); err != nil || denied {
+		return cmp.Or[error](err, &client.DeniedError{Reason: "only an administrator of the cluster can restore a backup"})
+	}
+	o := MomentOptions{At: s.o.At, Keyspaces: s.o.Keyspaces, Cluster: status.ClusterID, Backup: id, exclude: s.o.Exclude}
+	if s.Moment, err = r.locate(ctx, o); err != nil {
+		return err
+	}
+	if err := s.exclude(); err != nil {
 		return err
 	}
 	check := func() error {
@@ -169,109 +177,6 @@ type target struct {
 	result   RestoredKeyspace
 	// beginning is the timestamp above which its triggers and window jobs read its changes.
 	beginning client.Timestamp
-}
-
-// choose lists the keyspaces to restore, and checks that they can have their names.
-func (s *restorer) choose(ctx context.Context) error {
-	existing, err := s.db.Keyspaces(ctx)
-	if err != nil {
-		return err
-	}
-	for name := range s.o.As {
-		if _, ok := s.manifest.named(name); !ok {
-			return fmt.Errorf("backup %s has no keyspace %q", s.place.id, name)
-		}
-	}
-	taken, byName, parts := make(map[string]bool), make(map[string]client.KeyspaceInfo), make(map[uint32][]part)
-	for _, k := range existing {
-		byName[k.Name] = k
-	}
-	for _, p := range s.manifest.Parts {
-		parts[p.Keyspace] = append(parts[p.Keyspace], p)
-	}
-	saved, err := s.completeTables(byName)
-	if err != nil {
-		return err
-	}
-	for _, k := range saved {
-		as := s.o.As[k.Name]
-		skip := !s.wanted(k.Name)
-		if k.Name == "default" && len(s.o.Keyspaces) == 0 && as == "" {
-			if skip, err = s.isUnused(ctx, k); err != nil {
-				return err
-			}
-		}
-		if skip {
-			continue
-		}
-		t := &target{keyspace: k, parts: parts[k.ID], name: cmp.Or(as, k.Name)}
-		if err := keys.CheckName(t.name); err != nil {
-			return err
-		}
-		if keys.ForRestores(t.name) {
-			return fmt.Errorf("a keyspace can't be restored as %q: backups leave out such names, which are reserved for restores", t.name)
-		}
-		if taken[t.name] {
-			return fmt.Errorf("two keyspaces would be restored as %q", t.name)
-		}
-		taken[t.name] = true
-		t.replaces, t.quota = byName[t.name].ID, cmp.Or(byName[t.name].Quota, k.Quota)
-		if t.quota > 0 && s.version < quotas {
-			reason := fmt.Sprintf("a quota of %d bytes needs cluster version %d: see locus upgrade", t.quota, quotas)
-			t.quota, s.done.Omitted = 0, append(s.done.Omitted, Omission{Kind: "quota", Keyspace: k.Name, Reason: reason})
-		}
-		if free, err := s.isFree(ctx, t); err != nil {
-			return err
-		} else if !free {
-			return fmt.Errorf("%w: --as (RestoreOptions.As) restores under another name, --replace drops it", &client.KeyspaceExistsError{Name: t.name})
-		}
-		s.targets = append(s.targets, t)
-	}
-	return nil
-}
-
-// wanted reports whether the options select a keyspace of the backup.
-func (s *restorer) wanted(name string) bool {
-	return len(s.o.Keyspaces) == 0 || slices.Contains(s.o.Keyspaces, name)
-}
-
-// isFree says whether t can get its name: no other keyspace has it, or that one may be dropped. Each new cluster has a
-// keyspace "default", so one without records may be dropped without RestoreOptions.Replace.
-func (s *restorer) isFree(ctx context.Context, t *target) (bool, error) {
-	if t.replaces == 0 || s.o.Replace {
-		return true, nil
-	}
-	if t.name != "default" {
-		return false, nil
-	}
-	ks := s.db.Keyspace(t.name)
-	for _, err := range ks.Scan(ctx, ks.All(), client.Limit(1), client.KeysOnly()) {
-		return false, err
-	}
-	return true, nil
-}
-
-// isUnused reports whether a keyspace has neither records nor pending work. Before load, only the full backup's records count.
-func (s *restorer) isUnused(ctx context.Context, k keyspace) (bool, error) {
-	if len(s.segments) == 0 || s.index == nil {
-		if pieces(s.manifest.partsOf(k.ID))[0].file != nil {
-			return false, nil
-		}
-	} else {
-		for _, err := range s.Scan(ctx, client.RangeInfo{Keyspace: k.Name}) {
-			return false, err
-		}
-	}
-	if s.manifest.Pending == nil || s.o.NoJobs {
-		return true, nil
-	}
-	if slices.ContainsFunc(s.manifest.jobs().Definitions, func(j job) bool {
-		return j.Kind != client.JobSchedule && (j.On.ID == k.ID || j.Into.ID == k.ID)
-	}) {
-		return false, nil
-	}
-	waits, err := pending.Waits(s.index.Records, k.layout().All())
-	return !waits, err
 }
 
 // register registers the functions that the cluster lacks.

@@ -75,6 +75,8 @@ func (s *restorer) completeTables(live map[string]client.KeyspaceInfo) ([]keyspa
 			reason := fmt.Sprintf("the backup lacks the other half of the table, %s", keys.Partner(old))
 			s.done.Omitted = append(s.done.Omitted, Omission{Kind: "protection", Keyspace: old, Reason: reason})
 			continue
+		case slices.Contains(s.o.Exclude, partner.Name):
+			return nil, fmt.Errorf("keyspaces %q and %q hold a protected table: exclude both, or neither", old, partner.Name)
 		case !strings.HasSuffix(old, keys.IndexSuffix):
 			s.o.As[partner.Name] = cmp.Or(s.o.As[partner.Name], name+keys.IndexSuffix)
 			if !s.wanted(partner.Name) {

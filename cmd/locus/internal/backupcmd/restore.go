@@ -21,6 +21,7 @@ import (
 type restoreFlags struct {
 	repositoryFlags
 	as      string
+	exclude []string
 	at      momentFlag
 	replace bool
 	noJobs  bool
@@ -75,6 +76,7 @@ continue at once, except in a keyspace that gets another name.`,
 	chosen := keyspacesFlag(c)
 	c.Flags().Var(&f.at, "at", `restore the data as of this time: -15m, 2026-01-01T00:00:00Z, a timestamp, or "newest"`)
 	c.Flags().StringVar(&f.as, "as", "", "new names for the keyspaces of -k, NAME,...")
+	c.Flags().StringSliceVar(&f.exclude, "exclude", nil, "keyspaces to exclude from a restore of all keyspaces: NAME,...")
 	c.Flags().BoolVar(&f.replace, "replace", false, "drop existing keyspaces with the same names")
 	c.Flags().BoolVar(&f.noJobs, "no-jobs", false, "leave out triggers, schedules, windows, tasks and messages")
 	c.Flags().BoolVar(&f.resumeJobs, "resume-jobs", false, "resume the triggers, schedules and windows that were running and can continue")
@@ -102,7 +104,7 @@ continue at once, except in a keyspace that gets another name.`,
 }
 
 func (f *restoreFlags) options(keyspaces []string) (backup.RestoreOptions, error) {
-	o := backup.RestoreOptions{Keyspaces: keyspaces, Replace: f.replace, NoJobs: f.noJobs, Users: f.users, As: map[string]string{}}
+	o := backup.RestoreOptions{Keyspaces: keyspaces, Exclude: f.exclude, Replace: f.replace, NoJobs: f.noJobs, Users: f.users, As: map[string]string{}}
 	if o.ResumeJobs = f.resumeJobs; f.resumeJobs && f.noJobs {
 		return o, errors.New("--resume-jobs can't be combined with --no-jobs")
 	}
