@@ -121,6 +121,9 @@ type JobStatus struct {
 	Rate       uint64 // most keys per second; 0: no limit
 	Created    time.Time
 	Ended      time.Time // zero: it has not ended
+	// Timestamp is Created exactly. A job that deletes or expires a span acts on the records as of this timestamp, so a
+	// rewind or a restore to it undoes the job.
+	Timestamp Timestamp
 	// WaitsFor names what the job can't reach at the moment, or what else holds it up, such as a full disk.
 	WaitsFor []string
 	// Where, ByGroup and MaxErrors are the options of these names.
@@ -291,7 +294,7 @@ func jobStatus(j *locuspb.Job) JobStatus {
 	s := JobStatus{
 		ID: j.Id, Owner: j.Owner, StoppedBy: j.StoppedBy, Keyspace: j.Keyspace, Work: api.JobFunction(j.Work), Version: j.Version, State: jobStates[j.State],
 		Err: public(api.FromProto(j.Reason), nil), Restricted: j.Restricted, Key: j.FailedKey, Visited: j.Visited, Changed: j.Changed, Total: j.Total, Rate: j.Rate,
-		Created: Timestamp(j.Created).Time(), WaitsFor: j.WaitsFor, Skipped: j.Skipped,
+		Created: Timestamp(j.Created).Time(), Timestamp: Timestamp(j.Created), WaitsFor: j.WaitsFor, Skipped: j.Skipped,
 	}
 	o := j.GetWork().GetOptions()
 	s.Where, s.ByGroup, s.MaxErrors = o.GetWhere(), o.GetByGroup(), o.GetMaxErrors()

@@ -104,6 +104,15 @@ func (c *cursor) take(position []byte) client.Item {
 	return c.item
 }
 
+// matches applies Options.Where to an old record, which may be absent. Like a job, it skips one on which the condition fails.
+func (r *run) matches(then client.Item) bool {
+	if r.where == nil || then.Key == nil {
+		return r.where == nil
+	}
+	matches, err := r.where.Match(then.Key, then.Value)
+	return matches && err == nil
+}
+
 // judge returns the change for the two states of a key, or nil if it needs none.
 func (r *run) judge(ctx context.Context, then, now client.Item) (*change, error) {
 	c := &change{key: now.Key, seen: now.Timestamp}
@@ -111,7 +120,7 @@ func (r *run) judge(ctx context.Context, then, now client.Item) (*change, error)
 		c.key = then.Key
 	}
 	table, selected := r.tableOf(c.key)
-	if !selected || !r.span.Contains(c.key) {
+	if !selected || !r.span.Contains(c.key) || !r.matches(then) {
 		return nil, nil
 	}
 	expired := then.Expires != 0 && then.Expires <= r.nowAt

@@ -22,6 +22,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/udf/operators"
 )
 
 // Options say what to rewind. Keyspace, and one of At and Source, are required.
@@ -41,6 +42,8 @@ type Options struct {
 
 	// OnlyMissing puts back the records that are absent now, and neither changes nor deletes any other.
 	OnlyMissing bool
+	// Where is a condition as in queries. It selects the keys that had a record for which it is true.
+	Where string
 	// Rate is the maximum number of keys that are written in a second. 0: no limit.
 	Rate int
 	// Declared has the program's *table.Table for each table with an indexed field that only its Go type can decode. Other
@@ -51,6 +54,20 @@ type Options struct {
 	Progress func(compared int64)
 	// Note, if not nil, is told why the rewind is waiting for the cluster. It must be safe for concurrent use.
 	Note func(string)
+}
+
+// UndoDelete returns the options that put back the records which a job of client.DB.DeleteSpan has selected, unless their keys
+// have a record again. These include any that other clients have deleted since the job began.
+func UndoDelete(j client.JobStatus) (Options, error) {
+	switch {
+	case j.Kind != client.JobOnKeys || j.Work != "delete" || j.Version != 0:
+		return Options{}, invalid("job %q is not a delete; to go back to its beginning, rewind its keys with --at %s", j.ID, j.Timestamp)
+	case j.Restricted:
+		return Options{}, &client.DeniedError{Reason: fmt.Sprintf("the user may not read the keys of job %q", j.ID)}
+	case j.Ended.IsZero():
+		return Options{}, invalid(`job %q has not ended, and would delete more: run "locus job cancel %[1]s" first`, j.ID)
+	}
+	return Options{Keyspace: j.Keyspace, Start: j.Start, End: j.End, Where: j.Where, At: j.Timestamp, OnlyMissing: true}, nil
 }
 
 // Table is a *table.Table of any record type.
@@ -88,7 +105,8 @@ type run struct {
 	db        *client.DB
 	keyspace  client.KeyspaceInfo
 	layout    keys.Layout
-	span      keys.Span // of the user's keys
+	span      keys.Span         // of the user's keys
+	where     *operators.Filter // nil: there is no condition
 	then, now Source
 	nowAt     client.Timestamp
 	owners    owners
@@ -105,6 +123,12 @@ func with(ctx context.Context, db *client.DB, o Options, f func(*run) error) (Re
 		r.span = keys.PrefixSpan(o.Prefix)
 	} else if len(o.End) > 0 {
 		r.span.End = o.End
+	}
+	if o.Where != "" {
+		var err error
+		if r.where, err = operators.NewFilter(o.Where); err != nil {
+			return Report{}, err
+		}
 	}
 	if err := r.findKeyspace(ctx); err != nil {
 		return Report{}, err

@@ -176,7 +176,7 @@ func (s secured) testOwnersOfJobs(t *testing.T) {
 	owl := s.withToken(s.Token(t, "owl"))
 	succeeds(t, s.root, "grant execute counter -k nights --to owl")
 	require.Contains(t, succeeds(t, owl, "schedule create nightly counter 1 -k nights --cron @daily --key n").out, "owner     owl\n")
-	require.Regexp(t, `nightly .* owl\n`, succeeds(t, s.root, "job list --owner owl --unfinished").out)
+	require.Regexp(t, `nightly .* owl +2026-\S+Z\n`, succeeds(t, s.root, "job list --owner owl --unfinished").out)
 	require.JSONEq(t, "[]", succeeds(t, s.root, "job list --owner lark -o json").out)
 	require.Contains(t, succeeds(t, s.root, "user remove owl").err, `go on until "locus job cancel ID": nightly`)
 	locus(t, s.root, "job", "delete", "nightly").fails(t, "cancel it first")
@@ -289,6 +289,7 @@ func (s secured) testBackup(t *testing.T) {
 	for _, line := range []string{"user remove kept", "revoke write -k shop --from eve", "user limit eve --requests 5"} {
 		succeeds(t, s.root, line)
 	}
+	locus(t, s.withCertificate(t, "eve"), "restore", repo, "-k", "shop", "--as", "copy").fails(t, "only an administrator of the cluster")
 	restored := succeeds(t, s.root, "restore "+repo+" --users -k shop --as copy")
 	require.Contains(t, restored.err, "does not enable permissions")
 	require.Contains(t, restored.out, `

@@ -39,6 +39,8 @@ func TestRewind(t *testing.T) {
 
 		for line, want := range map[string]string{
 			"rewind":                           "--at is required",
+			"rewind --at -1s --prefix=":        "--prefix is empty",
+			"rewind --at -1s --job j":          "can't be combined",
 			"rewind --at -1s --rate -1":        "--rate -1",
 			"rewind --at -1s --end “b”":        "--hex",
 			"rewind --at 2030-01-01T00:00:00Z": "future",
@@ -48,6 +50,32 @@ func TestRewind(t *testing.T) {
 		} {
 			do(line+" --apply").fails(t, want)
 		}
+	})
+}
+
+// No time that an operator could guess lies between the last write and the delete.
+func TestRewindJob(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		env, repo := node(t), t.TempDir()
+		do := func(line string) answer { return locus(t, env, strings.Fields(line)...) }
+		must := func(lines ...string) {
+			for _, line := range lines {
+				succeeds(t, env, line)
+			}
+		}
+		follow := "backup follow --once --init " + repo
+		for name, from := range map[string]string{"range": "", "hash": " --repository " + repo} {
+			k := " -k " + name
+			must("keyspace create "+name+" --group-delim / --group-depth 1 --partition "+name, follow,
+				`put eu/1 {"n":1}`+k, `put eu/2 {"n":1}`+k, `put eu/3 {"n":0}`+k, `put us/1 {"n":1}`+k, `put eu/1 {"n":2}`+k,
+				"delete --prefix eu/ --where n>0 --job "+name+k, `put eu/2 {"n":3}`+k, "delete eu/3 us/1"+k, follow)
+			require.Contains(t, do("rewind --job "+name+from).err, "--job "+name+" --apply")
+			must("rewind --apply --job " + name + from)
+			do("scan"+k).is(t, "eu/1\t{\"n\":2}\neu/2\t{\"n\":3}\n")
+		}
+		must("expire -k hash --prefix eu/ --ttl 1h --job other", "delete -k range --prefix eu/ --rate 1 --detach --job slow")
+		do("rewind --job slow").fails(t, "locus job cancel slow")
+		do("rewind --job other").fails(t, "is not a delete")
 	})
 }
 
@@ -78,6 +106,15 @@ func TestRewindFromRepository(t *testing.T) {
 		do("rewind -k hashed"+from+" --at 2025-01-01T00:00:00Z").fails(t, "2025-01-01")
 		must("rewind -k hashed"+from, "rewind --table people"+from, "table check people")
 		require.Equal(t, want, do("scan -k hashed").out+do("table scan people").out)
+
+		// Another cluster has to name the backup, before and after it has its own.
+		want = do("scan -k hashed").out
+		env = node(t)
+		must("keyspace create hashed --partition hash")
+		do("rewind -k hashed"+from).fails(t, "only backups of another cluster")
+		must(follow)
+		must("rewind -k hashed" + from + " " + regexp.MustCompile(`--backup [\w-]+`).FindString(do("rewind -k hashed"+from).err))
+		do("scan -k hashed").is(t, want)
 	})
 }
 

@@ -24,27 +24,32 @@ import (
 type rewindFlags struct {
 	rewind.Options
 	repositoryFlags
-	repository string
-	at         cli.AtFlag
-	span       cli.SpanFlags
-	apply      bool
+	repository  string
+	backup, job string
+	at          cli.AtFlag
+	span        cli.SpanFlags
+	apply       bool
 }
 
 // RewindCommand returns "locus rewind".
 func RewindCommand(env *cli.Env) *cobra.Command {
 	var f rewindFlags
 	c := &cobra.Command{
-		Use: "rewind --at TIME", Short: "Put a keyspace, a span or a table back to an earlier time",
+		Use: "rewind {--at TIME | --job ID}", Short: "Put a keyspace, a span or a table back to an earlier time",
 		Long: `Put a keyspace, a span or a table back to an earlier time: deleted records are put back, changed ones are reverted, and
-newer ones are deleted. Without --apply, the command only shows what it would change. To undo a wrong delete and keep what has
-been written since, add --only-missing.
+newer ones are deleted. Without --apply, the command only shows what it would change. With --only-missing, it keeps what has
+been written since.
+
+To undo a wrong "delete --prefix" or "delete --where", name its job, which "locus job list" shows. That stands for the job's
+keyspace, span, condition and exact timestamp, and for --only-missing.
 
 Applications can go on meanwhile. The rewind makes ordinary writes, which watchers and triggers see, and leaves a key alone if
 another client writes it first. It is not atomic: after an interruption, run it again with the same absolute time.
 
 The old records come from the cluster's history or, with --repository, from a continuous backup.
 Records keep their expiry times, and tables their present indexes. Locks are left alone, and queues are refused.`,
-		Example: "  locus rewind -k users --prefix eu/ --at -1h --only-missing\n" +
+		Example: "  locus rewind --job 3f9c2a71d05be846 --apply\n" +
+			"  locus rewind -k users --prefix eu/ --at -1h --only-missing\n" +
 			"  locus rewind --table orders --at 2026-12-18T09:30:00Z --repository /mnt/backups/locus --apply",
 		Args: cli.ExactArgs(0),
 	}
@@ -52,17 +57,14 @@ Records keep their expiry times, and tables their present indexes. Locks are lef
 	f.at.Register(c, "the time to go back to")
 	f.register(c)
 	c.Flags().StringVar(&f.repository, "repository", "", "read the old records from this backup repository, not from the cluster's history")
+	c.Flags().StringVar(&f.backup, "backup", "", "the id of the full backup to begin with, which may be of another cluster; default: the last before the time")
+	c.Flags().StringVar(&f.job, "job", "", "put back what this delete job has deleted")
 	c.Flags().BoolVar(&f.apply, "apply", false, "make the changes, instead of showing them")
 	c.Flags().BoolVar(&f.OnlyMissing, "only-missing", false, "only put back deleted records; change and delete none")
 	c.Flags().IntVar(&f.Rate, "rate", 0, "keys written per second; 0: no limit")
 	c.RunE = env.WithoutDeadline(func([]string) (cli.Action, error) {
-		switch {
-		case !f.at.Given():
-			return nil, errors.New("--at is required: give a time just before the mistake, such as --at -15m")
-		case f.Rate < 0:
-			return nil, fmt.Errorf("--rate %d is negative", f.Rate)
-		case f.keyFile != "" && f.repository == "":
-			return nil, errors.New("--key-file needs --repository")
+		if err := f.check(c); err != nil {
+			return nil, err
 		}
 		bounds, err := f.span.BoundsToChange(env)
 		if errors.Is(err, tables.ErrNotCreated) {
@@ -74,8 +76,44 @@ Records keep their expiry times, and tables their present indexes. Locks are lef
 	return c
 }
 
-func (f *rewindFlags) run(ctx context.Context, env *cli.Env, db *client.DB) (err error) {
-	if f.At, err = f.at.Resolve(ctx, db); err != nil {
+func (f *rewindFlags) check(c *cobra.Command) error {
+	for _, name := range []string{"prefix", "start", "end"} {
+		if given := c.Flag(name); given.Changed && given.Value.String() == "" { // as from a variable that is not set
+			return fmt.Errorf("--%s is empty; to rewind without that bound, leave the flag out", name)
+		}
+	}
+	switch {
+	case f.job != "" && (f.at.Given() || f.span != cli.SpanFlags{}):
+		return errors.New("--job stands for the job's time and keys, and can't be combined with --at, a span or a table")
+	case f.job == "" && !f.at.Given():
+		return errors.New("--at is required: give a time just before the mistake, such as --at -15m, or name a delete with --job")
+	case f.Rate < 0:
+		return fmt.Errorf("--rate %d is negative", f.Rate)
+	case f.keyFile+f.backup != "" && f.repository == "":
+		return errors.New("--key-file and --backup need --repository")
+	}
+	return nil
+}
+
+// resolve completes the options from the cluster's clock or from the job. It returns the flag that selects the same time again.
+func (f *rewindFlags) resolve(ctx context.Context, db *client.DB) (again string, err error) {
+	if f.job == "" {
+		f.At, err = f.at.Resolve(ctx, db)
+		return "--at " + f.At.String(), err
+	}
+	j, err := db.Job(f.job).Status(ctx)
+	if err != nil {
+		return "", err
+	}
+	o, err := rewind.UndoDelete(j)
+	o.Rate = f.Rate
+	f.Options = o
+	return "--job " + f.job, err
+}
+
+func (f *rewindFlags) run(ctx context.Context, env *cli.Env, db *client.DB) error {
+	again, err := f.resolve(ctx, db)
+	if err != nil {
 		return err
 	}
 	do, name, reporter := rewind.Plan, "comparing keys", env.Progress()
@@ -101,12 +139,15 @@ func (f *rewindFlags) run(ctx context.Context, env *cli.Env, db *client.DB) (err
 	written := report.PutBack.Records + report.Reverted.Records + report.Deleted.Records
 	switch {
 	case err == nil && !f.apply && written > 0:
-		defer reporter.Note(fmt.Sprintf("nothing was changed; to make these changes, repeat the command with --at %s --apply", f.At))
+		defer reporter.Note(fmt.Sprintf("nothing was changed; to make these changes, repeat the command with %s --apply", again))
 	case err == nil || errors.Is(err, rewind.ErrIncomplete):
 	case f.apply && written > 0:
-		defer reporter.Note(fmt.Sprintf("the rewind is not finished; to continue it, repeat the command with --at %s", f.At))
+		defer reporter.Note("the rewind is not finished; to continue it, repeat the command with " + again)
 	default:
 		return err
+	}
+	if report.Deleted.Records > 0 && report.Deleted.Records == written && report.Unchanged == 0 && !f.apply {
+		reporter.Note("warning: all of the selected records are newer than that time")
 	}
 	return cmp.Or(err, f.print(env, report))
 }
@@ -121,7 +162,15 @@ func (f *rewindFlags) openMoment(ctx context.Context, db *client.DB, reporter *p
 		return nil, err
 	}
 	defer reporter.Step("reading the repository", 0, progress.Things).Done()
-	return repo.OpenMoment(ctx, backup.MomentOptions{At: f.At, Cluster: status.ClusterID, Keyspaces: []string{f.Keyspace}})
+	m, err := repo.OpenMoment(ctx, backup.MomentOptions{At: f.At, Backup: f.backup, Cluster: status.ClusterID, Keyspaces: []string{f.Keyspace}})
+	if refused, ok := errors.AsType[*backup.NotRestorableError](err); ok && refused.Other != "" {
+		return nil, cli.WithAdvice(err, "add --backup "+refused.Other)
+	}
+	if err == nil && f.backup == "" && m.Backup().Cluster != status.ClusterID {
+		m.Close()
+		return nil, fmt.Errorf("the repository has only backups of another cluster, %s; if you mean those, add --backup %s", m.Backup().Cluster, m.Backup().ID)
+	}
+	return m, err
 }
 
 // warnOfJobs names the jobs that can spoil the result. It says nothing if the jobs cannot be listed.

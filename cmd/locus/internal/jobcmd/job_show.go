@@ -34,6 +34,7 @@ type JobJSON struct {
 	Left       float64  `json:"left_seconds,omitempty"`
 	Rate       uint64   `json:"rate,omitempty"`
 	Created    string   `json:"created"`
+	Timestamp  string   `json:"timestamp"` // of its creation
 	Ended      string   `json:"ended,omitempty"`
 	Key        string   `json:"key,omitempty"`
 	Error      string   `json:"error,omitempty"`
@@ -69,7 +70,7 @@ func toJobJSON(j client.JobStatus, form output.Keys) JobJSON {
 		ID: j.ID, Keyspace: j.Keyspace, Work: j.Work, Version: j.Version, State: string(j.State), Restricted: j.Restricted, Visited: j.Visited, Changed: j.Changed, Spared: spared(j), Total: j.Total,
 		Left: timeLeft(j, time.Now()).Seconds(), Rate: j.Rate, Created: j.Created.UTC().Format(time.RFC3339), WaitsFor: j.WaitsFor,
 		Where: j.Where, ByGroup: j.ByGroup, MaxErrors: j.MaxErrors, Skipped: j.Skipped, Kind: string(j.Kind), Late: j.Late, Cron: j.Cron,
-		Owner: j.Owner, StoppedBy: j.StoppedBy,
+		Owner: j.Owner, StoppedBy: j.StoppedBy, Timestamp: j.Timestamp.String(),
 		Start: form.Text(j.Start), End: form.Text(j.End), Argument: argumentText(j), Into: j.Into, Options: j.Options, Notes: cli.ProblemNotes(j.Query),
 	}
 	if hasLag(j) {
@@ -117,14 +118,14 @@ func jobList(env *cli.Env) *cobra.Command {
 			return err
 		}
 		out := make([]JobJSON, len(list))
-		t := output.NewTable("id", "keyspace", "work", "state", "visited", "left", "owner")
+		t := output.NewTable("id", "keyspace", "work", "state", "visited", "left", "owner", "created")
 		for i, j := range list {
 			out[i] = toJobJSON(j, env.Keys())
 			visited := output.Count(j.Visited)
 			if j.Kind == client.JobSink || j.Restricted { // the process of a sink counts nothing
 				visited = ""
 			}
-			t.Row(j.ID, j.Keyspace, workText(j), string(j.State), visited, leftText(j), output.Printable([]byte(j.Owner)))
+			t.Row(j.ID, j.Keyspace, workText(j), string(j.State), visited, leftText(j), output.Printable([]byte(j.Owner)), out[i].Created)
 		}
 		if env.JSON() {
 			return output.JSON(env.Out, out)
