@@ -1,17 +1,16 @@
 package backup
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash"
 	"iter"
 	"sync/atomic"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/expiry"
@@ -25,7 +24,7 @@ import (
 func (s *restorer) fill(ctx context.Context) error {
 	total, fillers := int64(0), make([]*filler, len(s.targets))
 	for i, t := range s.targets {
-		fillers[i] = &filler{restorer: s, target: t, pieces: pieces(t.parts)}
+		fillers[i] = &filler{restorer: s, target: t, pieces: s.divide(t.keyspace, pieces(t.parts))}
 		total += sizeOfFiles(t.files())
 	}
 	each := func(do func(*filler) error) error {
@@ -77,10 +76,10 @@ type filler struct {
 // size counts each range as some data, so that a keyspace with many ranges is created by itself.
 func (f *filler) size() int64 { return sizeOfFiles(f.files()) + int64(len(f.parts))*pageBytes/16 }
 
-// content is the count and the SHA-256 of the records of a piece that never expire.
+// content is the count and the hash of the records of a piece that never expire.
 type content struct {
 	records int64
-	sum     [sha256.Size]byte
+	sum     uint64
 }
 
 // attempts is how many names a restore tries for a keyspace.
@@ -276,29 +275,22 @@ func (f *filler) readBack(ctx context.Context, ks *client.Keyspace, i int, read 
 	return d.content(), nil
 }
 
-// digest computes the content of a piece.
+// digest computes the content of a piece. It guards against faults, not against attackers, so its hash is a fast one.
 type digest struct {
-	hash    hash.Hash
-	buffer  bytes.Buffer // collects short records, because each call of hash costs
+	hash    *xxhash.Digest
 	records int64
 }
 
-func newDigest() *digest { return &digest{hash: sha256.New()} }
+func newDigest() *digest { return &digest{hash: xxhash.New()} }
 
 func (d *digest) add(key, value []byte) {
 	var sizes [8]byte
 	binary.LittleEndian.PutUint32(sizes[:], uint32(len(key)))
 	binary.LittleEndian.PutUint32(sizes[4:], uint32(len(value)))
-	d.buffer.Write(sizes[:])
-	d.buffer.Write(key)
-	d.buffer.Write(value)
-	if d.buffer.Len() >= 32<<10 {
-		_, _ = d.buffer.WriteTo(d.hash) // a hash never fails
+	for _, b := range [][]byte{sizes[:], key, value} {
+		_, _ = d.hash.Write(b) // a hash never fails
 	}
 	d.records++
 }
 
-func (d *digest) content() content {
-	_, _ = d.buffer.WriteTo(d.hash) // a hash never fails
-	return content{records: d.records, sum: [sha256.Size]byte(d.hash.Sum(nil))}
-}
+func (d *digest) content() content { return content{records: d.records, sum: d.hash.Sum64()} }

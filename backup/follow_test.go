@@ -564,3 +564,31 @@ func TestO21FollowerNoticesAMissingSegment(t *testing.T) {
 		s.requireIn(t, r)
 	})
 }
+
+// Many changes divide the piece of one file. Each of its records must still be written once.
+func TestRestoreOfManyChanges(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		db, r, ctx := startCluster(t, 1), openDir(t), t.Context()
+		require.NoError(t, db.CreateKeyspace(ctx, "hashed", client.KeyspaceOptions{Partition: client.PartitionHash}))
+		want := map[string][]string{"default": nil, "hashed": nil}
+		for name := range want {
+			fill(t, db.Keyspace(name), 200)
+		}
+		once(t, db, r, FollowOptions{})
+		for name := range want {
+			for i := 0; i < 300; i += 9 {
+				putText(t, db.Keyspace(name), fmt.Sprintf("k%05d", i)+strings.Repeat("long", i%2*50), strings.Repeat("v", 10<<10))
+			}
+			want[name] = values(t, db.Keyspace(name))
+		}
+		once(t, db, r, FollowOptions{})
+		done, err := Restore(ctx, db, r, "", RestoreOptions{Replace: true})
+		require.NoError(t, err)
+		require.Len(t, done.Keyspaces, len(want))
+		for _, k := range done.Keyspaces {
+			require.EqualValues(t, len(want[k.Name]), k.Records)
+			require.True(t, slices.Equal(want[k.Name], values(t, db.Keyspace(k.Name))))
+		}
+	})
+}

@@ -129,6 +129,8 @@ func (m *Moment) Scan(ctx context.Context, in client.RangeInfo) iter.Seq2[client
 type piece struct {
 	span keys.Span
 	file *file // nil: there is none
+	// whole is the span in which all records of the file lie. It contains span.
+	whole keys.Span
 }
 
 // pieces divides a whole keyspace by the files of its parts.
@@ -139,9 +141,23 @@ func pieces(parts []part) []piece {
 			if last := &all[len(all)-1]; last.file == nil {
 				last.file = &p.Files[i]
 			} else {
-				last.span.End = p.Files[i].First
-				all = append(all, piece{keys.Span{Start: p.Files[i].First}, &p.Files[i]})
+				rest := keys.Span{Start: p.Files[i].First}
+				last.span.End, last.whole.End = rest.Start, rest.Start
+				all = append(all, piece{rest, &p.Files[i], rest})
 			}
+		}
+	}
+	return all
+}
+
+// divide cuts those of a keyspace's pieces that have many changes. All keys that were appended since the full backup lie in
+// one piece, which a single worker would otherwise write and read back.
+func (m *Moment) divide(k keyspace, all []piece) []piece {
+	for _, sample := range m.index.Samples() {
+		at, ok := bytes.CutPrefix(sample, keys.KeyspacePrefix(k.layout().ID))
+		if i := slices.IndexFunc(all, func(p piece) bool { return p.span.Contains(at) }); ok && !bytes.Equal(at, all[i].span.Start) {
+			all = slices.Insert(all, i, all[i])
+			all[i].span.End, all[i+1].span.Start = at, at
 		}
 	}
 	return all
@@ -155,7 +171,7 @@ func (m *Moment) records(ctx context.Context, k keyspace, p piece, span keys.Spa
 		var batch []byte
 		if p.file != nil {
 			var err error
-			if batch, err = m.repo.records(ctx, m.place, *p.file, layout, p.span.End); err != nil {
+			if batch, err = m.repo.records(ctx, m.place, *p.file, layout, p.whole.End); err != nil {
 				yield(client.Item{}, err)
 				return
 			}
@@ -166,7 +182,7 @@ func (m *Moment) records(ctx context.Context, k keyspace, p piece, span keys.Spa
 		// savedUntil yields the saved records below a position, and skips the one at it.
 		savedUntil := func(end []byte) bool {
 			for ; more; more, at = saved.Next(), nil {
-				if at == nil && (end != nil || !span.Equal(p.span)) {
+				if at == nil && (end != nil || !span.Equal(p.whole)) {
 					at = position(layout, saved.Key())
 				}
 				if end != nil && bytes.Compare(at, end) > 0 {

@@ -96,6 +96,19 @@ func (x *Index) Close() {
 	}
 }
 
+// Samples returns a few global keys, or their beginnings, in order. They divide the changes into parts of similar size.
+func (x *Index) Samples() (samples [][]byte) {
+	if x == nil {
+		return nil
+	}
+	for i, key := range x.sorted.Outputs[0].Samples {
+		if i > 0 && key[0] == changeTag {
+			samples = append(samples, key[1:])
+		}
+	}
+	return samples
+}
+
 // Changes yields the changes of a span of global keys, each once, in the order of their keys and then of their timestamps.
 func (x *Index) Changes(span keys.Span) iter.Seq2[*locuspb.Change, error] {
 	return x.entries(changeTag, span)
