@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -78,7 +76,7 @@ func (b *backups) follow(_ context.Context, id, _ int, rng *rand.Rand) {
 	b.load.sleep(time.Duration(rng.Int64N(int64(life)/4 + int64(id)*2*int64(life))))
 	p, err := child.Spec{
 		Name: "the backup process", Path: b.o.Binary, Log: filepath.Join(b.load.cluster.Dir(), fmt.Sprintf("backup%d.log", id+1)),
-		Env: slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "LOCUS_") }),
+		Env: cluster.Environment(),
 		Args: []string{
 			"backup", "follow", b.repository(), "--addr", strings.Join(b.load.cluster.Addrs(), ","),
 			"--interval", "250ms", "--full-every", period.String(), "--keep", strconv.Itoa(keptBackups),

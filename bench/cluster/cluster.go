@@ -225,7 +225,7 @@ func (c *Cluster) crashed(what string) {
 // Command runs a locus command against the cluster and returns its output.
 func (c *Cluster) Command(ctx context.Context, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, c.o.Binary, args...)
-	cmd.Env = append(environment(), "LOCUS_ADDR="+strings.Join(c.Addrs(), ","))
+	cmd.Env = append(Environment(), "LOCUS_ADDR="+strings.Join(c.Addrs(), ","))
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

@@ -29,8 +29,8 @@ func TestEnvironment(t *testing.T) {
 	t.Setenv("LOCUS_TLS_CA", "/of/another/cluster.pem")
 	t.Setenv("LOCUS_ADDR", "192.0.2.1:7400")
 	t.Setenv("LOCUS_TEST_LOG", "kept")
-	require.Contains(t, environment(), "LOCUS_TEST_LOG=kept")
-	for _, v := range environment() {
+	require.Contains(t, Environment(), "LOCUS_TEST_LOG=kept")
+	for _, v := range Environment() {
 		require.NotRegexp(t, "^LOCUS_(TLS|ADDR)", v)
 	}
 }

@@ -156,7 +156,7 @@ func (n *Node) launch() (*process, error) {
 	}
 	started, err := child.Spec{
 		Name: n.name, Path: cmp.Or(n.mu.binary, n.cluster.o.Binary), Args: n.Args(), Dir: n.cluster.dir, Log: n.log,
-		Env: environment(), Outlives: n.cluster.o.Detached,
+		Env: Environment(), Outlives: n.cluster.o.Detached,
 	}.Server()
 	if err != nil {
 		return nil, err
@@ -170,8 +170,8 @@ func (n *Node) launch() (*process, error) {
 // settings are the variables that commands take settings from. They are meant for the user's own cluster.
 var settings = []string{"LOCUS_ADDR=", "LOCUS_KEYSPACE=", "LOCUS_TLS_CA=", "LOCUS_TLS_CERT=", "LOCUS_TLS_KEY=", "LOCUS_GOSSIP_KEY="}
 
-// environment returns this process's environment without the settings of another cluster.
-func environment() []string {
+// Environment returns this process's environment without the settings of another cluster.
+func Environment() []string {
 	return slices.DeleteFunc(os.Environ(), func(v string) bool {
 		return slices.ContainsFunc(settings, func(name string) bool { return strings.HasPrefix(v, name) })
 	})
