@@ -251,7 +251,7 @@ func TestNoCompactionCommitsOverAFlippedBit(t *testing.T) {
 			require.NoError(t, err)
 			flipBit(t, s.newer, 8*offset(s.blocks[2]))
 			require.False(t, compactAway(t, e, func() bool { return e.Compacted(t, 2) }))
-			require.ErrorContains(t, e.Close(), s.newer)
+			require.ErrorContains(t, e.CloseFailed(t), s.newer)
 			require.False(t, e.Compacted(t, 2))
 			o.Dir = copyDir(t, s.dir) // the held compaction keeps the directory locked
 			requireRefused(t, o, s.newer)

@@ -116,7 +116,7 @@ func TestBadgerApplyEndsWhenAFlushFails(t *testing.T) {
 	case <-time.After(20 * time.Second):
 		t.Fatal("Apply still waits")
 	}
-	require.ErrorAs(t, e.Close(), &failed)
+	require.ErrorAs(t, e.CloseFailed(t), &failed)
 }
 
 // TestBadgerOpensAfterAFailedManifestSync: Badger 4.9.6 leaves a change whose sync failed in its MANIFEST, and deletes
@@ -148,7 +148,7 @@ func TestBadgerOpensAfterAFailedManifestSync(t *testing.T) {
 			require.ErrorAs(t, err, &failed)
 			t.Log(failed)
 			killed := copyFiles(t, dir)
-			require.ErrorAs(t, e.Close(), &failed)
+			require.ErrorAs(t, e.CloseFailed(t), &failed)
 
 			e = openSmall(t, killed)
 			last = e.MaxSeq()

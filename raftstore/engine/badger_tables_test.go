@@ -73,7 +73,7 @@ func TestBadgerLosesNoTable(t *testing.T) {
 	require.ErrorAs(t, e.Reclaim(), &failed)
 	require.ErrorContains(t, failed, "could not be made")
 	killed := copyDir(t, dir)
-	require.ErrorAs(t, e.Close(), &failed)
+	require.ErrorAs(t, e.CloseFailed(t), &failed)
 
 	e = openSmall(t, killed)
 	defer func() { require.NoError(t, e.Close()) }()
