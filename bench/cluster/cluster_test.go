@@ -24,14 +24,15 @@ func TestSetArgs(t *testing.T) {
 	require.Contains(t, n.Args(), n.Dir(), "what it needs stays")
 }
 
-// TestEnvironment: nodes and commands of a temporary cluster don't take the certificates and the address of the user's own.
+// TestEnvironment: nodes and commands of a temporary cluster don't take the credentials and the address of the user's own.
 func TestEnvironment(t *testing.T) {
 	t.Setenv("LOCUS_TLS_CA", "/of/another/cluster.pem")
 	t.Setenv("LOCUS_ADDR", "192.0.2.1:7400")
+	t.Setenv("LOCUS_TOKEN_FILE", "/of/another/cluster.token")
 	t.Setenv("LOCUS_TEST_LOG", "kept")
 	require.Contains(t, Environment(), "LOCUS_TEST_LOG=kept")
 	for _, v := range Environment() {
-		require.NotRegexp(t, "^LOCUS_(TLS|ADDR)", v)
+		require.NotRegexp(t, "^LOCUS_(TLS|ADDR|TOKEN)", v)
 	}
 }
 

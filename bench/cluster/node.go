@@ -168,7 +168,10 @@ func (n *Node) launch() (*process, error) {
 }
 
 // settings are the variables that commands take settings from. They are meant for the user's own cluster.
-var settings = []string{"LOCUS_ADDR=", "LOCUS_KEYSPACE=", "LOCUS_TLS_CA=", "LOCUS_TLS_CERT=", "LOCUS_TLS_KEY=", "LOCUS_GOSSIP_KEY="}
+var settings = []string{
+	"LOCUS_ADDR=", "LOCUS_KEYSPACE=", "LOCUS_TLS_CA=", "LOCUS_TLS_CERT=", "LOCUS_TLS_KEY=", "LOCUS_GOSSIP_KEY=",
+	"LOCUS_TOKEN=", "LOCUS_TOKEN_FILE=",
+}
 
 // Environment returns this process's environment without the settings of another cluster.
 func Environment() []string {
