@@ -89,7 +89,7 @@ func ReportRotationsLate(b *Badger) {
 }
 
 // CloseFailed closes an engine after a background failure. Badger may go on creating tables after that, which would fail the
-// removal of the test's directory. So the directory gets another name first, when the test ends.
+// removal of the test's directory. A cleanup therefore renames the directory before it is removed.
 func (b *Badger) CloseFailed(t testing.TB) error {
 	t.Cleanup(func() { require.NoError(t, os.Rename(b.dir, b.dir+"-abandoned")) })
 	return b.Close()
