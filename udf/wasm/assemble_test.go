@@ -10,6 +10,8 @@ type guest struct {
 	funcs    []guestFunc
 	manifest string // at address 16
 	memory   []byte // the memory section's body; nil: one page
+	data     []byte // a data segment after that of the manifest; nil: none
+	counted  bool   // there is a data count section
 	tables   []byte // the table section's body; nil: none
 	start    bool   // the first function is the start function
 	noExport bool   // the memory is not exported
@@ -141,9 +143,16 @@ func (g *guest) bytes() []byte {
 	if g.start {
 		section(8, []byte{0})
 	}
-	section(10, vector(codes...))
 	data := append(append([]byte{0}, i32Const(manifestAt)...), 0x0b)
-	section(11, vector(append(data, text(g.manifest)...)))
+	segments := [][]byte{append(data, text(g.manifest)...)}
+	if g.data != nil {
+		segments = append(segments, g.data)
+	}
+	if g.counted {
+		section(12, uleb(len(segments)))
+	}
+	section(10, vector(codes...))
+	section(11, vector(segments...))
 	return b
 }
 

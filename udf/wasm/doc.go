@@ -35,7 +35,7 @@
 // The sandbox relies on the correctness of wazero's compiler.
 //
 // Locks: memoryBudget.mu guards the idle instances of all pools. It is never held while a guest runs, the store is
-// accessed, or an instance is closed.
+// accessed, or an instance is closed. The mutex of Runtime.modules is taken before that of Runtime.code.
 //
 // Start reading at function.go, then instance.go, fuel.go and host.go.
 package wasm

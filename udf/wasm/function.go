@@ -8,6 +8,8 @@ import (
 	"math"
 	"unicode/utf8"
 
+	"github.com/tetratelabs/wazero"
+
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/columns"
 	"github.com/locuskv/locus/udf"
@@ -19,7 +21,8 @@ import (
 type Function struct {
 	runtime  *Runtime
 	name     string
-	compiled *cachedModule
+	program  *cachedModule[*program]
+	compiled wazero.CompiledModule // the code of program
 	entry    shape.Entry
 	index    int // position of the entry in the manifest
 	pool     *pool

@@ -67,8 +67,12 @@ func (f *Function) instantiate(outer context.Context) (*instance, error) {
 		WithRandSource(i).WithWalltime(i.walltime, sys.ClockResolution(time.Millisecond)).
 		WithNanotime(i.nanotime, 1).WithNanosleep(func(ns int64) { i.nanos += max(0, ns) })
 	ctx := f.withMemory(context.WithValue(outer, instanceKey{}, i))
-	if i.module, err = f.runtime.wazero.InstantiateModule(ctx, f.compiled.CompiledModule, config); err != nil {
+	if i.module, err = f.runtime.wazero.InstantiateModule(ctx, f.compiled, config); err != nil {
 		return nil, fmt.Errorf("it can't be instantiated: %w", err)
+	}
+	if !f.program.value.image.load(i.module.Memory()) {
+		i.close()
+		return nil, errors.New("it can't be instantiated: its initial memory can't be allocated")
 	}
 	i.findExports()
 	i.findGlobals(i.module)

@@ -70,7 +70,7 @@ func (m *heapMemory) Free() { m.bytes = nil }
 func (f *Function) checkOwnMemory(ctx context.Context, enough uint32) error {
 	limit := f.entry.Limits.Memory
 	tooLow := badModule("its manifest limits function %q to %d bytes of memory, but it needs %d to start", f.entry.Name, limit, enough)
-	if limit < uint64(f.compiled.ExportedMemories()["memory"].Min())<<16 {
+	if limit < uint64(f.compiled.ExportedMemories()["memory"].Min()+f.program.value.image.pages)<<16 {
 		return tooLow
 	}
 	i, err := f.instantiate(ctx)

@@ -11,10 +11,12 @@ import (
 
 // Section ids and other numbers of the WebAssembly binary format, chapter 5 of the specification.
 const (
-	sectionImport = 2
-	sectionTable  = 4
-	sectionMemory = 5
-	sectionStart  = 8
+	sectionImport    = 2
+	sectionTable     = 4
+	sectionMemory    = 5
+	sectionStart     = 8
+	sectionData      = 11
+	sectionDataCount = 12
 
 	externFunc    = 0
 	refFunc       = 0x70

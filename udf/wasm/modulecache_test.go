@@ -57,7 +57,7 @@ func TestManyNamesOfOneModule(t *testing.T) {
 // TestCodeThatCannotBeMade: callers that wait for a compilation get its error, or stop waiting when their context
 // ends. Later callers compile again.
 func TestCodeThatCannotBeMade(t *testing.T) {
-	var c moduleCache
+	var c moduleCache[wazero.CompiledModule]
 	fail := errors.New("no")
 	began, end := make(chan struct{}), make(chan struct{})
 	var first error

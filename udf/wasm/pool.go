@@ -172,7 +172,7 @@ func (p *pool) closeAll(ended []*instance, release bool) {
 		i.close()
 	}
 	if release {
-		p.f.runtime.modules.release(p.f.compiled)
+		p.f.runtime.modules.release(p.f.program)
 	}
 }
 

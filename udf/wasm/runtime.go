@@ -31,8 +31,9 @@ type Runtime struct {
 	// spareSlots holds a token for each instance that a procedure uses beyond Options.MaxInstances.
 	spareSlots chan struct{}
 	budget     *memoryBudget
-	modules    moduleCache
-	compiles   bool // guests run as compiled code, and not in wazero's interpreter
+	modules    moduleCache[*program]              // by the hash of the whole module
+	code       moduleCache[wazero.CompiledModule] // by the hash of what wazero compiles
+	compiles   bool                               // guests run as compiled code, and not in wazero's interpreter
 }
 
 // NewRuntime returns a runtime that uses wazero's compiler, or wazero's interpreter on platforms that the compiler
@@ -148,13 +149,13 @@ func (r *Runtime) compileAs(ctx context.Context, name, subject string, module []
 }
 
 func (r *Runtime) compile(ctx context.Context, name string, module []byte) (*Function, error) {
-	compiled, err := r.modules.get(ctx, module, func() (wazero.CompiledModule, error) {
+	p, err := r.modules.get(ctx, module, func() (*program, error) {
 		return r.prepare(context.WithoutCancel(ctx), module) // other callers may be waiting for this compilation
 	})
 	if err != nil {
 		return nil, err
 	}
-	f := &Function{runtime: r, name: name, compiled: compiled}
+	f := &Function{runtime: r, name: name, program: p, compiled: p.value.code.value}
 	f.pool = newPool(f, r.budget, r.options.MaxInstances)
 	if err := f.inspect(ctx); err != nil {
 		f.Close()
@@ -164,7 +165,7 @@ func (r *Runtime) compile(ctx context.Context, name string, module []byte) (*Fun
 }
 
 // prepare checks and compiles a module.
-func (r *Runtime) prepare(ctx context.Context, module []byte) (wazero.CompiledModule, error) {
+func (r *Runtime) prepare(ctx context.Context, module []byte) (*program, error) {
 	module, err := restrict(module, r.options.MemoryLimitPages)
 	if err != nil {
 		return nil, err
@@ -172,11 +173,12 @@ func (r *Runtime) prepare(ctx context.Context, module []byte) (wazero.CompiledMo
 	if module, err = meter.Rewrite(module); err != nil {
 		return nil, err
 	}
-	compiled, err := r.compileModule(ctx, module)
+	module, image := splitImage(module)
+	code, err := r.code.get(ctx, module, func() (wazero.CompiledModule, error) { return r.compileModule(ctx, module) })
 	if err != nil {
 		return nil, fmt.Errorf("it is not valid WebAssembly: %w", err)
 	}
-	return compiled, nil
+	return &program{image: image, code: code, cache: &r.code}, nil
 }
 
 // inspect checks the exports and imports of a compiled module and reads its manifest, with the pool's first instance.
