@@ -1,0 +1,47 @@
+"""The client of Locus, a distributed ordered key-value store. Begin with Locus, or with AsyncLocus for asyncio.
+
+Both fail over between nodes, and repeat writes under an idempotency key, so that each takes effect once.
+"""
+
+from . import tuples
+from ._async.client import AsyncLocus
+from ._async.keyspace import AsyncKeyspace
+from ._async.lock import AsyncLease, AsyncLock
+from ._async.queue import AsyncJob, AsyncQueue
+from ._async.table import AsyncRecords, AsyncTable
+from ._async.transaction import AsyncTransaction, AsyncTransactionKeyspace
+from ._async.watch import AsyncWatch
+from ._models import Change, Entry, Index, Page, QueueCounts
+from ._query import Join, Query, QueryResult
+from ._sync.client import Locus
+from ._sync.keyspace import Keyspace
+from ._sync.lock import Lease, Lock
+from ._sync.queue import Job, Queue
+from ._sync.table import Records, Table
+from ._sync.transaction import Transaction, TransactionKeyspace
+from ._sync.watch import Watch
+from ._wire import Duration, Key, Value
+from .errors import (
+    AuthError,
+    ConditionFailedError,
+    ConflictError,
+    DuplicateError,
+    FunctionError,
+    InvalidRequestError,
+    LockedError,
+    LocusError,
+    NotFoundError,
+    NotOwnerError,
+    OutcomeUnknownError,
+    ResultNotKeptError,
+    UnavailableError,
+)
+
+__all__ = [
+    "AsyncJob", "AsyncKeyspace", "AsyncLease", "AsyncLock", "AsyncLocus", "AsyncQueue", "AsyncRecords", "AsyncTable",
+    "AsyncTransaction", "AsyncTransactionKeyspace", "AsyncWatch", "AuthError", "Change", "ConditionFailedError",
+    "ConflictError", "DuplicateError", "Duration", "Entry", "FunctionError", "Index", "InvalidRequestError", "Job",
+    "Join", "Key", "Keyspace", "Lease", "Lock", "LockedError", "Locus", "LocusError", "NotFoundError", "NotOwnerError",
+    "OutcomeUnknownError", "Page", "Query", "QueryResult", "Queue", "QueueCounts", "Records", "ResultNotKeptError",
+    "Table", "Transaction", "TransactionKeyspace", "UnavailableError", "Value", "Watch", "tuples",
+]  # fmt: skip

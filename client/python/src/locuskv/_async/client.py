@@ -1,0 +1,186 @@
+"""The client, and its calls of functions."""
+
+import copy
+import json
+from collections.abc import AsyncIterator, Callable, Sequence
+from typing import Any, Self, TypeVar, overload
+
+from .. import _config as config
+from .. import _tasks as runtime
+from .. import _wire as wire
+from .._retry import Request, Timeouts
+from .._wire import Duration, Key, Time, Value
+from ..tuples import Element
+from .keyspace import AsyncKeyspace
+from .lock import AsyncLock
+from .pool import AsyncPool
+from .queue import AsyncQueue
+from .table import AsyncTable, R
+from .transaction import AsyncTransaction, transact
+from .transport import AsyncStream, AsyncTransport
+
+T = TypeVar("T")
+
+
+class AsyncLocus:
+    """A client of a cluster. It connects on first use, and is safe for concurrent use.
+
+    Args:
+        urls: The HTTP addresses of nodes, in a list or separated by commas. The default is $LOCUS_URL, or else
+            http://127.0.0.1:27400.
+        token: The user's token. The default is $LOCUS_TOKEN.
+        ca: A PEM file with the authorities to trust. The default is $LOCUS_TLS_CA, or else the public ones.
+        cert: A PEM file with a client certificate. The default is $LOCUS_TLS_CERT.
+        key: A PEM file with its private key. The default is $LOCUS_TLS_KEY.
+        timeout: The time for an operation, including all its attempts.
+        attempt_timeout: The silence after which a request goes to another node. It doubles each time.
+        watch_idle_timeout: The silence after which a watch reconnects. Nodes send a heartbeat every 15 seconds.
+        max_requests: The number of concurrent requests above which callers wait. Streams, locks, renewals and
+            waiting claims do not count.
+    """
+
+    def __init__(
+        self,
+        urls: str | Sequence[str] | None = None,
+        *,
+        token: str | None = None,
+        ca: config.File | None = None,
+        cert: config.File | None = None,
+        key: config.File | None = None,
+        timeout: Duration = 30,
+        attempt_timeout: Duration = 5,
+        watch_idle_timeout: Duration = 40,
+        max_requests: int = 100,
+    ) -> None:
+        if max_requests < 1:
+            raise ValueError("max_requests must be positive")
+        nodes = config.node_urls(urls)
+        pool = AsyncPool(nodes, config.headers(token), config.tls_context(nodes, ca, cert, key), max_requests)
+        timeouts = Timeouts(wire.seconds(timeout), wire.seconds(attempt_timeout), wire.seconds(watch_idle_timeout))
+        self._transport = AsyncTransport(pool, timeouts)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.aclose()
+
+    async def aclose(self) -> None:
+        """Closes the connections. Watches then fail with the code "closed", workers stop, and locks expire."""
+        await self._transport.pool.aclose()
+
+    def with_timeout(self, timeout: Duration) -> Self:
+        """Returns a client with another timeout that shares the connections, so closing either closes both."""
+        other = copy.copy(self)
+        other._transport = self._transport.within(wire.seconds(timeout))
+        return other
+
+    def keyspace(self, name: str = "default") -> AsyncKeyspace:
+        """Returns a keyspace, without checking that it exists."""
+        return AsyncKeyspace(self._transport, name)
+
+    @overload
+    def table(self, name: str) -> AsyncTable[dict[str, Any]]: ...
+    @overload
+    def table(self, name: str, record_type: type[R]) -> AsyncTable[R]: ...
+    def table(self, name: str, record_type: object = None) -> AsyncTable[Any]:
+        """Returns a table, without checking that it exists. `record_type` is a TypedDict for type checkers."""
+        return AsyncTable(self._transport, name)
+
+    def queue(self, name: str, *, keyspace: str = "queues") -> AsyncQueue:
+        """Returns a queue, without checking that it exists."""
+        return AsyncQueue(self._transport, keyspace, name)
+
+    def lock(
+        self,
+        name: str,
+        *,
+        keyspace: str = "default",
+        ttl: Duration = 15,
+        wait: Duration | None = None,
+        value: Value = "",
+    ) -> AsyncLock:
+        """Returns a lock, without acquiring it.
+
+        Args:
+            ttl: For how long a holder that has crashed keeps the lock.
+            wait: For how long to wait for the lock; by default without limit. Waiters are served in arrival order,
+                but join the line again after each minute.
+            value: What `locus locks list` shows about the holder.
+        """
+        return AsyncLock(self._transport, keyspace, name, ttl, wait, value)
+
+    async def transact(self, callback: Callable[[AsyncTransaction], runtime.Returned[T]]) -> T:
+        """Runs a callback as a strictly serializable transaction, and returns its result.
+
+        After a conflict the callback runs again, so it should have no other effects. If it raises, nothing is written.
+        Its result or exception reaches the caller only if its reads were consistent.
+        """
+        runtime.check_callback(callback)
+        return await transact(self._transport, callback)
+
+    async def call(
+        self,
+        function: str,
+        argument: object = None,
+        *,
+        keyspace: str | None = None,
+        key: Key | None = None,
+        home: Key | None = None,
+        partition: Element = None,
+        version: int | None = None,
+        idempotency_key: str | None = None,
+    ) -> Any:
+        """Calls a function once: by itself, on a `key`, or as a procedure at a `home` key or a table's `partition`.
+
+        The argument and the result are JSON. If the argument is bytes, both are raw bytes instead.
+        """
+        target = wire.keys(key=key, home=home)
+        request = _request(
+            "call", function, argument, keyspace=keyspace, partition=partition, version=version, **target
+        )
+        reply = await self._transport.send(request.once(idempotency_key))
+        return reply.body if isinstance(argument, bytes) else reply.json()
+
+    async def run(
+        self,
+        function: str,
+        argument: object = None,
+        *,
+        keyspace: str,
+        prefix: Key | None = None,
+        at: Time | None = None,
+        version: int | None = None,
+    ) -> Any:
+        """Runs a range function over a keyspace or a prefix. The argument and the result are as for `call`."""
+        span = wire.keys(prefix=prefix)
+        request = _request("run", function, argument, keyspace=keyspace, at=at, version=version, **span)
+        reply = await self._transport.send(request)
+        return reply.body if isinstance(argument, bytes) else reply.json()
+
+    async def map(
+        self,
+        function: str,
+        argument: object = None,
+        *,
+        keyspace: str,
+        prefix: Key | None = None,
+        at: Time | None = None,
+        version: int | None = None,
+    ) -> AsyncIterator[Any]:
+        """Yields the outputs of a map function. If the node fails after the first one, it raises UnavailableError."""
+        span = wire.keys(prefix=prefix)
+        request = _request("run", function, argument, keyspace=keyspace, at=at, version=version, stream=True, **span)
+        stream = AsyncStream(self._transport, request)
+        try:
+            while line := await stream.read_line():
+                stream.resumable = False  # Outputs have no position to continue from.
+                yield json.loads(line)
+        finally:
+            await stream.disconnect()
+
+
+def _request(verb: str, function: str, argument: object, **params: object) -> Request:
+    body, kind = (argument, "octet-stream") if isinstance(argument, bytes) else (wire.dumps(argument), "json")
+    headers = {"Content-Type": f"application/{kind}"}
+    return Request("POST", wire.path(verb, function), params, body, headers, slow=verb == "run")

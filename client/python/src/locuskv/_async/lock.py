@@ -1,0 +1,102 @@
+"""Distributed locks."""
+
+import math
+
+from .. import _tasks as runtime
+from .. import _wire as wire
+from .._retry import Request, now
+from .._wire import Duration, Value
+from ..errors import LockedError, LocusError, NotOwnerError
+from .renewal import AsyncRenewal
+from .transport import AsyncTransport, Reply, logger
+
+# One request waits for this many seconds, which bounds the delay that a silent node causes.
+_MAX_WAIT = 60
+
+
+class AsyncLock:
+    """A distributed mutex, which an `async with` block holds. It is not reentrant.
+
+    Leaving the block raises NotOwnerError if the lock was lost meanwhile.
+    """
+
+    def __init__(
+        self, transport: AsyncTransport, keyspace: str, name: str, ttl: Duration, wait: Duration | None, value: Value
+    ) -> None:
+        self.keyspace = keyspace
+        self.name = name
+        self._transport = transport
+        self._ttl = wire.duration(ttl)
+        self._wait = math.inf if wait is None else wire.seconds(wait)
+        self._value = wire.value(value)
+        self._leases: dict[object, AsyncLease] = {}  # by the thread or task that is in a block
+
+    async def acquire(self) -> "AsyncLease":
+        """Waits for the lock, or raises LockedError. The caller must release the lease."""
+        reply = await self._wait_for_grant()
+        grant = reply.json()
+        since, validity = reply.sent + grant["waited_ms"] / 1000, grant["valid_for_ms"] / 1000
+        renew = self._request("renew", token=grant["token"], ttl=self._ttl)
+        if now() > since + validity / 3:  # The node understates a long wait, to allow for the drift of clocks.
+            since = (await self._transport.send(renew)).sent
+        lost = runtime.Event()
+        return AsyncLease(self, int(grant["token"]), lost, AsyncRenewal(self._transport, renew, since, validity, lost))
+
+    async def __aenter__(self) -> "AsyncLease":
+        lease = self._leases[runtime.current()] = await self.acquire()
+        return lease
+
+    async def __aexit__(self, raised: type[BaseException] | None, *details: object) -> None:
+        # A fixture or an exit stack may leave the block in another thread or task.
+        lease = self._leases.pop(runtime.current(), None) or self._leases.popitem()[1]
+        if not await lease.release() and raised is None:
+            raise NotOwnerError(f"the lock {self.name!r} was lost before the end of its block", "lock_not_held")
+
+    async def _wait_for_grant(self) -> Reply:
+        deadline = now() + self._wait
+        while True:
+            wait = min(max(deadline - now(), 0), _MAX_WAIT)
+            request = self._request("acquire", ttl=self._ttl, wait=wire.duration(wait), value_base64=self._value)
+            request.wait = wait
+            try:
+                return await self._transport.send(request.once())
+            except LockedError:
+                if now() >= deadline:
+                    raise
+
+    def _request(self, verb: str, **fields: object) -> Request:
+        return Request("POST", wire.path("locks", self.keyspace, self.name, verb), body=wire.dumps(fields), urgent=True)
+
+
+class AsyncLease:
+    """The hold of a lock, which is renewed in the background until it is released or lost.
+
+    Attributes:
+        token: The fencing token, which is greater than those of all earlier holders.
+        lost: An event that is set if the lock cannot be renewed, before its time to live ends.
+    """
+
+    def __init__(self, lock: AsyncLock, token: int, lost: runtime.Event, renewal: AsyncRenewal) -> None:
+        self.lock = lock
+        self.token = token
+        self.lost = lost
+        self._renewal = renewal
+        self._released = False
+
+    @property
+    def held(self) -> bool:
+        """Whether the lock is still held. This reads the clock, so it is right even after a pause of the process."""
+        return self._renewal.is_valid()
+
+    async def release(self) -> bool:
+        """Releases the lock, and returns False if it had been lost. If no node answers, the lock is left to expire."""
+        if not self._released:
+            self._released = True
+            await self._renewal.aclose()
+            try:
+                await self.lock._transport.send(self.lock._request("release", token=str(self.token)).once())
+            except NotOwnerError:
+                self.lost.set()
+            except LocusError as error:
+                logger.warning("cannot release the lock %r: %s", self.lock.name, error)
+        return not self.lost.is_set()

@@ -1,0 +1,208 @@
+"""Work queues and their workers."""
+
+import json
+from collections.abc import Callable
+from contextlib import aclosing
+from dataclasses import dataclass, field
+from typing import Any
+
+from .. import _tasks as runtime
+from .. import _wire as wire
+from .._models import QueueCounts
+from .._retry import Request, is_temporary, now
+from .._wire import Duration
+from ..errors import LocusError
+from .renewal import AsyncRenewal
+from .transport import AsyncTransport, logger
+
+# A worker's claim waits for this many seconds. A worker that stops lets it finish, so that no job is left hidden.
+_POLL = 2
+_MAX_REASON = 200  # characters
+
+
+class AsyncQueue:
+    """A queue whose jobs are delivered at least once."""
+
+    def __init__(self, transport: AsyncTransport, keyspace: str, name: str) -> None:
+        self.keyspace = keyspace
+        self.name = name
+        self._transport = transport
+        self._path = wire.path("queues", keyspace, name)
+
+    async def create(self) -> None:
+        """Creates the queue and its keyspace, unless they exist. Dropping that keyspace removes all its queues."""
+        await self._transport.write("PUT", self._path)
+
+    async def enqueue(self, payload: object, *, delay: Duration = 0, idempotency_key: str | None = None) -> str:
+        """Adds a job, and returns its ID. A payload other than text or bytes is stored as JSON."""
+        request = self._request("enqueue", payload_base64=wire.payload(payload), delay=wire.duration(delay))
+        return str((await self._transport.send(request.once(idempotency_key))).json()["id"])
+
+    async def counts(self) -> QueueCounts:
+        """Counts the jobs. This reads all that are not ready, so do not call it for each job."""
+        counts = (await self._transport.send(Request("GET", self._path))).json()
+        return QueueCounts(counts["ready"], counts["delayed"], counts["in_flight"], counts["dead"])
+
+    async def claim(
+        self, *, wait: Duration = 0, visibility_timeout: Duration = 30, max_deliveries: int = 10
+    ) -> "AsyncJob | None":
+        """Hides the next job from other workers and returns it, or returns None after `wait` (up to 10 minutes)."""
+        times = {"wait": wire.duration(wait), "visibility_timeout": wire.duration(visibility_timeout)}
+        request = self._request("claim", max_deliveries=max_deliveries, **times)
+        request.wait = wire.seconds(wait)
+        if job := (await self._transport.send(request.once())).json():
+            return AsyncJob(self, job["id"], wire.bytes_in(job, "payload") or b"", job["deliveries"], job["receipt"])
+        return None
+
+    async def work(
+        self,
+        handler: "Callable[[AsyncJob], object]",
+        *,
+        concurrency: int = 1,
+        visibility_timeout: Duration = 30,
+        max_deliveries: int = 10,
+        stop: runtime.Event | None = None,
+    ) -> None:
+        """Calls a handler for each job, in `concurrency` threads or tasks, and extends the job while it runs.
+
+        If the handler returns, the job is acknowledged. If it raises, the error is logged, and the job is delivered
+        again after a delay that doubles each time, until it becomes a dead letter after `max_deliveries`.
+
+        The worker waits through outages, and raises other errors of its claims. After `stop` is set or a
+        KeyboardInterrupt, it lets the handlers finish. Cancelling its task cancels them, and gives their jobs back.
+        """
+        visibility = wire.seconds(visibility_timeout)
+        if concurrency < 1 or visibility == 0:
+            raise ValueError("concurrency and visibility_timeout must be positive")
+        runtime.check_callback(handler)
+        await _AsyncWorker(self, handler, visibility, max_deliveries, stop or runtime.Event()).run(concurrency)
+
+    def _request(self, verb: str, **fields: object) -> Request:
+        return Request("POST", f"{self._path}/{verb}", body=wire.dumps(fields), urgent=verb == "extend")
+
+
+@dataclass(eq=False)
+class AsyncJob:
+    """One delivery of a job. Once the job has passed to another worker, its requests raise NotOwnerError.
+
+    Attributes:
+        deliveries: The number of this delivery, from 1.
+        lost: An event that the worker sets when it can no longer extend the job.
+    """
+
+    queue: AsyncQueue = field(repr=False)
+    id: str
+    payload: bytes
+    deliveries: int
+    receipt: str = field(repr=False)
+    lost: runtime.Event = field(default_factory=runtime.Event, init=False, repr=False)
+    _settled: bool = field(default=False, init=False, repr=False)
+
+    @property
+    def text(self) -> str:
+        """The payload, decoded as UTF-8."""
+        return self.payload.decode()
+
+    def json(self) -> Any:
+        """Returns the payload, decoded as JSON."""
+        return json.loads(self.payload)
+
+    async def ack(self) -> None:
+        """Deletes the job."""
+        await self._settle("ack")
+
+    async def release(self, *, delay: Duration = 0, reason: str = "") -> None:
+        """Gives the job back, to be delivered again after `delay`. A dead letter shows its last reason."""
+        await self._settle("release", delay=wire.duration(delay), reason=reason)
+
+    async def extend(self, visibility_timeout: Duration) -> None:
+        """Hides the job from other workers for this long from now."""
+        await self.queue._transport.send(self._extension(visibility_timeout).once())
+
+    def _extension(self, timeout: Duration) -> Request:
+        return self.queue._request("extend", receipt=self.receipt, visibility_timeout=wire.duration(timeout))
+
+    async def _settle(self, verb: str, **fields: object) -> None:
+        await self.queue._transport.send(self.queue._request(verb, receipt=self.receipt, **fields).once())
+        self._settled = True
+
+
+@dataclass
+class _AsyncWorker:
+    queue: AsyncQueue
+    handler: Callable[[AsyncJob], object]
+    visibility: float
+    max_deliveries: int
+    stop: runtime.Event
+
+    def __post_init__(self) -> None:
+        self._failure: BaseException | None = None  # The first one ends all loops.
+        self._polling = runtime.Lock()  # Only one loop waits at the node for an empty queue.
+
+    async def run(self, concurrency: int) -> None:
+        loops: list[runtime.Task] = []
+        try:
+            loops.extend(runtime.Task(self._loop) for _ in range(concurrency))
+            for loop in loops:
+                await loop.join()
+        except BaseException as interruption:
+            self._failure = interruption
+            for loop in loops:
+                loop.cancel()
+            for loop in loops:
+                await loop.join()
+        if self._failure:
+            raise self._failure
+
+    async def _loop(self) -> None:
+        try:
+            while job := await self._next_job():
+                await self._handle(job)
+        except BaseException as error:
+            self._failure = self._failure or error
+
+    def _running(self) -> bool:
+        return not (self._failure or self.stop.is_set() or self.queue._transport.pool.closed.is_set())
+
+    async def _next_job(self) -> AsyncJob | None:
+        job = await self._claim(0) if self._running() else None
+        if job is None:
+            async with self._polling:
+                while job is None and self._running():
+                    job = await self._claim(_POLL)
+        return job
+
+    async def _claim(self, wait: float) -> AsyncJob | None:
+        try:
+            return await self.queue.claim(
+                wait=wait, visibility_timeout=self.visibility, max_deliveries=self.max_deliveries
+            )
+        except LocusError as error:
+            if is_temporary(error) or error.code in ("disk_full", "result_not_kept"):
+                logger.warning("cannot claim a job of the queue %r: %s", self.queue.name, error)
+                await runtime.wait(self.stop, 1)
+            elif error.code != "closed":
+                raise
+            return None
+
+    async def _handle(self, job: AsyncJob) -> None:
+        renewal = AsyncRenewal(self.queue._transport, job._extension(self.visibility), now(), self.visibility, job.lost)
+        try:
+            async with aclosing(renewal):
+                await runtime.resolve(self.handler(job))
+        except Exception as error:
+            logger.exception("the handler of job %s in the queue %r has failed", job.id, self.queue.name)
+            delay = wire.duration(2 ** min(job.deliveries - 1, 12))
+            await self._finish(job, "release", delay=delay, reason=repr(error)[:_MAX_REASON])
+        except BaseException:  # The worker is shutting down, which is not the job's fault.
+            await self._finish(job, "release", uncounted=True)
+            raise
+        else:
+            await self._finish(job, "ack")
+
+    async def _finish(self, job: AsyncJob, verb: str, **fields: object) -> None:
+        try:
+            if not job._settled:
+                await job._settle(verb, **fields)
+        except LocusError as error:
+            logger.warning("cannot %s job %s, which may be delivered again: %s", verb, job.id, error)

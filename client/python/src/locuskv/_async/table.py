@@ -1,0 +1,132 @@
+"""Tables. Their records have the same methods inside and outside a transaction."""
+
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import Any, Generic, Literal, TypedDict, TypeVar, Unpack, cast
+
+from .. import _wire as wire
+from .._models import Index, Page
+from .._retry import Request
+from .._wire import Duration, Fields
+from ..tuples import Element
+from .keyspace import AsyncSource
+
+R = TypeVar("R", bound=Mapping[str, Any])
+Values = Element | Sequence[Element]
+"""The values of the fields of a key or an index. A single value needs no tuple."""
+
+_SCAN_PAGE = 500  # records
+
+
+class Selection(TypedDict, total=False):
+    index: str | None
+    equal: Values
+    start: Element
+    after: Element
+    through: Element
+    before: Element
+    reverse: bool
+
+
+class AsyncRecords(ABC, Generic[R]):
+    """The records of a table."""
+
+    async def get(self, key: Values, *, index: str | None = None) -> R | None:
+        """Returns the record with a primary key, or with these values in a unique index, or None."""
+        return cast(R | None, await self._one("get", None, key=_values(key), index=index))
+
+    async def insert(self, *records: R, ttl: Duration | None = None, idempotency_key: str | None = None) -> None:
+        """Adds records, and raises DuplicateError if a primary key or a unique value is taken.
+
+        Outside a transaction, it adds up to 1,000 records atomically. In one, it stops at the first duplicate.
+        """
+        await self._run("insert", idempotency_key, [wire.present(record=r, ttl=wire.duration(ttl)) for r in records])
+
+    async def put(self, *records: R, ttl: Duration | None = None, idempotency_key: str | None = None) -> None:
+        """Like `insert`, but replaces the records with the same primary keys."""
+        await self._run("put", idempotency_key, [wire.present(record=r, ttl=wire.duration(ttl)) for r in records])
+
+    async def update(
+        self, key: Values, patch: Mapping[str, Any], *, ttl: Duration | None = None, idempotency_key: str | None = None
+    ) -> R:
+        """Merges fields into a record and returns the result, or raises NotFoundError. None removes a field."""
+        return cast(R, await self._one("update", idempotency_key, key=_values(key), set=patch, ttl=wire.duration(ttl)))
+
+    async def delete(self, key: Values, *, idempotency_key: str | None = None) -> bool:
+        """Deletes a record, and returns whether there was one."""
+        return bool(await self._one("delete", idempotency_key, key=_values(key)))
+
+    async def page(self, *, limit: int = 100, cursor: str | None = None, **selection: Unpack[Selection]) -> Page[R]:
+        """Returns one page of what `scan` yields. Pass its `next` as the cursor of the following page."""
+        page = await self._list(_fields_of(selection) | {"limit": limit, "cursor": cursor})
+        return Page(page["records"], page.get("next"))
+
+    async def scan(self, **selection: Unpack[Selection]) -> AsyncIterator[R]:
+        """Yields records in the order of the primary key or of an `index`.
+
+        `equal` fixes the first fields. The next field can have the inclusive bounds `start` and `through`, or the
+        exclusive bounds `after` and `before`. All pages are read at one timestamp, unless `equal` contains None.
+        """
+        fields = _fields_of(selection) | {"limit": _SCAN_PAGE}
+        while True:
+            page = await self._list(fields)
+            for record in page["records"]:
+                yield record
+            if "next" not in page:
+                return
+            fields |= {"cursor": page["next"], "at": page.get("at")}
+
+    async def _list(self, fields: Fields) -> Any:
+        return await self._one("list", None, **fields)
+
+    async def _one(self, verb: str, idempotency_key: str | None, /, **fields: object) -> Any:
+        return (await self._run(verb, idempotency_key, [wire.present(**fields)]))[0]
+
+    @abstractmethod
+    async def _run(self, verb: str, idempotency_key: str | None, arguments: list[Fields]) -> Any:
+        """Runs an operation once with each set of arguments, and returns the results."""
+
+
+class AsyncTable(AsyncSource, AsyncRecords[R]):
+    """JSON records with a primary key and secondary indexes."""
+
+    async def create(
+        self,
+        key: str | Sequence[str],
+        *,
+        indexes: Sequence[Index] = (),
+        ttl: Duration | Literal["per-record"] | None = None,
+    ) -> None:
+        """Creates the table, or adds the indexes that it lacks. The key's fields have types, as in "id:integer"."""
+        await self._transport.write(
+            "PUT",
+            wire.path("tables", self.name),
+            key=wire.strings(key),
+            indexes=[vars(index) | {"fields": wire.strings(index.fields)} for index in indexes],
+            ttl=ttl if isinstance(ttl, str) else wire.duration(ttl),
+        )
+
+    async def drop(self) -> None:
+        """Drops the table with its records and indexes."""
+        await self._transport.write("DELETE", wire.path("tables", self.name))
+
+    async def _list(self, fields: Fields) -> Any:
+        if None in fields.get("equal", ()):  # A URL cannot tell null from the string "null".
+            return await super()._list(fields)
+        reply = await self._transport.send(Request("GET", wire.path("tables", self.name, "records"), fields))
+        return reply.json() | {"at": reply.headers.get("Locus-Timestamp")}
+
+    async def _run(self, verb: str, idempotency_key: str | None, arguments: list[Fields]) -> Any:
+        operations = [{"op": f"table.{verb}", "table": self.name} | fields for fields in arguments]
+        request = Request("POST", wire.path("txn"), body=wire.dumps({"then": operations}))
+        reply = await self._transport.send(request if verb in ("get", "list") else request.once(idempotency_key))
+        return reply.json()["results"]
+
+
+def _values(given: Values) -> list[Any]:
+    return list(given) if isinstance(given, tuple | list) else [given]
+
+
+def _fields_of(selection: Selection) -> Fields:
+    fields = {"from" if name == "start" else name: given for name, given in selection.items()}
+    return fields | {"equal": _values(selection.get("equal", ()))}

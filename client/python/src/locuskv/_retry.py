@@ -1,0 +1,154 @@
+"""The rules for repeating a request, and for the outcome of a write. This module performs no I/O."""
+
+import json
+import math
+import random
+import secrets
+import ssl
+import time
+from dataclasses import dataclass, field
+from typing import NoReturn, Self
+
+import httpx
+
+from . import errors
+from ._config import header_text
+from ._wire import Fields
+from .errors import AuthError, LocusError, OutcomeUnknownError, UnavailableError
+
+# A node keeps these errors under the idempotency key, so they are the answer to every copy of the request.
+_KEPT = {"condition_failed", "function_failed", "duplicate", "record_not_found", "stale_read", "result_not_kept"}
+_KEPT |= {"not_owner", "lock_not_held", "locked"}
+_UNCERTAIN = {"outcome_unknown", "internal", "request_id_expired"}
+_TEMPORARY_STATUSES = {408, 429, 500, 502, 503, 504, 520}
+
+
+def now() -> float:
+    """Returns monotonic seconds. On Linux they include a suspension of the machine, during which leases expire."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic()
+
+
+def backoff(failures: int) -> float:
+    """Returns a random pause, whose limit doubles with each failure from 20 ms to about a second."""
+    return random.uniform(0, 0.01 * 2 ** min(failures, 7))
+
+
+def is_temporary(error: LocusError) -> bool:
+    return error.status in _TEMPORARY_STATUSES or error.code in ("unavailable", "timeout", "conflict")
+
+
+@dataclass(slots=True)
+class Request:
+    method: str
+    path: str
+    params: Fields = field(default_factory=dict)
+    body: bytes | None = None
+    headers: dict[str, str] = field(default_factory=dict)
+    wait: float = 0  # for how many seconds the node is asked to wait for a job or a lock
+    slow: bool = False  # The work has no bound, so silence is no sign of a failed node.
+    urgent: bool = False  # A renewal must not wait for other requests.
+
+    def once(self, key: str | None = None) -> Self:
+        """Marks the request as a write, which takes effect once however often it is sent."""
+        self.headers["Idempotency-Key"] = secrets.token_hex(16) if key is None else header_text("idempotency_key", key)
+        return self
+
+
+@dataclass(frozen=True)
+class Timeouts:
+    total: float
+    attempt: float
+    watch_idle: float
+
+    def __post_init__(self) -> None:
+        if min(self.total, self.attempt, self.watch_idle) <= 0:
+            raise ValueError("a timeout must be positive")
+
+
+@dataclass
+class Failure(Exception):
+    """The failure of one attempt."""
+
+    error: LocusError
+    uncertain: bool = False  # The attempt may have taken effect.
+    retry_after: float = 0
+
+    @classmethod
+    def of_response(cls, url: str, response: httpx.Response, body: bytes) -> Self:
+        status, header = response.status_code, response.headers.get("Retry-After", "")
+        retry_after = int(header) if header.isdecimal() else 0
+        try:
+            error = errors.from_json(json.loads(body), status)
+        except (ValueError, KeyError, TypeError, AttributeError):  # A proxy may have passed the request on.
+            code = "unavailable" if status in _TEMPORARY_STATUSES else "invalid"
+            message = f"{url} answered with status {status}: {body[:200].decode(errors='replace').strip()}"
+            return cls(errors.from_json({"code": code, "message": message}, status), status >= 500, retry_after)
+        return cls(error, error.code in _UNCERTAIN, retry_after)
+
+    @classmethod
+    def of_connection(cls, url: str, cause: Exception) -> Self:
+        sent = not isinstance(cause, httpx.ConnectError | httpx.ConnectTimeout)
+        if isinstance(cause, httpx.TimeoutException):
+            return cls(UnavailableError(f"{url} did not answer in time", "timeout"), sent)
+        root: BaseException = cause
+        while not isinstance(root, OSError) and (inner := root.__cause__ or root.__context__):
+            root = inner
+        if type(root) in (ssl.SSLError, ssl.SSLCertVerificationError):  # The other subclasses are broken connections.
+            # With TLS 1.3, a client learns that its certificate is refused only after it has sent the request.
+            refused = any(word in (getattr(root, "reason", None) or "") for word in ("CERTIFICATE", "UNKNOWN_CA"))
+            if refused or not sent:
+                return cls(AuthError(f"the TLS handshake with {url} failed: {root}", "tls"))
+        return cls(UnavailableError(f"the connection to {url} failed: {str(cause) or root!r}", "unavailable"), sent)
+
+
+class Nodes:
+    """Chooses the node whose last failure is the oldest, so a client stays with a node for as long as that works."""
+
+    def __init__(self, urls: list[str]) -> None:
+        self.failed_at = dict.fromkeys(random.sample(urls, len(urls)), -math.inf)
+
+    def best(self) -> str:
+        return min(self.failed_at, key=self.failed_at.__getitem__)
+
+
+class Attempts:
+    """The attempts at one request."""
+
+    def __init__(self, request: Request, nodes: Nodes, timeouts: Timeouts) -> None:
+        self.deadline = now() + timeouts.total + request.wait
+        self._request = request
+        self._nodes = nodes
+        self._limit = timeouts.total if request.slow else timeouts.attempt
+        self._failures = 0
+        self._uncertain = False
+
+    def limit(self) -> float:
+        """Returns for how many seconds a node may be silent in the next attempt."""
+        return max(min(self._limit + self._request.wait, self.deadline - now()), 0.001)
+
+    def pause_after(self, url: str, failure: Failure) -> float:
+        """Returns the seconds until the next attempt, or raises the request's error if there is to be none."""
+        error = failure.error
+        self._uncertain |= failure.uncertain
+        self._failures += 1
+        tried_all = self._failures % len(self._nodes.failed_at) == 0
+        if not (is_temporary(error) or (error.code == "tls" and not tried_all)):
+            self.give_up(error)
+        node_failed = error.status not in (409, 429)  # Any node would report a conflict or the user's rate limit.
+        if node_failed:
+            self._nodes.failed_at[url] = now()
+        if error.code == "timeout":  # The request may just need more time.
+            self._limit *= 2
+        pause = 0 if node_failed and not tried_all else failure.retry_after + backoff(self._failures)
+        if now() + pause >= self.deadline:
+            self.give_up(error)
+        return pause
+
+    def give_up(self, error: LocusError) -> NoReturn:
+        """Raises an error with its outcome. After an uncertain attempt, only a kept response settles the outcome."""
+        key = self._request.headers.get("Idempotency-Key")
+        if key and self._uncertain and error.code not in _KEPT:
+            message = f"the write may have taken effect: {error}"
+            error = OutcomeUnknownError(message, error.code, error.status, error.details)
+        error.idempotency_key = key
+        raise error from None

@@ -1,0 +1,133 @@
+"""Cancellation, Ctrl-C, threads and forks, which the conformance suite cannot express."""
+
+import asyncio
+import signal
+import subprocess
+import sys
+from asyncio import create_task, to_thread
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pytest
+from conftest import PATIENCE, Node
+
+from locuskv import AsyncJob, AsyncLocus, AsyncTransaction, Locus
+
+JOB = {"id": "1", "payload": "p", "deliveries": 1, "receipt": "r"}
+START = "event: start\nid: A\ndata: {}\n\n"
+
+
+@contextmanager
+def program(node: Node, source: str) -> Iterator[subprocess.Popen[bytes]]:
+    prelude = f"import locuskv, os, signal\ndb = locuskv.Locus({node.url!r}, attempt_timeout={PATIENCE})\n"
+    with subprocess.Popen([sys.executable, "-c", prelude + source]) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def test_ctrl_c_lets_a_handler_finish(node: Node) -> None:
+    source = """
+def interrupt(*_):
+    db.keyspace("interrupted").get("k")
+    raise KeyboardInterrupt
+signal.signal(signal.SIGINT, interrupt)
+db.queue("q").work(lambda job: db.keyspace("handling").get("k"), visibility_timeout=600)
+"""
+    with program(node, source) as worker:
+        node.receive("/claim").answer(JOB)
+        handling = node.receive("/handling")
+        worker.send_signal(signal.SIGINT)
+        node.receive("/interrupted").answer()
+        with pytest.raises(subprocess.TimeoutExpired):
+            worker.wait(1)
+        handling.answer()
+        node.receive("/ack").answer()
+        assert worker.wait(PATIENCE) == -signal.SIGINT
+
+
+def test_forked_child_has_its_own_connection(node: Node) -> None:
+    with program(node, "db.keyspace().get('k')\nos.wait() if os.fork() else db.keyspace().get('k')"):
+        (parent := node.receive("/kv")).answer()
+        (child := node.receive("/kv")).answer()
+        assert child.handler is not parent.handler
+
+
+def test_close_wakes_a_watch_in_another_thread(node: Node) -> None:
+    with ThreadPoolExecutor() as threads, Locus(node.url, attempt_timeout=PATIENCE) as db:
+        watch = db.keyspace().watch()
+        started = threads.submit(watch.__enter__)
+        node.receive("/watch").begin_events(START)
+        started.result(PATIENCE)
+        change = threads.submit(lambda: next(watch, None))
+        with pytest.raises(TimeoutError):
+            change.result(0.2)
+        watch.close()
+        assert change.result(PATIENCE) is None
+
+
+def test_cancelled_watch_resumes(node: Node) -> None:
+    async def scenario() -> None:
+        async with AsyncLocus(node.url, attempt_timeout=PATIENCE) as db:
+            started = create_task(db.keyspace().watch().__aenter__())
+            (await to_thread(node.receive, "/watch")).begin_events(START + "event: put\nid: B\nda")
+            watch = await started
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(anext(watch), 0.05)
+            change = create_task(anext(watch))
+            call = await to_thread(node.receive, "/watch")
+            assert call.handler.headers["Last-Event-ID"] == "A"
+            call.begin_events(START + 'event: put\nid: B\ndata: {"kind":"put","key":"k","value":"a\u2028b"}\n\n')
+            assert ((await change).text, watch.position) == ("a\u2028b", "B")
+            await watch.aclose()
+
+    asyncio.run(scenario())
+
+
+def test_cancelled_worker_gives_its_job_back(node: Node) -> None:
+    async def handle(job: AsyncJob) -> None:
+        handling.set()
+        await job.lost.wait()
+
+    async def scenario() -> None:
+        async with AsyncLocus(node.url, attempt_timeout=PATIENCE) as db:
+            worker = create_task(db.queue("q").work(handle, visibility_timeout=600))
+            (await to_thread(node.receive, "/claim")).answer(JOB)
+            await handling.wait()
+            worker.cancel()
+            (release := await to_thread(node.receive, "/release")).answer()
+            assert release.json() == {"receipt": "r", "uncounted": True}
+            with pytest.raises(asyncio.CancelledError):
+                await worker
+        assert asyncio.all_tasks() == {asyncio.current_task()}
+
+    handling = asyncio.Event()
+    asyncio.run(scenario())
+
+
+def test_commit_has_the_operations_as_the_callback_made_them(node: Node) -> None:
+    async def callback(tx: AsyncTransaction) -> None:
+        record = {"id": 1}
+        insert = create_task(tx.table("t").insert(record))
+        dry_run = await to_thread(node.receive, "/txn")
+        record["id"] = 2
+        tx.keyspace().delete("k")
+        dry_run.answer({"results": [None], "digests": ["d"]})
+        await insert
+        returned.set()
+
+    async def scenario() -> None:
+        async with AsyncLocus(node.url, attempt_timeout=PATIENCE) as db:
+            transaction = create_task(db.transact(callback))
+            await asyncio.wait_for(returned.wait(), PATIENCE)
+            (commit := await to_thread(node.receive, "/txn")).answer({})
+            await transaction
+            assert commit.json()["then"] == [
+                {"op": "table.insert", "table": "t", "record": {"id": 1}, "expect": "d"},
+                {"op": "delete", "keyspace": "default", "key_base64": "aw=="},
+            ]
+
+    returned = asyncio.Event()
+    asyncio.run(scenario())
