@@ -1,0 +1,157 @@
+import http from "node:http";
+import type { TLSSocket } from "node:tls";
+import type { Endpoint } from "./config.js";
+import { type ErrorBody, errorOf, type LocusError } from "./errors.js";
+import { parseJSON } from "./json.js";
+import type { Retry } from "./retry.js";
+import { after, onAbort } from "./waiting.js";
+
+export interface Request {
+  method: "GET" | "PUT" | "POST" | "DELETE";
+  path: string;
+  headers?: Record<string, string>;
+  body?: string | Buffer;
+  /** A write is sent with an idempotency key. */
+  write?: boolean;
+  /** How long the node may wait for a job or a lock. It is added to both timeouts. */
+  wait?: number;
+  /** A slow request, such as a query, stays on its node for as long as that answers health checks. */
+  slow?: boolean;
+  /** The time that a renewal keeps something alive. A renewal does not queue, and leaves a silent node sooner. */
+  renews?: number;
+}
+
+/** One HTTP request to one node. Its methods reject only with a LocusError. The owner must call close. */
+export class Attempt {
+  readonly began = performance.now();
+  /** Whether the node may have acted on the request, as far as the response or its absence tells. */
+  uncertain = false;
+  /** How many milliseconds the node has asked the client to wait. */
+  retryAfter = 0;
+  headers: http.IncomingHttpHeaders = {};
+  readonly #outgoing: http.ClientRequest;
+  readonly #response: Promise<http.IncomingMessage>;
+  readonly #unlisten: () => void;
+  #interruption: LocusError | undefined;
+
+  constructor(
+    readonly node: Endpoint,
+    private readonly request: Request,
+    private readonly retry: Retry,
+    headers: Record<string, string>,
+  ) {
+    const path = node.basePath + request.path;
+    const outgoing = (this.#outgoing = http.request({ ...node.target, method: request.method, path, headers }));
+    this.#response = new Promise((resolve, reject) => outgoing.on("response", resolve).on("error", reject));
+    const connected = node.target.protocol === "https:" ? "secureConnect" : "connect";
+    outgoing.on("socket", (socket) => {
+      if (socket.connecting) socket.once(connected, () => (this.uncertain = true));
+      else this.uncertain = true;
+    });
+    outgoing.end(request.body);
+    this.#unlisten = onAbort(retry.signals, () => this.#interrupt(retry.aborted()));
+  }
+
+  /** Returns the whole body of a successful response. */
+  async body(): Promise<Buffer> {
+    const body = await this.#guard(this.#response.then(collect));
+    const { statusCode: status = 0, headers } = await this.#response;
+    this.headers = headers;
+    if (status < 300) return body;
+    const error = errorOf({ ...errorBodyOf(body.toString(), this.node, status), status });
+    this.uncertain = status >= 500 && ["outcome_unknown", "internal", "bad_response"].includes(error.code);
+    this.retryAfter = 1000 * Number(headers["retry-after"]) || 0;
+    throw error;
+  }
+
+  /** Yields the complete lines of a successful response. Only the time spent waiting for the node counts as silence. */
+  async *lines(silence?: number): AsyncGenerator<string[]> {
+    const response = await this.#guard(this.#response);
+    if (response.statusCode !== 200) await this.body();
+    this.headers = response.headers;
+    response.socket?.unref(); // The timer of a waiting reader keeps the process alive, but an abandoned stream does not.
+    const chunks: AsyncIterator<string> = response.setEncoding("utf8")[Symbol.asyncIterator]();
+    let rest = "";
+    for (let chunk; !(chunk = await this.#guard(chunks.next(), silence)).done; ) {
+      const lines = chunk.value.split("\n");
+      lines[0] = rest + lines[0];
+      rest = lines.pop()!;
+      yield lines;
+    }
+    if (rest) throw errorOf({ code: "unavailable", message: `the response of ${this.node.origin} is incomplete` });
+  }
+
+  /** Closes the connection, unless it has gone back to the pool after a complete response. */
+  close(): void {
+    this.#unlisten();
+    this.#outgoing.destroy();
+  }
+
+  #interrupt(error: LocusError | undefined): void {
+    this.#interruption ??= error;
+    this.#outgoing.destroy(error);
+  }
+
+  /** Waits for a step of the exchange, and interrupts it if the node is silent for too long. */
+  async #guard<T>(step: Promise<T>, silence = this.retry.attemptTimeout): Promise<T> {
+    const expire = () => this.#interrupt(errorOf({ code: "timeout", message: `${this.node.origin} did not answer in time` }));
+    const patience = this.request.slow ? Infinity : (this.request.wait ?? 0);
+    const timer = after(Math.min(silence + patience, this.retry.left), expire);
+    const stopChecks = patience > silence ? checkHealth(this.node, silence, expire) : undefined;
+    try {
+      return await step;
+    } catch (error) {
+      throw this.#interruption ?? this.#connectionError(error as NodeJS.ErrnoException);
+    } finally {
+      clearTimeout(timer);
+      stopChecks?.();
+    }
+  }
+
+  #connectionError(cause: NodeJS.ErrnoException): LocusError {
+    // In TLS 1.3, the refusal of a client's certificate arrives after the client has finished its handshake.
+    const refused = /^ERR_SSL_.*ALERT_.*(CERTIFICATE|UNKNOWN_CA)/.test(cause.code ?? "");
+    if (refused) this.uncertain = false;
+    const tls = refused || cause.code === "EPROTO" || (this.#outgoing.socket as TLSSocket | null)?.authorizationError;
+    const message = `the connection to ${this.node.origin} failed: ${cause.message || cause.code}`;
+    const code = tls ? "tls" : cause.code?.startsWith("HPE_INVALID_CONSTANT") ? "bad_response" : "unavailable";
+    return errorOf({ code, message }, { cause });
+  }
+}
+
+/** Calls `onSilence` if a node leaves a health check unanswered for a period. It returns a function that stops it. */
+function checkHealth(node: Endpoint, period: number, onSilence: () => void): () => void {
+  let pending: http.ClientRequest | undefined;
+  const timer = after(period, () => {
+    if (pending) return onSilence();
+    pending = http.get({ ...node.target, path: `${node.basePath}/healthz` }, (response) => {
+      pending = undefined;
+      response.resume();
+    });
+    pending.on("error", () => {}); // A failed check remains pending.
+    timer.refresh();
+  });
+  return () => {
+    clearTimeout(timer);
+    pending?.destroy();
+  };
+}
+
+function collect(response: http.IncomingMessage): Promise<Buffer> {
+  return new Promise((resolve, reject) => {
+    if (response.destroyed) return reject(response.errored);
+    const chunks: Buffer[] = [];
+    response.on("data", (chunk: Buffer) => chunks.push(chunk));
+    response.on("end", () => resolve(Buffer.concat(chunks))).on("error", reject);
+  });
+}
+
+function errorBodyOf(text: string, node: Endpoint, status: number): ErrorBody {
+  try {
+    const body = parseJSON<ErrorBody>(text);
+    if (typeof body.code === "string" && typeof body.message === "string") return body;
+  } catch {
+    // The response is that of a proxy or of another kind of server.
+  }
+  return { code: "bad_response", message: `${node.origin} answered with status ${status}: ${text.slice(0, 200).trim()}` };
+}

@@ -1,0 +1,103 @@
+import type { LocusOptions } from "./config.js";
+import { type CallOptions, type Functions, functionsOf, type RunOptions } from "./functions.js";
+import { Keyspace } from "./keyspace.js";
+import { Lease, type LockOptions } from "./lock.js";
+import { Queue } from "./queue.js";
+import { Table } from "./table.js";
+import { type Callback, transact } from "./transaction.js";
+import { jsonBody, jsonLines, Transport } from "./transport.js";
+import { type Fields, parameters, type RequestOptions, segment, type Value, valueBytes } from "./wire.js";
+
+/**
+ * A client of a Locus cluster, which a whole process can share. It connects when it is first used, fails over between
+ * nodes, and repeats each write under one idempotency key, so that the write takes effect once.
+ *
+ * @example
+ * const db = new Locus("http://127.0.0.1:27400");
+ * await db.keyspace("default").put("greeting", "hello");
+ */
+export class Locus implements AsyncDisposable {
+  readonly #transport: Transport;
+
+  /** Takes options, or only the URLs of the nodes. */
+  constructor(options: LocusOptions | string | string[] = {}) {
+    this.#transport = new Transport(typeof options === "string" || Array.isArray(options) ? { url: options } : options);
+  }
+
+  /** Returns a handle of a keyspace, without sending a request. */
+  keyspace(name = "default"): Keyspace {
+    return new Keyspace(this.#transport, name);
+  }
+
+  /** Returns a handle of a table, such as "people" or the partitioned "box:seats", without sending a request. */
+  table<T = Fields>(name: string): Table<T> {
+    return new Table(this.#transport, name);
+  }
+
+  /** Returns a handle of a queue, by default in the keyspace "queues", without sending a request. */
+  queue(name: string, { keyspace = "queues" }: { keyspace?: string } = {}): Queue {
+    return new Queue(this.#transport, keyspace, name);
+  }
+
+  /**
+   * Runs a callback as a strictly serializable transaction, and returns its result. If it throws, nothing is written.
+   * After a conflict it runs again, until the timeout, so it should have no other effects. A run may see inconsistent
+   * data, but its result or error is then discarded.
+   */
+  transact<T>(callback: Callback<T>, options: RequestOptions = {}): Promise<T> {
+    return transact(this.#transport, callback, options);
+  }
+
+  /** Waits for a lock. Release it with `await using` or `release`. Locks are not reentrant. */
+  lock(name: string, options: LockOptions = {}): Promise<Lease> {
+    return Lease.acquire(this.#transport, name, options);
+  }
+
+  /**
+   * Returns the functions of a module, with the types that its source gives them.
+   *
+   * @example
+   * import type * as app from "../functions/main.js";
+   * await db.functions<typeof app>().reserve(order, { keyspace: "box", partition: "acme" });
+   */
+  functions<Module>(): Functions<Module> {
+    return functionsOf(this);
+  }
+
+  /** Calls a function or a procedure whose argument and result are JSON. */
+  async call<Result = unknown>(name: string, argument?: unknown, options: CallOptions = {}): Promise<Result> {
+    return this.#transport.json({ path: pathOf("call", name, options), write: true }, argument, options);
+  }
+
+  /** Calls a function or a procedure that takes and returns raw bytes. */
+  async callRaw(name: string, argument: Value, options: CallOptions = {}): Promise<Uint8Array> {
+    const content = { headers: { "content-type": "application/octet-stream" }, body: valueBytes(argument) };
+    const path = pathOf("call", name, options);
+    return (await this.#transport.send({ method: "POST", path, write: true, ...content }, options)).body;
+  }
+
+  /** Runs a range function, and returns its merged result. */
+  async run<Result = unknown>(name: string, argument: unknown, options: RunOptions): Promise<Result> {
+    return this.#transport.json({ path: pathOf("run", name, options), slow: true }, argument, options);
+  }
+
+  /** Runs a map function, and yields its outputs. If the node fails after the first output, the iteration throws. */
+  map<Output = unknown>(name: string, argument: unknown, options: RunOptions): AsyncGenerator<Output, void, undefined> {
+    const path = pathOf("run", name, { ...options, stream: true });
+    const outputs = jsonLines<Output>({ method: "POST", path, slow: true, ...jsonBody(argument) });
+    return this.#transport.stream(outputs, options);
+  }
+
+  /** Stops the workers and waits for their handlers, releases the locks, and then ends all watches and calls. */
+  close(): Promise<void> {
+    return this.#transport.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}
+
+function pathOf(verb: "call" | "run", name: string, options: object): string {
+  return `/v1/${verb}/${segment(name)}${parameters(options)}`;
+}

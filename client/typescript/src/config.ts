@@ -1,0 +1,59 @@
+import { readFileSync } from "node:fs";
+import http from "node:http";
+import https from "node:https";
+import { createSecureContext } from "node:tls";
+import { urlToHttpOptions } from "node:url";
+
+/** The options of a client. Times are in milliseconds. */
+export interface LocusOptions {
+  /** The nodes, as an array or separated by commas. The default is LOCUS_URL, or else http://127.0.0.1:27400. */
+  url?: string | readonly string[];
+  /** A user's token, or a function that returns the current one. The default is LOCUS_TOKEN. */
+  token?: string | (() => string);
+  /** The contents of PEM files. The defaults are the files named by LOCUS_TLS_CA, LOCUS_TLS_CERT and LOCUS_TLS_KEY. */
+  tls?: { ca?: string | Uint8Array; cert?: string | Uint8Array; key?: string | Uint8Array };
+  /** The time for a call with all its retries, or for the next result of a scan. The default is 30,000. */
+  timeout?: number;
+  /** The time after which a silent node is left. It doubles after each round of the nodes. The default is 5,000. */
+  attemptTimeout?: number;
+  /** The silence after which a watch reconnects. Nodes send a heartbeat every 15 s. The default is 40,000. */
+  watchIdleTimeout?: number;
+  /** How many requests are sent at once, apart from streams, waits and renewals. Others wait. The default is 256. */
+  maxRequests?: number;
+}
+
+/** @internal A node with its pool of connections. Idle connections do not keep the process alive. */
+export interface Endpoint {
+  origin: string;
+  basePath: string;
+  target: http.RequestOptions & { agent: http.Agent };
+}
+
+/** @internal */
+export function endpointsOf(options: LocusOptions): Endpoint[] {
+  const given = options.url ?? (process.env.LOCUS_URL || "http://127.0.0.1:27400");
+  const urls = typeof given === "string" ? given.split(",") : given;
+  if (urls.length === 0) throw new TypeError("url must name at least one node");
+  return urls.map((text) => {
+    if (!/^\s*https?:\/\//i.test(text) || !URL.canParse(text)) {
+      throw new TypeError(`"${text}" is not the URL of a node's HTTP API, such as http://127.0.0.1:27400`);
+    }
+    const url = new URL(text);
+    if (url.username || url.password) throw new TypeError("a URL cannot have credentials; use the option token");
+    const { protocol, hostname, port } = urlToHttpOptions(url);
+    const agent = protocol === "https:" ? secureAgent(options.tls) : new http.Agent({ keepAlive: true });
+    const basePath = url.pathname.replace(/\/$/, "");
+    return { origin: url.origin, basePath, target: { protocol, hostname, port, agent } };
+  });
+}
+
+function secureAgent(tls: LocusOptions["tls"]): https.Agent {
+  const [ca, cert, key] = (["ca", "cert", "key"] as const).map((name) => {
+    const file = process.env[`LOCUS_TLS_${name.toUpperCase()}`];
+    const pem = tls?.[name] !== undefined ? Buffer.from(tls[name]) : file ? readFileSync(file) : undefined;
+    if (pem && !pem.includes("-----BEGIN")) throw new TypeError(`tls.${name} must be the contents of a PEM file`);
+    return pem;
+  });
+  if (!cert !== !key) throw new TypeError("tls.cert and tls.key must be given together");
+  return new https.Agent({ keepAlive: true, secureContext: createSecureContext({ ca, cert, key }) });
+}

@@ -1,0 +1,59 @@
+import type { Locus } from "./client.js";
+import type { Key, Partition, ReadOptions, WriteOptions } from "./wire.js";
+
+/** Where a function runs: on a `key`, as a procedure at a `home` key or in a `partition`, or without any data. */
+export interface CallOptions extends WriteOptions {
+  keyspace?: string;
+  key?: Key;
+  home?: Key;
+  partition?: Partition;
+  /** The default is the active version. */
+  version?: number;
+}
+
+/** The records over which a range or map function runs. */
+export interface RunOptions extends ReadOptions {
+  keyspace: string;
+  prefix?: Key;
+  /** The default is the active version. */
+  version?: number;
+}
+
+/** The type of a function that a module has defined with the package `@locuskv/functions`. */
+export interface Definition<Kind, Argument, Result> {
+  readonly kind: Kind;
+  readonly types?: { argument: Argument; result: Result };
+}
+
+type OnKey = CallOptions & { keyspace: string; key: Key };
+type AtHome = CallOptions & { keyspace: string } & ({ home: Key } | { partition: Partition });
+
+interface Signatures<Argument, Result> {
+  pure: (argument: Argument, options?: CallOptions) => Promise<Result>;
+  "read-only": (argument: Argument, options: OnKey) => Promise<Result>;
+  "read-write": (argument: Argument, options: OnKey) => Promise<Result>;
+  procedure: (argument: Argument, options: AtHome) => Promise<Result>;
+  range: { run: (argument: Argument, options: RunOptions) => Promise<Result> };
+  map: { map: (argument: Argument, options: RunOptions) => AsyncGenerator<Result, void, undefined> };
+}
+
+type Kind = keyof Signatures<unknown, unknown>;
+
+/** The functions that a module exports, with the types of their arguments and results. */
+export type Functions<Module> = {
+  readonly [Name in Exclude<keyof Module, "then" | "toJSON"> as Module[Name] extends { kind: Kind } ? Name : never]:
+    Module[Name] extends Definition<infer K extends Kind, infer Argument, infer Result>
+      ? Signatures<Argument, Result>[K]
+      : never;
+};
+
+/** @internal The kind of a function is known only to the compiler, so every name gets all three ways to call it. */
+export function functionsOf<Module>(db: Locus): Functions<Module> {
+  return new Proxy({} as Functions<Module>, {
+    get(_, name) {
+      // The language calls these by itself, in await and in JSON.stringify.
+      if (typeof name !== "string" || name === "then" || name === "toJSON") return undefined;
+      return Object.assign(db.call.bind(db, name), { run: db.run.bind(db, name), map: db.map.bind(db, name) });
+    },
+  });
+}

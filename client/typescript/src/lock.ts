@@ -1,0 +1,139 @@
+import type { Request } from "./attempt.js";
+import { errorOf, hasCode, ignore } from "./errors.js";
+import { jsonBody, type Transport } from "./transport.js";
+import { after } from "./waiting.js";
+import { atLeast, fields, type RequestOptions, segment, type Value } from "./wire.js";
+
+/** The `signal` and the `timeout`, which is added to `wait`, apply only to the acquisition. */
+export interface LockOptions extends RequestOptions {
+  /** The default is "default". */
+  keyspace?: string;
+  /** For how many milliseconds a crashed holder keeps the lock, from 1,000. The default is 15,000. */
+  ttl?: number;
+  /** After so many milliseconds, the call fails with "locked". With 0 it tries once. The default is no limit. */
+  wait?: number;
+  /** What `locus locks list` shows for this holder. */
+  value?: Value;
+}
+
+/** The result of an acquisition or a renewal. Its times are those of performance.now. */
+interface Grant {
+  token: string;
+  renewAt: number;
+  validUntil: number;
+}
+
+/** The longest wait that a node accepts. */
+const maxWait = 600_000;
+
+/** A held lock, which renews itself until it is released. It does not keep the process alive. */
+export class Lease implements AsyncDisposable {
+  readonly keyspace: string;
+  readonly name: string;
+  /** The fencing token, which is greater than that of every earlier holder. */
+  readonly token: bigint;
+  readonly #ended = new AbortController();
+  /** Is aborted when the lock is released or may be lost, which is before anybody else can acquire it. */
+  readonly signal: AbortSignal = this.#ended.signal;
+  readonly #transport: Transport;
+  readonly #ttl: number;
+  #validUntil = 0;
+  #timers: NodeJS.Timeout[] = [];
+  #released: Promise<unknown> | undefined;
+
+  private constructor(transport: Transport, keyspace: string, name: string, ttl: number, token: string) {
+    this.#transport = transport;
+    this.keyspace = keyspace;
+    this.name = name;
+    this.#ttl = ttl;
+    this.token = BigInt(token);
+  }
+
+  /** @internal */
+  static async acquire(transport: Transport, name: string, options: LockOptions): Promise<Lease> {
+    const { keyspace = "default", ttl = 15_000, wait: total = Infinity, ...rest } = options;
+    const path = pathOf(keyspace, name, "acquire");
+    const deadline = performance.now() + atLeast(0, "wait", total);
+    for (;;) {
+      const wait = Math.max(0, Math.min(maxWait, deadline - performance.now()));
+      try {
+        const grant = await requestGrant(transport, { path, wait }, { ...rest, ttl, wait });
+        const lease = new Lease(transport, keyspace, name, ttl, grant.token);
+        // The allowance for clock drift grows with the wait, and can use up the whole first grant.
+        lease.#hold(performance.now() < grant.renewAt ? grant : await lease.#renew(options.signal));
+        transport.leases.add(lease);
+        return lease;
+      } catch (error) {
+        if (!hasCode(error, "locked", "lock_not_held") || performance.now() >= deadline) throw error;
+      }
+    }
+  }
+
+  /** Whether the lock is certain to be held. Unlike `signal`, it is also right while the event loop is blocked. */
+  get held(): boolean {
+    if (performance.now() >= this.#validUntil) this.#end("was not renewed in time");
+    return !this.signal.aborted;
+  }
+
+  /** Passes the lock to the next waiter. It is safe to repeat, and succeeds if the lock is already lost. */
+  async release(options?: RequestOptions): Promise<void> {
+    const held = this.held;
+    this.#end("was released");
+    const request = { path: pathOf(this.keyspace, this.name, "release"), write: true };
+    const timeout = Math.min(this.#ttl, this.#transport.timeout); // After its TTL, the lock is free anyway.
+    this.#released ??= this.#transport
+      .json(request, { token: String(this.token) }, { timeout, ...options })
+      .catch(held ? ignore("lock_not_held") : () => {});
+    await this.#released;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
+  }
+
+  #renew(signal: AbortSignal | undefined, timeout?: number): Promise<Grant> {
+    const request = { path: pathOf(this.keyspace, this.name, "renew"), renews: this.#ttl };
+    return requestGrant(this.#transport, request, { token: String(this.token), ttl: this.#ttl, signal, timeout });
+  }
+
+  /** Schedules the next renewal, and the end of the lease in case that does not succeed. */
+  #hold({ renewAt, validUntil }: Grant): void {
+    const renew = async () => {
+      try {
+        const grant = await this.#renew(this.signal, Infinity); // The end of the lease aborts it.
+        if (this.held) this.#hold(grant);
+      } catch (cause) {
+        this.#end("could not be renewed", { cause });
+      }
+    };
+    this.#validUntil = validUntil;
+    this.#timers.forEach(clearTimeout);
+    this.#timers = [
+      after(renewAt - performance.now(), () => void renew()).unref(),
+      after(validUntil - performance.now(), () => this.#end("was not renewed in time")).unref(),
+    ];
+  }
+
+  #end(why: string, options?: { cause: unknown }): void {
+    this.#timers.forEach(clearTimeout);
+    this.#transport.leases.delete(this);
+    this.#ended.abort(errorOf({ code: "lock_not_held", message: `the lock "${this.name}" ${why}` }, options));
+  }
+}
+
+function pathOf(keyspace: string, name: string, verb: string): string {
+  return `/v1/locks/${segment(keyspace)}/${segment(name)}/${verb}`;
+}
+
+/** A grant counts from when its request was sent, because the response may have been delayed for any time. */
+async function requestGrant(
+  transport: Transport,
+  request: Omit<Request, "method">,
+  options: LockOptions & { token?: string },
+): Promise<Grant> {
+  const post: Request = { ...request, ...jsonBody(fields(options)), method: "POST", write: true };
+  const { body, attempt } = await transport.send(post, options);
+  const grant = JSON.parse(body.toString()) as { token: string; waited_ms: number; valid_for_ms: number };
+  const from = attempt.began + grant.waited_ms;
+  return { token: grant.token, renewAt: from + grant.valid_for_ms / 3, validUntil: from + grant.valid_for_ms };
+}

@@ -1,0 +1,98 @@
+import { type ErrorBody, errorOf, ignore } from "./errors.js";
+import { parseJSON, stringifyJSON } from "./json.js";
+import type { Retry } from "./retry.js";
+import type { Transport } from "./transport.js";
+import type { Fields } from "./wire.js";
+
+interface Step {
+  /** Once the callback has seen its result, the operation has the digest of that result as `expect`. */
+  operation: Fields;
+  write: boolean;
+}
+
+interface DryRun {
+  results: unknown[];
+  digests: string[];
+  refusals?: (ErrorBody | null)[];
+}
+
+/**
+ * The operations of one run of a transaction's callback. The nodes keep no state for it, so any node can serve any
+ * step. A result is computed by a dry run of the earlier writes and the operation itself. The commit sends the whole
+ * log, and fails with "stale_read" if any result that the callback has seen would now be different.
+ */
+export class Log {
+  /** These are called after a commit. */
+  readonly onCommit: (() => void)[] = [];
+  readonly #steps: Step[] = [];
+  /** The dry runs are chained, because each needs the digests of those before it. A failure fails all later ones. */
+  #chain: Promise<unknown> = Promise.resolve();
+  #requests = 0;
+  #ended = false;
+  /** A refusal that arrived after the end of the callback, which therefore cannot have handled it. */
+  #unhandled: Error | undefined;
+
+  constructor(
+    private readonly transport: Transport,
+    private readonly retry: Retry,
+  ) {}
+
+  /** Adds a copy of an operation, so that the caller may change its arguments afterwards. */
+  append(operation: Fields, write = true): Step {
+    if (this.#ended) throw new TypeError("the transaction is used after the end of its callback; is an await missing?");
+    const step = { operation: parseJSON<Fields>(stringifyJSON(operation)), write };
+    this.#steps.push(step);
+    return step;
+  }
+
+  /** Adds operations and returns their results. It throws their refusal, after which the transaction can go on. */
+  async evaluate(operations: Fields[], write: boolean): Promise<unknown[]> {
+    const earlier = this.#steps.filter((step) => step.write);
+    const steps = operations.map((operation) => this.append(operation, write));
+    const run = this.#chain.then(async () => {
+      const { results, digests, refusals } = await this.#send([...earlier, ...steps], "dry run");
+      steps.forEach((step, i) => (step.operation.expect = digests[earlier.length + i]));
+      const body = refusals?.slice(earlier.length).find((each) => each);
+      const refusal = body ? errorOf(body) : undefined;
+      if (this.#ended) this.#unhandled ??= refusal;
+      return { results: results.slice(earlier.length), refusal };
+    });
+    this.#chain = run;
+    const { results, refusal } = await run;
+    if (refusal) throw refusal;
+    return results;
+  }
+
+  /** Ends a run whose callback has returned. */
+  async commit(): Promise<void> {
+    await this.#end();
+    if (this.#unhandled || !this.#steps.some((step) => step.write)) {
+      await this.validate();
+      if (this.#unhandled) throw this.#unhandled;
+      return;
+    }
+    await this.#send(this.#steps, "commit").catch(ignore("result_not_kept")); // The callback has the results already.
+    for (const each of this.onCommit) each();
+  }
+
+  /** Ends a run without writing. It fails unless all results that the callback has seen were true at one time. */
+  async validate(): Promise<void> {
+    await this.#end();
+    const seen = this.#steps.findLastIndex((step) => step.operation.expect) + 1;
+    if (this.#requests > 1) await this.#send(this.#steps.slice(0, seen), "dry run");
+  }
+
+  async #end(): Promise<void> {
+    this.#ended = true;
+    await this.#chain;
+  }
+
+  async #send(steps: Step[], mode: "dry run" | "commit"): Promise<DryRun> {
+    const timeout = this.retry.left;
+    if (timeout < 1) throw errorOf({ code: "timeout", message: "the transaction did not finish within its timeout" });
+    this.#requests++;
+    const write = mode === "commit";
+    const body = { then: steps.map((step) => step.operation), dry_run: write ? undefined : true };
+    return this.transport.json({ path: "/v1/txn", write }, body, { timeout, signal: this.retry.policy.signal });
+  }
+}

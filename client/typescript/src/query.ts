@@ -1,0 +1,68 @@
+import type { Transport } from "./transport.js";
+import { type Fields, fields, type Partition, type ReadOptions, segment, type Span, type Timestamp } from "./wire.js";
+
+/** The records that a query or a join reads. */
+export interface Source extends Span {
+  partition?: Partition;
+  /** A condition, such as `total > 20`. It is code, so do not build it from unchecked input. */
+  where?: string;
+  /** The names of the parts of a key. */
+  key?: string;
+  delimiter?: string;
+  /** The fields of a binary value. */
+  layout?: string;
+}
+
+export interface Join extends Source {
+  /** The name of a keyspace or a table. */
+  keyspace: string;
+  as: string;
+  on: string;
+  left?: boolean;
+}
+
+/** The fields correspond to the flags of `locus query`. */
+export interface Query extends Source, ReadOptions {
+  select?: readonly string[];
+  groupBy?: readonly string[];
+  aggregates?: readonly string[];
+  having?: string;
+  /** The columns to sort by. */
+  by?: string;
+  /** The maximum number of rows. */
+  top?: number;
+  offset?: number;
+  joins?: readonly Join[];
+  /** A map function whose outputs are the records of the query. */
+  map?: string;
+  mapArgument?: unknown;
+  mapVersion?: number;
+  /** Returns the keys that are tuples in their text form. */
+  tupleKeys?: boolean;
+}
+
+export interface QueryResult<Row = Fields> {
+  /** One object for each row, with a property for each column. A string that is not UTF-8 is `{ base64 }`. */
+  rows: Row[];
+  columns: string[];
+  timestamp: Timestamp;
+  /** How many records were read, how many of them matched, and how many groups they formed. */
+  records: number;
+  matched: number;
+  groups: number;
+  /** The fields that no record has, with the most similar existing names. */
+  missing?: { field: string; nearest?: string }[];
+  /** The values that counted as missing because of their type. */
+  skipped?: { expression: string; records: number; reason?: string }[];
+  notes?: string[];
+}
+
+/** @internal */
+export async function query<Row>(transport: Transport, source: string, options: Query): Promise<QueryResult<Row>> {
+  type Response = Omit<QueryResult<unknown[]>, "columns"> & { columns: { name: string }[] };
+  const body = fields({ ...options, joins: options.joins?.map(fields) });
+  const result = await transport.json<Response>({ path: `/v1/query/${segment(source)}`, slow: true }, body, options);
+  const columns = result.columns.map((column) => column.name);
+  const rows = result.rows.map((cells) => Object.fromEntries(columns.map((name, i) => [name, cells[i]])) as Row);
+  return { ...result, columns, rows };
+}

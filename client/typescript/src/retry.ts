@@ -1,0 +1,95 @@
+import type { Attempt } from "./attempt.js";
+import { errorOf, LocusError, UnavailableError } from "./errors.js";
+import { type Signals, sleep } from "./waiting.js";
+
+/** The errors that a node keeps under an idempotency key. Only they prove that no copy of a write takes effect. */
+const keptCodes = new Set([
+  "condition_failed", "function_failed", "stale_read", "duplicate", "record_not_found", "not_owner", "lock_not_held",
+  "locked",
+]);
+
+interface Policy {
+  timeout: number;
+  attemptTimeout: number;
+  nodes: number;
+  closed: AbortSignal;
+  signal: AbortSignal | undefined;
+  /** It is undefined for a read. */
+  idempotencyKey: string | undefined;
+}
+
+/** The state of one call across its attempts. It decides whether to try again, and what is known of the outcome. */
+export class Retry {
+  readonly signals: Signals;
+  #deadline = 0;
+  #failures = 0;
+  #timeouts = 0;
+  #uncertain = false;
+
+  constructor(readonly policy: Policy) {
+    this.signals = [policy.closed, policy.signal];
+    this.restart();
+  }
+
+  /** The milliseconds until the deadline. */
+  get left(): number {
+    return this.#deadline - performance.now();
+  }
+
+  /** If all nodes seem silent, the request may just be slow, so each round gets more time, up to a factor of 16. */
+  get attemptTimeout(): number {
+    return this.policy.attemptTimeout * 2 ** Math.min(4, Math.floor(this.#timeouts / this.policy.nodes));
+  }
+
+  /** Sets a new deadline, after a stream has made progress. */
+  restart(timeout = this.policy.timeout): void {
+    this.#deadline = performance.now() + timeout;
+    this.#failures = this.#timeouts = 0;
+  }
+
+  /** Returns the error of a call that has been aborted. */
+  aborted(): LocusError | undefined {
+    const { closed, signal } = this.policy;
+    if (signal?.aborted) return errorOf({ code: "aborted", message: "the call was aborted" }, { cause: signal.reason });
+    return closed.aborted ? errorOf({ code: "closed", message: "the client is closed" }) : undefined;
+  }
+
+  /** Throws if the call has been aborted, or if it has no time left after the given error. */
+  check(last?: LocusError): void {
+    const error = this.aborted() ?? (this.left > 0 ? undefined : last);
+    if (error) throw this.conclude(error);
+  }
+
+  /** Waits until the next attempt is due, or throws the call's error. */
+  async after(attempt: Attempt, error: unknown): Promise<void> {
+    if (!(error instanceof LocusError)) throw error;
+    this.#uncertain ||= attempt.uncertain;
+    if (error.code === "timeout") this.#timeouts++;
+    const rounds = ++this.#failures / this.policy.nodes;
+    const again =
+      error instanceof UnavailableError ||
+      (error.code === "tls" && rounds < 1) || // The certificates of the other nodes may be valid.
+      (error.code === "conflict" && this.#uncertain);
+    if (!again) throw this.conclude(error);
+    // The next node is tried at once, unless all have failed or the limit is that of the user.
+    if (Number.isInteger(rounds) || error.status === 429) {
+      const pause = attempt.retryAfter + (0.5 + Math.random() / 2) * Math.min(1000, 25 * 2 ** rounds);
+      if (pause >= this.left) throw this.conclude(error);
+      await sleep(pause, ...this.signals);
+    }
+    this.check(error);
+  }
+
+  /** Adds the outcome to the error with which the call ends. */
+  conclude(error: LocusError): LocusError {
+    error.idempotencyKey = this.policy.idempotencyKey;
+    if (error.idempotencyKey === undefined) return error;
+    if (error.code === "result_not_kept") {
+      error.outcome = "applied";
+    } else if (error.code === "request_id_expired" || (this.#uncertain && !keptCodes.has(error.code))) {
+      error.outcome = "unknown";
+      error.message += " (an attempt of this write may have taken effect)";
+    }
+    return error;
+  }
+}

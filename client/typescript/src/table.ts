@@ -1,0 +1,171 @@
+import { type Query, query, type QueryResult } from "./query.js";
+import type { Transport } from "./transport.js";
+import { Watch, type WatchOptions } from "./watch.js";
+import { type Fields, fields, type RequestOptions, segment, type WriteOptions } from "./wire.js";
+
+/** The value of a field of a key or an index. */
+export type FieldValue = string | number | bigint | boolean | Date | Uint8Array | null;
+/** A value for each field of a key. A single value needs no array. */
+export type TableKey = FieldValue | readonly FieldValue[];
+
+/** A JSON merge patch: objects are merged, other values are replaced, and null removes a field. */
+export type Patch<T> = T extends FieldValue | readonly unknown[]
+  ? T
+  : { [Name in keyof T]?: unknown extends T[Name] ? unknown : Patch<T[Name]> | null };
+
+export interface TableDefinition {
+  /** The fields of the primary key with their types, such as `["tenant:string", "id:integer"]`. */
+  key: readonly string[];
+  indexes?: readonly { name: string; fields: readonly string[]; unique?: boolean; sparse?: boolean }[];
+  /** The time to live of records in milliseconds. With "per-record", only writes with a `ttl` expire. */
+  ttl?: number | "per-record";
+  /** Whether writes that would bypass the indexes are refused. The default is true. */
+  protected?: boolean;
+}
+
+/** A selection fixes the first fields of an index with `equal`, and can bound the next one. */
+export interface Selection {
+  /** The default is the primary key. */
+  index?: string;
+  equal?: readonly FieldValue[];
+  /** `from` and `through` are inclusive bounds, and `after` and `before` are exclusive. */
+  from?: FieldValue;
+  through?: FieldValue;
+  after?: FieldValue;
+  before?: FieldValue;
+  reverse?: boolean;
+  /** The maximum number of records. A page has 100 by default, and at most 5,000. */
+  limit?: number;
+  /** The `next` of the previous page. */
+  cursor?: string;
+}
+
+export interface Page<T> {
+  records: T[];
+  /** The cursor of the next page. The last page has none. */
+  next?: string;
+}
+
+/** Runs operations of /v1/txn, and returns their results. */
+type Runner = (operations: Fields[], write: boolean, options: WriteOptions) => Promise<unknown[]>;
+type Expiry = { /** The time to live in milliseconds. */ ttl?: number };
+
+/** The records of a table, inside or outside a transaction. Read and Write are the additional options of calls. */
+export class Records<T, Read = unknown, Write = unknown> {
+  readonly #runner: Runner;
+  readonly name: string;
+
+  /** @internal */
+  constructor(name: string, runner: Runner) {
+    this.name = name;
+    this.#runner = runner;
+  }
+
+  /** Returns the record with a primary key, or with these values in a unique `index`, or else undefined. */
+  async get(key: TableKey, options?: Read & { index?: string }): Promise<T | undefined> {
+    return (await this.run<T | null>("get", [{ key: valuesOf(key) }], options)) ?? undefined;
+  }
+
+  /** Adds a record. It throws a DuplicateError if the primary key or a unique value is taken. */
+  async insert(record: T, options?: Write & Expiry): Promise<void> {
+    await this.run("insert", [{ record }], options);
+  }
+
+  /** Adds or replaces a record. It throws a DuplicateError if another record has one of its unique values. */
+  async put(record: T, options?: Write & Expiry): Promise<void> {
+    await this.run("put", [{ record }], options);
+  }
+
+  /** Changes some fields, and returns the new record. It fails with "record_not_found" if there is none. */
+  async update(key: TableKey, set: Patch<T>, options?: Write & Expiry): Promise<T> {
+    return this.run("update", [{ key: valuesOf(key), set }], options);
+  }
+
+  /** Deletes a record, and returns whether there was one. */
+  async delete(key: TableKey, options?: Write & object): Promise<boolean> {
+    return this.run("delete", [{ key: valuesOf(key) }], options);
+  }
+
+  /** Returns one page of records, in the order of the index. */
+  async list(options?: Read & Selection): Promise<Page<T>> {
+    const { equal, from, through, after, before, ...rest }: Selection = options ?? {};
+    return this.run("list", [{ equal: equal && valuesOf(equal), from, through, after, before }], rest);
+  }
+
+  /**
+   * Yields the records of all pages. Outside a transaction, each page is read at its own time, so a record whose
+   * indexed values change meanwhile can be missed or yielded twice.
+   */
+  async *scan(options?: Read & Selection): AsyncGenerator<T, void, undefined> {
+    let { cursor, limit: left = Infinity }: Selection = options ?? {};
+    while (left !== 0) {
+      const page = await this.list({ ...options, cursor, limit: Math.min(left, scanPage) } as Read & Selection);
+      yield* page.records;
+      if (!page.next) return;
+      cursor = page.next;
+      left -= page.records.length;
+    }
+  }
+
+  /** @internal Runs an operation for each set of arguments, and returns the result of the first. */
+  protected async run<Result>(verb: string, each: Fields[], options: object = {}): Promise<Result> {
+    const common = { ...fields(options), op: `table.${verb}`, table: this.name };
+    const operations = each.map((own) => ({ ...common, ...own }));
+    return (await this.#runner(operations, verb !== "get" && verb !== "list", options))[0] as Result;
+  }
+}
+
+/** So many records of the largest size fit into the 32 MiB that a request may read. */
+const scanPage = 60;
+
+function valuesOf(key: TableKey): unknown[] {
+  const values: unknown[] = Array.isArray(key) ? key : [key];
+  if (values.includes(undefined)) throw new TypeError("a value of the key is undefined"); // JSON would make it null.
+  return values;
+}
+
+/** JSON records with a primary key and indexes. The type T is not checked against the stored records. */
+export class Table<T = Fields> extends Records<T, RequestOptions, WriteOptions> {
+  readonly #transport: Transport;
+  readonly #path: string;
+
+  /** @internal */
+  constructor(transport: Transport, name: string) {
+    super(name, async (then, write, options) => {
+      return (await transport.json<{ results: unknown[] }>({ path: "/v1/txn", write }, { then }, options)).results;
+    });
+    this.#transport = transport;
+    this.#path = `/v1/tables/${segment(name)}`;
+  }
+
+  /** Inserts up to 1,000 records, either all or none. */
+  async insertMany(records: readonly T[], options?: WriteOptions & Expiry): Promise<void> {
+    await this.run("insert", records.map((record) => ({ record })), options);
+  }
+
+  /** Puts up to 1,000 records, either all or none. */
+  async putMany(records: readonly T[], options?: WriteOptions & Expiry): Promise<void> {
+    await this.run("put", records.map((record) => ({ record })), options);
+  }
+
+  /** Filters, joins and aggregates records on the nodes. */
+  query<Row = Fields>(options: Query): Promise<QueryResult<Row>> {
+    return query(this.#transport, this.name, options);
+  }
+
+  /** Starts a watch. Once the promise has resolved, the watch reports every later write. */
+  watch(options: WatchOptions = {}): Promise<Watch> {
+    return Watch.open(this.#transport, this.name, options);
+  }
+
+  /** Creates the table, or adds the indexes that it lacks. It is safe to repeat. */
+  async create(definition: TableDefinition, options?: WriteOptions): Promise<void> {
+    const body = definition.ttl === "per-record" ? definition : { ...definition, ...fields({ ttl: definition.ttl }) };
+    await this.#transport.json({ method: "PUT", path: this.#path, write: true, slow: true }, body, options);
+  }
+
+  /** Drops the table with all its records. */
+  async drop(options?: WriteOptions): Promise<void> {
+    await this.#transport.send({ method: "DELETE", path: this.#path, write: true, slow: true }, options);
+  }
+}

@@ -1,0 +1,156 @@
+import { randomInt, randomUUID } from "node:crypto";
+import { Attempt, type Request } from "./attempt.js";
+import { type Endpoint, endpointsOf, type LocusOptions } from "./config.js";
+import { errorOf, hasCode, UnavailableError } from "./errors.js";
+import { parseJSON, stringifyJSON } from "./json.js";
+import { Retry } from "./retry.js";
+import { Slots } from "./waiting.js";
+import { atLeast, type RequestOptions, type WriteOptions } from "./wire.js";
+
+/** A response that is read while it arrives. */
+export interface Stream<T> {
+  /** Returns the request for everything that `read` has not yielded yet. */
+  request(): Request;
+  read(attempt: Attempt): AsyncIterable<T>;
+  /** How a failure after the first result is handled. By default, the stream is resumed until the timeout. */
+  resume?: "never" | "until closed";
+}
+
+/**
+ * Sends requests to the cluster. It begins with a random node, which spreads the clients, and stays there until that
+ * node fails. A failed node is therefore avoided until all others have failed too.
+ */
+export class Transport {
+  readonly timeout: number;
+  readonly watchIdleTimeout: number;
+  /** What the client has to stop or release before it closes. */
+  readonly workers = new Set<AsyncDisposable>();
+  readonly leases = new Set<AsyncDisposable>();
+  readonly #attemptTimeout: number;
+  readonly #token: LocusOptions["token"];
+  readonly #nodes: Endpoint[];
+  readonly #slots: Slots;
+  readonly #closing = new AbortController();
+  #current: number;
+
+  constructor(options: LocusOptions) {
+    const { url, tls, token, timeout, attemptTimeout, watchIdleTimeout, maxRequests, ...unknown } = options;
+    for (const name in unknown) throw new TypeError(`the client has no option "${name}"`);
+    this.timeout = atLeast(1, "timeout", timeout ?? 30_000);
+    this.watchIdleTimeout = atLeast(1, "watchIdleTimeout", watchIdleTimeout ?? 40_000);
+    this.#attemptTimeout = atLeast(1, "attemptTimeout", attemptTimeout ?? 5_000);
+    this.#slots = new Slots(atLeast(1, "maxRequests", maxRequests ?? 256));
+    this.#token = token ?? process.env.LOCUS_TOKEN;
+    this.#nodes = endpointsOf({ url, tls });
+    this.#current = randomInt(this.#nodes.length);
+  }
+
+  /** Repeats a request until it has a complete response. It also returns the attempt that has succeeded. */
+  async send(request: Request, options: WriteOptions = {}): Promise<{ body: Buffer; attempt: Attempt }> {
+    const retry = this.retry(request, options);
+    const slots = request.wait || request.renews ? undefined : this.#slots;
+    if (slots && !(await slots.take(retry.left, retry.signals))) {
+      const message = "the call timed out while it waited for one of the client's maxRequests";
+      throw retry.conclude(retry.aborted() ?? errorOf({ code: "timeout", message }));
+    }
+    try {
+      for (;;) {
+        const attempt = this.#begin(request, retry);
+        try {
+          return { body: await attempt.body(), attempt };
+        } catch (error) {
+          this.#leave(attempt, error);
+          await retry.after(attempt, error);
+        } finally {
+          attempt.close();
+        }
+      }
+    } finally {
+      slots?.give();
+    }
+  }
+
+  /** Sends JSON, by default with POST, and returns the JSON of the response, or undefined if that is empty. */
+  async json<T>(request: Partial<Request> & { path: string }, value: unknown, options?: WriteOptions): Promise<T> {
+    const { body } = await this.send({ method: "POST", ...request, ...jsonBody(value) }, options);
+    return body.length > 0 ? parseJSON(body.toString()) : (undefined as T);
+  }
+
+  /** Yields the results of a stream, and continues on another node after a failure. */
+  async *stream<T>(stream: Stream<T>, options: RequestOptions): AsyncGenerator<T, void, undefined> {
+    const retry = this.retry({}, options);
+    for (let begun = false; ; ) {
+      const attempt = this.#begin(stream.request(), retry);
+      try {
+        for await (const result of stream.read(attempt)) {
+          yield result;
+          begun = true;
+          retry.restart(stream.resume === "until closed" ? Infinity : undefined);
+          retry.check();
+        }
+        return;
+      } catch (error) {
+        this.#leave(attempt, error);
+        if (begun && stream.resume === "never") throw error;
+        await retry.after(attempt, error);
+      } finally {
+        attempt.close();
+      }
+    }
+  }
+
+  /** Starts the clock of a call. */
+  retry(request: Partial<Request>, { timeout = this.timeout, signal, idempotencyKey }: WriteOptions): Retry {
+    // HTTP drops spaces at the ends of a header, and the node drops quotes, so two such keys would become the same.
+    if (idempotencyKey !== undefined && !/^(?![ "])[ -~]{1,255}(?<![ "])$/.test(idempotencyKey)) {
+      throw new TypeError("idempotencyKey must be 1 to 255 printable ASCII characters, with no space or quote at an end");
+    }
+    return new Retry({
+      timeout: atLeast(1, "timeout", timeout) + (request.wait ?? 0),
+      attemptTimeout: Math.min(this.#attemptTimeout, (request.renews ?? Infinity) / 4),
+      idempotencyKey: request.write ? (idempotencyKey ?? randomUUID()) : undefined,
+      nodes: this.#nodes.length,
+      closed: this.#closing.signal,
+      signal,
+    });
+  }
+
+  async close(): Promise<void> {
+    // Handlers may need their locks, so the workers stop first. A lock that cannot be released expires by itself.
+    for (const owned of [this.workers, this.leases]) {
+      await Promise.allSettled([...owned].map((each) => each[Symbol.asyncDispose]()));
+    }
+    this.#closing.abort();
+    for (const node of this.#nodes) node.target.agent.destroy();
+  }
+
+  #begin(request: Request, retry: Retry): Attempt {
+    retry.check();
+    const headers = { ...request.headers };
+    const token = typeof this.#token === "function" ? this.#token() : this.#token;
+    if (token) headers.authorization = `Bearer ${token.trim()}`;
+    if (retry.policy.idempotencyKey) headers["idempotency-key"] = retry.policy.idempotencyKey;
+    return new Attempt(this.#nodes[this.#current]!, request, retry, headers);
+  }
+
+  /** Moves on to the next node if this one is at fault. Requests that fail together move only once. */
+  #leave(attempt: Attempt, error: unknown): void {
+    const atFault = (error instanceof UnavailableError && error.status !== 429) || hasCode(error, "tls");
+    if (atFault && attempt.node === this.#nodes[this.#current]) this.#current = (this.#current + 1) % this.#nodes.length;
+  }
+}
+
+export function jsonBody(value: unknown): Pick<Request, "body" | "headers"> {
+  return value === undefined ? {} : { body: stringifyJSON(value), headers: { "content-type": "application/json" } };
+}
+
+/** Returns the stream of a response in JSON Lines that has no position to resume from. */
+export function jsonLines<T>(request: Request): Stream<T> {
+  return {
+    resume: "never",
+    request: () => request,
+    async *read(attempt) {
+      for await (const lines of attempt.lines()) for (const line of lines) yield parseJSON<T>(line);
+    },
+  };
+}

@@ -1,0 +1,132 @@
+import { inspect } from "node:util";
+import { hasCode, ignore, UnavailableError } from "./errors.js";
+import type { DeliveryOptions, Job, Queue } from "./queue.js";
+import type { Transport } from "./transport.js";
+import { after, onAbort, sleep } from "./waiting.js";
+import { atLeast } from "./wire.js";
+
+/** Does a job. The signal is aborted if the worker finds that it no longer owns the job. */
+export type Handler = (job: Job, signal: AbortSignal) => unknown;
+
+export interface WorkerOptions extends DeliveryOptions {
+  /** How many jobs are handled at a time, from 1 to 512. The default is 1. */
+  concurrency?: number;
+  /** Stops the worker, as `close` does. */
+  signal?: AbortSignal;
+  /** Gets the errors of handlers, and others that the worker survives. The default writes them to standard error. */
+  onError?: (error: unknown, job?: Job) => void;
+}
+
+/** The wait of a claim on an empty queue. It is below the usual timeouts of proxies. */
+const pollTime = 20_000;
+/** How long a stopping worker waits for a claim that probably has a job, which would otherwise stay hidden. */
+const claimGrace = 2_000;
+/** How long after its last successful claim a worker accepts that its queue is missing, as it is during a restore. */
+const restoreTime = pollTime + 30_000;
+
+/** Handles the jobs of a queue, through outages, until it is closed. It keeps the process alive. */
+export class Worker implements AsyncDisposable {
+  /** Resolves when the worker has stopped. It rejects if the worker cannot go on, for example without permission. */
+  readonly done: Promise<void>;
+  readonly #stopping = new AbortController();
+  readonly #graceOver = new AbortController();
+  readonly #delivery: DeliveryOptions & { visibilityTimeout: number };
+  readonly #report: (error: unknown, job?: Job) => void;
+  #failure: { error: unknown } | undefined;
+
+  /** @internal */
+  constructor(transport: Transport, queue: Queue, handler: Handler, options: WorkerOptions) {
+    const { concurrency = 1, visibilityTimeout = 30_000, signal, onError, ...rest } = options;
+    if (typeof handler !== "function") throw new TypeError("the handler must be a function");
+    if (atLeast(1, "concurrency", concurrency) > 512) throw new RangeError("concurrency must be at most 512");
+    this.#delivery = { ...rest, visibilityTimeout: atLeast(1, "visibilityTimeout", visibilityTimeout) };
+    this.#report = (error, job) => {
+      try {
+        if (onError) onError(error, job);
+        else console.error("locus: queue %s%s:", queue.name, job ? `, job ${job.id}` : "", error);
+      } catch (thrown) {
+        this.#stop({ error: thrown });
+      }
+    };
+    const unlisten = onAbort([signal], () => this.#stop());
+    if (signal?.aborted) this.#stop();
+    transport.workers.add(this);
+    const loop = () => this.#loop(queue, handler).catch((error: unknown) => this.#stop({ error }));
+    this.done = Promise.all(Array.from({ length: concurrency }, loop)).then(() => {
+      unlisten();
+      transport.workers.delete(this);
+      if (this.#failure) throw this.#failure.error;
+    });
+  }
+
+  /** Stops claiming jobs, and waits for the running handlers. A handler must therefore not await it. */
+  close(): Promise<void> {
+    this.#stop();
+    return this.done;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  #stop(failure?: { error: unknown }): void {
+    this.#failure ??= failure;
+    this.#stopping.abort();
+    after(claimGrace, () => this.#graceOver.abort()).unref();
+  }
+
+  async #loop(queue: Queue, handler: Handler): Promise<void> {
+    const stopping = this.#stopping.signal;
+    for (let empty = false, lastClaim = -Infinity; !stopping.aborted; ) {
+      const sent = performance.now();
+      let job: Job | undefined;
+      try {
+        const timing = empty ? { wait: pollTime, signal: stopping } : { signal: this.#graceOver.signal };
+        job = await queue.claim({ ...this.#delivery, ...timing });
+      } catch (error) {
+        if (stopping.aborted) return;
+        const restoring = hasCode(error, "keyspace_not_found", "queue_not_found") && sent - lastClaim < restoreTime;
+        if (!(error instanceof UnavailableError || hasCode(error, "disk_full", "conflict") || restoring)) throw error;
+        this.#report(error);
+        await sleep(1000, stopping);
+        continue;
+      }
+      if (job) await this.#process(job, sent, handler);
+      empty = !job;
+      lastClaim = performance.now();
+    }
+  }
+
+  async #process(job: Job, claimed: number, handler: Handler): Promise<void> {
+    const finished = new AbortController();
+    const lost = new AbortController();
+    const extending = this.#extend(job, claimed, finished.signal, lost);
+    let settle = () => job.ack();
+    try {
+      await handler(job, lost.signal);
+    } catch (error) {
+      this.#report(error, job);
+      const reason = (error instanceof Error ? error.message : inspect(error)).slice(0, 256).toWellFormed();
+      settle = () => job.release({ delay: 1000 * 2 ** Math.min(job.deliveries - 1, 12), reason });
+    }
+    // A procedure may have acknowledged the job, so "not_owner" is not a failure.
+    if (!job.settled) await settle().catch(ignore("not_owner")).catch((error: unknown) => this.#report(error, job));
+    finished.abort();
+    await extending;
+  }
+
+  /** Counts from when the claim was sent, because a retried claim returns a job whose timeout began earlier. */
+  async #extend(job: Job, claimed: number, finished: AbortSignal, lost: AbortController): Promise<void> {
+    const { visibilityTimeout } = this.#delivery;
+    for (let sent = claimed; !lost.signal.aborted; ) {
+      await sleep(sent + visibilityTimeout / 3 - performance.now(), finished);
+      if (finished.aborted || job.settled) return;
+      sent = performance.now();
+      await job.extend(visibilityTimeout, { signal: finished }).catch((error: unknown) => {
+        if (finished.aborted || job.settled) return;
+        if (hasCode(error, "not_owner")) lost.abort(error);
+        else this.#report(error, job);
+      });
+    }
+  }
+}

@@ -1,0 +1,138 @@
+// These tests use scripted servers for what is particular to this client. The conformance suite covers the rest.
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { once } from "node:events";
+import http from "node:http";
+import type { AddressInfo } from "node:net";
+import { text } from "node:stream/consumers";
+import { test, type TestContext } from "node:test";
+import { promisify } from "node:util";
+import { Locus, type Transaction } from "@locuskv/client";
+
+/** Starts a server and returns its URL. If the script returns a string, that is the response. */
+async function serve(t: TestContext, script: (path: string, body: string, response: http.ServerResponse) => unknown) {
+  const server = http.createServer({ keepAliveTimeout: 0 }, async (request, response) => {
+    const answer = await script(request.url!, await text(request), response);
+    if (typeof answer === "string") response.end(answer);
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close().closeAllConnections());
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+const grant = (validFor: number) => JSON.stringify({ token: "7", waited_ms: 0, valid_for_ms: validFor });
+
+test("an aborted write is unknown only if it was sent, and frees its slot", async (t) => {
+  const abort = new AbortController();
+  const url = await serve(t, (_, body) => (body ? abort.abort("enough") : "value"));
+  const keys = new Locus({ url, maxRequests: 1 }).keyspace();
+  const put = () => keys.put("k", "v", { signal: abort.signal });
+  await Promise.all([
+    assert.rejects(put(), { name: "AbortError", outcome: "unknown", cause: "enough" }),
+    assert.rejects(put(), { name: "AbortError", outcome: "not_applied" }),
+  ]);
+  await assert.rejects(put(), { name: "AbortError", outcome: "not_applied" });
+  assert.equal(await keys.get("k"), "value");
+});
+
+test("many calls share a few connections", async (t) => {
+  const sockets = new Set();
+  const url = await serve(t, (_, __, response) => sockets.add(response.socket) && "value");
+  const keys = new Locus({ url, maxRequests: 3, attemptTimeout: Infinity }).keyspace();
+  await Promise.all(Array.from({ length: 50 }, () => keys.get("k")));
+  assert.equal(sockets.size, 3);
+});
+
+test("a process exits with an open client, a held lock and an abandoned scan", async (t) => {
+  const url = await serve(t, (path, _, response) =>
+    path.includes("locks") ? grant(600_000) : response.write('{"key":"k","value":"v"}\n'),
+  );
+  const program = `
+    import { Locus } from "@locuskv/client";
+    const db = new Locus({ url: "${url}", timeout: Infinity, attemptTimeout: Infinity });
+    console.log((await db.keyspace().scan().next()).value.key, String((await db.lock("l")).token));`;
+  const run = promisify(execFile)(process.execPath, ["--input-type=module", "-e", program], { timeout: 60_000 });
+  assert.equal((await run).stdout, "k 7\n");
+});
+
+test("leaving a loop closes its connection", { timeout: 60_000 }, async (t) => {
+  const closed: Promise<unknown>[] = [];
+  const url = await serve(t, (path, _, response) => {
+    closed.push(once(response, "close"));
+    response.write(path.includes("watch") ? "event: start\ndata: {}\n\nevent: put\ndata: {}\n\n" : "{}\n");
+  });
+  const keys = new Locus({ url, attemptTimeout: Infinity }).keyspace();
+  for (const stream of [keys.scan(), await keys.watch()]) for await (const entry of stream) if (entry) break;
+  assert.equal((await Promise.all(closed)).length, 2);
+});
+
+test("a query stays on a node that answers health checks, and leaves one that does not", async (t) => {
+  let queries = 0;
+  let checks = 0;
+  let query: http.ServerResponse;
+  const url = await serve(t, (path, _, response) => {
+    if (path !== "/healthz") [query, checks, queries] = [response, 0, queries + 1];
+    else if (queries === 1) return;
+    else if (++checks < 3) return "ok";
+    else query.end('{"columns":[{"name":"n"}],"rows":[[1]]}');
+  });
+  assert.deepEqual((await new Locus({ url, attemptTimeout: 100 }).keyspace().query({})).rows, [{ n: 1 }]);
+});
+
+test("a lease knows of its end before any timer runs", async (t) => {
+  const lease = await new Locus(await serve(t, () => grant(600_000))).lock("l");
+  assert.ok(lease.held);
+  const later = performance.now() + 600_000;
+  t.mock.method(performance, "now", () => later);
+  assert.ok(!lease.held && lease.signal.aborted);
+});
+
+test("a transaction keeps the order and the arguments of concurrent operations", async (t) => {
+  let last = "";
+  const url = await serve(t, (_, body) => (last = body) && '{"results":[null,null],"digests":["a","b"]}');
+  let leaked: Transaction;
+  await new Locus(url).transact(async (tx) => {
+    leaked = tx;
+    const record = { id: 1 };
+    const first = tx.table("t").put(record);
+    record.id = 2;
+    await Promise.all([first, tx.table("t").put(record)]);
+  });
+  assert.deepEqual(JSON.parse(last).then, [
+    { op: "table.put", table: "t", record: { id: 1 }, expect: "a" },
+    { op: "table.put", table: "t", record: { id: 2 }, expect: "b" },
+  ]);
+  assert.throws(() => leaked.keyspace().put("k", "v"), /after the end of its callback/);
+});
+
+test("a refusal that the callback has not awaited prevents the commit", async (t) => {
+  const refusals = [{ code: "lock_not_held", message: "" }];
+  const url = await serve(t, () => JSON.stringify({ results: [null], digests: ["a"], refusals }));
+  const transaction = new Locus(url).transact((tx) => {
+    tx.require({ keyspace: "default", name: "l", token: 7n }).catch(() => {});
+    tx.keyspace().put("k", "v");
+  });
+  await assert.rejects(transaction, { code: "lock_not_held" });
+});
+
+test("typed functions go to the endpoint of their kind", async (t) => {
+  type App = { f: { kind: "pure" }; r: { kind: "range" }; m: { kind: "map" } };
+  const url = await serve(t, (path, body) => `"${path} ${body}"\n`);
+  const app = await Promise.resolve(new Locus(url).functions<App>());
+  assert.equal(await app.f(1, { version: 2 }), "/v1/call/f?version=2 1");
+  assert.equal(await app.r.run(2, { keyspace: "k" }), "/v1/run/r?keyspace=k 2");
+  assert.equal((await app.m.map(3, { keyspace: "k" }).next()).value, "/v1/run/m?keyspace=k&stream=true 3");
+});
+
+test("wrong arguments are refused with their cause", async (t) => {
+  const keys = new Locus(await serve(t, () => "")).keyspace();
+  assert.throws(() => new Locus("localhost:27400"), /not the URL of a node/);
+  assert.throws(() => new Locus({ urls: [] } as never), /no option "urls"/);
+  assert.throws(() => new Locus({ url: "https://127.0.0.1", tls: { ca: "ca.pem" } }), /contents of a PEM file/);
+  await assert.rejects(keys.get(undefined as never), /a key must be/);
+  await assert.rejects(keys.put("k", {} as never), /a value must be/);
+  await assert.rejects(keys.put("k", "\ud800"), /surrogate/);
+  await assert.rejects(keys.put("k", "v", { ttl: NaN }), /ttl must be a number/);
+  await assert.rejects(keys.put("k", "v", { idempotencyKey: "" }), /idempotencyKey must be/);
+});

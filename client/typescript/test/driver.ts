@@ -1,0 +1,132 @@
+// The driver of the conformance suite. Its protocol is described in client/internal/conformance/doc.go.
+
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { createInterface } from "node:readline";
+import { FunctionError, Locus, LocusError } from "@locuskv/client";
+import type { Change, Entry, Job, Lease, Transaction, Watch, Worker } from "@locuskv/client";
+
+// eslint-disable-next-line @typescript-eslint/no-explicit-any -- The runner decides what the arguments are.
+type Arguments = Record<string, any>;
+type Source = Locus | Transaction;
+
+const objects = new Map<string, unknown>();
+const callbacks = new Map<string, { resolve(value: unknown): void; reject(error: unknown): void }>();
+const lastErrors = new Map<string, unknown>();
+const iterators = new Map<Watch, AsyncIterator<Change>>();
+const clients = new Map<Source, Locus>();
+
+const operations: Record<string, (target: never, args: Arguments, request: { id: number; on: string }) => unknown> = {
+  connect: (_, { urls, ca, cert, key, ...rest }) =>
+    new Locus({ url: urls, tls: { ca: pem(ca), cert: pem(cert), key: pem(key) }, ...rest }),
+  get: async (s: Source, a) => record(await s.keyspace(a.keyspace).getEntry(a.key)),
+  get_json: (s: Source, a) => s.keyspace(a.keyspace).getJSON(a.key),
+  get_many: async (s: Source, a) => (await s.keyspace(a.keyspace).getMany(a.keys)).map(record),
+  put: (s: Source, { keyspace, key, value, ...rest }) => s.keyspace(keyspace).put(key, value, rest),
+  put_json: (s: Source, a) => s.keyspace(a.keyspace).putJSON(a.key, a.value ?? null),
+  delete: (s: Source, a) => s.keyspace(a.keyspace).delete(a.key),
+  add: (s: Source, a) => s.keyspace(a.keyspace).add(a.key, a.by),
+  scan: async (s: Source, { keyspace, ...rest }) => (await all(s.keyspace(keyspace).scan(rest))).map(record),
+  "table.insert": (s: Transaction, a) => s.table(a.table).insert(a.record),
+  "table.put": (s: Transaction, a) => s.table(a.table).put(a.record),
+  "table.get": (s: Transaction, { table, key, ...rest }) => s.table(table).get(key, rest),
+  "table.update": (s: Transaction, a) => s.table(a.table).update(a.key, a.set),
+  "table.delete": (s: Transaction, a) => s.table(a.table).delete(a.key),
+  "table.list": (s: Transaction, { table, ...rest }) => all(s.table(table).scan(rest)),
+  enqueue: (s: Source, { keyspace, queue, payload, ...rest }) =>
+    s instanceof Locus
+      ? s.queue(queue, { keyspace }).enqueue(payload, rest)
+      : s.enqueue(clients.get(s)!.queue(queue, { keyspace }), payload, rest),
+  ack: (tx: Transaction, a) => tx.ack(objects.get(a.job) as Job),
+  require: (tx: Transaction, a) => tx.require(objects.get(a.lock) as Lease),
+  call: (db: Locus, { function: name, argument, ...rest }) => db.call(name, argument, rest),
+  run: (db: Locus, a) => db.run(a.function, a.argument, { keyspace: a.keyspace, prefix: a.prefix }),
+  map: (db: Locus, a) => all(db.map(a.function, a.argument, { keyspace: a.keyspace, prefix: a.prefix })),
+  async query(db: Locus, { keyspace, ...rest }) {
+    const { columns, rows } = await db.keyspace(keyspace).query(rest);
+    return { columns, rows: rows.map((row) => columns.map((name) => row[name])) };
+  },
+  transact: (db: Locus, _, { id }) =>
+    db.transact((tx) => {
+      clients.set(tx, db);
+      return announce(tx, { id });
+    }),
+  work: (db: Locus, { keyspace, queue, ...rest }, { id }) =>
+    db
+      .queue(queue, { keyspace })
+      .work((job) => announce(job, { id, job: { payload: job.bytes, deliveries: job.deliveries } }), rest),
+  watch: (db: Locus, { keyspace, ...rest }) => db.keyspace(keyspace).watch(rest),
+  async next(watch: Watch, { count }) {
+    if (!iterators.has(watch)) iterators.set(watch, watch[Symbol.asyncIterator]());
+    const changes = [];
+    for (let next; changes.length < count && !(next = await iterators.get(watch)!.next()).done; ) {
+      const { kind, keyBytes, bytes } = next.value;
+      changes.push({ kind, key: keyBytes, value: kind === "put" ? bytes : null });
+    }
+    return changes;
+  },
+  position: (watch: Watch) => watch.position,
+  lock: (db: Locus, { lock, ...rest }) => db.lock(lock, rest),
+  token: (lease: Lease) => String(lease.token),
+  lost: async ({ signal }: Lease) => void (signal.aborted || (await once(signal, "abort"))),
+  close: (target: Locus | Watch | Lease | Worker) => target[Symbol.asyncDispose](),
+  return: (_, a, { on }) => callbacks.get(on)!.resolve(a.value),
+  throw: (_, a, { on }) => callbacks.get(on)!.reject(new Error(a.message)),
+  rethrow: (_, __, { on }) => callbacks.get(on)!.reject(lastErrors.get(on)),
+};
+
+async function serve({ id, op, on, as, ...rest }: Arguments): Promise<void> {
+  const camelCase = (name: string) => name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
+  const args = Object.fromEntries(Object.entries(rest).map(([name, value]) => [camelCase(name), value ?? undefined]));
+  try {
+    const result = await operations[op]!(objects.get(on) as never, args, { id, on });
+    if (as) objects.set(as, result);
+    write({ id, result: as ? null : result });
+  } catch (error) {
+    lastErrors.set(on, error);
+    const { code = "thrown", outcome, idempotencyKey } = error instanceof LocusError ? error : {};
+    const function_code = error instanceof FunctionError ? error.functionCode : undefined;
+    const { message } = error as Error;
+    write({ id, error: { code, outcome, message, idempotency_key: idempotencyKey, function_code } });
+  }
+}
+
+/** Hands a callback's argument to the runner, and waits until the runner ends the callback. */
+function announce(argument: unknown, line: object): Promise<unknown> {
+  const callback = `c${callbacks.size + 1}`;
+  objects.set(callback, argument);
+  write({ ...line, callback });
+  return new Promise((resolve, reject) => callbacks.set(callback, { resolve, reject }));
+}
+
+function pem(path?: string): Buffer | undefined {
+  return path ? readFileSync(path) : undefined;
+}
+
+function record(entry: Entry | undefined): object | undefined {
+  return entry && { key: entry.keyBytes, value: entry.bytes, timestamp: entry.timestamp };
+}
+
+async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const list = [];
+  for await (const item of items) list.push(item);
+  return list;
+}
+
+function write(line: object): void {
+  console.log(JSON.stringify(line, encode));
+}
+
+function encode(this: Record<string, unknown>, name: string, value: unknown): unknown {
+  const original = this[name];
+  if (original instanceof Uint8Array) return { $hex: Buffer.from(original).toString("hex") };
+  return typeof value === "bigint" ? { $int: String(value) } : value;
+}
+
+function decode(_: string, value: { $hex?: string; $int?: string } | null): unknown {
+  if (value?.$hex !== undefined) return Buffer.from(value.$hex, "hex");
+  return value?.$int === undefined ? value : BigInt(value.$int);
+}
+
+for await (const line of createInterface({ input: process.stdin })) void serve(JSON.parse(line, decode));
+process.exit();

@@ -1,0 +1,51 @@
+// The compiler runs these tests: each marked line must be an error, and no other.
+
+import type { Definition, Locus } from "@locuskv/client";
+
+interface Seat {
+  id: number;
+  buyer?: { name: string; city: string };
+}
+
+interface App {
+  reserve: Definition<"procedure", { id: number }, Seat>;
+  bump: Definition<"read-write", number, bigint>;
+  ping: Definition<"pure", void, string>;
+  total: Definition<"range", void, number>;
+  words: Definition<"map", number, string>;
+  helper: () => void;
+}
+
+type Same<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
+declare function typeOf<A>(value: A): { is<B>(same: Same<A, B>): void };
+
+export async function functions(db: Locus): Promise<void> {
+  const app = db.functions<App>();
+  typeOf(await app.reserve({ id: 1 }, { keyspace: "box", partition: "acme" })).is<Seat>(true);
+  typeOf(await app.bump(1, { keyspace: "k", key: ["a", 1] })).is<bigint>(true);
+  typeOf(await app.ping()).is<string>(true);
+  typeOf(await app.total.run(undefined, { keyspace: "k" })).is<number>(true);
+  for await (const word of app.words.map(3, { keyspace: "k" })) typeOf(word).is<string>(true);
+  // @ts-expect-error The argument has the wrong type.
+  await app.reserve({ id: "1" }, { keyspace: "box", partition: "acme" });
+  // @ts-expect-error A procedure needs a home or a partition.
+  await app.reserve({ id: 1 }, { keyspace: "box" });
+  // @ts-expect-error A function on a key needs the key.
+  await app.bump(1, { keyspace: "k" });
+  // @ts-expect-error A range function is run, and not called.
+  await app.total(undefined, { keyspace: "k" });
+  // @ts-expect-error Other exports are left out.
+  void app.helper;
+}
+
+export async function tables(db: Locus): Promise<void> {
+  const seats = db.table<Seat>("seats");
+  typeOf(await db.transact((tx) => tx.table(seats).get(1))).is<Seat | undefined>(true);
+  await seats.update(1, { buyer: { city: "Oslo" } }, { idempotencyKey: "k" });
+  await seats.update(1, { buyer: null });
+  await db.table("untyped").update(1, { anything: 1 });
+  // @ts-expect-error The record has no such field.
+  await seats.update(1, { price: 3 });
+  // @ts-expect-error An operation in a transaction has no key of its own.
+  await db.transact((tx) => tx.table(seats).put({ id: 1 }, { idempotencyKey: "k" }));
+}
