@@ -1,6 +1,7 @@
 """Cancellation, Ctrl-C, threads and forks, which the conformance suite cannot express."""
 
 import asyncio
+import queue
 import signal
 import subprocess
 import sys
@@ -12,7 +13,7 @@ from contextlib import contextmanager
 import pytest
 from conftest import PATIENCE, Node
 
-from locuskv import AsyncJob, AsyncLocus, AsyncTransaction, Locus
+from locuskv import AsyncJob, AsyncLocus, AsyncTransaction, Locus, Transaction
 
 JOB = {"id": "1", "payload": "p", "deliveries": 1, "receipt": "r"}
 START = "event: start\nid: A\ndata: {}\n\n"
@@ -131,3 +132,32 @@ def test_commit_has_the_operations_as_the_callback_made_them(node: Node) -> None
 
     returned = asyncio.Event()
     asyncio.run(scenario())
+
+
+def test_query_stays_until_its_node_fails_a_health_check(node: Node) -> None:
+    with ThreadPoolExecutor() as threads, Locus(node.url, timeout=600, attempt_timeout=1) as db:
+        query = threads.submit(db.keyspace().query, select="a")
+        node.receive("/query")
+        node.receive("/healthz").answer()
+        node.receive("/healthz")
+        cells = [{"base64": "/w=="}, {"base64": "a"}]
+        node.receive("/query").answer({"timestamp": "1", "columns": [{"name": "a"}, {"name": "b"}], "rows": [cells]})
+        assert list(query.result(PATIENCE)) == [{"a": b"\xff", "b": {"base64": "a"}}]
+
+
+def test_new_transaction_waits_for_one_that_had_a_conflict(node: Node) -> None:
+    def callback(tx: Transaction) -> None:
+        tx.keyspace().put("k", tx.keyspace().get("k") or "")
+
+    read = {"results": [None], "digests": ["d"]}
+    with ThreadPoolExecutor() as threads, Locus(node.url, timeout=600, attempt_timeout=PATIENCE) as db:
+        threads.submit(db.transact, callback)
+        node.receive("/txn").answer(read)
+        node.receive("/txn").answer({"code": "stale_read", "message": "", "operation": "then[0]"}, 409)
+        node.receive("/txn").answer(read)
+        commit = node.receive("/txn")
+        threads.submit(db.transact, callback)
+        with pytest.raises(queue.Empty):
+            node.calls.get(timeout=0.3)
+        commit.answer({})
+        assert node.receive("/txn").json()["dry_run"]

@@ -2,6 +2,7 @@
 
 from base64 import b64decode
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Required, TypedDict
 
@@ -113,4 +114,10 @@ def result_of(fields: wire.Fields) -> QueryResult:
 
 
 def _cell_of(cell: Any) -> Any:
-    return b64decode(cell["base64"]) if isinstance(cell, dict) and cell.keys() == {"base64"} else cell
+    """Decodes a string that is not UTF-8. Any other object with the field base64 is the user's own."""
+    if isinstance(cell, dict) and cell.keys() == {"base64"}:
+        with suppress(ValueError, TypeError):
+            data = b64decode(cell["base64"], validate=True)
+            if data.decode(errors="ignore").encode() != data:
+                return data
+    return cell

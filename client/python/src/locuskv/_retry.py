@@ -6,8 +6,9 @@ import random
 import secrets
 import ssl
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import NoReturn, Self
+from typing import NamedTuple, NoReturn, Self
 
 import httpx
 
@@ -47,6 +48,7 @@ class Request:
     wait: float = 0  # for how many seconds the node is asked to wait for a job or a lock
     slow: bool = False  # The work has no bound, so silence is no sign of a failed node.
     urgent: bool = False  # A renewal must not wait for other requests.
+    wanted: Callable[[], bool] = lambda: True  # whether another attempt is still of use
 
     def once(self, key: str | None = None) -> Self:
         """Marks the request as a write, which takes effect once however often it is sent."""
@@ -63,6 +65,13 @@ class Timeouts:
     def __post_init__(self) -> None:
         if min(self.total, self.attempt, self.watch_idle) <= 0:
             raise ValueError("a timeout must be positive")
+
+
+class Limits(NamedTuple):
+    """The seconds of silence that one attempt allows."""
+
+    node: float  # for accepting a request, or answering a health check
+    response: float
 
 
 @dataclass
@@ -115,22 +124,31 @@ class Attempts:
     """The attempts at one request."""
 
     def __init__(self, request: Request, nodes: Nodes, timeouts: Timeouts) -> None:
-        self.deadline = now() + timeouts.total + request.wait
+        self.deadline = now() + timeouts.total
+        self._began = now()  # of the last attempt
+        self._wait_left = request.wait
         self._request = request
         self._nodes = nodes
-        self._limit = timeouts.total if request.slow else timeouts.attempt
+        self._limit = timeouts.attempt
+        # A watch has no deadline, and must still leave a silent node after a long outage.
+        self._max_limit = timeouts.total if timeouts.total < math.inf else timeouts.watch_idle
         self._failures = 0
         self._uncertain = False
 
-    def limit(self) -> float:
-        """Returns for how many seconds a node may be silent in the next attempt."""
-        return max(min(self._limit + self._request.wait, self.deadline - now()), 0.001)
+    def begin(self) -> Limits:
+        self._began = now()
+        left = max(self.deadline - self._began, 0.001)
+        node = min(self._limit, left)
+        return Limits(node, left if self._request.slow else node + self._request.wait)
 
     def pause_after(self, url: str, failure: Failure) -> float:
         """Returns the seconds until the next attempt, or raises the request's error if there is to be none."""
         error = failure.error
         self._uncertain |= failure.uncertain
         self._failures += 1
+        waited = min(now() - self._began, self._wait_left)  # The requested wait does not count towards the timeout.
+        self._wait_left -= waited
+        self.deadline += waited
         tried_all = self._failures % len(self._nodes.failed_at) == 0
         if not (is_temporary(error) or (error.code == "tls" and not tried_all)):
             self.give_up(error)
@@ -138,9 +156,9 @@ class Attempts:
         if node_failed:
             self._nodes.failed_at[url] = now()
         if error.code == "timeout":  # The request may just need more time.
-            self._limit *= 2
+            self._limit = min(self._limit * 2, self._max_limit)
         pause = 0 if node_failed and not tried_all else failure.retry_after + backoff(self._failures)
-        if now() + pause >= self.deadline:
+        if now() + pause >= self.deadline or not self._request.wanted():
             self.give_up(error)
         return pause
 

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeAlias, TypeVar
 
 T = TypeVar("T")
-Returned: TypeAlias = Awaitable[T] | T
+Returned: TypeAlias = Awaitable[T]
 current = asyncio.current_task
 
 
@@ -17,7 +17,7 @@ def check_callback(callback: object) -> None:
         raise TypeError(f"expected a function, not {callback!r}")
 
 
-async def resolve(returned: Returned[T]) -> T:
+async def resolve(returned: Awaitable[T] | T) -> T:
     """Returns the result of a callback, which need not be async."""
     return await returned if isinstance(returned, Awaitable) else returned
 

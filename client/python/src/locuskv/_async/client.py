@@ -3,6 +3,7 @@
 import copy
 import json
 from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import closing
 from typing import Any, Self, TypeVar, overload
 
 from .. import _config as config
@@ -11,6 +12,7 @@ from .. import _wire as wire
 from .._retry import Request, Timeouts
 from .._wire import Duration, Key, Time, Value
 from ..tuples import Element
+from .contention import AsyncContender, Lines
 from .keyspace import AsyncKeyspace
 from .lock import AsyncLock
 from .pool import AsyncPool
@@ -33,7 +35,8 @@ class AsyncLocus:
         cert: A PEM file with a client certificate. The default is $LOCUS_TLS_CERT.
         key: A PEM file with its private key. The default is $LOCUS_TLS_KEY.
         timeout: The time for an operation, including all its attempts.
-        attempt_timeout: The silence after which a request goes to another node. It doubles each time.
+        attempt_timeout: The silence after which a request goes to another node. It doubles each time. Queries,
+            runs and waits stay for as long as their node answers a health check within this time.
         watch_idle_timeout: The silence after which a watch reconnects. Nodes send a heartbeat every 15 seconds.
         max_requests: The number of concurrent requests above which callers wait. Streams, locks, renewals and
             waiting claims do not count.
@@ -58,6 +61,7 @@ class AsyncLocus:
         pool = AsyncPool(nodes, config.headers(token), config.tls_context(nodes, ca, cert, key), max_requests)
         timeouts = Timeouts(wire.seconds(timeout), wire.seconds(attempt_timeout), wire.seconds(watch_idle_timeout))
         self._transport = AsyncTransport(pool, timeouts)
+        self._lines = Lines()
 
     async def __aenter__(self) -> Self:
         return self
@@ -66,7 +70,7 @@ class AsyncLocus:
         await self.aclose()
 
     async def aclose(self) -> None:
-        """Closes the connections. Watches then fail with the code "closed", workers stop, and locks expire."""
+        """Closes the connections. Pending operations fail with the code "closed", workers stop, and locks expire."""
         await self._transport.pool.aclose()
 
     def with_timeout(self, timeout: Duration) -> Self:
@@ -105,7 +109,7 @@ class AsyncLocus:
         Args:
             ttl: For how long a holder that has crashed keeps the lock.
             wait: For how long to wait for the lock; by default without limit. Waiters are served in arrival order,
-                but join the line again after each minute.
+                but join the line again every 10 minutes. If a node fails, the time starts again on the next one.
             value: What `locus locks list` shows about the holder.
         """
         return AsyncLock(self._transport, keyspace, name, ttl, wait, value)
@@ -117,7 +121,8 @@ class AsyncLocus:
         Its result or exception reaches the caller only if its reads were consistent.
         """
         runtime.check_callback(callback)
-        return await transact(self._transport, callback)
+        with closing(AsyncContender(self._lines)) as contender:
+            return await transact(self._transport, contender, callback)
 
     async def call(
         self,

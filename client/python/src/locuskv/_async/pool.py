@@ -5,15 +5,25 @@ import socket
 import ssl
 import threading
 from collections.abc import AsyncIterator
-from contextlib import suppress
+from contextlib import aclosing, suppress
+from dataclasses import dataclass, field
+from typing import Any
 from weakref import WeakKeyDictionary
 
 import httpx
 
 from .. import _tasks as runtime
 from .. import _wire as wire
-from .._retry import Failure, Nodes, Request, now
+from .._retry import Failure, Limits, Nodes, Request, now
 from ..errors import LocusError
+
+
+@dataclass
+class _Channel:
+    """A transport, with the network stream of its connection to each node."""
+
+    transport: httpx.AsyncHTTPTransport
+    streams: dict[str, Any] = field(default_factory=dict)
 
 
 class AsyncPool:
@@ -31,36 +41,45 @@ class AsyncPool:
         self._size = size
         self._mutex = threading.RLock()  # guards the fields below; finalizers and signal handlers may enter it again
         self._pid = os.getpid()
-        self._idle: list[httpx.AsyncHTTPTransport] = []
+        self._idle: list[_Channel] = []
         # The keys are weak, so that a watch that was dropped without being closed does not keep its connection.
-        self._lent = WeakKeyDictionary[AsyncExchange, httpx.AsyncHTTPTransport]()
+        self._lent = WeakKeyDictionary[AsyncExchange, _Channel]()
 
-    def lend(self, exchange: "AsyncExchange") -> httpx.AsyncHTTPTransport:
+    def lend(self, exchange: "AsyncExchange") -> _Channel:
         with self._mutex:
             if self.closed.is_set():
                 raise Failure(LocusError("the client is closed", "closed"))
             self._forget_after_fork()
-            self._lent[exchange] = self._idle.pop() if self._idle else httpx.AsyncHTTPTransport(verify=self._tls)
-            return self._lent[exchange]
+            channel = self._idle.pop() if self._idle else _Channel(httpx.AsyncHTTPTransport(verify=self._tls))
+            self._lent[exchange] = channel
+            return channel
 
     async def take_back(self, exchange: "AsyncExchange") -> None:
         with self._mutex:
-            transport = self._lent.pop(exchange, None)
-            if transport and exchange.complete and len(self._idle) < self._size and not self.closed.is_set():
-                self._idle.append(transport)
+            channel = self._lent.pop(exchange, None)
+            if channel and exchange.complete and len(self._idle) < self._size and not self.closed.is_set():
+                self._idle.append(channel)
                 return
-        if transport:
-            await transport.aclose()
+        if channel:
+            await channel.transport.aclose()
+
+    def interrupt(self, exchange: "AsyncExchange") -> None:
+        """Makes a read in another thread or task fail, which closing its socket would not do."""
+        with self._mutex, suppress(KeyError, OSError):  # There may be no open connection.
+            if connection := self._lent[exchange].streams[exchange.url].get_extra_info("socket"):
+                # The shutdown method of a TLS socket would remove the TLS layer from under the reader.
+                with socket.fromfd(connection.fileno(), connection.family, connection.type) as plain:
+                    plain.shutdown(socket.SHUT_RDWR)
 
     async def aclose(self) -> None:
         with self._mutex:
             self.closed.set()
             self._forget_after_fork()
-            idle, self._idle, exchanges = self._idle, [], list(self._lent)
-        for exchange in exchanges:
-            exchange.interrupt()
-        for transport in idle:
-            await transport.aclose()
+            idle, self._idle = self._idle, []
+            for exchange in list(self._lent):
+                self.interrupt(exchange)
+        for channel in idle:
+            await channel.transport.aclose()
 
     def _forget_after_fork(self) -> None:
         """Keeps a child process from reading the responses to its parent's requests."""
@@ -74,36 +93,49 @@ class AsyncExchange:
     headers: httpx.Headers
     _chunks: AsyncIterator[bytes]
 
-    def __init__(self, pool: AsyncPool) -> None:
-        self.url = pool.nodes.best()
+    def __init__(self, pool: AsyncPool, url: str | None = None) -> None:
+        self.url = url or pool.nodes.best()
         self.began = now()
         self.complete = False
         self._pool = pool
-        self._response: httpx.Response | None = None
+        self._monitor: tuple[runtime.Task, runtime.Event] | None = None
+        self._frozen = False
 
-    async def begin(self, request: Request, limit: float, body_limit: float | None = None) -> None:
-        """Sends the request, and awaits the headers of a successful response. The limits are seconds of silence."""
-        url = f"{self.url}{request.path}?{wire.query_string(request.params)}"
-        headers, timeouts = self._pool.headers | request.headers, httpx.Timeout(limit).as_dict()
+    async def begin(self, request: Request, limits: Limits, body_limit: float | None = None) -> None:
+        """Sends the request, and awaits the headers of a successful response."""
+        node, channel = self.url, self._pool.lend(self)
+
+        async def trace(event: str, info: dict[str, Any]) -> None:
+            if event in ("connection.connect_tcp.complete", "connection.start_tls.complete"):
+                channel.streams[node] = info["return_value"]
+
+        if limits.response > limits.node:
+            ended = runtime.Event()
+            self._monitor = runtime.Task(lambda: self._check_health(ended, limits.node)), ended
+        url = f"{node}{request.path}?{wire.query_string(request.params)}"
+        timeouts = httpx.Timeout(limits.node, read=limits.response).as_dict()
         try:
-            message = httpx.Request(request.method, url, headers=headers, content=request.body)
-            message.extensions["timeout"] = timeouts
-            response = await self._pool.lend(self).handle_async_request(message)
+            message = httpx.Request(
+                request.method, url, headers=self._pool.headers | request.headers, content=request.body
+            )
+            message.extensions = {"timeout": timeouts, "trace": trace}
+            response = await channel.transport.handle_async_request(message)
         except httpx.InvalidURL as error:
             raise ValueError(f"a key or name does not fit into a URL: {error}") from None
         except (httpx.RequestError, ssl.SSLError) as error:
-            raise Failure.of_connection(self.url, error) from None
-        self._response, self.headers, self._chunks = response, response.headers, response.aiter_bytes()
+            raise self._failure(error) from None
+        self.headers, self._chunks = response.headers, response.aiter_bytes()
         if not response.is_success:
-            raise Failure.of_response(self.url, response, await self.read_all(now() + limit))
-        timeouts["read"] = body_limit or limit  # The transport looks this up again when it begins to read the body.
+            raise Failure.of_response(node, response, await self.read_all(now() + limits.node))
+        if body_limit:
+            timeouts["read"] = body_limit  # The transport looks this up again when it begins to read the body.
 
     async def read(self) -> bytes:
         """Returns the next part of the body, which is empty at its end."""
         try:
             chunk = await anext(self._chunks, b"")
         except (httpx.RequestError, ssl.SSLError) as error:
-            raise Failure.of_connection(self.url, error) from None
+            raise self._failure(error) from None
         self.complete = not chunk
         return chunk
 
@@ -111,18 +143,28 @@ class AsyncExchange:
         chunks: list[bytes] = []
         while chunk := await self.read():
             if chunks and now() > deadline:
-                raise Failure.of_connection(self.url, httpx.ReadTimeout("the response is too slow"))
+                raise self._failure(httpx.ReadTimeout("the response is too slow"))
             chunks.append(chunk)
         return b"".join(chunks)
 
-    def interrupt(self) -> None:
-        """Makes a read in another thread or task fail, which closing the socket would not do."""
-        if self._response and not self._response.is_closed:
-            with suppress(OSError):  # The connection is closed already.
-                connection = self._response.extensions["network_stream"].get_extra_info("socket")
-                # The shutdown method of a TLS socket would remove the TLS layer from under the reader.
-                with socket.fromfd(connection.fileno(), connection.family, connection.type) as plain:
-                    plain.shutdown(socket.SHUT_RDWR)
-
     async def aclose(self) -> None:
+        if self._monitor:
+            task, ended = self._monitor
+            ended.set()
+            task.cancel()  # The caller does not wait for a last health check, which ends within its limit.
         await self._pool.take_back(self)
+
+    async def _check_health(self, ended: runtime.Event, limit: float) -> None:
+        """Interrupts a long request if its node is frozen. Any response shows that it is not."""
+        while not await runtime.wait(ended, limit):
+            try:
+                async with aclosing(AsyncExchange(self._pool, self.url)) as check:
+                    await check.begin(Request("GET", "/healthz"), Limits(limit, limit))
+                    await check.read_all(now() + limit)
+            except Failure as failure:
+                if failure.error.code == "timeout":
+                    self._frozen = True
+                    self._pool.interrupt(self)
+
+    def _failure(self, cause: Exception) -> Failure:
+        return Failure.of_connection(self.url, httpx.ReadTimeout("the node is frozen") if self._frozen else cause)

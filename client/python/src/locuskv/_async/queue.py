@@ -47,12 +47,7 @@ class AsyncQueue:
         self, *, wait: Duration = 0, visibility_timeout: Duration = 30, max_deliveries: int = 10
     ) -> "AsyncJob | None":
         """Hides the next job from other workers and returns it, or returns None after `wait` (up to 10 minutes)."""
-        times = {"wait": wire.duration(wait), "visibility_timeout": wire.duration(visibility_timeout)}
-        request = self._request("claim", max_deliveries=max_deliveries, **times)
-        request.wait = wire.seconds(wait)
-        if job := (await self._transport.send(request.once())).json():
-            return AsyncJob(self, job["id"], wire.bytes_in(job, "payload") or b"", job["deliveries"], job["receipt"])
-        return None
+        return await self._claim(wait, visibility_timeout, max_deliveries, lambda: True)
 
     async def work(
         self,
@@ -76,6 +71,16 @@ class AsyncQueue:
             raise ValueError("concurrency and visibility_timeout must be positive")
         runtime.check_callback(handler)
         await _AsyncWorker(self, handler, visibility, max_deliveries, stop or runtime.Event()).run(concurrency)
+
+    async def _claim(
+        self, wait: Duration, visibility: Duration, max_deliveries: int, wanted: Callable[[], bool]
+    ) -> "AsyncJob | None":
+        times = {"wait": wire.duration(wait), "visibility_timeout": wire.duration(visibility)}
+        request = self._request("claim", max_deliveries=max_deliveries, **times)
+        request.wait, request.wanted = wire.seconds(wait), wanted
+        if job := (await self._transport.send(request.once())).json():
+            return AsyncJob(self, job["id"], wire.bytes_in(job, "payload") or b"", job["deliveries"], job["receipt"])
+        return None
 
     def _request(self, verb: str, **fields: object) -> Request:
         return Request("POST", f"{self._path}/{verb}", body=wire.dumps(fields), urgent=verb == "extend")
@@ -174,9 +179,7 @@ class _AsyncWorker:
 
     async def _claim(self, wait: float) -> AsyncJob | None:
         try:
-            return await self.queue.claim(
-                wait=wait, visibility_timeout=self.visibility, max_deliveries=self.max_deliveries
-            )
+            return await self.queue._claim(wait, self.visibility, self.max_deliveries, self._running)
         except LocusError as error:
             if is_temporary(error) or error.code in ("disk_full", "result_not_kept"):
                 logger.warning("cannot claim a job of the queue %r: %s", self.queue.name, error)

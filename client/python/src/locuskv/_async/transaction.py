@@ -6,6 +6,7 @@ seen, and the node refuses it with stale_read if any result is now different.
 """
 
 import json
+import re
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -17,6 +18,7 @@ from .. import errors
 from .._models import Entry, entry_of
 from .._retry import Request, backoff, now
 from .._wire import Duration, Fields, Key, Value
+from .contention import AsyncContender
 from .keyspace import AsyncReader
 from .lock import AsyncLease
 from .queue import AsyncJob, AsyncQueue
@@ -28,10 +30,12 @@ T = TypeVar("T")
 _READS = {"get", "scan", "table.get", "table.list", "lock.require"}
 
 
-async def transact(transport: AsyncTransport, callback: "Callable[[AsyncTransaction], runtime.Returned[T]]") -> T:
+async def transact(
+    transport: AsyncTransport, contender: AsyncContender, callback: "Callable[[AsyncTransaction], runtime.Returned[T]]"
+) -> T:
     deadline, runs = now() + transport.timeouts.total, 0
     while True:
-        log = _AsyncLog(transport, deadline)
+        log = _AsyncLog(transport, contender, deadline)
         try:
             result: T = await runtime.resolve(callback(AsyncTransaction(log)))
         except Exception:
@@ -40,6 +44,7 @@ async def transact(transport: AsyncTransport, callback: "Callable[[AsyncTransact
         else:
             if await log.finish(commit=True):
                 return result
+        contender.end_turn()
         runs += 1
         pause = backoff(runs)
         if now() + pause >= deadline:
@@ -148,15 +153,16 @@ class _AsyncTransactionTable(AsyncRecords[Any]):
 class _AsyncLog:
     """The operations of one run of a callback."""
 
-    def __init__(self, transport: AsyncTransport, deadline: float) -> None:
+    def __init__(self, transport: AsyncTransport, contender: AsyncContender, deadline: float) -> None:
         self.acknowledged: list[AsyncJob] = []
         self._transport = transport
+        self._contender = contender
         self._deadline = deadline
         self._operations: list[Fields] = []
         self._dry_runs = 0
         self._failure: Exception | None = None  # It fails the transaction even if the callback has caught it.
         self._ended = False
-        self._turn = runtime.Lock()  # A dry run needs the digests of those before it.
+        self._sending = runtime.Lock()  # A dry run needs the digests of those before it.
 
     def append(self, operation: Fields) -> None:
         self._check_open()
@@ -165,11 +171,12 @@ class _AsyncLog:
     async def run(self, *given: Fields) -> list[Any]:
         """Logs operations and returns their results. It raises the first refusal, and drops the operations after it."""
         operations = json.loads(wire.dumps(given))  # The callback may change its records before the commit.
-        async with self._turn:
+        async with self._sending:
             self._check_open()
             place = len(self._operations)  # Other threads or tasks may append writes during the request.
             writes = [operation for operation in self._operations[:place] if operation["op"] not in _READS]
             self._dry_runs += 1
+            await self._contender.wait_for_turn(operations, (self._deadline - now()) / 4)
             try:
                 answer = await self._send(writes + operations, dry_run=True)
             except errors.LocusError as error:
@@ -184,7 +191,7 @@ class _AsyncLog:
     async def finish(self, *, commit: bool) -> bool:
         """Commits, or only validates what the callback has seen. Returns False if the callback must run again."""
         self._ended = True
-        async with self._turn:
+        async with self._sending:
             try:
                 if self._failure:
                     raise self._failure
@@ -207,7 +214,12 @@ class _AsyncLog:
         # A commit just before the deadline gets the time of one attempt, or its outcome would be unknown.
         timeouts = self._transport.timeouts
         transport = self._transport.within(max(self._deadline - now(), min(timeouts.attempt, timeouts.total)))
-        return (await transport.send(request if dry_run else request.once())).json()
+        try:
+            return (await transport.send(request if dry_run else request.once())).json()
+        except errors.ConflictError as error:
+            if stale := re.fullmatch(r"then\[(\d+)\]", error.details.get("operation", "")):
+                self._contender.lost_at(operations[int(stale[1])])
+            raise
 
     def _check_open(self) -> None:
         if self._ended:

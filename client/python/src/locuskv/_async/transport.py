@@ -51,8 +51,9 @@ class AsyncTransport:
             while True:
                 try:
                     async with aclosing(AsyncExchange(self.pool)) as exchange:
-                        await exchange.begin(request, attempts.limit())
-                        return Reply(exchange.headers, await exchange.read_all(attempts.deadline), exchange.began)
+                        await exchange.begin(request, attempts.begin())
+                        body = await exchange.read_all(attempts.deadline + request.wait)
+                        return Reply(exchange.headers, body, exchange.began)
                 except Failure as failure:
                     pause = attempts.pause_after(exchange.url, failure)
                     logger.info("repeating %s %s: %s", request.method, request.path, failure.error)
@@ -132,7 +133,7 @@ class AsyncStream:
     async def _receive(self) -> None:
         if not self._connected:
             self.exchange = AsyncExchange(self.transport.pool)
-            await self.exchange.begin(self._request, self._current_attempts().limit(), self._idle_limit)
+            await self.exchange.begin(self._request, self._current_attempts().begin(), self._idle_limit)
             self._connected, self.snapshot = True, self.exchange.headers.get("Locus-Timestamp")
             return
         *lines, self._partial = (self._partial + await self.exchange.read()).split(b"\n")

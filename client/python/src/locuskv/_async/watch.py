@@ -52,7 +52,7 @@ class AsyncWatch:
     async def aclose(self) -> None:
         """Ends the watch, and an iteration that is waiting in another thread or task."""
         self._stream.closed.set()
-        self._stream.exchange.interrupt()
+        self._stream.transport.pool.interrupt(self._stream.exchange)
         if not self._reading.locked():  # Otherwise the reader disconnects.
             await self._stream.disconnect()
 

@@ -4,6 +4,7 @@
 import copy
 import json
 from collections.abc import Iterator, Callable, Sequence
+from contextlib import closing
 from typing import Any, Self, TypeVar, overload
 
 from .. import _config as config
@@ -12,6 +13,7 @@ from .. import _wire as wire
 from .._retry import Request, Timeouts
 from .._wire import Duration, Key, Time, Value
 from ..tuples import Element
+from .contention import Contender, Lines
 from .keyspace import Keyspace
 from .lock import Lock
 from .pool import Pool
@@ -34,7 +36,8 @@ class Locus:
         cert: A PEM file with a client certificate. The default is $LOCUS_TLS_CERT.
         key: A PEM file with its private key. The default is $LOCUS_TLS_KEY.
         timeout: The time for an operation, including all its attempts.
-        attempt_timeout: The silence after which a request goes to another node. It doubles each time.
+        attempt_timeout: The silence after which a request goes to another node. It doubles each time. Queries,
+            runs and waits stay for as long as their node answers a health check within this time.
         watch_idle_timeout: The silence after which a watch reconnects. Nodes send a heartbeat every 15 seconds.
         max_requests: The number of concurrent requests above which callers wait. Streams, locks, renewals and
             waiting claims do not count.
@@ -59,6 +62,7 @@ class Locus:
         pool = Pool(nodes, config.headers(token), config.tls_context(nodes, ca, cert, key), max_requests)
         timeouts = Timeouts(wire.seconds(timeout), wire.seconds(attempt_timeout), wire.seconds(watch_idle_timeout))
         self._transport = Transport(pool, timeouts)
+        self._lines = Lines()
 
     def __enter__(self) -> Self:
         return self
@@ -67,7 +71,7 @@ class Locus:
         self.close()
 
     def close(self) -> None:
-        """Closes the connections. Watches then fail with the code "closed", workers stop, and locks expire."""
+        """Closes the connections. Pending operations fail with the code "closed", workers stop, and locks expire."""
         self._transport.pool.close()
 
     def with_timeout(self, timeout: Duration) -> Self:
@@ -106,7 +110,7 @@ class Locus:
         Args:
             ttl: For how long a holder that has crashed keeps the lock.
             wait: For how long to wait for the lock; by default without limit. Waiters are served in arrival order,
-                but join the line again after each minute.
+                but join the line again every 10 minutes. If a node fails, the time starts again on the next one.
             value: What `locus locks list` shows about the holder.
         """
         return Lock(self._transport, keyspace, name, ttl, wait, value)
@@ -118,7 +122,8 @@ class Locus:
         Its result or exception reaches the caller only if its reads were consistent.
         """
         runtime.check_callback(callback)
-        return transact(self._transport, callback)
+        with closing(Contender(self._lines)) as contender:
+            return transact(self._transport, contender, callback)
 
     def call(
         self,

@@ -11,8 +11,7 @@ from ..errors import LockedError, LocusError, NotOwnerError
 from .renewal import Renewal
 from .transport import Transport, Reply, logger
 
-# One request waits for this many seconds, which bounds the delay that a silent node causes.
-_MAX_WAIT = 60
+_MAX_WAIT = 600  # seconds; the limit of the HTTP API for one request
 
 
 class Lock:

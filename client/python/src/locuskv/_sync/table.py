@@ -129,5 +129,7 @@ def _values(given: Values) -> list[Any]:
 
 
 def _fields_of(selection: Selection) -> Fields:
+    if unknown := selection.keys() - Selection.__optional_keys__:
+        raise TypeError(f"unexpected keyword argument {unknown.pop()!r}")
     fields = {"from" if name == "start" else name: given for name, given in selection.items()}
     return fields | {"equal": _values(selection.get("equal", ()))}

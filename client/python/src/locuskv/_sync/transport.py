@@ -52,8 +52,9 @@ class Transport:
             while True:
                 try:
                     with closing(Exchange(self.pool)) as exchange:
-                        exchange.begin(request, attempts.limit())
-                        return Reply(exchange.headers, exchange.read_all(attempts.deadline), exchange.began)
+                        exchange.begin(request, attempts.begin())
+                        body = exchange.read_all(attempts.deadline + request.wait)
+                        return Reply(exchange.headers, body, exchange.began)
                 except Failure as failure:
                     pause = attempts.pause_after(exchange.url, failure)
                     logger.info("repeating %s %s: %s", request.method, request.path, failure.error)
@@ -133,7 +134,7 @@ class Stream:
     def _receive(self) -> None:
         if not self._connected:
             self.exchange = Exchange(self.transport.pool)
-            self.exchange.begin(self._request, self._current_attempts().limit(), self._idle_limit)
+            self.exchange.begin(self._request, self._current_attempts().begin(), self._idle_limit)
             self._connected, self.snapshot = True, self.exchange.headers.get("Locus-Timestamp")
             return
         *lines, self._partial = (self._partial + self.exchange.read()).split(b"\n")
