@@ -12,12 +12,13 @@ const roundTime = 300;
 const value = "v".repeat(100);
 const url = new URL((process.env.LOCUS_URL || "http://127.0.0.1:27400").split(",")[0]!);
 const keyspace = new Locus(url.href).keyspace(`bench-${randomUUID()}`);
-const target = { hostname: url.hostname, port: url.port, agent: new http.Agent({ keepAlive: true }) };
+const { hostname, port } = url;
+const agent = new http.Agent({ keepAlive: true });
 
 function bare(method: string, key: string, body?: string, headers?: Record<string, string>): Promise<string> {
   return new Promise((resolve, reject) => {
     const path = `/v1/kv/${keyspace.name}?key=${key}`;
-    const request = http.request({ ...target, method, path, headers }, (response) => {
+    const request = http.request({ hostname, port, agent, method, path, headers }, (response) => {
       let text = "";
       response.on("data", (chunk) => (text += chunk)).on("error", reject);
       response.on("end", () => (response.statusCode! < 300 ? resolve(text) : reject(new Error(text))));

@@ -41,9 +41,11 @@ export class Attempt {
     headers: Record<string, string>,
   ) {
     const path = node.basePath + request.path;
-    const outgoing = (this.#outgoing = http.request({ ...node.target, method: request.method, path, headers }));
+    const { protocol, hostname, port, agent } = node.target; // In Node.js 20, a spread here slows down node:http.
+    const outgoing = http.request({ protocol, hostname, port, agent, method: request.method, path, headers });
+    this.#outgoing = outgoing;
     this.#response = new Promise((resolve, reject) => outgoing.on("response", resolve).on("error", reject));
-    const connected = node.target.protocol === "https:" ? "secureConnect" : "connect";
+    const connected = protocol === "https:" ? "secureConnect" : "connect";
     outgoing.on("socket", (socket) => {
       if (socket.connecting) socket.once(connected, () => (this.uncertain = true));
       else this.uncertain = true;
@@ -94,7 +96,8 @@ export class Attempt {
 
   /** Waits for a step of the exchange, and interrupts it if the node is silent for too long. */
   async #guard<T>(step: Promise<T>, silence = this.retry.attemptTimeout): Promise<T> {
-    const expire = () => this.#interrupt(errorOf({ code: "timeout", message: `${this.node.origin} did not answer in time` }));
+    const { origin } = this.node;
+    const expire = () => this.#interrupt(errorOf({ code: "timeout", message: `${origin} did not answer in time` }));
     const patience = this.request.slow ? Infinity : (this.request.wait ?? 0);
     const timer = after(Math.min(silence + patience, this.retry.left), expire);
     const stopChecks = patience > silence ? checkHealth(this.node, silence, expire) : undefined;
@@ -113,8 +116,8 @@ export class Attempt {
     const refused = /^ERR_SSL_.*ALERT_.*(CERTIFICATE|UNKNOWN_CA)/.test(cause.code ?? "");
     if (refused) this.uncertain = false;
     const tls = refused || cause.code === "EPROTO" || (this.#outgoing.socket as TLSSocket | null)?.authorizationError;
-    const message = `the connection to ${this.node.origin} failed: ${cause.message || cause.code}`;
-    const code = tls ? "tls" : cause.code?.startsWith("HPE_INVALID_CONSTANT") ? "bad_response" : "unavailable";
+    const message = `the connection to ${this.node.origin} failed: ${cause.message.trim() || cause.code}`;
+    const code = tls ? "tls" : cause.code === "HPE_INVALID_CONSTANT" ? "bad_response" : "unavailable";
     return errorOf({ code, message }, { cause });
   }
 }

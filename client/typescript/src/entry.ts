@@ -40,7 +40,7 @@ export class Content {
 
 /** A key with its value. */
 export class Entry extends Content {
-  /** The time of the write, as `ifTimestamp` takes it. */
+  /** The time of the write, as `ifTimestamp` takes it. It is empty for an uncommitted write of a transaction. */
   readonly timestamp: Timestamp;
   readonly expires: Date | undefined;
   readonly #key: string | Buffer;
@@ -49,7 +49,7 @@ export class Entry extends Content {
   constructor(record: Fields) {
     super(dataOf(record, "value"));
     this.#key = dataOf(record, "key") ?? "";
-    this.timestamp = record.timestamp as Timestamp;
+    this.timestamp = (record.timestamp ?? "") as Timestamp;
     this.expires = typeof record.expires === "string" ? new Date(record.expires) : undefined;
   }
 

@@ -5,7 +5,7 @@ import { type Signals, sleep } from "./waiting.js";
 /** The errors that a node keeps under an idempotency key. Only they prove that no copy of a write takes effect. */
 const keptCodes = new Set([
   "condition_failed", "function_failed", "stale_read", "duplicate", "record_not_found", "not_owner", "lock_not_held",
-  "locked",
+  "locked", "not_one_group",
 ]);
 
 interface Policy {
@@ -69,10 +69,10 @@ export class Retry {
     const again =
       error instanceof UnavailableError ||
       (error.code === "tls" && rounds < 1) || // The certificates of the other nodes may be valid.
-      (error.code === "conflict" && this.#uncertain);
+      error.code === "conflict"; // It is not kept, so only another attempt can settle an earlier one.
     if (!again) throw this.conclude(error);
-    // The next node is tried at once, unless all have failed or the limit is that of the user.
-    if (Number.isInteger(rounds) || error.status === 429) {
+    // The next node is tried at once, unless all have failed or another node would make no difference.
+    if (Number.isInteger(rounds) || error.status === 429 || error.code === "conflict") {
       const pause = attempt.retryAfter + (0.5 + Math.random() / 2) * Math.min(1000, 25 * 2 ** rounds);
       if (pause >= this.left) throw this.conclude(error);
       await sleep(pause, ...this.signals);

@@ -1,7 +1,8 @@
+import { parseJSON, stringifyJSON } from "./json.js";
 import { type Query, query, type QueryResult } from "./query.js";
 import type { Transport } from "./transport.js";
 import { Watch, type WatchOptions } from "./watch.js";
-import { type Fields, fields, type RequestOptions, segment, type WriteOptions } from "./wire.js";
+import { type Fields, fields, parameters, type RequestOptions, segment, type WriteOptions } from "./wire.js";
 
 /** The value of a field of a key or an index. */
 export type FieldValue = string | number | bigint | boolean | Date | Uint8Array | null;
@@ -92,19 +93,10 @@ export class Records<T, Read = unknown, Write = unknown> {
     return this.run("list", [{ equal: equal && valuesOf(equal), from, through, after, before }], rest);
   }
 
-  /**
-   * Yields the records of all pages. Outside a transaction, each page is read at its own time, so a record whose
-   * indexed values change meanwhile can be missed or yielded twice.
-   */
-  async *scan(options?: Read & Selection): AsyncGenerator<T, void, undefined> {
-    let { cursor, limit: left = Infinity }: Selection = options ?? {};
-    while (left !== 0) {
-      const page = await this.list({ ...options, cursor, limit: Math.min(left, scanPage) } as Read & Selection);
-      yield* page.records;
-      if (!page.next) return;
-      cursor = page.next;
-      left -= page.records.length;
-    }
+  /** Yields the records of all pages. */
+  scan(options?: Read & Selection): AsyncGenerator<T, void, undefined> {
+    // 60 records of the largest size fit into the 32 MiB that a transaction may read.
+    return pages(options ?? {}, 60, (page) => this.list({ ...options, ...page } as Read & Selection));
   }
 
   /** @internal Runs an operation for each set of arguments, and returns the result of the first. */
@@ -115,8 +107,21 @@ export class Records<T, Read = unknown, Write = unknown> {
   }
 }
 
-/** So many records of the largest size fit into the 32 MiB that a request may read. */
-const scanPage = 60;
+async function* pages<T>(selection: Selection, size: number, list: (page: Selection) => Promise<Page<T>>) {
+  for (let { cursor, limit: left = Infinity } = selection; left !== 0; ) {
+    const page = await list({ cursor, limit: Math.min(left, size) });
+    yield* page.records;
+    if (!page.next) return;
+    cursor = page.next;
+    left -= page.records.length;
+  }
+}
+
+/** Returns a parameter of a URL whose value is written as it is in JSON, but without quotes. */
+function parameter(name: string, value: unknown): string {
+  if (value === undefined || value === null) return "";
+  return `&${name}=${encodeURIComponent(String(parseJSON(stringifyJSON(value))))}`;
+}
 
 function valuesOf(key: TableKey): unknown[] {
   const values: unknown[] = Array.isArray(key) ? key : [key];
@@ -136,6 +141,21 @@ export class Table<T = Fields> extends Records<T, RequestOptions, WriteOptions> 
     });
     this.#transport = transport;
     this.#path = `/v1/tables/${segment(name)}`;
+  }
+
+  /** Yields the records of all pages, as of one timestamp. With a null in `equal`, each page has its own timestamp. */
+  override scan(options: RequestOptions & Selection = {}): AsyncGenerator<T, void, undefined> {
+    const { equal = [], from, through, after, before, ...rest } = options;
+    if (valuesOf(equal).includes(null)) return super.scan(options); // A URL cannot tell null from "null".
+    const fixed = valuesOf(equal).map((value) => parameter("equal", value));
+    const bounds = Object.entries({ from, through, after, before }).map((bound) => parameter(...bound));
+    let time: Fields = { snapshot: true };
+    return pages(options, 500, async (page) => {
+      const path = [this.#path, "/records", parameters({ ...rest, ...page, ...time }), ...fixed, ...bounds].join("");
+      const { body, attempt } = await this.#transport.send({ method: "GET", path }, options);
+      time = { at: time.at ?? attempt.headers["locus-timestamp"] };
+      return parseJSON<Page<T>>(body.toString());
+    });
   }
 
   /** Inserts up to 1,000 records, either all or none. */

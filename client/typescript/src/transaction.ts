@@ -1,5 +1,5 @@
 import { Entry, entryOf } from "./entry.js";
-import { errorOf, hasCode, type LocusError } from "./errors.js";
+import { errorOf, hasCode } from "./errors.js";
 import { stringifyJSON } from "./json.js";
 import type { Lease } from "./lock.js";
 import { Log } from "./log.js";
@@ -123,12 +123,12 @@ export async function transact<T>(transport: Transport, callback: Callback<T>, o
     try {
       await (ending.status === "fulfilled" ? log.commit() : log.validate());
     } catch (cause) {
-      if (!hasCode(cause, "stale_read", "conflict") || (cause as LocusError).outcome !== "not_applied") throw cause;
+      if (!hasCode(cause, "stale_read")) throw cause;
       // Contenders collide unless they are spread over several times the length of a run.
       const length = performance.now() - began;
       const pause = Math.random() * Math.min(2000, length * 2 ** runs);
       if (pause + length >= retry.left) {
-        throw errorOf({ code: "conflict", message: `the transaction ran out of time after ${runs} conflicts` }, { cause });
+        throw errorOf({ code: "conflict", message: `the transaction timed out after ${runs} conflicts` }, { cause });
       }
       await sleep(pause, ...retry.signals);
       continue;

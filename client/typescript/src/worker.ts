@@ -108,6 +108,11 @@ export class Worker implements AsyncDisposable {
       this.#report(error, job);
       const reason = (error instanceof Error ? error.message : inspect(error)).slice(0, 256).toWellFormed();
       settle = () => job.release({ delay: 1000 * 2 ** Math.min(job.deliveries - 1, 12), reason });
+      // A full disk is not the job's fault, and could otherwise turn all jobs into dead letters.
+      if (hasCode(error, "disk_full")) {
+        await sleep(1000, this.#stopping.signal);
+        settle = () => job.queue.post("release", { receipt: job.receipt, uncounted: true });
+      }
     }
     // A procedure may have acknowledged the job, so "not_owner" is not a failure.
     if (!job.settled) await settle().catch(ignore("not_owner")).catch((error: unknown) => this.#report(error, job));

@@ -116,6 +116,17 @@ test("a refusal that the callback has not awaited prevents the commit", async (t
   await assert.rejects(transaction, { code: "lock_not_held" });
 });
 
+test("a table's scan reads its later pages at the timestamp of the first", async (t) => {
+  const url = await serve(t, (path, _, response) => {
+    response.setHeader("locus-timestamp", "5.00001");
+    return JSON.stringify({ records: [path.split("?")[1]], next: "c" });
+  });
+  const scan = new Locus(url).table("t").scan({ equal: ["a&b"], from: 0, limit: 2 });
+  assert.equal((await scan.next()).value, "limit=2&snapshot=true&equal=a%26b&from=0");
+  assert.equal((await scan.next()).value, "limit=1&cursor=c&at=5.00001&equal=a%26b&from=0");
+  assert.ok((await scan.next()).done);
+});
+
 test("typed functions go to the endpoint of their kind", async (t) => {
   type App = { f: { kind: "pure" }; r: { kind: "range" }; m: { kind: "map" } };
   const url = await serve(t, (path, body) => `"${path} ${body}"\n`);

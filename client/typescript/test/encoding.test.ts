@@ -36,7 +36,8 @@ test("tuples refuse what they cannot represent", () => {
 });
 
 test("JSON changes no number", () => {
-  const text = String.raw`[9007199254740993,-9007199254740992,9007199254740991,1e+20,0.1234567890123456,"\" 9007199254740993\\"]`;
+  const numbers = "9007199254740993,-9007199254740992,9007199254740991,1e+20,0.1234567890123456";
+  const text = String.raw`[${numbers},"\" 9007199254740993\\"]`;
   const values = [2n ** 53n + 1n, -(2n ** 53n), 2 ** 53 - 1, 1e20, 0.1234567890123456, '" 9007199254740993\\'];
   assert.deepEqual(parseJSON(text), values);
   assert.equal(stringifyJSON(values), text);
