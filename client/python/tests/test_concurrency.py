@@ -56,15 +56,15 @@ def test_forked_child_has_its_own_connection(node: Node) -> None:
         assert child.handler is not parent.handler
 
 
-def test_close_wakes_a_watch_in_another_thread(node: Node) -> None:
-    with ThreadPoolExecutor() as threads, Locus(node.url, attempt_timeout=PATIENCE) as db:
+def test_idle_watch_stays_connected_until_another_thread_closes_it(node: Node) -> None:
+    with ThreadPoolExecutor() as threads, Locus(node.url, attempt_timeout=2) as db:
         watch = db.keyspace().watch()
         started = threads.submit(watch.__enter__)
         node.receive("/watch").begin_events(START)
         started.result(PATIENCE)
         change = threads.submit(lambda: next(watch, None))
-        with pytest.raises(TimeoutError):
-            change.result(0.2)
+        with pytest.raises(queue.Empty):
+            node.calls.get(timeout=3)
         watch.close()
         assert change.result(PATIENCE) is None
 
@@ -135,7 +135,7 @@ def test_commit_has_the_operations_as_the_callback_made_them(node: Node) -> None
 
 
 def test_query_stays_until_its_node_fails_a_health_check(node: Node) -> None:
-    with ThreadPoolExecutor() as threads, Locus(node.url, timeout=600, attempt_timeout=1) as db:
+    with ThreadPoolExecutor() as threads, Locus(node.url, timeout=600, attempt_timeout=2) as db:
         query = threads.submit(db.keyspace().query, select="a")
         node.receive("/query")
         node.receive("/healthz").answer()

@@ -19,7 +19,7 @@ from .errors import AuthError, LocusError, OutcomeUnknownError, UnavailableError
 
 # A node keeps these errors under the idempotency key, so they are the answer to every copy of the request.
 _KEPT = {"condition_failed", "function_failed", "duplicate", "record_not_found", "stale_read", "result_not_kept"}
-_KEPT |= {"not_owner", "lock_not_held", "locked"}
+_KEPT |= {"not_one_group", "not_owner", "lock_not_held", "locked"}
 _UNCERTAIN = {"outcome_unknown", "internal", "request_id_expired"}
 _TEMPORARY_STATUSES = {408, 429, 500, 502, 503, 504, 520}
 
@@ -74,7 +74,7 @@ class Limits(NamedTuple):
     response: float
 
 
-@dataclass
+@dataclass(eq=False)
 class Failure(Exception):
     """The failure of one attempt."""
 
@@ -100,7 +100,7 @@ class Failure(Exception):
         if isinstance(cause, httpx.TimeoutException):
             return cls(UnavailableError(f"{url} did not answer in time", "timeout"), sent)
         root: BaseException = cause
-        while not isinstance(root, OSError) and (inner := root.__cause__ or root.__context__):
+        while not isinstance(root, OSError | httpx.ProtocolError) and (inner := root.__cause__ or root.__context__):
             root = inner
         if type(root) in (ssl.SSLError, ssl.SSLCertVerificationError):  # The other subclasses are broken connections.
             # With TLS 1.3, a client learns that its certificate is refused only after it has sent the request.

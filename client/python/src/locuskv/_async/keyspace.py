@@ -112,16 +112,16 @@ class AsyncKeyspace(AsyncSource, AsyncReader):
         self, *, exist_ok: bool = False, split_at: Sequence[Key] = (), **options: Unpack[KeyspaceOptions]
     ) -> None:
         """Creates the keyspace with the options of `locus keyspace create`, or raises DuplicateError."""
-        body = wire.dumps(wire.present(split_at_base64=wire.key_list(split_at) or None, **options))
+        splits = wire.key_list(split_at) or None
         try:
-            await self._transport.send(Request("PUT", wire.path("keyspaces", self.name), body=body).once())
+            await self._transport.define("PUT", wire.path("keyspaces", self.name), split_at_base64=splits, **options)
         except LocusError as error:
             if not (exist_ok and error.code == "keyspace_exists"):
                 raise
 
     async def drop(self) -> None:
         """Drops the keyspace and all its data."""
-        await self._transport.write("DELETE", wire.path("keyspaces", self.name))
+        await self._transport.define("DELETE", wire.path("keyspaces", self.name))
 
     async def get_entry(self, key: Key, *, at: Time | None = None) -> Entry | None:
         """Returns a value with its timestamp and expiry, or None. With `at`, it reads as of an earlier time."""
@@ -205,7 +205,8 @@ class AsyncKeyspace(AsyncSource, AsyncReader):
     async def add(self, key: Key, by: int = 1, *, idempotency_key: str | None = None) -> None:
         """Adds to a decimal integer. A missing key counts as 0."""
         operation = {"op": "add", "keyspace": self.name, "key_base64": wire.key(key), "by": by}
-        await self._transport.write("POST", wire.path("txn"), idempotency_key, then=[operation])
+        request = Request("POST", wire.path("txn"), body=wire.dumps({"then": [operation]}))
+        await self._transport.send(request.once(idempotency_key))
 
     def _request(self, method: str, if_timestamp: str | None = None, /, **params: object) -> Request:
         headers = {} if if_timestamp is None else {"If-Match": f'"{header_text("if_timestamp", if_timestamp)}"'}

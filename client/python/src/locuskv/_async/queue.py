@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Callable
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -11,7 +11,7 @@ from .. import _wire as wire
 from .._models import QueueCounts
 from .._retry import Request, is_temporary, now
 from .._wire import Duration
-from ..errors import LocusError
+from ..errors import LocusError, NotOwnerError
 from .renewal import AsyncRenewal
 from .transport import AsyncTransport, logger
 
@@ -31,7 +31,7 @@ class AsyncQueue:
 
     async def create(self) -> None:
         """Creates the queue and its keyspace, unless they exist. Dropping that keyspace removes all its queues."""
-        await self._transport.write("PUT", self._path)
+        await self._transport.define("PUT", self._path)
 
     async def enqueue(self, payload: object, *, delay: Duration = 0, idempotency_key: str | None = None) -> str:
         """Adds a job, and returns its ID. A payload other than text or bytes is stored as JSON."""
@@ -78,8 +78,10 @@ class AsyncQueue:
         times = {"wait": wire.duration(wait), "visibility_timeout": wire.duration(visibility)}
         request = self._request("claim", max_deliveries=max_deliveries, **times)
         request.wait, request.wanted = wire.seconds(wait), wanted
-        if job := (await self._transport.send(request.once())).json():
-            return AsyncJob(self, job["id"], wire.bytes_in(job, "payload") or b"", job["deliveries"], job["receipt"])
+        with suppress(NotOwnerError):  # The job of an attempt whose response was lost has passed to another worker.
+            if job := (await self._transport.send(request.once())).json():
+                payload = wire.bytes_in(job, "payload") or b""
+                return AsyncJob(self, job["id"], payload, job["deliveries"], job["receipt"])
         return None
 
     def _request(self, verb: str, **fields: object) -> Request:
@@ -161,35 +163,42 @@ class _AsyncWorker:
 
     async def _loop(self) -> None:
         try:
-            while job := await self._next_job():
-                await self._handle(job)
+            while claimed := await self._next_job():
+                await self._handle(*claimed)
         except BaseException as error:
             self._failure = self._failure or error
 
     def _running(self) -> bool:
         return not (self._failure or self.stop.is_set() or self.queue._transport.pool.closed.is_set())
 
-    async def _next_job(self) -> AsyncJob | None:
-        job = await self._claim(0) if self._running() else None
-        if job is None:
+    async def _next_job(self) -> tuple[AsyncJob, float] | None:
+        claimed = await self._claim(0) if self._running() else None
+        if claimed is None:
             async with self._polling:
-                while job is None and self._running():
-                    job = await self._claim(_POLL)
-        return job
+                while claimed is None and self._running():
+                    claimed = await self._claim(_POLL)
+        return claimed
 
-    async def _claim(self, wait: float) -> AsyncJob | None:
+    async def _claim(self, wait: float) -> tuple[AsyncJob, float] | None:
+        """Returns a job, and the earliest time at which its visibility timeout can have started."""
         try:
-            return await self.queue._claim(wait, self.visibility, self.max_deliveries, self._running)
+            began = now()
+            job = await self.queue._claim(wait, self.visibility, self.max_deliveries, self._running)
+            if job is None:
+                return None
+            if now() > began + self.visibility / 3:  # An attempt whose response was lost may have started the timeout.
+                began = (await self.queue._transport.send(job._extension(self.visibility))).sent
+            return job, began
         except LocusError as error:
             if is_temporary(error) or error.code in ("disk_full", "result_not_kept"):
                 logger.warning("cannot claim a job of the queue %r: %s", self.queue.name, error)
                 await runtime.wait(self.stop, 1)
-            elif error.code != "closed":
+            elif error.code not in ("closed", "not_owner"):
                 raise
             return None
 
-    async def _handle(self, job: AsyncJob) -> None:
-        renewal = AsyncRenewal(self.queue._transport, job._extension(self.visibility), now(), self.visibility, job.lost)
+    async def _handle(self, job: AsyncJob, since: float) -> None:
+        renewal = AsyncRenewal(self.queue._transport, job._extension(self.visibility), since, self.visibility, job.lost)
         try:
             async with aclosing(renewal):
                 await runtime.resolve(self.handler(job))

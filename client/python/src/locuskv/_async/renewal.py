@@ -1,5 +1,7 @@
 """Keeps a lock or a job in the background."""
 
+from dataclasses import replace
+
 from .. import _tasks as runtime
 from .._retry import Request, now
 from ..errors import LocusError, NotFoundError, NotOwnerError
@@ -16,7 +18,7 @@ class AsyncRenewal:
         self, transport: AsyncTransport, request: Request, since: float, validity: float, lost: runtime.Event
     ) -> None:
         self._transport = transport.within(validity * 2 / 3, validity / 4)  # There is time to leave a silent node.
-        self._request = request
+        self._request = replace(request, wanted=self.is_valid)
         self._since = since
         self._validity = validity
         self._lost = lost

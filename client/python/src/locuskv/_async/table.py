@@ -98,7 +98,7 @@ class AsyncTable(AsyncSource, AsyncRecords[R]):
         ttl: Duration | Literal["per-record"] | None = None,
     ) -> None:
         """Creates the table, or adds the indexes that it lacks. The key's fields have types, as in "id:integer"."""
-        await self._transport.write(
+        await self._transport.define(
             "PUT",
             wire.path("tables", self.name),
             key=wire.strings(key),
@@ -108,12 +108,13 @@ class AsyncTable(AsyncSource, AsyncRecords[R]):
 
     async def drop(self) -> None:
         """Drops the table with its records and indexes."""
-        await self._transport.write("DELETE", wire.path("tables", self.name))
+        await self._transport.define("DELETE", wire.path("tables", self.name))
 
     async def _list(self, fields: Fields) -> Any:
         if None in fields.get("equal", ()):  # A URL cannot tell null from the string "null".
             return await super()._list(fields)
-        reply = await self._transport.send(Request("GET", wire.path("tables", self.name, "records"), fields))
+        params = fields if "cursor" in fields else fields | {"snapshot": True}  # Only a scan begins without this field.
+        reply = await self._transport.send(Request("GET", wire.path("tables", self.name, "records"), params))
         return reply.json() | {"at": reply.headers.get("Locus-Timestamp")}
 
     async def _run(self, verb: str, idempotency_key: str | None, arguments: list[Fields]) -> Any:

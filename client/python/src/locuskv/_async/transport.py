@@ -12,7 +12,7 @@ import httpx
 
 from .. import _tasks as runtime
 from .. import _wire as wire
-from .._retry import Attempts, Failure, Request, Timeouts
+from .._retry import Attempts, Failure, Request, Timeouts, backoff
 from ..errors import UnavailableError
 from .pool import AsyncExchange, AsyncPool
 
@@ -62,10 +62,10 @@ class AsyncTransport:
             if needs_slot:
                 self.pool.slots.release()
 
-    async def write(self, method: str, path: str, idempotency_key: str | None = None, /, **fields: object) -> Any:
-        """Sends a write whose body and response are JSON."""
+    async def define(self, method: str, path: str, /, **fields: object) -> None:
+        """Creates or drops a keyspace, table or queue."""
         body = wire.dumps(wire.present(**fields)) if fields else None
-        return (await self.send(Request(method, path, body=body).once(idempotency_key))).json()
+        await self.send(Request(method, path, body=body, slow=True).once())
 
 
 class AsyncStream:
@@ -114,7 +114,7 @@ class AsyncStream:
         pause = attempts.pause_after(self.exchange.url, failure)
         logger.info("resuming %s: %s", self._request.path, failure.error)
         self._attempts = attempts
-        await runtime.wait(self.closed, pause)
+        await runtime.wait(self.closed, pause or backoff(4))  # A stream may break again after its first line.
 
     async def finish(self) -> None:
         """Reads the end of a response whose lines have all arrived, so that its connection can be used again."""

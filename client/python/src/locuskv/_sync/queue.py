@@ -3,7 +3,7 @@
 
 import json
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -12,7 +12,7 @@ from .. import _wire as wire
 from .._models import QueueCounts
 from .._retry import Request, is_temporary, now
 from .._wire import Duration
-from ..errors import LocusError
+from ..errors import LocusError, NotOwnerError
 from .renewal import Renewal
 from .transport import Transport, logger
 
@@ -32,7 +32,7 @@ class Queue:
 
     def create(self) -> None:
         """Creates the queue and its keyspace, unless they exist. Dropping that keyspace removes all its queues."""
-        self._transport.write("PUT", self._path)
+        self._transport.define("PUT", self._path)
 
     def enqueue(self, payload: object, *, delay: Duration = 0, idempotency_key: str | None = None) -> str:
         """Adds a job, and returns its ID. A payload other than text or bytes is stored as JSON."""
@@ -79,8 +79,10 @@ class Queue:
         times = {"wait": wire.duration(wait), "visibility_timeout": wire.duration(visibility)}
         request = self._request("claim", max_deliveries=max_deliveries, **times)
         request.wait, request.wanted = wire.seconds(wait), wanted
-        if job := (self._transport.send(request.once())).json():
-            return Job(self, job["id"], wire.bytes_in(job, "payload") or b"", job["deliveries"], job["receipt"])
+        with suppress(NotOwnerError):  # The job of an attempt whose response was lost has passed to another worker.
+            if job := (self._transport.send(request.once())).json():
+                payload = wire.bytes_in(job, "payload") or b""
+                return Job(self, job["id"], payload, job["deliveries"], job["receipt"])
         return None
 
     def _request(self, verb: str, **fields: object) -> Request:
@@ -162,35 +164,42 @@ class _Worker:
 
     def _loop(self) -> None:
         try:
-            while job := self._next_job():
-                self._handle(job)
+            while claimed := self._next_job():
+                self._handle(*claimed)
         except BaseException as error:
             self._failure = self._failure or error
 
     def _running(self) -> bool:
         return not (self._failure or self.stop.is_set() or self.queue._transport.pool.closed.is_set())
 
-    def _next_job(self) -> Job | None:
-        job = self._claim(0) if self._running() else None
-        if job is None:
+    def _next_job(self) -> tuple[Job, float] | None:
+        claimed = self._claim(0) if self._running() else None
+        if claimed is None:
             with self._polling:
-                while job is None and self._running():
-                    job = self._claim(_POLL)
-        return job
+                while claimed is None and self._running():
+                    claimed = self._claim(_POLL)
+        return claimed
 
-    def _claim(self, wait: float) -> Job | None:
+    def _claim(self, wait: float) -> tuple[Job, float] | None:
+        """Returns a job, and the earliest time at which its visibility timeout can have started."""
         try:
-            return self.queue._claim(wait, self.visibility, self.max_deliveries, self._running)
+            began = now()
+            job = self.queue._claim(wait, self.visibility, self.max_deliveries, self._running)
+            if job is None:
+                return None
+            if now() > began + self.visibility / 3:  # An attempt whose response was lost may have started the timeout.
+                began = (self.queue._transport.send(job._extension(self.visibility))).sent
+            return job, began
         except LocusError as error:
             if is_temporary(error) or error.code in ("disk_full", "result_not_kept"):
                 logger.warning("cannot claim a job of the queue %r: %s", self.queue.name, error)
                 runtime.wait(self.stop, 1)
-            elif error.code != "closed":
+            elif error.code not in ("closed", "not_owner"):
                 raise
             return None
 
-    def _handle(self, job: Job) -> None:
-        renewal = Renewal(self.queue._transport, job._extension(self.visibility), now(), self.visibility, job.lost)
+    def _handle(self, job: Job, since: float) -> None:
+        renewal = Renewal(self.queue._transport, job._extension(self.visibility), since, self.visibility, job.lost)
         try:
             with closing(renewal):
                 runtime.resolve(self.handler(job))

@@ -99,7 +99,7 @@ class Table(Source, Records[R]):
         ttl: Duration | Literal["per-record"] | None = None,
     ) -> None:
         """Creates the table, or adds the indexes that it lacks. The key's fields have types, as in "id:integer"."""
-        self._transport.write(
+        self._transport.define(
             "PUT",
             wire.path("tables", self.name),
             key=wire.strings(key),
@@ -109,12 +109,13 @@ class Table(Source, Records[R]):
 
     def drop(self) -> None:
         """Drops the table with its records and indexes."""
-        self._transport.write("DELETE", wire.path("tables", self.name))
+        self._transport.define("DELETE", wire.path("tables", self.name))
 
     def _list(self, fields: Fields) -> Any:
         if None in fields.get("equal", ()):  # A URL cannot tell null from the string "null".
             return super()._list(fields)
-        reply = self._transport.send(Request("GET", wire.path("tables", self.name, "records"), fields))
+        params = fields if "cursor" in fields else fields | {"snapshot": True}  # Only a scan begins without this field.
+        reply = self._transport.send(Request("GET", wire.path("tables", self.name, "records"), params))
         return reply.json() | {"at": reply.headers.get("Locus-Timestamp")}
 
     def _run(self, verb: str, idempotency_key: str | None, arguments: list[Fields]) -> Any:

@@ -13,7 +13,7 @@ import httpx
 
 from .. import _threads as runtime
 from .. import _wire as wire
-from .._retry import Attempts, Failure, Request, Timeouts
+from .._retry import Attempts, Failure, Request, Timeouts, backoff
 from ..errors import UnavailableError
 from .pool import Exchange, Pool
 
@@ -63,10 +63,10 @@ class Transport:
             if needs_slot:
                 self.pool.slots.release()
 
-    def write(self, method: str, path: str, idempotency_key: str | None = None, /, **fields: object) -> Any:
-        """Sends a write whose body and response are JSON."""
+    def define(self, method: str, path: str, /, **fields: object) -> None:
+        """Creates or drops a keyspace, table or queue."""
         body = wire.dumps(wire.present(**fields)) if fields else None
-        return (self.send(Request(method, path, body=body).once(idempotency_key))).json()
+        self.send(Request(method, path, body=body, slow=True).once())
 
 
 class Stream:
@@ -115,7 +115,7 @@ class Stream:
         pause = attempts.pause_after(self.exchange.url, failure)
         logger.info("resuming %s: %s", self._request.path, failure.error)
         self._attempts = attempts
-        runtime.wait(self.closed, pause)
+        runtime.wait(self.closed, pause or backoff(4))  # A stream may break again after its first line.
 
     def finish(self) -> None:
         """Reads the end of a response whose lines have all arrived, so that its connection can be used again."""
