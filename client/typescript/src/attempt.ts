@@ -91,7 +91,7 @@ export class Attempt {
 
   #interrupt(error: LocusError | undefined): void {
     this.#interruption ??= error;
-    this.#outgoing.destroy(error);
+    this.#outgoing.destroy();
   }
 
   /** Waits for a step of the exchange, and interrupts it if the node is silent for too long. */
@@ -102,7 +102,9 @@ export class Attempt {
     const timer = after(Math.min(silence + patience, this.retry.left), expire);
     const stopChecks = patience > silence ? checkHealth(this.node, silence, expire) : undefined;
     try {
-      return await step;
+      const result = await step;
+      if (this.#interruption) throw this.#interruption; // Destroying a request discards what it has buffered.
+      return result;
     } catch (error) {
       throw this.#interruption ?? this.#connectionError(error as NodeJS.ErrnoException);
     } finally {

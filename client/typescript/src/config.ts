@@ -8,8 +8,8 @@ import { urlToHttpOptions } from "node:url";
 export interface LocusOptions {
   /** The nodes, as an array or separated by commas. The default is LOCUS_URL, or else http://127.0.0.1:27400. */
   url?: string | readonly string[];
-  /** A user's token, or a function that returns the current one. The default is LOCUS_TOKEN. */
-  token?: string | (() => string);
+  /** A user's token. The default is LOCUS_TOKEN. */
+  token?: string;
   /** The contents of PEM files. The defaults are the files named by LOCUS_TLS_CA, LOCUS_TLS_CERT and LOCUS_TLS_KEY. */
   tls?: { ca?: string | Uint8Array; cert?: string | Uint8Array; key?: string | Uint8Array };
   /** The time for a call with all its retries, or for the next result of a scan. The default is 30,000. */

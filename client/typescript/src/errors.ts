@@ -9,6 +9,7 @@ export interface ErrorBody {
   code: string;
   message: string;
   status?: number;
+  operation?: string;
   index?: string;
   function_code?: number | bigint;
   log?: string;
@@ -25,11 +26,14 @@ export class LocusError extends Error {
   outcome: Outcome = "not_applied";
   /** The key with which the write was sent. */
   idempotencyKey: string | undefined;
+  /** The position of the refused operation in its request, such as that of a record in `insertMany`. */
+  readonly position: number | undefined;
 
   constructor(body: ErrorBody, options?: { cause?: unknown }) {
     super(body.message, options);
     this.code = body.code;
     this.status = body.status;
+    this.position = body.operation ? Number(/\d+/.exec(body.operation)) : undefined;
   }
 }
 
@@ -82,7 +86,7 @@ const classes = new Map<string, typeof LocusError>([
 /** Returns an error of the class that belongs to a code and status. */
 export function errorOf(body: ErrorBody, options?: { cause?: unknown }): LocusError {
   const Class = temporaryStatuses.has(body.status ?? 0) ? UnavailableError : (classes.get(body.code) ?? LocusError);
-  // The position of an operation in a request means nothing to a caller, who has not built that request.
+  // The path of an operation in a request means nothing to a caller, who has not built that request.
   return new Class({ ...body, message: body.message.replace(/^then\[\d+\](: |\.)/, "") }, options);
 }
 

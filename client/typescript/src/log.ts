@@ -1,13 +1,16 @@
-import { type ErrorBody, errorOf, ignore } from "./errors.js";
+import { type ErrorBody, errorOf, ignore, LocusError } from "./errors.js";
 import { parseJSON, stringifyJSON } from "./json.js";
 import type { Retry } from "./retry.js";
 import type { Transport } from "./transport.js";
+import type { Turn } from "./turn.js";
 import type { Fields } from "./wire.js";
 
 interface Step {
   /** Once the callback has seen its result, the operation has the digest of that result as `expect`. */
   operation: Fields;
   write: boolean;
+  /** The JSON of the operation without `expect`, which is the same in all transactions. */
+  text: string;
 }
 
 interface DryRun {
@@ -35,12 +38,14 @@ export class Log {
   constructor(
     private readonly transport: Transport,
     private readonly retry: Retry,
+    private readonly turn: Turn,
   ) {}
 
   /** Adds a copy of an operation, so that the caller may change its arguments afterwards. */
   append(operation: Fields, write = true): Step {
     if (this.#ended) throw new TypeError("the transaction is used after the end of its callback; is an await missing?");
-    const step = { operation: parseJSON<Fields>(stringifyJSON(operation)), write };
+    const text = stringifyJSON(operation);
+    const step = { operation: parseJSON<Fields>(text), write, text };
     this.#steps.push(step);
     return step;
   }
@@ -50,6 +55,7 @@ export class Log {
     const earlier = this.#steps.filter((step) => step.write);
     const steps = operations.map((operation) => this.append(operation, write));
     const run = this.#chain.then(async () => {
+      await this.turn.take(steps.map((step) => step.text), this.retry.left, this.retry.signals);
       const { results, digests, refusals } = await this.#send([...earlier, ...steps], "dry run");
       steps.forEach((step, i) => (step.operation.expect = digests[earlier.length + i]));
       const body = refusals?.slice(earlier.length).find((each) => each);
@@ -67,7 +73,7 @@ export class Log {
   async commit(): Promise<void> {
     await this.#end();
     if (this.#unhandled || !this.#steps.some((step) => step.write)) {
-      await this.validate();
+      await this.#checkResults();
       if (this.#unhandled) throw this.#unhandled;
       return;
     }
@@ -78,13 +84,21 @@ export class Log {
   /** Ends a run without writing. It fails unless all results that the callback has seen were true at one time. */
   async validate(): Promise<void> {
     await this.#end();
+    await this.#checkResults();
+  }
+
+  async #checkResults(): Promise<void> {
     const seen = this.#steps.findLastIndex((step) => step.operation.expect) + 1;
     if (this.#requests > 1) await this.#send(this.#steps.slice(0, seen), "dry run");
   }
 
   async #end(): Promise<void> {
     this.#ended = true;
-    await this.#chain;
+    await this.#chain.catch(async (error: LocusError) => {
+      // The callback may have derived a wrong key or name from inconsistent results.
+      if (error.status === 400 || error.status === 404) await this.#checkResults();
+      throw error;
+    });
   }
 
   async #send(steps: Step[], mode: "dry run" | "commit"): Promise<DryRun> {
@@ -93,6 +107,11 @@ export class Log {
     this.#requests++;
     const write = mode === "commit";
     const body = { then: steps.map((step) => step.operation), dry_run: write ? undefined : true };
-    return this.transport.json({ path: "/v1/txn", write }, body, { timeout, signal: this.retry.policy.signal });
+    try {
+      return await this.transport.json({ path: "/v1/txn", write }, body, { timeout, signal: this.retry.policy.signal });
+    } catch (error) {
+      if (error instanceof LocusError) this.turn.stale = steps[error.position ?? 0]?.text;
+      throw error;
+    }
   }
 }

@@ -24,6 +24,7 @@ export class Retry {
   #deadline = 0;
   #failures = 0;
   #timeouts = 0;
+  #tlsFailures = 0;
   #uncertain = false;
 
   constructor(readonly policy: Policy) {
@@ -44,7 +45,7 @@ export class Retry {
   /** Sets a new deadline, after a stream has made progress. */
   restart(timeout = this.policy.timeout): void {
     this.#deadline = performance.now() + timeout;
-    this.#failures = this.#timeouts = 0;
+    this.#failures = this.#timeouts = this.#tlsFailures = 0;
   }
 
   /** Returns the error of a call that has been aborted. */
@@ -65,10 +66,11 @@ export class Retry {
     if (!(error instanceof LocusError)) throw error;
     this.#uncertain ||= attempt.uncertain;
     if (error.code === "timeout") this.#timeouts++;
+    this.#tlsFailures = error.code === "tls" ? this.#tlsFailures + 1 : 0;
     const rounds = ++this.#failures / this.policy.nodes;
     const again =
       error instanceof UnavailableError ||
-      (error.code === "tls" && rounds < 1) || // The certificates of the other nodes may be valid.
+      (error.code === "tls" && this.#tlsFailures < this.policy.nodes) || // Another node may have a valid certificate.
       error.code === "conflict"; // It is not kept, so only another attempt can settle an earlier one.
     if (!again) throw this.conclude(error);
     // The next node is tried at once, unless all have failed or another node would make no difference.

@@ -6,6 +6,7 @@ import { Log } from "./log.js";
 import { type Job, type Payload, payloadOf, type Queue } from "./queue.js";
 import { Records, type Table } from "./table.js";
 import type { Transport } from "./transport.js";
+import { Turn } from "./turn.js";
 import { sleep } from "./waiting.js";
 import { type Fields, fields, type Key, type RequestOptions, type Span, type Value } from "./wire.js";
 
@@ -115,18 +116,19 @@ export async function transact<T>(transport: Transport, callback: Callback<T>, o
     if (name !== "signal" && name !== "timeout") throw new TypeError(`a transaction has no option "${name}"`);
   }
   const retry = transport.retry({}, options);
+  const turn = new Turn(transport.lines);
   for (let runs = 1; ; runs++) {
     retry.check();
     const began = performance.now();
-    const log = new Log(transport, retry);
+    const log = new Log(transport, retry, turn);
     const [ending] = await Promise.allSettled([(async () => callback(new Transaction(log)))()]);
     try {
-      await (ending.status === "fulfilled" ? log.commit() : log.validate());
+      await (ending.status === "fulfilled" ? log.commit() : log.validate()).finally(() => turn.leave());
     } catch (cause) {
       if (!hasCode(cause, "stale_read")) throw cause;
-      // Contenders collide unless they are spread over several times the length of a run.
+      // Different clients collide unless they are spread over several times the length of a run.
       const length = performance.now() - began;
-      const pause = Math.random() * Math.min(2000, length * 2 ** runs);
+      const pause = Math.random() * Math.min(1000, length * 2 ** runs);
       if (pause + length >= retry.left) {
         throw errorOf({ code: "conflict", message: `the transaction timed out after ${runs} conflicts` }, { cause });
       }

@@ -4,6 +4,7 @@ import { type Endpoint, endpointsOf, type LocusOptions } from "./config.js";
 import { errorOf, hasCode, UnavailableError } from "./errors.js";
 import { parseJSON, stringifyJSON } from "./json.js";
 import { Retry } from "./retry.js";
+import type { Lines } from "./turn.js";
 import { Slots } from "./waiting.js";
 import { atLeast, type RequestOptions, type WriteOptions } from "./wire.js";
 
@@ -26,8 +27,9 @@ export class Transport {
   /** What the client has to stop or release before it closes. */
   readonly workers = new Set<AsyncDisposable>();
   readonly leases = new Set<AsyncDisposable>();
+  readonly lines: Lines = new Map();
   readonly #attemptTimeout: number;
-  readonly #token: LocusOptions["token"];
+  readonly #token: string | undefined;
   readonly #nodes: Endpoint[];
   readonly #slots: Slots;
   readonly #closing = new AbortController();
@@ -40,7 +42,7 @@ export class Transport {
     this.watchIdleTimeout = atLeast(1, "watchIdleTimeout", watchIdleTimeout ?? 40_000);
     this.#attemptTimeout = atLeast(1, "attemptTimeout", attemptTimeout ?? 5_000);
     this.#slots = new Slots(atLeast(1, "maxRequests", maxRequests ?? 256));
-    this.#token = token ?? process.env.LOCUS_TOKEN;
+    this.#token = (token ?? process.env.LOCUS_TOKEN)?.trim();
     this.#nodes = endpointsOf({ url, tls });
     this.#current = randomInt(this.#nodes.length);
   }
@@ -127,8 +129,7 @@ export class Transport {
   #begin(request: Request, retry: Retry): Attempt {
     retry.check();
     const headers = { ...request.headers };
-    const token = typeof this.#token === "function" ? this.#token() : this.#token;
-    if (token) headers.authorization = `Bearer ${token.trim()}`;
+    if (this.#token) headers.authorization = `Bearer ${this.#token}`;
     if (retry.policy.idempotencyKey) headers["idempotency-key"] = retry.policy.idempotencyKey;
     return new Attempt(this.#nodes[this.#current]!, request, retry, headers);
   }

@@ -75,13 +75,14 @@ export function segment(name: string): string {
   return encodeURIComponent(wellFormed(name)).replace(/^\./, "%2E");
 }
 
+/** @internal */
 export function keyBytes(key: Key): Buffer {
   if (Array.isArray(key)) return Buffer.from(pack(key));
   if (typeof key === "string" || key instanceof Uint8Array) return valueBytes(key);
   throw new TypeError(`a key must be a string, a Uint8Array or an array, not ${String(key)}`);
 }
 
-/** Returns a copy, so that all attempts send the same bytes even if the caller reuses its buffer. */
+/** @internal Returns a copy, so that all attempts send the same bytes even if the caller reuses its buffer. */
 export function valueBytes(value: Value): Buffer {
   if (typeof value === "string") return Buffer.from(wellFormed(value));
   if (value instanceof Uint8Array) return Buffer.from(value);
@@ -94,7 +95,7 @@ export function atLeast(least: number, name: string, value: unknown): number {
   throw new RangeError(`${name} must be a number of at least ${least}, not the ${typeof value} ${String(value)}`);
 }
 
-/** Returns a field of a response that is either text or, under the name with _base64, bytes. */
+/** @internal Returns a field of a response that is either text or, under the name with _base64, bytes. */
 export function dataOf(object: Fields, name: string): string | Buffer | undefined {
   const coded = object[`${name}_base64`];
   return typeof coded === "string" ? Buffer.from(coded, "base64") : (object[name] as string | undefined);

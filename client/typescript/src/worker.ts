@@ -85,6 +85,7 @@ export class Worker implements AsyncDisposable {
         job = await queue.claim({ ...this.#delivery, ...timing });
       } catch (error) {
         if (stopping.aborted) return;
+        if (hasCode(error, "not_owner")) continue; // The job of a retried claim has already timed out.
         const restoring = hasCode(error, "keyspace_not_found", "queue_not_found") && sent - lastClaim < restoreTime;
         if (!(error instanceof UnavailableError || hasCode(error, "disk_full", "conflict") || restoring)) throw error;
         this.#report(error);

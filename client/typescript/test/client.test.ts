@@ -106,6 +106,27 @@ test("a transaction keeps the order and the arguments of concurrent operations",
   assert.throws(() => leaked.keyspace().put("k", "v"), /after the end of its callback/);
 });
 
+test("transactions that have conflicted take turns", async (t) => {
+  t.mock.method(Math, "random", () => 0); // Without backoff, only turns can keep the transactions apart.
+  let commits = 0;
+  const url = await serve(t, (_, body, response) => {
+    const { dry_run, then } = JSON.parse(body);
+    if (dry_run) return JSON.stringify({ results: [null], digests: [String(commits)] });
+    if (then[1].expect === String(commits)) return ++commits && "{}";
+    response.statusCode = 409;
+    return '{"code":"stale_read","message":"","operation":"then[1]"}';
+  });
+  const db = new Locus(url);
+  let runs = 0;
+  const callback = async (tx: Transaction) => {
+    runs++;
+    await tx.keyspace().get(`own${runs}`);
+    tx.keyspace().put("busy", (await tx.keyspace().get("busy")) ?? "");
+  };
+  await Promise.all(Array.from({ length: 10 }, () => db.transact(callback)));
+  assert.ok(runs < 30, `10 transactions took ${runs} runs`);
+});
+
 test("a refusal that the callback has not awaited prevents the commit", async (t) => {
   const refusals = [{ code: "lock_not_held", message: "" }];
   const url = await serve(t, () => JSON.stringify({ results: [null], digests: ["a"], refusals }));
