@@ -328,6 +328,8 @@ type FuelError struct {
 	Step string
 	// Log has the last lines that the call logged, as FunctionError.Log.
 	Log string
+	// OnKey says that Limit is the node's limit for calls on keys, which is lower than that of other calls.
+	OnKey bool
 }
 
 func (e *FuelError) Error() string {
@@ -337,6 +339,9 @@ func (e *FuelError) Error() string {
 	}
 	if e.Step != "" {
 		text += ", while " + e.Step
+	}
+	if e.OnKey {
+		text += "; if it needs more than a call on a key may use, make it a procedure or call it in optimistic mode"
 	}
 	return text
 }

@@ -139,7 +139,10 @@ func dataError(err error) *locuspb.Error {
 			Code: uint32(CodeFunction), What: e.Function, FunctionCode: e.Code, Message: e.Message, Value: []byte(e.Log),
 		}
 	case *FuelError:
-		return &locuspb.Error{Code: uint32(CodeFuelExhausted), What: e.Function, Limit: int64(e.Bound), Got: int64(e.Limit), Message: e.Step, Value: []byte(e.Log)}
+		return &locuspb.Error{
+			Code: uint32(CodeFuelExhausted), What: e.Function, Limit: int64(e.Bound), Got: int64(e.Limit), Message: e.Step, Value: []byte(e.Log),
+			Exists: e.OnKey,
+		}
 	case *NotOneGroupError:
 		return &locuspb.Error{Code: uint32(CodeNotOneGroup), Key: e.Key, Value: e.Group, Message: e.Rule}
 	case *PermissionError:
@@ -271,7 +274,7 @@ func fromProto(m *locuspb.Error, causes int) error {
 		return err
 	}
 	if Code(m.Code) == CodeFuelExhausted && m.What != "" {
-		return &FuelError{Function: m.What, Limit: uint64(m.Got), Bound: time.Duration(m.Limit), Step: m.Message, Log: Text(string(m.Value))}
+		return &FuelError{Function: m.What, Limit: uint64(m.Got), Bound: time.Duration(m.Limit), Step: m.Message, Log: Text(string(m.Value)), OnKey: m.Exists}
 	}
 	if Code(m.Code) == CodeNotOneGroup && len(m.Key) > 0 {
 		return &NotOneGroupError{Key: m.Key, Group: m.Value, Rule: m.Message}

@@ -59,7 +59,7 @@ var wire = []struct {
 	{6, &PermissionError{Function: "f", Action: "read", Key: []byte("k"), Log: "one\ntwo"}, codes.PermissionDenied},
 	{7, ErrFuelExhausted, codes.ResourceExhausted},
 	{7, &FuelError{Function: "wait", Bound: 200 * time.Millisecond}, codes.ResourceExhausted},
-	{7, &FuelError{Function: "spin", Limit: 1 << 40}, codes.ResourceExhausted},
+	{7, &FuelError{Function: "spin", Limit: 1 << 40, OnKey: true}, codes.ResourceExhausted},
 	{7, &FuelError{Function: "spin", Limit: 7, Log: "one\ntwo"}, codes.ResourceExhausted},
 	{7, &FuelError{Function: "spin", Limit: 7, Step: "adding records"}, codes.ResourceExhausted},
 	{8, &AmbiguousError{Cause: &RetryError{Reason: "leader left"}}, codes.Unknown},

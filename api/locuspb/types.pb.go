@@ -1544,7 +1544,7 @@ type Error struct {
 	// Limit; DiskFull: the bytes that are free; FuelExhausted: the maximum in instructions
 	Got          int64  `protobuf:"varint,11,opt,name=got,proto3" json:"got,omitempty"`
 	Value        []byte `protobuf:"bytes,12,opt,name=value,proto3" json:"value,omitempty"`                                    // ConditionFailed: current value; Function, FuelExhausted, Limit, Permission: log lines
-	Exists       bool   `protobuf:"varint,13,opt,name=exists,proto3" json:"exists,omitempty"`                                 // ConditionFailed: whether the key exists; FunctionNotFound: whether it has versions, of which none is active
+	Exists       bool   `protobuf:"varint,13,opt,name=exists,proto3" json:"exists,omitempty"`                                 // ConditionFailed: whether the key exists; FunctionNotFound: whether it has versions, of which none is active; FuelExhausted: whether it was a call on a key
 	FunctionCode int64  `protobuf:"varint,14,opt,name=function_code,json=functionCode,proto3" json:"function_code,omitempty"` // Function
 	Version      uint32 `protobuf:"varint,15,opt,name=version,proto3" json:"version,omitempty"`                               // FunctionNotFound
 	// FunctionNotFound; NotDriver: address of the driver's node; ClusterMismatch: the caller's cluster

@@ -19,20 +19,22 @@ import (
 type bound struct {
 	fuel int64
 	time time.Duration
+	// onKey says that fuel is the limit for calls on keys, and that other calls have more.
+	onKey bool
 }
 
 // bounds returns the node's bounds for an entry of a kind. The function's own limit on fuel applies if it is lower.
 func (f *Function) bounds(ctx context.Context, as udf.Kind) bound {
 	o := &f.runtime.options
-	b := bound{o.Fuel, o.CallTimeout}
+	b := bound{fuel: o.Fuel, time: o.CallTimeout}
 	switch {
 	case udf.IsOptimistic(ctx):
-		b = bound{o.OptimisticFuel, o.OptimisticTimeout}
+		b = bound{fuel: o.OptimisticFuel, time: o.OptimisticTimeout}
 	case as == udf.KindReadWrite, as == udf.KindProcedure && sequenced.Is(ctx):
-		b = bound{o.WriteFuel, o.WriteTimeout}
+		b = bound{fuel: o.WriteFuel, time: o.WriteTimeout, onKey: as == udf.KindReadWrite && o.WriteFuel < o.Fuel}
 	}
 	if own := f.entry.Limits.Fuel; own > 0 && own < uint64(b.fuel) {
-		b.fuel = int64(own)
+		b.fuel, b.onKey = int64(own), false
 	}
 	return b
 }
@@ -167,7 +169,7 @@ func (t *fuelMeter) limitError(function string, at step) error {
 	case t.deadlinePassed:
 		return &api.FuelError{Function: function, Bound: t.bound.time, Step: at.String()}
 	case t.remaining() < 0:
-		return &api.FuelError{Function: function, Limit: uint64(t.bound.fuel), Step: at.String()}
+		return &api.FuelError{Function: function, Limit: uint64(t.bound.fuel), Step: at.String(), OnKey: t.bound.onKey}
 	}
 	return nil
 }

@@ -77,7 +77,7 @@ func (f *Function) instantiate(outer context.Context) (*instance, error) {
 	i.findExports()
 	i.findGlobals(i.module)
 	if setup := i.exports[exportSetup.name]; setup != nil {
-		i.startEntry(bound{initFuel, initTimeout})
+		i.startEntry(bound{fuel: initFuel, time: initTimeout})
 		unwatch := i.watch(outer)
 		_, err := setup.Call(ctx)
 		unwatch()
