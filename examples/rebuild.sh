@@ -60,6 +60,12 @@ build_c() { # SOURCE OUTPUT
 	place "$work/guest.wasm" "$2"
 }
 
+build_adapter() { # DIRECTORY: what connects the JavaScript engine to the ABI. It contains no part of that engine.
+	clang --target=wasm32 -O2 -flto -ffreestanding -mbulk-memory -msign-ext -mnontrapping-fptoint -fno-strict-aliasing -nostdlib \
+		-Wall -Wextra -Werror -Wno-unused-parameter -Wl,--no-entry -Wl,--strip-all -o "$work/guest.wasm" "$1"/*.c
+	place "$work/guest.wasm" "$1.wasm"
+}
+
 build_rust() { # SOURCE OUTPUT
 	flags="--edition 2021 --target wasm32-unknown-unknown -C opt-level=3 -C panic=abort -C target-feature=+bulk-memory -D warnings"
 	if [ ! -f "$work/liblocus.rlib" ]; then
@@ -111,6 +117,7 @@ if have_clang; then
 		for source in examples/guests/c/*.c udf/wasm/testdata/*.c bench/functions/guests/*.c; do
 			build_c "$source" "${source%.c}.wasm"
 		done
+		build_adapter cmd/locus/internal/jsbuild/adapter
 	fi
 else
 	echo "examples/rebuild.sh: no clang with wasm-ld here (apt-get install clang lld): the guests in C are skipped" >&2

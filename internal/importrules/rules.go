@@ -247,6 +247,10 @@ var components = []component{
 		because: "the transport carries what the client's core decides, and knows nothing of the client's API",
 	},
 	{
+		path: "client/internal/conformance", tests: []string{"bench/cluster", "internal/httprecord", "internal/testflag"},
+		because: "the suite sees nodes and clients only as processes",
+	},
+	{
 		path: "client/otellocus", knows: with("api", "client"), tests: []string{"locustest", "server", "udf"},
 		because: "tracing uses the client's public hook, so that programs that do not trace do not link OpenTelemetry",
 	},
@@ -418,6 +422,7 @@ var owners = []owner{
 		imports:    []string{"go.opentelemetry.io"},
 		components: []string{"client/otellocus", "server", "cmd/locus/internal/otlp", "examples/tracing"},
 	},
+	{imports: []string{"github.com/evanw/esbuild"}, components: []string{"cmd/locus/internal/jsbuild"}},
 	{imports: []string{"go.mongodb.org"}, components: []string{"cmd/locus/internal/dump"}},
 	{imports: []string{"github.com/minio"}, components: []string{"backup/s3"}},
 	{imports: []string{"github.com/robfig/cron"}, components: []string{"internal/cron"}},

@@ -1,0 +1,78 @@
+/* The adapter connects the JavaScript engine to Locus's ABI. Its counterpart in the SDK is host.ts, in udf/guest/typescript.
+ * examples/rebuild.sh compiles these files into ../adapter.wasm.
+ *
+ * A function that returns EXCEPTION or false has thrown an exception. The caller owns the values that it gets. The adapter
+ * can have no function pointers, because the linker does not merge tables. */
+#pragma once
+#include "engine.h"
+
+#define EXPORT(name) __attribute__((export_name(#name))) name
+#define COUNT(array) (sizeof(array) / sizeof *(array))
+#define U32(p) (*(const uint32_t *)(p))
+/* This is the atom of an array's index. */
+#define ELEMENT(i) ((i) | 1u << 31)
+
+enum { PAGE = 1 << 16, MAX_DEPTH = 500 };
+/* The engine uses only STACK_SIZE of its stack. With more, deep recursion would cost the node far more than its fuel. */
+enum { STACK_SIZE = 256 << 10 };
+/* The unused part of the engine's stack receives the host's replies, so that even the largest value is read only once. */
+#define REPLY ((Byte *)PAGE)
+enum { REPLY_SIZE = 520 << 10 };
+
+typedef struct { Byte *p; uint32_t n; } Slice;
+
+/* entry.c: the exports of the ABI, and the calls of the SDK. */
+extern Context *js;
+extern Atom to_json, decimal_text, decimal_mark;
+typedef enum { MANIFEST, CALL, INIT, BATCH, MERGE, ENCODE, RESULT, FAIL, REJECTED, EXACT, SPECIAL, TUPLE, HOOKS } Hook;
+/* hook calls a function of the SDK. It borrows the arguments. */
+Value hook(Hook, Value, Value, Value);
+static inline void release(Value v) { if (TAG(v) < 0) JS_FreeValue(js, v); }
+
+/* memory.c: the saved heap. */
+extern bool starved; /* an allocation has failed */
+extern Slice source_map;
+Byte *argument_buffer(uint32_t n);
+Byte *restore_heap(Byte *argument, uint32_t n);
+uint32_t save_heap(Slice map);
+
+/* codec.c: values as bytes. STANDARD is JSON by the rules of JSON.stringify, and CLONE is the engine's binary format. */
+typedef enum { JSON, TEXT, BYTES, STANDARD, CLONE } Format;
+typedef struct { Byte *p; uint32_t n, capacity; } Buffer;
+bool grow(Buffer *, uint32_t more);
+bool append(Buffer *, const void *, uint32_t n);
+static inline bool append_byte(Buffer *b, Byte c) {
+    if (b->n == b->capacity && !grow(b, 1)) return false;
+    b->p[b->n++] = c;
+    return true;
+}
+bool append_string(Buffer *, Value);
+uint32_t utf8_length(const Byte *p, const Byte *end);
+Value decode(Slice, Format);
+bool encode(Buffer *, Value, Format);
+
+/* A Place is where a value stands in a JSON document. name is that of the nearest enclosing field. */
+typedef struct { uint32_t holder; Atom key, name; } Place;
+#define TOP_LEVEL ((Place){1, ELEMENT(0), ELEMENT(0)})
+
+/* numbers.c */
+extern bool keep_spellings;
+void reset_spellings(void);
+void free_spellings(void);
+Value new_integer(int64_t);
+Value read_number(Byte **at, const Place *);
+bool write_integer(Buffer *, int64_t);
+bool write_float(Buffer *, Value, const Place *, Format);
+
+/* json_read.c and json_write.c */
+Value read_json(Slice);
+bool write_json(Buffer *, Value, Format);
+
+/* batch.c */
+Value read_record(Slice batch, uint32_t offset, Format);
+Value read_rows(Slice batch, Value names, const Byte *types);
+Value read_values(Slice packed, Format);
+
+/* natives.c */
+extern bool host_failed; /* an import has failed the call, and the host reports why */
+void define_natives(int slot);

@@ -1,0 +1,108 @@
+package jsbuild
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	esbuild "github.com/evanw/esbuild/pkg/api"
+
+	"github.com/locuskv/locus/udf"
+)
+
+const (
+	sdkPackage = "@locuskv/functions"
+	// sdkPrefix begins esbuild's names for the files that are not the user's.
+	sdkPrefix = sdkSpace + ":"
+	sdkSpace  = "locus"
+)
+
+// script is a project as one file of JavaScript.
+type script struct {
+	code   []byte
+	lines  *lineTable
+	inputs []string
+}
+
+func bundle(entry string, log io.Writer) (*script, error) {
+	project := projectOf(entry)
+	quoted, _ := json.Marshal(entry) // a string can always be encoded
+	built := esbuild.Build(esbuild.BuildOptions{
+		Stdin: &esbuild.StdinOptions{
+			Contents:   fmt.Sprintf(`import {register} from "%s/runtime/hooks.js"; import * as all from %s; register(all);`, sdkPackage, quoted),
+			ResolveDir: project, Sourcefile: sdkPrefix + "start",
+		},
+		AbsWorkingDir: project, Outfile: "bundle.js", Bundle: true, Metafile: true, Format: esbuild.FormatIIFE, Target: esbuild.ES2024,
+		// The variants of libraries for browsers need nothing from Node.js.
+		Platform: esbuild.PlatformBrowser, Define: map[string]string{"process.env.NODE_ENV": `"production"`},
+		Sourcemap: esbuild.SourceMapExternal, SourcesContent: esbuild.SourcesContentExclude, LegalComments: esbuild.LegalCommentsNone,
+		Plugins: []esbuild.Plugin{{Name: sdkSpace, Setup: provideSDK}},
+	})
+	if len(built.Errors) > 0 {
+		return nil, errors.New(strings.Join(describe(built.Errors), "\n"))
+	}
+	for _, warning := range describe(built.Warnings) {
+		fmt.Fprintln(log, "warning:", warning)
+	}
+	s := new(script)
+	var meta struct{ Inputs map[string]struct{} }
+	err := json.Unmarshal([]byte(built.Metafile), &meta)
+	for name := range meta.Inputs {
+		if !strings.HasPrefix(name, sdkPrefix) {
+			s.inputs = append(s.inputs, filepath.Join(project, name))
+		}
+	}
+	slices.Sort(s.inputs)
+	for _, file := range built.OutputFiles {
+		if name := filepath.Base(file.Path); name == "bundle.js" {
+			s.code = file.Contents
+		} else if name == "bundle.js.map" && err == nil {
+			s.lines, err = newLineTable(file.Contents)
+		}
+	}
+	return s, err
+}
+
+// provideSDK bundles the SDK of this binary instead of the project's copy, because it must fit the adapter.
+func provideSDK(b esbuild.PluginBuild) {
+	found := func(file string) (esbuild.OnResolveResult, error) {
+		return esbuild.OnResolveResult{Namespace: sdkSpace, Path: strings.TrimSuffix(file, ".js") + ".ts"}, nil
+	}
+	b.OnResolve(esbuild.OnResolveOptions{Filter: "^" + sdkPackage + "($|/)"}, func(a esbuild.OnResolveArgs) (esbuild.OnResolveResult, error) {
+		if file, ok := strings.CutPrefix(a.Path, sdkPackage+"/"); ok {
+			return found(file)
+		}
+		return found("index")
+	})
+	b.OnResolve(esbuild.OnResolveOptions{Filter: ".", Namespace: sdkSpace}, func(a esbuild.OnResolveArgs) (esbuild.OnResolveResult, error) {
+		return found(path.Join(path.Dir(a.Importer), a.Path))
+	})
+	b.OnLoad(esbuild.OnLoadOptions{Filter: ".", Namespace: sdkSpace}, func(a esbuild.OnLoadArgs) (esbuild.OnLoadResult, error) {
+		text, err := fs.ReadFile(udf.GuestSources(), path.Join("guest/typescript", a.Path))
+		return esbuild.OnLoadResult{Contents: new(string(text)), Loader: esbuild.LoaderTS}, err
+	})
+}
+
+// describe returns a line for each of the first messages. esbuild's own advice is about options that a user cannot set.
+func describe(messages []esbuild.Message) (lines []string) {
+	for _, m := range messages[:min(len(messages), 10)] {
+		text := m.Text
+		switch {
+		case slices.ContainsFunc(m.Notes, func(n esbuild.Note) bool { return strings.Contains(n.Text, "built into node") }):
+			text += ": functions cannot use the modules of Node.js"
+		case strings.HasPrefix(text, "Top-level await"):
+			text = "await can be used only inside a function"
+		}
+		if at := m.Location; at != nil {
+			text = fmt.Sprintf("%s:%d:%d: %s", at.File, at.Line, at.Column+1, text)
+		}
+		lines = append(lines, text)
+	}
+	return lines
+}

@@ -1,0 +1,93 @@
+// What a module exports for each function, and its lines in the manifest.
+
+import type { Decimal } from "./decimal.js";
+import { checkOptions } from "./errors.js";
+import { bytesOf, type Key } from "./tuple.js";
+
+export type Kind = "pure" | "read-only" | "read-write" | "procedure" | "range" | "map";
+
+/** A function. The TypeScript client takes the types of its calls from `types`, which has no value at run time. */
+export interface Definition<K extends Kind, Argument, Result> {
+  readonly kind: K;
+  readonly types?: { argument: Argument; result: Received<Result extends undefined ? null : Result> };
+}
+
+/** The type that a value has after it was sent as JSON. */
+type Received<T> = T extends Date | Uint8Array ? string
+  : T extends Decimal ? number
+  : T extends bigint ? number | bigint
+  : T extends ReadonlyMap<unknown, infer V> ? Record<string, Received<V>>
+  : T extends ReadonlySet<infer V> ? Received<V>[]
+  : T extends object ? { [Name in keyof T]: Received<T[Name]> }
+  : T;
+
+/** These restrict what a function's kind allows. An empty list allows nothing. */
+export interface Options {
+  /** The prefixes of the keys that it may read. */
+  reads?: readonly Key[];
+  /** The prefixes of the keys that it may write. */
+  writes?: readonly Key[];
+  /** The functions that it may send messages to. */
+  sends?: readonly string[];
+  /** Limits below those of the node. All but `fuel` are in bytes. */
+  limits?: { fuel?: number; memory?: number; result?: number; reads?: number; writes?: number };
+}
+
+/** A procedure can access only what it declares. */
+export interface ProcedureOptions extends Options {
+  tables?: readonly (string | { readonly name: string })[];
+  /** The keyspaces that it reads and writes, including those of its queues. A name may end with `*`. */
+  keyspaces?: readonly string[];
+  readKeyspaces?: readonly string[];
+  /** Each access also needs the grants of the calling user. */
+  asCaller?: boolean;
+}
+
+/** Percent-encodes a prefix or a path. */
+export function escape(key: Key): string {
+  const plain = (byte: number): boolean => byte > 0x20 && byte < 0x7f && byte !== 0x25;
+  const hex = (byte: number): string => `%${byte.toString(16).toUpperCase().padStart(2, "0")}`;
+  return Array.from(bytesOf(key), (byte) => (plain(byte) ? String.fromCharCode(byte) : hex(byte))).join("");
+}
+
+function allow(keyword: string, list: readonly Key[] | undefined): string[] {
+  if (list === undefined || list.includes("")) return [];
+  return list.length > 0 ? list.map((item) => `${keyword} ${escape(item)}`) : [keyword];
+}
+
+export class Defined<K extends Kind> {
+  readonly kind: K;
+  readonly lines: string[];
+  /** Returns the result of a call, or the Run of a range or map function. */
+  readonly start: (argument: never) => unknown;
+
+  constructor(kind: K, o: ProcedureOptions, start: (argument: never) => unknown) {
+    const lists = ["reads", "writes", "sends", "tables", "keyspaces", "readKeyspaces"] as const;
+    checkOptions(o, [...lists, "limits", "asCaller"]);
+    for (const name of lists) {
+      if (!Array.isArray(o[name] ?? [])) throw new TypeError(`the option "${name}" must be an array`);
+    }
+    this.kind = kind;
+    this.start = start;
+    this.lines = [
+      ...(o.tables ?? []).map((table) => `table ${escape(typeof table === "string" ? table : table.name)}`),
+      ...(o.keyspaces ?? []).map((name) => `keyspace ${escape(name)}`),
+      ...(o.readKeyspaces ?? []).map((name) => `keyspace ${escape(name)} read-only`),
+      ...(o.asCaller ? ["as-caller"] : []),
+      ...allow("reads", o.reads),
+      ...allow("writes", o.writes),
+      ...allow("sends", o.sends),
+      ...Object.entries(o.limits ?? {}).map(([name, n]) => `limit ${name} ${n}`),
+    ];
+  }
+}
+
+/** Separates the arguments of a definition, in which the options are optional. */
+export function split<F>(first: object, second: F | undefined): [ProcedureOptions, F] {
+  return second === undefined ? [{}, first as F] : [first, second];
+}
+
+/** A caller without an argument sends null. If the parameter at a position has a default value, that value applies. */
+export function orDefault<A>(argument: A, f: { length: number }, position: number): A {
+  return (argument === null && f.length <= position ? undefined : argument) as A;
+}

@@ -1,0 +1,48 @@
+// Defines the functions that are called once for each request. They may be async, but nothing in the SDK needs `await`.
+
+import { changeOf, type Change, type EncodedChange } from "./change.js";
+import { Defined, orDefault, split, type Definition, type Kind, type Options, type ProcedureOptions } from "./definition.js";
+import { writeTx, type ReadTx, type WriteTx } from "./keys.js";
+import { procedureTx, type Tx } from "./procedure.js";
+
+type Body<T, A, R> = (tx: T, argument: A) => R | Promise<R>;
+type AnyBody = Body<never, never, unknown>;
+
+function define<K extends Kind>(kind: K, options: ProcedureOptions, body: AnyBody): Defined<K> {
+  if (typeof body !== "function") throw new TypeError("a definition takes its options first, and then a function");
+  const tx = (kind === "procedure" ? procedureTx : writeTx) as never;
+  return new Defined(kind, options, (argument) => body(tx, orDefault(argument, body, 1)));
+}
+
+/** Defines a function that only computes. It has no keys and no clock, and runs on any node. */
+export function pure<A = void, R = void>(body: (argument: A) => R | Promise<R>): Definition<"pure", A, R> {
+  return new Defined("pure", {}, (argument) => body(orDefault(argument, body, 0)));
+}
+
+/** Defines a function that reads the key, the group or the keys that it is called on. */
+export function readOnly<A = void, R = void>(body: Body<ReadTx, A, R>): Definition<"read-only", A, R>;
+export function readOnly<A = void, R = void>(options: Options, body: Body<ReadTx, A, R>): Definition<"read-only", A, R>;
+export function readOnly(first: object, second?: AnyBody): object {
+  return define("read-only", ...split(first, second));
+}
+
+/** Defines a function that reads and writes the key, the group or the keys that it is called on, exactly once. */
+export function readWrite<A = void, R = void>(body: Body<WriteTx, A, R>): Definition<"read-write", A, R>;
+export function readWrite<A = void, R = void>(options: Options, body: Body<WriteTx, A, R>): Definition<"read-write", A, R>;
+export function readWrite(first: object, second?: AnyBody): object {
+  return define("read-write", ...split(first, second));
+}
+
+/** Defines a transaction over the tables and keyspaces in its options. */
+export function procedure<A = void, R = void>(options: ProcedureOptions, body: Body<Tx, A, R>): Definition<"procedure", A, R> {
+  return define("procedure", options, body);
+}
+
+/** Defines the function of a trigger, which can access the group of the changed key and send messages. */
+export function trigger<T>(body: Body<WriteTx, Change<T>, void>): Definition<"read-write", never, void>;
+/** Defines the function of a trigger as a procedure. */
+export function trigger<T>(options: ProcedureOptions, body: Body<Tx, Change<T>, void>): Definition<"procedure", never, void>;
+export function trigger(first: object, second?: Body<never, Change<never>, void>): object {
+  const [options, body] = split(first, second);
+  return define(second ? "procedure" : "read-write", options, (tx, change: EncodedChange) => body(tx, changeOf(change)));
+}

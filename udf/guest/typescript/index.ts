@@ -1,0 +1,16 @@
+// The SDK for functions in TypeScript and JavaScript. Each function that the project's main file exports is registered
+// under the name of its export. See docs/guide/typescript.md.
+
+export { Decimal } from "./decimal.js";
+export { FunctionError, Refusal } from "./errors.js";
+export { procedure, pure, readOnly, readWrite, trigger } from "./functions.js";
+export type { Change } from "./change.js";
+export type { Definition, Options, ProcedureOptions } from "./definition.js";
+export type { Entry, Keys, PutOptions, ReadKeys, ReadTx, Span, WriteTx } from "./keys.js";
+export type { Keyspace, Queue, Tx } from "./procedure.js";
+export { map, range } from "./span.js";
+export type { Columns, Reducer, Row } from "./span.js";
+export { table } from "./table.js";
+export type { ListOptions, Table } from "./table.js";
+export { pack, unpack } from "./tuple.js";
+export type { Key, Tuple } from "./tuple.js";

@@ -1,0 +1,108 @@
+// The transaction of a procedure.
+
+import { checkOptions, duration, Refusal } from "./errors.js";
+import { Format, host, toBase64 } from "./host.js";
+import { keepTTL, scan, ttlOf, withCall, type Call, type Entry, type Keys, type PutOptions, type Span } from "./keys.js";
+import type { Key } from "./tuple.js";
+
+/** A procedure's transaction. The node runs the procedure again after a conflict. */
+export interface Tx extends Call {
+  /** The name of the calling user. It is empty in a cluster without permissions. */
+  readonly caller: string;
+  keyspace(name: string): Keyspace;
+  /** The default keyspace is "queues". */
+  queue(name: string, keyspace?: string): Queue;
+  /** Throws a Refusal unless the fencing token holds the lock. The default keyspace is "default". */
+  requireLock(name: string, token: string | bigint, keyspace?: string): void;
+  /** Calls a function on a key exactly once, after the commit. */
+  send(keyspace: string, key: Key, name: string, argument?: unknown): void;
+  /** Runs an operation of an HTTP transaction on a table, a queue or a lock. */
+  run<T>(operation: { op: string; [field: string]: unknown }): T;
+}
+
+export interface Queue {
+  /** Adds a job, and returns its ID. A payload that is not a string or bytes is stored as JSON. `delay` is in milliseconds. */
+  enqueue(payload: unknown, options?: { delay?: number }): string;
+  /** Deletes a job, or throws a Refusal if its delivery has ended. */
+  ack(receipt: string): void;
+}
+
+/** A keyspace in a transaction. Its values are JSON; `text` and `bytes` access them in other ways. */
+export class Keyspace<V = unknown> implements Keys<V> {
+  readonly name: string;
+  private readonly format: Format;
+
+  constructor(name: string, format: Format) {
+    this.name = name;
+    this.format = format;
+  }
+
+  get text(): Keyspace<string> {
+    return new Keyspace(this.name, Format.text);
+  }
+
+  get bytes(): Keyspace<Uint8Array> {
+    return new Keyspace(this.name, Format.bytes);
+  }
+
+  get<T extends V = V>(key: Key): T | undefined {
+    return host.txGet(this.format, this.name, key, 0);
+  }
+
+  /** Reads a key that the procedure is going to write, so that other such transactions wait instead of conflicting. */
+  getForUpdate<T extends V = V>(key: Key): T | undefined {
+    return host.txGet(this.format, this.name, key, 1);
+  }
+
+  getMany<T extends V = V>(keys: readonly Key[]): (T | undefined)[] {
+    return host.txGetMany(this.format, keys.flatMap((key) => [this.name, key]));
+  }
+
+  scan<T extends V = V>(span: Span & { reverse?: boolean } = {}): Generator<Entry<T>, void> {
+    checkOptions(span, ["prefix", "start", "end", "limit", "reverse"]);
+    const limit = Math.min(span.limit ?? 0, 2 ** 31 - 1);
+    return scan(this.format, span, (start, end) => host.txScanOpen(this.name, start, end, limit, span.reverse ? 1 : 0));
+  }
+
+  put(key: Key, value: V, options?: PutOptions): void {
+    const ttl = ttlOf(value, options);
+    if (ttl === keepTTL) host.txWrite(this.format, this.name, key, value, 0, host.txExpiry(this.name, key));
+    else host.txWrite(this.format, this.name, key, value, ttl, 0);
+  }
+
+  /** Adds to an integer at the commit, without a conflict. A missing key counts as 0. */
+  add(key: Key, n: number | bigint): void {
+    if (typeof n === "bigint" ? BigInt.asIntN(64, n) !== n : !Number.isSafeInteger(n)) {
+      throw new TypeError(`add takes an integer of up to 64 bits, not the ${typeof n} ${n}`);
+    }
+    host.txAdd(this.name, key, BigInt(n));
+  }
+
+  delete(key: Key): void {
+    host.txDelete(this.name, key);
+  }
+}
+
+function run<T>(operation: object): T {
+  if (host.txDo(operation) < 0) throw new Refusal(host.txResult());
+  return host.txResult();
+}
+
+export const procedureTx = withCall<Tx>({
+  get caller() {
+    return host.caller(Format.text);
+  },
+  keyspace: (name) => new Keyspace(name, Format.json),
+  queue: (queue, keyspace = "queues") => ({
+    enqueue(payload, options = {}) {
+      checkOptions(options, ["delay"]);
+      const content = payload instanceof Uint8Array ? { payload_base64: toBase64(payload) } : { payload };
+      const delay = (options.delay ?? 0) <= 0 ? undefined : `${duration("delay", options.delay!)}ms`;
+      return run<{ id: string }>({ op: "queue.enqueue", keyspace, queue, delay, ...content }).id;
+    },
+    ack: (receipt) => void run({ op: "queue.ack", keyspace, queue, receipt }),
+  }),
+  requireLock: (lock, token, keyspace = "default") => void run({ op: "lock.require", keyspace, lock, token: `${token}` }),
+  send: (keyspace, key, name, argument) => void host.txSend(keyspace, key, name, argument),
+  run,
+});

@@ -1,0 +1,64 @@
+// The functions that the adapter calls. The builder imports this file before the project, and then calls register.
+
+import { Defined, type Kind } from "../definition.js";
+import { host } from "../host.js";
+import { current } from "../keys.js";
+import type { Run } from "../span.js";
+import { bytesOf } from "../tuple.js";
+import { endBuild, installGlobals } from "./globals.js";
+import { fail } from "./report.js";
+import { deserialize, exact, installJSON, serialize, special } from "./values.js";
+
+const functions: Defined<Kind>[] = [];
+let manifest = "locus 1\n";
+let run: Run;
+
+/** The reasons of the rejected promises that have no handler. */
+const unhandled = new Map<unknown, unknown>();
+
+/** Waits for all promises. One that fails without an await fails the call, which would otherwise commit half of its work. */
+function settle(result: unknown): unknown {
+  let pending = result instanceof Promise;
+  if (pending) void (result as Promise<unknown>).then((value) => ([result, pending] = [value, false]));
+  host.runJobs();
+  if (unhandled.size > 0) throw unhandled.values().next().value;
+  if (pending) throw new TypeError("the function waits for a promise that nothing resolves");
+  return result;
+}
+
+Object.assign((globalThis as unknown as { $hooks: object }).$hooks, {
+  manifest: (): string => manifest,
+  call(index: number, argument: never, keys: string[] | undefined): unknown {
+    if (keys) current.keys = keys;
+    return settle(functions[index]!.start(argument));
+  },
+  init: (index: number, argument: never): unknown => (run = functions[index]!.start(argument) as Run),
+  batch: (bytes: Uint8Array): unknown => settle(run.batch(bytes)),
+  merge: (bytes: Uint8Array): unknown => settle(run.merge!(deserialize<never>(bytes))),
+  encode: (): Uint8Array => serialize(run.accumulator),
+  result: (): unknown => settle(run.result!()),
+  rejected: (promise: unknown, reason: unknown, handled: boolean): unknown =>
+    handled ? unhandled.delete(promise) : unhandled.set(promise, reason),
+  tuple: bytesOf,
+  fail,
+  exact,
+  special,
+});
+installJSON();
+installGlobals();
+
+/** Declares the functions among a module's exports, including those in an object that is its default export. */
+export function register(exports: { default?: unknown }): void {
+  settle(undefined);
+  if (exports.default instanceof Defined) throw new Error("a function needs a name: use `export const NAME = ...`");
+  for (const [name, f] of Object.entries({ ...(exports.default as object), ...exports })) {
+    if (!(f instanceof Defined)) continue;
+    if (!/^[a-z\d][\w.-]{0,99}$/i.test(name)) {
+      throw new Error(`the name "${name}" must begin with a letter or digit, and have only those, "-", "_" and "."`);
+    }
+    functions.push(f as Defined<Kind>);
+    manifest += [`function ${name} ${f.kind} json`, ...f.lines, ""].join("\n");
+  }
+  if (functions.length === 0) throw new Error("the file exports no function, such as `export const NAME = readWrite(...)`");
+  endBuild();
+}

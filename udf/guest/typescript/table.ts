@@ -1,0 +1,96 @@
+import { checkOptions, duration } from "./errors.js";
+import type { Tx } from "./procedure.js";
+
+type Field = string | number | bigint | boolean | Date | null;
+
+/** The values of a key's fields. A single value needs no array. */
+type Fields = Field | readonly Field[];
+
+/** A JSON merge patch: null removes a field, and objects are merged. */
+type Patch<T> = T extends readonly unknown[] ? T : T extends object ? { [K in keyof T]?: Patch<T[K]> | null } : T;
+
+interface WriteOptions {
+  /** The time to live in milliseconds. */
+  ttl?: number;
+}
+
+/** Selects records in the order of the primary key or an index. The bounds apply to the field after those in `equal`. */
+export interface ListOptions {
+  index?: string;
+  equal?: readonly Field[];
+  from?: Field;
+  after?: Field;
+  through?: Field;
+  before?: Field;
+  reverse?: boolean;
+  limit?: number;
+  /** The `next` of the previous page. */
+  cursor?: string | undefined;
+}
+
+function fields(key: Fields): readonly Field[] {
+  const all = (Array.isArray(key) ? key : [key]) as Field[];
+  const missing = all.indexOf(undefined as never);
+  if (missing >= 0) throw new TypeError(`field ${missing + 1} of the key is undefined`);
+  return all;
+}
+
+function ttl(options: WriteOptions = {}): string | undefined {
+  checkOptions(options, ["ttl"]);
+  return options.ttl === undefined ? undefined : `${duration("ttl", options.ttl)}ms`;
+}
+
+/** A table with records of type T. Its writes also update its indexes, and throw a Refusal for a duplicate. */
+export class Table<T> {
+  readonly name: string;
+
+  constructor(name: string) {
+    this.name = name;
+  }
+
+  /** Returns the record with a primary key or, with `index`, with these values in a unique index. */
+  get(tx: Tx, key: Fields, options: { index?: string } = {}): T | undefined {
+    checkOptions(options, ["index"]);
+    return tx.run<T | null>({ op: "table.get", table: this.name, key: fields(key), index: options.index }) ?? undefined;
+  }
+
+  /** Adds a record whose primary key is not taken. */
+  insert(tx: Tx, record: T, options?: WriteOptions): void {
+    tx.run({ op: "table.insert", table: this.name, record, ttl: ttl(options) });
+  }
+
+  /** Adds or replaces a record. */
+  put(tx: Tx, record: T, options?: WriteOptions): void {
+    tx.run({ op: "table.put", table: this.name, record, ttl: ttl(options) });
+  }
+
+  /** Changes some fields, and returns the new record. It throws a Refusal if there is none. */
+  update(tx: Tx, key: Fields, set: Patch<T>, options?: WriteOptions): T {
+    return tx.run({ op: "table.update", table: this.name, key: fields(key), set, ttl: ttl(options) });
+  }
+
+  /** Returns whether there was a record. */
+  delete(tx: Tx, key: Fields): boolean {
+    return tx.run({ op: "table.delete", table: this.name, key: fields(key) });
+  }
+
+  /** Returns one page. `next` is set if more records may follow. */
+  list(tx: Tx, options: ListOptions = {}): { records: T[]; next?: string } {
+    return tx.run({ ...options, op: "table.list", table: this.name, equal: fields(options.equal ?? []) });
+  }
+
+  /** Returns the records of all pages, up to `limit`. */
+  *scan(tx: Tx, options: ListOptions = {}): Generator<T, void> {
+    for (let left = options.limit ?? Infinity, cursor = options.cursor; left > 0; ) {
+      const page = this.list(tx, { ...options, cursor, limit: Math.min(left, 100) });
+      yield* page.records;
+      left -= page.records.length;
+      if (!(cursor = page.next)) return;
+    }
+  }
+}
+
+/** Names a table that `locus table create` has created. */
+export function table<T extends object = Record<string, unknown>>(name: string): Table<T> {
+  return new Table(name);
+}
