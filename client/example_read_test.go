@@ -73,6 +73,24 @@ func ExampleKeyspace_Scan() {
 	// a=;b/1=;b/2=;c=;d=;
 }
 
+// A scan that was interrupted can continue at its timestamp.
+func ExampleOnTimestamp() {
+	_, ks := newKeyspace("interrupted", client.KeyspaceOptions{})
+	must(ks.Put(ctx, []byte("a"), []byte("old")))
+	must(ks.Put(ctx, []byte("b"), []byte("old")))
+	var at client.Timestamp
+	rest := ks.All()
+	for item, err := range ks.Scan(ctx, rest, client.OnTimestamp(func(t client.Timestamp) { at = t })) {
+		rest = rest.After(must(item, err).Key)
+		break
+	}
+	must(ks.Put(ctx, []byte("b"), []byte("new")))
+	for item, err := range ks.Scan(ctx, rest, client.AtTimestamp(at)) {
+		fmt.Println(string(item.Key), string(item.Value), err)
+	}
+	// Output: b old <nil>
+}
+
 // Reads at a fresh timestamp see the same data, and all writes that were acknowledged before.
 func ExampleKeyspace_Fresh() {
 	_, ks := newKeyspace("fresh", client.KeyspaceOptions{SplitAt: [][]byte{[]byte("m")}})

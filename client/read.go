@@ -19,6 +19,7 @@ type readOptions struct {
 	reverse     bool
 	keysOnly    bool
 	pageBytes   uint64
+	onTimestamp func(Timestamp)
 	hold        HoldOption // used by DB.Snapshot only
 }
 
@@ -77,6 +78,13 @@ func KeysOnly() ReadOption { return readOptionFunc(func(o *readOptions) { o.keys
 // range may exceed its share by one record.
 func PageBytes(n int) ReadOption {
 	return readOptionFunc(func(o *readOptions) { o.pageBytes = uint64(max(n, 0)) })
+}
+
+// OnTimestamp makes Keyspace.Scan call f with its timestamp before it yields a record, so that another process can
+// continue it with AtTimestamp. The timestamp may not be fresh for the records beyond a Limit. A scan with MaxStaleness or
+// Eventual has none.
+func OnTimestamp(f func(Timestamp)) ReadOption {
+	return readOptionFunc(func(o *readOptions) { o.onTimestamp = f })
 }
 
 func readOptionsOf(opts []ReadOption) readOptions { return *applyAll(opts, ReadOption.applyRead) }

@@ -99,6 +99,9 @@ func (s *scanner) runIn(ctx context.Context, whole keys.Span, yield func(Item, e
 	if err := s.begin(ctx, whole); err != nil {
 		return s.failed(err)
 	}
+	if at := s.o.consistency.GetTimestamp(); at != 0 && s.o.onTimestamp != nil {
+		s.o.onTimestamp(Timestamp(at))
+	}
 	var w *readahead.Window[*locuspb.ScanResponse]
 	if s.rest != nil {
 		width := readahead.Wide

@@ -100,7 +100,7 @@ func (q *Queue) Poll(ctx context.Context, d time.Duration) (*Job, error) {
 	if job != nil && ctx.Err() != nil && idempotency.From(ctx) == nil {
 		returning, cancel := retry.Outlast(ctx, grace)
 		defer cancel()
-		job, _ = nil, job.settle(returning, queuefmt.Return, 0, nil) // otherwise it returns after its timeout
+		job, _ = nil, job.Return(returning) // otherwise it returns after its timeout
 	}
 	if job == nil {
 		return nil, cmp.Or(err, ctx.Err(), ErrNoJob)

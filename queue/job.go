@@ -50,6 +50,9 @@ func (j *Job) Release(ctx context.Context, delay time.Duration, reason string) e
 	return j.settle(ctx, queuefmt.Release, delay, []byte(reason))
 }
 
+// Return gives the job back at once without counting this delivery, as a worker does when it shuts down.
+func (j *Job) Return(ctx context.Context) error { return j.settle(ctx, queuefmt.Return, 0, nil) }
+
 func (j *Job) settle(ctx context.Context, op queuefmt.Op, d time.Duration, data []byte) error {
 	return j.q.change(ctx, j.ID, queuefmt.Request{Op: op, Token: j.Token, Millis: queuefmt.Millis(d)}, data, ErrNotOwner)
 }

@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/locuskv/locus/internal/queuefmt"
 	"github.com/locuskv/locus/internal/retry"
 )
 
@@ -59,15 +58,14 @@ var errGoexit = errors.New("the handler called runtime.Goexit")
 
 // finish ends a delivery whose handler has returned.
 func (q *Queue) finish(ctx context.Context, job *Job, failure error) {
-	giveBack := func(ctx context.Context) error { return job.settle(ctx, queuefmt.Return, 0, nil) }
 	switch {
 	case failure == nil:
 		q.persist(ctx, job.Ack)
 	case ctx.Err() != nil: // the worker is shutting down, which is not the job's fault
-		q.persist(ctx, giveBack)
+		q.persist(ctx, job.Return)
 	case isDiskFull(failure): // nor is this, and it may outlast all deliveries of all jobs
 		q.warn("cannot finish a job", failure)
-		q.persist(ctx, giveBack)
+		q.persist(ctx, job.Return)
 		_ = q.pause(ctx) // the next claim returns the same error
 	default:
 		q.persist(ctx, job.backOff(failure))
