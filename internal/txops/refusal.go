@@ -20,6 +20,7 @@ const (
 	CodeBadRecord     = "bad_record"
 	CodeNotOwner      = "not_owner"
 	CodeNotHeld       = "lock_not_held"
+	CodeStaleRead     = "stale_read" // only in HTTP transactions
 )
 
 // sentinels has the error that each code stands for, if there is one.
@@ -47,7 +48,8 @@ func (r *Refusal) Error() string { return r.Message }
 // Final reports whether the refusal depends on the data, and not on the form of a request or a table. An idempotency key
 // keeps such a refusal as its outcome.
 func (r *Refusal) Final() bool {
-	return r.Code == CodeDuplicate || r.Code == CodeNotFound || r.Code == CodeNotOwner || r.Code == CodeNotHeld
+	return r.Code == CodeDuplicate || r.Code == CodeNotFound || r.Code == CodeNotOwner || r.Code == CodeNotHeld ||
+		r.Code == CodeStaleRead
 }
 
 // Unwrap returns the sentinel of the refusal's code, such as tables.ErrNotFound.

@@ -74,6 +74,7 @@ var refusalStatuses = map[string]int{
 	txops.CodeIndexNotReady: http.StatusConflict,
 	txops.CodeNotOwner:      http.StatusConflict,
 	txops.CodeNotHeld:       http.StatusConflict,
+	txops.CodeStaleRead:     http.StatusConflict,
 	txops.CodeBadRecord:     http.StatusUnprocessableEntity,
 }
 

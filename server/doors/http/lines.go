@@ -23,9 +23,8 @@ const (
 
 // scan writes the records of a span, each as a line.
 func scan(ks *client.Keyspace, at client.Timestamp, w http.ResponseWriter, r *http.Request, p *parameters) error {
-	after, _ := p.bytes("after") // the last key of the page before; with reverse that is before
-	before, _ := p.bytes("before")
-	span := spanOf(ks, p).After(after).Before(before)
+	span := pageOf(ks, p)
+	at = snapshotOf(w, p, at, func() (client.Timestamp, error) { return ks.Fresh(r.Context(), span) })
 	opts := append(asOf(at), client.Limit(p.count("limit")), client.PageBytes(pageBytes))
 	if p.flag("reverse") {
 		opts = append(opts, client.Reverse())
@@ -45,6 +44,7 @@ func scan(ks *client.Keyspace, at client.Timestamp, w http.ResponseWriter, r *ht
 		}
 		return err
 	}
+	opts = append(opts, client.OnTimestamp(func(at client.Timestamp) { setTimestamp(w, at) }))
 	for item, err := range ks.Scan(r.Context(), span, opts...) {
 		if err != nil {
 			return out.fail(err)
@@ -78,6 +78,13 @@ func spanOf(ks *client.Keyspace, s keySource) client.Span {
 	return ks.Span(start, end)
 }
 
+// pageOf is spanOf for a scan, which continues after the last key of the previous page, or in reverse before it.
+func pageOf(ks *client.Keyspace, s keySource) client.Span {
+	after, _ := s.bytes("after")
+	before, _ := s.bytes("before")
+	return spanOf(ks, s).After(after).Before(before)
+}
+
 // scopeOf returns the scope of a keyspace or of a table such as box:seats, and takes the partition, if one is given.
 func scopeOf(ctx context.Context, db *client.DB, name string, s keySource) (tableclient.Scope, error) {
 	partition, given := s.text("partition")
@@ -86,6 +93,28 @@ func scopeOf(ctx context.Context, db *client.DB, name string, s keySource) (tabl
 	}
 	scope, err := tableclient.ScopeOf(ctx, db, name, partition)
 	return scope, txops.Refuse(err)
+}
+
+// snapshotOf takes the parameter snapshot, with which a page is read at a timestamp that is fresh for all later pages too.
+// That is not the default because it needs all of their ranges.
+func snapshotOf(w http.ResponseWriter, p *parameters, at client.Timestamp, fresh func() (client.Timestamp, error)) client.Timestamp {
+	if !p.flag("snapshot") {
+		return at
+	}
+	if at == 0 {
+		var err error
+		if at, err = fresh(); err != nil {
+			p.refuse(err)
+			return 0
+		}
+	}
+	setTimestamp(w, at)
+	return at
+}
+
+// setTimestamp reports the timestamp of a read, so that any node can continue it.
+func setTimestamp(w http.ResponseWriter, at client.Timestamp) {
+	w.Header().Set("Locus-Timestamp", at.String())
 }
 
 // asOf returns the options of a read at a timestamp; 0 stands for the present.

@@ -193,6 +193,12 @@ func extend(o *object) action {
 
 func releaseJob(o *object) action {
 	delay, reason := o.duration("delay"), o.optional("reason")
+	if uncounted, _ := o.flag("uncounted"); uncounted {
+		if delay != 0 || reason != "" {
+			o.fail("uncounted can't be combined with delay or reason")
+		}
+		return onDelivery(o, (*queue.Job).Return)
+	}
 	return onDelivery(o, func(job *queue.Job, ctx context.Context) error { return job.Release(ctx, delay, reason) })
 }
 

@@ -209,3 +209,21 @@ func TestQueuesWithIdempotencyKeys(t *testing.T) {
 		require.Contains(t, node.expect(t, 200, "GET"+mailQueue, ""), `"ready":0,"delayed":0,"in_flight":1,`)
 	})
 }
+
+func TestUncountedRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		const post = "POST /v1/queues/work/mails/"
+		node.expect(t, 204, "PUT /v1/queues/work/mails", "")
+		node.expect(t, 200, post+"enqueue", `{"payload":"p"}`)
+		for range 2 {
+			var job struct{ Receipt string }
+			require.NoError(t, json.Unmarshal([]byte(node.expect(t, 200, post+"claim", `{"max_deliveries":1}`)), &job))
+			release := `{"uncounted":true,"receipt":"` + job.Receipt + `"}`
+			node.expect(t, 400, post+"release", `{"delay":"1s",`+release[1:])
+			require.Equal(t, "204", node.keyed(t, job.Receipt, post+"release", release))
+			require.Equal(t, "204", node.keyed(t, job.Receipt, post+"release", release))
+			node.expect(t, 409, post+"release", release)
+		}
+	})
+}

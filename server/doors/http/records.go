@@ -25,12 +25,15 @@ type record struct {
 	KeyBase64   []byte  `json:"key_base64,omitempty"`
 	Value       *string `json:"value,omitempty"`
 	ValueBase64 []byte  `json:"value_base64,omitempty"`
-	Timestamp   string  `json:"timestamp"`
+	Timestamp   string  `json:"timestamp,omitempty"` // empty for the write of a dry run
 	Expires     string  `json:"expires,omitempty"`
 }
 
 func recordOf(item client.Item) record {
-	r := record{Timestamp: item.Timestamp.String()}
+	var r record
+	if item.Timestamp != 0 {
+		r.Timestamp = item.Timestamp.String()
+	}
 	if r.Key = recordtext.Printable(item.Key); r.Key != string(item.Key) {
 		r.Key, r.KeyBase64 = "", item.Key
 	}

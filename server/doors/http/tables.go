@@ -72,11 +72,13 @@ func (d *Door) onTable(parse tableOperation) operation {
 	})
 }
 
-// onTableAt is onTable for a read, which takes the parameter at.
+// onTableAt is onTable for a read, which takes the parameters at and snapshot.
 func (d *Door) onTableAt(parse func(*parameters, client.Timestamp) func(context.Context, tableRequest) (any, error)) operation {
 	return func(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 		return d.onTable(func(p *parameters) func(context.Context, tableRequest) (any, error) {
-			return parse(p, timeOf(r.Context(), db, p, "at"))
+			return parse(p, snapshotOf(w, p, timeOf(r.Context(), db, p, "at"), func() (client.Timestamp, error) {
+				return db.View(r.Context(), func(*client.ReadTx) error { return nil })
+			}))
 		})(db, w, r)
 	}
 }

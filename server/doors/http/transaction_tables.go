@@ -22,7 +22,7 @@ type typedOp struct {
 	path string // in the body, such as then[2]
 }
 
-// refusedOp is the refusal of a typedOp, which fails the whole transaction.
+// refusedOp is the refusal of a step, which fails the whole transaction.
 type refusedOp struct {
 	Refusal *txops.Refusal `json:"refusal"`
 	Path    string         `json:"path"`

@@ -25,11 +25,14 @@ const maxSteps = 1000
 type transaction struct {
 	conditions      []condition
 	then, otherwise []step
+	dry             bool
 }
 
 // step is an operation of a transaction.
 type step struct {
 	op     string
+	path   string // in the body, such as then[2]
+	expect string // the digest that its result must have; empty: any
 	writes bool
 	key    client.Key // of a get, put, delete or add
 	value  []byte
@@ -52,6 +55,10 @@ type result struct {
 	Item client.Item   `json:"i,omitzero"` // of a get
 	Scan []client.Item `json:"s,omitzero"` // not nil for a scan
 	JSON []byte        `json:"j,omitzero"` // of a typedOp
+
+	// Only a dry run reports these, so they are never kept.
+	digest  string
+	refused *refusedOp
 }
 
 // outcome is the answer to a transaction, without its results.
@@ -73,6 +80,13 @@ func (d *Door) transact(db *client.DB, w http.ResponseWriter, r *http.Request) e
 	}
 	read := d.readsOf(r)
 	defer read.release()
+	if t.dry {
+		v, err := t.dryRun(r.Context(), db, read)
+		if err == nil {
+			writeResults(w, r, dryOutcomeOf(v), v.Results, 0)
+		}
+		return err
+	}
 	v, at, err := t.commit(r.Context(), db, read)
 	if err != nil {
 		return err
@@ -83,11 +97,17 @@ func (d *Door) transact(db *client.DB, w http.ResponseWriter, r *http.Request) e
 	if slices.ContainsFunc(t.branch(v.Succeeded), step.mayWrite) {
 		answer.Timestamp = at.String()
 	}
+	writeResults(w, r, answer, v.Results, at)
+	return nil
+}
+
+// writeResults answers a transaction. at is the timestamp of its own writes, or 0 after a dry run.
+func writeResults(w http.ResponseWriter, r *http.Request, head any, results []result, at client.Timestamp) {
 	shown := func(item client.Item) any {
 		item.Timestamp = cmp.Or(item.Timestamp, at)
 		return recordOrNull(item)
 	}
-	writeList(w, r, answer, "results", v.Results, func(each result) any {
+	writeList(w, r, head, "results", results, func(each result) any {
 		if each.JSON != nil {
 			return json.RawMessage(each.JSON)
 		}
@@ -96,7 +116,6 @@ func (d *Door) transact(db *client.DB, w http.ResponseWriter, r *http.Request) e
 		}
 		return shown(each.Item)
 	})
-	return nil
 }
 
 func (s step) mayWrite() bool { return s.writes }
@@ -144,31 +163,49 @@ func (t transaction) run(ctx context.Context, tx *client.Tx, read *reads) (v ver
 	}
 	steps := t.branch(v.Succeeded)
 	v.Results = make([]result, len(steps))
-	for i := 0; i < len(steps) && err == nil; i++ {
-		switch s := steps[i]; s.op {
-		case "put":
-			tx.Put(s.key, s.value, client.TTL(s.ttl))
-		case "delete":
-			tx.Delete(s.key)
-		case "add":
-			tx.Add(s.key, s.by)
-		case "scan":
-			v.Results[i].Scan, err = read.collect(tx.Scan(s.span, s.opts...))
-		case "get":
-			wanted := []client.Key{s.key}
-			for ; i+1 < len(steps) && steps[i+1].op == "get"; i++ { // consecutive gets are sent together
-				wanted = append(wanted, steps[i+1].key)
+	for i, taken := 0, 0; i < len(steps); i++ {
+		if i == taken {
+			n, err := takeSteps(tx, read, steps[i:], v.Results[i:])
+			if err != nil {
+				return v, err
 			}
-			var items []client.Item
-			items, err = getAll(tx, read, wanted)
-			for j, item := range items {
-				v.Results[i+1-len(items)+j].Item = item
-			}
-		default:
-			v.Results[i].JSON, err = s.typed.run(tx, read)
+			taken += n
+		}
+		if err := t.settle(steps[i], &v.Results[i]); err != nil {
+			return v, err
 		}
 	}
-	return v, err
+	return v, nil
+}
+
+// takeSteps takes the first step, or all leading gets together, and returns their number. A final refusal is a result.
+func takeSteps(tx *client.Tx, read *reads, steps []step, results []result) (n int, err error) {
+	switch s := steps[0]; s.op {
+	case "put":
+		tx.Put(s.key, s.value, client.TTL(s.ttl))
+	case "delete":
+		tx.Delete(s.key)
+	case "add":
+		tx.Add(s.key, s.by)
+	case "scan":
+		results[0].Scan, err = read.collect(tx.Scan(s.span, s.opts...))
+	case "get":
+		var wanted []client.Key
+		for ; n < len(steps) && steps[n].op == "get"; n++ {
+			wanted = append(wanted, steps[n].key)
+		}
+		items, err := getAll(tx, read, wanted)
+		for i, item := range items {
+			results[i].Item = item
+		}
+		return n, err
+	default:
+		results[0].JSON, err = s.typed.run(tx, read)
+		if refused, ok := errors.AsType[*refusedOp](err); ok && refused.Refusal.Final() {
+			results[0].refused, err = refused, nil
+		}
+	}
+	return 1, err
 }
 
 func getAll(tx *client.Tx, read *reads, wanted []client.Key) ([]client.Item, error) {
@@ -189,7 +226,9 @@ func transactionOf(db *client.DB, body *object) transaction {
 		return db.Keyspace(name)
 	}
 	steps := func(o *object) step { return stepOf(o, keyspaceOf) }
+	dry, _ := body.flag("dry_run")
 	return transaction{
+		dry:        dry,
 		conditions: objectsOf(body, "if", maxSteps, func(o *object) condition { return conditionOf(o, keyspaceOf) }),
 		then:       objectsOf(body, "then", maxSteps, steps),
 		otherwise:  objectsOf(body, "else", maxSteps, steps),
@@ -202,7 +241,11 @@ func keyOf(o *object, ks *client.Keyspace) client.Key {
 }
 
 func stepOf(o *object, keyspaceOf func(*object) *client.Keyspace) step {
-	s := step{op: o.optional("op")}
+	expect, expects := o.text("expect")
+	if expects && expect == "" {
+		o.must("expect", "a digest that a dry run has returned")
+	}
+	s := step{op: o.optional("op"), path: o.path, expect: expect}
 	if strings.Contains(s.op, ".") {
 		op := txops.Op{Op: s.op}
 		if txops.Known(s.op) && !strings.HasPrefix(s.op, "table.") {
@@ -221,7 +264,7 @@ func stepOf(o *object, keyspaceOf func(*object) *client.Keyspace) step {
 		if limit == 0 {
 			o.must("limit", "given for a scan")
 		}
-		s.span, s.opts = spanOf(ks, o), []client.ReadOption{client.Limit(limit)}
+		s.span, s.opts = pageOf(ks, o), []client.ReadOption{client.Limit(limit)}
 		if reverse, _ := o.flag("reverse"); reverse {
 			s.opts = append(s.opts, client.Reverse())
 		}
