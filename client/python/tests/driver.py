@@ -75,6 +75,7 @@ async def perform(request_id: int, op: str, name: str, args: dict[str, Any]) -> 
             return vars(await call(on.keyspace(args.pop("keyspace")).query, **args))
         case "table.insert" | "table.put" | "table.get" | "table.update" | "table.delete" | "table.list":
             method = getattr(on.table(args.pop("table")), "scan" if op == "table.list" else op.removeprefix("table."))
+            args.pop("keyspace", None)
             positional = [args.pop(field) for field in ("record", "key", "set") if field in args]
             return await collect(await call(method, *positional, **args))
         case "call" | "run" | "map":

@@ -161,3 +161,17 @@ def test_new_transaction_waits_for_one_that_had_a_conflict(node: Node) -> None:
             node.calls.get(timeout=0.3)
         commit.answer({})
         assert node.receive("/txn").json()["dry_run"]
+
+
+def test_error_that_stems_from_a_stale_read_repeats_the_callback(node: Node) -> None:
+    def callback(tx: Transaction) -> object:
+        name = tx.keyspace().get_text("current")
+        return tx.keyspace(name).get("k") if name else "none"
+
+    with ThreadPoolExecutor() as threads, Locus(node.url, attempt_timeout=PATIENCE) as db:
+        transaction = threads.submit(db.transact, callback)
+        node.receive("/txn").answer({"results": [{"key": "current", "value": "old"}], "digests": ["d"]})
+        node.receive("/txn").answer({"code": "keyspace_not_found", "message": ""}, 404)
+        node.receive("/txn").answer({"code": "stale_read", "message": ""}, 409)
+        node.receive("/txn").answer({"results": [None], "digests": ["e"]})
+        assert transaction.result(PATIENCE) == "none"

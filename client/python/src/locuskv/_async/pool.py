@@ -112,7 +112,7 @@ class AsyncExchange:
         if limits.response > limits.node:
             ended = runtime.Event()
             self._monitor = runtime.Task(lambda: self._check_health(ended, limits.node)), ended
-        url = f"{node}{request.path}?{wire.query_string(request.params)}"
+        url = f"{node}{request.path}?{wire.query_string(request.params)}".removesuffix("?")
         timeouts = httpx.Timeout(limits.node, read=limits.response).as_dict()
         try:
             message = httpx.Request(

@@ -206,8 +206,8 @@ class _AsyncWorker:
             logger.exception("the handler of job %s in the queue %r has failed", job.id, self.queue.name)
             delay = wire.duration(2 ** min(job.deliveries - 1, 12))
             await self._finish(job, "release", delay=delay, reason=repr(error)[:_MAX_REASON])
-        except BaseException:  # The worker is shutting down, which is not the job's fault.
-            await self._finish(job, "release", uncounted=True)
+        except BaseException:  # The delivery counts only if the handler itself has ended the worker.
+            await self._finish(job, "release", uncounted=self._failure is not None)
             raise
         else:
             await self._finish(job, "ack")

@@ -197,10 +197,23 @@ class _AsyncLog:
                     raise self._failure
                 if commit and any(operation["op"] not in _READS for operation in self._operations):
                     await self._commit()
-                elif self._dry_runs > 1:
-                    await self._send(self._operations, dry_run=True)
+                    return True
             except errors.ConflictError:
                 return False
+            except (errors.InvalidRequestError, errors.NotFoundError):  # Inconsistent reads may have led to it.
+                if await self._validate():
+                    raise
+                return False
+            return await self._validate()
+
+    async def _validate(self) -> bool:
+        while self._operations and "expect" not in self._operations[-1]:
+            self._operations.pop()
+        try:
+            if self._dry_runs > 1:
+                await self._send(self._operations, dry_run=True)
+        except errors.ConflictError:
+            return False
         return True
 
     async def _commit(self) -> None:
