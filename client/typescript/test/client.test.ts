@@ -116,15 +116,15 @@ test("transactions that have conflicted take turns", async (t) => {
     response.statusCode = 409;
     return '{"code":"stale_read","message":"","operation":"then[1]"}';
   });
-  const db = new Locus(url);
+  const db = new Locus({ url, maxRequests: 1 }); // The requests of the transactions then alternate.
   let runs = 0;
   const callback = async (tx: Transaction) => {
     runs++;
     await tx.keyspace().get(`own${runs}`);
     tx.keyspace().put("busy", (await tx.keyspace().get("busy")) ?? "");
   };
-  await Promise.all(Array.from({ length: 10 }, () => db.transact(callback)));
-  assert.ok(runs < 30, `10 transactions took ${runs} runs`);
+  await Promise.all(Array.from({ length: 32 }, () => db.transact(callback)));
+  assert.ok(runs <= 3 * 32, `32 transactions took ${runs} runs`);
 });
 
 test("a refusal that the callback has not awaited prevents the commit", async (t) => {

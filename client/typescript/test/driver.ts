@@ -29,10 +29,10 @@ const operations: Record<string, (target: never, args: Arguments, request: { id:
   scan: async (s: Source, { keyspace, ...rest }) => (await all(s.keyspace(keyspace).scan(rest))).map(record),
   "table.insert": (s: Transaction, a) => s.table(a.table).insert(a.record),
   "table.put": (s: Transaction, a) => s.table(a.table).put(a.record),
-  "table.get": (s: Transaction, { table, key, ...rest }) => s.table(table).get(key, rest),
+  "table.get": (s: Transaction, { table, key, index }) => s.table(table).get(key, { index }),
   "table.update": (s: Transaction, a) => s.table(a.table).update(a.key, a.set),
   "table.delete": (s: Transaction, a) => s.table(a.table).delete(a.key),
-  "table.list": (s: Transaction, { table, ...rest }) => all(s.table(table).scan(rest)),
+  "table.list": (s: Transaction, { table, index, equal, reverse }) => all(s.table(table).scan({ index, equal, reverse })),
   enqueue: (s: Source, { keyspace, queue, payload, ...rest }) =>
     s instanceof Locus
       ? s.queue(queue, { keyspace }).enqueue(payload, rest)
