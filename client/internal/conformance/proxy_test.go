@@ -1,0 +1,233 @@
+//go:build integration
+
+package conformance
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/bench/cluster"
+	"github.com/locuskv/locus/internal/httprecord"
+)
+
+// fault says what happens to some requests, whichever node they are for. The first fault that matches a request applies.
+// A case fails if a fault has not happened as often as it says. The kinds are:
+//
+//	pass     Nothing happens, but the request is counted.
+//	refuse   The proxy answers with Status and Code.
+//	ignore   The request neither arrives nor gets an answer.
+//	delay    The connection breaks, and the request arrives only with the step deliver.
+//	drop     The connection breaks after Bytes of the response's body, or before its headers if that is 0.
+//	kill     Like drop, but the node gets SIGKILL first.
+//	freeze   Like drop, but the connection stays open, and all later requests for this node are ignored.
+type fault struct {
+	Kind string
+	// Match is applied to a text such as "POST /v1/txn keyed", whose last word stands for an Idempotency-Key.
+	Match *regexp.Regexp
+	Every int // applies to every nth of the matching requests; 0: to all
+	Times int // how often it happens; 0: at least once, until the step heal
+
+	Status, Bytes int
+	Code          string
+	// Signal names a counter of the times that it has happened. The connection does not break before Await is signalled.
+	Signal, Await string
+
+	matched, applied, happened int
+}
+
+// proxies has an HTTPS server for each node. They also provide TLS, because a node serves plain HTTP on loopback.
+type proxies struct {
+	t         *testing.T
+	urls      []string
+	transport http.RoundTripper
+	counters  *counters
+
+	mu      sync.Mutex // also guards the counts of the faults
+	faults  []*fault
+	frozen  []*cluster.Node
+	delayed []*http.Request
+}
+
+func startProxies(t *testing.T, n *nodes, mutualTLS bool, c *counters) *proxies {
+	certificate, err := tls.LoadX509KeyPair(n.certs+"/node-127.0.0.1.pem", n.certs+"/node-127.0.0.1.key")
+	require.NoError(t, err)
+	config := &tls.Config{Certificates: []tls.Certificate{certificate}}
+	if mutualTLS {
+		ca, err := os.ReadFile(n.certs + "/ca.pem")
+		require.NoError(t, err)
+		config.ClientAuth, config.ClientCAs = tls.RequireAndVerifyClientCert, x509.NewCertPool()
+		config.ClientCAs.AppendCertsFromPEM(ca)
+	}
+	// On a connection that it has reused, the transport would itself repeat a request with an Idempotency-Key.
+	p := &proxies{t: t, counters: c, transport: httprecord.Transport(t, &http.Transport{DisableKeepAlives: true})}
+	for _, node := range n.Nodes() {
+		s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if !p.serve(node, w, r) {
+				panic(http.ErrAbortHandler)
+			}
+		}))
+		s.TLS, s.Config.ErrorLog = config, log.New(io.Discard, "", 0)
+		s.StartTLS()
+		t.Cleanup(s.Close)
+		p.urls = append(p.urls, s.URL)
+	}
+	return p
+}
+
+func (p *proxies) add(args object) error {
+	delete(args, "op")
+	text, _ := json.Marshal(args) // it was decoded from JSON
+	f := &fault{Match: regexp.MustCompile(" /v1/")}
+	if err := decode(text, f); err != nil {
+		return err
+	}
+	if !slices.Contains(strings.Fields("pass refuse ignore delay drop kill freeze"), f.Kind) {
+		return fmt.Errorf("%q is not a kind of fault", f.Kind)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.faults = append(p.faults, f)
+	return nil
+}
+
+// heal ends all faults, and returns an error if one has happened too rarely.
+func (p *proxies) heal() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, f := range p.faults {
+		if want := max(f.Times, 1); f.happened < want {
+			return fmt.Errorf("the fault %s of %q has happened %d times, want %d", f.Kind, f.Match, f.happened, want)
+		}
+	}
+	p.faults, p.frozen = nil, nil
+	return nil
+}
+
+func (p *proxies) deliver(ctx context.Context) error {
+	p.mu.Lock()
+	delayed := p.delayed
+	p.delayed = nil
+	p.mu.Unlock()
+	for _, r := range delayed {
+		response, err := p.transport.RoundTrip(r.WithContext(ctx))
+		if err != nil {
+			return err
+		}
+		_, err = io.Copy(io.Discard, response.Body)
+		if err := cmp.Or(err, response.Body.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// serve handles a request, and reports whether the response is complete.
+func (p *proxies) serve(node *cluster.Node, w http.ResponseWriter, r *http.Request) bool {
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return false
+	}
+	out, err := http.NewRequestWithContext(r.Context(), r.Method, "http://"+node.Block().HTTP+r.RequestURI, bytes.NewReader(body))
+	if !assert.NoError(p.t, err) {
+		return false
+	}
+	out.Header = r.Header.Clone()
+	f := p.faultOf(node, r)
+	switch f.Kind {
+	case "pass":
+		p.happen(f, node, out)
+		return p.forward(w, out, func(body io.Reader) (int64, error) { return io.Copy(flushing{w}, body) })
+	case "refuse":
+		p.happen(f, node, out)
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(f.Status)
+		return json.NewEncoder(w).Encode(object{"code": f.Code, "message": "the proxy has refused the request"}) == nil
+	case "drop", "kill", "freeze":
+		if !p.forward(w, out, func(body io.Reader) (int64, error) { return io.CopyN(flushing{w}, body, int64(f.Bytes)) }) {
+			return false
+		}
+	}
+	p.happen(f, node, out)
+	if f.Kind == "ignore" || f.Kind == "freeze" {
+		<-r.Context().Done()
+	}
+	return false
+}
+
+func (p *proxies) faultOf(node *cluster.Node, r *http.Request) *fault {
+	text := r.Method + " " + r.RequestURI
+	if r.Header.Get("Idempotency-Key") != "" {
+		text += " keyed"
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if slices.Contains(p.frozen, node) {
+		return &fault{Kind: "ignore"}
+	}
+	for _, f := range p.faults {
+		if f.Match.MatchString(text) && (f.Times == 0 || f.applied < f.Times) {
+			if f.matched++; f.matched%max(f.Every, 1) == 0 {
+				f.applied++
+				return f
+			}
+		}
+	}
+	return &fault{Kind: "pass"}
+}
+
+// happen counts a fault, and brings about its lasting effects.
+func (p *proxies) happen(f *fault, node *cluster.Node, r *http.Request) {
+	p.mu.Lock()
+	switch f.happened++; f.Kind {
+	case "delay":
+		p.delayed = append(p.delayed, r)
+	case "freeze":
+		p.frozen = append(p.frozen, node)
+	case "kill":
+		assert.NoError(p.t, node.Kill())
+	}
+	p.mu.Unlock()
+	p.counters.add(f.Signal, 1)
+	if f.Await != "" {
+		p.counters.await(r.Context(), f.Await, 1)
+	}
+}
+
+// forward sends a request to its node. The response's headers leave with the first byte that relay writes, or at its end.
+func (p *proxies) forward(w http.ResponseWriter, r *http.Request, relay func(io.Reader) (int64, error)) bool {
+	response, err := p.transport.RoundTrip(r)
+	if err != nil {
+		return false
+	}
+	defer response.Body.Close()
+	maps.Copy(w.Header(), response.Header)
+	w.WriteHeader(response.StatusCode)
+	_, err = relay(response.Body)
+	return err == nil
+}
+
+type flushing struct{ w http.ResponseWriter }
+
+func (f flushing) Write(b []byte) (int, error) {
+	n, err := f.w.Write(b)
+	return n, cmp.Or(err, http.NewResponseController(f.w).Flush())
+}
