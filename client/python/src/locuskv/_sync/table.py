@@ -116,7 +116,7 @@ class Table(Source, Records[R]):
             return super()._list(fields)
         params = fields if "cursor" in fields else fields | {"snapshot": True}  # Only a scan begins without this field.
         reply = self._transport.send(Request("GET", wire.path("tables", self.name, "records"), params))
-        return reply.json() | {"at": reply.headers.get("Locus-Timestamp")}
+        return reply.json() | {"at": reply.headers.get("Locus-Timestamp", fields.get("at"))}
 
     def _run(self, verb: str, idempotency_key: str | None, arguments: list[Fields]) -> Any:
         operations = [{"op": f"table.{verb}", "table": self.name} | fields for fields in arguments]
