@@ -86,8 +86,3 @@ export class Defined<K extends Kind> {
 export function split<F>(first: object, second: F | undefined): [ProcedureOptions, F] {
   return second === undefined ? [{}, first as F] : [first, second];
 }
-
-/** A caller without an argument sends null. If the parameter at a position has a default value, that value applies. */
-export function orDefault<A>(argument: A, f: { length: number }, position: number): A {
-  return (argument === null && f.length <= position ? undefined : argument) as A;
-}

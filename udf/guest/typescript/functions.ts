@@ -1,17 +1,26 @@
 // Defines the functions that are called once for each request. They may be async, but nothing in the SDK needs `await`.
 
 import { changeOf, type Change, type EncodedChange } from "./change.js";
-import { Defined, orDefault, split, type Definition, type Kind, type Options, type ProcedureOptions } from "./definition.js";
+import { Defined, split, type Definition, type Kind, type Options, type ProcedureOptions } from "./definition.js";
 import { writeTx, type ReadTx, type WriteTx } from "./keys.js";
 import { procedureTx, type Tx } from "./procedure.js";
 
 type Body<T, A, R> = (tx: T, argument: A) => R | Promise<R>;
 type AnyBody = Body<never, never, unknown>;
 
+/** A caller without an argument sends null. If the parameter at a position has a default value, that value applies. */
+function orDefault<A>(argument: A, f: { length: number }, position: number): A {
+  return (argument === null && f.length <= position ? undefined : argument) as A;
+}
+
 function define<K extends Kind>(kind: K, options: ProcedureOptions, body: AnyBody): Defined<K> {
   if (typeof body !== "function") throw new TypeError("a definition takes its options first, and then a function");
   const tx = (kind === "procedure" ? procedureTx : writeTx) as never;
-  return new Defined(kind, options, (argument) => body(tx, orDefault(argument, body, 1)));
+  const defined = new Defined(kind, options, (argument) => body(tx, orDefault(argument, body, 1)));
+  if (kind === "procedure" && !defined.lines.some((line) => /^(table|keyspace) /.test(line))) {
+    throw new TypeError("the options of a procedure must have tables, keyspaces or readKeyspaces");
+  }
+  return defined;
 }
 
 /** Defines a function that only computes. It has no keys and no clock, and runs on any node. */

@@ -1,6 +1,6 @@
 // Defines the functions that run over all records of a span.
 
-import { Defined, escape, orDefault, split, type Definition, type Options } from "./definition.js";
+import { Defined, escape, split, type Definition, type Options } from "./definition.js";
 import { checkOptions } from "./errors.js";
 import { Format, host } from "./host.js";
 import { recordAt } from "./keys.js";
@@ -75,7 +75,10 @@ function define(kind: "range" | "map", all: AnyOptions, start: (argument: never,
     }
   };
   const over = names.length > 0 ? overRows : overValues;
-  const defined = new Defined(kind, options, (argument) => start(argument, (visit) => (bytes) => over(visit, bytes, argument)));
+  const defined = new Defined(kind, options, (given: unknown) => {
+    const argument = (given ?? undefined) as never; // so that the default values of parameters apply
+    return start(argument, (visit) => (bytes) => over(visit, bytes, argument));
+  });
   defined.lines.push(...lines.map((line) => `column ${line}`));
   return defined;
 }
@@ -104,7 +107,7 @@ export function range(first: object, second?: object): object {
   };
   return define("range", options, (argument, over) => {
     const run: Run = {
-      accumulator: init(orDefault(argument, init, 0)),
+      accumulator: init(argument),
       batch: over((a, b, c) => (run.accumulator = add(run.accumulator, a, b, c)) === undefined && lost("add")),
       merge: (other) => (run.accumulator = merge(run.accumulator, other)) === undefined && lost("merge"),
       result: () => result(run.accumulator, argument),

@@ -45,7 +45,7 @@ func TestLimitsAndFreshHeap(t *testing.T) {
 		{`const f = () => f() + 1; f()`, "RangeError: Maximum call stack size exceeded"},
 		{`const m = new Map(); return m.set(1, [[[m]]])`, "Maximum call stack size exceeded"},
 		{`let a = []; for (let i = 0; i < 2e4; i++) a = [a]; structuredClone(a)`, "Maximum call stack size exceeded"},
-		{`new Uint8Array(5e8)`, "main.ts:25: it needs more memory"},
+		{`new Uint8Array(5e8)`, "main.ts:26: it needs more memory"},
 		{`globalThis.a = [new Uint8Array(12e6)]; for (;;) a = {a}`, "it needs more memory"},
 		{`const s = "x".repeat(1e5); return [globalThis.a = new ArrayBuffer(12e6), Array(100).fill(s)]`, "it needs more memory"},
 		{`Array.prototype.join = null; globalThis.calls = 5; throw new Error("spoiled")`, "spoiled"},
@@ -85,7 +85,8 @@ func TestBuildErrors(t *testing.T) {
 		f + `self.a = new ArrayBuffer(7e6)`:                        `leaves too little memory`,
 		`export function f() {}`:                                   `exports no function`,
 		`export const f = sdk.procedure({keyspace: "a"}, () => 1)`: `main.js:1: TypeError: the option "keyspace" is none of`,
-		`export const f = sdk.procedure({}, () => 1)`:              `keyspace`,
+		`export const f = sdk.procedure({}, () => 1)`:              `must have tables, keyspaces`,
+		`export const f = sdk.readOnly({writes: []}, () => 1)`:     `manifest`,
 	} {
 		_, _, err := buildSource(t, source)
 		assert.ErrorContains(t, err, want, source)

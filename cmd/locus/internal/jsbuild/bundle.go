@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -42,7 +43,7 @@ func bundle(entry string, log io.Writer) (*script, error) {
 		// The variants of libraries for browsers need nothing from Node.js.
 		Platform: esbuild.PlatformBrowser, Define: map[string]string{"process.env.NODE_ENV": `"production"`},
 		Sourcemap: esbuild.SourceMapExternal, SourcesContent: esbuild.SourcesContentExclude, LegalComments: esbuild.LegalCommentsNone,
-		Plugins: []esbuild.Plugin{{Name: sdkSpace, Setup: provideSDK}},
+		Plugins: []esbuild.Plugin{{Name: sdkSpace, Setup: provideSDK}, {Name: "json", Setup: parseJSONFiles}},
 	})
 	if len(built.Errors) > 0 {
 		return nil, errors.New(strings.Join(describe(built.Errors), "\n"))
@@ -86,6 +87,15 @@ func provideSDK(b esbuild.PluginBuild) {
 	b.OnLoad(esbuild.OnLoadOptions{Filter: ".", Namespace: sdkSpace}, func(a esbuild.OnLoadArgs) (esbuild.OnLoadResult, error) {
 		text, err := fs.ReadFile(udf.GuestSources(), path.Join("guest/typescript", a.Path))
 		return esbuild.OnLoadResult{Contents: new(string(text)), Loader: esbuild.LoaderTS}, err
+	})
+}
+
+// parseJSONFiles leaves imported JSON files to the SDK's JSON.parse. As literals, their large integers would be rounded.
+func parseJSONFiles(b esbuild.PluginBuild) {
+	b.OnLoad(esbuild.OnLoadOptions{Filter: `\.json$`, Namespace: "file"}, func(a esbuild.OnLoadArgs) (esbuild.OnLoadResult, error) {
+		text, err := os.ReadFile(a.Path)
+		quoted, _ := json.Marshal(strings.TrimPrefix(string(text), "\ufeff"))
+		return esbuild.OnLoadResult{Contents: new(fmt.Sprintf("module.exports = JSON.parse(%s);", quoted)), Loader: esbuild.LoaderJS}, err
 	})
 }
 

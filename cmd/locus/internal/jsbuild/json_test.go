@@ -26,7 +26,7 @@ import (
 // The engine's own JSON.parse and JSON.stringify change most of these.
 const numbers = `"id":9007199254740993,"u":18446744073709551615,"huge":-123456789012345678901234567890,"price":1.10,"same":1.1,` +
 	`"whole":2.0,"two":2,"zero":-0,"z":0.00,"e":1E+2,"ms":1798110186123,"fine":0.12345678901234567890123,"over":1e400,"under":1e-400,` +
-	`"a":0.1,"b":0.10000000000000001,"money":90071992547409.93,"list":[1.50,3.0,3,{"x":9007199254740992}]`
+	`"a":0.1,"b":0.10000000000000001,"money":90071992547409.93,"cent":90071992547409.94,"list":[1.50,3.0,3,{"x":9007199254740992}]`
 
 func TestUntouchedNumbersStay(t *testing.T) {
 	for _, changed := range []string{
@@ -44,7 +44,7 @@ func TestValuesAsJSON(t *testing.T) {
 	for body, want := range map[string]string{
 		`return [r.id, r.ms, r.price, r.fine, r.money].map(x => typeof x)`:                                                                  `["bigint","number","number","object","number"]`,
 		`return [r.id + 1n, r.price * 2, r.fine * 0, r.whole === 2, r.e + 1]`:                                                               `[9007199254740994,2.2,0,true,101]`,
-		`return {moved: [r.money, r.id, r.fine, r.b]}`:                                                                                      `{"moved":[90071992547409.93,9007199254740993,0.12345678901234567890123,0.10000000000000001]}`,
+		`return {moved: [r.money, r.id, r.fine, r.cent]}`:                                                                                   `{"moved":[90071992547409.93,9007199254740993,0.12345678901234567890123,90071992547409.94]}`,
 		`return [new Set([2]).has(r.whole), "abc"[r.whole], String(r.whole)]`:                                                               `[true,"c","2"]`,
 		`return [1e20, 1e21, Decimal.from("19.90")]`:                                                                                        `[100000000000000000000.0,1e+21,19.90]`,
 		`return JSON.stringify([r.id, r.money, r.over, NaN], (k, v) => v)`:                                                                  `"[9007199254740993,90071992547409.93,1e400,null]"`,
@@ -53,6 +53,9 @@ func TestValuesAsJSON(t *testing.T) {
 		`return {u: undefined, f() {}, m: new Map([["a", new Set([1n])]]), d: new Date(0), b: new Uint8Array([97]), p: new Proxy([1], {})}`: `{"m":{"a":[1]},"d":"1970-01-01T00:00:00.000Z","b":"YQ==","p":[1]}`,
 		`return {total: r.missing + 1}`:                                                                                                     `the field "total" is NaN`,
 		`return {user: (async () => 1)()}`:                                                                                                  `the field "user" is a promise`,
+		`return [r.a === r.b, settings.id]`:                                                                                                 `[true,1234567890123456789]`,
+		`return [{toJSON: () => new Set([1])}, new Proxy({s: new Set([2])}, {}), JSON.rawJSON("3")]`:                                        `[[1],{"s":[2]},3]`,
+		`return new Map([[1, 1], ["1", 2]])`:                                                                                                `a Map with keys that are equal as strings`,
 		`return r.id + 1`:                                                                                                                   `an integer beyond 2^53 is read as a bigint`,
 		`r.self = r; return r`:                                                                                                              `the value contains itself`,
 		`return Decimal.from("1,\"x\":2")`:                                                                                                  `is not a JSON number`,

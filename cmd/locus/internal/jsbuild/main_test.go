@@ -67,7 +67,7 @@ func testModule(t testing.TB) []byte {
 		require.NoError(t, os.CopyFS(dir, os.DirFS("testdata")))
 		built, err := Build(t.Context(), filepath.Join(dir, "main.ts"), Options{CacheDir: cacheDir()})
 		require.NoError(t, err)
-		require.Len(t, built.Inputs, 2)
+		require.Len(t, built.Inputs, 3)
 		builtTestdata = built.Module
 	}
 	return builtTestdata

@@ -74,7 +74,7 @@ func TestProcedures(t *testing.T) {
 		{`try { people.insert(tx, {id: 999, email: "p1"}) } catch (e) { return [e instanceof Refusal, e.code, e.index] }`, `[true,"duplicate","email"]`},
 		{`return [[...people.scan(tx)].length, [...people.scan(tx, {limit: 101})].length, people.list(tx, {after: 248}).records.length]`, `[250,101,1]`},
 		{`people.insert(tx, {id: 999, email: "x"}, {ttl: 2000})`, `{"id":999,"email":"x"} for 2s`},
-		{`people.update(tx, 999, {})`, `failed (0): main.ts:25: Refusal: `},
+		{`people.update(tx, 999, {})`, `failed (0): main.ts:26: Refusal: `},
 		{`people.get(tx, [undefined])`, `field 1 of the key is undefined`},
 		{`tx.queue("mail").enqueue({to: tx.caller}, {delay: 1000})`, `{"to":"ann"}`},
 		{`tx.queue("mail").enqueue(new Uint8Array([255, 254, 253]))`, "\xff\xfe\xfd"},
@@ -119,8 +119,9 @@ func TestRangeFunctions(t *testing.T) {
 		require.NoError(t, json.Unmarshal(report.Result, &got))
 		assert.True(t, assert.ObjectsAreEqual(want, got), function)
 	}
-	data = records("a", "9007199254740993", "b", "0.12345678901234567890123", "c", "90071992547409.93", "d", "0.30000000000000004")
-	assert.Equal(t, `{"all":[0.12345678901234567890123,0.30000000000000004,90071992547409.93,9007199254740993],"decimals":2}`,
+	data = records("a", "9007199254740993", "b", "0.12345678901234567890123", "c", "90071992547409.93", "d", "0.30000000000000004", "e", "19.989999999999998")
+	assert.Contains(t, outcome(run(t, "withClass", local.Options{Records: data})), "cannot hold an instance of the class Sum")
+	assert.Equal(t, `{"all":[0.12345678901234567890123,0.30000000000000004,19.99,90071992547409.93,9007199254740993],"decimals":2}`,
 		outcome(run(t, "collect", local.Options{Records: data})))
 }
 
@@ -128,6 +129,7 @@ func TestMapFunctions(t *testing.T) {
 	const first = `{"a":{"b":9007199254740993},"f":0.5,"s":"é","ok":true,"j":[1.50]}`
 	o := local.Options{Records: records("a", first, "b", `{"f":"x","s":null}`), Expires: map[string]time.Time{"a": noon.Add(time.Hour)}, Now: noon}
 	assert.Equal(t, `{"id":"a","a.b":9007199254740993,"f":0.5,"s":"é","ok":true,"j":[1.50]};{"id":"b"};`, outcome(run(t, "rows", o)))
+	assert.Equal(t, 2, strings.Count(outcome(run(t, "repeat", o)), ";"), "a default argument")
 	o.Argument = []byte("2")
 	assert.Equal(t, strings.Repeat(`["a",`+first+`];`, 2)+strings.Repeat(`["b",{"f":"x","s":null}];`, 2), outcome(run(t, "repeat", o)))
 }
@@ -159,6 +161,8 @@ func TestErrors(t *testing.T) {
 		{`firstName([{}])`, `error: (-1): names.ts:10: TypeError: cannot read property 'first' of undefined`},
 		{`return Promise.resolve([{}]).then(firstName)`, `error: names.ts:10: TypeError`},
 		{`throw {a: 1}`, `error: it threw {"a":1}`},
+		{`new Date().toLocaleDateString(undefined, {timeZone: "Asia/Tokyo"})`, `error: functions have no Intl`},
+		{`return "a".localeCompare("b")`, `-1`},
 		{`fetch("x")`, `error: functions have no network`},
 		{`return new Promise(() => {})`, `error: a promise that nothing resolves`},
 		{`[1].forEach(async () => { tx.put("k", 1); throw new Error("half") })`, `error: Error: half`},

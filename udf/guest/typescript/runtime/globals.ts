@@ -57,6 +57,18 @@ function installRandom(): void {
   };
 }
 
+/** The engine would ignore a locale or a time zone, which a method takes after its first `own` arguments. */
+function refuseLocales(prototype: object, own: number, ...names: string[]): void {
+  const methods = prototype as Record<string, (...values: unknown[]) => unknown>;
+  for (const name of names) {
+    const method = methods[name]!;
+    methods[name] = function (...values) {
+      if (values[own] ?? values[own + 1]) throw new RangeError(`${name} takes no locale or options, because functions have no Intl`);
+      return method.apply(this, values);
+    };
+  }
+}
+
 export function installGlobals(): void {
   const log = (...values: unknown[]): void => void host.log(values.map(show).join(" ").toWellFormed());
   Object.assign(globalThis, {
@@ -69,6 +81,9 @@ export function installGlobals(): void {
   });
   Object.assign(Error, { stackTraceLimit: 24 }); // enough to reach the function from inside most libraries
   installRandom();
+  refuseLocales(Date.prototype, 0, "toLocaleString", "toLocaleDateString", "toLocaleTimeString");
+  refuseLocales(Number.prototype, 0, "toLocaleString");
+  refuseLocales(String.prototype, 1, "localeCompare");
 }
 
 export function endBuild(): void {

@@ -7,7 +7,7 @@ import type { Run } from "../span.js";
 import { bytesOf } from "../tuple.js";
 import { endBuild, installGlobals } from "./globals.js";
 import { fail } from "./report.js";
-import { deserialize, exact, installJSON, serialize, special } from "./values.js";
+import { checkAccumulator, deserialize, exact, installJSON, serialize, special } from "./values.js";
 
 const functions: Defined<Kind>[] = [];
 let manifest = "locus 1\n";
@@ -35,7 +35,10 @@ Object.assign((globalThis as unknown as { $hooks: object }).$hooks, {
   init: (index: number, argument: never): unknown => (run = functions[index]!.start(argument) as Run),
   batch: (bytes: Uint8Array): unknown => settle(run.batch(bytes)),
   merge: (bytes: Uint8Array): unknown => settle(run.merge!(deserialize<never>(bytes))),
-  encode: (): Uint8Array => serialize(run.accumulator),
+  encode(): Uint8Array {
+    checkAccumulator(run.accumulator);
+    return serialize(run.accumulator);
+  },
   result: (): unknown => settle(run.result!()),
   rejected: (promise: unknown, reason: unknown, handled: boolean): unknown =>
     handled ? unhandled.delete(promise) : unhandled.set(promise, reason),

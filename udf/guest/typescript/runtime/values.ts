@@ -31,17 +31,31 @@ export function special(value: unknown, name: string | undefined, format: Format
     if (typeof value === "number") refuse(`${value}, which JSON cannot hold`);
     if (value instanceof Promise) refuse("a promise that lacks an await");
     if (value instanceof Date && Number.isNaN(value.getTime())) refuse("an invalid Date");
-    if (value instanceof Map) return write(Object.fromEntries(value));
     if (value instanceof Uint8Array) return write(toBase64(value));
-    const object = value as object;
-    if (Symbol.iterator in object && !("toJSON" in object) && !(object instanceof String)) {
-      return write([...(object as Iterable<unknown>)]);
+    const object = value as { toJSON?: unknown };
+    if (typeof object.toJSON === "function") return write(object.toJSON(name ?? ""));
+    if (value instanceof Map) {
+      const fields: object = Object.fromEntries(value);
+      return Object.keys(fields).length === value.size ? write(fields) : refuse("a Map with keys that are equal as strings");
     }
+    if (Symbol.iterator in object && !(object instanceof String)) return write([...(object as Iterable<unknown>)]);
+    const isProxy = Object.prototype.toString.call(object) === "[object Object]" && !("rawJSON" in object);
+    if (isProxy) return write({ ...object });
   }
   return stringifyExactly(value) ?? "";
 }
 
-/** Encodes an accumulator. */
+/** Refuses an accumulator whose objects would lose their classes. Groups are alike, so the first of each is checked. */
+export function checkAccumulator(value: unknown, depth = 0): void {
+  if (typeof value !== "object" || value === null || ArrayBuffer.isView(value) || depth > 3) return;
+  const type: { name: string } = Object.getPrototypeOf(value)?.constructor ?? Object;
+  if (![Object, Array, Map, Set, Date, RegExp, ArrayBuffer, Decimal].some((known) => known === type)) {
+    throw new TypeError(`an accumulator is copied between nodes, so it cannot hold an instance of the class ${type.name}`);
+  }
+  const isList = value instanceof Map || value instanceof Set || Array.isArray(value);
+  for (const part of isList ? [value.values().next().value] : Object.values(value).slice(0, 8)) checkAccumulator(part, depth + 1);
+}
+
 export function serialize(value: unknown): Uint8Array {
   try {
     return host.convert(Format.clone, [value, Decimal.used], Format.bytes);

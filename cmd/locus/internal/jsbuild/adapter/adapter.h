@@ -23,7 +23,7 @@ typedef struct { Byte *p; uint32_t n; } Slice;
 
 /* entry.c: the exports of the ABI, and the calls of the SDK. */
 extern Context *js;
-extern Atom to_json, decimal_text, decimal_mark;
+extern Atom to_json, to_precision, decimal_text, decimal_mark;
 typedef enum { MANIFEST, CALL, INIT, BATCH, MERGE, ENCODE, RESULT, FAIL, REJECTED, EXACT, SPECIAL, TUPLE, HOOKS } Hook;
 /* hook calls a function of the SDK. It borrows the arguments. */
 Value hook(Hook, Value, Value, Value);

@@ -48,6 +48,7 @@ Byte *ENGINE(JS_WriteObject)(Context *, uint32_t *n, Value, int flags);
 Value ENGINE(JS_ReadObject)(Context *, const Byte *, uint32_t n, int flags);
 void ENGINE(js_free)(Context *, void *);
 Value ENGINE(JS_NewCFunction2)(Context *, int slot, const char *name, int arguments, int kind, int magic);
+Value ENGINE(JS_Invoke)(Context *, Value self, Atom method, int n, Value *arguments);
 Value ENGINE(JS_Call)(Context *, Value function, Value self, int n, Value *arguments);
 
 void ENGINE(JS_SetHostPromiseRejectionTracker)(Runtime *, int slot, void *);

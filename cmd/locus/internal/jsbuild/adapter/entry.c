@@ -3,7 +3,7 @@
 #include "imports.h"
 
 Context *js;
-Atom to_json, decimal_text, decimal_mark;
+Atom to_json, to_precision, decimal_text, decimal_mark;
 
 static const char *const hook_names[HOOKS] = {"manifest", "call", "init", "batch", "merge", "encode", "result", "fail",
                                               "rejected", "exact", "special", "tuple"};
@@ -69,6 +69,7 @@ static void start_engine(int slot) {
     JS_SetPropertyStr(js, JS_GetGlobalObject(js), "$hooks", JS_DupValue(js, hooks = JS_NewObject(js)));
     for (int h = 0; h < HOOKS; h++) hook_atoms[h] = JS_NewAtom(js, hook_names[h]);
     to_json = JS_NewAtom(js, "toJSON");
+    to_precision = JS_NewAtom(js, "toPrecision");
     decimal_text = JS_NewAtom(js, "$decimal");
     decimal_mark = JS_NewAtom(js, "$notJSON");
 }

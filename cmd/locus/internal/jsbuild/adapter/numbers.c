@@ -7,7 +7,8 @@
  * A spelling is looked up by the double and by its place, then by the double and the field's name, and then by the double alone.
  * So it also survives a copy such as {...record}. The engine tags 2 as an integer and 2.0 as a float, and copies keep the tag.
  *
- * Invariant: all remembered spellings of a double have the same digits. A lookup can thus miss a spelling, but not a value. */
+ * Invariant: all remembered spellings of a double have the same digits, or are both ways to print that double, such as 19.99
+ * and 19.989999999999998. A lookup can thus miss a spelling, but not a value. */
 #include "adapter.h"
 
 #define MAX_SAFE 9007199254740991
@@ -86,14 +87,24 @@ static Value new_exact(Slice text, bool integer) {
     return v;
 }
 
-/* unremembered returns a double if the engine would write the same digits for it, and otherwise a Decimal. */
-static Value unremembered(Value v, Slice text) {
+/* has_digits reports whether String(v) has some digits, and frees v. */
+static bool has_digits(Value v, uint64_t digits) {
     uint32_t n;
-    const Byte *written = JS_ToCStringLen2(js, &n, v, false);
-    if (!written) return EXCEPTION;
-    bool same = digits_of(written, n) == digits_of(text.p, text.n);
-    JS_FreeCString(js, written);
-    return same ? v : new_exact(text, false);
+    const Byte *text = JS_ToCStringLen2(js, &n, v, false);
+    bool same = text && digits_of(text, n) == digits;
+    JS_FreeCString(js, text);
+    release(v);
+    return same;
+}
+
+/* is_printed reports whether programs print a double with these digits: with the fewest that identify it, or with 17. */
+static bool is_printed(Value v, uint64_t digits) {
+    return has_digits(v, digits) || has_digits(JS_Invoke(js, v, to_precision, 1, &(Value){INT(17)}), digits);
+}
+
+static bool same_number(const Spelling *s, Slice text) {
+    uint64_t a = digits_of(s->text, s->n), b = digits_of(text.p, text.n);
+    return a == b || (is_printed(s->value, a) && is_printed(s->value, b));
 }
 
 /* remember returns the value for a double that was read at a place. */
@@ -101,7 +112,7 @@ static Value remember(Value v, Slice text, const Place *at) {
     if (spelling_count >= 2 * bucket_count && !add_buckets()) return JS_ThrowOutOfMemory(js);
     Spelling *first = *find(v, 0, 0), *near = first ? find_near(first, at) : 0;
     if (near && near->n == text.n && memcmp(near->text, text.p, text.n) == 0) return v;
-    if (first && digits_of(first->text, first->n) != digits_of(text.p, text.n)) return new_exact(text, false);
+    if (first && !same_number(first, text)) return new_exact(text, false);
     Spelling *s = malloc(sizeof *s + text.n);
     if (!s) return JS_ThrowOutOfMemory(js);
     if (near && near->place.holder) { /* it is from a freed object with the same address */
@@ -190,7 +201,8 @@ Value read_number(Byte **at, const Place *place) {
     if (n.count > 0 && !__builtin_isnormal(x)) return new_exact(text, false);
     Value v = __builtin_bit_cast(Value, x) - FLOAT_OFFSET;
     if (keep_spellings) return remember(v, text, place);
-    return n.integer || n.significant <= 15 ? v : unremembered(v, text); /* every double holds 15 digits */
+    bool holds = n.integer || n.significant <= 15 || is_printed(v, digits_of(text.p, text.n)); /* every double holds 15 digits */
+    return holds ? v : new_exact(text, false);
 }
 
 bool write_integer(Buffer *b, int64_t n) {

@@ -5,6 +5,7 @@ import {
   type Change, type Span,
 } from "@locuskv/functions";
 import { firstName } from "./names.js";
+import settings from "./settings.json" with { type: "json" };
 
 type Counted = { n: number; [field: string]: unknown };
 
@@ -21,7 +22,7 @@ export const bumpLarge = procedure({ keyspaces: ["default"] }, (tx) => {
 });
 
 // These run the source in their argument, so that a test has its code beside the expected result.
-const sdk = { Decimal, FunctionError, Refusal, pack, unpack, table, firstName };
+const sdk = { Decimal, FunctionError, Refusal, pack, unpack, table, firstName, settings };
 const evaluate = (tx: unknown, code: string): unknown => new Function("tx", ...Object.keys(sdk), code)(tx, ...Object.values(sdk));
 export const compute = pure((code: string) => evaluate(undefined, code));
 export const onKey = readWrite(evaluate);
@@ -60,12 +61,17 @@ export const collect = range({
   result: (all) => ({ all: all.sort(), decimals: all.filter((value) => value instanceof Decimal).length }),
 });
 
+class Sum {
+  n = 0;
+}
+export const withClass = range({ init: () => new Map<string, Sum>(), add: (sums, _, key) => sums.set(key, new Sum()), merge: (a) => a });
+
 export const hoard = range(
   { format: "bytes" },
   { init: (): Uint8Array[] => [], add: (all, value: Uint8Array) => [...all, value], merge: (all) => all },
 );
 
-export const repeat = map((value, key, times: number) => Array.from({ length: times }, () => [key, value]));
+export const repeat = map((value, key, times: number = 1) => Array.from({ length: times }, () => [key, value]));
 
 export const rows = map(
   { columns: { id: "key", "a.b": "integer", f: "number", s: "string", ok: "boolean", j: "json" } },
