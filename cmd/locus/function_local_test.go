@@ -120,14 +120,14 @@ func TestFnNew(t *testing.T) {
 	t.Chdir(t.TempDir())
 	a := locus(t, nil, "fn", "new", "--lang", "rust", "adder")
 	require.Zero(t, a.code, a.err)
-	require.Contains(t, a.out, "made adder: 11 files; see adder/README.md\n")
+	require.Contains(t, a.out, "made adder: 12 files; see adder/README.md\n")
 	require.FileExists(t, "adder/locus/src/lib.rs")
 	a = locus(t, nil, "fn", "new", "--lang", "c", "adder")
 	require.Equal(t, 1, a.code)
 	require.Equal(t, "adder exists and is not empty\n", a.err)
 	a = locus(t, nil, "fn", "new", "--lang", "c", "other", "-o", "json")
 	require.Zero(t, a.code, a.err)
-	require.JSONEq(t, `{"folder":"other","files":["README.md","build.sh","data.jsonl","locus.h","other.c","totals/sales.jsonl","totals/totals.c"]}`, a.out)
+	require.JSONEq(t, `{"folder":"other","files":["README.md","build.sh","data.jsonl","locus.h","other.c","tests.txt","totals/sales.jsonl","totals/totals.c"]}`, a.out)
 }
 
 func TestFnTestOnSeveralKeys(t *testing.T) {

@@ -114,8 +114,8 @@ func (r *tour) take(t *testing.T, s tourStep) {
 	case s.starts():
 		r.startNode(t, s.command)
 		return
-	case strings.HasSuffix(s.command, "/build.sh"):
-		r.skipBuild(t, s.command)
+	case strings.HasPrefix(s.command, "locus fn build "):
+		r.skipBuild(t, strings.TrimPrefix(s.command, "locus fn build "))
 	}
 	require.NotEmpty(t, r.nodes, "the README has started no node yet")
 	// A command that follows a log would run until Ctrl-C. TestFunctionLogs tests that.
@@ -185,13 +185,13 @@ func (r *tour) skipInstall(t *testing.T, command string) {
 
 // skipBuild skips the build of a function in C if there is no compiler for it. An equivalent function takes its place,
 // so that the commands after it are still tested.
-func (r *tour) skipBuild(t *testing.T, command string) {
-	require.FileExists(t, filepath.Join(r.dir, command))
+func (r *tour) skipBuild(t *testing.T, project string) {
+	folder := filepath.Join(r.dir, project)
+	require.DirExists(t, folder)
 	for _, tool := range []string{"clang", "wasm-ld"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			module, err := os.ReadFile(guestModules + "go/counter.wasm")
 			require.NoError(t, err)
-			folder := filepath.Join(r.dir, filepath.Dir(command))
 			require.NoError(t, os.WriteFile(filepath.Join(folder, filepath.Base(folder)+".wasm"), module, 0o600))
 			testflag.Missing(t, tool)
 		}
@@ -201,5 +201,5 @@ func (r *tour) skipBuild(t *testing.T, command string) {
 // withoutBuild removes from an answer what depends on the compiler of a function: its size and its fuel.
 func withoutBuild(answer string) string {
 	answer = regexp.MustCompile(`(?m)^(fuel +)[\d,]+$`).ReplaceAllString(answer, "${1}N")
-	return regexp.MustCompile(`(?m)^(registered .*, )[\d.]+ [kM]B\)$`).ReplaceAllString(answer, "${1}SIZE)")
+	return regexp.MustCompile(`(?m)^(registered .*, |built .*\()[\d.]+ [kM]B\)$`).ReplaceAllString(answer, "${1}SIZE)")
 }

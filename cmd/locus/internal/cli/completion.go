@@ -77,7 +77,7 @@ func (env *Env) arguments(cmd *cobra.Command, args []string, typed string) ([]co
 	switch {
 	case strings.HasPrefix(word, "FILE.wasm"), cmd.Name() == "register":
 		return []cobra.Completion{"wasm"}, cobra.ShellCompDirectiveFilterFileExt
-	case strings.HasPrefix(word, "FILE"):
+	case strings.HasPrefix(word, "FILE"), strings.HasPrefix(word, "DIR"):
 		return nil, cobra.ShellCompDirectiveDefault
 	case word == "REPO":
 		return nil, cobra.ShellCompDirectiveFilterDirs

@@ -1,4 +1,4 @@
-// Package fncmd implements "locus fn", which creates, tests, registers, calls and inspects functions.
+// Package fncmd implements "locus fn", which creates, builds, tests, registers, calls and inspects functions.
 package fncmd
 
 import (
@@ -22,7 +22,7 @@ import (
 func FunctionCommand(env *cli.Env) *cobra.Command {
 	return cli.CommandGroup("fn", "Register, list, call and run functions",
 		"  locus fn call square 5\n  locus fn run flights-delays -k flights",
-		functionNew(env), FunctionTest(env),
+		functionNew(env), functionBuild(env), FunctionTest(env), functionDev(env),
 		functionRegister(env), functionList(env), functionDescribe(env), functionActivate(env), functionRollback(env), functionRemove(env),
 		functionCall(env), jobcmd.FunctionApply(env), functionRun(env), functionLogs(env), functionStats(env))
 }

@@ -38,7 +38,7 @@ func (d *TrialData) declare(o Trial) error {
 		if !ok {
 			return fmt.Errorf("--table %q must be NAME=FILE, with the table's definition in FILE", flag)
 		}
-		definition, err := os.ReadFile(file)
+		definition, err := os.ReadFile(o.path(file))
 		if err != nil {
 			return fmt.Errorf("--table %s: %w", name, err)
 		}
@@ -82,7 +82,7 @@ func TrialRecords(env *cli.Env, o Trial) (d TrialData, err error) {
 		d.keyspaces = make(map[string][]local.Record)
 		recordOf = d.intoKeyspaces(recordOf, env.Keyspace)
 	}
-	in, err := input.Open(o.Data, input.Options{Stdin: env.In, Encoding: o.encoding})
+	in, err := input.Open(o.path(o.Data), input.Options{Stdin: env.In, Encoding: o.encoding})
 	if err != nil {
 		return d, err
 	}

@@ -12,9 +12,11 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/cmd/locus/internal/project"
 	"github.com/locuskv/locus/cmd/locus/internal/scaffold"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/local"
@@ -24,15 +26,18 @@ func functionNew(env *cli.Env) *cobra.Command {
 	var language string
 	c := &cobra.Command{
 		Use: "new NAME", Short: "Create a project that builds a WebAssembly function",
-		Long: "Create a folder NAME with the source of a function in Go, Rust or C, its build script, the SDK, and a README.\n" +
-			"The build needs no network, and \"locus fn register\" takes the resulting module as it is.",
-		Example: "  locus fn new --lang go counter\n  locus fn new --lang c counter && counter/build.sh && locus fn test counter/counter.wasm --key visits 5",
+		Long: "Create a folder NAME with the source of a function in TypeScript, Go, Rust or C, its tests, the SDK, and a README.\n" +
+			"A TypeScript project needs \"npm install\" once. Apart from that, \"locus fn build\" needs no network.",
+		Example: "  locus fn new --lang ts shop\n  locus fn new --lang c counter && locus fn test counter",
 		Args:    cli.ExactArgs(1),
 	}
-	c.Flags().StringVar(&language, "lang", "", "go, rust or c (required)")
+	c.Flags().StringVar(&language, "lang", "", "ts, go, rust or c (required)")
 	c.RunE = func(_ *cobra.Command, args []string) error {
 		if language == "" {
-			return errors.New("--lang is required: go, rust or c")
+			return errors.New("--lang is required: ts, go, rust or c")
+		}
+		if language == "typescript" {
+			language = "ts"
 		}
 		files, err := scaffold.Write(args[0], language, args[0])
 		if err != nil {
@@ -44,13 +49,17 @@ func functionNew(env *cli.Env) *cobra.Command {
 				Files  []string `json:"files"`
 			}{args[0], files})
 		}
-		_, err = fmt.Fprintf(env.Out, "made %s: %d files; see %[1]s/README.md\n  %[1]s/build.sh\n  locus fn test %[1]s/%[1]s.wasm --key visits --data %[1]s/data.jsonl 5\n", args[0], len(files))
+		steps := "  locus fn test\n  locus fn dev\n"
+		if language == "ts" {
+			steps = "  npm install\n" + steps
+		}
+		_, err = fmt.Fprintf(env.Out, "made %s: %d files; see %[1]s/README.md\n  cd %[1]s\n%[3]s", args[0], len(files), steps)
 		return err
 	}
 	return c
 }
 
-// trial holds the flags of "fn test".
+// Trial holds the flags of "fn test".
 type Trial struct {
 	Data                                string
 	function, dataKey, format, encoding string
@@ -58,13 +67,23 @@ type Trial struct {
 	tables, queues                      []string
 	group, home, caller                 string
 	ranges                              int
+	dir                                 string // the directory that the names of files are relative to, if not the current one
 }
 
 func FunctionTest(env *cli.Env) *cobra.Command {
 	var o Trial
 	c := &cobra.Command{
-		Use: "test FILE.wasm [ARG]", Short: "Run a function of a module on the records of a file, without a cluster",
-		Long: `Run a function of a module locally, without a cluster, with the same limits and capabilities as on a node. The command prints
+		Use: "test [DIR [FUNCTION]|FILE.wasm] [ARG]", Short: "Run the tests of a project, or one function, without a cluster",
+		Long: `With DIR alone, or in a project's directory, build the project and run its tests: the calls in tests.txt, and then "npm test"
+or "go test" if it has them. A call is a function with this command's flags and argument, and begins with fresh data. The lines
+after it must be in its output. It must succeed, unless a line has "error" and a part of the message:
+
+  $ add --key visits --data data.jsonl 5
+  result 42
+  $ add --key visits '"five"'
+  error must be a number
+
+With FUNCTION or FILE.wasm, run one function with the same limits and capabilities as on a node. The command prints
 the function's result, its writes and log lines, and the fuel that it used. Nothing is stored.
 
 A function on a key needs --key, or --group with the prefix of a group. Range and map functions get all records. The compiled
@@ -80,18 +99,61 @@ A procedure needs --home. Each record belongs to the keyspace in its field "keys
 record such as {"table":"orders","record":{"id":7}} is put into a table, which --table must define.
 
 The argument is JSON, and null if it is missing. For a function with another codec it is passed as raw bytes.`,
-		Example: "  locus fn test square.wasm 5\n" +
+		Example: "  locus fn test\n  locus fn test . add --key visits 5\n  locus fn test square.wasm 5\n" +
 			"  locus fn test counter.wasm --key visits --data records.jsonl 5\n" +
 			"  locus fn test flights.wasm --data flights.csv.gz --data-key origin/date:10/seq",
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) < 1 || len(args) > 2 {
-				return fmt.Errorf("%s takes a file and at most one argument, not %d: locus %s", cmd.CommandPath(), len(args), cli.UseLine(cmd))
-			}
-			return nil
-		},
+		Args: trialArguments,
 	}
+	c.Flags().StringVar(&o.function, "function", "", "name of the function, if FILE.wasm has several")
+	o.addFlags(c)
+	c.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := o.check(); err != nil {
+			return err
+		}
+		if namesProject(args) {
+			return tryProject(env, cmd, o, args)
+		}
+		// Files are usually named after their function.
+		if name := strings.TrimSuffix(filepath.Base(args[0]), ".wasm"); !strings.ContainsFunc(name, notInName) {
+			o.function = cmp.Or(o.function, name)
+		}
+		module, err := os.ReadFile(args[0])
+		if err != nil {
+			return err
+		}
+		return tryFunction(cmd.Context(), env, cmd, o, module, args[1:])
+	}
+	return c
+}
+
+// namesProject reports whether the arguments of "fn test" name a project, and not a module.
+func namesProject(args []string) bool {
+	if len(args) == 0 {
+		return true
+	}
+	info, err := os.Stat(args[0])
+	if err != nil { // both forms report the missing file, if they accept the arguments
+		return len(args) > 2 && filepath.Ext(args[0]) != ".wasm"
+	}
+	return info.IsDir() || project.IsScript(args[0])
+}
+
+func trialArguments(cmd *cobra.Command, args []string) (err error) {
+	isProject := namesProject(args)
+	if len(args) > 3 || len(args) > 2 && !isProject {
+		return fmt.Errorf("%s passes at most one argument to the function: locus %s", cmd.CommandPath(), cli.UseLine(cmd))
+	}
+	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		if isProject && f.Changed && (len(args) < 2 || f.Name == "function") {
+			err = fmt.Errorf("--%s needs FILE.wasm; to call a function of a project: locus fn test DIR FUNCTION [ARG]", f.Name)
+		}
+	})
+	return err
+}
+
+// addFlags adds the flags that describe a call.
+func (o *Trial) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&o.function, "function", "", "name of the function, if the module has several")
 	f.Var(&o.keys, "key", "the key that the function is called on; repeat it for several keys")
 	f.StringVar(&o.group, "group", "", "the prefix of a group that the function is called on")
 	f.StringVar(&o.home, "home", "", "the home key of a procedure")
@@ -103,27 +165,27 @@ The argument is JSON, and null if it is missing. For a function with another cod
 	f.StringVar(&o.format, "format", "", "csv, json or lines; default: detected from the start of the file")
 	f.StringVar(&o.encoding, "encoding", "", "character encoding of --data, for example windows-1252; default: detect UTF-8 or UTF-16")
 	f.IntVar(&o.ranges, "ranges", 3, "number of ranges to split the records into, for a range function")
-	c.RunE = func(cmd *cobra.Command, args []string) error { return tryFunction(env, cmd, o, args) }
-	return c
 }
 
-func tryFunction(env *cli.Env, cmd *cobra.Command, o Trial, args []string) error {
-	if o.function == "" { // files are usually named after their function
-		o.function = strings.TrimSuffix(filepath.Base(args[0]), ".wasm")
-		if strings.ContainsFunc(o.function, notInName) {
-			o.function = ""
-		}
-	}
+func (o *Trial) check() error {
 	if o.ranges < 1 {
 		return fmt.Errorf("--ranges %d is less than 1", o.ranges)
 	}
 	if len(o.keys) > 0 && o.group != "" {
 		return errors.New("--key and --group cannot be used together")
 	}
-	module, err := os.ReadFile(args[0])
-	if err != nil {
-		return err
+	return nil
+}
+
+func (o *Trial) path(file string) string {
+	if o.dir == "" || filepath.IsAbs(file) {
+		return file
 	}
+	return filepath.Join(o.dir, file)
+}
+
+// tryFunction runs a function and prints its report. args has its argument, if there is one.
+func tryFunction(ctx context.Context, env *cli.Env, cmd *cobra.Command, o Trial, module []byte, args []string) error {
 	env.Tuple = env.Tuple || cmd.Flags().Changed("table") && !env.Hex // no cluster can say that the keyspace has tables
 	list, err1 := o.keys.parse(env)
 	group, err2 := env.Keys().Parse(o.group)
@@ -140,10 +202,9 @@ func tryFunction(env *cli.Env, cmd *cobra.Command, o Trial, args []string) error
 		return err
 	}
 	var argument []byte
-	if len(args) > 1 {
-		argument = []byte(args[1])
+	if len(args) > 0 {
+		argument = []byte(args[0])
 	}
-	ctx := cmd.Context()
 	if cmd.Flags().Changed("timeout") { // otherwise the amount of data bounds the run, and fuel bounds the function
 		limited, cancel := env.WithTimeout(ctx)
 		defer cancel()

@@ -100,9 +100,11 @@ func escapedOnce(text string) string {
 type logReader struct {
 	*cli.Env
 	name    string
-	version uint32 // 0: all
-	failed  bool   // leave out calls that succeeded
-	crashed bool   // also leave out those that are known to have failed without a crash
+	label   string    // names the function in the output, if that has the logs of several
+	since   time.Time // leave out earlier calls
+	version uint32    // 0: all
+	failed  bool      // leave out calls that succeeded
+	crashed bool      // also leave out those that are known to have failed without a crash
 	last    *client.FunctionLog
 	known   bool   // the function has or had this version
 	warned  string // the latest warning that was printed
@@ -117,7 +119,7 @@ func (l *logReader) read(ctx context.Context, db *client.DB) error {
 		}
 		l.last = log
 		for _, c := range log.Calls {
-			if l.version == 0 || c.Version == l.version {
+			if (l.version == 0 || c.Version == l.version) && !c.Time.Before(l.since) {
 				l.known = true
 				if err := l.print(c); err != nil {
 					return &brokenOutput{err}
@@ -194,6 +196,7 @@ type LoggedJSON struct {
 	Error    string    `json:"error,omitempty"`
 	Failure  string    `json:"failure,omitempty"`
 	Missing  uint64    `json:"missing,omitempty"`
+	Function string    `json:"function,omitempty"`
 }
 
 func (l *logReader) print(c client.LoggedCall) error {
@@ -209,7 +212,7 @@ func (l *logReader) print(c client.LoggedCall) error {
 	}
 	if l.JSON() {
 		return output.JSONLine(l.Out, LoggedJSON{
-			c.Time.UTC(), uint64(c.Node), c.Version, uint64(c.Range), c.Keyspace, key, c.ID, c.Lines, c.Error, c.Failure, c.Missing,
+			c.Time.UTC(), uint64(c.Node), c.Version, uint64(c.Range), c.Keyspace, key, c.ID, c.Lines, c.Error, c.Failure, c.Missing, l.label,
 		})
 	}
 	where := "-"
@@ -222,6 +225,9 @@ func (l *logReader) print(c client.LoggedCall) error {
 	version := "native"
 	if c.Version != 0 {
 		version = "v" + strconv.FormatUint(uint64(c.Version), 10)
+	}
+	if l.label != "" {
+		version = l.label + " " + version
 	}
 	head := fmt.Sprintf("%s s%d %s %s: ", c.Time.UTC().Format("2006-01-02T15:04:05.000Z"), c.Node, version, where)
 	var text strings.Builder

@@ -50,10 +50,10 @@ func rustHasTarget(rustc string) bool {
 	return len(libs) > 0
 }
 
-// TestProjects: a new project builds in each language, and its function runs. It is the same function in all languages.
+// TestProjects: a new project builds in each compiled language, and its function runs. It is the same in all of them.
 func TestProjects(t *testing.T) {
 	t.Parallel()
-	for _, language := range Languages {
+	for _, language := range []string{"go", "rust", "c"} {
 		t.Run(language, func(t *testing.T) {
 			t.Parallel()
 			dir := filepath.Join(t.TempDir(), "deep", "my-adder")

@@ -17,11 +17,11 @@ import (
 	"github.com/locuskv/locus/udf"
 )
 
-//go:embed templates
+//go:embed all:templates
 var templates embed.FS
 
 // Languages lists the languages with an SDK.
-var Languages = []string{"go", "rust", "c"}
+var Languages = []string{"ts", "go", "rust", "c"}
 
 // maxName is the maximum length of a function's name in bytes.
 const maxName = 100
@@ -104,6 +104,7 @@ func contents(language, name string) (map[string][]byte, error) {
 
 // sdk maps the directories of an SDK in udf.GuestSources to their places in a project.
 var sdk = map[string]map[string]string{
+	"ts":   {"guest/typescript": "locus", "guest/typescript/runtime": "locus/runtime"},
 	"c":    {"guest/c": "."},
 	"rust": {"guest/rust": "locus", "guest/rust/src": "locus/src"},
 	"go": {

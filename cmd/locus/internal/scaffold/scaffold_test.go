@@ -19,7 +19,7 @@ func TestWrite(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "deep", "my-adder")
 			files, err := Write(dir, language, "my-adder")
 			require.NoError(t, err)
-			require.Contains(t, files, "build.sh")
+			require.Contains(t, files, "tests.txt")
 			require.Contains(t, files, "README.md")
 			for _, f := range files {
 				text, err := os.ReadFile(filepath.Join(dir, f))
@@ -39,7 +39,7 @@ func TestWriteRefuses(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(full, "there"), nil, 0o600))
 	file := filepath.Join(full, "there")
 	for _, c := range []struct{ dir, language, name, want string }{
-		{t.TempDir(), "zig", "f", `unknown language "zig": must be one of go, rust, c`},
+		{t.TempDir(), "zig", "f", `unknown language "zig": must be one of ts, go, rust, c`},
 		{t.TempDir(), "go", "", "the name is empty"},
 		{t.TempDir(), "go", "a/b", `the name "a/b" may contain only letters, digits, '-' and '_', and must begin with a letter or digit`},
 		{t.TempDir(), "go", "-a", `the name "-a" may contain only`},

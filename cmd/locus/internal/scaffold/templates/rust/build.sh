@@ -14,7 +14,7 @@ for candidate in ${RUSTC:-rustc /usr/bin/rustc}; do
 	if [ -z "$rustc" ] && has_target "$candidate"; then rustc=$candidate; fi
 done
 if [ -z "$rustc" ]; then
-	echo "build.sh: no rustc with the target $target: see the first lines of build.sh" >&2
+	echo "build.sh: no rustc with the target $target: run 'rustup target add $target'" >&2
 	exit 1
 fi
 flags="--edition 2021 --target $target -C opt-level=3 -C panic=abort -C target-feature=+bulk-memory"
