@@ -1,5 +1,5 @@
-// Command tickets is the WebAssembly module of a ticketing service for several tenants. README.md shows how to build and
-// use it.
+// Command tickets is functions/main.ts in Go, so that the tests can run the ticketing service in fake time.
+// "locus fn build examples/tickets" builds it as a module.
 package main
 
 import (
