@@ -14,9 +14,9 @@ _MAX_WAIT = 600  # seconds; the limit of the HTTP API for one request
 
 
 class AsyncLock:
-    """A distributed mutex, which an `async with` block holds. It is not reentrant.
+    """A distributed mutex, which is held during its `async with` block. It is not reentrant.
 
-    Leaving the block raises NotOwnerError if the lock was lost meanwhile.
+    Leaving the block raises NotOwnerError if the lock was lost meanwhile. That does not undo the block's writes.
     """
 
     def __init__(
