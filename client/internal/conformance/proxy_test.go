@@ -32,7 +32,7 @@ import (
 // fault says what happens to some requests, whichever node they are for. The first fault that matches a request applies.
 // A case fails if a fault has not happened as often as it says. The kinds are:
 //
-//	pass     Nothing happens, but the request is counted.
+//	pass     The request is passed on, after Signal and Await.
 //	refuse   The proxy answers with Status and Code.
 //	ignore   The request neither arrives nor gets an answer.
 //	delay    The connection breaks, and the request arrives only with the step deliver.
@@ -48,7 +48,7 @@ type fault struct {
 
 	Status, Bytes int
 	Code          string
-	// Signal names a counter of the times that it has happened. The connection does not break before Await is signalled.
+	// Signal names a counter of the times that it has happened. The proxy then waits until Await is signalled.
 	Signal, Await string
 
 	matched, applied, happened int
@@ -163,6 +163,9 @@ func (p *proxies) serve(node *cluster.Node, w http.ResponseWriter, r *http.Reque
 		return json.NewEncoder(w).Encode(object{"code": f.Code, "message": "the proxy has refused the request"}) == nil
 	case "drop", "kill", "freeze":
 		if !p.forward(w, out, func(body io.Reader) (int64, error) { return io.CopyN(flushing{w}, body, int64(f.Bytes)) }) {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			f.applied-- // the exchange has ended before the fault, which is left for the next attempt
 			return false
 		}
 	}
