@@ -1,2 +1,2 @@
-// Package http has programs in Python and JavaScript that use the HTTP API, and the test that runs them. See README.md.
+// Package http has a Python program that uses the HTTP API directly, and the test that runs it. See README.md.
 package http

@@ -39,17 +39,6 @@ revenue of dishes: 27
 `, run(t, "python3", "shop.py"))
 }
 
-func TestJavaScript(t *testing.T) {
-	require.Equal(t, `ann has A1 A2 B1
-map: A1=ann A2=ann B1=ann
-bob is too late for B1
-ann gives back B1
-bob has B1 B2
-map: A1=ann A2=ann B1=bob B2=bob, after 6 changes
-seats: ann 2, bob 2
-`, run(t, "node", "seats.mjs"))
-}
-
 // run runs a program against a new node, and returns its output. A proxy checks all requests and answers against the OpenAPI
 // description, and breaks every watch in the middle of its second change.
 func run(t *testing.T, interpreter, program string) string {
