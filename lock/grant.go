@@ -80,6 +80,21 @@ func (m *Mutex) Acquire(ctx context.Context, d time.Duration, value []byte) (Gra
 	}
 }
 
+// Cancel undoes the Acquire with the same client.WithIdempotencyKey and value, for a caller that will not repeat it. The
+// contender leaves the queue or releases the lock, and an attempt that arrives later returns ErrLocked.
+func (m *Mutex) Cancel(ctx context.Context, value []byte) error {
+	if idempotency.From(ctx) == nil {
+		return &client.InvalidArgumentError{Reason: "only an acquisition with an idempotency key can be canceled"}
+	}
+	// The first request under the key decides the ticket of all attempts.
+	r := lockqueue.Request{Op: lockqueue.Try, Ticket: newListener().nextTicket(), TTL: time.Second}
+	result, err := m.call(idempotency.ForRequest(ctx, []byte("acquire"), value), r)
+	if err != nil || !result.Value.Found {
+		return err
+	}
+	return m.leave(idempotency.Without(ctx), result.Value.Ticket)
+}
+
 // Renew extends the hold of a token to at least the TTL from now. It returns ErrNotHeld if the hold has ended.
 func (m *Mutex) Renew(ctx context.Context, token Token) (Grant, error) {
 	reply, err := m.callAsHolder(idempotency.Without(ctx), lockqueue.Renew, token) // a kept outcome would renew nothing

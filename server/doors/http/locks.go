@@ -37,6 +37,9 @@ func (d *Door) acquire(o *object) action {
 	options, wait := lock.Options{TTL: o.duration("ttl")}, o.wait()
 	value, _ := o.bytes("value")
 	return func(db *client.DB, r *http.Request) (any, error) {
+		if r.Header.Get("Locus-Cancel") == "true" { // a field would make it a different request under the same key
+			return nil, mutexOf(db, r, options).Cancel(r.Context(), value)
+		}
 		var grant lock.Grant
 		err := d.longPoll(r, wait, func(ctx context.Context) (err error) {
 			grant, err = mutexOf(db, r, options).Acquire(ctx, wait, value)

@@ -111,5 +111,20 @@ func TestLocksWithIdempotencyKeys(t *testing.T) {
 		release(acquired("next", `{"wait":"20s"}`))
 		require.Contains(t, node.keyed(t, "first", acquire, ""), "409")
 		require.NotContains(t, node.expect(t, 200, "GET"+reportLock, ""), "holder", "a late copy of a request acquires nothing")
+
+		// A cancellation removes a waiter or a holder, or overtakes its request, and leaves other contenders alone.
+		cancel := func(key string) { require.Equal(t, "204", node.keyed(t, key, acquire, wait, "Locus-Cancel: true")) }
+		token = acquired("holder", wait)
+		node.abandon(t, reportLock+"/acquire", wait, "waiter")
+		cancel("waiter")
+		cancel("overtaken")
+		require.Regexp(t, `"token":"`+token+`".*"waiting":0`, node.expect(t, 200, "GET"+reportLock, ""))
+		cancel("holder")
+		cancel("overtaken while free")
+		for _, key := range []string{"holder", "waiter", "overtaken", "overtaken while free"} {
+			require.Contains(t, node.keyed(t, key, acquire, wait), "409", key)
+		}
+		acquired("last", "")
+		require.Equal(t, 400, node.ask(t, node.HTTPAddr(), acquire, wait, "Locus-Cancel: true").code, "without a key")
 	})
 }
