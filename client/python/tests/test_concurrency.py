@@ -13,7 +13,7 @@ from contextlib import contextmanager
 import pytest
 from conftest import PATIENCE, Node
 
-from locuskv import AsyncJob, AsyncLocus, AsyncTransaction, Locus, Transaction
+from locuskv import AsyncJob, AsyncLocus, AsyncTransaction, Locus, LocusError, Transaction
 
 JOB = {"id": "1", "payload": "p", "deliveries": 1, "receipt": "r"}
 START = "event: start\nid: A\ndata: {}\n\n"
@@ -175,3 +175,63 @@ def test_error_that_stems_from_a_stale_read_repeats_the_callback(node: Node) -> 
         node.receive("/txn").answer({"code": "stale_read", "message": ""}, 409)
         node.receive("/txn").answer({"results": [None], "digests": ["e"]})
         assert transaction.result(PATIENCE) == "none"
+
+
+def test_forked_child_leaves_the_lock_to_its_parent(node: Node) -> None:
+    source = """
+with db.lock("l"):
+    if not os.fork():
+        signal.alarm(10)
+        raise SystemExit
+    db.keyspace(f"status{os.wait()[1]}").get("k")
+"""
+    with program(node, source):
+        node.receive("/acquire").answer({"token": "7", "waited_ms": 0, "valid_for_ms": 600_000})
+        node.receive("/status0").answer()
+        node.receive("/release").answer()
+
+
+def test_cancelled_wait_for_a_lock_is_withdrawn(node: Node) -> None:
+    async def scenario() -> None:
+        async with AsyncLocus(node.url, attempt_timeout=PATIENCE) as db:
+            waiting = create_task(db.lock("l").acquire())
+            first = await to_thread(node.receive, "/acquire")
+            waiting.cancel()
+            (second := await to_thread(node.receive, "/acquire")).answer()
+            assert second.handler.headers["Locus-Cancel"] == "true" and second.body == first.body
+            assert second.handler.headers["Idempotency-Key"] == first.handler.headers["Idempotency-Key"]
+            with pytest.raises(asyncio.CancelledError):
+                await waiting
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+@pytest.mark.parametrize("name", ["ack", "insert", "get"])
+def test_forgotten_await_prevents_the_commit(node: Node, name: str) -> None:
+    async def callback(tx: AsyncTransaction) -> None:
+        getattr({"ack": tx, "insert": tx.table("t"), "get": tx.keyspace()}[name], name)(None)
+        tx.keyspace().put("k", "v")
+
+    with pytest.raises(TypeError, match=f"{name}.. was not awaited"):
+        asyncio.run(AsyncLocus(node.url, timeout=1).transact(callback))
+    assert node.calls.empty()
+
+
+@pytest.mark.parametrize("error", [asyncio.CancelledError(), LocusError("no space", "disk_full")])
+def test_worker_outlives_its_handlers_error(node: Node, error: BaseException) -> None:
+    async def scenario() -> None:
+        stop = asyncio.Event()
+
+        async def handle(job: AsyncJob) -> None:
+            stop.set()
+            raise error
+
+        async with AsyncLocus(node.url, attempt_timeout=PATIENCE) as db:
+            worker = create_task(db.queue("q").work(handle, visibility_timeout=600, stop=stop))
+            (await to_thread(node.receive, "/claim")).answer(JOB)
+            (release := await to_thread(node.receive, "/release")).answer()
+            assert release.json().get("uncounted", False) == isinstance(error, LocusError)
+            await worker
+
+    asyncio.run(scenario())

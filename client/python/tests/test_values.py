@@ -15,6 +15,7 @@ import pytest
 from conftest import Node
 
 from locuskv import Locus, OutcomeUnknownError, QueryResult, tuples
+from locuskv._query import result_of
 
 ENCODINGS: list[tuple[tuples.Element, str]] = [
     (None, "01"),
@@ -79,3 +80,8 @@ def test_mistake_is_named_before_any_request(node: Node, message: str) -> None:
     with Locus(node.url) as db, pytest.raises((TypeError, ValueError), match=message):
         MISTAKES[message](db)
     assert node.calls.empty()
+
+
+def test_misspelled_field_warns() -> None:
+    with pytest.warns(UserWarning, match="'dealy'; did you mean 'delay'"):
+        result_of({"columns": [], "rows": [], "timestamp": "1", "missing": [{"field": "dealy", "nearest": "delay"}]})

@@ -88,7 +88,7 @@ export class Locus implements AsyncDisposable {
     return this.#transport.stream(outputs, options);
   }
 
-  /** Stops the workers and waits for their handlers, releases the locks, and then ends all watches and calls. */
+  /** Stops the workers, waits up to `timeout` for their handlers, releases the locks, and ends watches and calls. */
   close(): Promise<void> {
     return this.#transport.close();
   }

@@ -7,19 +7,19 @@ import { urlToHttpOptions } from "node:url";
 /** The options of a client. Times are in milliseconds. */
 export interface LocusOptions {
   /** The nodes, as an array or separated by commas. The default is LOCUS_URL, or else http://127.0.0.1:27400. */
-  url?: string | readonly string[];
+  url?: string | readonly string[] | undefined;
   /** A user's token. The default is LOCUS_TOKEN. */
-  token?: string;
+  token?: string | undefined;
   /** The contents of PEM files. The defaults are the files named by LOCUS_TLS_CA, LOCUS_TLS_CERT and LOCUS_TLS_KEY. */
-  tls?: { ca?: string | Uint8Array; cert?: string | Uint8Array; key?: string | Uint8Array };
+  tls?: Partial<Record<"ca" | "cert" | "key", string | Uint8Array | undefined>> | undefined;
   /** The time for a call with all its retries, or for the next result of a scan. The default is 30,000. */
-  timeout?: number;
+  timeout?: number | undefined;
   /** The time after which a silent node is left. It doubles after each round of the nodes. The default is 5,000. */
-  attemptTimeout?: number;
+  attemptTimeout?: number | undefined;
   /** The silence after which a watch reconnects. Nodes send a heartbeat every 15 s. The default is 40,000. */
-  watchIdleTimeout?: number;
+  watchIdleTimeout?: number | undefined;
   /** How many requests are sent at once, apart from streams, waits and renewals. Others wait. The default is 256. */
-  maxRequests?: number;
+  maxRequests?: number | undefined;
 }
 
 /** @internal A node with its pool of connections. Idle connections do not keep the process alive. */

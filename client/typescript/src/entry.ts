@@ -53,6 +53,14 @@ export class Entry extends Content {
     this.expires = typeof record.expires === "string" ? new Date(record.expires) : undefined;
   }
 
+  override get value(): string {
+    try {
+      return super.value;
+    } catch {
+      throw new TypeError(`the value of the key ${inspect(this.#key.toString())} is not UTF-8; read its bytes instead`);
+    }
+  }
+
   /** The key as text. It throws a TypeError unless the key is UTF-8. */
   get key(): string {
     return textOf(this.#key, "the key is not UTF-8; read keyBytes or tuple instead");

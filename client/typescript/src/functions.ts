@@ -3,20 +3,20 @@ import type { Key, Partition, ReadOptions, WriteOptions } from "./wire.js";
 
 /** Where a function runs: on a `key`, as a procedure at a `home` key or in a `partition`, or without any data. */
 export interface CallOptions extends WriteOptions {
-  keyspace?: string;
-  key?: Key;
-  home?: Key;
-  partition?: Partition;
+  keyspace?: string | undefined;
+  key?: Key | undefined;
+  home?: Key | undefined;
+  partition?: Partition | undefined;
   /** The default is the active version. */
-  version?: number;
+  version?: number | undefined;
 }
 
 /** The records over which a range or map function runs. */
 export interface RunOptions extends ReadOptions {
   keyspace: string;
-  prefix?: Key;
+  prefix?: Key | undefined;
   /** The default is the active version. */
-  version?: number;
+  version?: number | undefined;
 }
 
 /** The type of a function that a module has defined with the package `@locuskv/functions`. */

@@ -18,7 +18,7 @@ export function parseJSON<T = unknown>(text: string): T {
   ) as T;
 }
 
-/** Like JSON.stringify, but writes a bigint as an integer and bytes in base64, and refuses NaN and infinities. */
+/** Like JSON.stringify, but also writes bigints, maps, sets and bytes (in base64), and refuses what would become null. */
 export function stringifyJSON(value: unknown): string {
   const text = JSON.stringify(value, replacer) as string | undefined;
   if (text === undefined) throw new TypeError(`a value of type ${typeof value} cannot be written as JSON`);
@@ -29,6 +29,9 @@ function replacer(this: Record<string, unknown>, name: string, value: unknown): 
   const original = this[name]; // The argument has already been through toJSON.
   if (original instanceof Uint8Array) return Buffer.from(original).toString("base64");
   if (typeof original === "bigint") return `${mark}${original}`;
+  if (original instanceof Date && value === null) throw new RangeError("an invalid Date cannot be written as JSON");
+  if (value instanceof Map) return Object.fromEntries(value);
+  if (value instanceof Set) return [...value];
   if (typeof value !== "number") return value;
   if (!Number.isFinite(value)) throw new RangeError(`${value} cannot be written as JSON`);
   // With an exponent, a number that may have been rounded is not taken for an exact integer.

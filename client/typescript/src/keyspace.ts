@@ -9,39 +9,39 @@ import type { Fields, Key, ReadOptions, Span, Timestamp, Value, WriteOptions } f
 
 export interface DeleteOptions extends WriteOptions {
   /** Throws a ConditionError unless the key was last written at this timestamp. */
-  ifTimestamp?: Timestamp;
+  ifTimestamp?: Timestamp | undefined;
 }
 
 export interface PutOptions extends DeleteOptions {
   /** The time to live in milliseconds. */
-  ttl?: number;
+  ttl?: number | undefined;
   /** Throws a ConditionError if the key exists. */
-  ifAbsent?: boolean;
+  ifAbsent?: boolean | undefined;
 }
 
 export interface ScanOptions extends Span, ReadOptions {
-  limit?: number;
-  reverse?: boolean;
+  limit?: number | undefined;
+  reverse?: boolean | undefined;
   /** Exclusive bounds, for the last key of the previous page. Use `before` with `reverse`. */
-  after?: Key;
-  before?: Key;
+  after?: Key | undefined;
+  before?: Key | undefined;
 }
 
 /** The settings correspond to the flags of `locus keyspace create`. */
 export interface KeyspaceOptions extends WriteOptions {
   /** Accepts an existing keyspace of this name, whatever its settings. */
-  ifNotExists?: boolean;
-  partition?: "range" | "hash";
-  groupDelim?: string;
-  groupDepth?: number;
-  groupLen?: number;
-  groupElements?: number;
-  splitAt?: readonly Key[];
-  splitInto?: number;
-  replicas?: number;
-  merge?: "off" | "on" | "all";
+  ifNotExists?: boolean | undefined;
+  partition?: "range" | "hash" | undefined;
+  groupDelim?: string | undefined;
+  groupDepth?: number | undefined;
+  groupLen?: number | undefined;
+  groupElements?: number | undefined;
+  splitAt?: readonly Key[] | undefined;
+  splitInto?: number | undefined;
+  replicas?: number | undefined;
+  merge?: "off" | "on" | "all" | undefined;
   /** The limit of the keyspace's size in bytes. */
-  quota?: number;
+  quota?: number | undefined;
 }
 
 /** An ordered set of keys with their values. */

@@ -1,19 +1,20 @@
+import { randomUUID } from "node:crypto";
 import type { Request } from "./attempt.js";
-import { errorOf, hasCode, ignore } from "./errors.js";
+import { AbortError, errorOf, hasCode, ignore } from "./errors.js";
 import { jsonBody, type Transport } from "./transport.js";
-import { after } from "./waiting.js";
-import { atLeast, fields, type RequestOptions, segment, type Value } from "./wire.js";
+import { after, onAbort } from "./waiting.js";
+import { atLeast, fields, type RequestOptions, segment, type Value, type WriteOptions } from "./wire.js";
 
 /** The `signal` and the `timeout`, which is added to `wait`, apply only to the acquisition. */
 export interface LockOptions extends RequestOptions {
   /** The default is "default". */
-  keyspace?: string;
+  keyspace?: string | undefined;
   /** For how many milliseconds a crashed holder keeps the lock, from 1,000. The default is 15,000. */
-  ttl?: number;
+  ttl?: number | undefined;
   /** After so many milliseconds, the call fails with "locked". With 0 it tries once. The default is no limit. */
-  wait?: number;
+  wait?: number | undefined;
   /** What `locus locks list` shows for this holder. */
-  value?: Value;
+  value?: Value | undefined;
 }
 
 /** The result of an acquisition or a renewal. Its times are those of performance.now. */
@@ -25,6 +26,8 @@ interface Grant {
 
 /** The longest wait that a node accepts. */
 const maxWait = 600_000;
+/** How long an aborted call may take to withdraw. */
+const withdrawTime = 2_000;
 
 /** A held lock, which renews itself until it is released. It does not keep the process alive. */
 export class Lease implements AsyncDisposable {
@@ -49,21 +52,42 @@ export class Lease implements AsyncDisposable {
     this.token = BigInt(token);
   }
 
-  /** @internal */
+  /** @internal A client that closes ends the wait first, while it can still withdraw from the lock's queue. */
   static async acquire(transport: Transport, name: string, options: LockOptions): Promise<Lease> {
+    const stop = new AbortController();
+    const abort = () => stop.abort(options.signal?.reason);
+    const unlisten = onAbort([options.signal], abort);
+    if (options.signal?.aborted) abort();
+    const waiting = Lease.#wait(transport, name, { ...options, signal: stop.signal });
+    const waiter = { [Symbol.asyncDispose]: () => (abort(), waiting.then((lease) => lease.release())) };
+    transport.leases.add(waiter);
+    try {
+      return await waiting;
+    } catch (error) {
+      const closed = error instanceof AbortError && !options.signal?.aborted;
+      throw closed ? errorOf({ code: "closed", message: "the client is closed" }) : error;
+    } finally {
+      unlisten();
+      transport.leases.delete(waiter);
+    }
+  }
+
+  static async #wait(transport: Transport, name: string, options: LockOptions): Promise<Lease> {
     const { keyspace = "default", ttl = 15_000, wait: total = Infinity, ...rest } = options;
     const path = pathOf(keyspace, name, "acquire");
     const deadline = performance.now() + atLeast(0, "wait", total);
     for (;;) {
       const wait = Math.max(0, Math.min(maxWait, deadline - performance.now()));
+      const wanted = { ...rest, ttl, wait, idempotencyKey: randomUUID() };
       try {
-        const grant = await requestGrant(transport, { path, wait }, { ...rest, ttl, wait });
+        const grant = await requestGrant(transport, { path, wait }, wanted);
         const lease = new Lease(transport, keyspace, name, ttl, grant.token);
         // The allowance for clock drift grows with the wait, and can use up the whole first grant.
         lease.#hold(performance.now() < grant.renewAt ? grant : await lease.#renew(options.signal));
         transport.leases.add(lease);
         return lease;
       } catch (error) {
+        if (error instanceof AbortError) await withdraw(transport, path, wanted);
         if (!hasCode(error, "locked", "lock_not_held") || performance.now() >= deadline) throw error;
       }
     }
@@ -123,6 +147,13 @@ export class Lease implements AsyncDisposable {
 
 function pathOf(keyspace: string, name: string, verb: string): string {
   return `/v1/locks/${segment(keyspace)}/${segment(name)}/${verb}`;
+}
+
+/** Cancels an acquisition, which would otherwise get the lock and keep it until it expires. */
+async function withdraw(transport: Transport, path: string, wanted: LockOptions & WriteOptions): Promise<void> {
+  const { body, headers } = jsonBody(fields(wanted));
+  const request: Request = { method: "POST", path, write: true, body, headers: { ...headers, "locus-cancel": "true" } };
+  await transport.send(request, { idempotencyKey: wanted.idempotencyKey, timeout: withdrawTime }).catch(() => {});
 }
 
 /** A grant counts from when its request was sent, because the response may have been delayed for any time. */

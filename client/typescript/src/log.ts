@@ -32,8 +32,8 @@ export class Log {
   #chain: Promise<unknown> = Promise.resolve();
   #requests = 0;
   #ended = false;
-  /** A refusal that arrived after the end of the callback, which therefore cannot have handled it. */
-  #unhandled: Error | undefined;
+  /** Whether a result arrived after the end of the callback, which may therefore have done only a part of its work. */
+  #unawaited = false;
 
   constructor(
     private readonly transport: Transport,
@@ -60,7 +60,7 @@ export class Log {
       steps.forEach((step, i) => (step.operation.expect = digests[earlier.length + i]));
       const body = refusals?.slice(earlier.length).find((each) => each);
       const refusal = body ? errorOf(body) : undefined;
-      if (this.#ended) this.#unhandled ??= refusal;
+      this.#unawaited ||= this.#ended;
       return { results: results.slice(earlier.length), refusal };
     });
     this.#chain = run;
@@ -72,9 +72,9 @@ export class Log {
   /** Ends a run whose callback has returned. */
   async commit(): Promise<void> {
     await this.#end();
-    if (this.#unhandled || !this.#steps.some((step) => step.write)) {
+    if (this.#unawaited || !this.#steps.some((step) => step.write)) {
       await this.#checkResults();
-      if (this.#unhandled) throw this.#unhandled;
+      if (this.#unawaited) throw new TypeError("the callback has returned before an operation; is an await missing?");
       return;
     }
     await this.#send(this.#steps, "commit").catch(ignore("result_not_kept")); // The callback has the results already.

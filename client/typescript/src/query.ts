@@ -3,14 +3,14 @@ import { type Fields, fields, type Partition, type ReadOptions, segment, type Sp
 
 /** The records that a query or a join reads. */
 export interface Source extends Span {
-  partition?: Partition;
+  partition?: Partition | undefined;
   /** A condition, such as `total > 20`. It is code, so do not build it from unchecked input. */
-  where?: string;
+  where?: string | undefined;
   /** The names of the parts of a key. */
-  key?: string;
-  delimiter?: string;
+  key?: string | undefined;
+  delimiter?: string | undefined;
   /** The fields of a binary value. */
-  layout?: string;
+  layout?: string | undefined;
 }
 
 export interface Join extends Source {
@@ -23,22 +23,22 @@ export interface Join extends Source {
 
 /** The fields correspond to the flags of `locus query`. */
 export interface Query extends Source, ReadOptions {
-  select?: readonly string[];
-  groupBy?: readonly string[];
-  aggregates?: readonly string[];
-  having?: string;
+  select?: readonly string[] | undefined;
+  groupBy?: readonly string[] | undefined;
+  aggregates?: readonly string[] | undefined;
+  having?: string | undefined;
   /** The columns to sort by. */
-  by?: string;
+  by?: string | undefined;
   /** The maximum number of rows. */
-  top?: number;
-  offset?: number;
-  joins?: readonly Join[];
+  top?: number | undefined;
+  offset?: number | undefined;
+  joins?: readonly Join[] | undefined;
   /** A map function whose outputs are the records of the query. */
-  map?: string;
+  map?: string | undefined;
   mapArgument?: unknown;
-  mapVersion?: number;
+  mapVersion?: number | undefined;
   /** Returns the keys that are tuples in their text form. */
-  tupleKeys?: boolean;
+  tupleKeys?: boolean | undefined;
 }
 
 export interface QueryResult<Row = Fields> {

@@ -11,9 +11,9 @@ export type Payload = Value | object;
 
 export interface DeliveryOptions {
   /** For how many milliseconds a claim hides its job from other workers. The default is 30,000. */
-  visibilityTimeout?: number;
+  visibilityTimeout?: number | undefined;
   /** After so many deliveries, a job becomes a dead letter. The default is 10. */
-  maxDeliveries?: number;
+  maxDeliveries?: number | undefined;
 }
 
 export interface QueueCounts {

@@ -27,18 +27,18 @@ export interface TableDefinition {
 /** A selection fixes the first fields of an index with `equal`, and can bound the next one. */
 export interface Selection {
   /** The default is the primary key. */
-  index?: string;
-  equal?: readonly FieldValue[];
+  index?: string | undefined;
+  equal?: readonly FieldValue[] | undefined;
   /** `from` and `through` are inclusive bounds, and `after` and `before` are exclusive. */
-  from?: FieldValue;
-  through?: FieldValue;
-  after?: FieldValue;
-  before?: FieldValue;
-  reverse?: boolean;
+  from?: FieldValue | undefined;
+  through?: FieldValue | undefined;
+  after?: FieldValue | undefined;
+  before?: FieldValue | undefined;
+  reverse?: boolean | undefined;
   /** The maximum number of records. A page has 100 by default, and at most 5,000. */
-  limit?: number;
+  limit?: number | undefined;
   /** The `next` of the previous page. */
-  cursor?: string;
+  cursor?: string | undefined;
 }
 
 export interface Page<T> {
@@ -49,7 +49,7 @@ export interface Page<T> {
 
 /** Runs operations of /v1/txn, and returns their results. */
 type Runner = (operations: Fields[], write: boolean, options: WriteOptions) => Promise<unknown[]>;
-type Expiry = { /** The time to live in milliseconds. */ ttl?: number };
+type Expiry = { /** The time to live in milliseconds. */ ttl?: number | undefined };
 
 /** The records of a table, inside or outside a transaction. Read and Write are the additional options of calls. */
 export class Records<T, Read = unknown, Write = unknown> {

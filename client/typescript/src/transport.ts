@@ -5,7 +5,7 @@ import { errorOf, hasCode, UnavailableError } from "./errors.js";
 import { parseJSON, stringifyJSON } from "./json.js";
 import { Retry } from "./retry.js";
 import type { Lines } from "./turn.js";
-import { Slots } from "./waiting.js";
+import { sleep, Slots } from "./waiting.js";
 import { atLeast, type RequestOptions, type WriteOptions } from "./wire.js";
 
 /** A response that is read while it arrives. */
@@ -120,7 +120,8 @@ export class Transport {
   async close(): Promise<void> {
     // Handlers may need their locks, so the workers stop first. A lock that cannot be released expires by itself.
     for (const owned of [this.workers, this.leases]) {
-      await Promise.allSettled([...owned].map((each) => each[Symbol.asyncDispose]()));
+      const disposed = Promise.allSettled([...owned].map((each) => each[Symbol.asyncDispose]()));
+      await Promise.race([disposed, sleep(this.timeout, this.#closing.signal)]);
     }
     this.#closing.abort();
     for (const node of this.#nodes) node.target.agent.destroy();

@@ -9,24 +9,24 @@ import type { Fields, Key, Partition, RequestOptions, Span, Time, Timestamp } fr
 /** The `timeout` applies to the start of a watch. After that, it waits through outages until it is closed. */
 export interface WatchOptions extends Span, RequestOptions {
   /** Watches one key instead of a span. */
-  key?: Key;
-  partition?: Partition;
+  key?: Key | undefined;
+  partition?: Partition | undefined;
   /** Watches only the records that match an expression. One that stops matching is reported as a delete. */
-  where?: string;
+  where?: string | undefined;
   /** Begins with a put for each existing record. The first call of `onResolved` follows the last of them. */
-  existing?: boolean;
+  existing?: boolean | undefined;
   /** Begins with the changes after this time. */
-  from?: Time;
+  from?: Time | undefined;
   /** Continues from the `position` of an earlier watch with the same options. */
-  position?: string;
+  position?: string | undefined;
   /** Adds the replaced value to each change. */
-  previous?: boolean;
+  previous?: boolean | undefined;
   /** Also reports a delete when an expired record is removed. */
-  expiries?: boolean;
+  expiries?: boolean | undefined;
   /** Is called during the iteration when all changes up to a timestamp have been yielded. */
   onResolved?: (timestamp: Timestamp) => void;
   /** The interval of `onResolved` in milliseconds. The default is 60,000. */
-  resolved?: number;
+  resolved?: number | undefined;
 }
 
 /** A write that a watch reports. The value of a delete is empty. */

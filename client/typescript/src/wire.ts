@@ -15,26 +15,26 @@ export type Partition = string | number | bigint;
 
 /** The keys with a `prefix`, or those from `start` up to but excluding `end`. The default is all keys. */
 export interface Span {
-  prefix?: Key;
-  start?: Key;
-  end?: Key;
+  prefix?: Key | undefined;
+  start?: Key | undefined;
+  end?: Key | undefined;
 }
 
 export interface RequestOptions {
   /** Ends the call with an AbortError. */
-  signal?: AbortSignal;
+  signal?: AbortSignal | undefined;
   /** Replaces the client's `timeout` for this call, in milliseconds. */
-  timeout?: number;
+  timeout?: number | undefined;
 }
 
 export interface ReadOptions extends RequestOptions {
   /** Reads the data as it was at this time. */
-  at?: Time;
+  at?: Time | undefined;
 }
 
 export interface WriteOptions extends RequestOptions {
   /** For an hour, equal writes with this key take effect once and return the same result. The default is random. */
-  idempotencyKey?: string;
+  idempotencyKey?: string | undefined;
 }
 
 export type Fields = Record<string, unknown>;

@@ -10,9 +10,9 @@ export type Handler = (job: Job, signal: AbortSignal) => unknown;
 
 export interface WorkerOptions extends DeliveryOptions {
   /** How many jobs are handled at a time, from 1 to 512. The default is 1. */
-  concurrency?: number;
+  concurrency?: number | undefined;
   /** Stops the worker, as `close` does. */
-  signal?: AbortSignal;
+  signal?: AbortSignal | undefined;
   /** Gets the errors of handlers, and others that the worker survives. The default writes them to standard error. */
   onError?: (error: unknown, job?: Job) => void;
 }
@@ -130,7 +130,7 @@ export class Worker implements AsyncDisposable {
       sent = performance.now();
       await job.extend(visibilityTimeout, { signal: finished }).catch((error: unknown) => {
         if (finished.aborted || job.settled) return;
-        if (hasCode(error, "not_owner")) lost.abort(error);
+        if (hasCode(error, "not_owner", "closed")) lost.abort(error);
         else this.#report(error, job);
       });
     }

@@ -127,14 +127,40 @@ test("transactions that have conflicted take turns", async (t) => {
   assert.ok(runs <= 3 * 32, `32 transactions took ${runs} runs`);
 });
 
-test("a refusal that the callback has not awaited prevents the commit", async (t) => {
-  const refusals = [{ code: "lock_not_held", message: "" }];
-  const url = await serve(t, () => JSON.stringify({ results: [null], digests: ["a"], refusals }));
+test("an operation that the callback has not awaited prevents the commit", async (t) => {
+  const bodies: string[] = [];
+  const url = await serve(t, (_, body) => bodies.push(body) && '{"results":[null],"digests":["a"]}');
   const transaction = new Locus(url).transact((tx) => {
-    tx.require({ keyspace: "default", name: "l", token: 7n }).catch(() => {});
+    void tx.keyspace().get("k");
     tx.keyspace().put("k", "v");
   });
-  await assert.rejects(transaction, { code: "lock_not_held" });
+  await assert.rejects(transaction, /is an await missing/);
+  assert.deepEqual(bodies.filter((body) => !body.includes("dry_run")), []);
+});
+
+test("a wait for a lock is withdrawn when it is aborted, and when the client closes", async (t) => {
+  for (const code of ["aborted", "closed"]) {
+    const abort = new AbortController();
+    const requests: unknown[][] = [];
+    const url = await serve(t, (_, body, { req: { headers } }) => {
+      if (requests.push([headers["locus-cancel"], headers["idempotency-key"], body]) > 1) return "";
+      if (code === "aborted") abort.abort();
+      else void db.close();
+    });
+    const db: Locus = new Locus(url);
+    await assert.rejects(db.lock("l", { signal: abort.signal }), { code });
+    assert.deepEqual(requests[1], ["true", ...requests[0]!.slice(1)]);
+  }
+});
+
+test("close waits for a handler only until the timeout", { timeout: 30_000 }, async (t) => {
+  const url = await serve(t, () => '{"id":"1","payload":"","deliveries":1,"receipt":"r"}');
+  const db = new Locus({ url, timeout: 500 });
+  const release = new AbortController();
+  t.after(() => release.abort());
+  await new Promise((began) => db.queue("q").work(() => (began(0), once(release.signal, "abort")), { onError() {} }));
+  await db.close();
+  await assert.rejects(db.keyspace().get("k"), { code: "closed" });
 });
 
 test("a table's scan reads its later pages at the timestamp of the first", async (t) => {

@@ -42,4 +42,6 @@ test("JSON changes no number", () => {
   assert.deepEqual(parseJSON(text), values);
   assert.equal(stringifyJSON(values), text);
   assert.throws(() => stringifyJSON({ total: NaN }), /NaN cannot be written/);
+  assert.throws(() => stringifyJSON({ due: new Date("x") }), /invalid Date/);
+  assert.equal(stringifyJSON(new Map([["a", new Set([1n])]])), '{"a":[1]}');
 });

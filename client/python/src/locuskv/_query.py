@@ -1,5 +1,6 @@
 """Queries and their results. docs/guide/query.md describes the expressions."""
 
+import warnings
 from base64 import b64decode
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -110,6 +111,9 @@ def body_of(arguments: Mapping[str, Any]) -> wire.Fields:
 def result_of(fields: wire.Fields) -> QueryResult:
     columns = [column["name"] for column in fields.pop("columns")]
     rows = [tuple(map(_cell_of, row)) for row in fields.pop("rows")]
+    for missing in fields.get("missing", ()):
+        hint = f"; did you mean {missing['nearest']!r}?" if "nearest" in missing else ""
+        warnings.warn(f"no record has the field {missing['field']!r}{hint}", stacklevel=3)
     return QueryResult(columns, rows, fields.pop("timestamp"), fields)
 
 

@@ -1,6 +1,8 @@
 """Concurrency for the async client. The module _threads has the same names for the sync client."""
 
 import asyncio
+import functools
+import inspect
 from asyncio import Event as Event
 from asyncio import Lock as Lock
 from asyncio import Semaphore as Semaphore
@@ -19,7 +21,12 @@ def check_callback(callback: object) -> None:
 
 async def resolve(returned: Awaitable[T] | T) -> T:
     """Returns the result of a callback, which need not be async."""
-    return await returned if isinstance(returned, Awaitable) else returned
+    try:
+        return await returned if isinstance(returned, Awaitable) else returned
+    except asyncio.CancelledError as error:
+        if (task := current()) and task.cancelling():
+            raise
+        raise RuntimeError("the callback has awaited something that was cancelled") from error
 
 
 async def wait(event: Event, seconds: float) -> bool:
@@ -36,6 +43,34 @@ async def _within(seconds: float, waiting: Awaitable[bool]) -> bool:
             return await waiting
     except TimeoutError:
         return False
+
+
+class Calls:
+    """Notices a forgotten await, after which a transaction would commit only a part of its work."""
+
+    def __init__(self) -> None:
+        self._made: list[Coroutine[Any, Any, object]] = []
+
+    def track(self, owner: T) -> T:
+        """Makes the async methods of an object record their calls."""
+        kind: type = type(owner)
+        for name in _async_methods(kind):
+            setattr(owner, name, functools.partial(self._record, getattr(owner, name)))
+        return owner
+
+    def check(self) -> None:
+        for call in self._made:
+            if inspect.getcoroutinestate(call) != inspect.CORO_CLOSED:
+                raise TypeError(f"{call.__name__}() was not awaited, so the transaction was not committed")
+
+    def _record(self, method: Callable[..., Coroutine[Any, Any, object]], /, *args: object, **named: object) -> object:
+        self._made.append(method(*args, **named))
+        return self._made[-1]
+
+
+@functools.cache
+def _async_methods(kind: type) -> list[str]:
+    return [name for name, _ in inspect.getmembers(kind, inspect.iscoroutinefunction) if not name.startswith("_")]
 
 
 class Task:

@@ -35,6 +35,16 @@ def acquire(semaphore: Semaphore, seconds: float) -> bool:
     return semaphore.acquire(timeout=seconds)
 
 
+class Calls:
+    """Has nothing to notice, because a sync call needs no await."""
+
+    def track(self, owner: T) -> T:
+        return owner
+
+    def check(self) -> None:
+        pass
+
+
 class Task:
     """Runs a function in the background, without keeping the program from exiting."""
 

@@ -96,7 +96,12 @@ def text(given: object) -> str:
 
 
 def dumps(given: object) -> bytes:
-    return _ENCODER.encode(given).encode()
+    try:
+        encoded = _ENCODER.encode(given)
+    except ValueError as error:
+        error.add_note("JSON has no NaN. In a frame, replace it: frame.astype(object).where(frame.notna(), None)")
+        raise
+    return encoded.encode()
 
 
 def _to_json(given: object) -> object:

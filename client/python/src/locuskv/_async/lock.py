@@ -1,6 +1,9 @@
 """Distributed locks."""
 
 import math
+import os
+from contextlib import suppress
+from dataclasses import replace
 
 from .. import _tasks as runtime
 from .. import _wire as wire
@@ -11,6 +14,7 @@ from .renewal import AsyncRenewal
 from .transport import AsyncTransport, Reply, logger
 
 _MAX_WAIT = 600  # seconds; the limit of the HTTP API for one request
+_WITHDRAW_TIME = 2  # seconds for which a cancelled call tries to withdraw
 
 
 class AsyncLock:
@@ -62,6 +66,16 @@ class AsyncLock:
             except LockedError:
                 if now() >= deadline:
                     raise
+            except BaseException as error:
+                if not isinstance(error, Exception):  # It is a cancellation or Ctrl-C.
+                    await self._withdraw(request)
+                raise
+
+    async def _withdraw(self, request: Request) -> None:
+        """Cancels an acquisition, which would otherwise get the lock and keep it until it expires."""
+        cancellation = replace(request, wait=0, headers=request.headers | {"Locus-Cancel": "true"})
+        with suppress(LocusError):
+            await self._transport.within(_WITHDRAW_TIME).send(cancellation)
 
     def _request(self, verb: str, **fields: object) -> Request:
         return Request("POST", wire.path("locks", self.keyspace, self.name, verb), body=wire.dumps(fields), urgent=True)
@@ -81,6 +95,7 @@ class AsyncLease:
         self.lost = lost
         self._renewal = renewal
         self._released = False
+        self._pid = os.getpid()
 
     @property
     def held(self) -> bool:
@@ -89,7 +104,7 @@ class AsyncLease:
 
     async def release(self) -> bool:
         """Releases the lock, and returns False if it had been lost. If no node answers, the lock is left to expire."""
-        if not self._released:
+        if not self._released and self._pid == os.getpid():  # A forked child leaves the lock to its parent.
             self._released = True
             await self._renewal.aclose()
             try:

@@ -37,7 +37,8 @@ async def transact(
     while True:
         log = _AsyncLog(transport, contender, deadline)
         try:
-            result: T = await runtime.resolve(callback(AsyncTransaction(log)))
+            result: T = await runtime.resolve(callback(log.calls.track(AsyncTransaction(log))))
+            log.calls.check()
         except Exception:
             if await log.finish(commit=False):
                 raise
@@ -60,7 +61,7 @@ class AsyncTransaction:
 
     def keyspace(self, name: str = "default") -> "AsyncTransactionKeyspace":
         """Returns a keyspace whose operations belong to the transaction."""
-        return AsyncTransactionKeyspace(self._log, name)
+        return self._log.calls.track(AsyncTransactionKeyspace(self._log, name))
 
     @overload
     def table(self, name: str) -> AsyncRecords[dict[str, Any]]: ...
@@ -68,7 +69,7 @@ class AsyncTransaction:
     def table(self, name: str, record_type: type[R]) -> AsyncRecords[R]: ...
     def table(self, name: str, record_type: object = None) -> AsyncRecords[Any]:
         """Returns a table whose operations belong to the transaction, which can go on after a DuplicateError."""
-        return _AsyncTransactionTable(self._log, name)
+        return self._log.calls.track(_AsyncTransactionTable(self._log, name))
 
     def enqueue(self, queue: AsyncQueue, payload: object, *, delay: Duration | None = None) -> None:
         """Adds a job if the transaction commits."""
@@ -155,6 +156,7 @@ class _AsyncLog:
 
     def __init__(self, transport: AsyncTransport, contender: AsyncContender, deadline: float) -> None:
         self.acknowledged: list[AsyncJob] = []
+        self.calls = runtime.Calls()
         self._transport = transport
         self._contender = contender
         self._deadline = deadline

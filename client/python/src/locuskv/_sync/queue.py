@@ -205,6 +205,10 @@ class _Worker:
                 runtime.resolve(self.handler(job))
         except Exception as error:
             logger.exception("the handler of job %s in the queue %r has failed", job.id, self.queue.name)
+            if isinstance(error, LocusError) and error.code == "disk_full":  # It could make all jobs dead letters.
+                self._finish(job, "release", uncounted=True)
+                runtime.wait(self.stop, 1)
+                return
             delay = wire.duration(2 ** min(job.deliveries - 1, 12))
             self._finish(job, "release", delay=delay, reason=repr(error)[:_MAX_REASON])
         except BaseException:  # The delivery counts only if the handler itself has ended the worker.

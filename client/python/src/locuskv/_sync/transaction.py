@@ -38,7 +38,8 @@ def transact(
     while True:
         log = _Log(transport, contender, deadline)
         try:
-            result: T = runtime.resolve(callback(Transaction(log)))
+            result: T = runtime.resolve(callback(log.calls.track(Transaction(log))))
+            log.calls.check()
         except Exception:
             if log.finish(commit=False):
                 raise
@@ -61,7 +62,7 @@ class Transaction:
 
     def keyspace(self, name: str = "default") -> "TransactionKeyspace":
         """Returns a keyspace whose operations belong to the transaction."""
-        return TransactionKeyspace(self._log, name)
+        return self._log.calls.track(TransactionKeyspace(self._log, name))
 
     @overload
     def table(self, name: str) -> Records[dict[str, Any]]: ...
@@ -69,7 +70,7 @@ class Transaction:
     def table(self, name: str, record_type: type[R]) -> Records[R]: ...
     def table(self, name: str, record_type: object = None) -> Records[Any]:
         """Returns a table whose operations belong to the transaction, which can go on after a DuplicateError."""
-        return _TransactionTable(self._log, name)
+        return self._log.calls.track(_TransactionTable(self._log, name))
 
     def enqueue(self, queue: Queue, payload: object, *, delay: Duration | None = None) -> None:
         """Adds a job if the transaction commits."""
@@ -156,6 +157,7 @@ class _Log:
 
     def __init__(self, transport: Transport, contender: Contender, deadline: float) -> None:
         self.acknowledged: list[Job] = []
+        self.calls = runtime.Calls()
         self._transport = transport
         self._contender = contender
         self._deadline = deadline
