@@ -25,6 +25,7 @@ function define<K extends Kind>(kind: K, options: ProcedureOptions, body: AnyBod
 
 /** Defines a function that only computes. It has no keys and no clock, and runs on any node. */
 export function pure<A = void, R = void>(body: (argument: A) => R | Promise<R>): Definition<"pure", A, R> {
+  if (typeof body !== "function") throw new TypeError("pure takes only a function");
   return new Defined("pure", {}, (argument) => body(orDefault(argument, body, 0)));
 }
 

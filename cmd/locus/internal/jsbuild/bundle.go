@@ -43,7 +43,7 @@ func bundle(entry string, log io.Writer) (*script, error) {
 		// The variants of libraries for browsers need nothing from Node.js.
 		Platform: esbuild.PlatformBrowser, Define: map[string]string{"process.env.NODE_ENV": `"production"`},
 		Sourcemap: esbuild.SourceMapExternal, SourcesContent: esbuild.SourcesContentExclude, LegalComments: esbuild.LegalCommentsNone,
-		Plugins: []esbuild.Plugin{{Name: sdkSpace, Setup: provideSDK}, {Name: "json", Setup: parseJSONFiles}},
+		Plugins: []esbuild.Plugin{{Name: sdkSpace, Setup: provideSDK}, {Name: "json", Setup: parseJSONFiles}, {Name: "sources", Setup: preferSources}},
 	})
 	if len(built.Errors) > 0 {
 		return nil, errors.New(strings.Join(describe(built.Errors), "\n"))
@@ -87,6 +87,19 @@ func provideSDK(b esbuild.PluginBuild) {
 	b.OnLoad(esbuild.OnLoadOptions{Filter: ".", Namespace: sdkSpace}, func(a esbuild.OnLoadArgs) (esbuild.OnLoadResult, error) {
 		text, err := fs.ReadFile(udf.GuestSources(), path.Join("guest/typescript", a.Path))
 		return esbuild.OnLoadResult{Contents: new(string(text)), Loader: esbuild.LoaderTS}, err
+	})
+}
+
+// preferSources resolves "./x.js" to x.ts if there is one, as tsc does. esbuild would take an outdated x.js that tsc has
+// once written beside it.
+func preferSources(b esbuild.PluginBuild) {
+	b.OnResolve(esbuild.OnResolveOptions{Filter: `^\..*\.[mc]?js$`, Namespace: "file"}, func(a esbuild.OnResolveArgs) (esbuild.OnResolveResult, error) {
+		source := strings.TrimSuffix(a.Path, "js") + "ts"
+		if _, err := os.Stat(filepath.Join(a.ResolveDir, source)); err != nil || strings.Contains(a.ResolveDir, "node_modules") {
+			return esbuild.OnResolveResult{}, nil
+		}
+		found := b.Resolve(source, esbuild.ResolveOptions{ResolveDir: a.ResolveDir, Kind: a.Kind})
+		return esbuild.OnResolveResult{Path: found.Path, Errors: found.Errors}, nil
 	})
 }
 

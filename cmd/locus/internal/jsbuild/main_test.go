@@ -65,6 +65,7 @@ func testModule(t testing.TB) []byte {
 	if builtTestdata == nil {
 		dir := project(t)
 		require.NoError(t, os.CopyFS(dir, os.DirFS("testdata")))
+		require.NoError(t, os.WriteFile(filepath.Join(dir, "names.js"), []byte(`throw "an outdated output of tsc"`), 0o644))
 		built, err := Build(t.Context(), filepath.Join(dir, "main.ts"), Options{CacheDir: cacheDir()})
 		require.NoError(t, err)
 		require.Len(t, built.Inputs, 3)
