@@ -163,6 +163,9 @@ func (b *batch) command(c *command) {
 	if err == nil && c.try == nil && len(writes)+len(b.sent) > 0 {
 		err = b.mayStore(c.req, resp, writes, nil, nil)
 	}
+	if err == nil && isVerdict(c.req) {
+		err = b.roomForVerdict(c.req)
+	}
 	if c.task != nil && b.failed == nil {
 		err = b.jobs().endTask(c.task, resp.GetCall().GetResult(), jobeval.Effects{Writes: writes, Sent: b.sent}, err)
 		resp, writes, b.sent = &locuspb.Response{}, nil, nil

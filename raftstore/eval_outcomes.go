@@ -71,13 +71,30 @@ func (b *batch) keepOutcome(req *locuspb.Request, resp *locuspb.Response, wrote 
 		}
 		kept.Result, kept.Error = nil, api.ToProto(api.ErrResultNotKept)
 	}
-	if full != nil && !wrote && s.takeRoom(fulldisk.Expiring, commandBytes+kept.SizeVT(), full) != nil {
+	if full != nil && !wrote && !isVerdict(req) && s.takeRoom(fulldisk.Expiring, commandBytes+kept.SizeVT(), full) != nil {
 		return
 	}
 	b.setRecord(&keyrecord.Record{
 		Kind: keyrecord.Outcome, Key: key, ID: k.Id, Due: b.entry.TS.Add(outcomeKept), Revision: 1,
 		Body: slices.Concat(k.Request, storefmt.MustMarshal(kept)),
 	})
+}
+
+// isVerdict reports whether a request only stores the result of a transaction that has written nothing.
+func isVerdict(req *locuspb.Request) bool {
+	t, k := req.GetTransact(), req.Idempotency
+	return t != nil && len(k.GetResult()) > 0 && !k.OnlyWrites && t.Call == nil &&
+		len(t.Mutations)+len(t.Conditions)+len(t.Reads)+len(t.Adds)+len(t.Messages) == 0
+}
+
+// roomForVerdict returns the error of a full disk that cannot keep a verdict. Its caller must not hear the verdict then,
+// because it would run the transaction again under a new key, and a delayed copy could commit as well.
+func (b *batch) roomForVerdict(req *locuspb.Request) error {
+	s := b.q.r.store
+	if full := s.opts.Disks.Full(b.desc, message.RoutingKey(req)); full != nil {
+		return s.takeRoom(fulldisk.Expiring, commandBytes+min(len(req.Idempotency.Result), idempotency.MaxResultOnFullDisk), full)
+	}
+	return nil
 }
 
 // isFinalRefusal reports whether an error is the verdict of a condition or a function. The rejection of a transaction's

@@ -85,6 +85,29 @@ func TestB8OnAFullDisk(t *testing.T) {
 	require.Zero(t, b.locked())
 }
 
+// A client that hears the verdict of a transaction runs it again under a new key. If a full disk had not kept the verdict,
+// a delayed copy could commit as well.
+func TestB8AVerdictIsKeptOrRefused(t *testing.T) {
+	full := fullRanges{}
+	b := newBank(t, func(o *Options) { o.Disks = full })
+	full[testRange] = true
+	refused := 0
+	for i := range 100 { // their results are more than the allowance
+		verdict := keyed(fmt.Sprint(i), b.transaction("-a"))
+		verdict.GetTransact().Mutations, verdict.GetTransact().Anchor = nil, key("a")
+		verdict.Idempotency.Result = make([]byte, 4000)
+		if first := b.at("a", verdict); first.err() != nil {
+			require.ErrorAs(t, first.err(), new(*api.DiskFullError))
+			refused++
+		} else {
+			delayed := b.at("a", keyed(fmt.Sprint(i), b.transaction("-a")))
+			require.NotEmpty(t, delayed.resp.GetCall().GetResult(), "the copy of transaction %d has committed", i)
+		}
+	}
+	require.Positive(t, refused)
+	require.Less(t, refused, 100)
+}
+
 // Outcomes are deleted after an hour, also by another leaseholder of an idle range, and take no room in the due queue.
 func TestB8OutcomesAreReclaimed(t *testing.T) {
 	c := newTestCluster(t, 3)

@@ -206,7 +206,7 @@ func droppedBefore(db *client.DB, r *http.Request) (bool, error) {
 		return info.ID, err
 	}
 	first, err := decideOnce(db, r, current)
-	if errors.Is(err, client.ErrPermission) {
+	if errors.Is(err, client.ErrPermission) || errors.As(err, new(*client.DiskFullError)) { // a full disk must not refuse a drop
 		return false, nil
 	} else if err != nil {
 		return false, err

@@ -152,7 +152,7 @@ func finishOnce(ctx context.Context, db *client.DB, table string, change func(co
 	if err := change(idempotency.Without(ctx)); err != nil {
 		return err
 	}
-	if _, err := outcome(ctx, true); !errors.As(err, new(*client.KeyspaceNotFoundError)) {
+	if _, err := outcome(ctx, true); !errors.As(err, new(*client.KeyspaceNotFoundError)) && !errors.As(err, new(*client.DiskFullError)) {
 		return err
 	}
 	return nil
