@@ -87,6 +87,7 @@ type (
 	//	Bound time.Duration // the limit of time; 0 if the limit of instructions was reached
 	//	Step string         // what a range function was doing; empty for others
 	//	Log string          // as in FunctionError
+	//	OnKey bool          // Limit is that of calls on keys, and other calls have more
 	FuelError = api.FuelError
 	// PermissionError says which key a function tried to access that its manifest does not allow. errors.Is(err,
 	// ErrPermission) holds.

@@ -1,6 +1,7 @@
 """Cancellation, Ctrl-C, threads and forks, which the conformance suite cannot express."""
 
 import asyncio
+import gc
 import queue
 import signal
 import subprocess
@@ -191,16 +192,25 @@ with db.lock("l"):
         node.receive("/release").answer()
 
 
-def test_cancelled_wait_for_a_lock_is_withdrawn(node: Node) -> None:
+@pytest.mark.parametrize("how", ["cancelled", "cancelled repeatedly", "cancelled in a renewal", "closed"])
+def test_wait_for_a_lock_is_withdrawn(node: Node, how: str) -> None:
     async def scenario() -> None:
         async with AsyncLocus(node.url, attempt_timeout=PATIENCE) as db:
             waiting = create_task(db.lock("l").acquire())
             first = await to_thread(node.receive, "/acquire")
-            waiting.cancel()
+            key = first.handler.headers["Idempotency-Key"]
+            if how == "cancelled in a renewal":
+                first.answer({"token": "7", "waited_ms": 0, "valid_for_ms": 0})
+                await to_thread(node.receive, "/renew")
+            closing = create_task(db.aclose() if how == "closed" else asyncio.sleep(0))
+            for _ in range({"closed": 0, "cancelled repeatedly": 50}.get(how, 1)):
+                waiting.cancel()
+                await asyncio.sleep(0)
             (second := await to_thread(node.receive, "/acquire")).answer()
             assert second.handler.headers["Locus-Cancel"] == "true" and second.body == first.body
-            assert second.handler.headers["Idempotency-Key"] == first.handler.headers["Idempotency-Key"]
-            with pytest.raises(asyncio.CancelledError):
+            assert second.handler.headers["Idempotency-Key"] == key
+            await closing
+            with pytest.raises(LocusError if how == "closed" else asyncio.CancelledError):
                 await waiting
 
     asyncio.run(scenario())
@@ -216,6 +226,7 @@ def test_forgotten_await_prevents_the_commit(node: Node, name: str) -> None:
     with pytest.raises(TypeError, match=f"{name}.. was not awaited"):
         asyncio.run(AsyncLocus(node.url, timeout=1).transact(callback))
     assert node.calls.empty()
+    gc.collect()  # so that the warning belongs to this test
 
 
 @pytest.mark.parametrize("error", [asyncio.CancelledError(), LocusError("no space", "disk_full")])

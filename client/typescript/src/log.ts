@@ -77,7 +77,9 @@ export class Log {
       if (this.#unawaited) throw new TypeError("the callback has returned before an operation; is an await missing?");
       return;
     }
-    await this.#send(this.#steps, "commit").catch(ignore("result_not_kept")); // The callback has the results already.
+    await this.#send(this.#steps, "commit")
+      .catch(ignore("result_not_kept")) // The callback has the results already.
+      .catch((error: LocusError) => this.#fail(error));
     for (const each of this.onCommit) each();
   }
 
@@ -89,16 +91,18 @@ export class Log {
 
   async #checkResults(): Promise<void> {
     const seen = this.#steps.findLastIndex((step) => step.operation.expect) + 1;
-    if (this.#requests > 1) await this.#send(this.#steps.slice(0, seen), "dry run");
+    if (this.#requests > 1 && seen > 0) await this.#send(this.#steps.slice(0, seen), "dry run");
   }
 
   async #end(): Promise<void> {
     this.#ended = true;
-    await this.#chain.catch(async (error: LocusError) => {
-      // The callback may have derived a wrong key or name from inconsistent results.
-      if (error.status === 400 || error.status === 404) await this.#checkResults();
-      throw error;
-    });
+    await this.#chain.catch((error: LocusError) => this.#fail(error));
+  }
+
+  /** Throws an error, unless the callback may have derived a wrong key or name from inconsistent results. */
+  async #fail(error: LocusError): Promise<never> {
+    if (error.outcome === "not_applied" && [400, 404, 413].includes(error.status ?? 0)) await this.#checkResults();
+    throw error;
   }
 
   async #send(steps: Step[], mode: "dry run" | "commit"): Promise<DryRun> {

@@ -138,6 +138,19 @@ test("an operation that the callback has not awaited prevents the commit", async
   assert.deepEqual(bodies.filter((body) => !body.includes("dry_run")), []);
 });
 
+test("a commit that is refused because of inconsistent reads runs again", async (t) => {
+  const url = await serve(t, (_, body, response) => {
+    if (!body.includes("expect")) return '{"results":[null],"digests":["a"]}';
+    response.statusCode = body.includes("dry_run") ? 409 : 413;
+    return JSON.stringify({ code: body.includes("dry_run") ? "stale_read" : "too_large", message: "" });
+  });
+  let runs = 0;
+  await new Locus(url).transact(async (tx) => {
+    if (++runs === 1) tx.keyspace().put("k", `${await tx.keyspace().get("a")}${await tx.keyspace().get("b")}`);
+  });
+  assert.equal(runs, 2);
+});
+
 test("a wait for a lock is withdrawn when it is aborted, and when the client closes", async (t) => {
   for (const code of ["aborted", "closed"]) {
     const abort = new AbortController();

@@ -37,8 +37,12 @@ func (d *Door) acquire(o *object) action {
 	options, wait := lock.Options{TTL: o.duration("ttl")}, o.wait()
 	value, _ := o.bytes("value")
 	return func(db *client.DB, r *http.Request) (any, error) {
-		if r.Header.Get("Locus-Cancel") == "true" { // a field would make it a different request under the same key
+		switch r.Header.Get("Locus-Cancel") { // a field would make it a different request under the same key
+		case "", "false":
+		case "true":
 			return nil, mutexOf(db, r, options).Cancel(r.Context(), value)
+		default:
+			return nil, invalid("the header Locus-Cancel must be true or false")
 		}
 		var grant lock.Grant
 		err := d.longPoll(r, wait, func(ctx context.Context) (err error) {

@@ -57,7 +57,7 @@ func digestOf(s step, r result) string {
 	switch {
 	case r.refused != nil:
 		e := r.refused.Refusal
-		parts = [][]byte{[]byte(e.Code), []byte(e.Index), []byte(e.Existing)}
+		parts = [][]byte{[]byte(e.Code), []byte(e.Index), []byte(e.Values), []byte(e.Key), []byte(e.Existing)}
 	case s.op == "get":
 		parts = appendItem(parts, r.Item)
 	case s.op == "scan":

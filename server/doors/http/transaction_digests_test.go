@@ -50,6 +50,22 @@ func person(op string, id int, mail string) string {
 	return fmt.Sprintf(`{"op":"table.%s","table":"people","record":{"id":%d,"mail":%q}}`, op, id, mail)
 }
 
+// The callback has seen the values in the message, so they are part of the result.
+func TestExpectNoticesOtherValuesOfADuplicate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		node.expect(t, http.StatusOK, "PUT /v1/tables/t", `{"key":["id:integer"],"indexes":[{"name":"ab","fields":["a:integer","b:integer"],"unique":true}]}`)
+		update := func(b int) []string {
+			const put = `{"op":"table.put","table":"t","record":{"id":%d,"a":%[1]d,"b":%d}}`
+			node.expect(t, http.StatusOK, postTxn, txnOf(fmt.Sprintf(put, 1, b), fmt.Sprintf(put, 2, b)))
+			expecting, body := node.dryRun(t, `{"op":"table.update","table":"t","key":[1],"set":{"a":2}}`)
+			require.Contains(t, body, "duplicate")
+			return expecting
+		}
+		require.NotEqual(t, update(1), update(2))
+	})
+}
+
 func TestExpectNoticesChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := startWithPeople(t)

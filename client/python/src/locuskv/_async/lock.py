@@ -11,7 +11,7 @@ from .._retry import Request, now
 from .._wire import Duration, Value
 from ..errors import LockedError, LocusError, NotOwnerError
 from .renewal import AsyncRenewal
-from .transport import AsyncTransport, Reply, logger
+from .transport import AsyncTransport, logger
 
 _MAX_WAIT = 600  # seconds; the limit of the HTTP API for one request
 _WITHDRAW_TIME = 2  # seconds for which a cancelled call tries to withdraw
@@ -36,14 +36,13 @@ class AsyncLock:
 
     async def acquire(self) -> "AsyncLease":
         """Waits for the lock, or raises LockedError. The caller must release the lease."""
-        reply = await self._wait_for_grant()
-        grant = reply.json()
-        since, validity = reply.sent + grant["waited_ms"] / 1000, grant["valid_for_ms"] / 1000
-        renew = self._request("renew", token=grant["token"], ttl=self._ttl)
-        if now() > since + validity / 3:  # The node understates a long wait, to allow for the drift of clocks.
-            since = (await self._transport.send(renew)).sent
-        lost = runtime.Event()
-        return AsyncLease(self, int(grant["token"]), lost, AsyncRenewal(self._transport, renew, since, validity, lost))
+        deadline = now() + self._wait
+        while True:
+            try:
+                return await self._contend(min(max(deadline - now(), 0), _MAX_WAIT))
+            except LockedError:
+                if now() >= deadline:
+                    raise
 
     async def __aenter__(self) -> "AsyncLease":
         lease = self._leases[runtime.current()] = await self.acquire()
@@ -55,27 +54,35 @@ class AsyncLock:
         if not await lease.release() and raised is None:
             raise NotOwnerError(f"the lock {self.name!r} was lost before the end of its block", "lock_not_held")
 
-    async def _wait_for_grant(self) -> Reply:
-        deadline = now() + self._wait
-        while True:
-            wait = min(max(deadline - now(), 0), _MAX_WAIT)
-            request = self._request("acquire", ttl=self._ttl, wait=wire.duration(wait), value_base64=self._value)
-            request.wait = wait
-            try:
-                return await self._transport.send(request.once())
-            except LockedError:
-                if now() >= deadline:
-                    raise
-            except BaseException as error:
-                if not isinstance(error, Exception):  # It is a cancellation or Ctrl-C.
-                    await self._withdraw(request)
-                raise
+    async def _contend(self, wait: float) -> "AsyncLease":
+        """Makes one acquisition. One that is abandoned is withdrawn, or it would keep the lock until it expires."""
+        request = self._request("acquire", ttl=self._ttl, wait=wire.duration(wait), value_base64=self._value).once()
+        cancellation = replace(request, headers=request.headers | {"Locus-Cancel": "true"})
+        pending = self._transport.pool.before_closing()
 
-    async def _withdraw(self, request: Request) -> None:
-        """Cancels an acquisition, which would otherwise get the lock and keep it until it expires."""
-        cancellation = replace(request, wait=0, headers=request.headers | {"Locus-Cancel": "true"})
-        with suppress(LocusError):
-            await self._transport.within(_WITHDRAW_TIME).send(cancellation)
+        async def withdraw() -> None:
+            with suppress(LocusError):
+                await self._transport.within(_WITHDRAW_TIME).send(cancellation)
+            pending.pop(withdraw, None)
+
+        pending[withdraw] = True
+        try:
+            reply = await self._transport.send(replace(request, wait=wait))
+            grant = reply.json()
+            since, validity = reply.sent + grant["waited_ms"] / 1000, grant["valid_for_ms"] / 1000
+            renew = self._request("renew", token=grant["token"], ttl=self._ttl)
+            if now() > since + validity / 3:  # The node understates a long wait, to allow for the drift of clocks.
+                since = (await self._transport.send(renew)).sent
+        except Exception:
+            pending.pop(withdraw, None)
+            raise
+        except BaseException:  # A task of its own outlasts a second cancellation.
+            await runtime.Task(withdraw).join()
+            raise
+        if not pending.pop(withdraw, None):  # Whoever removes the entry decides whether the lock is kept.
+            raise LocusError("the client is closed", "closed")
+        lost = runtime.Event()
+        return AsyncLease(self, int(grant["token"]), lost, AsyncRenewal(self._transport, renew, since, validity, lost))
 
     def _request(self, verb: str, **fields: object) -> Request:
         return Request("POST", wire.path("locks", self.keyspace, self.name, verb), body=wire.dumps(fields), urgent=True)

@@ -12,7 +12,7 @@ from .._retry import Request, now
 from .._wire import Duration, Value
 from ..errors import LockedError, LocusError, NotOwnerError
 from .renewal import Renewal
-from .transport import Transport, Reply, logger
+from .transport import Transport, logger
 
 _MAX_WAIT = 600  # seconds; the limit of the HTTP API for one request
 _WITHDRAW_TIME = 2  # seconds for which a cancelled call tries to withdraw
@@ -37,14 +37,13 @@ class Lock:
 
     def acquire(self) -> "Lease":
         """Waits for the lock, or raises LockedError. The caller must release the lease."""
-        reply = self._wait_for_grant()
-        grant = reply.json()
-        since, validity = reply.sent + grant["waited_ms"] / 1000, grant["valid_for_ms"] / 1000
-        renew = self._request("renew", token=grant["token"], ttl=self._ttl)
-        if now() > since + validity / 3:  # The node understates a long wait, to allow for the drift of clocks.
-            since = (self._transport.send(renew)).sent
-        lost = runtime.Event()
-        return Lease(self, int(grant["token"]), lost, Renewal(self._transport, renew, since, validity, lost))
+        deadline = now() + self._wait
+        while True:
+            try:
+                return self._contend(min(max(deadline - now(), 0), _MAX_WAIT))
+            except LockedError:
+                if now() >= deadline:
+                    raise
 
     def __enter__(self) -> "Lease":
         lease = self._leases[runtime.current()] = self.acquire()
@@ -56,27 +55,35 @@ class Lock:
         if not lease.release() and raised is None:
             raise NotOwnerError(f"the lock {self.name!r} was lost before the end of its block", "lock_not_held")
 
-    def _wait_for_grant(self) -> Reply:
-        deadline = now() + self._wait
-        while True:
-            wait = min(max(deadline - now(), 0), _MAX_WAIT)
-            request = self._request("acquire", ttl=self._ttl, wait=wire.duration(wait), value_base64=self._value)
-            request.wait = wait
-            try:
-                return self._transport.send(request.once())
-            except LockedError:
-                if now() >= deadline:
-                    raise
-            except BaseException as error:
-                if not isinstance(error, Exception):  # It is a cancellation or Ctrl-C.
-                    self._withdraw(request)
-                raise
+    def _contend(self, wait: float) -> "Lease":
+        """Makes one acquisition. One that is abandoned is withdrawn, or it would keep the lock until it expires."""
+        request = self._request("acquire", ttl=self._ttl, wait=wire.duration(wait), value_base64=self._value).once()
+        cancellation = replace(request, headers=request.headers | {"Locus-Cancel": "true"})
+        pending = self._transport.pool.before_closing()
 
-    def _withdraw(self, request: Request) -> None:
-        """Cancels an acquisition, which would otherwise get the lock and keep it until it expires."""
-        cancellation = replace(request, wait=0, headers=request.headers | {"Locus-Cancel": "true"})
-        with suppress(LocusError):
-            self._transport.within(_WITHDRAW_TIME).send(cancellation)
+        def withdraw() -> None:
+            with suppress(LocusError):
+                self._transport.within(_WITHDRAW_TIME).send(cancellation)
+            pending.pop(withdraw, None)
+
+        pending[withdraw] = True
+        try:
+            reply = self._transport.send(replace(request, wait=wait))
+            grant = reply.json()
+            since, validity = reply.sent + grant["waited_ms"] / 1000, grant["valid_for_ms"] / 1000
+            renew = self._request("renew", token=grant["token"], ttl=self._ttl)
+            if now() > since + validity / 3:  # The node understates a long wait, to allow for the drift of clocks.
+                since = (self._transport.send(renew)).sent
+        except Exception:
+            pending.pop(withdraw, None)
+            raise
+        except BaseException:  # A task of its own outlasts a second cancellation.
+            runtime.Task(withdraw).join()
+            raise
+        if not pending.pop(withdraw, None):  # Whoever removes the entry decides whether the lock is kept.
+            raise LocusError("the client is closed", "closed")
+        lost = runtime.Event()
+        return Lease(self, int(grant["token"]), lost, Renewal(self._transport, renew, since, validity, lost))
 
     def _request(self, verb: str, **fields: object) -> Request:
         return Request("POST", wire.path("locks", self.keyspace, self.name, verb), body=wire.dumps(fields), urgent=True)

@@ -5,7 +5,7 @@ import os
 import socket
 import ssl
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from typing import Any
@@ -43,6 +43,7 @@ class Pool:
         self._mutex = threading.RLock()  # guards the fields below; finalizers and signal handlers may enter it again
         self._pid = os.getpid()
         self._idle: list[_Channel] = []
+        self._before_closing: dict[Callable[[], Any], bool] = {}
         # The keys are weak, so that a watch that was dropped without being closed does not keep its connection.
         self._lent = WeakKeyDictionary[Exchange, _Channel]()
 
@@ -72,10 +73,18 @@ class Pool:
                 with socket.fromfd(connection.fileno(), connection.family, connection.type) as plain:
                     plain.shutdown(socket.SHUT_RDWR)
 
+    def before_closing(self) -> dict[Callable[[], Any], bool]:
+        """Returns the functions that the pool removes and calls while it can still send their requests."""
+        with self._mutex:
+            self._forget_after_fork()
+            return self._before_closing
+
     def close(self) -> None:
+        pending = self.before_closing()
+        for task in [runtime.Task(function) for function in list(pending) if pending.pop(function, None)]:
+            task.join()
         with self._mutex:
             self.closed.set()
-            self._forget_after_fork()
             idle, self._idle = self._idle, []
             for exchange in list(self._lent):
                 self.interrupt(exchange)
@@ -86,6 +95,7 @@ class Pool:
         """Keeps a child process from reading the responses to its parent's requests."""
         if self._pid != os.getpid():
             self._pid, self._idle, self._lent = os.getpid(), [], WeakKeyDictionary()
+            self._before_closing = {}
 
 
 class Exchange:
