@@ -28,10 +28,10 @@ export class Attempt {
   uncertain = false;
   /** How many milliseconds the node has asked the client to wait. */
   retryAfter = 0;
-  headers: http.IncomingHttpHeaders = {};
   readonly #outgoing: http.ClientRequest;
   readonly #response: Promise<http.IncomingMessage>;
   readonly #unlisten: () => void;
+  #incoming: http.IncomingMessage | undefined;
   #interruption: LocusError | undefined;
 
   constructor(
@@ -54,15 +54,19 @@ export class Attempt {
     this.#unlisten = onAbort(retry.signals, () => this.#interrupt(retry.aborted()));
   }
 
+  /** The headers of the response. Node.js parses them on first use. */
+  get headers(): http.IncomingHttpHeaders {
+    return this.#incoming?.headers ?? {};
+  }
+
   /** Returns the whole body of a successful response. */
   async body(): Promise<Buffer> {
-    const body = await this.#guard(this.#response.then(collect));
-    const { statusCode: status = 0, headers } = await this.#response;
-    this.headers = headers;
+    const body = await this.#guard(this.#response.then((response) => collect((this.#incoming = response))));
+    const status = this.#incoming?.statusCode ?? 0;
     if (status < 300) return body;
     const error = errorOf({ ...errorBodyOf(body.toString(), this.node, status), status });
     this.uncertain = status >= 500 && ["outcome_unknown", "internal", "bad_response"].includes(error.code);
-    this.retryAfter = 1000 * Number(headers["retry-after"]) || 0;
+    this.retryAfter = 1000 * Number(this.headers["retry-after"]) || 0;
     throw error;
   }
 
@@ -70,7 +74,7 @@ export class Attempt {
   async *lines(silence?: number): AsyncGenerator<string[]> {
     const response = await this.#guard(this.#response);
     if (response.statusCode !== 200) await this.body();
-    this.headers = response.headers;
+    this.#incoming = response;
     response.socket?.unref(); // The timer of a waiting reader keeps the process alive, but an abandoned stream does not.
     const chunks: AsyncIterator<string> = response.setEncoding("utf8")[Symbol.asyncIterator]();
     let rest = "";

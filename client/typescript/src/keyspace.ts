@@ -1,7 +1,9 @@
+import type { Attempt } from "./attempt.js";
 import { Entry, entryOf } from "./entry.js";
 import { ignore } from "./errors.js";
 import { stringifyJSON } from "./json.js";
 import { type Query, query, type QueryResult } from "./query.js";
+import { textOf, wellFormed } from "./text.js";
 import type { Stream, Transport } from "./transport.js";
 import { Watch, type WatchOptions } from "./watch.js";
 import { fields, keyBytes, parameters, segment, valueBytes } from "./wire.js";
@@ -59,12 +61,13 @@ export class Keyspace {
 
   /** Returns a value as text, or undefined if the key does not exist. */
   async get(key: Key, options?: ReadOptions): Promise<string | undefined> {
-    return (await this.getEntry(key, options))?.value;
+    const found = await this.#get(key, options);
+    return found && textOf(found.body, "the value is not UTF-8; read it with getBytes");
   }
 
   /** Returns a value as bytes, or undefined if the key does not exist. */
   async getBytes(key: Key, options?: ReadOptions): Promise<Uint8Array | undefined> {
-    return (await this.getEntry(key, options))?.bytes;
+    return (await this.#get(key, options))?.body;
   }
 
   /** Returns a parsed value, or undefined if the key does not exist. Integers beyond 2^53 become bigints. */
@@ -75,8 +78,7 @@ export class Keyspace {
   /** Returns a value with its timestamp and expiry, or undefined if the key does not exist. */
   async getEntry(key: Key, options?: ReadOptions): Promise<Entry | undefined> {
     const bytes = keyBytes(key);
-    const path = this.#path({ ...options, key });
-    const found = await this.#transport.send({ method: "GET", path }, options).catch(ignore("key_not_found"));
+    const found = await this.#get(key, options);
     if (!found) return undefined;
     const { etag, "locus-expires": expires } = found.attempt.headers;
     return new Entry({ key: bytes, value: found.body, timestamp: timestampOf(etag), expires });
@@ -91,8 +93,9 @@ export class Keyspace {
   }
 
   /** Stores a value of up to 512 KiB, and returns the timestamp of the write. */
-  async put(key: Key, value: Value, options: PutOptions = {}): Promise<Timestamp> {
-    return timestampOf(await this.#write("PUT", key, options, valueBytes(value)));
+  async put(key: Key, value: Value, options?: PutOptions): Promise<Timestamp> {
+    const body = typeof value === "string" ? wellFormed(value) : valueBytes(value); // Text leaves in one write.
+    return timestampOf(await this.#write("PUT", key, options, body));
   }
 
   /** Stores a value as JSON. It may contain bigints. */
@@ -101,7 +104,7 @@ export class Keyspace {
   }
 
   /** Deletes a key, and succeeds even if it does not exist. */
-  async delete(key: Key, options: DeleteOptions = {}): Promise<void> {
+  async delete(key: Key, options?: DeleteOptions): Promise<void> {
     await this.#write("DELETE", key, options);
   }
 
@@ -159,17 +162,28 @@ export class Keyspace {
     await this.#transport.send({ method: "DELETE", path, write: true, slow: true }, options);
   }
 
+  #get(key: Key, options: ReadOptions | undefined): Promise<{ body: Buffer; attempt: Attempt } | undefined> {
+    const path = this.#pathOfKey(key, options);
+    return this.#transport.send({ method: "GET", path }, options).catch(ignore("key_not_found"));
+  }
+
+  /** The usual request, with a key as text and no options, skips the conversions. */
+  #pathOfKey(key: Key, options: object | undefined): string {
+    if (typeof key !== "string" || options) return this.#path({ ...options, key: keyBytes(key) });
+    return `/v1/kv/${this.#segment}?key=${encodeURIComponent(wellFormed(key))}`;
+  }
+
   #path(options: object): string {
     return `/v1/kv/${this.#segment}${parameters(options)}`;
   }
 
   /** Makes a conditional write, and returns its ETag. */
-  async #write(method: "PUT" | "DELETE", key: Key, options: PutOptions, body?: Buffer): Promise<string | undefined> {
-    const { ifAbsent, ifTimestamp, ...rest } = options;
+  async #write(method: "PUT" | "DELETE", key: Key, options?: PutOptions, body?: string | Buffer): Promise<string | undefined> {
+    const { ifAbsent, ifTimestamp, ...rest } = options ?? {};
     const headers: Record<string, string> = {};
     if (ifAbsent) headers["if-none-match"] = "*";
     if (ifTimestamp !== undefined) headers["if-match"] = `"${ifTimestamp}"`;
-    const path = this.#path({ ...rest, key });
+    const path = this.#pathOfKey(key, options && rest);
     return (await this.#transport.send({ method, path, headers, body, write: true }, options)).attempt.headers.etag;
   }
 }
