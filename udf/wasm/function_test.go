@@ -118,7 +118,7 @@ func TestWriteBound(t *testing.T) {
 	r := newRuntime(t, Options{Fuel: 1 << 60, WriteFuel: 20_000})
 	_, err := hostile(t, r, "pure").CallWrite(ctx, memstore.New(nil), udf.Info{}, udf.CodecRaw, []byte("s"))
 	require.ErrorIs(t, err, api.ErrFuelExhausted)
-	require.Equal(t, &api.FuelError{Function: "pure", Limit: 20_000}, err)
+	require.Equal(t, &api.FuelError{Function: "pure", Limit: 20_000, OnKey: true}, err)
 }
 
 // TestOptimisticCalls: calls in optimistic mode have higher limits, and don't occupy the workers of other calls.
