@@ -87,7 +87,7 @@ func isVerdict(req *locuspb.Request) bool {
 		len(t.Mutations)+len(t.Conditions)+len(t.Reads)+len(t.Adds)+len(t.Messages) == 0
 }
 
-// roomForVerdict returns the error of a full disk that cannot keep a verdict. Its caller must not hear the verdict then,
+// roomForVerdict returns the error of a full disk that cannot keep a verdict. The client must not get the verdict then,
 // because it would run the transaction again under a new key, and a delayed copy could commit as well.
 func (b *batch) roomForVerdict(req *locuspb.Request) error {
 	s := b.q.r.store

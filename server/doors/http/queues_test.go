@@ -213,8 +213,8 @@ func TestQueuesWithIdempotencyKeys(t *testing.T) {
 func TestUncountedRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := start(t)
-		const post = "POST /v1/queues/work/mails/"
-		node.expect(t, 204, "PUT /v1/queues/work/mails", "")
+		const post = "POST /v1/queues/outbox/mails/"
+		node.expect(t, 204, "PUT /v1/queues/outbox/mails", "")
 		node.expect(t, 200, post+"enqueue", `{"payload":"p"}`)
 		for range 2 {
 			var job struct{ Receipt string }

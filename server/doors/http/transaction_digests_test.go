@@ -96,10 +96,10 @@ func TestExpectNoticesChanges(t *testing.T) {
 func TestDigestsOfOwnWritesAreSteady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := startWithPeople(t)
-		node.expect(t, http.StatusNoContent, "PUT /v1/queues/work/mails", "")
+		node.expect(t, http.StatusNoContent, "PUT /v1/queues/outbox/mails", "")
 		log, body := node.dryRun(t, `{"op":"put","key":"a","value":"v","ttl":"1h"}`, `{"op":"get","key":"a"}`, countOnce,
 			`{"op":"scan","after":"a","limit":9}`, `{"op":"scan","limit":9}`, person("insert", 1, "a"),
-			`{"op":"table.list","table":"people"}`, `{"op":"queue.enqueue","keyspace":"work","queue":"mails","payload":"p"}`)
+			`{"op":"table.list","table":"people"}`, `{"op":"queue.enqueue","keyspace":"outbox","queue":"mails","payload":"p"}`)
 		require.Regexp(t, `"value":"v","expires":"[^"]+"\},null,\{"records":\[\{"key":"commits","value":"1"\}\]`, body)
 		require.NotRegexp(t, "timestamp|refusals", body)
 		require.Empty(t, valueOf(t, node.db.Keyspace("default"), "a"))

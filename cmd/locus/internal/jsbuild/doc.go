@@ -3,7 +3,7 @@
 //  1. esbuild bundles the project with the SDK in udf/guest/typescript (bundle.go).
 //  2. The project's copy of the engine QuickJS (engine.go) is linked with the adapter (link.go), whose source is in the
 //     directory adapter. The result is a guest with the functions compile and load.
-//  3. These run in the sandbox of a node: one compiles the bundle, and the other runs its top level and returns the memory.
+//  3. These run in a local sandbox: one compiles the bundle, and the other runs its top level and returns the memory.
 //  4. That memory becomes the data of the module. Every call starts from a copy of it.
 //
 // The same sources give the same module. All modules with procedures have the same code and differ only in their data, as

@@ -87,7 +87,7 @@ static Value new_exact(Slice text, bool integer) {
     return v;
 }
 
-/* has_digits reports whether String(v) has some digits, and frees v. */
+/* has_digits reports whether String(v) has exactly these significant digits, and frees v. */
 static bool has_digits(Value v, uint64_t digits) {
     uint32_t n;
     const Byte *text = JS_ToCStringLen2(js, &n, v, false);
