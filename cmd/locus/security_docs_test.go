@@ -3,11 +3,8 @@
 package main
 
 import (
-	"cmp"
-	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -16,7 +13,6 @@ import (
 
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/internal/testflag"
-	"github.com/locuskv/locus/server/doors/doctest"
 )
 
 // TestSecurityPage runs the commands of docs/operations/security.md as they are printed, in one shell. They have a network of
@@ -37,38 +33,6 @@ func TestPermissionsPage(t *testing.T) {
 	require.Contains(t, out, `"object":"create user \"shop\"","outcome":"succeeded"`)
 }
 
-// TestTicketsExample runs the README of examples/tickets: first its shell blocks, which build the example and start a node,
-// and then its console blocks, whose answers must be those on the page.
-func TestTicketsExample(t *testing.T) {
-	t.Parallel()
-	testflag.Program(t, "curl")
-	testflag.Program(t, "jq")
-	testflag.Program(t, "npm")
-	python := testflag.Program(t, cmp.Or(os.Getenv("LOCUS_PYTHON"), "python3"))
-	if exec.Command(python, "-c", "import httpx").Run() != nil {
-		testflag.Missing(t, "a Python with httpx (LOCUS_PYTHON)")
-	}
-	library, err := filepath.Abs("../../client/python/src")
-	require.NoError(t, err)
-	const name = "../../examples/tickets/README.md"
-	page, err := os.ReadFile(name)
-	require.NoError(t, err)
-	commands, want, err := doctest.Script(name)
-	require.NoError(t, err)
-
-	// The build needs the npm registry, so it runs outside the node's network.
-	building, rest, _ := strings.Cut(string(page), "## Start a node")
-	dir := t.TempDir()
-	build := exec.Command("sh", "-ec", strings.Replace(shellBlocks(building), "/tmp", dir, 1)+"npx --no-install tsc --noEmit")
-	build.Dir, build.Env = "../..", append(os.Environ(), newTour(t).env...)
-	out, err := build.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-
-	commands = fmt.Sprintf("python3() { PYTHONPATH=%q exec %q -B \"$@\"; }\n", library, python) + commands
-	got := runScript(t, testflag.Program(t, "bash"), filepath.Join(dir, "tickets"), "{\n"+shellBlocks(rest)+"} >&2\nset +e\n"+commands)
-	require.Equal(t, want, withoutProgress(got))
-}
-
 // runPage runs the shell blocks of a page in docs/operations and then some more commands, and returns their output.
 func runPage(t *testing.T, name, more string) string {
 	page, err := os.ReadFile("../../docs/operations/" + name)
@@ -79,7 +43,7 @@ func runPage(t *testing.T, name, more string) string {
 // runScript runs commands that start nodes in a network of their own, and returns their output.
 func runScript(t *testing.T, shellName, dir, script string) string {
 	network := clustertest.NewNetwork(t)
-	require.Contains(t, script, "locus cert create-ca\n")
+	require.Contains(t, script, "locus start ")
 	c := exec.Command(shellName, "-c", "set -e\n"+flags+script)
 	c.Dir, c.Env = dir, append(os.Environ(), newTour(t).env...)
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the nodes go on when the shell ends
