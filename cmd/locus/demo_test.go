@@ -5,6 +5,7 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"fmt"
 	"io"
 	"os"
 	"regexp"
@@ -93,6 +94,7 @@ func TestDemo(t *testing.T) {
 		"the job gives the same answer:",
 		"writes to its ranges paused for",
 		"none failed",
+		"each sold once",
 		"leads its",
 		"the job gives the same answer again",
 		"What to try next",
@@ -168,6 +170,9 @@ func TestDemoKept(t *testing.T) {
 	require.NotNil(t, addr, text)
 	env := map[string]string{"LOCUS_ADDR": addr[1]}
 	locus(t, env, "get", "visits").is(t, "3200\n")
+	sold := strings.Count(locus(t, env, "table", "scan", "tickets").out, `"buyer"`)
+	require.Positive(t, sold)
+	require.Contains(t, text, fmt.Sprintf("; %d seats, each sold once; %[1]d mails in the queue", sold))
 	require.Contains(t, locus(t, env, "status", "--wait").out, "3 live")
 
 	for _, pid := range pids {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/locuskv/locus/bench/cluster"
@@ -51,6 +52,9 @@ type demo struct {
 	cluster  *cluster.Cluster
 	db       *client.DB
 
+	registering sync.WaitGroup
+	registered  registration // complete once registering is done
+
 	spans    []span // spans of the ranges that the keyspace was created with
 	expected int64  // number of rows in the sample that chose the split keys
 	rows     int64  // number of loaded rows
@@ -70,6 +74,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	c.SetArgs(
 		"--compiled-dir", cmp.Or(o.CompiledDir, filepath.Join(c.Dir(), "compiled")), // each function is compiled once
 		"--min-free-bytes", "268435456", // the demo is short, so it may use a disk that is too full for a server
+		"--"+FunctionsFlag,
 	)
 	d := &demo{
 		o: o, out: o.Out, progress: o.Progress, cluster: c, source: source{path: o.File, rows: o.Rows},
@@ -98,15 +103,18 @@ func Run(ctx context.Context, o Options) (err error) {
 
 // runSections runs the steps in order.
 func (d *demo) runSections(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer d.registering.Wait()
+	defer cancel()
 	sections := []struct {
 		title string
 		steps []func(context.Context) error
 	}{
 		{"Three nodes on this machine", []func(context.Context) error{d.startNodes, d.connect}},
-		{"Real data", []func(context.Context) error{d.makeKeyspace, d.load}},
-		{"A function that runs where the data lies", []func(context.Context) error{d.register, d.compare}},
+		{"Real data", []func(context.Context) error{d.makeKeyspace, d.load, d.prepareSale}},
+		{"A function that runs where the data lies", []func(context.Context) error{d.awaitRegistered, d.compare}},
 		{"Functions on no key and on one, and a transaction", []func(context.Context) error{d.callSquare, d.raiseCounter, d.bookSeat}},
-		{"A node is killed", []func(context.Context) error{d.failure}},
+		{"A node is killed while a procedure sells tickets", []func(context.Context) error{d.failure}},
 	}
 	for i, section := range sections {
 		d.printf("\n%d. %s\n", i+1, section.title)
@@ -152,6 +160,7 @@ func (d *demo) connect(ctx context.Context) error {
 		return fmt.Errorf("connecting: %w", err)
 	}
 	d.db = db
+	d.startRegistering(ctx)
 	st, err := d.awaitHealthy(ctx, "waiting for replicas")
 	if err != nil {
 		return err
@@ -190,7 +199,7 @@ func (d *demo) summary(begun time.Time, peak int64) error {
 	if d.o.Keep {
 		d.advice()
 	} else {
-		d.say("What to try next: \"%s demo --keep\" leaves the cluster running to play with; README.md has a tour of five minutes.", d.o.Command)
+		d.say("What to try next: \"%s demo --keep\" leaves the cluster running to play with; docs/tutorial.md builds a service.", d.o.Command)
 	}
 	return d.outErr
 }
@@ -209,6 +218,7 @@ func (d *demo) advice() {
 		"export LOCUS_ADDR=" + addr,
 		d.o.Command + " scan -k " + keyspace + " --prefix LAS/2001-01-01/ --limit 3",
 		d.o.Command + " fn run " + flights.FunctionName + " -k " + keyspace + " --prefix LAS/",
+		d.o.Command + " table scan " + ticketsTable,
 		d.o.Command + " range list -k " + keyspace,
 	} {
 		d.say("  %s", line)

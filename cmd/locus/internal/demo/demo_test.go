@@ -25,8 +25,8 @@ func TestProberMeasuresThePause(t *testing.T) {
 	const pause = 60 * time.Millisecond
 	stopped := atomic.Bool{}
 	gate := make(chan struct{})
-	put := func(ctx context.Context, r record) error {
-		if string(r.key) == "a" && stopped.Load() {
+	put := func(ctx context.Context, i int) error {
+		if i == 0 && stopped.Load() {
 			select {
 			case <-gate:
 			case <-ctx.Done():
@@ -34,7 +34,7 @@ func TestProberMeasuresThePause(t *testing.T) {
 		}
 		return ctx.Err()
 	}
-	w := startProber(t.Context(), []record{{key: []byte("a")}, {key: []byte("b")}}, put)
+	w := startProber(t.Context(), 2, put)
 	defer w.stop()
 	require.NoError(t, w.awaitAcks(t.Context()))
 	stopped.Store(true)
@@ -52,15 +52,28 @@ func TestProberMeasuresThePause(t *testing.T) {
 
 func TestProberReportsAFailedWrite(t *testing.T) {
 	bad := errors.New("no")
-	w := startProber(t.Context(), []record{{key: []byte("a")}}, func(context.Context, record) error { return bad })
+	w := startProber(t.Context(), 1, func(context.Context, int) error { return bad })
 	defer w.stop()
 	require.ErrorIs(t, w.awaitAcks(t.Context()), bad)
 }
 
 func TestProberTurnsPanicsIntoErrors(t *testing.T) {
-	w := startProber(t.Context(), []record{{key: []byte("a")}}, func(context.Context, record) error { panic("boom") })
+	w := startProber(t.Context(), 1, func(context.Context, int) error { panic("boom") })
 	defer w.stop()
 	require.ErrorContains(t, w.awaitAcks(t.Context()), "panic: boom")
+}
+
+func TestSaleIsChecked(t *testing.T) {
+	s := &sale{orders: [...]orders{{bought: []int{1}}, {bought: []int{2}}, {}}}
+	stored := map[int]string{1: "ann", 2: "bob"}
+	require.NoError(t, s.check(stored, 2))
+	require.ErrorContains(t, s.check(stored, 3), "3 mails for 2 tickets")
+	require.ErrorContains(t, s.check(map[int]string{1: "ann"}, 1), "the buyers were told")
+	require.ErrorContains(t, s.check(map[int]string{1: "ann", 2: "bob", 3: "eve"}, 3), "the buyers were told")
+	s.orders[2].bought = []int{2}
+	require.ErrorContains(t, s.check(stored, 2), "seat 2 was sold to both bob and eve")
+	s.orders[2].err = context.DeadlineExceeded
+	require.ErrorIs(t, s.check(stored, 2), context.DeadlineExceeded)
 }
 
 func TestMemoryOfThisProcess(t *testing.T) {

@@ -14,10 +14,10 @@ import (
 	"github.com/locuskv/locus/internal/retry"
 )
 
-// failure kills the node that leads most ranges while every range receives writes. It runs the job again, prints how
-// long writes paused, and restarts the node.
+// failure kills the node that leads most ranges while every range receives writes and that node sells seats. It runs
+// the job again, prints how long writes paused, checks the sale, and restarts the node.
 func (d *demo) failure(ctx context.Context) error {
-	places, err := d.places(ctx)
+	places, err := d.places(ctx, keyspace)
 	if err != nil {
 		return err
 	}
@@ -30,13 +30,19 @@ func (d *demo) failure(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	w := startProber(ctx, records, func(ctx context.Context, r record) error {
+	s, err := d.startSale(ctx, victim)
+	if err != nil {
+		return err
+	}
+	defer s.stop()
+	d.say("%d buyers compete for seats; a procedure on %s stores each ticket in the table and enqueues its mail", len(buyers), nodeName(node))
+	w := startProber(ctx, len(records), func(ctx context.Context, i int) error {
 		// Each write repeats the current value, so the job's answer must stay the same.
-		_, err := d.db.Keyspace(keyspace).Put(ctx, r.key, r.value)
+		_, err := d.db.Keyspace(keyspace).Put(ctx, records[i].Key, records[i].Value)
 		return err
 	})
 	defer w.stop()
-	if err := w.awaitAcks(ctx); err != nil {
+	if err := errors.Join(w.awaitAcks(ctx), s.awaitAcks(ctx)); err != nil {
 		return err
 	}
 	if err := d.cluster.Nodes()[node].Kill(); err != nil {
@@ -54,6 +60,12 @@ func (d *demo) failure(ctx context.Context) error {
 		return err
 	}
 	d.reportPause(w, places, victim, time.Since(killed))
+	if err := d.awaitWrites(ctx, s.prober); err != nil {
+		return err
+	}
+	if err := d.endSale(ctx, s); err != nil {
+		return err
+	}
 	return d.restart(ctx, node, places)
 }
 
@@ -65,10 +77,10 @@ type place struct {
 	end    []byte
 }
 
-// places returns the ranges of the flights in key order. There may be more than the keyspace was created with, because
+// places returns the ranges of a keyspace in key order. There may be more than the keyspace was created with, because
 // large or busy ranges are split.
-func (d *demo) places(ctx context.Context) ([]place, error) {
-	ranges, err := d.db.Keyspace(keyspace).Ranges(ctx)
+func (d *demo) places(ctx context.Context, name string) ([]place, error) {
+	ranges, err := d.db.Keyspace(name).Ranges(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("listing ranges: %w", err)
 	}
@@ -96,16 +108,16 @@ func busiest(places []place) (store client.StoreID, leads int) {
 }
 
 // firstRecords returns the first record of each range, in key order.
-func (d *demo) firstRecords(ctx context.Context, places []place) ([]record, error) {
+func (d *demo) firstRecords(ctx context.Context, places []place) ([]client.Item, error) {
 	ks := d.db.Keyspace(keyspace)
-	var out []record
+	var out []client.Item
 	for _, s := range places {
 		found := false
 		for item, err := range ks.Scan(ctx, ks.Span(s.start, s.end), client.Limit(1)) {
 			if err != nil {
 				return nil, fmt.Errorf("reading the first record of a range: %w", err)
 			}
-			out = append(out, record{item.Key, item.Value})
+			out = append(out, item)
 			found = true
 		}
 		if !found {
@@ -173,14 +185,12 @@ const transferEvery = 100 * time.Millisecond
 func (d *demo) transferBack(ctx context.Context, to client.StoreID, before []place) (int, error) {
 	step := d.progress.Step("giving it back its ranges", 0, progress.Things)
 	defer step.Done()
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-	defer cancel()
 	led := 0
 	for _, p := range before {
 		if p.leader != to {
 			continue
 		}
-		if err := d.transfer(ctx, p.id, to); err != nil {
+		if err := d.transfer(ctx, keyspace, p.id, to); err != nil {
 			return 0, err
 		}
 		led++
@@ -188,20 +198,22 @@ func (d *demo) transferBack(ctx context.Context, to client.StoreID, before []pla
 	return led, nil
 }
 
-// transfer transfers one lease and waits until the change is visible. It retries on failure, because the store may
-// still lack a part of the log.
-func (d *demo) transfer(ctx context.Context, id client.RangeID, to client.StoreID) error {
+// transfer transfers the lease of a range of the named keyspace, and waits until the change is visible. It retries on
+// failure, because the store may still lack a part of the log.
+func (d *demo) transfer(ctx context.Context, name string, id client.RangeID, to client.StoreID) error {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
 	for {
 		err := d.db.TransferRange(ctx, id, to)
 		if err == nil {
 			var now []place
-			now, err = d.places(ctx)
+			now, err = d.places(ctx, name)
 			if slices.ContainsFunc(now, func(p place) bool { return p.id == id && p.leader == to }) {
 				return nil
 			}
 		}
 		if retry.Sleep(ctx, transferEvery) != nil {
-			return errors.Join(fmt.Errorf("the lease of range %d was not transferred back to store %d", id, to), err)
+			return errors.Join(fmt.Errorf("the lease of range %d was not transferred to store %d", id, to), err)
 		}
 	}
 }

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"os"
-	"path/filepath"
 	"reflect"
 	"time"
 
@@ -45,26 +43,37 @@ func (d *demo) measure(f func() ([]flights.Airport, error)) (answer, error) {
 	return a, d.check(airports)
 }
 
-// register registers the job's WebAssembly module from a file.
-func (d *demo) register(ctx context.Context) error {
-	path := filepath.Join(d.cluster.Dir(), flights.FunctionName+".wasm")
-	if err := os.WriteFile(path, flights.Module, 0o600); err != nil {
-		return fmt.Errorf("writing the module: %w", err)
-	}
-	module, err := os.ReadFile(path)
-	if err != nil {
-		return fmt.Errorf("reading the module: %w", err)
-	}
+// startRegistering registers the job's WebAssembly module in the background. Its compilation takes seconds and uses one
+// core, so the next steps go on meanwhile.
+func (d *demo) startRegistering(ctx context.Context) {
+	d.registering.Go(func() {
+		begun, r := time.Now(), &d.registered
+		r.err = recoverPanic(func() (err error) {
+			r.info, err = d.db.RegisterFunction(ctx, flights.FunctionName, flights.Module)
+			return err
+		})
+		r.took = time.Since(begun)
+	})
+}
+
+// registration is the result of registering the module.
+type registration struct {
+	info client.FunctionInfo
+	took time.Duration
+	err  error
+}
+
+// awaitRegistered waits until the module is registered.
+func (d *demo) awaitRegistered(context.Context) error {
 	step := d.progress.Step("registering "+flights.FunctionName, 0, progress.Things)
-	defer step.Done()
-	begun := time.Now()
-	info, err := d.db.RegisterFunction(ctx, flights.FunctionName, module)
-	if err != nil {
-		return fmt.Errorf("registering %s: %w", flights.FunctionName, err)
-	}
+	d.registering.Wait()
 	step.Done()
-	d.say("registered %s version %d from %s (%s of WebAssembly) in %s",
-		info.Name, info.Version, filepath.Base(path), output.Bytes(len(module)), output.Duration(time.Since(begun)))
+	r := d.registered
+	if r.err != nil {
+		return fmt.Errorf("registering %s: %w", flights.FunctionName, r.err)
+	}
+	d.say("registered %s version %d (%s of WebAssembly) in %s, while the data was loaded",
+		r.info.Name, r.info.Version, output.Bytes(len(flights.Module)), output.Duration(r.took))
 	return nil
 }
 

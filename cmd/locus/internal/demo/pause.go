@@ -10,17 +10,14 @@ import (
 	"github.com/locuskv/locus/internal/retry"
 )
 
-// writeEvery is the time between two writes to a range: short enough to measure a pause to a few milliseconds, and long
+// writeEvery is the time between two writes of a writer: short enough to measure a pause to a few milliseconds, and long
 // enough to leave the machine to the job that runs at the same time.
 const writeEvery = 5 * time.Millisecond
 
-// record is a key and its current value.
-type record struct{ key, value []byte }
-
-// prober rewrites one record of every range again and again, and measures how long each range went without an
-// acknowledged write. Each range has at most one write under way.
+// prober runs writers that each make one write after another, and measures how long each went without an acknowledged
+// write.
 type prober struct {
-	put    func(ctx context.Context, r record) error
+	put    func(ctx context.Context, writer int) error
 	cancel context.CancelFunc
 	done   sync.WaitGroup
 	wake   chan struct{} // signalled when a write was acknowledged or failed
@@ -32,27 +29,27 @@ type prober struct {
 	}
 }
 
-// writer holds the measurements of one range.
+// writer holds the measurements of one writer.
 type writer struct {
 	acks    int64
 	last    time.Time     // time of the last acknowledgement
 	longest time.Duration // longest time between two acknowledgements
 }
 
-// startProber starts to write. The caller must call stop.
-func startProber(ctx context.Context, records []record, put func(context.Context, record) error) *prober {
+// startProber starts n writers. The caller must call stop.
+func startProber(ctx context.Context, n int, put func(context.Context, int) error) *prober {
 	ctx, cancel := context.WithCancel(ctx)
 	w := &prober{put: put, cancel: cancel, wake: make(chan struct{}, 1)}
-	w.mu.writers = make([]writer, len(records))
-	for i, r := range records {
-		w.done.Go(func() { w.write(ctx, i, r) })
+	w.mu.writers = make([]writer, n)
+	for i := range n {
+		w.done.Go(func() { w.write(ctx, i) })
 	}
 	return w
 }
 
-func (w *prober) write(ctx context.Context, i int, r record) {
+func (w *prober) write(ctx context.Context, i int) {
 	for range retry.Pace(ctx, writeEvery) {
-		err := recoverPanic(func() error { return w.put(ctx, r) })
+		err := recoverPanic(func() error { return w.put(ctx, i) })
 		if ctx.Err() != nil || w.note(i, err) {
 			return
 		}
@@ -80,7 +77,7 @@ func (w *prober) note(i int, err error) bool {
 	return err != nil
 }
 
-// awaitAcks waits until every range has acknowledged a write that began after the call: two
+// awaitAcks waits until every writer has completed a write that began after the call: two
 // acknowledgements, because the first may belong to a write that began before.
 func (w *prober) awaitAcks(ctx context.Context) error {
 	begun := w.counts()
@@ -123,8 +120,8 @@ func (w *prober) stop() {
 	w.done.Wait()
 }
 
-// longest returns the longest pause among the ranges that pick selects, and the number of acknowledged writes to all
-// ranges.
+// longest returns the longest pause among the writers that pick selects, and the number of acknowledged writes of all
+// writers.
 func (w *prober) longest(pick func(i int) bool) (pause time.Duration, acks int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

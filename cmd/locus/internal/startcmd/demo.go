@@ -18,7 +18,8 @@ func DemoCommand(env *cli.Env) *cobra.Command {
 		Use: "demo", Short: "Show the main features on real data: three nodes, functions, a crash",
 		Long: `Show what Locus does, on this machine, in less than a minute. The demo starts three nodes as processes, loads 100,000
 flights, runs a WebAssembly function over them on the nodes, compares it with reading every record, calls functions on
-keys, commits a transaction, and kills the node that leads most ranges and starts it again.
+keys, and commits a transaction. It then kills a node while a procedure there writes to a table and a queue, checks that
+nothing was lost or repeated, and starts the node again.
 
 At the end, all processes and files are removed, unless --keep leaves the cluster running.`,
 		Example: "  locus demo\n  locus demo --keep\n  locus demo --file flights-3m.csv.gz",

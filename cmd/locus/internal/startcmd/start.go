@@ -11,6 +11,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"syscall"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 	benchnative "github.com/locuskv/locus/bench/functions/native"
 	"github.com/locuskv/locus/bench/tpcc/locustpcc"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/demo"
 	"github.com/locuskv/locus/cmd/locus/internal/nodelog"
 	"github.com/locuskv/locus/cmd/locus/internal/otlp"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
@@ -35,7 +37,7 @@ func StartCommand(env *cli.Env) *cobra.Command {
 		o             server.Options
 		level, format string
 		collector     string
-		bench         bool
+		bench, inDemo bool
 	)
 	c := &cobra.Command{
 		Use: "start", Short: "Run a node",
@@ -87,6 +89,8 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	f.Int64Var(&o.ScanCacheBytes, "scan-cache-bytes", 0, "bytes of memory for caching the scanned data and results of functions (default: a share of --memory; negative disables the cache)")
 	f.BoolVar(&bench, "bench-functions", false, "also register the native functions of \"locus bench\"")
 	_ = f.MarkHidden("bench-functions")
+	f.BoolVar(&inDemo, demo.FunctionsFlag, false, "also register the procedure of \"locus demo\"")
+	_ = f.MarkHidden(demo.FunctionsFlag)
 	f.StringVar(&level, "log-level", "warn", "level of the log on standard error: debug, info, warn or error")
 	f.StringVar(&format, "log-format", "text", "text, or json: each line on standard error and standard output is a JSON object")
 	f.DurationVar(&o.SlowRequestThreshold, "slow-request-threshold", server.DefaultSlowRequestThreshold, "log requests that take at least this long, with the time of each stage; 0 or negative turns this off")
@@ -106,7 +110,14 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 			o.SlowRequestThreshold = -1 // in Options, 0 selects the default
 		}
 		o.Version = env.Version
-		err := setFunctions(&o, bench)
+		native := functions.All()
+		if bench {
+			native = slices.Concat(native, benchnative.All(), locustpcc.Procedures())
+		}
+		if inDemo {
+			native = append(native, demo.Procedure())
+		}
+		err := setFunctions(&o, native)
 		if err == nil {
 			err = o.Validate()
 		}
@@ -163,12 +174,7 @@ func newNodeLog(w io.Writer, level, format string) (*slog.Logger, error) {
 }
 
 // setFunctions sets the node's native functions.
-func setFunctions(o *server.Options, bench bool) error {
-	native := functions.All()
-	if bench {
-		native = append(native, benchnative.All()...)
-		native = append(native, locustpcc.Procedures()...)
-	}
+func setFunctions(o *server.Options, native []udf.Function) error {
 	registry, err := udf.NewRegistry(native...)
 	if err != nil {
 		return err
