@@ -16,6 +16,9 @@ import (
 //
 // The beginning of a replica's history never moves back, so no replica has to be asked twice. The zero value is ready
 // to use.
+//
+// The leaseholder redirects the reader instead of forwarding the read, because all of a function's output would
+// otherwise pass through its node, and the read would fail with that node.
 type Refusals struct {
 	stores []ids.StoreID
 	least  *TimestampUnavailableError

@@ -30,6 +30,9 @@ func (p *propagation) await(d *core, done func(error)) {
 }
 
 // askForHeartbeats tells the driver's owner that a caller is waiting for the next heartbeats.
+//
+// The driver does not push the change itself. Changes thus reach nodes by one path, and a lost request only means a
+// wait for the next regular heartbeat.
 func (d *core) askForHeartbeats() {
 	if d.o.OnAwaited != nil {
 		d.effect(d.o.OnAwaited)

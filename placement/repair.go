@@ -125,6 +125,9 @@ func (p *planner) removeUselessLearner(r *plannedRange) bool {
 }
 
 // addLearner plans a learner on the best store. It returns false if it has planned nothing.
+//
+// A repair waits for a store in the right zone, but not for the emptiest store. That can double the data that is copied
+// when a node is replaced, but restores redundancy much sooner.
 func (p *planner) addLearner(r *plannedRange) bool {
 	const step = "add a replica"
 	best, busy := p.bestHost(r, none, repairMargin)

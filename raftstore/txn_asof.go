@@ -50,6 +50,9 @@ type lateWrite struct {
 // lockedRead opens a view that shows everything which transactions have committed, in the span that look returns. With ts 0 the
 // view is linearizable, otherwise as of ts. look may read the view, and is called again if the view was not complete there. done
 // must release the view. It begins with read or resume, once leadership is confirmed or ts is closed.
+//
+// The read starts again after it has waited for a lock. It holds no old versions meanwhile, because a Raft snapshot
+// could replace them.
 type lockedRead struct {
 	r      *Replica
 	bounds uint64

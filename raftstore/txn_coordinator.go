@@ -34,6 +34,9 @@ const (
 
 // transaction is one request of a client, from its arrival to its answer. Everything but its commit runs on the replica's queue
 // of transactions.
+//
+// The coordinator is part of the store so that it submits the commit without the network, and always knows whether the
+// commit was evaluated.
 type transaction struct {
 	r     *Replica
 	req   *locuspb.Request

@@ -45,6 +45,7 @@ type Options struct {
 	// also stops the sending sooner while the cluster does not answer. 0: DefaultTakeover.
 	Takeover time.Duration
 	// Skip lists changes that are not sent, by their ChangeID. The job's status has the id of a change that is refused.
+	// Unlike an order to skip the current change, an id cannot skip another one if it is repeated or comes late.
 	Skip []string
 	// Note, if set, gets a log message when the sink starts, stands by, waits or resumes. Calls don't overlap.
 	Note func(text string)

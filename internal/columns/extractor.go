@@ -7,6 +7,8 @@ import (
 
 // Extractor reads several fields of a record in one pass over its value, which ends at the last of them. It is not safe
 // for concurrent use.
+//
+// gjson would make one pass for each field, and encoding/json validates the whole value and allocates.
 type Extractor struct {
 	fields []Field
 	values []Value

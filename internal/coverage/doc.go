@@ -5,6 +5,9 @@
 // and says which spans they leave uncovered. The caller asks the leaseholders of those (rule C2). Reports change rarely,
 // so a caller keeps them in an [Index], and a store sends its report only if the caller has another one.
 //
+// Stores report the spans themselves, because the client's routes may be stale, and its list of members may lack a
+// store that has just joined.
+//
 // Rule C13: The clocks of a majority cover a range.
 // A store's answer is at or above every entry in its logs, applied or not. It counts for a range only if the store's
 // replica is a settled voter: it is not frozen or in a joint configuration, and it has applied each descriptor change

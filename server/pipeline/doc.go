@@ -19,6 +19,9 @@
 // on one node. Stages that read records are streams of the gateway, whose pages are descriptions of outputs. So they
 // have its guarantees among splits, moves and failures.
 //
+// The list of outputs is not stored: each output records its input, so a new coordinator asks the nodes. Readers of the
+// final rows reserve no memory, because a slow client would otherwise block all other pipelines.
+//
 // # Guarantees
 //
 //   - Each record and each row counts once (rule H1, stage.go), and a job writes each row once (rule H6, rows.go).

@@ -24,6 +24,11 @@
 //   - A record costs no allocation, unless it begins a new group, a field has escapes, or an expression converts
 //     non-ASCII characters or extracts with a regular expression, or an exact aggregate meets a new value.
 //
+// The virtual machine of expr-lang/expr would allocate for each comparison, and has built-in functions that cannot be
+// disabled. Single records have no evaluator of their own, because two evaluators could disagree about nulls and types.
+// Frequent values use Misra-Gries because its error bound is guaranteed, whereas that of a count-min sketch is
+// probabilistic.
+//
 // Expressions over aggregates and the condition on groups are evaluated once for each finished group (derived.go).
 // upgrade.go keeps nodes of different releases from answering one query in different ways.
 //

@@ -422,6 +422,9 @@ func isNull(n ast.Node) bool {
 }
 
 // Names of the record's own key and value. Neither parts of the key nor fields of a layout can have them.
+//
+// "value" means the whole record even if it has a field of that name, unless only the field makes sense. Otherwise
+// `value contains 'error'` would change its meaning when records gain such a field.
 const (
 	keyName   = "key"
 	valueName = "value"

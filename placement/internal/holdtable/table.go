@@ -1,5 +1,8 @@
 // Package holdtable keeps the placement driver's holds, indexed so that ticks and heartbeats need not visit them all,
 // and decides who may make, renew and release one.
+//
+// A hold applies to all live stores, because the ranges that a reader has not reached yet must keep their data too. It
+// has a deadline, because a client that crashes releases nothing.
 package holdtable
 
 import (

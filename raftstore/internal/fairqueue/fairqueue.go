@@ -15,6 +15,9 @@
 //
 // Clients are promised no order of commands that are under way at the same time. A queued call is checked against its
 // session, the range's bounds and its leaseholder when it is evaluated, as every command is.
+//
+// Slow calls get no thread of their own, because a call that runs outside the sequencer may have to be repeated.
+// Callers choose that with optimistic mode.
 package fairqueue
 
 import (

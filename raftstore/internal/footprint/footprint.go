@@ -23,6 +23,9 @@ const (
 )
 
 // Part is what a transaction does with the keys of one span. All lists are in key order.
+//
+// The read of a scan lists each record instead of a digest. That is larger, but it can be divided at any key, so a
+// split causes no conflict, and a conflict can name its key.
 type Part struct {
 	// Writes are the keys that may be written: those of Mutations and Adds, or of the function.
 	Writes     [][]byte

@@ -125,6 +125,9 @@ func (c *Calls) check(change *locuspb.Change, depth uint32) (err error) {
 }
 
 // deadLetter makes a dead task of a change whose call has failed.
+//
+// The task stores the change instead of the function's argument, because the largest value would not fit once encoded
+// as JSON.
 func (e Eval) deadLetter(calls *Calls, c *locuspb.Change, by Cause, failure error) error {
 	if err := e.RoomFor(false); err != nil {
 		return err

@@ -4,6 +4,9 @@
 // which it has only read. It is one key record (docs/internals/format.md, "Locks"). A split divides the record, so the halves of a lock
 // may be in several ranges, under one id.
 //
+// There is one lock and one unlock message for each part, not for each key. Each contains the anchor's key, so records
+// for each key could make an entry too large for the engine.
+//
 // The package knows what conflicts with what. It never decides who waits, and knows neither the engine nor Raft. Start with Lock
 // and Table.
 package locks

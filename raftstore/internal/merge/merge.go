@@ -25,6 +25,9 @@ const (
 )
 
 // State is the part of a range's applied state that describes a merge attempt. It is zero in the phase Idle.
+//
+// Because it is in the applied state, snapshots and recovery need no further records. Likewise, the commit carries
+// sessions as ordinary writes, so replicas need not agree on which sessions have expired.
 type State struct {
 	Phase Phase
 	Peer  ids.RangeID    // the other range

@@ -16,6 +16,9 @@
 // serve older reads, within the retention window, than all remaining replicas. The refusal says when the removal will
 // be possible.
 //
+// The remaining replicas need only as much history as the removed one, and not the whole window. Otherwise no replica
+// could move in a new cluster.
+//
 // Followers report how far back they can read. If one has not reported to this leader, the leader assumes the worst:
 // that it has no history if it is staying, and full history if it is being removed. A replica that is unresponsive or
 // has a nearly full disk is removed regardless, because the range needs that to make progress.

@@ -56,6 +56,8 @@ type command struct {
 
 // reader reads commands. It takes them as Redis does, except for the limits, and never reserves memory because a client
 // only says that much will follow.
+//
+// tidwall/redcon is not used, because it panics on some lengths, and limits the size of neither commands nor responses.
 type reader struct {
 	in     *bufio.Reader
 	memory *memory

@@ -3,6 +3,9 @@
 // The placement driver records when a keyspace got its name (placement/naming.go). A Guard refuses earlier timestamps.
 // It also keeps the node from handing out such timestamps, because clients send them back, for example for the second
 // page of a scan.
+//
+// Clients cannot do this by remembering the keyspace's ID, because a timestamp that is passed to another process
+// carries no ID.
 package naming
 
 import (

@@ -3,4 +3,6 @@
 //
 // The files in templates are copied, with NAME replaced by the function's name. The SDKs are the sources that this
 // binary was built with (udf.GuestSources).
+//
+// The SDK is copied so that a function still builds years later, offline, against its ABI.
 package scaffold

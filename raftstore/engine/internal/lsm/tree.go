@@ -1,4 +1,5 @@
 // Package lsm observes and steers the LSM tree of an open Badger database, where Badger has no option for it.
+// It bounds the memory of compactions, disables read-ahead, and empties a level while other compactions continue.
 //
 // It finds a few unexported fields by reflection: the tables of each level, the tables that are being compacted, the pool
 // of buffers for building tables, the memtables, and the index of each table. Attach checks the name and type of each,
