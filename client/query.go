@@ -17,8 +17,8 @@ import (
 	"github.com/locuskv/locus/api"
 )
 
-// Query is a question about the records of a span. The nodes that hold the records answer it. docs/guide/query.md describes
-// the language of its expressions, and how exact each aggregate is.
+// Query is a question about the records of a span. The nodes that hold the records answer it.
+// docs/reference/expressions.md describes the language of its expressions, and how exact each aggregate is.
 //
 // Names in expressions are fields of the value, which is a JSON object unless Layout is set. If Key is set, its names
 // stand for the parts of the key. key and value are the whole key and value.

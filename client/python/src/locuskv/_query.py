@@ -1,4 +1,4 @@
-"""Queries and their results. docs/guide/query.md describes the expressions."""
+"""Queries and their results. docs/reference/expressions.md describes the expressions."""
 
 import warnings
 from base64 import b64decode

@@ -47,7 +47,12 @@ Applications can go on meanwhile. The rewind makes ordinary writes, which watche
 another client writes it first. It is not atomic: after an interruption, run it again with the same absolute time.
 
 The old records come from the cluster's history or, with --repository, from a continuous backup.
-Records keep their expiry times, and tables their present indexes. Locks are left alone, and queues are refused.`,
+Records keep their expiry times, and tables their present indexes. Locks are left alone, and queues are refused.
+So are records that would violate a unique index: the command lists what it refuses, rewinds the rest, and exits with
+status 1.
+
+Do not rewind both a trigger's source and what the trigger maintains, because the trigger sees the rewind's writes.
+--job also puts back those of the job's records that applications have deleted since.`,
 		Example: "  locus rewind --job 3f9c2a71d05be846 --apply\n" +
 			"  locus rewind -k users --prefix eu/ --at -1h --only-missing\n" +
 			"  locus rewind --table orders --at 2026-12-18T09:30:00Z --repository /mnt/backups/locus --apply",

@@ -67,7 +67,9 @@ func WatchCommand(env *cli.Env) *cobra.Command {
 			"A line on standard error says when the watch has begun: every later write is printed. It runs until Ctrl-C or --limit;\n" +
 			"--timeout applies only to its startup. With --position the next run resumes after the last line, if it starts within\n" +
 			"the retention window (10 minutes by default) or within --hold. With both flags, FILE.hold names the hold, so\n" +
-			"that the next run takes it over.",
+			"that the next run takes it over.\n\n" +
+			"Give each watch its own position file. After kill -9 or a closed pipe, the next run may repeat the last lines. Lines\n" +
+			"that were written to a pipe count as delivered, even if no program has read them.",
 		Example: "  locus watch -k users --prefix eu/\n  locus watch config/mode --existing\n  locus watch -k users --from '5m ago' --previous\n" +
 			"  locus watch -k orders --where 'total > 100' --position orders.position --hold 1h >> large.jsonl",
 		Args: func(cmd *cobra.Command, args []string) error {
