@@ -9,8 +9,7 @@
 //	                       ├─ queues.go, locks.go, polls.go       work queues and locks
 //	                       └─ keyspaces.go, registry.go           administration
 //
-// docs/reference/http.md is the description for users, and openapi.json the one for programs. A new route, parameter or
-// field belongs in both.
+// docs/reference/http.md explains the conventions. Every route, parameter, field and error code belongs in openapi.json.
 //
 // What it guarantees:
 //

@@ -25,15 +25,22 @@ import (
 // timestamp matches what differs from run to run.
 var timestamp = regexp.MustCompile(`\d{13}\.\d{5}`)
 
-// TestDocumentation runs the commands of docs/reference/http.md as they stand there, in one shell, and compares the answers. curl's
-// own configuration sends what is for port 27400 to the test's node, through a proxy that records it for the check
-// against the OpenAPI description.
+// TestDocumentation runs the examples of the reference page, and further requests in the same format.
 func TestDocumentation(t *testing.T) {
+	for _, page := range []string{"../../../docs/reference/http.md", "testdata/curl.txt"} {
+		t.Run(filepath.Base(page), func(t *testing.T) { runPage(t, page) })
+	}
+}
+
+// runPage runs the commands of a page as they stand there, in one shell, and compares the answers. curl's own
+// configuration sends what is for port 27400 to the test's node, through a proxy that records it for the check against
+// the OpenAPI description.
+func runPage(t *testing.T, page string) {
 	node := start(t)
 	if out, err := exec.Command("curl", "--url-query", "a=b", "--version").CombinedOutput(); err != nil {
 		testflag.Missing(t, fmt.Sprintf("curl 7.87 (%v: %s)", err, out))
 	}
-	script, want, err := doctest.Script("../../../docs/reference/http.md")
+	script, want, err := doctest.Script(page)
 	require.NoError(t, err)
 	require.Greater(t, strings.Count(want, "$ "), 10)
 

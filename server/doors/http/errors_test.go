@@ -2,9 +2,10 @@ package httpdoor
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
-	"os"
 	"testing"
 	"time"
 
@@ -13,12 +14,21 @@ import (
 	"github.com/locuskv/locus/client"
 )
 
-// TestKinds: programs rely on the codes, so docs/reference/http.md has all of them.
+// TestKinds: programs rely on the codes, so the OpenAPI description has all of them, with their statuses.
 func TestKinds(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/reference/http.md")
-	require.NoError(t, err)
-	for code := range statuses {
-		require.Contains(t, string(page), "`"+code+"`")
+	type schema struct {
+		Properties map[string]schema
+		Meanings   map[string]string `json:"x-enumDescriptions"`
+	}
+	var description struct {
+		Components struct{ Schemas map[string]schema }
+	}
+	require.NoError(t, json.Unmarshal([]byte(OpenAPI), &description))
+	meanings := description.Components.Schemas["Error"].Properties["code"].Meanings
+	for _, table := range []map[string]int{statuses, refusalStatuses} {
+		for code, status := range table {
+			require.Regexp(t, fmt.Sprintf("^%d: ", status), meanings[code], code)
+		}
 	}
 }
 
