@@ -20,14 +20,8 @@ import (
 func TestSecurityPage(t *testing.T) {
 	t.Parallel()
 	testflag.Program(t, "curl")
-	// The nodes of the page start while its next commands run, so all three are there only some time later.
-	out := runPage(t, "security.md", "until locus status | grep '3 live, 0 suspect, 0 dead'; do sleep 0.1; done\n")
+	out := runPage(t, "security.md", "until locus status | grep '3 live, 0 suspect, 0 dead'; do sleep 0.1; done\ncat t0.audit\n")
 	require.Equal(t, 2, strings.Count(out, "\nhello"), "from the command line and by HTTP: %s", out)
-}
-
-func TestPermissionsPage(t *testing.T) {
-	t.Parallel()
-	out := runPage(t, "permissions.md", "cat p0.audit\n")
 	require.Contains(t, out, "\npaid\nrefused with status 7\n")
 	require.Regexp(t, `user +rescue\n(.*\n)+grant +admin on the cluster\n`, out)
 	require.Contains(t, out, `"object":"create user \"shop\"","outcome":"succeeded"`)

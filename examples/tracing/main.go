@@ -3,7 +3,7 @@
 //
 //	go run ./examples/tracing
 //
-// It keeps the spans in memory. A real program exports them to a collector: see docs/operations/tracing.md.
+// It keeps the spans in memory. A real program exports them to a collector: see docs/operations/monitoring.md.
 package main
 
 import (

@@ -16,7 +16,7 @@ import (
 // Stage is something that a request does or waits for.
 type Stage uint8
 
-// The stages, roughly in the order in which requests pass them. docs/operations/tracing.md describes them.
+// The stages, roughly in the order in which requests pass them. docs/operations/monitoring.md describes them.
 const (
 	Load         Stage = iota // waits for a keyspace's layout or a compiled function
 	Backpressure              // is delayed by admission control

@@ -14,7 +14,7 @@
 //
 // Package policy has the model, package authorize says what each request needs, and package audit writes the log. Rules
 // U5 to U15, U21 and U22 stand in this package and in those below it. Rule U1 (package rpc) tells nodes from clients, and
-// rules U2 to U4 (package doors) are about the frontends. docs/operations/permissions.md describes the behaviour for users.
+// rules U2 to U4 (package doors) are about the frontends. docs/operations/security.md describes the behaviour for users.
 //
 // Lock order: Keeper.lock, then Authority.applying, then Authority.mu.
 package auth
