@@ -94,7 +94,7 @@
 // its last lines with the error.
 //
 // Register functions in init functions, because the host never calls main. A module may have several functions.
-// Register the file once for each of them, under the function's name. A call without an argument passes null, which
+// "locus fn register FILE" registers all of them under their names. A call without an argument passes null, which
 // decodes to the zero value.
 //
 // What it guarantees: arguments and results are encoded as JSON, or passed unchanged with the option Raw. No text is
