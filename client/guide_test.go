@@ -16,22 +16,29 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/examples/functions"
 	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/lock"
 	"github.com/locuskv/locus/locustest"
+	"github.com/locuskv/locus/queue"
+	"github.com/locuskv/locus/table"
+	"github.com/locuskv/locus/table/tabledb"
 )
 
 var goBlock = regexp.MustCompile("(?s)```go\n(.*?)```")
 
-// TestClientGuideShowsTestedCode checks that every Go block of the client guide appears verbatim in this file.
+// TestClientGuideShowsTestedCode checks that every Go block of the guides to the client and its libraries appears
+// verbatim in this file.
 func TestClientGuideShowsTestedCode(t *testing.T) {
-	guide, err := os.ReadFile("../docs/guide/go-client.md")
-	require.NoError(t, err)
 	source, err := os.ReadFile("guide_test.go")
 	require.NoError(t, err)
-	blocks := goBlock.FindAllStringSubmatch(string(guide), -1)
-	require.NotEmpty(t, blocks)
-	for _, m := range blocks {
-		if !strings.Contains(string(source), m[1]) {
-			t.Errorf("this block of guide/go-client.md is not in guide_test.go:\n%s", m[1])
+	for _, page := range []string{"go-client.md", "transactions.md", "tables.md", "locks.md", "queues.md"} {
+		guide, err := os.ReadFile("../docs/guide/" + page)
+		require.NoError(t, err)
+		blocks := goBlock.FindAllStringSubmatch(string(guide), -1)
+		require.NotEmpty(t, blocks, page)
+		for _, m := range blocks {
+			if !strings.Contains(string(source), m[1]) {
+				t.Errorf("this block of guide/%s is not in guide_test.go:\n%s", page, m[1])
+			}
 		}
 	}
 }
@@ -78,7 +85,36 @@ func TestClientGuide(t *testing.T) {
 	})
 }
 
-// The rest of this file is the code that the guide shows.
+// TestLibraryGuides runs the code of the guides to tables, locks and queues.
+func TestLibraryGuides(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, db := simnet.Context(t), locustest.New(t).DB
+
+		require.NoError(t, tabledb.Create(ctx, db, seats))
+		require.NoError(t, sell(ctx, db, Seat{"acme", "A1", "ann"}))
+		require.ErrorAs(t, sell(ctx, db, Seat{"acme", "A1", "bob"}), new(*table.DuplicateError))
+
+		require.NoError(t, publish(ctx, db, []byte("sold out")))
+
+		require.NoError(t, queue.CreateKeyspace(ctx, db, "queues"))
+		mail, err := queue.Open(ctx, db, "queues", "mail", queue.Options{})
+		require.NoError(t, err)
+		defer mail.Close()
+		_, err = mail.Enqueue(ctx, []byte("ann@example.com"))
+		require.NoError(t, err)
+		working, cancel := context.WithTimeout(ctx, 5*time.Second)
+		defer cancel()
+		require.ErrorIs(t, countMail(working, db), context.DeadlineExceeded)
+
+		for key, want := range map[string]string{"report": "sold out", "ann@example.com": "1"} {
+			item, err := db.Keyspace("default").Get(ctx, []byte(key))
+			require.NoError(t, err)
+			require.Equal(t, want, string(item.Value))
+		}
+	})
+}
+
+// The rest of this file is the code that the guides show.
 
 func connect(ctx context.Context, addrs []string) (*client.DB, error) {
 	return client.Open(ctx, client.Options{
@@ -178,5 +214,50 @@ func TestClaimSurvivesACrash(t *testing.T) {
 		owner, err := claim(t.Context(), seats, "12A", "bob")
 		require.NoError(t, err)
 		require.Equal(t, "ann", owner)
+	})
+}
+
+type Seat struct {
+	Tenant string `json:"tenant"`
+	Seat   string `json:"seat"`
+	Buyer  string `json:"buyer"`
+}
+
+var seats = table.MustDefine[Seat]("box:seats", []string{"tenant", "seat"},
+	table.Index{Name: "by-buyer", Fields: []string{"tenant", "buyer"}, Sparse: true})
+
+func sell(ctx context.Context, db *client.DB, s Seat) error {
+	_, err := db.Transact(ctx, func(tx *client.Tx) error { return seats.Insert(tx.Portable(), s) })
+	return err // a *table.DuplicateError if the seat exists
+}
+
+func publish(ctx context.Context, db *client.DB, report []byte) error {
+	ks := db.Keyspace("default")
+	lease, err := lock.NewMutex(ks, "report", lock.Options{}).Lock(ctx)
+	if err != nil {
+		return err
+	}
+	defer lease.Unlock(ctx)
+
+	// The lease's context ends when the lock may be lost.
+	_, err = db.Transact(lease.Context(), func(tx *client.Tx) error {
+		tx.Put(ks.Key([]byte("report")), report)
+		return lease.Require(tx.Portable()) // commits only while the lock is held
+	})
+	return err
+}
+
+func countMail(ctx context.Context, db *client.DB) error {
+	q, err := queue.Open(ctx, db, "queues", "mail", queue.Options{})
+	if err != nil {
+		return err
+	}
+	defer q.Close()
+	return q.Work(ctx, func(ctx context.Context, job *queue.Job) error {
+		_, err := db.Transact(ctx, func(tx *client.Tx) error {
+			tx.Add(db.Keyspace("default").Key(job.Payload), 1)
+			return job.AckTx(tx.Portable())
+		})
+		return err
 	})
 }

@@ -32,6 +32,9 @@ type RenameOptions struct {
 // If the new name belongs to a keyspace with another id than Replace, the error is *KeyspaceExistsError, and nothing is
 // changed. If from does not exist, it is *KeyspaceNotFoundError, and if the placement driver runs on a node of a
 // release that can't rename, *InvalidArgumentError. If ctx has no deadline, it takes up to six times Options.Timeout.
+//
+// Scans, queries, snapshots and stale reads of the renamed keyspace wait until all nodes know its name. Writes and
+// linearizable gets do not.
 func (db *DB) RenameKeyspace(ctx context.Context, from, to string, o RenameOptions) error {
 	_, err := db.ReplaceKeyspaces(ctx, Rename{From: from, To: to, Options: o})
 	return err

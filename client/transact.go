@@ -90,6 +90,9 @@ const maxRunsOverLimit = 3
 var errRunAgain = errors.New("locus: the transaction has to run again")
 
 // ConflictError says that a transaction ran out of time while it retried or waited for a busy key. Nothing was written.
+//
+// To avoid an ambiguous outcome, such a transaction starts no commit in the last tenth of its time, or in the last 500
+// ms if that is shorter.
 type ConflictError struct {
 	Keyspace string
 	Key      []byte // of the last conflict or wait

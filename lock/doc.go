@@ -5,7 +5,8 @@
 //
 // Each operation is one call of a built-in function on the lock's two records. The call that releases a lock also
 // grants it to the next waiter, which learns of this through a watch that matches only its own grants. A handover
-// therefore takes one Raft log entry if both records are in one range.
+// therefore takes one Raft log entry if both records are in one range. To ensure that in a hash-partitioned keyspace,
+// group its keys by the second slash. Each operation rewrites the list of contenders, so hundreds of them slow it down.
 //
 // The records of a lock begin with Prefix(name). A user needs read and write permission on them.
 //

@@ -55,6 +55,9 @@ func (l *Lease) Token() Token { return l.token }
 // Context returns a context that ends when the lock may be lost, before anyone else can acquire it, or when it is
 // released. Its context.Cause is then ErrLost or ErrReleased. Its Err method reads the clock, so it is accurate even
 // immediately after the process was suspended.
+//
+// The lock may be lost once 95% of the TTL, less the maximum clock offset, has passed since the last successful renewal
+// was sent.
 func (l *Lease) Context() context.Context { return leaseContext{l.ctx, l} }
 
 // Remaining returns for how long the lock is certain to be held, even without another renewal. It is 0 once the lease's

@@ -43,6 +43,9 @@ func (o Options) Validate() error {
 
 // Mutex is a handle to a distributed lock. It is safe for concurrent use, and is not reentrant: every call of Lock is
 // a separate contender.
+//
+// Reuse a Mutex, because it keeps its watch between waits. A waiter that cannot reach the cluster for a whole TTL goes
+// to the back of the queue.
 type Mutex struct {
 	ks   *client.Keyspace
 	name string

@@ -8,5 +8,8 @@
 // that need many transactions take a Runner. Package tabledb provides one, and creates the keyspaces; this package does
 // not depend on the client, and can be compiled into WebAssembly modules.
 //
+// A write that fails with an error of this package has written nothing, so the transaction can continue. Uniqueness is
+// checked at each write: to swap two unique values, first move one of them aside.
+//
 // Start with Define. The guide is docs/guide/tables.md.
 package table

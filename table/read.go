@@ -11,6 +11,9 @@ import (
 // ordered by primary key. The zero value selects the whole table.
 //
 // Values are converted to the types of their fields. If that is impossible, the query fails with ErrInvalid.
+//
+// A record that is found through an index counts as two reads toward the limit of a transaction, so use a view for long
+// scans.
 type Query struct {
 	// Index is the name of an index. The default is the primary key.
 	Index string
@@ -29,6 +32,10 @@ type Query struct {
 }
 
 // Page is a part of the result of a query.
+//
+// A cursor does not expire and cannot reach outside its query, but it reveals the key and the indexed values of the
+// last record. If pages are read in different transactions, a record whose indexed values change in between can be
+// missed or returned twice.
 type Page[T any] struct {
 	Records []T
 	// Next is the cursor of the next page, or empty if this is the last. It is safe in URLs, but is not encrypted.

@@ -36,6 +36,9 @@ type handle = tables.Handle
 //
 // A name with a colon, such as "shop:orders", stands for a partitioned table. All tables of "shop" keep the records that
 // have the same value in the first field of the key together in one range.
+//
+// If an indexed field has its own UnmarshalJSON or UnmarshalText, other than that of a time or a UUID, only Go programs
+// with that field can write to the table. After changing such a method, add the index again under a new name.
 func Define[T any](name string, key []string, indexes ...Index) (*Table[T], error) {
 	t, err := tables.Open(name)
 	if err != nil {

@@ -14,7 +14,7 @@
 //	string                           string                           bytewise
 //
 // Named types are packed as their underlying types. Equal values have the same encoding, which is stable and is
-// specified in docs/guide/tuples.md. The package depends only on the standard library.
+// specified in docs/internals/format.md, "Tuples". The package depends only on the standard library.
 package tuple
 
 import (

@@ -1,4 +1,4 @@
-// The encoding is specified in docs/guide/tuples.md.
+// The encoding is specified in docs/internals/format.md, "Tuples".
 
 import { textOf, wellFormed } from "./text.js";
 

@@ -1,4 +1,4 @@
-// The order-preserving encoding of docs/guide/tuples.md.
+// The order-preserving encoding of docs/internals/format.md, "Tuples".
 
 import { Format, host, toHex } from "./host.js";
 

@@ -1,4 +1,7 @@
-"""The encoding of tuples as keys that sort as the tuples do. It is specified in docs/guide/tuples.md."""
+"""The encoding of tuples as keys that sort as the tuples do.
+
+It is specified in docs/internals/format.md, "Tuples".
+"""
 
 import math
 import operator
