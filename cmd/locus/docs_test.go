@@ -27,7 +27,7 @@ func TestDocumentedCommandsExist(t *testing.T) {
 	names, err := filepath.Glob("../../docs/*/*.md")
 	require.NoError(t, err)
 	found := 0
-	for _, name := range append(names, "../../README.md", "../../deploy/README.md") {
+	for _, name := range append(names, "../../README.md", "../../docs/tutorial.md", "../../deploy/README.md") {
 		text, err := os.ReadFile(name)
 		require.NoError(t, err)
 		for _, m := range spoken.FindAllStringSubmatch(string(text), -1) {
