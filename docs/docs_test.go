@@ -1,5 +1,5 @@
-// Package docs tests the documentation: line lengths, links, the index, and the names of files, functions and
-// tests.
+// Package docs tests the documentation: its size, line lengths, links, the index, and the names of files, functions
+// and tests.
 package docs
 
 import (
@@ -75,6 +75,18 @@ func TestLinesAreShort(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestManualIsShort keeps the hand-written pages under docs at a size that one person can read.
+func TestManualIsShort(t *testing.T) {
+	size := 0
+	for _, p := range pages(t) {
+		generated := p.name == "docs/reference/flags.md" || p.name == "docs/reference/metrics.md"
+		if strings.HasPrefix(p.name, "docs/") && !generated {
+			size += len(p.text)
+		}
+	}
+	require.LessOrEqual(t, size, 350_000, "move details to doc comments, help texts or error messages")
 }
 
 var link = regexp.MustCompile(`\]\(([^)#\s]*)(#[^)\s]*)?\)`)

@@ -23,6 +23,11 @@
 //   - A schedule never runs twice for one second, and the results of a window job are those of what the watchers saw.
 //   - Transfers between accounts keep their sum in every snapshot, scan and read-only transaction (accounts.go).
 //   - Transactions that append to lists are strictly serializable, together with gets and snapshots (lists.go).
+//   - No lease is acquired while it is held, and every view shows exactly the unexpired ones (leases.go).
+//   - A queue loses and invents no job, and effects that commit with an acknowledgement happen exactly once.
+//   - No write that is fenced by a lock commits after one with a greater token.
+//   - Each ready index of a table matches its records in every snapshot, and no unique value occurs twice.
+//   - A webhook's receiver gets the same changes as the watchers, apart from duplicates.
 //   - Counters in ranges that merge and split are exact in every read, and their snapshots never change (merges.go).
 //   - A restore to a random moment equals a snapshot of that moment, and continues its work exactly once (backups.go).
 //   - The cluster recovers: a range that accepts no write for Pace.Patience after a fault is over is an error too.

@@ -93,7 +93,7 @@ func excess(stores []StoreResult, byZone bool, of func(Share) float64) (most flo
 func replicas(s Share) float64 { return float64(s.Replicas) }
 func weight(s Share) float64   { return float64(s.Leases) + float64(s.Work)/float64(10*time.Millisecond) }
 
-// TestTable plays the planner on 3 to 1,000 stores, and with LOCUS_SOAK=1 and -v prints the table of docs/internals/testing.md. The least that must be
+// TestTable plays the planner on 3 to 1,000 stores, and with LOCUS_SOAK=1 and -v prints a table of the results. The least that must be
 // copied is what the stores have gained in the end.
 func TestTable(t *testing.T) {
 	events := []struct {

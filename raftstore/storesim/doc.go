@@ -17,8 +17,8 @@
 //
 // The same seed gives the same run as long as the code is the same, including the labels of events, which are hashed.
 //
-// Campaign runs many seeds on several goroutines; `locus sim` is its command line. docs/internals/testing.md lists the faults and
-// the checks, and mutations_test.go the deliberate bugs that the checks must find.
+// Campaign runs many seeds on several goroutines; `locus sim` is its command line. docs/internals/testing.md lists the faults,
+// and mutations_test.go the deliberate bugs that the checks must find.
 //
 // Start reading at run.go.
 package storesim
