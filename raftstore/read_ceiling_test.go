@@ -178,8 +178,11 @@ func TestC12ATransferHandsOverWhatWasClosed(t *testing.T) {
 	require.True(t, alone)
 	next := c.node(old.id%3 + 1)
 	require.NoError(t, *c.beginTransfer(testRange, next.id))
-	c.tick(3) // for the difference of the clocks, which is much less than the ceiling's lead
-	require.Equal(t, next, c.leaseholder(testRange))
+	// The put must come as soon as the successor serves, because its clock passes the timestamp by itself a little later.
+	for ticks := 0; !c.info(testRange, next.id).Leaseholder; ticks++ {
+		require.Less(t, ticks, 3, "it waits for the difference of the clocks, which is much less than the ceiling's lead")
+		c.tick(1)
+	}
 	require.Greater(t, c.ok(testRange, put("x", "2")).ts(), at)
 }
 

@@ -28,7 +28,7 @@ var ceilingMutations = []mutant{
 	{name: "a store's clock lacks the entries that are not applied (C13)", byHand: ". TestC13AFollowerCountsEntriesThatItHasNotApplied", edits: []edit{
 		{"store_coverage.go", ", s.logged.highest.Load()),", "),"},
 	}},
-	{name: "a replica counts whatever its log has (C13)", byHand: ". TestC13A(LoggedChange|RestartedReplica)", edits: []edit{
+	{name: "a replica counts whatever its log has (C13)", byHand: ". TestC13ALoggedChange", edits: []edit{
 		{"store_coverage.go", " || st.applied.Index < settledAt", ""},
 	}},
 }
