@@ -2,9 +2,12 @@ package operators
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode"
+	"unicode/utf16"
 )
 
 // Expressions may use some of SQL's operators: = <> AND OR NOT IN (...) IS NULL. rewriteSQL replaces them by those of
@@ -145,6 +148,11 @@ func rewriteSQL(source string) (*rewritten, error) {
 			if t.kind == tokenNumber && isLarge(t.text) {
 				p.edits[i] = t.text + asFloat
 			}
+			if t.kind == tokenText && t.text[0] != '`' {
+				if joined := joinSurrogates(t.text); joined != t.text {
+					p.edits[i] = joined
+				}
+			}
 			if t.text == "!" && !operand {
 				negations = append(negations, i)
 			}
@@ -173,6 +181,22 @@ func rewriteSQL(source string) (*rewritten, error) {
 		p.negate(i)
 	}
 	return p.joined(), nil
+}
+
+// escapes matches an escaped backslash, or the two escapes of a UTF-16 surrogate pair.
+var escapes = regexp.MustCompile(`\\\\|\\u(?i:d[89ab][0-9a-f]{2})\\u(?i:d[c-f][0-9a-f]{2})`)
+
+// joinSurrogates replaces each escaped surrogate pair in a quoted text by its character. JSON encoders write characters
+// above U+FFFF in this way, and the parser would turn each half into U+FFFD.
+func joinSurrogates(quoted string) string {
+	return escapes.ReplaceAllStringFunc(quoted, func(pair string) string {
+		if pair == `\\` {
+			return pair
+		}
+		high, _ := strconv.ParseUint(pair[2:6], 16, 16)
+		low, _ := strconv.ParseUint(pair[8:], 16, 16)
+		return string(utf16.DecodeRune(rune(high), rune(low)))
+	})
 }
 
 // negate puts the comparison that follows a NOT in parentheses: everything up to the next AND, OR or similar operator.
