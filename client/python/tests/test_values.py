@@ -70,6 +70,8 @@ MISTAKES: dict[str, Callable[[Any], object]] = {
     "is not a tuple": lambda db: tuples.unpack(b"Ann"),
     "a duration must be": lambda db: db.keyspace().put("k", "v", ttl="5m"),
     "idempotency_key must be": lambda db: db.keyspace().put("k", "v", idempotency_key="a\nb"),
+    "takes the name of a table": lambda db: db.transact(lambda tx: tx.table(db.table("t"))),
+    "takes a queue from db.queue": lambda db: db.transact(lambda tx: tx.enqueue("q", "job")),
     "an async one needs AsyncLocus": lambda db: db.queue("q").work(asyncio.sleep),
     "an async callback needs AsyncLocus": lambda db: db.transact(lambda tx: asyncio.sleep(0)),
 }
@@ -82,6 +84,14 @@ def test_mistake_is_named_before_any_request(node: Node, message: str) -> None:
     assert node.calls.empty()
 
 
-def test_misspelled_field_warns() -> None:
-    with pytest.warns(UserWarning, match="'dealy'; did you mean 'delay'"):
-        result_of({"columns": [], "rows": [], "timestamp": "1", "missing": [{"field": "dealy", "nearest": "delay"}]})
+WARNINGS: dict[str, dict[str, object]] = {
+    "'dealy'; did you mean 'delay'": {"missing": [{"field": "dealy", "nearest": "delay"}]},
+    "fine skipped 1 of the records: text": {"skipped": [{"expression": "fine", "records": 1, "reason": "text"}]},
+    "times are strings": {"notes": ["times are strings"]},
+}
+
+
+@pytest.mark.parametrize("message", WARNINGS)
+def test_doubtful_result_warns(message: str) -> None:
+    with pytest.warns(UserWarning, match=message):
+        result_of({"columns": [], "rows": [], "timestamp": "1"} | WARNINGS[message])

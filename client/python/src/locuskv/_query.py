@@ -114,6 +114,11 @@ def result_of(fields: wire.Fields) -> QueryResult:
     for missing in fields.get("missing", ()):
         hint = f"; did you mean {missing['nearest']!r}?" if "nearest" in missing else ""
         warnings.warn(f"no record has the field {missing['field']!r}{hint}", stacklevel=3)
+    for skipped in fields.get("skipped", ()):
+        reason = skipped.get("reason", "a value has the wrong type")
+        warnings.warn(f"{skipped['expression']} skipped {skipped['records']} of the records: {reason}", stacklevel=3)
+    for note in fields.get("notes", ()):
+        warnings.warn(note, stacklevel=3)
     return QueryResult(columns, rows, fields.pop("timestamp"), fields)
 
 

@@ -69,10 +69,14 @@ class AsyncTransaction:
     def table(self, name: str, record_type: type[R]) -> AsyncRecords[R]: ...
     def table(self, name: str, record_type: object = None) -> AsyncRecords[Any]:
         """Returns a table whose operations belong to the transaction, which can go on after a DuplicateError."""
+        if not isinstance(name, str):
+            raise TypeError(f"tx.table takes the name of a table, not {type(name).__name__}")
         return self._log.calls.track(_AsyncTransactionTable(self._log, name))
 
     def enqueue(self, queue: AsyncQueue, payload: object, *, delay: Duration | None = None) -> None:
         """Adds a job if the transaction commits."""
+        if not isinstance(queue, AsyncQueue):
+            raise TypeError(f"tx.enqueue takes a queue from db.queue, not {type(queue).__name__}")
         job = wire.present(payload_base64=wire.payload(payload), delay=wire.duration(delay))
         self._log.append({"op": "queue.enqueue", "keyspace": queue.keyspace, "queue": queue.name} | job)
 
