@@ -129,7 +129,7 @@ func (r *run) open(ctx context.Context, name string) (t *openTable, err error) {
 	}
 	switch {
 	case errors.Is(err, tables.ErrNotCreated):
-		t.refusal = fmt.Errorf("%w: %s does not exist; %s", tables.ErrNotCreated, name, ifDropped)
+		t.refusal = fmt.Errorf("%w: %s does not exist; %s", tables.ErrNotCreated, name, tableclient.IfDropped(name))
 	case errors.Is(err, tables.ErrMismatch):
 		t.refusal = fmt.Errorf("%w; such a program can rewind it with rewind.Options.Declared", err)
 	case errors.Is(err, tables.ErrInvalid):

@@ -21,6 +21,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/tableclient"
 	"github.com/locuskv/locus/internal/tables"
 	"github.com/locuskv/locus/udf/operators"
 )
@@ -165,14 +166,11 @@ func (o Options) validate() error {
 	return nil
 }
 
-// ifDropped is the advice for a keyspace or a table that does not exist.
-const ifDropped = `if it was dropped, "locus restore REPO --at TIME" brings it back`
-
 // findKeyspace checks that both sides have the keyspace, with its keys in the same order, and chooses the present timestamp.
 func (r *run) findKeyspace(ctx context.Context) (err error) {
 	ks := r.db.Keyspace(r.Keyspace)
 	if r.keyspace, err = ks.Info(ctx); errors.As(err, new(*client.KeyspaceNotFoundError)) {
-		return fmt.Errorf("%w; %s", err, ifDropped)
+		return fmt.Errorf("%w; %s", err, tableclient.IfDropped(r.Keyspace))
 	} else if err != nil {
 		return err
 	}
@@ -183,7 +181,7 @@ func (r *run) findKeyspace(ctx context.Context) (err error) {
 		case !found:
 			return invalid("the backup has no keyspace %q at that time", r.Keyspace)
 		case then.Partition != now.Partition || now.Partition == client.PartitionHash && then.Group != now.Group:
-			return invalid(`keyspace %q was partitioned differently at that time; use "locus restore REPO --at TIME --replace"`, r.Keyspace)
+			return invalid(`keyspace %q was partitioned differently at that time; use "locus restore REPO --at TIME -k %[1]s --replace"`, r.Keyspace)
 		}
 	}
 	r.nowAt, err = ks.Fresh(ctx, ks.RangeSpan(r.part(r.span)))

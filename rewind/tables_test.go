@@ -167,7 +167,7 @@ func TestPartitionedTables(t *testing.T) {
 		require.Empty(w, people.all())
 
 		_, err = rewind.Apply(w.ctx, w.DB, rewind.Options{Keyspace: "box", Table: "box:gone", At: at})
-		require.ErrorContains(w, err, "restore REPO --at")
+		require.ErrorContains(w, err, "create it again")
 		r, err = rewind.Apply(w.ctx, w.DB, rewind.Options{Keyspace: "box", At: at})
 		require.ErrorIs(w, err, rewind.ErrIncomplete)
 		require.Equal(w, "back=3 refused=2 unchanged=1", summary(r))

@@ -45,8 +45,8 @@ func TestRewind(t *testing.T) {
 			"rewind --at -1s --end “b”":        "--hex",
 			"rewind --at 2030-01-01T00:00:00Z": "future",
 			"rewind --at -2h":                  "--repository",
-			"rewind --at -1s -k gone":          "restore REPO --at",
-			"rewind --at -1s --table gone":     "restore REPO --at",
+			"rewind --at -1s -k gone":          "restore REPO --at TIME -k gone",
+			"rewind --at -1s --table gone":     "restore REPO --at TIME -k gone",
 		} {
 			do(line+" --apply").fails(t, want)
 		}
@@ -75,6 +75,8 @@ func TestRewindJob(t *testing.T) {
 		}
 		must("expire -k hash --prefix eu/ --ttl 1h --job other", "delete -k range --prefix eu/ --rate 1 --detach --job slow")
 		do("rewind --job slow").fails(t, "locus job cancel slow")
+		must("job cancel slow")
+		require.Contains(t, do("rewind --job slow").err, "job slow ended early")
 		do("rewind --job other").fails(t, "is not a delete")
 	})
 }
@@ -118,6 +120,20 @@ func TestRewindFromRepository(t *testing.T) {
 	})
 }
 
+func TestRewindFromFullBackup(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		env, repo := node(t), t.TempDir()
+		for _, line := range []string{"put a 1", "put b 1", "backup create --init " + repo, "delete a", "put b 2"} {
+			succeeds(t, env, line)
+		}
+		id := regexp.MustCompile(`\d{8}T\d{6}Z-\w+`).FindString(succeeds(t, env, "backup list "+repo).out)
+		line := "rewind --only-missing --repository " + repo + " --backup " + id
+		require.Contains(t, succeeds(t, env, line).err, "--backup "+id+" --apply")
+		succeeds(t, env, line+" --apply")
+		locus(t, env, "scan").is(t, "a\t1\nb\t2\n")
+	})
+}
+
 func TestRewindTable(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		env := node(t)
@@ -141,5 +157,10 @@ func TestRewindTable(t *testing.T) {
 		require.Zero(t, do("rewind -k box --at -30s --apply").code)
 		require.Equal(t, 3, strings.Count(do("table scan box:seats").out, "owner"))
 		require.Zero(t, do("table check box:seats").code)
+
+		// A restore would take back all tables of the keyspace.
+		succeeds(t, env, "table create box:halls --key show:string")
+		succeeds(t, env, "table drop box:seats")
+		do("rewind --table box:seats --at -30s").fails(t, "create it again")
 	})
 }

@@ -201,6 +201,15 @@ func GetAt(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Ta
 	return record, Explain(t, err)
 }
 
+// IfDropped says how to bring back a keyspace or a table that was dropped. A partitioned table is not restored, because that
+// would also take back the other tables of its keyspace.
+func IfDropped(name string) string {
+	if strings.Contains(name, ":") {
+		return "if it was dropped, create it again and then rewind it"
+	}
+	return fmt.Sprintf(`if it was dropped, "locus restore REPO --at TIME -k %s" brings it back`, name)
+}
+
 // Explain turns the error about a missing keyspace of a table into one that also wraps tables.ErrNotCreated. It returns
 // other errors unchanged.
 func Explain(t *tables.Table, err error) error {

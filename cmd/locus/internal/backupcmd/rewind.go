@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/progress"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/moment"
+	"github.com/locuskv/locus/internal/tableclient"
 	"github.com/locuskv/locus/internal/tables"
 	"github.com/locuskv/locus/rewind"
 )
@@ -35,7 +36,7 @@ type rewindFlags struct {
 func RewindCommand(env *cli.Env) *cobra.Command {
 	var f rewindFlags
 	c := &cobra.Command{
-		Use: "rewind {--at TIME | --job ID}", Short: "Put a keyspace, a span or a table back to an earlier time",
+		Use: "rewind {--at TIME | --job ID | --backup ID}", Short: "Put a keyspace, a span or a table back to an earlier time",
 		Long: `Put a keyspace, a span or a table back to an earlier time: deleted records are put back, changed ones are reverted, and
 newer ones are deleted. Without --apply, the command only shows what it would change. With --only-missing, it keeps what has
 been written since.
@@ -46,13 +47,15 @@ keyspace, span, condition and exact timestamp, and for --only-missing.
 Applications can go on meanwhile. The rewind makes ordinary writes, which watchers and triggers see, and leaves a key alone if
 another client writes it first. It is not atomic: after an interruption, run it again with the same absolute time.
 
-The old records come from the cluster's history or, with --repository, from a continuous backup.
+The old records come from the cluster's history or, with --repository, from a continuous backup. With --backup and no
+time, they come from that full backup.
+
 Records keep their expiry times, and tables their present indexes. Locks are left alone, and queues are refused.
 So are records that would violate a unique index: the command lists what it refuses, rewinds the rest, and exits with
 status 1.
 
 Do not rewind both a trigger's source and what the trigger maintains, because the trigger sees the rewind's writes.
---job also puts back those of the job's records that applications have deleted since.`,
+--job also puts back the records of the job's span that applications have deleted since, as they were when the job began.`,
 		Example: "  locus rewind --job 3f9c2a71d05be846 --apply\n" +
 			"  locus rewind -k users --prefix eu/ --at -1h --only-missing\n" +
 			"  locus rewind --table orders --at 2026-12-18T09:30:00Z --repository /mnt/backups/locus --apply",
@@ -63,7 +66,7 @@ Do not rewind both a trigger's source and what the trigger maintains, because th
 	f.register(c)
 	c.Flags().StringVar(&f.repository, "repository", "", "read the old records from this backup repository, not from the cluster's history")
 	c.Flags().StringVar(&f.backup, "backup", "", "the id of the full backup to begin with, which may be of another cluster; default: the last before the time")
-	c.Flags().StringVar(&f.job, "job", "", "put back what this delete job has deleted")
+	c.Flags().StringVar(&f.job, "job", "", "put back the missing records that this delete job has selected")
 	c.Flags().BoolVar(&f.apply, "apply", false, "make the changes, instead of showing them")
 	c.Flags().BoolVar(&f.OnlyMissing, "only-missing", false, "only put back deleted records; change and delete none")
 	c.Flags().IntVar(&f.Rate, "rate", 0, "keys written per second; 0: no limit")
@@ -73,7 +76,7 @@ Do not rewind both a trigger's source and what the trigger maintains, because th
 		}
 		bounds, err := f.span.BoundsToChange(env)
 		if errors.Is(err, tables.ErrNotCreated) {
-			err = cli.WithAdvice(err, `if it was dropped, "locus restore REPO --at TIME" brings it back`)
+			err = cli.WithAdvice(err, tableclient.IfDropped(f.span.Table()))
 		}
 		f.Keyspace, f.Table, f.Start, f.End = env.Keyspace, f.span.Table(), bounds.Start, bounds.End
 		return func(ctx context.Context, db *client.DB) error { return f.run(ctx, env, db) }, err
@@ -90,8 +93,8 @@ func (f *rewindFlags) check(c *cobra.Command) error {
 	switch {
 	case f.job != "" && (f.at.Given() || f.span != cli.SpanFlags{}):
 		return errors.New("--job stands for the job's time and keys, and can't be combined with --at, a span or a table")
-	case f.job == "" && !f.at.Given():
-		return errors.New("--at is required: give a time just before the mistake, such as --at -15m, or name a delete with --job")
+	case f.job+f.backup == "" && !f.at.Given():
+		return errors.New("--at is required: give a time just before the mistake, such as --at -15m, a delete with --job, or a full backup with --backup")
 	case f.Rate < 0:
 		return fmt.Errorf("--rate %d is negative", f.Rate)
 	case f.keyFile+f.backup != "" && f.repository == "":
@@ -101,7 +104,10 @@ func (f *rewindFlags) check(c *cobra.Command) error {
 }
 
 // resolve completes the options from the cluster's clock or from the job. It returns the flag that selects the same time again.
-func (f *rewindFlags) resolve(ctx context.Context, db *client.DB) (again string, err error) {
+func (f *rewindFlags) resolve(ctx context.Context, db *client.DB, reporter *progress.Reporter) (again string, err error) {
+	if f.job == "" && !f.at.Given() {
+		return "--backup " + f.backup, nil
+	}
 	if f.job == "" {
 		f.At, err = f.at.Resolve(ctx, db)
 		return "--at " + f.At.String(), err
@@ -111,17 +117,22 @@ func (f *rewindFlags) resolve(ctx context.Context, db *client.DB) (again string,
 		return "", err
 	}
 	o, err := rewind.UndoDelete(j)
+	if err == nil && j.State != client.JobSucceeded {
+		reporter.Note(fmt.Sprintf("warning: job %s ended early, but records that others have deleted in the rest of its span come back too; "+
+			"to rewind less, use --at %s --only-missing with --start and --end", j.ID, j.Timestamp))
+	}
 	o.Rate = f.Rate
 	f.Options = o
 	return "--job " + f.job, err
 }
 
 func (f *rewindFlags) run(ctx context.Context, env *cli.Env, db *client.DB) error {
-	again, err := f.resolve(ctx, db)
+	reporter := env.Progress()
+	again, err := f.resolve(ctx, db, reporter)
 	if err != nil {
 		return err
 	}
-	do, name, reporter := rewind.Plan, "comparing keys", env.Progress()
+	do, name := rewind.Plan, "comparing keys"
 	if f.apply {
 		do, name = rewind.Apply, "rewinding keys"
 	}
@@ -131,7 +142,7 @@ func (f *rewindFlags) run(ctx context.Context, env *cli.Env, db *client.DB) erro
 			return err
 		}
 		defer m.Close()
-		f.Source = m
+		f.Source, f.At = m, cmp.Or(f.At, m.Timestamp())
 	}
 	f.warnOfJobs(ctx, db, reporter)
 	step := reporter.Step(name, 0, progress.Things)
@@ -139,7 +150,8 @@ func (f *rewindFlags) run(ctx context.Context, env *cli.Env, db *client.DB) erro
 	report, err := do(ctx, db, f.Options)
 	step.Done()
 	if lost, ok := errors.AsType[*client.TimestampUnavailableError](err); ok && lost.Timestamp == f.At {
-		err = cli.WithAdvice(err, "to read that time from a continuous backup, add --repository REPO")
+		err = cli.WithAdvice(err, "to read that time from a continuous backup, add --repository REPO; "+
+			"to read a full backup, also replace the time by --backup ID")
 	}
 	written := report.PutBack.Records + report.Reverted.Records + report.Deleted.Records
 	switch {
