@@ -33,6 +33,12 @@ $`, first.out, first.err)
 		require.Equal(t, first.out, back.out)
 		require.Contains(t, back.err, `the module has no function "list"`)
 		require.Contains(t, do("fn register").err, "takes 1 or 2 arguments, not 0")
+
+		// A job keeps its version, which each change of the active one must point out.
+		succeeds(t, env, "schedule create audit misc --raw --key k --cron @daily")
+		require.Contains(t, do("fn rollback misc").err, "schedule audit still runs misc version 1")
+		require.Empty(t, do("fn activate misc 1").err)
+		require.Contains(t, do("fn activate misc 2").err, "locus job resume audit --version 2")
 	})
 }
 

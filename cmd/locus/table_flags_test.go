@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/examples/functions"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/table"
 	"github.com/locuskv/locus/table/tabledb"
@@ -25,7 +26,7 @@ func TestTableFlags(t *testing.T) {
 	halls := table.MustDefine[seat]("box:halls", key)
 	inFakeTime(t, func(t *testing.T) {
 		ping := udf.Procedure("ping", func(context.Context, txn.Tx, any) (string, error) { return "pong", nil }, udf.Keyspaces("box"))
-		s := secured{Cluster: locustest.New(t, locustest.Permissions(), locustest.Functions(ping))}
+		s := secured{Cluster: locustest.New(t, locustest.Permissions(), locustest.Functions(append(functions.All(), ping)...))}
 		s.root = s.withCertificate(t, locustest.Admin)
 		write := func(f func(txn.Tx) error) { require.NoError(t, tabledb.Runner(s.DB).Transact(t.Context(), f)) }
 		for _, each := range []*table.Table[seat]{seats, halls} {
@@ -63,6 +64,12 @@ func TestTableFlags(t *testing.T) {
 		locus(t, s.root, "query", "--table", "box:seat").fails(t, "no definition")
 		locus(t, s.root, "query", "--table", "box").fails(t, "no definition")
 		require.Contains(t, succeeds(t, s.root, "window create w --table box:seats --into default --size 1m").out, "in_table('seats')")
+
+		// A function over a span gets neither the index entries nor the other table's records.
+		a = succeeds(t, s.root, `fn run find "" --stream --table box:seats --partition 7`)
+		require.Equal(t, []int{2, 2}, []int{strings.Count(a.out, "\n"), strings.Count(a.out, "seats")}, a.out)
+		require.Contains(t, succeeds(t, s.root, `fn run find "" --stream -k box`).err, "also holds the index entries")
+		locus(t, s.root, "fn", "run", "find", "--stream", "--table", "box:seats").fails(t, "needs --partition")
 
 		// A watch gets the deletes of its table, and not those of index entries or other tables.
 		span, where, err := tabledb.Select(s.DB, seats, "", 7)

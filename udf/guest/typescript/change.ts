@@ -51,7 +51,7 @@ function valuesOf<T>(change: EncodedChange, format: Format): Values<T> {
 }
 
 export function changeOf<T>(change: EncodedChange | null): Change<T> {
-  if (typeof change?.key !== "string") {
+  if (typeof change?.key !== "string" || typeof (change.value ?? "") !== "string" || typeof (change.previous ?? "") !== "string") {
     throw new TypeError(`the argument of a trigger is a change in base64, such as {"key":"YQ==","value":"Mg=="}`);
   }
   const decoded = Object.assign(valuesOf<T>(change, Format.json), {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -27,7 +28,7 @@ func (f *nameFlag) Set(text string) error {
 }
 
 // RegisterWithTable is Register for a command that also takes --table and --partition. Parsing the flags then sets
-// Env.Keyspace to that of the table, and the command must pass its condition through Where.
+// Env.Keyspace to that of the table, and the command must pass its condition through Where, or use ExactSpan.
 func (f *SpanFlags) RegisterWithTable(c *cobra.Command) {
 	f.Register(c)
 	c.Flags().Var(&f.table, "table", "only the records of this table, such as orders or box:seats; replaces --keyspace")
@@ -75,6 +76,28 @@ func (f *SpanFlags) Selects() func(key []byte) bool {
 		return t.Owns
 	}
 	return func([]byte) bool { return true }
+}
+
+// ExactSpan is Span for a command that can apply no condition. Only within one partition are the records of a partitioned
+// table a span.
+func (f *SpanFlags) ExactSpan(env *Env) (func(*client.Keyspace) client.Span, error) {
+	if !strings.Contains(f.Table(), ":") {
+		return f.Span(env)
+	}
+	if f.partition == "" {
+		return nil, errors.New("a partitioned table needs --partition here; for all partitions, use \"locus query --table\", " +
+			"or -k with a function that checks the table's name in the second element of each key")
+	}
+	partition, err1 := f.resolveTable(env)
+	t, err2 := tables.Open(f.Table())
+	return func(ks *client.Keyspace) client.Span { return ks.Prefix(t.Prefix(partition)) }, cmp.Or(err1, err2)
+}
+
+// NoteSharedKeyspace warns if Env.Keyspace holds partitioned tables, for a command that has not selected one of them.
+func (env *Env) NoteSharedKeyspace(ctx context.Context, db *client.DB) {
+	if info, err := db.Keyspace(env.Keyspace).Info(ctx); err == nil && info.Protected && info.Group.Elements > 0 {
+		fmt.Fprintf(env.Err, "note: %s also holds the index entries and definitions of its tables; use --table %[1]s:NAME for the records of one\n", info.Name)
+	}
 }
 
 // Table returns the value of --table.

@@ -49,7 +49,7 @@ func functionRun(env *cli.Env) *cobra.Command {
 		Args: cli.NameAndArgument,
 	}
 	f.Register(c)
-	f.part.Register(c)
+	f.part.RegisterWithTable(c)
 	f.at.Register(c, "read the data as of this time")
 	c.Flags().BoolVar(&f.stream, "stream", false, "run a map function, and print its outputs as they come")
 	c.Flags().BoolVar(&f.ordered, "key-order", false, "print outputs in the order of the keys; with --stream")
@@ -59,13 +59,16 @@ func functionRun(env *cli.Env) *cobra.Command {
 	c.RunE = env.WithChosenDeadline(func(args []string) (cli.Action, error) {
 		name, err0 := f.Name(args[0])
 		argument, err1 := f.Argument(env, args[1:])
-		span, err2 := f.part.Span(env)
+		span, err2 := f.part.ExactSpan(env)
 		from, err3 := readContinuation(f.resume)
 		var err4 error
 		if f.ordered && !f.stream {
 			err4 = errors.New("--key-order requires --stream")
 		}
 		return func(ctx context.Context, db *client.DB) error {
+			if f.part.Table() == "" {
+				env.NoteSharedKeyspace(ctx, db)
+			}
 			at, err := f.at.Resolve(ctx, db)
 			if err == nil {
 				err = runFunction(ctx, env, &f, name, span(db.Keyspace(env.Keyspace)), at, argument, from)

@@ -193,7 +193,9 @@ type activationJSON struct {
 	Before uint32 `json:"before"` // 0: there was none
 }
 
-func printActivation(env *cli.Env, a activationJSON) error {
+// reportActivation prints a change of the active version, and names the jobs that do not follow it.
+func reportActivation(ctx context.Context, env *cli.Env, db *client.DB, a activationJSON) error {
+	noteJobs(ctx, env, db, []client.FunctionInfo{{Name: a.Name, Version: a.Active}})
 	if env.JSON() {
 		return output.JSON(env.Out, a)
 	}
@@ -225,7 +227,7 @@ func functionActivate(env *cli.Env) *cobra.Command {
 			if i := slices.IndexFunc(versions, func(f client.FunctionInfo) bool { return f.Version == version }); i >= 0 {
 				warnOfKind(env, activeVersion(versions), versions[i])
 			}
-			return printActivation(env, activationJSON{args[0], version, before})
+			return reportActivation(ctx, env, db, activationJSON{args[0], version, before})
 		}, err
 	})
 	return c
@@ -243,7 +245,7 @@ func functionRollback(env *cli.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return printActivation(env, activationJSON{args[0], now.Version, before})
+			return reportActivation(ctx, env, db, activationJSON{args[0], now.Version, before})
 		}, nil
 	})
 	return c

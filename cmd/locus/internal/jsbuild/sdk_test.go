@@ -98,6 +98,9 @@ func TestTriggers(t *testing.T) {
 		outcome(run(t, "onChange", local.Options{Key: []byte("a"), Argument: change})))
 	assert.Equal(t, `null seen={"value":"","previous":"a"}`,
 		outcome(run(t, "onChangeText", local.Options{Home: []byte("a"), Argument: []byte(`{"key":"YQ==","value":"","previous":"YQ=="}`)})))
+	for _, notEncoded := range []string{`{"key":"YQ==","value":{"n":1}}`, `{"key":"YQ==","previous":7}`} {
+		assert.Contains(t, outcome(run(t, "onChange", local.Options{Key: []byte("a"), Argument: []byte(notEncoded)})), "a change in base64")
+	}
 }
 
 func TestRangeFunctions(t *testing.T) {

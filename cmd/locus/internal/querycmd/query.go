@@ -90,9 +90,7 @@ spill to disk when a sort does not fit in memory. See docs/guide/dataflow.md.`,
 		f.q.Where = f.part.Where(f.q.Where)
 		return func(ctx context.Context, db *client.DB) error {
 			if !strings.Contains(f.q.Where, "in_table") {
-				if info, err := db.Keyspace(env.Keyspace).Info(ctx); err == nil && info.Protected && info.Group.Elements > 0 {
-					fmt.Fprintf(env.Err, "note: %s also holds the index entries and definitions of its tables; use --table %[1]s:NAME for the records of one\n", info.Name)
-				}
+				env.NoteSharedKeyspace(ctx, db)
 			}
 			return query(ctx, env, db, &f, span(db.Keyspace(env.Keyspace)))
 		}, cmp.Or(f.complete(c), err)
