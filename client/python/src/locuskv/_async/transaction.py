@@ -75,7 +75,7 @@ class AsyncTransaction:
 
     def enqueue(self, queue: AsyncQueue, payload: object, *, delay: Duration | None = None) -> None:
         """Adds a job if the transaction commits."""
-        if not isinstance(queue, AsyncQueue):
+        if not hasattr(queue, "keyspace"):
             raise TypeError(f"tx.enqueue takes a queue from db.queue, not {type(queue).__name__}")
         job = wire.present(payload_base64=wire.payload(payload), delay=wire.duration(delay))
         self._log.append({"op": "queue.enqueue", "keyspace": queue.keyspace, "queue": queue.name} | job)
