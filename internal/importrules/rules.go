@@ -239,7 +239,7 @@ var components = []component{
 		because: "the guest SDK is compiled into WebAssembly modules and must stay small",
 	},
 	{
-		path: "client", knows: with("api", "internal/clientcore", "internal/coverage", "internal/frontier", "internal/message", "internal/onnode", "internal/rawclient", "internal/version"), tests: []string{"locustest", "server", "udf", "examples"},
+		path: "client", knows: with("api", "internal/clientcore", "internal/coverage", "internal/frontier", "internal/message", "internal/onnode", "internal/rawclient", "internal/version"), tests: []string{"lock", "locustest", "queue", "server", "table", "udf", "examples"},
 		because: "programs that call a cluster must not link a node",
 	},
 	{
@@ -342,6 +342,10 @@ var components = []component{
 		path: "cmd", knows: with(".", "api", "backup", "bench", "client", "examples", "internal/health", "internal/inventory", "internal/tableclient", "lock", "placement/simulate", "queue", "raftstore/storesim", "rewind", "server", "sink", "udf"),
 		tests:   []string{"table", "locustest", "internal/version"},
 		because: "a command has flags and wiring only: all other work belongs to the components",
+	},
+	{
+		path: "cmd/locus/internal/demo", knows: with("bench/cluster", "client", "cmd/locus/internal", "examples", "internal/health", "queue", "table", "udf"),
+		because: "the demo uses a cluster as programs do",
 	},
 	{
 		path: "deploy", knows: nil, tests: []string{"client", "internal/testport", "locustest", "server", "udf", "internal/testflag"},
