@@ -569,9 +569,9 @@ func (q *sequencer) propose(b *batch) {
 		q.reserved.Wrote(e.Data[i].Key)
 	}
 	q.mu.Lock()
-	if len(q.mu.inflight) > 0 && (e.Kind != entry.KindBatch || q.changingLocked()) {
-		invariant.Fail("range %s: a descriptor change is one of %d batches in flight (A2)",
-			q.r.id, len(q.mu.inflight)+1)
+	if n := len(q.mu.inflight); n > 0 && (e.Kind != entry.KindBatch || q.changingLocked()) {
+		q.mu.Unlock() // NB: the callers' deferred functions lock it, so the panic would hang instead of stopping the node
+		invariant.Fail("range %s: a descriptor change is one of %d batches in flight (A2)", q.r.id, n+1)
 	}
 	q.mu.inflight = append(q.mu.inflight, f)
 	q.mu.ceiling.evaluating, q.mu.ceiling.renewAt = 0, f.ceiling.Add(-ceilingLead/2)
