@@ -191,8 +191,8 @@ func run(ctx context.Context, c *cluster.Cluster, o Options, s *Summary) (err er
 		return err
 	}
 	defer func() { err = errors.Join(err, l.Write(err), l.Close()) }()
-	if err := startWorkloads(ctx, l, o); err != nil {
-		return l.Failure(err) // a violation that a running workload has found makes the setup of the next one fail
+	if err := startWorkloads(l.Context(), l, o); err != nil {
+		return l.Failure(err) // a violation, or the end of a node, cancels the setup of the next workload
 	}
 	if o.Started != nil {
 		o.Started()

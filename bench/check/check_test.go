@@ -61,13 +61,16 @@ var mutations = []mutant{
 	}, "partition", 0},
 	{"a lease that never ends, bound followers", "raftstore/read_lease.go", []clustertest.Break{endlessLease}, "partition", 0},
 	{"retried commands run again", "raftstore/eval_batch.go", []clustertest.Break{
-		{Right: "if prior != nil {", Wrong: "if false {"},
+		// The second run is not recorded in the session, where an assertion would stop the node.
+		{Right: "if prior != nil {", Wrong: "if prior != nil { sess = nil } else if false {"},
 	}, "kill,partition", 0},
 	{"snapshots read the newest", "raftstore/read.go", []clustertest.Break{
 		{Right: "if ts == 0 || ts >= s.applied.TS {", Wrong: "if true {"},
+		{Right: "v.at = max(v.at, ts)", Wrong: "if ts != 0 { v.at = ts }"}, // otherwise an assertion stops the nodes first
 	}, "transfer", briefly},
 	{"a fresh timestamp asks no leaseholder (C2)", "internal/clientcore/dispatch.go", []clustertest.Break{
-		{Right: "\t\tc.gather(o)\n", Wrong: "\t\tc.finish(o, Done{Timestamp: c.clock})\n"},
+		// A new client still asks, because a sink refuses to begin at the timestamp 0.
+		{Right: "\t\tc.gather(o)\n", Wrong: "if c.clock == 0 { c.gather(o) } else { c.finish(o, Done{Timestamp: c.clock}) }\n"},
 	}, "transfer", briefly},
 	{"what an optimistic call has read may have changed (A7)", "raftstore/eval_batch.go", []clustertest.Break{
 		{Right: "ok, err := b.validate(c.attempt)", Wrong: "ok, err := true, error(nil)"},

@@ -47,6 +47,7 @@ type Load struct {
 	events   *events // nil: there are no workloads for events
 	noEvents string  // why the cluster can't have them
 	reads    atomic.Int64
+	lastPut  atomic.Uint64 // the timestamp of the unique key that was acknowledged last
 	register struct {
 		ops         atomic.Int64 // number of operations, which determines the generation
 		generations atomic.Int64
@@ -278,6 +279,7 @@ func (w *worker) write(ctx context.Context, id, n int, _ *rand.Rand) {
 	w.load.writers[id].add(o, uint64(ts))
 	if o == acknowledged {
 		w.load.acks.add(id % prefixes)
+		w.load.lastPut.Store(uint64(ts))
 	}
 }
 

@@ -94,6 +94,7 @@ func (c *cuts) floor() history.Event {
 func (w *worker) snapshot(ctx context.Context, id, n int, rng *rand.Rand) {
 	w.load.sleep(max(leastBetween, opsOfCut*w.load.every))
 	if n%2 == 1 {
+		w.checkFreshSpan(ctx, id)
 		w.readAgain(ctx, id, rng)
 		return
 	}
@@ -122,6 +123,17 @@ func (w *worker) snapshot(ctx context.Context, id, n int, rng *rand.Rand) {
 	}
 	w.session.add(history.Event{Call: c.call, Return: c.answer, Timestamp: c.at, Name: "snapshot"})
 	w.load.cuts.add(c)
+}
+
+// checkFreshSpan checks the fresh timestamp of a span. It comes from the leaseholders, whereas a snapshot asks the stores.
+func (w *worker) checkFreshSpan(ctx context.Context, id int) {
+	floor := w.load.lastPut.Load()
+	if at, err := w.ks.Fresh(ctx, w.ks.All()); err != nil {
+		w.load.errors.add("fresh timestamp", err)
+	} else if uint64(at) < floor {
+		w.load.fail(&Violation{Client: id + 1, Reason: fmt.Errorf(
+			"C2: client %d got the fresh timestamp %d for a span in which a put at %d was acknowledged before", id+1, uint64(at), floor)})
+	}
 }
 
 // sleep waits for d, or until the load stops.
