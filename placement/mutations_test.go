@@ -45,7 +45,7 @@ var mutations = []struct{ name, file, old, new, test string }{
 	{"L35 the status does not wait for the count", "census.go", "c.recount(now) {", "c.recount(now) || true {", "TestL35Status"},
 	{"L35 a store leaves before the count", "leave.go", " || !d.counted()", "", "TestL35Store"},
 	{"L36 a plan has all ranges", "window.go", "len(c.ranges) <= d.batch", "true", "TestL36Work"},
-	{"L36 a changed range waits for its sample", "window.go", "w.sample(&c.unplanned, d.batch)", "", "TestL36Repair"},
+	{"L36 a changed range waits for its sample", "window.go", "w.sample(&c.unplanned, d.batch)", "", "TestL36APlanHasBoth"},
 	{"L36 each sample is balanced", "allocator.go", "o := v.outside[s.ID]", "o := outsideLoad{}", "TestGrowKillRevive"},
 	{"a lease that moves makes nodes unsafe to stop", "nodestatus.go", "settlingTime = 2 * time.Second", "settlingTime = 0", "TestSafeToStopWhile"},
 	{"a node that was just stopped counts for a drain", "census.go", "n.silence(now) >= d.o.reportWait()", "false", "TestSafeToStop"},

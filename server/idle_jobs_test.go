@@ -129,8 +129,13 @@ func TestJ4AnIdleJobWakes(t *testing.T) {
 			},
 		} {
 			time.Sleep(leaseExpires)
+			// A new coordinator renews the job lease once, and so does any response that is not "resting". When that
+			// happens depends on the balancing of the ranges' leases.
 			n := e.cluster.nodes()[0]
-			require.Less(t, e.record(n, "notes").Deadline, uint64(n.clock.Now()), "the job lease has expired before event %d", i)
+			for waits := 0; e.record(n, "notes").Deadline >= uint64(n.clock.Now()); waits++ {
+				require.Less(t, waits, 2, "the job lease does not expire before event %d", i)
+				time.Sleep(leaseExpires)
+			}
 			event()
 			e.put("m/k", "x")
 			time.Sleep(time.Second)
