@@ -3,6 +3,7 @@
 package kill
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -16,10 +17,11 @@ import (
 	"github.com/locuskv/locus/bench/check"
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
+	"github.com/locuskv/locus/internal/testflag"
 )
 
 var (
-	cuts    = flag.Int("kill.cuts", 2, "how often TestPowerLoss cuts the power")
+	cuts    = flag.Int("kill.cuts", testflag.Size(2, 10), "how often TestPowerLoss cuts the power")
 	byNames = flag.Bool("kill.names-by-directory", false, "TestPowerLoss: the sync of a file does not make its name durable")
 	without = flag.Bool("kill.without-sync", false, "TestPowerLoss: nodes leave out 19 of 20 syncs of their log, and the test has to fail")
 )
@@ -45,9 +47,9 @@ func TestPowerLoss(t *testing.T) {
 	l := startLoad(ctx, t, c, 4)
 	require.NoError(t, l.StartEvents(ctx))
 	require.NoError(t, l.StartTransactions(ctx))
-	size := sizes()
-	p := &power{t: t, disk: disk, nemesis: &check.Nemesis{Cluster: c, Load: l, Rand: rng, Pace: size.Pace}}
-	err := p.losses(l.Context(), *cuts, size.writes)
+	p := &power{t: t, disk: disk, nemesis: &check.Nemesis{Cluster: c, Load: l, Rand: rng, Pace: sizes().Pace}}
+	// A long run has more cuts, but no higher number of writes to wait for: those after the last cut test nothing.
+	err := p.losses(l.Context(), *cuts, cmp.Or(*writes, 2000))
 	l.Stop()
 	requireRight(t, l, l.Failure(err))
 	t.Log(p.nemesis.Report())
