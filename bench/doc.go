@@ -6,7 +6,7 @@
 //	cluster    starts, kills, pauses and stops "locus start" processes, and cuts the links between them
 //	history    records what clients did and saw, and checks it for linearizability and serializability
 //	load       generates load for Locus and other stores: "locus bench run" and "locus bench peers"
-//	peers      runs etcd and its load generator (a separate module)
+//	peers      runs etcd, and generates load for etcd and PostgreSQL (a separate module)
 //	power      is a file system that loses what was not synced (a separate module)
 //
 // Robustness:
@@ -19,7 +19,7 @@
 //
 // Performance:
 //
-//	aims       has Go benchmarks of queues, jobs, backups, sessions and the HTTP and Redis frontends
+//	aims       has Go benchmarks of queues, backups, runaway functions and the Redis protocol
 //	cost       counts the work per operation: "locus bench cost"
 //	functions  compares running functions near the data with fetching the data: "locus bench functions"
 //	idle       measures the resources that idle ranges use: "locus bench idle"

@@ -3,6 +3,7 @@
 package aims
 
 import (
+	"context"
 	"flag"
 	"path/filepath"
 	"strings"
@@ -10,12 +11,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 var restoredRecords = flag.Int("aims.records", 3_000_000, "how many records of 1,000 bytes BenchmarkRestore has")
@@ -49,16 +52,21 @@ func BenchmarkFollow(b *testing.B) {
 
 // greatestAge returns the greatest age of the newest restorable moment while work runs.
 func greatestAge(b *testing.B, db *client.DB, work func()) (age time.Duration) {
-	var mu sync.Mutex
-	latenciesDuring(b, 100*time.Millisecond, work, func() error {
-		s, err := db.Status(b.Context())
-		mu.Lock()
-		defer mu.Unlock()
-		for _, backup := range s.Backups {
-			age = max(age, time.Since(backup.Restorable.Time()))
+	ctx, stop := context.WithCancel(b.Context())
+	defer stop()
+	var poller sync.WaitGroup
+	poller.Go(func() {
+		for range retry.Pace(ctx, 100*time.Millisecond) {
+			s, err := db.Status(b.Context())
+			assert.NoError(b, err)
+			for _, backup := range s.Backups {
+				age = max(age, time.Since(backup.Restorable.Time()))
+			}
 		}
-		return err
 	})
+	work()
+	stop()
+	poller.Wait()
 	require.NotZero(b, age)
 	return age
 }

@@ -13,6 +13,10 @@
 //
 // In both kinds of cold runs, scans read from the engine, whose files are in the page cache of the system.
 //
+// The client-side scan uses the fastest of six combinations of concurrency and page size, and reads the delay at a known
+// offset, without a JSON parser. DuckDB runs the faster of two statements in a shell that stays open, on a native table
+// that is sorted like the keys. Only a query's percentile is approximate, and may differ by 2%.
+//
 // The native functions are those of package native.
 //
 // Start with Run, then table.go.

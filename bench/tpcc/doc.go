@@ -13,6 +13,12 @@
 //     committed data.
 //
 // Run populates a Store, measures it with each Row of the Options, and then checks the consistency conditions.
+// Of every 23 transactions, a terminal runs 10 New-Orders, 10 Payments, and one of each other kind. Each row runs on the data
+// that the previous one has left. Its rate counts commits of all kinds, but not the New-Orders that roll back by design.
+// Latencies include retries, and CPU time covers the nodes and the terminals.
+//
+// On etcd, a transaction reads from the leader without a quorum round, and commits with one Txn that compares the revisions
+// of all that it has read. After a conflict it backs off for a random time.
 //
 //	app        has the tables and the five transactions, written once against txn.Tx
 //	guest      compiles them to WebAssembly

@@ -1,5 +1,9 @@
 // Package watch measures change feeds, triggers, tasks and messages on three real nodes, and the watches of etcd beside them. It
-// is the library behind "locus bench watch"; docs/internals/benchmarks.md has the method.
+// is the library behind "locus bench watch".
+//
+// Writers and watchers share one process. A client cannot observe the moment of a commit, so the row delay has two bounds:
+// from the acknowledgement of a put to its delivery, which can be negative, and from the start of the put. Triggers, tasks
+// and messages increment counters, and are timed until all increments have been applied.
 //
 // A round measures each row once, on one store after the other, so that changes of the machine's speed affect all alike. The
 // workloads that both stores have are in bench/load/feedload, and those of functions in functions.go. Start with Run.

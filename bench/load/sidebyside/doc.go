@@ -19,8 +19,12 @@
 //   - Each store has its own load generator, which is a new process for each turn, with the same flags.
 //   - etcd runs with its defaults, in particular with fsync. Its client uses the number of connections that was fastest
 //     (bench/peers).
-//   - PostgreSQL is tuned for the workloads, with the same durability (bench/internal/postgres).
-//   - The same proxies delay the links of all stores (cluster.Links).
+//   - PostgreSQL is tuned for the workloads, with the same durability (bench/internal/postgres). Its table has bytea
+//     keys and values and free space in each page, and is vacuumed and analyzed after loading. Each operation is one
+//     prepared statement.
+//   - The same proxies delay the links of all stores (cluster.Links). With a delay, a run fails if a median read takes less
+//     than one round trip, or a median write less than two.
+//   - A missing key or an inexact counter counts as an error in every store.
 //
 // What it guarantees: however Run ends, none of its processes and files remain (see bench/load/children). No turn is
 // left out of a result: errors of operations are reported, and a turn that can't be run ends the comparison.
