@@ -46,7 +46,7 @@ func TestRoundTrips(t *testing.T) {
 			steady := slices.Sorted(slices.Values(samples))[repetitions/2]
 			fmt.Fprintf(&table, "%-50s %6v %6v   %v\n", o.name, steady, idle, samples)
 			assert.Equal(t, o.steady, steady, "%s, in steady use: the median of %v", o.name, samples)
-			assert.Equal(t, o.idle, idle, "%s, on idle ranges", o.name)
+			assert.Contains(t, o.idleCounts(), idle, "%s, on idle ranges", o.name)
 		}
 
 		fmt.Fprintf(&table, "\n%-50s %6s %6s\n", "commits per round trip", "seen", "floor")

@@ -22,6 +22,17 @@ type operation struct {
 	do           func(w *world) error
 }
 
+const transferInOneRange = "transfer in one range"
+
+// idleCounts returns the counts that are possible on idle ranges. A transfer in one range sends two reads at once to a
+// leader without a lease. The scheduler decides whether the second joins the first one's ReadIndex round or waits for the next.
+func (o operation) idleCounts() []float64 {
+	if o.name == transferInOneRange {
+		return []float64{o.idle, o.idle + 1}
+	}
+	return []float64{o.idle}
+}
+
 // The rows are separated by empty lines, so that changes to neighbouring rows merge.
 var operations = []operation{
 	{"get", 1, 2, func(w *world) error { return errorOf(w.ks.Get(w.ctx, key(1, 0))) }},
@@ -50,7 +61,7 @@ var operations = []operation{
 		})
 	}},
 
-	{"transfer in one range", 3, 4, func(w *world) error { return w.transfer(w.key(1, w.next()), w.key(1, w.next())) }},
+	{transferInOneRange, 3, 4, func(w *world) error { return w.transfer(w.key(1, w.next()), w.key(1, w.next())) }},
 
 	{"transfer in two ranges", 5, 6, func(w *world) error { return w.transfer(w.key(1, w.next()), w.key(2, w.next())) }},
 
