@@ -186,12 +186,7 @@ func CancelOnSignal(ctx context.Context, f func(context.Context) error) error {
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, EndingSignals()...)
 	defer signal.Stop(signals)
-	// While a channel is registered for SIGPIPE, a write to a closed pipe ("locus demo | head") returns an error
-	// instead of ending the process without its cleanup. The signals themselves are ignored: they also arrive for
-	// connections to a node that was killed.
-	pipes := make(chan os.Signal, 1)
-	signal.Notify(pipes, syscall.SIGPIPE)
-	defer signal.Stop(pipes)
+	defer CatchSIGPIPE()() // so that "locus demo | head" cleans up too
 	done := make(chan struct{})
 	defer close(done)
 	go func() {

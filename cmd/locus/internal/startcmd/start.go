@@ -211,7 +211,7 @@ func runNode(ctx context.Context, env *cli.Env, o server.Options) error {
 	case err := <-failed:
 		if node.Left() {
 			// Whoever started the node may have closed its output after the first line. The status is 0 all the same.
-			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+			cli.CatchSIGPIPE()
 			_ = announceLeft(env, node, o)
 			return err
 		}
