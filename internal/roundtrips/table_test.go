@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/locuskv/locus/backup"
 	"github.com/locuskv/locus/client"
@@ -150,7 +151,10 @@ type contention struct {
 var contentions = []contention{
 	{"puts of one key", 32, 15, func(w *world, _ int) error { return errorOf(w.ks.Put(w.ctx, key(3, 0), one)) }},
 
-	{"calls on one key", 32, 15, func(w *world, _ int) error { return errorOf(counter.Call(w.ctx, w.key(4, 0), 1)) }},
+	{"calls on one key", 32, 15, func(w *world, caller int) error {
+		stagger(caller)
+		return errorOf(counter.Call(w.ctx, w.key(4, 0), 1))
+	}},
 
 	{"transfers that share a key, in one range", 16, 0.95, func(w *world, caller int) error {
 		return w.transfer(w.key(5, 1+caller), w.key(5, 0))
@@ -186,9 +190,14 @@ var contentions = []contention{
 	}},
 
 	{"procedures that share a key in their home range", 32, 15, func(w *world, caller int) error {
+		stagger(caller)
 		return w.move(key(10, 0), key(10, 1+caller))
 	}},
 }
+
+// stagger fixes the order of callers whose commands share log entries. An entry answers them at the same instant, so the
+// scheduler would otherwise decide which of their next commands the sequencer holds back, and with that the rate.
+func stagger(caller int) { time.Sleep(time.Duration(caller) * time.Microsecond) }
 
 // registered are the native functions of the nodes.
 var registered = append(functions.All(),
