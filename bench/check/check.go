@@ -175,7 +175,7 @@ func startWorkloads(ctx context.Context, l *Load, o Options) error {
 		}
 	}
 	if slices.Contains(o.Faults, Merge) {
-		if err := l.startMerges(ctx, o.retention()); err != nil {
+		if err := l.startMerges(ctx); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,9 +59,9 @@ type Load struct {
 	transactions   *transactions // nil: there are no workloads for transactions
 	noTransactions string        // why the cluster can't have them
 
-	backups   *backups     // nil: there is no continuous backup
-	merges    *merges      // nil: there is no workload for merges
-	retention atomic.Int64 // the nodes' retention window, as a time.Duration
+	backups   *backups      // nil: there is no continuous backup
+	merges    *merges       // nil: there is no workload for merges
+	retention time.Duration // the nodes' retention window
 }
 
 // worker is one client.
@@ -86,7 +87,6 @@ func writersOfEach(clients int) int { return max(writersPerClient, (prefixes+cli
 // operations; 0 means no limit. The caller must call Stop to end the load, and Close to close its connections.
 func Start(ctx context.Context, c *cluster.Cluster, clients int, every time.Duration) (*Load, error) {
 	l := &Load{cluster: c, every: every, quit: make(chan struct{}), clock: history.NewRecorder()}
-	l.retention.Store(int64(defaultRetention))
 	l.ctx, l.fail = context.WithCancelCause(ctx)
 	if err := l.connect(ctx, clients); err != nil {
 		return nil, errors.Join(err, l.Close())
@@ -118,6 +118,7 @@ func (l *Load) connect(ctx context.Context, clients int) error {
 	if err != nil {
 		return err
 	}
+	l.retention = cmp.Or(status.Retention, defaultRetention)
 	l.register.versioned = version.Number(status.Upgrade.Version) >= version.Expiry
 	for i := range l.counters {
 		l.counters[i] = &counterLog{}

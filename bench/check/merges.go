@@ -29,10 +29,9 @@ func (o Options) retention() time.Duration {
 
 // merges is the workload for merges. The other workloads write all the time, so their ranges never merge.
 type merges struct {
-	load      *Load
-	retention time.Duration
-	pairs     [mergedPairs]pair
-	count     atomic.Int64 // of acknowledged merges
+	load  *Load
+	pairs [mergedPairs]pair
+	count atomic.Int64 // of acknowledged merges
 }
 
 // pair is two counters in neighbouring ranges. One goroutine uses it, through any of the clients, so the result of
@@ -61,9 +60,9 @@ func (c cell) check(who string, value []byte, ts client.Timestamp) error {
 	return nil
 }
 
-// startMerges adds the workload. REQUIRES: the nodes have the retention window, and no fault has been injected yet.
-func (l *Load) startMerges(ctx context.Context, retention time.Duration) error {
-	m := &merges{load: l, retention: retention}
+// startMerges adds the workload. REQUIRES: no fault has been injected yet.
+func (l *Load) startMerges(ctx context.Context) error {
+	m := &merges{load: l}
 	var o client.KeyspaceOptions
 	for i := range 2 * mergedPairs {
 		key := fmt.Appendf(nil, "m/%02d", i)
@@ -73,7 +72,6 @@ func (l *Load) startMerges(ctx context.Context, retention time.Duration) error {
 		return err
 	}
 	l.merges = m
-	l.retention.Store(int64(retention))
 	for i := range m.pairs {
 		l.run(m.step, i)
 	}
@@ -92,7 +90,7 @@ func (m *merges) step(ctx context.Context, id, n int, rng *rand.Rand) {
 		m.increment(ctx, p, rng)
 	}
 	m.read(ctx, p.cells, rng, "a get")
-	if time.Since(p.written) > m.retention+time.Second {
+	if time.Since(p.written) > m.load.retention+time.Second {
 		if err := m.change(ctx, p, rng); err != nil {
 			m.load.errors.add("merge or split", err)
 		}

@@ -249,11 +249,11 @@ func (w *worker) compare(ctx context.Context, id int, was *cut, scans bool) erro
 	return nil
 }
 
-// defaultRetention is a node's default retention window.
+// defaultRetention is the retention window of the releases that don't report theirs.
 const defaultRetention = 10 * time.Minute
 
 // readable reports whether a snapshot is well within the retention window.
-func (l *Load) readable(c *cut) bool { return int64(l.clock.Now()-c.call) < l.retention.Load()*4/5 }
+func (l *Load) readable(c *cut) bool { return time.Duration(l.clock.Now()-c.call) < l.retention*4/5 }
 
 // readAllAgain reads the newest snapshots again, which are those from the time of the last faults.
 func (l *Load) readAllAgain(ctx context.Context) {

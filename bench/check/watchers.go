@@ -147,7 +147,7 @@ func (w *watcher) run(feed *client.Watcher) error {
 			return err
 		}
 		w.mu.Lock()
-		if rng.IntN(3) > 0 || time.Since(savedAt) > time.Duration(w.load.retention.Load())/5 {
+		if rng.IntN(3) > 0 || time.Since(savedAt) > w.load.retention/5 {
 			saved, length, savedAt = feed.Position(), len(w.mu.log), time.Now()
 		}
 		w.mu.log = w.mu.log[:length]
