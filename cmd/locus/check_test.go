@@ -16,8 +16,9 @@ import (
 )
 
 // TestCheck runs every fault against a cluster for a few seconds, and checks that no process and no file is left.
+// It does not run in parallel: its clients use all the CPU time they can get, and each fault must be over within the
+// retention window of 30 seconds.
 func TestCheck(t *testing.T) {
-	t.Parallel()
 	nemesis := "kill,pause,partition,transfer,split,merge"
 	if runtime.GOOS != "linux" {
 		nemesis = "kill,pause,transfer,split,merge"
