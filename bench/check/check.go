@@ -186,7 +186,7 @@ func startWorkloads(ctx context.Context, l *Load, o Options) error {
 }
 
 func run(ctx context.Context, c *cluster.Cluster, o Options, s *Summary) (err error) {
-	l, err := Start(ctx, c, o.Clients, o.every())
+	l, err := startLoad(ctx, c, o.Clients, o.every(), o.retention())
 	if err != nil {
 		return err
 	}

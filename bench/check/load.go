@@ -86,7 +86,12 @@ func writersOfEach(clients int) int { return max(writersPerClient, (prefixes+cli
 // Start creates the keyspace and starts the clients. every is the minimum time between the starts of a goroutine's
 // operations; 0 means no limit. The caller must call Stop to end the load, and Close to close its connections.
 func Start(ctx context.Context, c *cluster.Cluster, clients int, every time.Duration) (*Load, error) {
-	l := &Load{cluster: c, every: every, quit: make(chan struct{}), clock: history.NewRecorder()}
+	return startLoad(ctx, c, clients, every, defaultRetention)
+}
+
+// startLoad is Start with the retention window that applies if the nodes are of a release that does not report it.
+func startLoad(ctx context.Context, c *cluster.Cluster, clients int, every, retention time.Duration) (*Load, error) {
+	l := &Load{cluster: c, every: every, retention: retention, quit: make(chan struct{}), clock: history.NewRecorder()}
 	l.ctx, l.fail = context.WithCancelCause(ctx)
 	if err := l.connect(ctx, clients); err != nil {
 		return nil, errors.Join(err, l.Close())
@@ -118,7 +123,7 @@ func (l *Load) connect(ctx context.Context, clients int) error {
 	if err != nil {
 		return err
 	}
-	l.retention = cmp.Or(status.Retention, defaultRetention)
+	l.retention = cmp.Or(status.Retention, l.retention)
 	l.register.versioned = version.Number(status.Upgrade.Version) >= version.Expiry
 	for i := range l.counters {
 		l.counters[i] = &counterLog{}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -21,9 +22,12 @@ const (
 	mustMergeWithin = 5 * time.Minute
 )
 
-// retention returns the retention window of nodes in a run with merges. Ranges merge only after they were at rest for so
-// long, but it must outlast the faults, or watchers would lose their positions.
+// retention returns the retention window of the nodes. It is short in a run with merges, because ranges merge only after
+// they were at rest for so long. But it must outlast the faults, or watchers would lose their positions.
 func (o Options) retention() time.Duration {
+	if !slices.Contains(o.Faults, Merge) {
+		return defaultRetention
+	}
 	return min(max(o.Time/10, 30*time.Second), opTimeout)
 }
 

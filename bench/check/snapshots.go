@@ -249,7 +249,7 @@ func (w *worker) compare(ctx context.Context, id int, was *cut, scans bool) erro
 	return nil
 }
 
-// defaultRetention is the retention window of the releases that don't report theirs.
+// defaultRetention is a node's default retention window.
 const defaultRetention = 10 * time.Minute
 
 // readable reports whether a snapshot is well within the retention window.
