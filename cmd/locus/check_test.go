@@ -15,7 +15,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/benchcmd"
 )
 
-// TestCheck runs every fault against a cluster for a few seconds, and checks that no process and no file is left.
+// TestCheck injects random faults into a cluster for a few seconds, and checks that no process and no file is left.
 // It does not run in parallel: its clients use all the CPU time they can get, and each fault must be over within the
 // retention window of 30 seconds.
 func TestCheck(t *testing.T) {
