@@ -41,7 +41,7 @@ func TestOpensReleased(t *testing.T) {
 	for _, how := range []string{
 		"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed", "format5/killed", "format6/killed",
 		"format7/killed", "format8/killed", "format9/killed", "format10/killed", "format11/killed", "format11/4295ca58",
-		"format12/killed", "format13/killed", "format14/killed", "format15/killed",
+		"format12/killed", "format13/killed", "format14/killed", "format15/killed", "format14/dd860307", "format15/dd860307",
 	} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
@@ -68,8 +68,8 @@ func TestOpensReleased(t *testing.T) {
 				f, err := db.DescribeFunction(ctx, "area")
 				require.NoError(t, err)
 				require.Len(t, f.Versions, 2)
-				latest := strings.HasPrefix(how, "format15")
-				if latest {
+				latest := strings.HasPrefix(how, "format15") || strings.HasSuffix(how, "dd860307")
+				if strings.HasPrefix(how, "format15") {
 					requireFormat15(ctx, t, db)
 				}
 				if strings.HasPrefix(how, "format14") {

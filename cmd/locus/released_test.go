@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -18,9 +20,6 @@ import (
 // A cluster that this one begins has a later version, and refuses it.
 func TestReleasedNodes(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("builds the released program")
-	}
 	released, ca := clustertest.Released(t), clustertest.NewAuthority(t)
 	certificate, client := ca.Node(t, "127.0.0.1"), environment(ca.Client(t, "alice"))
 	start := func(binary, data, join string) *process {

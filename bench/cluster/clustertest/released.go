@@ -15,7 +15,9 @@ type Release struct {
 }
 
 // Releases returns all releases, oldest first. Each also has a heading in the changelog.
-func Releases() []Release { return []Release{{"7b1e193", 1}, {"8f724f84", 6}, {"4295ca58", 11}} }
+func Releases() []Release {
+	return []Release{{"7b1e193", 1}, {"8f724f84", 6}, {"4295ca58", 11}, {"dd860307", 15}}
+}
 
 // Released returns the path of the locus binary of the first release.
 func Released(t testing.TB) string {
@@ -52,7 +54,7 @@ func (r Release) Binary(t testing.TB) (path string) {
 		if _, err := os.Stat(path); err == nil {
 			return
 		}
-		buildReleased(t, filepath.Join(r.unpack(t), "cmd", "locus"), path+".new")
+		buildReleased(t, filepath.Join(r.Unpack(t), "cmd", "locus"), path+".new")
 		check(t, os.Rename(path+".new", path))
 	})
 	if err != nil {
@@ -64,15 +66,15 @@ func (r Release) Binary(t testing.TB) (path string) {
 // Program is the function Program with the packages of the release. It builds the command on each call.
 func (r Release) Program(t testing.TB, command string) string {
 	t.Helper()
-	dir := filepath.Join(r.unpack(t), "program")
+	dir := filepath.Join(r.Unpack(t), "program")
 	check(t, os.CopyFS(dir, os.DirFS(filepath.Join(moduleRoot(t), command))))
 	path := filepath.Join(dir, filepath.Base(command))
 	buildReleased(t, dir, path)
 	return path
 }
 
-// unpack returns a temporary directory with the sources of the release.
-func (r Release) unpack(t testing.TB) string {
+// Unpack returns a temporary directory with the sources of the release.
+func (r Release) Unpack(t testing.TB) string {
 	t.Helper()
 	sources := t.TempDir()
 	archive := filepath.Join(sources, "sources.tar")

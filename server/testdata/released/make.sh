@@ -17,6 +17,8 @@
 # pattern and a token for monitoring. make.sh BINARY ../format14 has instead a partitioned table, a queue, the outcome of an
 # idempotency key, and the dead task of a trigger's procedure. make.sh BINARY ../format15 has instead a retention window, the
 # position of a continuous backup, and a restored keyspace with a dead task and the backlog of a trigger.
+# format14/dd860307 and format15/dd860307 are the killed directories of these two runs with the binary of that release, so
+# both are at version 15.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
