@@ -37,6 +37,9 @@ type Query struct {
 	// ExactDecimals says that arithmetic on decimal constants is exact. The coordinator sets it once all nodes support
 	// it, so clients need not.
 	ExactDecimals bool `json:"exact_decimals,omitempty"`
+	// Types has the types of a table's key and index fields, by their names. The coordinator sets it from cluster version 16
+	// on, and ignores what a client sends.
+	Types map[string]string `json:"types,omitempty"`
 }
 
 // QueryResult is the result of FunctionQuery; client.QueryResult describes its fields. A row has a cell per column: a

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -72,12 +73,12 @@ func (s *locusService) run(req *locuspb.RunRequest, stream grpc.ServerStreamingS
 	if err == nil {
 		req.Argument, err = s.n.jobs.ExpressionGate().AdmitRun(req.Function, req.Argument)
 	}
+	var selector gateway.Selector
+	if err == nil {
+		selector, err = s.planQuery(ctx, req)
+	}
 	if err == nil {
 		var r *functions.Reducer
-		var selector gateway.Selector
-		if q := operators.QueryOf(req.Function, req.Argument); q != nil {
-			selector = s.n.jobs.Selector(api.SpanFromProto(req.Span), q, req.Explain)
-		}
 		err = s.n.gateway.RunSelected(ctx, req, selector, func(ctx context.Context, version uint32) (_ gateway.Reducer, err error) {
 			if r, err = s.n.functions.Reducer(ctx, req, version); err != nil {
 				return nil, err
@@ -99,6 +100,20 @@ func (s *locusService) run(req *locuspb.RunRequest, stream grpc.ServerStreamingS
 		return ctx.Err()
 	}
 	return stream.Send(&locuspb.RunResponse{Clock: uint64(s.n.clock.Hint()), Error: api.ToProto(err)})
+}
+
+// planQuery adds the declared types to the argument of a run that is a query, and returns its selector, if it has one.
+func (s *locusService) planQuery(ctx context.Context, req *locuspb.RunRequest) (gateway.Selector, error) {
+	q, span := operators.QueryOf(req.Function, req.Argument), api.SpanFromProto(req.Span)
+	if q == nil {
+		return nil, nil
+	}
+	types, err := s.n.jobs.Types(ctx, span, q)
+	if err == nil && (types != nil || q.Types != nil) {
+		q.Types = types
+		req.Argument, err = json.Marshal(q)
+	}
+	return s.n.jobs.Selector(span, q, req.Explain), err
 }
 
 func (s *locusService) StoreClock(_ context.Context, req *locuspb.StoreClockRequest) (*locuspb.StoreClockResponse, error) {

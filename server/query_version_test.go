@@ -8,6 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/tableclient"
+	"github.com/locuskv/locus/internal/tables"
 	"github.com/locuskv/locus/internal/version"
 )
 
@@ -44,5 +46,22 @@ func TestExtendedQueriesNeedTheirVersion(t *testing.T) {
 		rows, err := rowsOf(ctx, db, ks.All(), decimals)
 		require.NoError(t, err)
 		require.Equal(t, "[1]", rows)
+	})
+}
+
+// TestDeclaredTypesNeedTheirVersion: nodes of earlier releases would refuse a query with types.
+func TestDeclaredTypesNeedTheirVersion(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t, t.TempDir())
+		o.supports = version.Answers - 1
+		ctx, db := t.Context(), openClient(t, []*Node{startNode(t, o)})
+		table, err := tables.Open("events")
+		require.NoError(t, err)
+		require.NoError(t, tableclient.Create(ctx, db, table, tables.Spec{Key: []tables.Field{{Name: "at", Type: "time"}}}))
+		r, err := db.Query(ctx, db.Keyspace("events").All(), client.Query{Where: "at > '2026-01-02T12:00:00Z'"})
+		require.NoError(t, err)
+		require.Len(t, r.Notes, 1)
+		require.Contains(t, r.Notes[0], "is compared as a string")
 	})
 }

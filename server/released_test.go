@@ -68,7 +68,6 @@ func TestOpensReleased(t *testing.T) {
 				f, err := db.DescribeFunction(ctx, "area")
 				require.NoError(t, err)
 				require.Len(t, f.Versions, 2)
-				latest := strings.HasPrefix(how, "format15") || strings.HasSuffix(how, "dd860307")
 				if strings.HasPrefix(how, "format15") {
 					requireFormat15(ctx, t, db)
 				}
@@ -112,7 +111,7 @@ func TestOpensReleased(t *testing.T) {
 				_, err = db.Keyspace("carts").Put(ctx, []byte("ann/3"), []byte("fig"))
 				require.NoError(t, err)
 				want := listing(t, db)
-				require.Equal(t, latest, n.gate.Refuse(version.Supported) == nil, "a new program alone does not raise the version")
+				require.Error(t, n.gate.Refuse(version.Supported), "a new program alone does not raise the version")
 				eventually(t, "the upgrade begins", func() bool { return db.FinishUpgrade(ctx) == nil })
 				eventually(t, "the latest version", func() bool { return n.gate.Refuse(version.Supported) == nil })
 				require.NoError(t, n.Stop(ctx))

@@ -264,6 +264,7 @@ type Source struct {
 	Key           string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	Delimiter     string                 `protobuf:"bytes,4,opt,name=delimiter,proto3" json:"delimiter,omitempty"`
 	Layout        string                 `protobuf:"bytes,5,opt,name=layout,proto3" json:"layout,omitempty"`
+	Types         map[string]string      `protobuf:"bytes,6,rep,name=types,proto3" json:"types,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // as in api.Query; set by the node that admits the pipeline, from cluster version 16
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -331,6 +332,13 @@ func (x *Source) GetLayout() string {
 		return x.Layout
 	}
 	return ""
+}
+
+func (x *Source) GetTypes() map[string]string {
+	if x != nil {
+		return x.Types
+	}
+	return nil
 }
 
 // Join adds the records of another source to those for which a condition is true.
@@ -1207,13 +1215,18 @@ const file_locus_v1_pipeline_proto_rawDesc = "" +
 	"\bmap_json\x18\r \x01(\bR\amapJson\x12\x16\n" +
 	"\x06having\x18\x14 \x01(\tR\x06having\x12\x16\n" +
 	"\x06offset\x18\x15 \x01(\x04R\x06offset\x12%\n" +
-	"\x0eexact_decimals\x18\x16 \x01(\bR\rexactDecimals\"\x8a\x01\n" +
+	"\x0eexact_decimals\x18\x16 \x01(\bR\rexactDecimals\"\xf7\x01\n" +
 	"\x06Source\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x14\n" +
 	"\x05where\x18\x02 \x01(\tR\x05where\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\x1c\n" +
 	"\tdelimiter\x18\x04 \x01(\tR\tdelimiter\x12\x16\n" +
-	"\x06layout\x18\x05 \x01(\tR\x06layout\"d\n" +
+	"\x06layout\x18\x05 \x01(\tR\x06layout\x121\n" +
+	"\x05types\x18\x06 \x03(\v2\x1b.locus.v1.Source.TypesEntryR\x05types\x1a8\n" +
+	"\n" +
+	"TypesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"d\n" +
 	"\x04Join\x12(\n" +
 	"\x06source\x18\x01 \x01(\v2\x10.locus.v1.SourceR\x06source\x12\x0e\n" +
 	"\x02as\x18\x02 \x01(\tR\x02as\x12\x0e\n" +
@@ -1312,7 +1325,7 @@ func file_locus_v1_pipeline_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_pipeline_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_locus_v1_pipeline_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_locus_v1_pipeline_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_locus_v1_pipeline_proto_goTypes = []any{
 	(Stage)(0),                  // 0: locus.v1.Stage
 	(*Pipeline)(nil),            // 1: locus.v1.Pipeline
@@ -1327,30 +1340,32 @@ var file_locus_v1_pipeline_proto_goTypes = []any{
 	(*ReadOutputResponse)(nil),  // 10: locus.v1.ReadOutputResponse
 	(*KeepOutputsRequest)(nil),  // 11: locus.v1.KeepOutputsRequest
 	(*KeepOutputsResponse)(nil), // 12: locus.v1.KeepOutputsResponse
-	(*Span)(nil),                // 13: locus.v1.Span
-	(*Error)(nil),               // 14: locus.v1.Error
+	nil,                         // 13: locus.v1.Source.TypesEntry
+	(*Span)(nil),                // 14: locus.v1.Span
+	(*Error)(nil),               // 15: locus.v1.Error
 }
 var file_locus_v1_pipeline_proto_depIdxs = []int32{
 	2,  // 0: locus.v1.Pipeline.source:type_name -> locus.v1.Source
 	3,  // 1: locus.v1.Pipeline.joins:type_name -> locus.v1.Join
-	13, // 2: locus.v1.Source.span:type_name -> locus.v1.Span
-	2,  // 3: locus.v1.Join.source:type_name -> locus.v1.Source
-	1,  // 4: locus.v1.QueryRowsRequest.pipeline:type_name -> locus.v1.Pipeline
-	14, // 5: locus.v1.QueryRowsResponse.error:type_name -> locus.v1.Error
-	0,  // 6: locus.v1.Output.stage:type_name -> locus.v1.Stage
-	13, // 7: locus.v1.Output.input:type_name -> locus.v1.Span
-	1,  // 8: locus.v1.Part.pipeline:type_name -> locus.v1.Pipeline
-	0,  // 9: locus.v1.Part.stage:type_name -> locus.v1.Stage
-	13, // 10: locus.v1.Part.span:type_name -> locus.v1.Span
-	6,  // 11: locus.v1.Part.inputs:type_name -> locus.v1.Output
-	6,  // 12: locus.v1.Part.probes:type_name -> locus.v1.Output
-	13, // 13: locus.v1.ReadOutputRequest.span:type_name -> locus.v1.Span
-	6,  // 14: locus.v1.KeepOutputsResponse.outputs:type_name -> locus.v1.Output
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	14, // 2: locus.v1.Source.span:type_name -> locus.v1.Span
+	13, // 3: locus.v1.Source.types:type_name -> locus.v1.Source.TypesEntry
+	2,  // 4: locus.v1.Join.source:type_name -> locus.v1.Source
+	1,  // 5: locus.v1.QueryRowsRequest.pipeline:type_name -> locus.v1.Pipeline
+	15, // 6: locus.v1.QueryRowsResponse.error:type_name -> locus.v1.Error
+	0,  // 7: locus.v1.Output.stage:type_name -> locus.v1.Stage
+	14, // 8: locus.v1.Output.input:type_name -> locus.v1.Span
+	1,  // 9: locus.v1.Part.pipeline:type_name -> locus.v1.Pipeline
+	0,  // 10: locus.v1.Part.stage:type_name -> locus.v1.Stage
+	14, // 11: locus.v1.Part.span:type_name -> locus.v1.Span
+	6,  // 12: locus.v1.Part.inputs:type_name -> locus.v1.Output
+	6,  // 13: locus.v1.Part.probes:type_name -> locus.v1.Output
+	14, // 14: locus.v1.ReadOutputRequest.span:type_name -> locus.v1.Span
+	6,  // 15: locus.v1.KeepOutputsResponse.outputs:type_name -> locus.v1.Output
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_pipeline_proto_init() }
@@ -1365,7 +1380,7 @@ func file_locus_v1_pipeline_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_pipeline_proto_rawDesc), len(file_locus_v1_pipeline_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

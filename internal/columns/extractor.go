@@ -3,6 +3,9 @@ package columns
 import (
 	"encoding/binary"
 	"strconv"
+	"strings"
+
+	"github.com/tidwall/gjson"
 )
 
 // Extractor reads several fields of a record in one pass over its value, which ends at the last of them. It is not safe
@@ -14,8 +17,14 @@ type Extractor struct {
 	values []Value
 	plain  []int // the positions of the fields that are not JSON
 	json   []int // and of those that are
+	folded []foldedField
 	root   member
 	record uint64 // counts the records
+}
+
+type foldedField struct {
+	position int
+	names    []string
 }
 
 // member is a node in the tree of the JSON fields.
@@ -56,6 +65,9 @@ func NewExtractor(fields []Field) *Extractor {
 			m = m.child(name)
 		}
 		m.fields, e.json = append(m.fields, i), append(e.json, i)
+		if f.folded {
+			e.folded = append(e.folded, foldedField{i, f.names()})
+		}
 		if f.verbatim {
 			m.verbatim = append(m.verbatim, i)
 		}
@@ -100,6 +112,26 @@ func (e *Extractor) extractJSON(value []byte) {
 	}
 	e.record++
 	e.object(&e.root, value[at:])
+	for _, f := range e.folded {
+		if v := &e.values[f.position]; v.Kind == Missing {
+			*v = f.find(value[at:])
+		}
+	}
+}
+
+// find makes another pass over an object that lacks the field under its exact names.
+func (f foldedField) find(object []byte) Value {
+	for _, name := range f.names {
+		var found gjson.Result
+		gjson.Parse(stringOf(object)).ForEach(func(key, value gjson.Result) bool {
+			if strings.EqualFold(key.Str, name) {
+				found = value
+			}
+			return key.Str != name
+		})
+		object = object[found.Index:][:len(found.Raw)]
+	}
+	return Parse(object)
 }
 
 // object reads the children of m from the object with which b begins.

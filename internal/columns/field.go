@@ -18,6 +18,7 @@ type Field struct {
 	format    byte   // of a binary field: the first letter of its type
 	bigEndian bool   // of a binary field
 	verbatim  bool   // of a JSON field
+	folded    bool   // of a JSON field
 	at, size  int    // the number of a key part, or the offset and length of a binary field
 	path      string // of a JSON field: its names, each preceded by its length
 }
@@ -46,6 +47,20 @@ func Path(names ...string) Field {
 func Verbatim(names ...string) Field {
 	f := Path(names...)
 	f.verbatim = true
+	return f
+}
+
+// Folded is Path for a field of a table. Where an object has no member with the exact name, it takes the last one whose
+// name differs only in case.
+func Folded(names ...string) Field {
+	f := Path(names...)
+	f.folded = true
+	return f
+}
+
+// Exact returns the Path of a Folded field, and any other field as it is.
+func (f Field) Exact() Field {
+	f.folded = false
 	return f
 }
 

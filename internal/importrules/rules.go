@@ -298,7 +298,7 @@ var components = []component{
 	},
 	{
 		path:  "server/internal/queryplan",
-		knows: with("api", "client", "internal/tableclient", "server/clustermap", "server/gateway", "udf/operators"), tests: []string{"locustest", "server", "table"},
+		knows: with("api", "client", "internal/tableclient", "internal/version", "server/clustermap", "server/gateway", "udf/operators"), tests: []string{"locustest", "server", "table"},
 		because: "indexes are read as every client reads them, with the permissions of the query's user",
 	},
 	{

@@ -1,5 +1,7 @@
 package tables
 
+import "slices"
+
 // This file tells queries, watches and jobs where the records of a table are.
 
 // Condition returns the expression of the query language that selects the table's records in their keyspace. It is empty
@@ -34,3 +36,29 @@ func (f Field) Element(value any) (any, error) { return f.convert(value) }
 
 // Zero returns the tuple element for the zero value of the field's type.
 func (f Field) Zero() any { return zeros[f.Type] }
+
+// TypesOf returns the types of the fields of a table's key and its ready indexes, by their names. It leaves out opaque
+// fields, and returns nil if there is no such table. get is as in txn.Reader.
+func TypesOf(name string, get func(keyspace string, key []byte) ([]byte, bool, error)) (map[string]string, error) {
+	t, err := Open(name)
+	if err != nil {
+		return nil, nil
+	}
+	raw, found, err := get(t.definitionKey())
+	if err != nil || !found {
+		return nil, err
+	}
+	d, err := t.parse(raw)
+	if err != nil {
+		return nil, err
+	}
+	types := map[string]string{}
+	for _, x := range append([]Index{{Fields: d.spec.Key, State: Ready}}, d.spec.Indexes...) {
+		for _, f := range x.Fields {
+			if x.State == Ready && !slices.Contains(d.Opaque, f.Name) {
+				types[f.Name] = f.Type
+			}
+		}
+	}
+	return types, nil
+}

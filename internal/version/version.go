@@ -89,11 +89,13 @@ const (
 	// Restores adds what continuous backups need: the feed of key records, the operation that puts them, the backlogs of
 	// restored jobs, and the positions of backups. It also adds the retention window as an option of the cluster.
 	Restores Number = 15
+	// Answers adds the declared types of tables to queries and pipelines.
+	Answers Number = 16
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Restores
+const Supported = Answers
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.

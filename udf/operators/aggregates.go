@@ -28,6 +28,8 @@ const (
 	featExact   = featExactDistinct | featExactQuantiles
 	featNumeric = featNumbers | featSquares | featQuantiles | featExactQuantiles
 	featLists   = featFrequent | featSessions // the features whose results are lists
+
+	featCompared = featExtremes | featDistinct | featFrequent | featExactDistinct // those that compare values
 )
 
 // cell holds the statistics of one expression in one group.
@@ -75,7 +77,7 @@ func (c *cell) add(f features, r *evalState, v value) (grown int) {
 			r.mismatch(v, noWholeNumber)
 		}
 	}
-	if f&(featExtremes|featDistinct|featFrequent|featExactDistinct) != 0 {
+	if f&featCompared != 0 {
 		if !v.isScalar() {
 			r.mismatch(v, aScalar)
 			return grown

@@ -35,7 +35,7 @@ func (k *compiler) findConstants(root ast.Node) (c constants) {
 	}
 	for _, test := range whole.tests {
 		for _, side := range []ast.Node{test.Left, test.Right} {
-			if text, ok := side.(*ast.StringNode); ok && dateAndTime.MatchString(text.Value) {
+			if text, ok := side.(*ast.StringNode); ok && dateAndTime.MatchString(text.Value) && !slices.Contains(k.timeTests, test) {
 				c.times = append(c.times, text.Value)
 			}
 		}

@@ -197,7 +197,7 @@ func (p *plan) derive(source string, s *schema) (_ column, err error) {
 	if len(row.reads) == 0 {
 		return column{}, fmt.Errorf("expression %q: %w", source, errNoCell)
 	}
-	col := column{name: source, source: source, derived: &c, aggregate: aggregate{gives: c.types}}
+	col := column{name: source, source: source, derived: &c, declared: c.declared, aggregate: aggregate{gives: c.types}}
 	for _, cell := range row.reads {
 		if from := p.columnAt(cell); from != nil {
 			if col.rounded = col.rounded || from.rounded; from.relative+from.standard+from.share > 0 {
@@ -259,6 +259,9 @@ func (p *plan) orderCell(by string, s *schema) (int, error) {
 // A value of the wrong type is an error here. Unlike a record, a group can't be counted as skipped once the scans have
 // made their summaries, and it must not vanish without notice.
 func (p *plan) finish(cells []value, g *group) (_ []value, keep bool, err error) {
+	for i := range p.groups {
+		cells[i] = p.groups[i].declared.canonical(cells[i])
+	}
 	derives := p.having != nil
 	for _, list := range [][]column{p.columns, p.hidden} {
 		for i := range list {
@@ -268,7 +271,7 @@ func (p *plan) finish(cells []value, g *group) (_ []value, keep bool, err error)
 			case c.argument < 0:
 				cells = append(cells, integer(int64(g.rows)))
 			default:
-				cells = append(cells, exactValue(c.result(&g.cells[c.argument])))
+				cells = append(cells, p.arguments[c.argument].declared.result(c.result(&g.cells[c.argument])))
 			}
 		}
 	}

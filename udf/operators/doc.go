@@ -22,7 +22,8 @@
 //   - An invalid expression is refused with the position of the error. The cost of an expression per record is bounded
 //     (expression.go), and so is the memory of the groups (plan.go).
 //   - A record costs no allocation, unless it begins a new group, a field has escapes, or an expression converts
-//     non-ASCII characters or extracts with a regular expression, or an exact aggregate meets a new value.
+//     non-ASCII characters or extracts with a regular expression, or an exact aggregate meets a new value, or a
+//     value is converted to its declared type.
 //
 // The virtual machine of expr-lang/expr would allocate for each comparison, and has built-in functions that cannot be
 // disabled. Single records have no evaluator of their own, because two evaluators could disagree about nulls and types.
@@ -30,6 +31,7 @@
 // probabilistic.
 //
 // Expressions over aggregates and the condition on groups are evaluated once for each finished group (derived.go).
+// The fields of a table are compared by their declared types (declared.go).
 // upgrade.go keeps nodes of different releases from answering one query in different ways.
 //
 // A Pipeline is a query whose groups or rows need not fit into memory, and that may have joins. This package makes rows of

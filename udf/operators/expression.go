@@ -52,6 +52,7 @@ type compiled struct {
 	types  types
 	root   ast.Node
 
+	declared  declared
 	constants constants
 }
 
@@ -125,7 +126,7 @@ func compileAs(source string, s *schema, named bool, inspect func(*compiler, ast
 	if inspect != nil {
 		inspect(&k, root)
 	}
-	return compiled{source: source, expr: e, types: t, root: root, constants: k.findConstants(root)}, nil
+	return compiled{source: source, expr: e, types: t, root: root, declared: s.declaredOf(e), constants: k.findConstants(root)}, nil
 }
 
 // nameOf returns the syntax node for a source text that is a plain name but not an expression. It returns nil if the
@@ -201,7 +202,8 @@ type compiler struct {
 	depth  int
 	read   sources // by the nodes that were compiled
 
-	concatenated int // arguments of concat
+	concatenated int               // arguments of concat
+	timeTests    []*ast.BinaryNode // the comparisons of declared times
 }
 
 func (k *compiler) fail(n ast.Node, format string, args ...any) {
@@ -262,7 +264,11 @@ func (k *compiler) jsonFieldIfMeant(n ast.Node, got, wanted types) expr {
 
 // field compiles a JSON field, and registers its name for the notes of the query.
 func (k *compiler) field(n ast.Node, path []string) expr {
-	input := k.input(columns.Path(path...))
+	column := columns.Folded(path...)
+	if _, ok := k.declared[column]; !ok {
+		column = columns.Path(path...)
+	}
+	input := k.input(column)
 	if !slices.ContainsFunc(k.namedFields, func(f namedField) bool { return slices.Equal(f.path, path) }) && len(k.namedFields) < maxNamedFields {
 		f := namedField{path: path, input: input, around: nameAround([]rune(k.source), k.column(n.Location().From)-1)}
 		k.namedFields = append(k.namedFields, f)

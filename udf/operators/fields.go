@@ -16,10 +16,11 @@ type schema struct {
 	delimiter byte
 	parts     map[string]int
 	layout    map[string]layoutField
-	fixed     bool      // values have a binary layout, and no JSON fields
-	joins     []*join   // whose names expressions can use
-	floats    bool      // decimal constants are computed as floats, as nodes below cluster version 11 do
-	row       *rowScope // set while a derived expression is compiled
+	declared  map[columns.Field]declared // has each field of the table, as columns.Folded
+	fixed     bool                       // values have a binary layout, and no JSON fields
+	joins     []*join                    // whose names expressions can use
+	floats    bool                       // decimal constants are computed as floats, as nodes below cluster version 11 do
+	row       *rowScope                  // set while a derived expression is compiled
 	usage
 
 	namedFields []namedField    // JSON fields that the expressions name
@@ -32,7 +33,13 @@ const defaultDelimiter = '/'
 
 // newSchema parses the names of the key parts, in the form that import writes (origin/date:10/seq), and the layout.
 func newSchema(q *Query) (*schema, error) {
-	s := &schema{delimiter: defaultDelimiter, parts: map[string]int{}, floats: !q.ExactDecimals}
+	s := &schema{delimiter: defaultDelimiter, parts: map[string]int{}, declared: map[columns.Field]declared{}, floats: !q.ExactDecimals}
+	for name, t := range q.Types {
+		if t == "string" || t == "bool" {
+			t = ""
+		}
+		s.declared[columns.Folded(strings.Split(name, ".")...)] = declared(t)
+	}
 	if q.Delimiter != "" {
 		if len(q.Delimiter) != 1 {
 			return nil, fmt.Errorf("delimiter %q is not one byte", q.Delimiter)

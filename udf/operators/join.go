@@ -125,6 +125,7 @@ func (j *join) addEqualities(k *compiler, n ast.Node) {
 	never := func(text, other compiled) *site {
 		return &site{is: fmt.Sprintf("%s is a string and %s is not, so they are never equal (int(%s) reads a number)", text.source, other.source, text.source)}
 	}
+	own.expr, other.expr = k.comparable(own.expr, other.expr)
 	j.probes = append(j.probes, probe{own, never(own, other), never(other, own)})
 	j.source.groups = append(j.source.groups, other)
 }
@@ -166,7 +167,7 @@ func (k *compiler) ofPartner(j *join, n *ast.MemberNode) (expr, types) {
 	side.schema = j.schema
 	e, t := side.node(k.withoutJoin(n))
 	if field, ok := e.(fieldExpr); ok { // otherwise the name of the join is repeated, and e reads the partner
-		e = &partnerExpr{join: j.index, field: field}
+		e = &partnerExpr{join: j.index, field: field, declared: j.schema.declaredOf(field)}
 		if !slices.Contains(j.carried, field) {
 			j.carried = append(j.carried, field)
 		}
@@ -176,8 +177,9 @@ func (k *compiler) ofPartner(j *join, n *ast.MemberNode) (expr, types) {
 
 // partnerExpr reads a field of the current partner in a join.
 type partnerExpr struct {
-	join  int
-	field fieldExpr // in the inputs of the join's source
+	join     int
+	field    fieldExpr // in the inputs of the join's source
+	declared declared
 }
 
 func (e *partnerExpr) eval(f *frame, rows selection, out *vector) {

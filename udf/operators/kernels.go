@@ -30,6 +30,19 @@ func (want compareKernel) run(out, a, b *vector, rows, rest selection) selection
 	return rest[:n]
 }
 
+// copyKernel passes on the numbers that a float represents exactly.
+type copyKernel struct{}
+
+func (copyKernel) run(out, a, _ *vector, rows, rest selection) selection {
+	for _, i := range rows {
+		out.kinds[i], out.words[i] = a.kinds[i], a.words[i]
+		if _, exact := a.exactFloat(i); !exact {
+			rest = append(rest, i)
+		}
+	}
+	return rest
+}
+
 // arithmeticKernel is one of + - * / %.
 type arithmeticKernel byte
 

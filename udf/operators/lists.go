@@ -26,7 +26,11 @@ func (k *compiler) inField(n *ast.BinaryNode, x expr) (expr, types) {
 		noList = &site{is: name + " is not a list"}
 		others.is = fmt.Sprintf("the items of %s have a different type than %s", name, item.operand)
 	}
-	return &operation{a: x, b: list, of: func(r *evalState, v, l value) value {
+	d := k.declaredOf(x)
+	if d == "integer" { // integers are compared exactly
+		d = ""
+	}
+	return &operation{a: k.sortKeys(d, x), b: list, of: func(r *evalState, v, l value) value {
 		switch {
 		case v.kind == kindNull || l.kind == kindNull:
 			return null
@@ -35,7 +39,7 @@ func (k *compiler) inField(n *ast.BinaryNode, x expr) (expr, types) {
 		case !l.isList():
 			return r.mismatch(l, noList)
 		}
-		found, other := l.search(v)
+		found, other := l.search(r, d, v)
 		if other.kind != kindNull {
 			return r.mismatch(other, others)
 		}
@@ -45,16 +49,16 @@ func (k *compiler) inField(n *ast.BinaryNode, x expr) (expr, types) {
 
 func (v value) isList() bool { return v.kind == kindJSON && len(v.text) > 0 && v.text[0] == '[' }
 
-// search looks for an item that equals v. If the list has items, but none of the type of v, it returns one of them as
+// search looks for an item with a sort key. If the list has items, but none of its kind, it returns one of them as
 // other. REQUIRES: isList.
-func (v value) search(item value) (found bool, other value) {
+func (v value) search(r *evalState, t declared, item value) (found bool, other value) {
 	same := false
 	v.items().ForEach(func(_, f gjson.Result) bool {
-		if f.Type == gjson.Number && item.isNumeric() && f.Num != item.float() {
+		if t == "" && f.Type == gjson.Number && item.isNumeric() && f.Num != item.float() {
 			same = true // equal numbers have equal floats, so there is no need to parse it exactly
 			return true
 		}
-		switch w := itemValue(f); {
+		switch w := t.sortKey(r, itemValue(f)); {
 		case w.kind == kindNull:
 		case w.kind.class() != item.kind.class():
 			if other.kind == kindNull {

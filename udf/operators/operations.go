@@ -141,6 +141,10 @@ func (k *compiler) comparison(n *ast.BinaryNode) (expr, types) {
 		oneNull, bothNull = want[0], want[1]
 	}
 	_, blameRight := literal(left)
+	if k.declaredOf(a) == "time" || k.declaredOf(b) == "time" {
+		k.timeTests = append(k.timeTests, n)
+	}
+	a, b = k.comparable(a, b)
 	compare := &operation{a: a, b: b, of: func(r *evalState, v, w value) value {
 		if v.kind == kindNull && w.kind == kindNull {
 			return bothNull
@@ -226,6 +230,14 @@ func (k *compiler) in(n *ast.BinaryNode) (expr, types) {
 		x = f
 	} else if len(set) > 0 {
 		k.want(n.Left, "in, with this list,", t, kinds)
+	}
+	if d := k.declaredOf(x); d != "" && d != "integer" {
+		x = k.sortKeys(d, x)
+		for i, v := range set {
+			if d.fits(v) {
+				set[i] = d.sortKey(new(evalState), v)
+			}
+		}
 	}
 	slices.SortFunc(set, compareValues)
 	at := siteOf(n.Left, kinds)

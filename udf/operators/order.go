@@ -87,16 +87,21 @@ func (d *decoder) ordered() value {
 type sortColumn struct {
 	column    int
 	ascending bool
+	declared  declared
 }
 
 // append encodes the column of a row.
-func (c sortColumn) append(dst []byte, row []value) []byte {
-	if row[c.column].kind == kindNull {
+func (c sortColumn) append(dst []byte, r *evalState, row []value) []byte {
+	v := row[c.column]
+	if c.declared != "" {
+		v = c.declared.sortKey(r, v)
+	}
+	if v.kind == kindNull {
 		return append(dst, nullLast)
 	}
 	begin := len(dst)
-	if dst = appendOrdered(dst, row[c.column]); row[c.column].isHuge() {
-		dst = appendDigits(dst, row[c.column].text)
+	if dst = appendOrdered(dst, v); v.isHuge() {
+		dst = appendDigits(dst, v.text)
 	}
 	if !c.ascending {
 		invert(dst[begin:])

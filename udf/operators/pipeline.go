@@ -52,7 +52,7 @@ func NewPipeline(m *locuspb.Pipeline) (*Pipeline, error) {
 }
 
 func queryOf(s *locuspb.Source) *Query {
-	return &Query{Where: s.GetWhere(), Key: s.GetKey(), Delimiter: s.GetDelimiter(), Layout: s.GetLayout()}
+	return &Query{Where: s.GetWhere(), Key: s.GetKey(), Delimiter: s.GetDelimiter(), Layout: s.GetLayout(), Types: s.GetTypes()}
 }
 
 func compilePipeline(m *locuspb.Pipeline) (*Pipeline, error) {
@@ -166,7 +166,13 @@ func (p *Pipeline) addOrder(by string, s *schema) error {
 		if err := p.plan.checkOrder(i); err != nil {
 			return err
 		}
-		p.order = append(p.order, sortColumn{i, ascending})
+		c := sortColumn{column: i, ascending: ascending}
+		if p.grouped {
+			c.declared = p.plan.declaredAt(i)
+		} else {
+			c.declared = p.plan.arguments[i].declared
+		}
+		p.order = append(p.order, c)
 	}
 	return nil
 }

@@ -43,6 +43,7 @@ type plan struct {
 	offset    int // number of rows to leave out before them
 	inputs    *inputs
 	joins     []*join
+	typed     bool // it reads a table
 
 	notes       bool // whether accumulators collect notes; nodes of earlier versions can't decode them
 	namedFields []namedField
@@ -64,6 +65,7 @@ type column struct {
 	name, source string
 	aggregate
 	argument int       // position in plan.arguments; -1: the aggregate counts records
+	declared declared  // of its values
 	derived  *compiled // nil unless it is an expression over other cells of the row
 	// rounded says that the column depends on sums of floats, if there are any. These may differ when they are computed again.
 	rounded bool
@@ -125,6 +127,7 @@ func (s *schema) aggregation(q *Query) (*plan, error) {
 			return nil, fmt.Errorf("group: %w", err)
 		}
 		s.remarkColumn(&c, true)
+		c.expr = s.sortKeys(c.declared, c.expr)
 		p.groups, p.names = append(p.groups, c), append(p.names, name)
 	}
 	p.visible = len(sources)
@@ -155,7 +158,7 @@ func (s *schema) aggregation(q *Query) (*plan, error) {
 
 // filter begins a plan with its condition, which may be empty.
 func (s *schema) filter(where string) (*plan, error) {
-	p := &plan{by: -1, inputs: &s.inputs, joins: s.joins}
+	p := &plan{by: -1, inputs: &s.inputs, joins: s.joins, typed: len(s.declared) > 0}
 	if strings.TrimSpace(where) != "" {
 		c, err := compile(where, s)
 		if err == nil && c.types&tBool == 0 {
@@ -221,11 +224,16 @@ func (p *plan) compileAggregate(source string, s *schema) (column, error) {
 	if a.needs&featLists != 0 {
 		col.gives = tJSON
 	} else if a.needs == featExtremes {
-		col.gives = arg.types & tScalar
+		col.gives, col.declared = arg.types&tScalar, arg.declared
+	}
+	if a.needs&featCompared != 0 {
+		arg.expr = s.sortKeys(arg.declared, arg.expr)
+	} else {
+		arg.declared = ""
 	}
 	col.argument = slices.IndexFunc(p.arguments, func(x argument) bool {
 		// The two kinds of exact aggregates keep different values: only quantiles round large integers and skip strings.
-		return x.source == arg.source && x.gap == a.gap && (x.features|a.needs)&featExact != featExact
+		return x.source == arg.source && x.declared == arg.declared && x.gap == a.gap && (x.features|a.needs)&featExact != featExact
 	})
 	if col.argument < 0 {
 		col.argument = len(p.arguments)

@@ -23,6 +23,7 @@ import (
 type row struct {
 	key   string
 	cells []value
+	order []value // the sort keys of the cells
 }
 
 // result returns the answer of the query: the groups in order, truncated to the requested number.
@@ -116,6 +117,12 @@ func (p *plan) row(g *group) (r row, keep bool, err error) {
 		r.cells = append(r.cells, d.value())
 	}
 	r.cells, keep, err = p.finish(r.cells, g)
+	if r.order = r.cells; p.typed {
+		r.order = make([]value, len(r.cells))
+		for i, v := range r.cells {
+			r.order[i] = p.declaredAt(i).sortKey(new(evalState), v)
+		}
+	}
 	return r, keep, err
 }
 
@@ -123,7 +130,7 @@ func (p *plan) row(g *group) (r row, keep bool, err error) {
 func (p *plan) compare(x, y row) int {
 	c := 0
 	if p.by >= 0 {
-		v, w := x.cells[p.by], y.cells[p.by]
+		v, w := x.order[p.by], y.order[p.by]
 		switch c = compareValues(v, w); {
 		case c == 0:
 		case v.kind == kindNull:
@@ -135,7 +142,7 @@ func (p *plan) compare(x, y row) int {
 		}
 	}
 	for i := 0; c == 0 && i < len(p.groups); i++ {
-		c = compareValues(x.cells[i], y.cells[i])
+		c = compareValues(x.order[i], y.order[i])
 	}
 	return cmp.Or(c, strings.Compare(x.key, y.key))
 }

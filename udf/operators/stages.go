@@ -325,6 +325,7 @@ type rows struct {
 	cells      []value // of the current row
 	key, value []byte
 	cell       []byte
+	state      evalState // for sort keys
 }
 
 // emitRow emits the current row. Rows that the pipeline's order takes for equal are ordered by tie.
@@ -340,7 +341,7 @@ func (r *rows) emitRow(tie []byte) error {
 	}
 	r.key, r.value = r.key[:0], r.value[:0]
 	for _, c := range p.order {
-		r.key = c.append(r.key, r.cells)
+		r.key = c.append(r.key, &r.state, r.cells)
 	}
 	r.key = append(r.key, tie...)
 	if p.key == nil {

@@ -61,6 +61,8 @@ type Comparison struct {
 	Seconds  bool   // it is about seconds() of the field
 	Operator string // ==, <, <=, > or >=, with the field on the left
 	Constant any    // a bool, an int64, a uint64 above that range, a float64 or a string
+	Type     string // the declared type by which the field is compared; may be empty
+	Element  any    // the constant as a tuple element, if it is compared as a time, a UUID or bytes
 }
 
 // RequirementsOf examines the parts of a query's condition that "and" connects. An invalid condition has none.
@@ -111,7 +113,8 @@ func (r *Requirements) compare(k *compiler, left ast.Node, operator string, righ
 	if !isField || reads != 0 {
 		return
 	}
-	f, c := new(frame), Comparison{Field: k.fields[field], Seconds: ofSeconds, Operator: operator}
+	t := k.declaredOf(field)
+	f, c := new(frame), Comparison{Field: k.fields[field].Exact(), Seconds: ofSeconds, Operator: operator, Type: string(t)}
 	f.setRecord([]columns.Value{})
 	switch v := f.single(object.expr); {
 	case v.kind == kindBool:
@@ -120,6 +123,9 @@ func (r *Requirements) compare(k *compiler, left ast.Node, operator string, righ
 		c.Constant = v.int()
 	case v.kind == kindText:
 		c.Constant = string(v.text)
+		if element, ok := t.element(&f.state, v); ok && t.isText() && !ofSeconds {
+			c.Element = element
+		}
 	case v.kind != kindFloat:
 		return
 	default:

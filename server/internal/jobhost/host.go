@@ -130,8 +130,9 @@ type Config struct {
 	RefetchKeyspaces func(context.Context) error
 	// Fresh returns a timestamp above all acknowledged writes to a span.
 	Fresh func(ctx context.Context, span keys.Span, token hlc.Timestamp) (hlc.Timestamp, error)
-	// Selector is queryplan.Planner.Selector.
+	// Selector and Types are the methods of queryplan.Planner.
 	Selector func(span keys.Span, q *api.Query, explain bool, joins ...string) gateway.Selector
+	Types    func(ctx context.Context, span keys.Span, q *api.Query, joins ...string) (map[string]string, error)
 
 	Pipelines *Pipelines
 	Runner    *rangerun.Runner
@@ -254,7 +255,7 @@ func (h *Host) hasJobs(ctx context.Context) (bool, error) {
 }
 
 func sameJob(a, b *locuspb.JobWork) bool {
-	x, errA := proto.MarshalOptions{Deterministic: true}.Marshal(a)
-	y, errB := proto.MarshalOptions{Deterministic: true}.Marshal(b)
+	x, errA := proto.MarshalOptions{Deterministic: true}.Marshal(withoutTypes(a))
+	y, errB := proto.MarshalOptions{Deterministic: true}.Marshal(withoutTypes(b))
 	return errA == nil && errB == nil && bytes.Equal(x, y)
 }

@@ -68,25 +68,41 @@ func (p *Pipelines) QueryRows(ctx context.Context, by share.Claimant, req *locus
 
 // selections returns the argument of pipeline.Run.Select and, if the request asks for that, how they were made.
 func (p *Pipelines) selections(ctx context.Context, req *locuspb.QueryRowsRequest, ts hlc.Timestamp) (all map[*locuspb.Source]*gateway.Selection, access []string) {
-	def := req.Pipeline
-	var sources []*locuspb.Source
-	var joins []string
-	if def.Map == "" { // otherwise the condition is about the function's outputs
-		sources = append(sources, def.Source)
-	}
-	for _, j := range def.Joins {
-		sources, joins = append(sources, j.Source), append(joins, j.As)
-	}
+	sources, joins := recordSources(req.Pipeline)
 	all = make(map[*locuspb.Source]*gateway.Selection)
 	for _, s := range sources {
-		q := &api.Query{Where: s.Where, Key: s.Key, Delimiter: s.Delimiter, Layout: s.Layout, ExactDecimals: def.ExactDecimals}
-		if selector := p.host.Selector(api.SpanFromProto(s.Span), q, req.Explain, joins...); selector != nil {
+		if selector := p.host.Selector(api.SpanFromProto(s.Span), queryOf(req.Pipeline, s), req.Explain, joins...); selector != nil {
 			if all[s] = selector(ctx, ts); req.Explain {
 				access = append(access, all[s].Access)
 			}
 		}
 	}
 	return all, access
+}
+
+// recordSources returns the sources whose stored records the expressions of a pipeline read, and the names of its joins.
+func recordSources(def *locuspb.Pipeline) (sources []*locuspb.Source, joins []string) {
+	if def.GetSource() != nil && def.Map == "" { // otherwise they read the function's outputs
+		sources = append(sources, def.Source)
+	}
+	for _, j := range def.GetJoins() {
+		sources, joins = append(sources, j.Source), append(joins, j.As)
+	}
+	return sources, joins
+}
+
+func queryOf(def *locuspb.Pipeline, s *locuspb.Source) *api.Query {
+	return &api.Query{Where: s.Where, Key: s.Key, Delimiter: s.Delimiter, Layout: s.Layout, ExactDecimals: def.ExactDecimals, Types: s.Types}
+}
+
+// withoutTypes returns work as its client has defined it, so that a repeated request finds its job after a table has changed.
+func withoutTypes(w *locuspb.JobWork) *locuspb.JobWork {
+	w = proto.CloneOf(w)
+	sources, _ := recordSources(api.JobPipeline(w))
+	for _, s := range sources {
+		s.Types = nil
+	}
+	return w
 }
 
 // sourcesOf returns the spans that a pipeline reads.
@@ -114,6 +130,12 @@ func (p *Pipelines) check(ctx context.Context, def *locuspb.Pipeline) (mapVersio
 	}
 	for _, span := range sourcesOf(def) {
 		if _, err := p.host.userLayout(ctx, span, "query"); err != nil {
+			return 0, err
+		}
+	}
+	sources, joins := recordSources(def)
+	for _, s := range sources {
+		if s.Types, err = p.host.Types(ctx, api.SpanFromProto(s.Span), queryOf(def, s), joins...); err != nil {
 			return 0, err
 		}
 	}

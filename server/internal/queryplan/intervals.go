@@ -1,6 +1,7 @@
 package queryplan
 
 import (
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -37,7 +38,8 @@ func cutBound(bound []byte) (element, suffix []byte) {
 	return nil, bound
 }
 
-func intervalsOf(spec tables.Spec, comparisons []operators.Comparison) intervals {
+// intervalsOf fails if a constant has the wrong type for its field, because only a scan reports all such comparisons.
+func intervalsOf(spec tables.Spec, comparisons []operators.Comparison) (intervals, error) {
 	known, fields := intervals{}, slices.Clone(spec.Key)
 	for _, x := range spec.Indexes {
 		fields = append(fields, x.Fields...)
@@ -46,6 +48,9 @@ func intervalsOf(spec tables.Spec, comparisons []operators.Comparison) intervals
 		for _, c := range comparisons {
 			if c.Field != columns.Path(strings.Split(f.Name, ".")...) || slices.Contains(spec.Opaque, f.Name) {
 				continue
+			}
+			if !c.Seconds && mistyped(f, c.Constant) {
+				return nil, fmt.Errorf("the field %s is compared with %#v, which has another type", f, c.Constant)
 			}
 			low, high, exact := neighbours(f, c)
 			if low == nil {
@@ -65,7 +70,13 @@ func intervalsOf(spec tables.Spec, comparisons []operators.Comparison) intervals
 			known.require(f.Name, span)
 		}
 	}
-	return known
+	return known, nil
+}
+
+func mistyped(f tables.Field, constant any) bool {
+	_, isNumber := floatOf(constant)
+	_, isBool := constant.(bool)
+	return isBool != (f.Type == "bool") || isNumber != (f.Type == "integer" || strings.HasPrefix(f.Type, "float"))
 }
 
 func (known intervals) require(field string, span keys.Span) {
@@ -83,6 +94,9 @@ func neighbours(f tables.Field, c operators.Comparison) (low, high any, exact bo
 	number, isNumber := floatOf(c.Constant)
 	_, isFloat := c.Constant.(float64)
 	switch {
+	case c.Type != "" && c.Type != f.Type: // the definition has changed since the query's timestamp
+	case c.Element != nil:
+		return c.Element, c.Element, true
 	case c.Seconds && f.Type == "time" && isNumber && math.Abs(number) < 1<<40:
 		return time.Unix(int64(math.Floor(number)), 0).UTC(), time.Unix(int64(math.Floor(number))+1, 0).UTC(), false
 	case c.Seconds, isText && !utf8.ValidString(text):

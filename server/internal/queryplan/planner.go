@@ -1,5 +1,6 @@
 // Package queryplan narrows a query on a protected table to the records that its condition can select: to a span, by the
 // primary key, or to a list of keys, by an index. The node that coordinates the query does this once it has the timestamp.
+// It also gives a query on any table the declared types of its fields (types.go).
 //
 // Rule H7: An index only narrows what a query reads.
 // The index is read at the query's timestamp, and the ranges evaluate the whole condition on each selected record. So a
@@ -22,11 +23,13 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/tableclient"
 	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/tuple"
@@ -44,7 +47,10 @@ const (
 
 // Planner plans the queries that one node coordinates.
 type Planner struct {
-	Map *clustermap.Map
+	Map  *clustermap.Map
+	Gate *version.Gate
+	// Do sends a request to the range of a key, with the permissions of the node.
+	Do func(ctx context.Context, key []byte, req *locuspb.Request) (*locuspb.Response, error)
 	// Client returns a client with the permissions of whoever has made the call with the context ctx.
 	Client func(ctx context.Context) (db *client.DB, release func(), _ error)
 }
@@ -114,7 +120,10 @@ func (p *Planner) plan(ctx context.Context, name string, s *source, at hlc.Times
 	if !spec.Protected {
 		return nil, errors.New("the indexes have not been checked; protect the table again")
 	}
-	known := intervalsOf(spec, s.Comparisons)
+	known, err := intervalsOf(spec, s.Comparisons)
+	if err != nil {
+		return nil, err
+	}
 	shared, _ := s.layout.Decode(s.span.Prefix()) // nil if that is shorter than the header
 	if partition, _, ok := tuple.Cut(shared, 1); ok && s.table.Partitioned() {
 		known.require(spec.Key[0].Name, only(partition))

@@ -1,0 +1,180 @@
+package operators
+
+import (
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/tuple"
+)
+
+// declared is the type that a table gives to the values of an expression, as in tables.Field. It is empty if they have
+// none, and for strings and booleans, which have only one spelling.
+//
+// Expressions always yield values as they are stored. Whatever compares, sorts or groups them uses their sort keys
+// instead, which are equal and ordered as the entries of an index are.
+type declared string
+
+func (t declared) isText() bool { return t == "time" || t == "uuid" || t == "bytes" }
+
+// declaredOf returns the type of an expression that passes on the values of declared fields.
+func (s *schema) declaredOf(e expr) declared {
+	switch e := e.(type) {
+	case fieldExpr:
+		return s.declared[s.fields[e]]
+	case *partnerExpr:
+		return e.declared
+	case cellExpr:
+		return s.row.plan.declaredAt(int(e))
+	case *defaultExpr:
+		return s.declaredOfBoth(e.a, e.b)
+	case *conditionalExpr:
+		return s.declaredOfBoth(e.yes, e.no)
+	}
+	return ""
+}
+
+// declaredOfBoth returns the type of one expression if the other has it too, or is a constant that fits it.
+func (s *schema) declaredOfBoth(a, b expr) declared {
+	ta, tb := s.declaredOf(a), s.declaredOf(b)
+	for _, e := range []expr{a, b} {
+		if c, ok := e.(*constantExpr); ta == tb || ok && cmp.Or(ta, tb).fits(c.value) {
+			return cmp.Or(ta, tb)
+		}
+	}
+	return ""
+}
+
+// declaredAt returns the type of a cell of a row.
+func (p *plan) declaredAt(cell int) declared {
+	if cell < len(p.groups) {
+		return p.groups[cell].declared
+	}
+	return p.columnAt(cell).declared
+}
+
+// comparable returns the sort keys of the operands of a comparison. An operand without a type takes that of the other.
+func (s *schema) comparable(a, b expr) (expr, expr) {
+	ta, tb := s.declaredOf(a), s.declaredOf(b)
+	t := cmp.Or(ta, tb)
+	for _, e := range []expr{a, b} {
+		switch c, ok := e.(*constantExpr); {
+		case !ok:
+		case !t.fits(c.value):
+			if t.isText() && len(c.value.text) > 0 {
+				s.remark("%s is not of the declared type %s, so it is compared with the stored string", c.value.example(), t)
+			}
+			return a, b
+		case t == "float64" && c.value.isNumeric() && math.Abs(c.value.float()) < 1<<53: // rounding changes nothing
+			return a, b
+		}
+	}
+	if ta == "integer" || tb == "integer" { // integers are compared exactly
+		return a, b
+	}
+	return s.sortKeys(t, a), s.sortKeys(cmp.Or(tb, ta), b)
+}
+
+// sortKeys returns the expression for the sort keys of another one. A value that does not fit the type is a mismatch.
+func (s *schema) sortKeys(t declared, e expr) expr {
+	if t == "" {
+		return e
+	}
+	at := &site{is: "it is not of the declared type " + string(t)}
+	keys := &operation{a: e, of: func(r *evalState, v, _ value) value {
+		if key := t.sortKey(r, v); key.kind != kindNull || v.kind == kindNull {
+			return key
+		}
+		return r.mismatch(v, at)
+	}}
+	if t == "integer" || t == "float64" {
+		keys.onNumbers = copyKernel{}
+	}
+	return keys
+}
+
+func (t declared) fits(v value) bool {
+	return v.kind == kindNull || t.sortKey(new(evalState), v).kind != kindNull
+}
+
+// sortKey returns null if v does not fit the type. The key of a float is the rounded number. Other keys are packed tuple
+// elements, except for integers below 2^63, which stay as they are and so come before the larger ones.
+func (t declared) sortKey(r *evalState, v value) value {
+	switch {
+	case t == "" || v.kind == kindNull || t == "integer" && v.isNumeric() && len(v.text) == 0:
+		return v
+	case t == "float64" && v.isNumeric():
+		return number(v.float())
+	case t == "float32" && v.isNumeric() && math.IsInf(float64(float32(v.float())), 0):
+		return v
+	case t == "float32" && v.isNumeric(): // by way of the shortest decimal, so that 0.1 remains 0.1
+		f, _ := strconv.ParseFloat(strconv.FormatFloat(v.float(), 'e', -1, 32), 64)
+		return number(f)
+	case t.isText() == v.isNumeric():
+		return null
+	}
+	element, ok := t.element(r, v)
+	if !ok {
+		return null
+	}
+	from := r.beginText()
+	r.scratch, _ = tuple.Append(r.scratch, element) // it takes the elements of all types
+	return r.endText(from)
+}
+
+// element returns the tuple element of a value. Unlike a table, it also takes a time in any form that seconds() reads.
+func (t declared) element(r *evalState, v value) (_ any, ok bool) {
+	switch {
+	case v.kind == kindText && t == "time":
+		at, err := time.Parse(time.RFC3339, stringOf(v.text))
+		if err != nil {
+			at, err = r.times.read(v, "")
+		}
+		return at, err == nil
+	case v.kind == kindText && t == "uuid":
+		id, err := uuid.ParseBytes(v.text)
+		return tuple.UUID(id), err == nil
+	}
+	element, err := tables.Field{Type: string(t)}.Element(json.RawMessage(v.appendJSON(nil)))
+	return element, err == nil
+}
+
+// canonical returns the value with a sort key, in the one spelling that stands for all.
+func (t declared) canonical(key value) value {
+	if t == "" || key.kind != kindText {
+		return key
+	}
+	elements, _ := tuple.Unpack(key.text)
+	for _, element := range elements {
+		switch e := element.(type) {
+		case time.Time:
+			if e.Year() > 9999 { // the last day of 9999 in a western zone, which RFC 3339 can't express in UTC
+				e = e.In(time.FixedZone("", -23*60*60))
+			}
+			return textOf(e.AppendFormat(nil, time.RFC3339Nano))
+		case tuple.UUID:
+			return textOf([]byte(e.String()))
+		case []byte:
+			return textOf(base64.StdEncoding.AppendEncode(nil, e))
+		case uint64:
+			return large(strconv.AppendUint(nil, e, 10))
+		}
+	}
+	return null
+}
+
+// result is exactValue for an aggregate of sort keys.
+func (t declared) result(result any) value {
+	if top, ok := result.(topValues); ok {
+		for i, f := range top.list {
+			top.list[i].value = t.canonical(f.value)
+		}
+	}
+	return t.canonical(exactValue(result))
+}
