@@ -1,33 +1,63 @@
 package tables
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/locuskv/locus/tuple"
 )
+
+// Fields returns the fields of the key and of all indexes, each once.
+func (s Spec) Fields() []Field {
+	fields := slices.Clone(s.Key)
+	for _, x := range s.Indexes {
+		for _, f := range x.Fields {
+			if !slices.Contains(fields, f) {
+				fields = append(fields, f)
+			}
+		}
+	}
+	return fields
+}
+
+// IsSet reports whether the field has a value other than null in a compact record.
+func (f Field) IsSet(record []byte) bool {
+	at, err := lookup(record, f.Name)
+	return err == nil && at.raw != nil
+}
+
+// UniqueValues returns a string for each entry that a record has in a unique index. Two records can be duplicates in an
+// index only if they have one of these strings in common.
+func (t *Table) UniqueValues(s Spec, record []byte) (values []string) {
+	r, err := t.decodeJSON(record)
+	if err != nil {
+		return nil
+	}
+	for _, x := range s.Indexes {
+		if packed, omitted, err := t.pack(r, x.Fields, x.Sparse); x.Unique && !omitted && err == nil {
+			values = append(values, x.Name+string(packed))
+		}
+	}
+	return values
+}
 
 // Adapt returns a compact record in which the fields of the key and of the indexes have their types, as far as a file
 // without types can have meant that. It changes no valid value, and leaves those that it cannot convert.
 func (s Spec) Adapt(record []byte) []byte {
-	fields := s.Key
-	for _, x := range s.Indexes {
-		fields = slices.Concat(fields, x.Fields)
-	}
-	for _, f := range fields {
+	for _, f := range s.Fields() {
 		at, _ := lookup(record, f.Name)
-		if at.raw == nil || at.raw[0] == '{' || at.raw[0] == '[' {
+		if at.raw == nil {
 			continue
 		}
 		if _, err := f.decode(at.raw); err == nil {
 			continue
 		}
-		text := string(at.raw)
-		if text[0] == '"' {
-			text = string(unquote(at.raw))
-		}
-		if raw := f.fromText(text); json.Valid(raw) {
+		text, ok := f.textOf(at.raw)
+		if raw := f.fromText(text); ok && json.Valid(raw) {
 			if _, err := f.decode(raw); err == nil {
 				start := cap(record) - cap(at.raw) // raw is a part of record
 				record = slices.Concat(record[:start], raw, record[start+len(at.raw):])
@@ -37,14 +67,42 @@ func (s Spec) Adapt(record []byte) []byte {
 	return record
 }
 
-// timeLayouts are those of databases and spreadsheets. They also take a fraction of a second.
-var timeLayouts = []string{"2006-01-02T15:04:05Z07:00", "2006-01-02T15:04:05Z07", "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly}
+// textOf returns the text of a JSON value that is a scalar, or that stands for one in MongoDB's extended JSON.
+func (f Field) textOf(raw []byte) (text string, ok bool) {
+	switch {
+	case raw[0] != '{' && f.Type == "bytes": // a number or an ObjectId only looks like base64
+		return "", false
+	case raw[0] == '"':
+		return string(unquote(raw)), true
+	case raw[0] != '{':
+		return string(raw), raw[0] != '[' && string(raw) != "null"
+	}
+	wrapper, _ := unmarshal[map[string]json.RawMessage](raw)
+	for name, inner := range wrapper {
+		switch name {
+		case "$oid", "$uuid", "$symbol", "$numberInt", "$numberLong", "$numberDouble", "$numberDecimal":
+			text, ok = f.textOf(inner)
+		case "$date":
+			text, ok = f.textOf(inner)
+			if millis, err := strconv.ParseInt(text, 10, 64); err == nil {
+				text = time.UnixMilli(millis).UTC().Format("2006-01-02T15:04:05.000Z")
+			}
+		case "$binary":
+			b, _ := unmarshal[struct{ Base64, SubType string }](inner)
+			text, ok = b.Base64, b.SubType != "" && f.Type == "bytes"
+			if id, _ := base64.StdEncoding.DecodeString(text); !ok && b.SubType == "04" && len(id) == len(tuple.UUID{}) {
+				text, ok = tuple.UUID(id).String(), true
+			}
+		}
+	}
+	return text, ok && len(wrapper) == 1
+}
 
 // fromText returns the JSON that a text may stand for in a field.
 func (f Field) fromText(text string) []byte {
 	switch f.Type {
-	case "string":
-		return strconv.AppendQuote(nil, text) // a number or a bool
+	case "string", "uuid", "bytes":
+		return strconv.AppendQuote(nil, text)
 	case "integer":
 		if whole, fraction, _ := strings.Cut(text, "."); strings.Trim(fraction, "0") == "" {
 			return []byte(whole)
@@ -54,12 +112,39 @@ func (f Field) fromText(text string) []byte {
 			return strconv.AppendBool(nil, b)
 		}
 	case "time":
-		for _, layout := range timeLayouts {
-			if t, err := time.Parse(layout, strings.Replace(text, " ", "T", 1)); err == nil {
-				raw, _ := t.MarshalJSON()
-				return raw
-			}
+		if t, ok := parseTime(text); ok {
+			raw, _ := t.MarshalJSON()
+			return raw
 		}
 	}
 	return []byte(text)
+}
+
+// The layouts of databases, spreadsheets and mail. Seconds can have a fraction. Spellings whose meaning depends on the
+// country, such as 03/04/2026 and the zone CST, are left out.
+var (
+	dateLayouts  = []string{"2006-1-2", "2006/1/2", "2006.1.2", "2 Jan 2006", "2-Jan-2006", "Jan 2, 2006", "Mon, 2 Jan 2006", "20060102T150405Z0700"}
+	clockLayouts = []string{"15:04:05", "15:04:05Z07:00", "15:04:05Z07", "15:04:05Z0700", "15:04", "15:04Z07:00", "15:04Z0700", "3:04:05PM", "3:04PM"}
+)
+
+// parseTime reads a date with an optional time of day. Without a zone, it is in UTC.
+func parseTime(text string) (time.Time, bool) {
+	text = strings.TrimSuffix(strings.TrimSuffix(strings.ToUpper(strings.TrimSpace(text)), " UTC"), " GMT")
+	throughHour, _, hasClock := strings.Cut(text, ":")
+	end := strings.LastIndexAny(throughHour, "T ")
+	if !hasClock || end < 0 {
+		return parseAny(dateLayouts, text)
+	}
+	d, isDate := parseAny(dateLayouts, text[:end])
+	c, isClock := parseAny(clockLayouts, strings.ReplaceAll(text[end+1:], " ", ""))
+	return time.Date(d.Year(), d.Month(), d.Day(), c.Hour(), c.Minute(), c.Second(), c.Nanosecond(), c.Location()), isDate && isClock
+}
+
+func parseAny(layouts []string, text string) (time.Time, bool) {
+	for _, layout := range layouts {
+		if t, err := time.ParseInLocation(layout, text, time.UTC); err == nil {
+			return t, true
+		}
+	}
+	return time.Time{}, false
 }
