@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -178,14 +179,18 @@ func readFile(ctx context.Context, env *cli.Env, r *reading, f *examined, keyer 
 		return 0, err
 	}
 	defer in.Close()
-	told := "" // the Merged of the summary
+	var told []string // the remarks of the summary; a table that is read only once can have more at its end
 	for ; ; records++ {
 		rec, err := in.Next()
 		if errors.Is(err, io.EOF) {
 			if records == 0 {
 				note(without(in.Found()))
-			} else if merged := in.Found().Merged; merged != told {
-				note(merged)
+			} else if found := in.Found(); found.Format == importer.CSV {
+				for _, remark := range found.Remarks {
+					if !slices.Contains(told, remark) {
+						note(remark)
+					}
+				}
 			}
 			return records, nil
 		}
@@ -212,7 +217,7 @@ func readFile(ctx context.Context, env *cli.Env, r *reading, f *examined, keyer 
 			note(f.unflagged.advice)
 		} else if records == 0 && !r.load.exported {
 			found := in.Found()
-			if told = found.Merged; found.String() != string(importer.JSON) { // a plain JSON file needs no report
+			if told = found.Remarks; found.String() != string(importer.JSON) { // a plain JSON file needs no report
 				note(found.String())
 			}
 		}

@@ -81,10 +81,24 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 	if err != nil {
 		return err
 	}
+	for _, f := range w.Fields() {
+		if f.Type == "integer" || f.Type == "float64" || f.Type == "float32" {
+			l.reading.Numeric = append(l.reading.Numeric, f.Name)
+		}
+	}
 	if err := errors.Join(copyToTable(ctx, env, l, w), w.Close()); err != nil {
 		return fmt.Errorf("after %s: %w", output.Quantity(sum.Records, "record"), err)
 	}
 	sum.Refused, sum.Expired = sum.Refused+l.counts.unfit, l.counts.expired
+	dropped := ImportedJSON{Expired: sum.Expired, Lost: l.counts.lost}
+	for _, line := range append(l.columns.Mixed(), dropped.notes()...) {
+		l.progress.Note(line)
+	}
+	if sum.Records > 0 {
+		for _, f := range w.Unset() {
+			l.progress.Note(fmt.Sprintf("warning: no imported record has a value for the indexed field %q", f.Name))
+		}
+	}
 	if sum.Replaced > 0 {
 		l.progress.Note(fmt.Sprintf("%s replaced others with the same key, first %s", output.Quantity(sum.Replaced, "record"), l.counts.name(uint64(firstReplaced))))
 	}

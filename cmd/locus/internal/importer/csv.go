@@ -187,6 +187,10 @@ func (t *table) open(s Source, o Options) (recordReader, error) {
 	if err := t.begin(in, o); err != nil {
 		return nil, errors.Join(err, in.Close())
 	}
+	for i := range t.columns {
+		c := &t.columns[i]
+		c.ambiguous = slices.ContainsFunc(o.Numeric, func(name string) bool { return strings.EqualFold(name, c.name) }) && t.doubtsPoint(c)
+	}
 	t.rows.strict = !t.previewed && !t.quotesNamed && t.dialect.separator == '\t'
 	t.in = in
 	return t, nil

@@ -26,9 +26,6 @@ type Found struct {
 	Columns    []Column
 	// Remarks lists what was skipped, and other notes for the user.
 	Remarks []string
-	// Merged says that the table has both null and empty strings, which become the same. It is one of the Remarks, and in
-	// a table that is read once it may be set only after the first record.
-	Merged string
 }
 
 // Column is one column of a table.
@@ -170,8 +167,8 @@ func (t *table) found() Found {
 	if t.previewed {
 		rows = t.before
 	}
-	if f.Merged = rows.empty.remark(t); f.Merged != "" {
-		f.Remarks = append(f.Remarks, f.Merged)
+	if remark := rows.empty.remark(t); remark != "" {
+		f.Remarks = append(f.Remarks, remark)
 	}
 	if rows.blank > 0 {
 		f.Remarks = append(f.Remarks, english.Plural(int(rows.blank), "row", "")+" without a value skipped")

@@ -25,6 +25,8 @@ type Options struct {
 	Escapes bool
 	// Types sets the types of columns. The type of any other column follows from all of its values.
 	Types map[string]Type
+	// Numeric names the columns, in any case, whose values the caller converts to numbers even if they are text.
+	Numeric []string
 	// Text keeps every value of a table as text.
 	Text bool
 	// Columns, if not nil, is shared by the files of one import, so that a column has one type in all of them.

@@ -29,6 +29,8 @@ type column struct {
 	typed bool
 	// asWritten says that the numbers are valid JSON unchanged.
 	asWritten bool
+	// ambiguous says that a value such as 45.000 is an error, because the caller would take it for 45.
+	ambiguous bool
 	// why explains why a column with numbers is text, or how its numbers were read.
 	why string
 	// missing is the first record without a value in this column, as the first pass found it. It has no Value.
@@ -309,9 +311,30 @@ func findTypes(columns []column, separator byte) {
 	}
 }
 
+// doubtsPoint says whether 45.000 may mean 45000 in a column whose type has been found.
+func (t *table) doubtsPoint(c *column) bool {
+	const points = pointDecimal | commaThousands
+	if c.kind == Comma || c.typed && c.kind == Number || c.seen.have&points != 0 {
+		return false
+	}
+	have := c.seen.have
+	for _, other := range t.columns {
+		if other.kind == Comma {
+			return true
+		}
+		if !other.seen.words {
+			have |= other.seen.have
+		}
+	}
+	return have&points == 0 && (have&commaDecimal != 0 || t.dialect.separator == ';' || t.previewed && c.kind == Text)
+}
+
 // appendValue appends a value that is not empty as JSON.
 func (c *column) appendValue(dst, text []byte) ([]byte, error) {
 	switch {
+	case c.ambiguous && readNumeral(bytes.TrimSpace(text)).notation&pointEither != 0:
+		return dst, fmt.Errorf("field %q can be read in two ways: %s with --types %s, %s with --types %s",
+			c.name, text, shellWord(c.name+"=number"), bytes.ReplaceAll(text, []byte("."), nil), shellWord(c.name+"=comma"))
 	case c.kind == Text:
 		return output.AppendText(dst, text), nil
 	case c.asWritten:
