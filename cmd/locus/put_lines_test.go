@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/kvcmd"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/simnet"
 )
 
 // TestPutRecords: put restores the output of scan exactly, whatever bytes the records have.
@@ -70,5 +73,32 @@ func TestPutRecordsRefusesOtherLines(t *testing.T) {
 
 		a := locusWith(t, "a\t1\n", env, "put", "-", "--if-absent")
 		require.Equal(t, answer{err: "\"put -\" takes no conditions: they apply to a single key\n", code: cli.StatusUsage}, a)
+	})
+}
+
+// TestScanWarnsOfExpiry: a copy that is made of the text of a scan never expires, so a redirected scan says so.
+func TestScanWarnsOfExpiry(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		env := node(t)
+		locusWith(t, "a\t1\nb\t2\n", env, "put", "-", "--ttl", "1h").is(t, "")
+		locus(t, env, "put", "c", "3").is(t, "")
+		warnings := func(line, stdout, stderr string) int {
+			dir := t.TempDir()
+			open := func(name string) *os.File {
+				f, err := os.OpenFile(filepath.Join(dir, name), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+				require.NoError(t, err)
+				t.Cleanup(func() { f.Close() })
+				return f
+			}
+			streams := cli.Streams{Out: open(stdout), Err: open(stderr), Getenv: func(k string) string { return env[k] }}
+			require.Zero(t, run(simnet.Context(t), strings.Fields(line), streams))
+			notes, err := os.ReadFile(filepath.Join(dir, stderr))
+			require.NoError(t, err)
+			return strings.Count(string(notes), "expiry times")
+		}
+		for line, want := range map[string]int{"scan": 1, "get a c": 1, "get a": 0, "scan --prefix c": 0, "scan --keys-only": 0, "scan -o json": 0} {
+			require.Equal(t, want, warnings(line, "out", "err"), line)
+		}
+		require.Zero(t, warnings("scan", "both", "both"))
 	})
 }

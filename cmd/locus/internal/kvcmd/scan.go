@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"os"
 
 	"github.com/spf13/cobra"
 
@@ -84,6 +85,7 @@ type records struct {
 	alone    bool // print a single value and a line feed, without its key
 	raw      bool // print the values' bytes unchanged
 	keysOnly bool
+	expiring bool // a record with an expiry time was printed as text
 	keys     output.Keys
 	text     *bufio.Writer
 	table    *output.CSV // nil before the first record
@@ -128,9 +130,26 @@ func (r *records) write(item client.Item) (err error) {
 	case r.keysOnly:
 		_, err = fmt.Fprintln(r.text, r.keys.Text(item.Key))
 	default:
+		r.noteExpiry(item)
 		_, err = fmt.Fprintf(r.text, "%s\t%s\n", r.keys.Text(item.Key), output.Printable(item.Value))
 	}
 	return err
+}
+
+// noteExpiry warns once that text lacks expiry times, because "put -" cannot know that. It does so only if the output is
+// redirected to another place than the warning.
+func (r *records) noteExpiry(item client.Item) {
+	if item.Expires == 0 || r.expiring {
+		return
+	}
+	r.expiring = true
+	stdout, _ := r.Out.(*os.File) // Stat fails if it is nil
+	stderr, _ := r.Err.(*os.File)
+	out, err1 := stdout.Stat()
+	notes, err2 := stderr.Stat()
+	if err1 == nil && err2 == nil && !os.SameFile(out, notes) {
+		fmt.Fprintln(r.Err, "warning: this output omits the records' expiry times; to copy them too, use locus export and locus import")
+	}
 }
 
 // row writes a record as CSV. Its bytes stay unchanged, because CSV can quote them.
