@@ -1,6 +1,6 @@
 // Package client is the Go client library of Locus, a distributed key-value store that keeps keys in order,
-// replicates them with Raft, and runs functions on the nodes that hold the data. A program that uses a cluster
-// imports this package and no other package of Locus.
+// replicates them with Raft, and runs functions on the nodes that hold the data. Tables, queues and locks are in the
+// packages table, queue and lock.
 //
 //	db, err := client.Open(ctx, client.Options{Addrs: []string{"127.0.0.1:7400"}})
 //	if err != nil {
@@ -54,7 +54,8 @@
 //
 //   - A write, or a function call on a key or group, takes effect exactly once, although the client repeats requests
 //     that fail. It repeats them until the context ends.
-//   - Reads are linearizable unless an option says otherwise. A scan reads all ranges at one timestamp.
+//   - A get is linearizable unless an option says otherwise. A scan, a query or a GetMany reads all ranges at one
+//     timestamp, and may see only the later of two unrelated writes during the call; see [Linearizable].
 //   - Operations of one [DB] see everything that it has read or written before, on all keys. Reads with [Eventual]
 //     are the exception. [DB.Token] and [WithToken] extend this to another DB.
 //   - Queues are bounded. An operation that does not fit fails with *[OverloadedError]; a [BulkWriter] waits instead.

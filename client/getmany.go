@@ -23,6 +23,7 @@ const (
 // GetMany reads several keys as of one timestamp. It sees every write that was acknowledged before it began; of
 // concurrent writes it sees those below the timestamp, for all keys alike. AtTimestamp sets the timestamp. With
 // MaxStaleness and Eventual each key is read separately, as of its own time. Other options are ignored.
+// Like DB.View, it may see only the later of two unrelated writes during the call.
 //
 // The result has one item per key, in the order of the keys; a key may occur twice. If a key does not exist or has
 // expired, its item has a nil Value. The value of a record that exists is never nil. If any key can't be read,

@@ -29,6 +29,9 @@ func (f readOptionFunc) applyRead(o *readOptions) { f(o) }
 
 // Linearizable reads the newest data: the read sees every write that was acknowledged before it began. This is the
 // default.
+//
+// A read of several ranges, by Scan, GetMany, a query or a range function, has only the guarantees of DB.View: of two
+// unrelated writes that different clients make during the call, it may see only the later one. DB.Transact rules that out.
 func Linearizable() ReadOption { return readOptionFunc(func(o *readOptions) { o.consistency = nil }) }
 
 // MaxStaleness reads from any replica that has every write older than d, and everything that this DB has seen. A

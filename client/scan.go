@@ -30,6 +30,7 @@ const (
 // scan of the whole keyspace returns one bucket after another. By default the timestamp is a fresh one, so the scan
 // sees every write that was acknowledged before it began, on all ranges. With MaxStaleness and Eventual each range is
 // read separately, as of its own time. Further options are AtTimestamp, Limit, Reverse, KeysOnly and PageBytes.
+// Like DB.View, a scan of several ranges may see only the later of two unrelated writes during the call.
 //
 // The caller owns the items. If an error occurs, it is the last thing that is yielded. The scan ends before the next
 // item when ctx ends. If ctx has no deadline, each page may take Options.Timeout, or twice that if it was

@@ -34,7 +34,7 @@ const (
 // Transact runs f as a transaction over any keys of any keyspaces. Its writes commit atomically and exactly once. It
 // returns the commit timestamp, a timestamp at which all reads were valid if f only read, or 0 if f did neither.
 //
-// Transactions are strictly serializable, together with all other writes, calls and linearizable reads: each takes effect at one
+// Transactions are strictly serializable, together with all other writes, calls and linearizable gets: each takes effect at one
 // moment between the call and the return. Snapshots, watches and range functions show all of a transaction or nothing.
 //
 // Nothing is locked while f runs. If data that f read changes before the commit, f is retried, so it must have no side

@@ -55,6 +55,7 @@
 //
 // # Locks
 //
-// Each component has at most one mutex, named mu, and holds it only while it accesses memory: never while it calls
-// another component or does I/O. So there is no lock order, except inside packages functions and jobhost.
+// There is no lock order for the whole node. Packages that nest locks, such as activity, auth, functions and rangerun,
+// state their own, in the package comment or at the fields. A lock that is held across a request or another wait must be
+// a machine.Mutex, so that tests can run in fake time.
 package server
