@@ -91,8 +91,8 @@ func TestLibraryGuides(t *testing.T) {
 		ctx, db := simnet.Context(t), locustest.New(t).DB
 
 		require.NoError(t, tabledb.Create(ctx, db, seats))
-		require.NoError(t, sell(ctx, db, Seat{"acme", "A1", "ann"}))
-		require.ErrorAs(t, sell(ctx, db, Seat{"acme", "A1", "bob"}), new(*table.DuplicateError))
+		require.NoError(t, sell(ctx, db, Seat{"acme", "A1", new("ann")}))
+		require.ErrorAs(t, sell(ctx, db, Seat{"acme", "A1", new("bob")}), new(*table.DuplicateError))
 
 		require.NoError(t, publish(ctx, db, []byte("sold out")))
 
@@ -218,9 +218,9 @@ func TestClaimSurvivesACrash(t *testing.T) {
 }
 
 type Seat struct {
-	Tenant string `json:"tenant"`
-	Seat   string `json:"seat"`
-	Buyer  string `json:"buyer"`
+	Tenant string  `json:"tenant"`
+	Seat   string  `json:"seat"`
+	Buyer  *string `json:"buyer"`
 }
 
 var seats = table.MustDefine[Seat]("box:seats", []string{"tenant", "seat"},

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/machine"
+	"github.com/locuskv/locus/internal/undolog"
 )
 
 // Tx is one run of the function of DB.Transact. Its reads see its own writes, which nobody else sees before the commit.
@@ -44,6 +45,8 @@ type Tx struct {
 	proposed map[string][]byte
 	// waited says for each key of got that is contended how many microseconds the run has waited for it.
 	waited map[string]int64
+
+	undo undolog.Log
 
 	reserved reservations
 	sites    []siteRead

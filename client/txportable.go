@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/undolog"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -124,6 +125,9 @@ func (p portableTx) Send(m txn.Message) error {
 	p.tx.fail(p.tx.addMessage(p.key(m.Keyspace, m.Key), message.Of(m, nil)))
 	return p.tx.failed
 }
+
+// UndoLog lets the scans of tables ignore the writes of their loops.
+func (p portableTx) UndoLog() *undolog.Log { return &p.tx.undo }
 
 func (p portableTx) failure() error {
 	p.tx.mu.Lock()

@@ -48,8 +48,9 @@ func (t *Table[T]) Indexes(r txn.Reader) (map[string]IndexState, error) {
 // index, whether or not they declare it. It then indexes the existing records in small transactions, and makes the index
 // readable. It does nothing if the index is ready.
 //
-// It stops with a *DuplicateError if two records violate a unique index, and with a *RecordError at a bad record. After
-// any error, call it again from any process to continue, or call DropIndex to give up.
+// It stops with a *DuplicateError if two records violate a unique index, and with a *RecordError at a bad record. It then
+// drops the index, which would otherwise refuse writes. After any other error, call it again from any process to
+// continue, or call DropIndex to give up.
 func (t *Table[T]) AddIndex(ctx context.Context, run Runner, name string) error {
 	for _, x := range tables.Of(t).Declared().Indexes {
 		if x.Name == name {

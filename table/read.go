@@ -21,7 +21,7 @@ type Query struct {
 	Equal []any
 	// From (inclusive) or After (exclusive) is the lower bound of the field that follows those in Equal, and Through
 	// (inclusive) or Before (exclusive) is its upper bound. Nil, or a nil pointer, means no bound. With a bound, records
-	// in which the field is nil are left out.
+	// in which the field is nil or null are left out. A missing field that is not a pointer counts as zero.
 	From, After, Through, Before any
 	// Reverse begins with the highest values.
 	Reverse bool
@@ -52,7 +52,8 @@ func (t *Table[T]) GetBy(r txn.Reader, index string, values ...any) (record T, e
 	return recordOf[T](tables.Of(t).GetBy(r, index, values))
 }
 
-// List returns a page of the records that a query selects. Pages can be read in different transactions.
+// List returns a page of the records that a query selects. Pages can be read in different transactions. Those of one
+// transaction do not see the writes that it has made after the first of them.
 func (t *Table[T]) List(r txn.Reader, q Query) (Page[T], error) {
 	rows, next, err := tables.Of(t).List(r, tables.Query(q))
 	page := Page[T]{Next: next}
@@ -62,8 +63,9 @@ func (t *Table[T]) List(r txn.Reader, q Query) (Page[T], error) {
 	return page, err
 }
 
-// Scan yields the records that a query selects. An error ends the sequence. It reads in batches, so a record that the
-// loop's body moves further along the index can be yielded again.
+// Scan yields the records that a query selects. An error ends the sequence. The loop may write to the table, but the
+// scan yields the records as they were when it began. With a Tx that the program implements or wraps itself, the scan can
+// see those writes, but yields no record twice.
 func (t *Table[T]) Scan(r txn.Reader, q Query) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for row, err := range tables.Of(t).Scan(r, tables.Query(q)) {

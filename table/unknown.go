@@ -3,6 +3,7 @@ package table
 import (
 	"bytes"
 	"encoding/json"
+	"slices"
 	"strings"
 
 	"github.com/locuskv/locus/internal/tables"
@@ -48,14 +49,25 @@ func mergeJSON(stored, known, updated []byte) []byte {
 			names[strings.ToLower(name)] = true
 		}
 	}
+	kept := make(map[string]bool)
+	for name := range u {
+		kept[strings.ToLower(name)] = s[name] != nil
+	}
+	variants := make(object) // members that differ only in case from one that the program reads
 	for name, value := range s {
 		if k[name] != nil && u[name] != nil {
 			u[name] = mergeJSON(value, k[name], u[name])
 		} else if !names[strings.ToLower(name)] {
 			u[name] = value
+		} else if k[name] == nil && u[name] == nil && kept[strings.ToLower(name)] {
+			variants[name] = value
 		}
 	}
 	merged, _ := json.Marshal(u) // all members are valid JSON
+	if len(variants) > 0 {       // they go first, because package json takes the last match
+		first, _ := json.Marshal(variants)
+		return slices.Concat(first[:len(first)-1], []byte(","), merged[1:])
+	}
 	return merged
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/tables"
 	"github.com/locuskv/locus/table"
 	"github.com/locuskv/locus/table/tabledb"
+	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -153,5 +154,21 @@ func TestInsertWithAnOmittedKeyField(t *testing.T) {
 		require.NoError(t, tabledb.Insert(ctx, db, records, record{}))
 		require.ErrorAs(t, tabledb.Insert(ctx, db, records, record{1}, record{}), new(*table.DuplicateError))
 		require.Equal(t, []record{{}}, scan(t, db, records, table.Query{}))
+	})
+}
+
+// encoding/json takes the last member whose name matches in any case, and the indexes take the one with the exact name.
+func TestTheExactNameWinsForAllWriters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db, run := start(t)
+		users, name := create[user](t, db, byEmail)
+		require.NoError(t, putJSON(db, name, `{"id":5,"ID":1,"email":"ann","Email":"bob","city":"Oslo"}`))
+		require.NoError(t, run.Transact(ctx, func(tx txn.Tx) error {
+			return users.Update(tx, func(u *user) error { u.City = "Rome"; return nil }, 5)
+		}))
+		require.Equal(t, []user{{5, "ann", "Rome"}}, scan(t, db, users, table.Query{Index: "by-email"}))
+		stored := must(db.Keyspace(name).Get(ctx, tuple.MustPack(5)))
+		require.JSONEq(t, `{"id":5,"ID":1,"email":"ann","Email":"bob","city":"Rome"}`, string(stored.Value))
+		require.ErrorContains(t, putJSON(db, name, `{"id":6,"email":null,"Email":"bob"}`), `the field "email" twice`)
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/fulltx"
+	"github.com/locuskv/locus/internal/undolog"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
@@ -17,6 +18,7 @@ import (
 type ProcedureGuard struct {
 	tx    fulltx.Tx
 	rules Guard // checks prefixes and limits; it has no store
+	undo  undolog.Log
 
 	mu     sync.Mutex // guards the fields below, and serializes the use of tx
 	failed error
@@ -31,6 +33,9 @@ var _ fulltx.Tx = (*ProcedureGuard)(nil)
 func NewProcedureGuard(function string, can *Capabilities, tx txn.Tx, maxReads, maxWrites uint64) *ProcedureGuard {
 	return &ProcedureGuard{tx: fulltx.Of(tx), rules: NewGuard(function, can, nil, nil, maxReads, maxWrites)}
 }
+
+// UndoLog lets the scans of tables ignore the writes of their loops. Only package table needs it.
+func (g *ProcedureGuard) UndoLog() *undolog.Log { return &g.undo }
 
 // End waits for an access in progress, makes later ones fail, and returns the first error of the run.
 func (g *ProcedureGuard) End() error {

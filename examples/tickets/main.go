@@ -38,7 +38,7 @@ type Order struct{ Tenant, Event, Seat, Buyer string }
 // Both tables are in the keyspace box, and are partitioned by tenant.
 var (
 	seats = table.MustDefine[Seat]("box:seats", []string{"tenant", "event", "seat"},
-		table.Index{Name: "by-buyer", Fields: []string{"tenant", "buyer"}, Sparse: true})
+		table.Index{Name: "by-buyer", Fields: []string{"tenant", "buyer"}})
 	sales = table.MustDefine[Sales]("box:sales", []string{"tenant", "event"})
 )
 

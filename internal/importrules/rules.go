@@ -92,6 +92,10 @@ var components = []component{
 		because: "the hooks by which a node uses the client depend on neither of them",
 	},
 	{
+		path: "internal/tablemodel", knows: nil, tests: with("bench/cluster", "client", "internal/tableclient", "locustest", "udf"),
+		because: "the model of tables is only a test, and uses tables as programs do",
+	},
+	{
 		path: "internal/seams", knows: nil,
 		tests:   with("api", "backup", "client", "examples", "internal/tableclient", "lock", "locustest", "queue", "server", "sink", "table", "tuple", "udf"),
 		because: "the table of features and events is only a test, and uses the features as programs do",
@@ -235,7 +239,7 @@ var components = []component{
 		because: "the tests of guests need only packages that are copied into a new project",
 	},
 	{
-		path: "udf/guest", knows: []string{"udf/internal", "internal/packed", "txn"},
+		path: "udf/guest", knows: []string{"udf/internal", "internal/packed", "internal/undolog", "txn"},
 		because: "the guest SDK is compiled into WebAssembly modules and must stay small",
 	},
 	{

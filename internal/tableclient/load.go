@@ -250,7 +250,7 @@ func DeleteAll(ctx context.Context, db *client.DB, t *tables.Table, q tables.Que
 		var rows []*tables.Row
 		var next string
 		err := Runner(db).Transact(ctx, func(tx txn.Tx) (err error) {
-			rows, next, err = t.List(tx, q)
+			rows, next, err = t.Step(tx, q)
 			for i := 0; err == nil && i < len(rows); i++ {
 				err = t.Delete(prefetched{tx, tx.(txn.Writer)}, rows[i].Key())
 			}

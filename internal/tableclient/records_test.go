@@ -1,6 +1,7 @@
 package tableclient_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -11,6 +12,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/tableclient"
 	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/internal/txops"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/tuple"
 )
@@ -57,7 +59,7 @@ func TestBadRecords(t *testing.T) {
 			`{"tenant":7,"id":1}`:                 `the field "tenant" must be a string, but is 7`,
 			`{"tenant":"a","id":1.5}`:             `the field "id" must be an integer`,
 			`{"tenant":"a","id":1,"code":[1]}`:    `the field "code" must be a string, but is [1]`,
-			`{"tenant":"a","id":1,"ID":2}`:        `the field "id" twice`,
+			`{"tenant":"a","Id":1,"ID":2}`:        `the field "id" twice`,
 			`{"tenant":"a` + "\xff" + `","id":1}`: "not valid UTF-8",
 			`{"tenant":"` + strings.Repeat("x", 5000) + `","id":1}`: "the limit is 4096",
 			`{"tenant":"a","id":1},"ttl":"1h"`:                      "cannot have a time to live",
@@ -140,5 +142,24 @@ func TestProtectChecksTheTable(t *testing.T) {
 		require.NoError(t, tableclient.Protect(ctx, db, people))
 		require.NoError(t, tableclient.Drop(ctx, db, people))
 		require.ErrorIs(t, tableclient.Drop(ctx, db, people), tables.ErrNotCreated)
+	})
+}
+
+// The records without a value come first in the index, and are more than one transaction can read.
+func TestDeleteAllPassesRecordsWithoutTheField(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := locustest.New(t).DB
+		offers := create(t, db, "offers", `{"key":["id:integer"],"indexes":[{"name":"by-end","fields":["ends:integer"]}]}`)
+		for id := 0; id <= client.MaxTxReads/2; {
+			var records []byte
+			for end := id + 500; id < end; id++ {
+				records = fmt.Appendf(records, `{"id":%d}`, id)
+			}
+			require.NoError(t, tableclient.WriteRecords(ctx, db, txops.Op{Op: "table.put", Table: "offers"}, records))
+		}
+		put(t, db, "offers", `{"id":-1,"ends":5}`)
+		deleted := 0
+		require.NoError(t, tableclient.DeleteAll(ctx, db, offers, tables.Query{Index: "by-end", Before: 9}, func(n int) { deleted += n }))
+		require.Equal(t, 1, deleted)
 	})
 }

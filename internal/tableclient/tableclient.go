@@ -2,11 +2,13 @@
 package tableclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/idempotency"
@@ -42,6 +44,24 @@ func View(ctx context.Context, db *client.DB, at client.Timestamp, f func(txn.Re
 	return snapshot.View(ctx, func(tx *client.ReadTx) error { return f(tx.Portable()) })
 }
 
+// Fresh returns a timestamp at which all pages of a query can be read. Like a view, it waits a second for the whole
+// cluster. After that, it needs only the ranges of the query.
+func Fresh(ctx context.Context, db *client.DB, t *tables.Table, q tables.Query) (client.Timestamp, error) {
+	brief, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	at, err := db.View(brief, func(*client.ReadTx) error { return nil })
+	if err == nil {
+		return at, nil
+	}
+	err = t.Spans(Reader(ctx, db), q, func(keyspace string, s txn.Span) error {
+		ks := db.Keyspace(keyspace)
+		fresh, err := ks.Fresh(ctx, ks.Span(s.Start, s.End))
+		at = max(at, fresh)
+		return err
+	})
+	return at, err
+}
+
 // Create creates a table and its keyspaces, and is safe to repeat. If the table exists, Create changes neither its
 // indexes nor its settings, and only compares them with s as tables.Table.Create does.
 func Create(ctx context.Context, db *client.DB, t *tables.Table, s tables.Spec) error {
@@ -55,6 +75,9 @@ func Create(ctx context.Context, db *client.DB, t *tables.Table, s tables.Spec) 
 	_, err = stored(ctx, db, t)
 	exists := err == nil
 	if !exists && !errors.Is(err, tables.ErrNotCreated) {
+		return err
+	}
+	if err := t.ValidateNew(s.Fields()); err != nil && !exists {
 		return err
 	}
 	protect := s.Protected
@@ -88,21 +111,33 @@ func Create(ctx context.Context, db *client.DB, t *tables.Table, s tables.Spec) 
 
 // Define is Create, but also adds the indexes of s that an existing table lacks, or has not finished. It refuses other
 // settings than those of the table, because changing them affects its writers.
-func Define(ctx context.Context, db *client.DB, run tables.Runner, t *tables.Table, s tables.Spec) error {
+// It returns the warnings about the indexes that it has added.
+func Define(ctx context.Context, db *client.DB, run tables.Runner, t *tables.Table, s tables.Spec) (warnings []string, _ error) {
+	before, _ := stored(ctx, db, t) // Create reports the errors
 	if err := Create(ctx, db, t, s); err != nil {
-		return err
+		return nil, err
 	}
 	has, err := Describe(ctx, db, t)
-	if err == nil && (has.Protected != s.Protected || has.TTL != s.TTL && s.TTL != "") {
-		return t.Errorf(tables.ErrMismatch, "it exists with other settings (protected: %t, ttl: %q); protect or alter it first", has.Protected, has.TTL)
+	if err != nil {
+		return nil, err
 	}
-	for _, x := range s.Indexes {
-		ready := func(y tables.Index) bool { return y.Name == x.Name && y.State == tables.Ready }
-		if err == nil && !slices.ContainsFunc(has.Indexes, ready) {
-			err = t.AddIndex(ctx, run, x)
-		}
+	if has.Protected != s.Protected || has.TTL != s.TTL && s.TTL != "" {
+		return nil, t.Errorf(tables.ErrMismatch, "it exists with other settings (protected: %t, ttl: %q); protect or alter it first", has.Protected, has.TTL)
 	}
-	return err
+	for _, x := range notReady(has, s.Indexes) {
+		err = cmp.Or(err, t.AddIndex(ctx, run, x)) // also after a failure, because an unfinished index can refuse writes
+	}
+	if err != nil {
+		return nil, err
+	}
+	return t.Warnings(ctx, run, s.Key, notReady(before, s.Indexes)...)
+}
+
+// notReady returns those of the indexes that a definition lacks or has not finished.
+func notReady(s tables.Spec, indexes []tables.Index) []tables.Index {
+	return slices.DeleteFunc(slices.Clone(indexes), func(x tables.Index) bool {
+		return slices.ContainsFunc(s.Indexes, func(y tables.Index) bool { return y.Name == x.Name && y.State == tables.Ready })
+	})
 }
 
 // lookUp returns the keyspaces of a table, with nil for a missing one, unless they cannot hold such a table. Looking before

@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,8 +19,9 @@ func (t *Table) backfillKey(id int64) (keyspace string, key []byte) {
 // then indexes the existing records in small transactions, and makes the index readable. It does nothing if the index
 // is ready.
 //
-// It stops with a *DuplicateError if two records violate a unique index, and with a *RecordError at a bad record. After
-// any error, call it again from any process to continue, or call DropIndex to give up.
+// It stops with a *DuplicateError if two records violate a unique index, and with a *RecordError at a bad record. It then
+// drops the index, which would otherwise refuse writes. After any other error, call it again from any process to
+// continue, or call DropIndex to give up.
 func (t *Table) AddIndex(ctx context.Context, run Runner, x Index) error {
 	var id int64 // a successor with the same name needs a refresh of its own
 	err := run.Transact(ctx, func(tx txn.Tx) (err error) {
@@ -36,7 +38,11 @@ func (t *Table) AddIndex(ctx context.Context, run Runner, x Index) error {
 		})
 	}
 	if errors.As(err, new(*DuplicateError)) || errors.As(err, new(*RecordError)) {
-		return fmt.Errorf("%w; writers go on maintaining the unfinished index %q, so correct the record and add the index again, or drop it", err, x.Name)
+		// Another process may have finished the index after the record was corrected.
+		if failed := t.dropIndexIf(ctx, run, x.Name, func(x *index) bool { return x.id == id && x.State != Ready }); failed != nil {
+			return fmt.Errorf("%w; drop the unfinished index %q, which could not be removed: %v", err, x.Name, failed)
+		}
+		return fmt.Errorf("%w; the index %q was not added, so correct the record and add it again", err, x.Name)
 	} else if err != nil {
 		return err
 	}
@@ -57,7 +63,7 @@ func (t *Table) announce(tx txn.Tx, x Index) (int64, error) {
 	}
 	spec, next := s.spec, s.edit()
 	spec.Indexes = append([]Index{x}, spec.Indexes...)
-	if err := t.Validate(spec); err != nil {
+	if err := cmp.Or(t.Validate(spec), t.ValidateNew(x.Fields)); err != nil {
 		return 0, err
 	}
 	next.add(x, Building)

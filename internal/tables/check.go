@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"
@@ -379,6 +380,13 @@ func (c *checker) relocate(r *Row, at []byte) error {
 		return c.evict(p, r.JSON)
 	} else if err != nil {
 		return err
+	}
+	if w, ok := tx.(txn.Writer); ok {
+		if expires, err := w.Expiry(c.keyspace, at); err != nil {
+			return err
+		} else if !expires.IsZero() {
+			p.Err = fmt.Errorf("%w; the move has removed its expiry time %s", p.Err, expires.UTC().Format(time.RFC3339))
+		}
 	}
 	c.found = append(c.found, p)
 	return remove(tx, c.keyspace, at)

@@ -195,6 +195,9 @@ func (t *Table) Create(tx txn.Tx, s Spec) error {
 	if d != nil {
 		return t.reconcile(tx, s)
 	}
+	if err := t.ValidateNew(s.Fields()); err != nil {
+		return err
+	}
 	state, err := t.initialState(tx)
 	if err != nil {
 		return err

@@ -10,13 +10,20 @@ import (
 // DropIndex makes an index unreadable, releases writers from maintaining it, and deletes its entries in small
 // transactions. After an error, call it again to continue. It is not an error if the table does not have the index.
 func (t *Table) DropIndex(ctx context.Context, run Runner, name string) error {
+	return t.dropIndexIf(ctx, run, name, func(*index) bool { return true })
+}
+
+func (t *Table) dropIndexIf(ctx context.Context, run Runner, name string, unwanted func(*index) bool) error {
 	var x *index
 	err := run.Transact(ctx, func(tx txn.Tx) error {
 		d, err := t.load(tx)
 		if err != nil {
 			return err
 		}
-		if x = d.index(name); x == nil || x.State == Dropping {
+		if x = d.index(name); x != nil && !unwanted(x) {
+			x = nil
+		}
+		if x == nil || x.State == Dropping {
 			return nil
 		}
 		next := d.edit()

@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 
+	"github.com/locuskv/locus/internal/undolog"
 	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"
 )
@@ -31,6 +33,11 @@ type plan struct {
 	equal  []byte // the packed values of Query.Equal
 	span   txn.Span
 	digest []byte // identifies the query in its cursors
+	began  undolog.Mark
+	// bounded is the field that has a bound, and zeros is the logical prefix of the keys in which that field is zero. Records
+	// without the field are among them, but are within no bounds. zeros is nil if the query has no bound.
+	bounded Field
+	zeros   []byte
 }
 
 func (p plan) area() area {
@@ -105,7 +112,10 @@ func (p *plan) narrow(q Query) error {
 		return errors.New("the query has a bound, but its list of equal values leaves no field for it")
 	}
 	a := p.area()
-	p.equal = equal
+	if p.equal = equal; lower || upper {
+		p.bounded = p.order().Fields[len(q.Equal)]
+		p.zeros = slices.Concat(equal, tuple.MustPack(p.bounded.Zero()))
+	}
 	at := func(suffix []byte, element ...any) []byte {
 		return slices.Concat(a.place(slices.Concat(equal, tuple.MustPack(element...))), suffix)
 	}
@@ -116,7 +126,7 @@ func (p *plan) narrow(q Query) error {
 		suffix []byte
 	}{{q.From, &p.span.Start, nil}, {q.After, &p.span.Start, afterAll}, {q.Through, &p.span.End, afterAll}, {q.Before, &p.span.End, nil}} {
 		if given(b.value) {
-			v, err := p.convert(p.order().Fields[len(q.Equal)], b.value)
+			v, err := p.convert(p.bounded, b.value)
 			if err != nil {
 				return err
 			}
@@ -138,6 +148,7 @@ func (p *plan) resume(text string) error {
 	if p.digest = digest[:8]; text == "" {
 		return nil
 	}
+	text, _, _ = strings.Cut(text, undolog.Separator)
 	cursor, err := base64.RawURLEncoding.DecodeString(text)
 	last, ok := bytes.CutPrefix(cursor, p.digest)
 	if err != nil || !ok || len(last) == 0 || !p.area().contains(last) || bytes.Compare(last, p.span.Start) < 0 || bytes.Compare(last, p.span.End) >= 0 {

@@ -1,12 +1,12 @@
 package tables
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/base64"
 	"iter"
 	"slices"
 
+	"github.com/locuskv/locus/internal/undolog"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -59,7 +59,7 @@ func (t *Table) GetBy(r txn.Reader, index string, values []any) (found *Row, _ e
 	}
 	err = p.walk(r, 1, func(_ []byte, row *Row) bool {
 		found = row
-		return false
+		return row == nil
 	})
 	if err == nil && found == nil {
 		err = t.Errorf(ErrNotFound, "%s in the index %q", FormatKey(p.equal), index)
@@ -68,7 +68,18 @@ func (t *Table) GetBy(r txn.Reader, index string, values []any) (found *Row, _ e
 }
 
 // List returns a page of the records that a query selects, and the cursor of the next page unless this is the last.
+// In the same transaction, the cursor continues without the writes that were made after the first page.
 func (t *Table) List(r txn.Reader, q Query) (rows []*Row, next string, _ error) {
+	return t.list(r, q, func(row *Row) bool { return row != nil })
+}
+
+// Step is List for a pass in many transactions. The records that it reads but leaves out count toward the limit, so a page
+// that is not the last can be empty.
+func (t *Table) Step(r txn.Reader, q Query) (rows []*Row, next string, _ error) {
+	return t.list(r, q, func(*Row) bool { return true })
+}
+
+func (t *Table) list(r txn.Reader, q Query, counts func(*Row) bool) (rows []*Row, next string, _ error) {
 	if q.Limit = cmp.Or(q.Limit, defaultPageSize); q.Limit > MaxPageSize {
 		return nil, "", t.Errorf(ErrInvalid, "a page has at most %d records", MaxPageSize)
 	}
@@ -76,14 +87,20 @@ func (t *Table) List(r txn.Reader, q Query) (rows []*Row, next string, _ error) 
 	if err != nil {
 		return nil, "", err
 	}
+	p.began = undolog.Of(r).Begin(q.Cursor)
 	var last []byte
-	size := 0
+	count, size := 0, 0
 	err = p.walk(r, q.Limit+1, func(position []byte, row *Row) bool {
-		if len(rows) == q.Limit || t.view == nil && size > pageBytes {
-			next = base64.RawURLEncoding.EncodeToString(slices.Concat(p.digest, last))
+		if !counts(row) {
+			return true
+		}
+		if count == q.Limit || t.view == nil && size > pageBytes {
+			next = p.began.Bind(base64.RawURLEncoding.EncodeToString(slices.Concat(p.digest, last)))
 			return false
 		}
-		rows, last, size = append(rows, row), position, size+len(row.JSON)
+		if count, last = count+1, position; row != nil {
+			rows, size = append(rows, row), size+len(row.JSON)
+		}
 		return true
 	})
 	if err != nil {
@@ -92,15 +109,22 @@ func (t *Table) List(r txn.Reader, q Query) (rows []*Row, next string, _ error) 
 	return rows, next, nil
 }
 
-// Scan yields the records that a query selects. An error ends the sequence. It reads in batches, so a record that the
-// loop's body moves further along the index can be yielded again.
+// Scan yields the records that a query selects. An error ends the sequence. The scan does not see the writes of its
+// loop. If a program's own wrapper of the transaction hides the undo log, the scan still yields no record twice.
 func (t *Table) Scan(r txn.Reader, q Query) iter.Seq2[*Row, error] {
 	return func(yield func(*Row, error) bool) {
 		p, err := t.plan(r, q)
 		if err == nil {
-			n := 0
+			p.began = undolog.Of(r).Begin(q.Cursor)
+			_, writable := r.(txn.Tx)
+			n, seen := 0, make(map[string]bool) // a transaction's limit on reads bounds seen
 			err = p.walk(r, min(cmp.Or(q.Limit, defaultPageSize), MaxPageSize), func(_ []byte, row *Row) bool {
-				n++
+				if row == nil || seen[string(row.key)] {
+					return true
+				}
+				if n++; writable {
+					seen[string(row.key)] = true
+				}
 				return yield(row, nil) && n != q.Limit
 			})
 		}
@@ -134,39 +158,21 @@ func (t *Table) Keys(r txn.Reader, q Query) iter.Seq2[[]byte, error] {
 	}
 }
 
-// walk calls visit with each record of a plan and its key in the plan's span, until visit returns false. It skips index
-// entries that disagree with their records.
-func (p plan) walk(r txn.Reader, batch int, visit func(position []byte, row *Row) bool) error {
-	if p.span.Limit = batch; p.view == nil {
-		p.span.Limit = min(batch, smallBatch)
+// Spans calls visit with spans that contain all keys which the pages of a query can read.
+func (t *Table) Spans(r txn.Reader, q Query, visit func(keyspace string, s txn.Span) error) error {
+	p, err := t.plan(r, q)
+	if err != nil {
+		return err
 	}
-	trusted := p.by == nil || p.opaqueField(p.by.Fields) != ""
-	for more := true; more; {
-		var found []txn.Record
-		var err error
-		if found, p.span, more, err = p.area().page(r, p.span); err != nil {
-			return err
-		}
-		records := found
-		if p.by != nil {
-			if records, err = p.follow(r, found, func([]byte) *index { return p.by }); err != nil {
-				return err
-			}
-		}
-		for i, record := range records {
-			if record.Value == nil {
-				continue
-			}
-			row, err := p.decodeAt(record.Key, record.Value)
-			if err != nil {
-				return err
-			}
-			if (trusted || bytes.Equal(p.storedEntry(row, p.by), found[i].Key)) && !visit(found[i].Key, row) {
-				return nil
-			}
-		}
+	keyspace, key := t.definitionKey()
+	err = visit(keyspace, txn.Prefix(key))
+	if err == nil {
+		err = visit(p.area().keyspace, p.span)
 	}
-	return nil
+	if err == nil && p.by != nil && !p.by.Local {
+		err = visit(t.keyspace, txn.Span{})
+	}
+	return err
 }
 
 // follow reads the record that each entry refers to. Its value is nil if it is missing, or if indexOf returns nil for

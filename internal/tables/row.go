@@ -16,10 +16,25 @@ type Row struct {
 	JSON   []byte
 	Record any    // what View.Decode has made of the JSON; nil without a view
 	key    []byte // the packed primary key
+	spec   *Spec  // the definition under which the row was read
 }
 
 // Key returns the primary key of a row that was read.
 func (r *Row) Key() tuple.Tuple { return unpacked(r.key) }
+
+// Compare compares a field of a row that was read with a JSON value, as an index would. ok is false unless the table
+// declares the field, and both values have its type.
+func (r *Row) Compare(name string, value []byte) (order int, ok bool) {
+	fields := r.spec.Fields()
+	i := slices.IndexFunc(fields, func(f Field) bool { return f.Name == name })
+	at, err := lookup(bytes.TrimSpace(r.JSON), name)
+	if i < 0 || err != nil || at.raw == nil {
+		return 0, false
+	}
+	a, errA := fields[i].decode(at.raw)
+	b, errB := fields[i].decode(value)
+	return bytes.Compare(tuple.MustPack(a), tuple.MustPack(b)), errA == nil && errB == nil
+}
 
 // scope is a table with the definition that applies to one operation.
 type scope struct {
@@ -56,7 +71,9 @@ func (t *Table) pack(r *Row, fields []Field, sparse bool) (packed []byte, omitte
 // row cannot be in the index.
 func (t *Table) entry(r *Row, x *index) ([]byte, error) {
 	values, omitted, err := t.pack(r, x.Fields, x.Sparse)
-	if err != nil {
+	if err != nil && x.State == Building {
+		return nil, fmt.Errorf("%w (unfinished index %q)", err, x.Name)
+	} else if err != nil {
 		return nil, fmt.Errorf("%w (index %q)", err, x.Name)
 	}
 	if omitted {
@@ -189,12 +206,17 @@ func (t *Table) NewRow(record []byte) (*Row, error) {
 }
 
 // checkGiven refuses the records of a caller without a view that would be stored under keys which it does not expect.
+// It can reorder the members of the record.
 func (s scope) checkGiven(r *Row) error {
 	check := func(fields []Field, required bool) error {
 		for _, f := range fields {
 			switch at, _ := lookup(r.JSON, f.Name); { // entriesOf reports the errors
 			case at.ambiguous:
-				return fmt.Errorf("the record has the field %q twice, if case is ignored", f.Name)
+				settled := f.settle(r.JSON)
+				if settled == nil {
+					return fmt.Errorf("the record has the field %q twice, if case is ignored", f.Name)
+				}
+				r.JSON = settled
 			case required && at.raw == nil && f.Missing == Zero:
 				return fmt.Errorf("the record lacks the key field %q", f.Name)
 			}
@@ -212,6 +234,7 @@ func (s scope) checkGiven(r *Row) error {
 func (s scope) decode(value []byte) (*Row, error) {
 	r, err := s.decodeJSON(value)
 	if err == nil {
+		r.spec = &s.spec
 		r.key, _, err = s.pack(r, s.spec.Key, false)
 	}
 	return r, err

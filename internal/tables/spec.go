@@ -29,6 +29,15 @@ type Spec struct {
 	Opaque []string `json:"opaque,omitempty"`
 }
 
+// Fields returns the fields of the key and of the indexes. A field can occur more than once.
+func (s Spec) Fields() []Field {
+	fields := slices.Clone(s.Key)
+	for _, x := range s.Indexes {
+		fields = append(fields, x.Fields...)
+	}
+	return fields
+}
+
 // PerRecord is the TTL of a table whose records expire only if their writer says so.
 const PerRecord = "per-record"
 
@@ -133,6 +142,18 @@ func (t *Table) Validate(s Spec) error {
 	return nil
 }
 
+// ValidateNew refuses new fields that a query would take for elements of an array, such as tags[0]. Existing tables and Go
+// structs can have members with such names.
+func (t *Table) ValidateNew(fields []Field) error {
+	for _, f := range fields {
+		_, subscript, _ := strings.Cut(f.Name, "[")
+		if t.view == nil && strings.HasPrefix(strings.TrimLeft(subscript, "0123456789-*"), "]") {
+			return t.Errorf(ErrInvalid, "the field %q is an element of an array, which a key or an index cannot have; copy it to a field of its own", f.Name)
+		}
+	}
+	return nil
+}
+
 func (s Spec) validate(partitioned bool) error {
 	switch {
 	case len(s.Key) == 0:
@@ -144,7 +165,6 @@ func (s Spec) validate(partitioned bool) error {
 	case !s.Protected && (partitioned || s.TTL != ""):
 		return errors.New("a table with partitions or a time to live must be protected")
 	}
-	fields := slices.Clone(s.Key)
 	for i, x := range s.Indexes {
 		if x.Name == Primary || findIndex(s.Indexes[:i], x.Name) != nil {
 			return fmt.Errorf("the index name %q is empty or used twice", x.Name)
@@ -152,8 +172,8 @@ func (s Spec) validate(partitioned bool) error {
 		if len(x.Fields) == 0 {
 			return fmt.Errorf("index %q: no fields are given", x.Name)
 		}
-		fields = append(fields, x.Fields...)
 	}
+	fields := s.Fields()
 	for i, f := range fields {
 		if f.Type == "" {
 			return fmt.Errorf("the field %q needs a type, as in %q; the types are %s", f.Name, cmp.Or(f.Name, "id")+":string", strings.Join(fieldTypes, ", "))

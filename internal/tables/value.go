@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -20,8 +21,9 @@ import (
 // found is the result of looking for a field in a record.
 type found struct {
 	raw       []byte // nil if the field is missing or null
+	null      bool   // the field is null
 	orphan    bool   // an enclosing object is missing or null
-	ambiguous bool   // several members have its name, if case is ignored
+	ambiguous bool   // several members on the way have the same name, if case is ignored
 }
 
 // lookup finds a field in a valid JSON object. It prefers a member with the exact name to one that differs in case.
@@ -43,11 +45,43 @@ func lookup(object []byte, name string) (f found, _ error) {
 				}
 			}
 		}
-		if f.raw = value; string(value) == "null" {
+		if f.raw, f.null = value, string(value) == "null"; f.null {
 			f.raw = nil
 		}
 	}
 	return f, nil
+}
+
+// settle returns a compact record with an ambiguous field in a form in which encoding/json, which takes the last match,
+// also reads the member with the exact name. It returns nil if no order of the members achieves that.
+func (f Field) settle(record []byte) []byte {
+	parent, name := found{raw: record}, f.Name
+	if dot := strings.LastIndexByte(name, '.'); dot >= 0 {
+		parent, _ = lookup(record, name[:dot])
+		name = name[dot+1:]
+	}
+	if parent.ambiguous { // encoding/json merges such objects
+		return nil
+	}
+	offset := func(part []byte) int { return cap(record) - cap(part) }
+	var others, exact [][]byte
+	start := offset(parent.raw) + len("{")
+	for member, value := range members(parent.raw) {
+		end := offset(value) + len(value)
+		switch {
+		case string(member) != name:
+			others = append(others, record[start:end])
+		case string(value) == "null" && f.Missing != Null: // it would leave the value of the earlier member in place
+			return nil
+		default:
+			exact = append(exact, record[start:end])
+		}
+		start = end + len(",")
+	}
+	if len(exact) != 1 {
+		return nil
+	}
+	return slices.Concat(record[:offset(parent.raw)+len("{")], bytes.Join(append(others, exact...), []byte(",")), record[start-len("}"):])
 }
 
 // members yields the names and values of a valid JSON object.

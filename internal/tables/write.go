@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/locuskv/locus/internal/undolog"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -82,6 +83,7 @@ func (t *Table) Delete(tx txn.Tx, key []any) error {
 	if w.before == nil {
 		return t.Errorf(ErrNotFound, "%s", FormatKey(t.records().logical(w.key)))
 	}
+	undolog.Of(tx).Note(t.keyspace, w.key, w.before)
 	if err := remove(tx, t.keyspace, w.key); err != nil {
 		return err
 	}
@@ -160,6 +162,7 @@ func (w *writer) setKey(r *Row) (err error) {
 
 // finish writes r in place of old, which may be nil.
 func (w *writer) finish(old, r *Row) error {
+	undolog.Of(w.tx).Note(w.keyspace, w.key, w.before)
 	if err := w.replace(w.tx, old, r, w.expiry); err != nil || w.missingCopy == nil || len(w.missingCopy) > maxKeyBytes {
 		return err
 	}
@@ -182,7 +185,11 @@ func (s scope) replace(tx txn.Tx, old, r *Row, expiry txn.Write) error {
 				return err
 			}
 		}
+		if moves && entries[i] != nil {
+			undolog.Of(tx).Note(x.entries.keyspace, entries[i], nil)
+		}
 		if moves && before != nil {
+			undolog.Of(tx).Note(x.entries.keyspace, before, []byte{})
 			writes = append(writes, txn.Write{Keyspace: x.entries.keyspace, Key: before, Delete: true})
 		}
 		if entries[i] != nil && (moves || s.expiring()) { // an entry expires together with its record
@@ -199,6 +206,7 @@ func (s scope) replace(tx txn.Tx, old, r *Row, expiry txn.Write) error {
 func (s scope) removeEntries(tx txn.Tx, r *Row) error {
 	for _, x := range s.live {
 		if entry := s.storedEntry(r, x); entry != nil {
+			undolog.Of(tx).Note(x.entries.keyspace, entry, []byte{})
 			if err := remove(tx, x.entries.keyspace, entry); err != nil {
 				return err
 			}

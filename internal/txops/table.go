@@ -48,44 +48,11 @@ func update(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
 	if err != nil {
 		return nil, err
 	}
-	row, err := t.Update(tx, values(o.Key), func(old *tables.Row) (*tables.Row, error) {
-		merged, err := mergePatch(old.JSON, patch.JSON, 0)
-		if err != nil {
-			return nil, err
-		}
-		return t.NewRow(merged)
-	})
+	row, err := t.Patch(tx, values(o.Key), patch)
 	if err != nil {
 		return nil, err
 	}
 	return row.JSON, nil
-}
-
-// maxPatchDepth bounds the work of mergePatch, which decodes a nested object again at each level.
-const maxPatchDepth = 32
-
-// mergePatch applies a compact JSON merge patch (RFC 7386). Numbers keep their text.
-func mergePatch(target, patch json.RawMessage, depth int) (json.RawMessage, error) {
-	var changes, members map[string]json.RawMessage
-	if patch[0] != '{' {
-		return patch, nil
-	}
-	if json.Unmarshal(patch, &changes) != nil || depth == maxPatchDepth {
-		return nil, invalid(`the field "set" has more than %d levels of objects`, maxPatchDepth)
-	}
-	if json.Unmarshal(target, &members) != nil || members == nil { // the patch replaces what is not an object
-		members = make(map[string]json.RawMessage)
-	}
-	for name, change := range changes {
-		merged, err := mergePatch(members[name], change, depth+1)
-		if err != nil {
-			return nil, err
-		}
-		if members[name] = merged; string(change) == "null" {
-			delete(members, name)
-		}
-	}
-	return Marshal(members)
 }
 
 // Marshal is json.Marshal without the escapes for HTML, which would change the text of records.
@@ -113,6 +80,15 @@ func get(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
 		return nil, err
 	}
 	return row.JSON, nil
+}
+
+// Row returns the record of a table.get that has found one.
+func (o *Op) Row(tx txn.Tx) (*tables.Row, error) {
+	t, err := tables.Open(o.Table)
+	if err != nil {
+		return nil, err
+	}
+	return t.GetBy(tx, o.Index, values(o.Key))
 }
 
 // Page is the result of table.list.

@@ -27,10 +27,10 @@ func (d *Door) handleTables() {
 	})
 	d.handle(path+"/indexes/{index}", map[string]operation{http.MethodPut: on(changeTable(addIndex)), http.MethodDelete: on(changeTable(dropIndex))})
 	d.handle(path+"/records", map[string]operation{
-		http.MethodGet: d.onTableAt(listRecords), http.MethodPost: on(writeRecords("table.insert")), http.MethodPut: on(writeRecords("table.put")),
+		http.MethodGet: d.onTableAt(selectionOf, listRecords), http.MethodPost: on(writeRecords("table.insert")), http.MethodPut: on(writeRecords("table.put")),
 	})
 	d.handle(path+"/record", map[string]operation{
-		http.MethodGet: d.onTableAt(getRecord), http.MethodPatch: on(updateRecord), http.MethodDelete: on(deleteRecord),
+		http.MethodGet: d.onTableAt(lookupOf, getRecord), http.MethodPatch: on(updateRecord), http.MethodDelete: on(deleteRecord),
 	})
 	d.handle(path+"/check", map[string]operation{http.MethodPost: on(surveyTable((*tables.Table).Check))})
 	d.handle(path+"/repair", map[string]operation{http.MethodPost: on(surveyTable((*tables.Table).Repair))})
@@ -42,6 +42,8 @@ type tableRequest struct {
 	db    *client.DB
 	table *tables.Table
 	body  []byte
+	// warnings receives those about a change of the definition.
+	warnings *[]string
 }
 
 // tableOperation takes the parameters of a request, and returns its work. A nil answer stands for the status 204.
@@ -63,7 +65,7 @@ func (d *Door) onTable(parse tableOperation) operation {
 		if err != nil {
 			return err
 		}
-		answer, err := work(r.Context(), tableRequest{r, db, t, body})
+		answer, err := work(r.Context(), tableRequest{r, db, t, body, new([]string)})
 		if err != nil || answer == nil {
 			return noContent(w, txops.Refuse(tableclient.Explain(t, err)))
 		}
@@ -73,12 +75,21 @@ func (d *Door) onTable(parse tableOperation) operation {
 }
 
 // onTableAt is onTable for a read, which takes the parameters at and snapshot.
-func (d *Door) onTableAt(parse func(*parameters, client.Timestamp) func(context.Context, tableRequest) (any, error)) operation {
+func (d *Door) onTableAt(parse func(*parameters) tables.Query, read func(context.Context, tableRequest, tables.Query, client.Timestamp) (any, error)) operation {
 	return func(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 		return d.onTable(func(p *parameters) func(context.Context, tableRequest) (any, error) {
-			return parse(p, snapshotOf(w, p, timeOf(r.Context(), db, p, "at"), func() (client.Timestamp, error) {
-				return db.View(r.Context(), func(*client.ReadTx) error { return nil })
-			}))
+			q, at, snapshot := parse(p), timeOf(r.Context(), db, p, "at"), p.flag("snapshot")
+			return func(ctx context.Context, r tableRequest) (_ any, err error) {
+				if snapshot && at == 0 {
+					if at, err = tableclient.Fresh(ctx, db, r.table, q); err != nil {
+						return nil, err
+					}
+				}
+				if snapshot {
+					setTimestamp(w, at)
+				}
+				return read(ctx, r, q, at)
+			}
 		})(db, w, r)
 	}
 }
@@ -121,7 +132,11 @@ func changeTable(change func(context.Context, tableRequest) error) tableOperatio
 					return nil, err
 				}
 			}
-			return tableclient.Describe(ctx, r.db, r.table)
+			s, err := tableclient.Describe(ctx, r.db, r.table)
+			return struct {
+				tables.Spec
+				Warnings []string `json:"warnings,omitempty"`
+			}{s, *r.warnings}, err
 		}
 	}
 }
@@ -163,7 +178,8 @@ func defineTable(ctx context.Context, r tableRequest) error {
 	if err != nil {
 		return err
 	}
-	return tableclient.Define(ctx, r.db, tableclient.Runner(r.db), r.table, s)
+	*r.warnings, err = tableclient.Define(ctx, r.db, tableclient.Runner(r.db), r.table, s)
+	return err
 }
 
 func alterTable(ctx context.Context, r tableRequest) error {
@@ -193,7 +209,14 @@ func addIndex(ctx context.Context, r tableRequest) error {
 		return err
 	}
 	x.Name = r.PathValue("index")
-	return r.table.AddIndex(ctx, tableclient.Runner(r.db), x)
+	s, err := tableclient.Describe(ctx, r.db, r.table)
+	if err == nil {
+		err = r.table.AddIndex(ctx, tableclient.Runner(r.db), x)
+	}
+	if err == nil {
+		*r.warnings, err = r.table.Warnings(ctx, tableclient.Runner(r.db), s.Key, x)
+	}
+	return err
 }
 
 func dropIndex(ctx context.Context, r tableRequest) error {
@@ -208,7 +231,7 @@ func (d *Door) dropTable(db *client.DB, w http.ResponseWriter, r *http.Request) 
 	return noContent(w, txops.Refuse(finishOnce(r.Context(), db, name, func(ctx context.Context) error { return tableclient.DropNamed(ctx, db, name) })))
 }
 
-func listRecords(p *parameters, at client.Timestamp) func(context.Context, tableRequest) (any, error) {
+func selectionOf(p *parameters) tables.Query {
 	bound := func(name string) any {
 		if value, given := p.text(name); given {
 			return value
@@ -221,22 +244,25 @@ func listRecords(p *parameters, at client.Timestamp) func(context.Context, table
 	}
 	q.Index, _ = p.text("index")
 	q.Cursor, _ = p.text("cursor")
-	return func(ctx context.Context, r tableRequest) (page any, _ error) {
-		err := tableclient.View(ctx, r.db, at, func(reader txn.Reader) (err error) {
-			page, err = txops.List(reader, r.table, q)
-			return err
-		})
-		return page, err
-	}
+	return q
 }
 
-func getRecord(p *parameters, at client.Timestamp) func(context.Context, tableRequest) (any, error) {
-	key := p.all("key")
+func listRecords(ctx context.Context, r tableRequest, q tables.Query, at client.Timestamp) (page any, _ error) {
+	err := tableclient.View(ctx, r.db, at, func(reader txn.Reader) (err error) {
+		page, err = txops.List(reader, r.table, q)
+		return err
+	})
+	return page, err
+}
+
+func lookupOf(p *parameters) tables.Query {
 	index, _ := p.text("index")
-	return func(ctx context.Context, r tableRequest) (any, error) {
-		record, err := tableclient.GetAt(ctx, r.db, at, r.table, index, key)
-		return json.RawMessage(record), err
-	}
+	return tables.Query{Index: index, Equal: p.all("key")}
+}
+
+func getRecord(ctx context.Context, r tableRequest, q tables.Query, at client.Timestamp) (any, error) {
+	record, err := tableclient.GetAt(ctx, r.db, at, r.table, q.Index, q.Equal)
+	return json.RawMessage(record), err
 }
 
 func writeRecords(op string) tableOperation {

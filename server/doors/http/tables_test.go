@@ -3,12 +3,16 @@ package httpdoor_test
 import (
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/locustest"
 )
 
 func TestTables(t *testing.T) {
@@ -129,6 +133,50 @@ func TestReadsAtAnEarlierTime(t *testing.T) {
 			require.Contains(t, at(200, "-10s"), "before", request)
 			require.Contains(t, at(410, "-1d"), "the oldest timestamp that can be read", request)
 			require.Contains(t, at(400, "soon"), "expected a timestamp", request)
+		}
+	})
+}
+
+func TestTableConditionsUseDeclaredTypes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		const definition = `{"key":["id:integer"],"indexes":[{"name":"x","fields":["at:time"],"sparse":true}]}`
+		require.Contains(t, node.expect(t, 200, "PUT /v1/tables/t", definition), `"warnings":["the sparse index`)
+		node.expect(t, 204, "POST /v1/tables/t/records", `{"id":1,"At":"2026-03-10T14:00:00+02:00"}`)
+		for at, want := range map[string]string{"12": `"succeeded":true`, "14": `"succeeded":false`} {
+			body := `{"if":[{"table":"t","key":[1],"field":"at","equals":"2026-03-10T` + at + `:00:00Z"}]}`
+			require.Contains(t, node.expect(t, 200, "POST /v1/txn", body), want)
+		}
+	})
+}
+
+func TestATableSnapshotNeedsOnlyItsRanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := locustest.New(t, locustest.Nodes(3))
+		node, names := firstNode(t, c), []string{"seats", "box:seats"}
+		for _, name := range names {
+			node.expect(t, 200, "PUT /v1/tables/"+name, `{"key":["hall:string"],"indexes":[{"name":"x","fields":["n:integer"]}]}`)
+		}
+		require.NoError(t, c.DB.CreateKeyspace(t.Context(), "far", client.KeyspaceOptions{Replicas: 1}))
+		var replicas []client.ReplicaInfo
+		require.Eventually(t, func() bool {
+			ranges, err := c.DB.Keyspace("far").Ranges(t.Context())
+			if err == nil {
+				replicas = ranges[0].Replicas
+			}
+			return len(replicas) == 1
+		}, time.Minute, time.Second)
+		require.NoError(t, c.WaitHealthy(t.Context()))
+		lost := slices.IndexFunc(c.Nodes, func(n *locustest.Node) bool { return client.StoreID(n.StoreID()) == replicas[0].Store })
+		c.Nodes[lost].Crash()
+
+		survivor := c.Nodes[(lost+1)%3].HTTPAddr()
+		for _, name := range names {
+			const record = `{"hall":"a","n":1}`
+			require.Equal(t, 204, node.ask(t, survivor, "POST /v1/tables/"+name+"/records", record).code)
+			for _, read := range []string{"records?", "records?index=x&", "record?key=a&"} {
+				require.Contains(t, node.ask(t, survivor, "GET /v1/tables/"+name+"/"+read+"snapshot=true", "").body, record)
+			}
 		}
 	})
 }

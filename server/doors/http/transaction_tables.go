@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/fulltx"
 	"github.com/locuskv/locus/internal/tableclient"
 	"github.com/locuskv/locus/internal/tables"
 	"github.com/locuskv/locus/internal/txops"
@@ -55,7 +56,8 @@ func (t *typedOp) locate(err error) error {
 }
 
 func (t *typedOp) run(tx *client.Tx, read *reads) ([]byte, error) {
-	result, err := t.Run(tx.Portable())
+	// The wrapper hides the undo log. A client's dry runs leave out its earlier reads, so no result may depend on them.
+	result, err := t.Run(struct{ fulltx.Tx }{fulltx.Of(tx.Portable())})
 	if err != nil {
 		return nil, t.locate(err)
 	}
@@ -83,8 +85,15 @@ func recordTestOf(o *object) check {
 	get := typedOpOf(o, txops.Op{Op: "table.get"})
 	return func(_ context.Context, tx *client.Tx, read *reads) (bool, error) {
 		record, err := get.run(tx, read)
-		if err != nil || byExistence {
-			return exists == (string(record) != "null"), err
+		if found := string(record) != "null"; err != nil || byExistence || !found {
+			return byExistence && exists == found, err
+		}
+		row, err := get.Row(tx.Portable())
+		if err != nil {
+			return false, err
+		}
+		if order, declared := row.Compare(field, want); declared {
+			return holds[1+order], nil
 		}
 		for name := range strings.SplitSeq(field, ".") {
 			var fields map[string]json.RawMessage

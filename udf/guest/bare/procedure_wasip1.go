@@ -10,6 +10,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/locuskv/locus/internal/undolog"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
@@ -45,9 +46,15 @@ func hostTxSend(keyspace string, key unsafe.Pointer, keyLen int32, function stri
 //
 // NB: only HandleProcedure may refer to it. The linker then omits its imports from other modules, which older nodes accept.
 // It also omits each method that no code calls, so nothing in the SDK may call those of txn.Writer or txn.Sender.
-type wasmTx struct{ call *Tx }
+type wasmTx struct {
+	call *Tx
+	undo *undolog.Log
+}
 
-func importedTx(call *Tx) txn.Tx { return wasmTx{call} }
+func importedTx(call *Tx) txn.Tx { return wasmTx{call, new(undolog.Log)} }
+
+// UndoLog lets the scans of tables ignore the writes of their loops.
+func (t wasmTx) UndoLog() *undolog.Log { return t.undo }
 
 func (t wasmTx) Get(keyspace string, key []byte) ([]byte, bool, error) {
 	return t.get(keyspace, key, 0)

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/locuskv/locus/internal/undolog"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
@@ -36,6 +37,7 @@ type Txn struct {
 	// Protected has the keyspaces that accept only the writes of tables.
 	Protected map[string]bool
 	failed    error
+	undo      undolog.Log
 }
 
 // ID identifies a record.
@@ -45,6 +47,9 @@ type ID struct{ Keyspace, Key string }
 func (k Keyspaces) Begin() *Txn {
 	return &Txn{data: k, Writes: make(map[string]map[string][]byte), TTL: make(map[ID]time.Duration), Now: time.Now()}
 }
+
+// UndoLog lets the scans of tables ignore the writes of their loops.
+func (t *Txn) UndoLog() *undolog.Log { return &t.undo }
 
 // Commit applies the writes, unless an operation has failed.
 func (t *Txn) Commit() error {

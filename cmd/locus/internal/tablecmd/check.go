@@ -21,11 +21,20 @@ func checkCommand(env *cli.Env, verb, short string, survey func(*tables.Table, c
 		Long: short + ". The table can be in use. Each problem is printed on one line; if check finds any,\n" +
 			"its exit status is 1. Run check first: repair moves every record that does not fit the definition to the quarantine.",
 		RunE: env.WithoutDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, _ []string) error {
+			s, err := tableclient.Describe(ctx, db, t)
+			if err != nil {
+				return err
+			}
+			warnings, err := t.Warnings(ctx, tableclient.Runner(db), s.Key, s.Indexes...)
+			if err != nil {
+				return err
+			}
+			warn(env, warnings)
 			run, done := counting(env, db, "checking")
 			defer done()
 			var failed error
 			problems, quarantined := 0, 0
-			err := survey(t, ctx, run, func(p tables.Problem) {
+			err = survey(t, ctx, run, func(p tables.Problem) {
 				if problems++; p.Quarantined {
 					quarantined++
 				}

@@ -20,7 +20,8 @@ const (
 	indexHelp = `An index is NAME=FIELD,... and may end with ",unique" and ",sparse". A field is NAME:TYPE, or only the name of a field of
 the key; a nested one is written address.city. The types are string, integer, float64, float32, bool, time, uuid and
 bytes. A missing field counts as the zero value, or as null if its type ends with "?". With "??", it is null only if the
-object around it is missing, like a Go field behind a pointer. A sparse index leaves records with a missing field out.`
+object around it is missing, like a Go field behind a pointer. A sparse index leaves out the records in which a field
+is missing or null and, unless the type ends with "?", those in which it is zero.`
 	ttlHelp = `the time to live that each write gives a record, or "per-record" to let only writes with --ttl do that`
 )
 
@@ -81,7 +82,7 @@ func createCommand(env *cli.Env) *cobra.Command {
 			"A name such as box:seats creates a partitioned table: all tables of box keep the records with the same first key field\n" +
 			"in one range, together with the indexes that begin with that field.\n\n" + indexHelp,
 		Example: "  locus table create people --key id:integer --index by-email=email:string,unique\n" +
-			"  locus table create box:seats --key tenant:string,seat:string --index by-buyer=tenant,buyer:string,sparse\n" +
+			"  locus table create box:seats --key tenant:string,seat:string --index 'by-buyer=tenant,buyer:string?,sparse'\n" +
 			"  locus table create people --file people.json",
 	}
 	c.Flags().StringSliceVar(&f.key, "key", nil, "the fields of the primary key: NAME:TYPE,...")
@@ -101,14 +102,22 @@ func createCommand(env *cli.Env) *cobra.Command {
 		return onTable(func(ctx context.Context, db *client.DB, t *tables.Table, _ []string) error {
 			run, done := counting(env, db, "indexing")
 			defer done()
-			if err := tableclient.Define(ctx, db, run, t, s); err != nil {
+			warnings, err := tableclient.Define(ctx, db, run, t, s)
+			if err != nil {
 				return err
 			}
 			done()
+			warn(env, warnings)
 			return show(ctx, env, db, t)
 		})(args)
 	})
 	return c
+}
+
+func warn(env *cli.Env, warnings []string) {
+	for _, w := range warnings {
+		fmt.Fprintln(env.Err, "warning:", w)
+	}
 }
 
 // counting returns a runner that shows how many transactions and snapshots it has run, until done is called.
@@ -129,7 +138,8 @@ func counting(env *cli.Env, db *client.DB, what string) (_ tables.Runner, done f
 func addIndexCommand(env *cli.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "add-index TABLE INDEX=FIELD,...", Short: "Add an index to a table that is in use", Args: cli.ExactArgs(2),
-		Long:    "Add an index, and wait until it has all records. After an error, run the command again to continue.\n\n" + indexHelp,
+		Long: "Add an index, and wait until it has all records. If a record does not fit, the index is removed. After any other\n" +
+			"error, run the command again to continue.\n\n" + indexHelp,
 		Example: "  locus table add-index people 'by-city=address.city:string?,id'",
 		RunE: env.WithoutDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
 			s, err := tableclient.Describe(ctx, db, t)
@@ -149,7 +159,12 @@ func addIndexCommand(env *cli.Env) *cobra.Command {
 			if err := t.AddIndex(ctx, run, x); err != nil {
 				return err
 			}
+			warnings, err := t.Warnings(ctx, run, s.Key, x)
+			if err != nil {
+				return err
+			}
 			done()
+			warn(env, warnings)
 			return show(ctx, env, db, t)
 		})),
 	}
