@@ -11,19 +11,6 @@ import (
 	"github.com/locuskv/locus/tuple"
 )
 
-// Fields returns the fields of the key and of all indexes, each once.
-func (s Spec) Fields() []Field {
-	fields := slices.Clone(s.Key)
-	for _, x := range s.Indexes {
-		for _, f := range x.Fields {
-			if !slices.Contains(fields, f) {
-				fields = append(fields, f)
-			}
-		}
-	}
-	return fields
-}
-
 // IsSet reports whether the field has a value other than null in a compact record.
 func (f Field) IsSet(record []byte) bool {
 	at, err := lookup(record, f.Name)

@@ -29,11 +29,15 @@ type Spec struct {
 	Opaque []string `json:"opaque,omitempty"`
 }
 
-// Fields returns the fields of the key and of the indexes. A field can occur more than once.
+// Fields returns the fields of the key and of all indexes, each once.
 func (s Spec) Fields() []Field {
 	fields := slices.Clone(s.Key)
 	for _, x := range s.Indexes {
-		fields = append(fields, x.Fields...)
+		for _, f := range x.Fields {
+			if !slices.Contains(fields, f) {
+				fields = append(fields, f)
+			}
+		}
 	}
 	return fields
 }
