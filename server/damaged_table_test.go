@@ -2,6 +2,8 @@ package server
 
 import (
 	"bytes"
+	"encoding/binary"
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -10,8 +12,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/examples/functions"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/udf"
 )
 
 // flipInTable flips a bit among the records of a checkedCluster in a node's only table, and returns the table's path.
@@ -90,4 +94,72 @@ func TestADamagedTableStopsItsNode(t *testing.T) {
 			})
 		})
 	}
+}
+
+// zeroFilterSector zeroes a sector of the Bloom filter in a node's newest table, and returns the table's path.
+func zeroFilterSector(t *testing.T, n *Node) string {
+	tables, err := filepath.Glob(filepath.Join(n.o.Data, datadir.EngineDir, "*.sst"))
+	require.NoError(t, err)
+	table := tables[len(tables)-1]
+	content, err := os.ReadFile(table)
+	require.NoError(t, err)
+	before := func(end int) int { return end - 4 - int(binary.BigEndian.Uint32(content[end-4:])) }
+	f, err := os.OpenFile(table, os.O_WRONLY, 0)
+	require.NoError(t, err)
+	const root = 80 // the bytes of the index that precede the filter, at most
+	_, err = f.WriteAt(make([]byte, 512), int64(before(before(len(content)))+root))
+	require.NoError(t, err)
+	require.NoError(t, f.Close())
+	return table
+}
+
+// A damaged Bloom filter hides the newer of two tables. Unless gets notice that, a counter adds to its outdated value,
+// and all replicas store the wrong sum.
+func TestAFunctionStoresNothingFromADamagedTable(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		registry, err := udf.NewRegistry(functions.All()...)
+		require.NoError(t, err)
+		nodes, ctx := startCluster(t, 3, func(o *Options) { o.Functions = registry }).nodes(), t.Context()
+		db, n := openClient(t, nodes), nodes[2]
+		ks := db.Keyspace("default")
+		key := func(i int) []byte { return fmt.Appendf(nil, "k%04d", i) }
+		lead := func() bool {
+			ranges, err := ks.Ranges(ctx)
+			return err == nil && db.TransferRange(ctx, ranges[0].ID, client.StoreID(n.StoreID())) == nil
+		}
+		o := testOptions(t, n.o.Data, nodes[0].Addr())
+		o.Functions = registry
+		listenAt(&o, n.Addr())
+		for _, value := range []string{"100", "200"} {
+			eventually(t, "the node has the lease", lead)
+			w := ks.BulkWriter(ctx, client.BulkOptions{})
+			for i := range 2000 {
+				require.NoError(t, w.Put(key(i), []byte(value)))
+			}
+			require.NoError(t, w.Close())
+			stopNode(t, n) // flushes the memtable
+			n, err = Start(onHost(ctx, t, o), o)
+			require.NoError(t, err)
+		}
+		defer func() { require.ErrorIs(t, n.Stop(ctx), engine.ErrCorrupt) }()
+		eventually(t, "the node has the lease", lead)
+
+		table, calls := zeroFilterSector(t, n), 0
+		eventually(t, "the node has failed", func() bool {
+			if n.failure() == nil && lead() { // balancing may have moved the lease
+				sum, err := client.NewFunc[int64, int64]("counter").Call(ctx, ks.Key(key(calls)), 1)
+				require.NoError(t, err)
+				require.EqualValues(t, 201, sum)
+				calls++
+			}
+			return n.failure() != nil
+		})
+		require.ErrorContains(t, n.Wait(), table)
+		for i := range calls {
+			item, err := ks.Get(ctx, key(i))
+			require.NoError(t, err)
+			require.Equal(t, "201", string(item.Value))
+		}
+	})
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/machine"
+	"github.com/locuskv/locus/raftstore/engine/internal/lsm"
 	"github.com/locuskv/locus/raftstore/engine/internal/scrub"
 )
 
@@ -171,54 +172,14 @@ func (b *Badger) Get(key []byte, seq ids.Seq) ([]byte, ids.Seq, bool, error) {
 	if len(key) == 0 {
 		return nil, 0, false, nil
 	}
-	p, err := b.get(key, seq)
+	e, damaged, err := b.tables.pacer.tree.Get(key, uint64(seq))
 	if err != nil {
-		return nil, 0, false, fmt.Errorf("engine: get %q at sequence %d: %w", key, seq, err)
+		return nil, 0, false, fmt.Errorf("engine: get %q at sequence %d: %w", key, seq, b.damage.failRead(damaged, err))
 	}
-	return p.value, p.version, p.version != 0 && !p.deleted, nil
-}
-
-func (b *Badger) get(key []byte, seq ids.Seq) (p point, err error) {
-	guard, err := b.guardRead()
-	if err != nil {
-		return point{}, err
+	if e.Version == 0 || e.Meta&lsm.MetaDeleted != 0 {
+		return nil, ids.Seq(e.Version), false, nil
 	}
-	defer guard.finish(&key, &err)
-	txn := b.db.NewTransactionAt(uint64(seq), false)
-	defer txn.Discard()
-	return lookup(txn, key)
-}
-
-// point is one version of a key; version 0 means that there is none.
-type point struct {
-	value   []byte
-	version ids.Seq
-	deleted bool
-}
-
-// lookup finds the newest version of a key at or below the transaction's sequence. Badger's Get hides tombstones, so
-// their version is read by an iterator over the key alone. For keys that never existed that is cheap, because of the
-// tables' Bloom filters.
-func lookup(txn *badger.Txn, key []byte) (point, error) {
-	item, err := txn.Get(key)
-	if err == nil {
-		value, err := item.ValueCopy(nil)
-		return point{value: nonNil(value), version: ids.Seq(item.Version())}, err
-	}
-	if !errors.Is(err, badger.ErrKeyNotFound) {
-		return point{}, err
-	}
-	it := txn.NewKeyIterator(key, badger.IteratorOptions{})
-	defer it.Close()
-	if it.Rewind(); !it.Valid() {
-		return point{}, nil
-	}
-	item = it.Item()
-	if item.IsDeletedOrExpired() {
-		return point{version: ids.Seq(item.Version()), deleted: true}, nil
-	}
-	value, err := item.ValueCopy(nil)
-	return point{value: nonNil(value), version: ids.Seq(item.Version())}, err
+	return e.Value, ids.Seq(e.Version), true, nil
 }
 
 func nonNil(b []byte) []byte {
@@ -228,9 +189,16 @@ func nonNil(b []byte) []byte {
 	return b
 }
 
+// readable returns an error if seq is discarded, or the engine is damaged or closed.
 func (b *Badger) readable(seq ids.Seq) error {
 	if d := ids.Seq(b.discard.Load()); seq < d {
 		return &DiscardedError{Seq: seq, Discard: d}
+	}
+	if err := b.damage.err(); err != nil {
+		return err
+	}
+	if b.db.IsClosed() {
+		return fmt.Errorf("engine: read: %w", badger.ErrDBClosed)
 	}
 	return nil
 }
@@ -261,7 +229,7 @@ func (b *Badger) Sync() error {
 		return err
 	}
 	if err := b.synced.sync(b.syncFiles); err != nil {
-		return fmt.Errorf("engine: sync: %w", err)
+		return fmt.Errorf("engine: sync: %w", b.damage.report(err))
 	}
 	return b.log.failure()
 }
@@ -351,7 +319,7 @@ func (b *Badger) Close() error {
 		err = failed
 	}
 	if err == nil {
-		err = b.synced.close()
+		err = b.damage.report(b.synced.close())
 	}
 	if released := b.lock.release(); err == nil {
 		err = released

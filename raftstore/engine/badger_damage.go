@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 
 	"github.com/locuskv/locus/internal/vfs"
-	"github.com/locuskv/locus/raftstore/engine/internal/mismatch"
 	"github.com/locuskv/locus/raftstore/engine/internal/tablefile"
 )
 
@@ -26,6 +25,19 @@ func (b *Badger) Failed() <-chan struct{} { return b.log.failed }
 func (b *Badger) Err() error { return b.log.failure() }
 
 // damageState stops an engine at the first damage that a read, a compaction or the scrub finds.
+//
+// Rule E9: No operation succeeds over damaged bytes of a table.
+// Gets and iterators read tables only through tablefile.Cursor and tablefile.Filter, which verify what they rely on each
+// time. A compaction verifies its inputs after it has read them and before it commits. The first corruption is recorded
+// and stops the node.
+//
+// Without it: a read skips a table and returns an outdated version, a function stores what it computes from that on all
+// replicas, and a compaction makes the loss permanent.
+//
+// Also enforced in badger_guard.go.
+//
+// Tests: TestNoReadIsWrongOverDamage, TestNoCompactionIsWrongOverDamage, TestDamageStopsOnlyItsOwnEngine in
+// raftstore/engine; TestADamagedTableStopsItsNode, TestAFunctionStoresNothingFromADamagedTable in server.
 type damageState struct {
 	dir      string
 	log      *badgerLogger
@@ -53,15 +65,19 @@ func (d *damageState) report(err error) error {
 			}
 			failure := &BackgroundError{Err: damage}
 			d.found.Store(failure)
-			mismatch.Alert()
 			d.log.fail(failure)
 		})
 	}
 	return err
 }
 
-// locate stops the engine after Badger has met a bad block. Badger does not say where, so the suspects are verified in
-// their order. Other reads go on meanwhile, which is safe because each of them is guarded itself.
+// failRead stops the engine after a read has met damage in a table.
+func (d *damageState) failRead(table uint64, err error) error {
+	return d.locate(fmt.Sprintf("a read met a damaged table (%v)", err), []uint64{table})
+}
+
+// locate stops the engine after a sign of damage, and verifies the suspects in their order to say where it is. Other
+// reads go on meanwhile, which is safe because each of them verifies what it uses.
 func (d *damageState) locate(symptom string, suspects []uint64) error {
 	d.locating.Lock()
 	defer d.locating.Unlock()

@@ -47,31 +47,40 @@ type twoTables struct {
 // blockSpan has the offsets of a block. The checksum covers start to trailer, and lies behind that with its length.
 type blockSpan struct{ start, trailer, end int }
 
-const twoTablesKeys = 200
+const twoTablesKeys = 400
 
 func twoTablesKey(i int) string { return fmt.Sprintf("k%03d", i) }
 
 func twoTablesValue(i int, seq ids.Seq) string { return fmt.Sprintf("%050d%050d", i, seq) }
 
 func newTwoTables(t *testing.T) *twoTables {
-	return writeTwoTables(t, func(e *engine.Badger, seq ids.Seq) {
-		var ops []engine.Op
-		for i := range twoTablesKeys {
-			ops = append(ops, put(twoTablesKey(i), twoTablesValue(i, seq)))
-		}
-		apply(t, e, seq, ops...)
-	})
+	return writeTwoTables(t, func(e *engine.Badger, seq ids.Seq) { fillTwoTables(t, e, seq) })
+}
+
+func fillTwoTables(t *testing.T, e *engine.Badger, seq ids.Seq) {
+	var ops []engine.Op
+	for i := range twoTablesKeys {
+		ops = append(ops, put(twoTablesKey(i), twoTablesValue(i, seq)))
+	}
+	apply(t, e, seq, ops...)
 }
 
 // writeTwoTables calls fill for the contents of tables 1 and 2.
 func writeTwoTables(t *testing.T, fill func(e *engine.Badger, table ids.Seq)) *twoTables {
-	s := &twoTables{dir: t.TempDir()}
+	dir := t.TempDir()
 	for table := ids.Seq(1); table <= 2; table++ {
-		e := openSmall(t, s.dir)
+		e := openSmall(t, dir)
 		fill(e, table)
 		require.NoError(t, e.Close())
 	}
-	s.newer = filepath.Join(s.dir, "000002.sst")
+	return describeTables(t, dir)
+}
+
+// describeTables finds the parts of the newest table.
+func describeTables(t *testing.T, dir string) *twoTables {
+	tables, err := filepath.Glob(filepath.Join(dir, "*.sst"))
+	require.NoError(t, err)
+	s := &twoTables{dir: dir, newer: slices.Max(tables)}
 	b, err := os.ReadFile(s.newer)
 	require.NoError(t, err)
 	before := func(end int) int { return end - 4 - int(binary.BigEndian.Uint32(b[end-4:])) }
@@ -150,7 +159,9 @@ var readsOfTwoTables = []func(*engine.Badger) error{
 		}
 		return err
 	},
-	func(e *engine.Badger) error { _, _, err := e.CountRaw(keys.Span{}); return err },
+	func(e *engine.Badger) error {
+		return walkTwoTables(e, true, func(it engine.Iterator) { it.Seek(it.Key()) })
+	},
 }
 
 func walkTwoTables(e *engine.Badger, reverse bool, move func(engine.Iterator)) error {
@@ -165,6 +176,9 @@ func walkTwoTables(e *engine.Badger, reverse bool, move func(engine.Iterator)) e
 			return fmt.Errorf("scan at key %d: %q", i, it.Value())
 		}
 		move(it)
+	}
+	if it.Err() == nil && 0 <= i && i < twoTablesKeys {
+		return fmt.Errorf("the scan ends before key %d", i)
 	}
 	return it.Err()
 }
@@ -182,14 +196,13 @@ func TestNoReadSucceedsOverAFlippedBit(t *testing.T) {
 		damage := s.whileFlipped(t, bit, readsOfTwoTables[i%len(readsOfTwoTables)])
 		require.EqualValues(t, block.start, damage.Offset)
 	}
+	_ = s.whileFlipped(t, 8*s.blocks[1].start, func(e *engine.Badger) error { _, _, err := e.CountRaw(keys.Span{}); return err })
 }
 
 func TestScrubFindsFlippedBits(t *testing.T) {
 	t.Parallel()
 	s, rng := newTwoTables(t), rand.New(rand.NewSource(2))
-	// The root of the index is left to package tablefile's test: Badger reads it in the background, and may panic.
-	const root = 64
-	for _, part := range [][2]int{{0, s.index}, {s.blocks[1].trailer, s.blocks[1].end}, {s.index + root, s.size}, {s.size - 14, s.size}} {
+	for _, part := range [][2]int{{0, s.index}, {s.blocks[1].trailer, s.blocks[1].end}, {s.index, s.size}, {s.size - 14, s.size}} {
 		for range 10 {
 			_ = s.whileFlipped(t, 8*part[0]+rng.Intn(8*(part[1]-part[0])), func(e *engine.Badger) error { return e.Scrub(t) })
 		}
@@ -379,7 +392,7 @@ func TestOpenNamesTheDamagedLogOfAFullMemtable(t *testing.T) {
 		killed := copyDir(t, dir)
 		log := filepath.Join(killed, "00001.mem")
 		if !c.flushed {
-			require.NoError(t, os.WriteFile(filepath.Join(killed, "MANIFEST"), unflushed, 0o600))
+			engine.RewindManifest(t, killed, unflushed)
 		}
 		if c.flipped {
 			flipBit(t, log, 8*logEnd(t, log)-1)
@@ -393,7 +406,7 @@ func TestOpenNamesTheDamagedLogOfAFullMemtable(t *testing.T) {
 		require.NoError(t, reopened.Close())
 	}
 	emptied := copyDir(t, dir)
-	require.NoError(t, os.WriteFile(filepath.Join(emptied, "MANIFEST"), unflushed, 0o600))
+	engine.RewindManifest(t, emptied, unflushed)
 	require.NoError(t, os.Truncate(filepath.Join(emptied, "00001.mem"), 0))
 	requireRefused(t, smallBadger(emptied), filepath.Join(emptied, "00001.mem"))
 	pin.Close()

@@ -1,103 +1,23 @@
 package engine
 
 import (
-	"bytes"
-	"cmp"
 	"fmt"
-	"runtime/debug"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
-
-	"github.com/dgraph-io/badger/v4"
-	"github.com/dgraph-io/badger/v4/y"
 
 	"github.com/locuskv/locus/raftstore/engine/internal/lsm"
 	"github.com/locuskv/locus/raftstore/engine/internal/mismatch"
 	"github.com/locuskv/locus/raftstore/engine/internal/tablefile"
 )
 
-// readGuard keeps a read from succeeding over a bad block. The reader calls check after Badger has moved and before it
-// hands out the result, on the same goroutine.
+// compactionGuard keeps a compaction from committing over damage, which would drop records and delete the evidence (rule
+// E9). Badger trusts the index, skips a block with a damaged trailer, and goes on using a block long after it has
+// compared the checksum. So the guard verifies the inputs, through the page cache that the compaction reads, after the
+// compaction's last read. It also verifies them at its first table, because Badger panics on some damage.
 //
-// Rule E9: No operation succeeds after a block checksum fails.
-// A read checks for a checksum mismatch after each move of the iterator and before it returns a record. A compaction
-// also verifies its inputs before it commits. The first corruption is recorded and stops the node.
-//
-// Without it: a scan skips the rest of a table or returns outdated versions, and a compaction makes the loss permanent.
-//
-// Tests: TestNoReadSucceedsOverAFlippedBit, TestNoCompactionCommitsOverAFlippedBit, TestDamageStopsOnlyItsOwnEngine in
-// raftstore/engine; TestADamagedTableStopsItsNode in server.
-type readGuard struct {
-	engine *Badger
-	watch  mismatch.Watch
-}
-
-// guardRead begins a read. It fails if the engine is damaged.
-func (b *Badger) guardRead() (readGuard, error) {
-	g := readGuard{engine: b, watch: mismatch.NewWatch()} // first, so that damage that is reported later alerts it
-	return g, b.damage.err()
-}
-
-// check returns an error if this read has met a bad block, or the engine is damaged. near is the key from which Badger
-// has moved, and panicked is the result of recover, or nil. Without damage it costs one atomic load.
-func (g *readGuard) check(near []byte, panicked any) error {
-	if panicked == nil && g.watch.Quiet() {
-		return nil
-	}
-	return g.investigate(near, panicked)
-}
-
-// finish is check for use with defer. It replaces *err.
-func (g *readGuard) finish(near *[]byte, err *error) {
-	if damage := g.check(*near, recover()); damage != nil {
-		*err = damage
-	}
-}
-
-func (g *readGuard) investigate(near []byte, panicked any) error {
-	b := g.engine
-	switch {
-	case g.watch.Met():
-		return b.damage.locate("a read met a block that does not match its checksum", tablesNear(b.db, near))
-	case panicked == nil:
-		return b.damage.err()
-	case bytes.Contains(debug.Stack(), []byte("badger/v4/table.")):
-		// Badger uses the lengths at the end of a block before it compares the checksum.
-		return b.damage.locate(fmt.Sprintf("a read could not decode a block (%.200v)", panicked), tablesNear(b.db, near))
-	}
-	panic(panicked)
-}
-
-// maxSuspects bounds the search for a bad block to seconds. It covers level 0 and several tables of each other level.
-const maxSuspects = 64
-
-// tablesNear returns the tables that a read at a key is most likely to have touched, in that order: those at the key
-// in each level, then their neighbours.
-func tablesNear(db *badger.DB, key []byte) []uint64 {
-	levels := make(map[int][]badger.TableInfo)
-	for _, t := range db.Tables() {
-		levels[t.Level] = append(levels[t.Level], t)
-	}
-	var near []uint64
-	distance := make(map[uint64]int)
-	for level, tables := range levels {
-		slices.SortFunc(tables, func(a, b badger.TableInfo) int { return y.CompareKeys(a.Right, b.Right) })
-		at, _ := slices.BinarySearchFunc(tables, key, func(t badger.TableInfo, key []byte) int { return bytes.Compare(y.ParseKey(t.Right), key) })
-		for i, t := range tables {
-			near = append(near, t.ID)
-			if level > 0 { // the tables of level 0 overlap
-				distance[t.ID] = max(i-at, at-i)
-			}
-		}
-	}
-	slices.SortFunc(near, func(a, b uint64) int { return cmp.Compare(distance[a], distance[b]) })
-	return near[:min(len(near), maxSuspects)]
-}
-
-// compactionGuard keeps a compaction from committing over a bad block, which would drop the rest of that table and
-// delete the evidence. Badger skips a block with a damaged trailer without comparing its checksum. So the guard does not
-// only watch for mismatches: it also verifies each input once, through the page cache that the compaction reads.
+// Badger has two compactors. Each divides its compaction into parts, which run on goroutines of their own.
 type compactionGuard struct {
 	damage *damageState
 	tree   atomic.Pointer[lsm.Tree] // nil until Badger is open
@@ -105,24 +25,82 @@ type compactionGuard struct {
 	mu struct {
 		sync.Mutex
 		verifier tablefile.Verifier
-		verified map[uint64]bool // inputs of running compactions
+		verified map[uint64]bool           // inputs of running compactions
+		parts    map[string]compactionPart // by goroutine, from a part's first table to its end
+		foreign  map[int][]uint64          // by compactor: tables that can't be its inputs
 	}
 }
 
-// hold is called by a goroutine that merges the inputs of a compaction. Unless they are intact, it stops the engine and
-// never returns: Badger has no way to abort a compaction.
-func (g *compactionGuard) hold() {
+type compactionPart struct {
+	compactor int
+	inputs    map[uint64]bool // may include those of the other compactor
+}
+
+func newCompactionGuard(damage *damageState) *compactionGuard {
+	g := &compactionGuard{damage: damage}
+	g.mu.parts, g.mu.foreign = map[string]compactionPart{}, map[int][]uint64{}
+	return g
+}
+
+// onTable is called by a part before each of its tables.
+func (g *compactionGuard) onTable(compactor int) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	if err := g.check(); err != nil {
+		return err
+	}
+	id := mismatch.GoroutineID()
+	if _, known := g.mu.parts[id]; !known {
+		inputs := maps.Clone(g.mu.verified)
+		for _, table := range g.mu.foreign[compactor] {
+			delete(inputs, table)
+		}
+		g.mu.parts[id] = compactionPart{compactor, inputs}
+	}
+	return nil
+}
+
+// onTablesBegun is called by a part after its last read. It verifies the inputs again, unless another part of the same
+// compaction will do that later.
+func (g *compactionGuard) onTablesBegun() error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	id := mismatch.GoroutineID()
+	part, known := g.mu.parts[id]
+	delete(g.mu.parts, id)
+	sibling := func(p compactionPart) bool { return p.compactor == part.compactor }
+	switch {
+	case !known: // it has found no record, perhaps because of damage
+		clear(g.mu.verified)
+	case !slices.ContainsFunc(slices.Collect(maps.Values(g.mu.parts)), sibling):
+		maps.DeleteFunc(g.mu.verified, func(table uint64, _ bool) bool { return part.inputs[table] })
+	}
+	return g.check()
+}
+
+// onCompacted keeps a series of short compactions from verifying the inputs of a long one over and over. If the other
+// compactor has running parts, it will consume its inputs, so no later compaction has them.
+func (g *compactionGuard) onCompacted(compactor int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if tree := g.tree.Load(); tree != nil && len(g.mu.parts) > 0 {
+		g.mu.foreign[compactor] = tree.InputIDs()
+	}
+}
+
+// hold stops the engine and never returns if there is an error, because Badger has no way to abort a compaction.
+func (g *compactionGuard) hold(err error) {
+	if err != nil {
 		g.damage.log.fail(&BackgroundError{Err: fmt.Errorf("verify the inputs of a compaction: %w", err)})
 		select {}
 	}
 }
 
+// check fails if the calling part has met a wrong checksum, or an input that is not yet verified is damaged.
+// REQUIRES: g.mu.
 func (g *compactionGuard) check() error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
 	var watch mismatch.Watch // the goroutine was started for this compaction
-	if !watch.Quiet() && watch.Met() {
+	if watch.Met() {
 		var suspects []uint64
 		if tree := g.tree.Load(); tree != nil {
 			suspects = tree.InputIDs()

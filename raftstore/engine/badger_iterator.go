@@ -2,10 +2,7 @@ package engine
 
 import (
 	"bytes"
-	"fmt"
 	"time"
-
-	"github.com/dgraph-io/badger/v4"
 
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
@@ -20,17 +17,17 @@ const maxSteps = 8
 // hides tombstones and walks over every version of a hot key.
 //
 // Forward, the versions of a key come newest first, and the cursor stands on the current record. In reverse they come
-// oldest first, so the cursor already stands on the next key. Values point into memtables and mapped tables, which the
-// cursor retains until it is closed.
+// oldest first, so the cursor already stands on the next key. The record's value is then a copy, because the cursor
+// reuses its buffers.
 type badgerIterator struct {
 	engine *Badger
-	guard  readGuard
 	o      IterOptions
 	walk   *lsm.Cursor
 	read   int // bytes since the last request for read-ahead
 
 	valid  bool
 	record Record // its key is a copy
+	value  []byte // the buffer for its value in reverse
 	passed bool   // the cursor has left the versions of the record's key
 	later  ids.Seq
 	err    error
@@ -44,13 +41,6 @@ func (b *Badger) newIterator(o IterOptions) *badgerIterator {
 	b.iterators.Add(1)
 	it := &badgerIterator{engine: b, o: o}
 	if it.err = b.readable(o.Seq); it.err != nil {
-		return it
-	}
-	if it.guard, it.err = b.guardRead(); it.err != nil {
-		return it
-	}
-	if b.db.IsClosed() {
-		it.err = fmt.Errorf("engine: iterate: %w", badger.ErrDBClosed)
 		return it
 	}
 	it.walk = b.tables.pacer.tree.NewCursor(lsm.CursorOptions{Start: o.Span.Start, End: o.Span.End, Since: uint64(o.Since), Reverse: o.Reverse})
@@ -89,11 +79,11 @@ func (it *badgerIterator) Next() {
 // options select. It is a shortcut for skipVersions and findVisible that handles most records of a scan.
 func (it *badgerIterator) takeNext() bool {
 	e, r := it.walk.Entry, &it.record
-	if e == nil || e.Meta&(lsm.MetaDeleted|lsm.MetaValuePointer) != 0 {
+	if e == nil || e.Meta&lsm.MetaDeleted != 0 {
 		return false
 	}
 	v := ids.Seq(e.Version)
-	if v > it.o.Seq || !it.o.selects(v, false) || bytes.Equal(e.Key, r.Key) || !it.o.inside(e.Key) || !it.guard.watch.Quiet() {
+	if v > it.o.Seq || !it.o.selects(v, false) || bytes.Equal(e.Key, r.Key) || !it.o.inside(e.Key) || it.engine.damage.err() != nil {
 		return false
 	}
 	r.Key = append(r.Key[:0], e.Key...)
@@ -142,10 +132,8 @@ func (it *badgerIterator) findVisible() {
 
 // checkMove fails the iterator if it has met a bad block, because the record that it found may be an outdated version.
 func (it *badgerIterator) checkMove() {
-	if err := it.guard.check(it.record.Key, recover()); err != nil {
-		it.err = err
-	} else if it.walk.Err != nil {
-		it.err = it.engine.damage.locate(fmt.Sprintf("a read met a damaged table (%v)", it.walk.Err), []uint64{it.walk.Damaged})
+	if it.err = it.engine.damage.err(); it.walk.Err != nil {
+		it.err = it.engine.damage.failRead(it.walk.Damaged, it.walk.Err)
 	}
 	if it.err != nil {
 		it.valid, it.record.Value = false, nil
@@ -189,8 +177,9 @@ func (it *badgerIterator) take() bool {
 	switch {
 	case r.Deleted:
 		r.Value = nil
-	case e.Meta&lsm.MetaValuePointer != 0:
-		it.readValueLog()
+	case it.o.Reverse:
+		it.value = append(it.value[:0], e.Value...)
+		r.Value = nonNil(it.value)
 	}
 	return true
 }
@@ -214,19 +203,10 @@ func (it *badgerIterator) onKey() bool {
 }
 
 // pickPoint chooses the visible version of the record's key without walking over the other versions. It reports
-// whether there is one. Badger's Get would return an outdated version if the right one has a damaged block trailer.
+// whether there is one.
 func (it *badgerIterator) pickPoint() bool {
 	it.later = it.o.Seq + 1
 	return it.walk.Find(it.record.Key, uint64(it.o.Seq)) && it.take()
-}
-
-// readValueLog replaces the record's value, which points into the value log. Only Badger can read that.
-func (it *badgerIterator) readValueLog() {
-	r := &it.record
-	p, err := it.engine.get(r.Key, r.Version)
-	if r.Value = p.value; err != nil {
-		it.err = fmt.Errorf("engine: iterate at key %q: %w", r.Key, err)
-	}
 }
 
 func (it *badgerIterator) Close() {

@@ -48,26 +48,37 @@ type change struct {
 // manifestHead is the length of the MANIFEST's header: "Bdgr", and two versions.
 const manifestHead = 8
 
-// readChanges reads the records of a MANIFEST. As in Badger, an incomplete record ends it. ok is false if a record is
+// splitRecords returns the records of a MANIFEST. As in Badger, an incomplete record ends it. ok is false if a record is
 // damaged.
 //
 //	length of the change, u32 | CRC-32C of it, u32 | the change; big endian
-func readChanges(manifest []byte) (changes []change, ok bool) {
+func splitRecords(manifest []byte) (records [][]byte, ok bool) {
 	for rest := manifest[min(manifestHead, len(manifest)):]; len(rest) >= 8; {
 		n := int(binary.BigEndian.Uint32(rest))
 		if n > len(rest)-8 {
 			// The first record, which may be empty, is never torn: the file gets its name after a sync.
-			if len(changes) == 0 || hasPrefixWithCRC(rest[8:], binary.BigEndian.Uint32(rest[4:])) {
+			if len(records) == 0 || hasPrefixWithCRC(rest[8:], binary.BigEndian.Uint32(rest[4:])) {
 				return nil, false // the record is complete, and its length is damaged
 			}
 			break
 		}
-		content := rest[8 : 8+n]
-		var set pb.ManifestChangeSet
-		if crc32.Checksum(content, y.CastagnoliCrcTable) != binary.BigEndian.Uint32(rest[4:]) || proto.Unmarshal(content, &set) != nil {
+		if crc32.Checksum(rest[8:8+n], y.CastagnoliCrcTable) != binary.BigEndian.Uint32(rest[4:]) {
 			return nil, false
 		}
-		c := change{raw: rest[:8+n], created: map[uint64]bool{}, deleted: map[uint64]bool{}}
+		records, rest = append(records, rest[:8+n]), rest[8+n:]
+	}
+	return records, true
+}
+
+// readChanges decodes the records of a MANIFEST. ok is false if a record is damaged.
+func readChanges(manifest []byte) (changes []change, ok bool) {
+	records, ok := splitRecords(manifest)
+	for _, record := range records {
+		var set pb.ManifestChangeSet
+		if proto.Unmarshal(record[8:], &set) != nil {
+			return nil, false
+		}
+		c := change{raw: record, created: map[uint64]bool{}, deleted: map[uint64]bool{}}
 		for _, one := range set.Changes {
 			if one.Op == pb.ManifestChange_CREATE {
 				c.created[one.Id] = true
@@ -76,9 +87,8 @@ func readChanges(manifest []byte) (changes []change, ok bool) {
 			}
 		}
 		changes = append(changes, c)
-		rest = rest[8+n:]
 	}
-	return changes, true
+	return changes, ok
 }
 
 func hasPrefixWithCRC(b []byte, want uint32) bool {
@@ -203,6 +213,9 @@ func repairManifest(dir string) error {
 	repaired := slices.Clone(manifest[:manifestHead])
 	for _, c := range kept {
 		repaired = append(repaired, c.raw...)
+	}
+	if err := unmarkManifest(dir); err != nil {
+		return err
 	}
 	if err := vfs.WriteFile(vfs.OS(), name, repaired); err != nil {
 		return err

@@ -49,6 +49,9 @@ func openLocked(o BadgerOptions, lock *dirLock) (*Badger, error) {
 	if err := ensureSpaceToOpen(o); err != nil {
 		return nil, err
 	}
+	if err := checkSyncedManifest(o.Dir); err != nil {
+		return nil, openError(o.Dir, err)
+	}
 	if err := errors.Join(lock.sign(), repairManifest(o.Dir)); err != nil {
 		return nil, &OpenError{Dir: o.Dir, Detail: err.Error(), Err: ErrUnusable}
 	}
@@ -76,16 +79,19 @@ func openLocked(o BadgerOptions, lock *dirLock) (*Badger, error) {
 
 // open opens Badger. The callbacks are set first, so that no file is written without them.
 func (b *Badger) open(o BadgerOptions) error {
-	guard := &compactionGuard{damage: b.damage}
+	guard := newCompactionGuard(b.damage)
 	b.log.onTable = func(compactor int, records, skipped uint64) {
-		guard.hold() // as early as possible, because Badger panics on some damaged trailers
+		guard.hold(guard.onTable(compactor))
 		b.tables.onTable(compactor, records, skipped)
 	}
 	b.log.onTablesBegun = func() {
-		guard.hold()
+		guard.hold(guard.onTablesBegun())
 		b.tables.onTablesBegun()
 	}
-	b.log.onCompacted = b.tables.onCompacted
+	b.log.onCompacted = func(compactor, level int) {
+		guard.onCompacted(compactor)
+		b.tables.onCompacted(compactor, level)
+	}
 	b.log.onFailure = func() {
 		if err := recordUnmade(o.Dir); err != nil {
 			o.Logger.Error("can't record which tables are missing after a failure", "error", err)

@@ -12,7 +12,7 @@ import (
 	"github.com/locuskv/locus/raftstore/engine/internal/memlog"
 )
 
-// syncedFile says how far each memtable log was synced: see package memlog.
+// syncedFile says how far each memtable log and the MANIFEST were synced: see package memlog.
 const syncedFile = "SYNCED"
 
 // syncedLogs knows the last sequence in each memtable log, and keeps syncedFile.
@@ -20,17 +20,18 @@ const syncedFile = "SYNCED"
 // Rule E10: A memtable log contains everything that was synced.
 // After syncing the memtable logs, the engine records the last sequence in each. It refuses to open if an unflushed log
 // ends before that sequence. A flush of the write buffer is sorted by key, so it ends with a transaction at its highest
-// sequence, and only transactions count.
+// sequence, and only transactions count. The number of records in the MANIFEST is recorded and checked likewise.
 //
 // Without it: Badger truncates the log at a flipped bit, and the lost writes are never replayed because they precede
 // the checkpoint.
 //
-// Also enforced in badger_load.go.
+// Also enforced in badger_load.go and badger_synced_manifest.go.
 //
 // Tests: TestOpenNamesADamagedMemtableLog, TestOpenNamesTheDamagedLogOfAFullMemtable, TestOpenNamesADamagedFlush,
-// TestStaleMarksRaiseNoAlarm in raftstore/engine.
+// TestStaleMarksRaiseNoAlarm, TestOpenNamesAManifestThatLostItsEnd in raftstore/engine.
 type syncedLogs struct {
-	dir string
+	dir    string
+	zeroed int // empty records that a crash had left in the MANIFEST before it was opened
 
 	syncing sync.Mutex    // held during sync, so that older marks never replace newer ones; taken before mu
 	stored  []memlog.Mark // guarded by syncing
@@ -55,7 +56,18 @@ func openSyncedLogs(dir string, flushed uint64) (*syncedLogs, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &syncedLogs{dir: dir, stored: marks}
+	manifest, err := scanManifest(dir, nil)
+	if err != nil {
+		return nil, err
+	}
+	// Badger removes a log only after it has synced the record of its table, so that record was not torn by a crash.
+	lost := func(m memlog.Mark) bool {
+		return m.Log != manifestLog && m.Seq > flushed && !slices.Contains(logs, int(m.Log))
+	}
+	if (manifest.torn || manifest.zeroed > 0) && slices.ContainsFunc(marks, lost) {
+		return nil, manifestDamage(dir)
+	}
+	s := &syncedLogs{dir: dir, zeroed: manifest.zeroed, stored: marks}
 	s.mu.last = make(map[int]uint64)
 	for _, id := range logs {
 		c, err := memlog.Scan(memLogName(dir, id))
@@ -107,7 +119,7 @@ func (s *syncedLogs) sync(syncFiles func() error) error {
 	return nil
 }
 
-// marks describes the logs that exist, oldest first.
+// marks describes the logs that exist, oldest first, and then the MANIFEST, which has the tables of those that are gone.
 func (s *syncedLogs) marks() (marks []memlog.Mark, err error) {
 	s.mu.Lock()
 	last := maps.Clone(s.mu.last)
@@ -129,8 +141,9 @@ func (s *syncedLogs) marks() (marks []memlog.Mark, err error) {
 		}
 		marks = append(marks, memlog.Mark{Log: uint32(id), Nonce: nonce, Seq: last[id]})
 	}
-	return marks, nil
+	manifest, err := s.markManifest()
+	return append(marks, manifest), err
 }
 
-// close removes the marks. REQUIRES: Badger is closed, and has flushed all memtables.
-func (s *syncedLogs) close() error { return os.RemoveAll(filepath.Join(s.dir, syncedFile)) }
+// close leaves only the MANIFEST's mark. REQUIRES: Badger is closed, and has flushed and removed all logs.
+func (s *syncedLogs) close() error { return s.sync(func() error { return nil }) }

@@ -31,9 +31,10 @@ func badgerOptions(o BadgerOptions, log badger.Logger) badger.Options {
 	b.BaseTableSize, b.TableSizeMultiplier = t.TableBytes, 1
 	// Twice Badger's default halves the indexes, which are read at each open and should stay in the page cache.
 	b.BlockSize = 8 << 10
-	b.NumCompactors = fewestCompacts
+	b.NumCompactors = fewestCompacts // compactionGuard.onCompacted relies on there being two
 	b.NumGoroutines = numGoroutines
-	// No value goes to the value log: its garbage collection has lost and resurrected data before.
+	// No value goes to the value log: its garbage collection has lost and resurrected data before, and reads
+	// do not follow pointers into it.
 	b.ValueThreshold = min(maxThreshold, o.MemTableBytes*batchShare/100)
 	b.ValueLogFileSize = minVlogBytes
 	b.CompactL0OnClose = false

@@ -57,13 +57,13 @@
 //     one of its log calls. Rewrite uses it for level 0 only (badger_rewrite.go).
 //   - Compactions run at full speed, their memory has no bound, and writes go from full speed to none when they fall
 //     behind. Therefore they are paced, and their debt is reported as Pressure (badger_pacer.go, internal/lsm).
-//   - A block whose checksum is wrong reads as the end of its table, without an error. Therefore reads and compactions
-//     are guarded (badger_guard.go), and a scrub verifies what nobody reads (badger_scrub.go). The first damage stops
-//     the engine for good (badger_damage.go). Known gap: a read does not notice damage to a table's index, nor all
-//     damage to the last ten bytes of a block. docs/operations/replica-checks.md says what finds those.
+//   - A damaged block reads as the end of its table, without an error, and an index is verified only when its table is
+//     opened. Therefore gets and iterators use readers of our own (internal/tablefile), compactions are guarded
+//     (badger_guard.go), and a scrub verifies what nobody reads (badger_scrub.go). The first damage stops the engine for
+//     good (badger_damage.go).
 //   - Badger replays the log of a memtable up to its first damaged record and cuts the log there, without an error.
 //     Therefore Sync records how far each log is durable, and OpenBadger refuses a log that ends before that
-//     (badger_synced.go).
+//     (badger_synced.go). The same holds for the end of the MANIFEST.
 //
 // Compression is off: blocks are read from the mapped file without a copy, and a machine with two cores needs its CPU
 // time elsewhere. There is no block cache either, because the operating system caches the mapped file.

@@ -94,3 +94,21 @@ func (b *Badger) CloseFailed(t testing.TB) error {
 	t.Cleanup(func() { require.NoError(t, os.Rename(b.dir, b.dir+"-abandoned")) })
 	return b.Close()
 }
+
+// ForgetDamage lets an engine that has found damage read again, which is much faster than opening it again.
+func (b *Badger) ForgetDamage() { b.damage.found.Store(nil) }
+
+// AfterEachTable calls f each time a compaction has collected a table, and has been allowed to go on.
+func AfterEachTable(b *Badger, f func()) {
+	onTable := b.log.onTable
+	b.log.onTable = func(compactor int, records, skipped uint64) {
+		onTable(compactor, records, skipped)
+		f()
+	}
+}
+
+// RewindManifest gives a closed directory an earlier MANIFEST, as if the later records had never been written.
+func RewindManifest(t testing.TB, dir string, manifest []byte) {
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "MANIFEST"), manifest, 0o600))
+	require.NoError(t, unmarkManifest(dir))
+}

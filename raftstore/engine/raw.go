@@ -8,21 +8,19 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/engine/internal/mismatch"
 )
 
 // CountRaw counts the keys of a span and the bytes of their newest values with Badger's iterator alone, in its fastest
 // mode (all versions, choosing the newest here). Every scan of this engine costs at least this much, so benchmarks
-// compare scans with it.
+// compare scans with it. It is for benchmarks only: like Badger's iterator, it notices a block that does not match its
+// checksum, but may miscount or panic over other damage.
 func (b *Badger) CountRaw(span keys.Span) (records, size int64, err error) {
-	if b.db.IsClosed() {
-		return 0, 0, fmt.Errorf("engine: count: %w", badger.ErrDBClosed)
-	}
-	guard, err := b.guardRead()
-	if err != nil {
+	if err := b.readable(math.MaxUint64); err != nil {
 		return 0, 0, err
 	}
 	var last []byte
-	defer guard.finish(&last, &err)
+	watch := mismatch.NewWatch()
 	txn := b.db.NewTransactionAt(math.MaxUint64, false)
 	defer txn.Discard()
 	it := txn.NewIterator(badger.IteratorOptions{AllVersions: true, Prefix: span.Prefix()})
@@ -48,6 +46,10 @@ func (b *Badger) CountRaw(span keys.Span) (records, size int64, err error) {
 		if err := item.Value(add); err != nil {
 			return records, size, fmt.Errorf("engine: count: value of key %q: %w", key, err)
 		}
+	}
+	if watch.Met() {
+		suspects, _ := liveTables(b.dir) // without suspects, the next start locates the damage
+		return 0, 0, b.damage.locate("a read met a block that does not match its checksum", suspects)
 	}
 	return records, size, nil
 }

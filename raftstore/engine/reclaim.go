@@ -62,11 +62,11 @@ func (b *Badger) Fillers() int {
 		return 0
 	}
 	first, others := 0, 0
-	for _, t := range b.db.Tables() {
-		if t.Level == 0 {
-			first++
+	for _, l := range b.tables.pacer.tree.Levels() { // DB.Tables would read the indexes without verifying them
+		if l.Level == 0 {
+			first = l.NumTables
 		} else {
-			others++
+			others += l.NumTables
 		}
 	}
 	tables := 1

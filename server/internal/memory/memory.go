@@ -100,7 +100,8 @@ func Divide(budget, memTable int64) Plan {
 		p.QueuedMemTables = 2
 	}
 	// The parts take 47 of 64 shares of what the engine leaves. The others are for the state of ranges, for connections,
-	// and for garbage that is not collected yet. A part's minimum is what its largest request needs.
+	// for the checksums of Bloom filters, and for garbage that is not collected yet. A part's minimum is what
+	// its largest request needs.
 	share := max(0, budget-p.Engine(memTable)) / 64
 	part := func(shares, least, most int64) int64 { return min(max(shares*share, least*mib), most*mib) }
 	const unbounded = 1 << 30

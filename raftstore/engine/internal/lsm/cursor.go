@@ -13,11 +13,8 @@ import (
 	"github.com/locuskv/locus/raftstore/engine/internal/tablefile"
 )
 
-// Badger's flags of an entry.
-const (
-	MetaDeleted      = 1 << 0
-	MetaValuePointer = 1 << 1
-)
+// MetaDeleted is Badger's flag of a tombstone.
+const MetaDeleted = 1 << 0
 
 // CursorOptions select the tables that a cursor reads. The cursor also returns entries of these tables that the options
 // do not ask for.
@@ -29,7 +26,7 @@ type CursorOptions struct {
 
 // Cursor merges the memtables and tables of the tree. It returns all versions of each key, newest first, or exactly the
 // opposite order in reverse. It takes the place of Badger's iterator, which copies each key and value and passes it
-// through a tree of two-way merges. Cursor copies no values, and usually compares one key per entry.
+// through a tree of two-way merges. Cursor copies whole blocks, and usually compares one key per entry.
 //
 // It is not safe for concurrent use.
 type Cursor struct {
@@ -50,12 +47,12 @@ type Cursor struct {
 // old one. Sources are therefore collected in that order, so that an entry may be found twice but is never missed.
 func (t *Tree) NewCursor(o CursorOptions) *Cursor {
 	c := &Cursor{reverse: o.Reverse}
-	lists := t.memTables.iterators()
+	lists := t.memTables.retain(nil)
 	runs := make([][]*table.Table, 0, 16)
 	for i, l := range t.levels {
-		tables := l.retain(&o, i > 0)
+		tables := l.retain(nil, &o, i > 0)
 		if i == 0 {
-			for j := range slices.Backward(tables) { // they overlap, and the newest is last
+			for j := range tables { // they overlap
 				runs = append(runs, tables[j:j+1])
 			}
 		} else if len(tables) > 0 {
@@ -64,17 +61,19 @@ func (t *Tree) NewCursor(o CursorOptions) *Cursor {
 	}
 	c.sources = make([]source, 0, len(lists)+len(runs))
 	for _, list := range lists {
-		c.sources = append(c.sources, source{rank: len(c.sources), list: list})
+		c.sources = append(c.sources, source{rank: len(c.sources), list: list.NewIterator()})
+		list.DecrRef() // the iterator has its own reference
 	}
 	for _, run := range runs {
-		c.sources = append(c.sources, source{rank: len(c.sources), tables: run, indexField: t.indexField})
+		c.sources = append(c.sources, source{rank: len(c.sources), tables: run, tree: t})
 	}
 	c.active = make([]*source, 0, len(c.sources))
 	return c
 }
 
-// retain returns the tables of the level that a cursor needs, each with a reference.
-func (l level) retain(o *CursorOptions, sorted bool) (needed []*table.Table) {
+// retain appends the tables of the level that a cursor needs, each with a reference. Unless the level is sorted, the
+// newest comes first.
+func (l level) retain(needed []*table.Table, o *CursorOptions, sorted bool) []*table.Table {
 	below := func(tb *table.Table) bool { return bytes.Compare(y.ParseKey(tb.Biggest()), o.Start) < 0 }
 	above := func(tb *table.Table) bool {
 		return o.End != nil && bytes.Compare(y.ParseKey(tb.Smallest()), o.End) >= 0
@@ -86,13 +85,24 @@ func (l level) retain(o *CursorOptions, sorted bool) (needed []*table.Table) {
 		tables = tables[sort.Search(len(tables), func(i int) bool { return !below(tables[i]) }):]
 		tables = tables[:sort.Search(len(tables), func(i int) bool { return above(tables[i]) })]
 	}
+	first := len(needed)
 	for _, tb := range tables {
 		if tb.MaxVersion() > o.Since && (sorted || !below(tb) && !above(tb)) {
 			tb.IncrRef()
 			needed = append(needed, tb)
 		}
 	}
+	if !sorted {
+		slices.Reverse(needed[first:])
+	}
 	return needed
+}
+
+// release drops references. That fails only if an obsolete file can't be deleted, which the next open does instead.
+func release(tables []*table.Table) {
+	for _, tb := range tables {
+		_ = tb.DecrRef()
+	}
 }
 
 // Seek moves to the first entry at or above a key. In reverse it moves to the last entry below the key, and nil is the

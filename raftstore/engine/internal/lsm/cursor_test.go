@@ -64,6 +64,16 @@ func TestCursorAgreesWithBadger(t *testing.T) {
 	it.Close()
 	txn.Discard()
 
+	for range 2000 {
+		k, version, want := key(), rng.Uint64N(12), entry{}
+		if i := slices.IndexFunc(all, func(e entry) bool { return e.key == string(k) && e.version <= version }); i >= 0 {
+			want = all[i]
+		}
+		got, _, err := tree.Get(k, version)
+		require.NoError(t, err)
+		require.Equal(t, want, entry{want.key, string(got.Value), got.Version, got.Meta&MetaDeleted != 0})
+	}
+
 	for i := range 400 {
 		o := CursorOptions{Reverse: i%2 == 1}
 		if i >= 2 {

@@ -6,7 +6,6 @@ import (
 	"sort"
 	"sync"
 
-	"github.com/dgraph-io/badger/v4/fb"
 	"github.com/dgraph-io/badger/v4/skl"
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
@@ -22,9 +21,9 @@ type source struct {
 
 	list *skl.Iterator
 
-	tables     []*table.Table
-	table      int // the current one
-	indexField pointerField[fb.TableIndex]
+	tables []*table.Table
+	table  int // the current one
+	tree   *Tree
 }
 
 // target is a key to seek to.
@@ -86,7 +85,7 @@ func (s *source) open(at int) bool {
 		return false
 	}
 	s.table = at
-	s.Reset(s.tables[at].Data, s.indexField.of(reflect.ValueOf(s.tables[at])))
+	s.Reset(s.tree.mapped(s.tables[at]))
 	return true
 }
 
@@ -101,14 +100,12 @@ func (s *source) readList() bool {
 	return true
 }
 
-// close drops the references. That fails only if an obsolete file can't be deleted, which the next open does instead.
 func (s *source) close() {
 	if s.list != nil {
 		_ = s.list.Close()
 	}
-	for _, tb := range s.tables {
-		_ = tb.DecrRef()
-	}
+	s.Close()
+	release(s.tables)
 }
 
 // memTables points to Badger's memtables.
@@ -127,15 +124,18 @@ func findMemTables(db reflect.Value) memTables {
 	return m
 }
 
-// iterators returns an iterator for each memtable, newest first.
-func (m *memTables) iterators() (lists []*skl.Iterator) {
+// retain fills an empty slice with the memtables, newest first, each with a reference.
+func (m *memTables) retain(lists []*skl.Skiplist) []*skl.Skiplist {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	if !m.active.IsNil() {
-		lists = append(lists, m.listField.of(m.active).NewIterator())
+		lists = append(lists, m.listField.of(m.active))
 	}
 	for i := m.full.Len() - 1; i >= 0; i-- {
-		lists = append(lists, m.listField.of(m.full.Index(i)).NewIterator())
+		lists = append(lists, m.listField.of(m.full.Index(i)))
+	}
+	for _, list := range lists {
+		list.IncrRef()
 	}
 	return lists
 }

@@ -6,8 +6,8 @@
 // so a release of Badger that changes them fails to open instead of misbehaving. The fields are accessed under
 // Badger's own locks.
 //
-// Nothing here changes what Badger stores. Cursor reads it. The rest only influences which compactions Badger chooses,
-// how much memory it keeps, and how the kernel reads its files.
+// Nothing here changes what Badger stores. Cursor and Get read it. The rest only influences which compactions Badger
+// chooses, how much memory it keeps, and how the kernel reads its files.
 //
 // Lock order: Tree.mu, then one of Badger's locks at a time.
 package lsm
@@ -24,6 +24,8 @@ import (
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
 	"github.com/dgraph-io/ristretto/v2/z"
+
+	"github.com/locuskv/locus/raftstore/engine/internal/tablefile"
 )
 
 // Tree is the LSM tree of one database. It is safe for concurrent use.
@@ -34,6 +36,9 @@ type Tree struct {
 
 	memTables  memTables
 	indexField pointerField[fb.TableIndex] // of a table
+	// filters maps the id of a table to its *tablefile.Filter, from the first Get until the table is garbage. It is a
+	// pointer so that the cleanups do not keep the tree alive.
+	filters *sync.Map
 
 	compactingMu *sync.RWMutex
 	compacting   *map[uint64]struct{} // ids of the inputs of running compactions
@@ -64,7 +69,7 @@ func Attach(db *badger.DB) (t *Tree, err error) {
 	controller := root.FieldByName("lc").Elem()
 	status := controller.FieldByName("cstatus")
 	t = &Tree{
-		db: db, buffers: *field[*z.AllocatorPool](root, "allocPool"),
+		db: db, filters: new(sync.Map), buffers: *field[*z.AllocatorPool](root, "allocPool"),
 		memTables: findMemTables(root), indexField: findPointerField[fb.TableIndex](reflect.TypeFor[table.Table](), "_index"),
 		compactingMu: field[sync.RWMutex](status, "RWMutex"), compacting: field[map[uint64]struct{}](status, "tables"),
 	}
@@ -86,6 +91,10 @@ func (t *Tree) MemTableVersion() uint64 {
 func field[T any](of reflect.Value, name string) *T {
 	f := of.FieldByName(name)
 	return reflect.NewAt(f.Type(), f.Addr().UnsafePointer()).Interface().(*T)
+}
+
+func (t *Tree) mapped(tb *table.Table) tablefile.Mapped {
+	return tablefile.Mapped{File: tb.Data, Index: t.indexField.of(reflect.ValueOf(tb))}
 }
 
 // Detach ends all use of the tables' mappings, which Badger removes when it closes.
@@ -143,7 +152,10 @@ func (t *Tree) SampleVersions(step, large int64) map[string][]uint64 {
 			if n > 0 && tb.Size() <= large {
 				return
 			}
-			index, block := t.indexField.of(reflect.ValueOf(tb)), new(fb.BlockOffset)
+			if t.mapped(tb).VerifyIndex() != nil {
+				return // a read, the compaction of the table or the scrub reports it
+			}
+			index, block := t.mapped(tb).Index, new(fb.BlockOffset)
 			for at := step / 2; at < tb.Size(); at += step {
 				after := sort.Search(index.OffsetsLength(), func(i int) bool { return index.Offsets(block, i) && int64(block.Offset()) > at })
 				index.Offsets(block, after-1) // the first block is at offset 0

@@ -16,7 +16,7 @@ import (
 )
 
 var (
-	// events counts mismatches and calls of Alert.
+	// events counts mismatches.
 	events atomic.Uint64
 	// met maps a goroutine's id to the value of events at its last mismatch, until Watch.Met removes it. A goroutine
 	// that meets damage without a Watch leaves one entry behind.
@@ -28,7 +28,7 @@ func init() { y.ErrChecksumMismatch = recorder{y.ErrChecksumMismatch} }
 type recorder struct{ original error }
 
 func (r recorder) Error() string {
-	met.Store(goroutineID(), events.Add(1))
+	met.Store(GoroutineID(), events.Add(1))
 	return r.original.Error()
 }
 
@@ -38,22 +38,16 @@ type Watch struct{ seen uint64 }
 // NewWatch observes the mismatches from now on.
 func NewWatch() Watch { return Watch{events.Load()} }
 
-// Quiet reports that there was no mismatch and no Alert in the whole process. It costs one atomic load.
-func (w *Watch) Quiet() bool { return events.Load() == w.seen }
-
 // Met reports whether the calling goroutine has met a mismatch, and restarts the watch. It takes microseconds.
 func (w *Watch) Met() bool {
 	since := w.seen
 	w.seen = events.Load()
-	at, ok := met.LoadAndDelete(goroutineID())
+	at, ok := met.LoadAndDelete(GoroutineID())
 	return ok && at.(uint64) > since
 }
 
-// Alert makes Quiet false for all watches, so that their owners look for damage that was found in another way.
-func Alert() { events.Add(1) }
-
-// goroutineID takes the id from the first line of a stack trace: "goroutine 17 [running]:". Ids are never reused.
-func goroutineID() string {
+// GoroutineID takes the caller's id from the start of a stack trace: "goroutine 17 [running]:". Ids are never reused.
+func GoroutineID() string {
 	var buf [64]byte
 	return string(bytes.Fields(buf[:runtime.Stack(buf[:], false)])[1])
 }

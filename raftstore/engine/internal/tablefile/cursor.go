@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"sort"
+	"sync"
 
 	"github.com/dgraph-io/badger/v4/fb"
 	"github.com/dgraph-io/badger/v4/y"
@@ -27,8 +28,12 @@ const (
 	versionBytes     = 8
 )
 
-// Cursor reads the entries of a mapped table in place. It verifies each block before it uses any of its bytes. Unlike
-// Badger's iterator, it reports a damaged block instead of treating it as the end of the table.
+// Cursor reads the entries of a mapped table. Unlike Badger's iterator, it reports a damaged block instead of treating
+// it as the end of the table.
+//
+// Mapped bytes can change at any time, because the kernel reads an evicted page from the disk again. So the cursor copies
+// each block, and verifies the copy. It uses the index only as a hint: a move must arrive at the adjacent block, and a
+// seek must begin below its key or at the start of the file. A damaged index therefore cannot hide an entry.
 //
 // The methods that move return false at either end of the table and at damage, which Err tells apart.
 type Cursor struct {
@@ -37,28 +42,53 @@ type Cursor struct {
 	// Err is nil or a *DamageError.
 	Err error
 
-	file  []byte
-	index *fb.TableIndex
+	blocks []byte // the mapped file up to its index
+	index  *fb.TableIndex
 
 	block            int
-	entries, offsets []byte // of the block
-	at, count        int    // the current entry, and the number of entries in the block
-	key              []byte // the current key with its version
-	shared           int    // how many leading bytes of key are known to be those of the block's first key
+	start, end       int     // the block's offsets in the file
+	buffer           *[]byte // the copy of the block
+	entries, offsets []byte  // of the block
+	at, count        int     // the current entry, and the number of entries in the block
+	key              []byte  // the current key with its version
+	shared           int     // how many leading bytes of key are known to be those of the block's first key
 }
 
+var buffers = sync.Pool{New: func() any { return new([]byte) }}
+
 // Reset makes the cursor read another table. It has no position afterwards.
-func (c *Cursor) Reset(file []byte, index *fb.TableIndex) {
-	*c = Cursor{file: file, index: index, key: c.key[:0]}
+func (c *Cursor) Reset(t Mapped) {
+	*c = Cursor{blocks: t.File[:t.indexStart()], index: t.Index, key: c.key[:0], buffer: c.buffer}
+	if c.buffer == nil {
+		c.buffer = buffers.Get().(*[]byte)
+	}
+}
+
+// Close releases the cursor's buffer, and with it the current entry.
+func (c *Cursor) Close() {
+	if c.buffer != nil {
+		buffers.Put(c.buffer)
+		c.buffer = nil
+	}
+}
+
+// KeepValue returns the current value in memory that belongs to the caller. A value that fills most of the buffer takes
+// the buffer along instead of being copied again.
+func (c *Cursor) KeepValue() []byte {
+	if len(c.Value) <= cap(*c.buffer)/4*3 {
+		return bytes.Clone(c.Value)
+	}
+	*c.buffer = nil
+	return c.Value
 }
 
 // First moves to the first entry.
-func (c *Cursor) First() bool { return c.load(0) && c.decode(0) }
+func (c *Cursor) First() bool { return c.loadFrom(0, 0) }
 
 // Last moves to the last entry.
 func (c *Cursor) Last() bool {
 	defer c.checkIndex()
-	return c.load(c.index.OffsetsLength()-1) && c.decode(c.count-1)
+	return c.loadUpTo(c.index.OffsetsLength()-1, len(c.blocks))
 }
 
 // Next moves to the next entry.
@@ -66,7 +96,7 @@ func (c *Cursor) Next() bool {
 	if c.at+1 < c.count {
 		return c.decode(c.at + 1)
 	}
-	return c.load(c.block+1) && c.decode(0)
+	return c.loadFrom(c.block+1, c.end)
 }
 
 // Prev moves to the previous entry.
@@ -74,7 +104,7 @@ func (c *Cursor) Prev() bool {
 	if c.at > 0 {
 		return c.decode(c.at - 1)
 	}
-	return c.load(c.block-1) && c.decode(c.count-1)
+	return c.loadUpTo(c.block-1, c.start)
 }
 
 // SeekGE moves to the first entry at or after a key with its version, as y.KeyWithTs encodes them.
@@ -85,7 +115,8 @@ func (c *Cursor) SeekGE(versioned []byte) bool {
 		c.index.Offsets(&entry, i)
 		return y.CompareKeys(entry.KeyBytes(), versioned) >= 0
 	})
-	for block := max(0, after-1); c.load(block); block++ {
+	ok := c.load(max(0, after-1)) && c.expect(c.start == 0 || y.CompareKeys(c.key, versioned) < 0)
+	for ; ok; ok = c.loadFrom(c.block+1, c.end) {
 		at := sort.Search(c.count, func(i int) bool { return c.decode(i) && y.CompareKeys(c.key, versioned) >= 0 })
 		if at < c.count {
 			return c.decode(at)
@@ -109,28 +140,41 @@ func (c *Cursor) checkIndex() {
 	}
 }
 
-// load verifies a block and makes it the current one.
+// expect reports a damaged index unless it has led to the right block.
+func (c *Cursor) expect(right bool) bool {
+	if !right {
+		c.Err = &DamageError{int64(len(c.blocks)), "the index does not match the blocks"}
+	}
+	return right
+}
+
+// loadFrom moves to the first entry of a block that must begin at an offset, unless the blocks end there.
+func (c *Cursor) loadFrom(block, start int) bool {
+	return start < len(c.blocks) && c.load(block) && c.expect(c.start == start)
+}
+
+// loadUpTo moves to the last entry of a block that must end at an offset, unless the blocks begin there.
+func (c *Cursor) loadUpTo(block, end int) bool {
+	return end > 0 && c.load(block) && c.expect(c.end == end) && c.decode(c.count-1)
+}
+
+// load copies and verifies a block, and moves to its first entry.
 func (c *Cursor) load(block int) bool {
 	defer c.checkIndex()
-	if block < 0 || block >= c.index.OffsetsLength() {
-		return false
-	}
 	var entry fb.BlockOffset
 	c.index.Offsets(&entry, block)
-	start := int64(entry.Offset())
-	content, checksum, ok := cutChecksum(c.file[start : start+int64(entry.Len())])
+	c.start = int(entry.Offset())
+	c.end = c.start + int(entry.Len())
+	*c.buffer = append((*c.buffer)[:0], c.blocks[c.start:c.end]...)
+	content, checksum, ok := cutChecksum(*c.buffer)
 	if !ok || !matches(content, checksum) {
-		c.Err = &DamageError{start, "a block does not match its checksum"}
+		c.Err = &DamageError{int64(c.start), "a block does not match its checksum"}
 		return false
 	}
 	end := len(content) - lengthBytes
 	c.block, c.count, c.shared = block, int(binary.BigEndian.Uint32(content[end:])), 0
 	c.entries, c.offsets = content[:end-c.count*lengthBytes], content[end-c.count*lengthBytes:end]
-	if c.decode(0); !bytes.Equal(c.key, entry.KeyBytes()) {
-		c.Err = &DamageError{start, "a block does not begin with the key that the index names"}
-		return false
-	}
-	return true
+	return c.decode(0) && c.expect(bytes.Equal(c.key, entry.KeyBytes()))
 }
 
 // decode moves to an entry of the current block. It always returns true.

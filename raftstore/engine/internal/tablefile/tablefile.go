@@ -7,7 +7,7 @@
 //	table:  block ... | index | length of the index | checksum of the index | length of the checksum
 //	block:  records | their offsets | their number | checksum of all that | length of the checksum
 //
-// Verify covers every bit of a file. Cursor reads the entries of a table that Badger has mapped.
+// Verify covers every bit of a file. Cursor and Filter read a table that Badger has mapped.
 package tablefile
 
 import (
