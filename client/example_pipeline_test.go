@@ -71,3 +71,12 @@ func ExampleDB_QueryInto() {
 	// city/Los Angeles {"city":"Los Angeles","late":18.5} <nil>
 	// city/New York {"city":"New York","late":5.0} <nil>
 }
+
+func ExampleDB_Select_warnings() {
+	db, ks := bookings("select-warnings")
+	warn := client.OnSummary(nil, func(r *client.QueryResult) { fmt.Println(r.Missing) })
+	for row, err := range db.Select(ctx, ks.All(), client.Query{Where: "dealy > 15"}, warn) {
+		fmt.Println(row, err)
+	}
+	// Output: [{dealy delay}]
+}

@@ -140,8 +140,9 @@ type JobStatus struct {
 	Options    []string // human-readable options of a trigger or a window job
 
 	// Late counts the puts that arrived too late for their window. For a window job, Visited, Changed and Skipped count
-	// puts: selected, aggregated, and dropped for an invalid time or a group over 1 KiB (SkippedKeys has a few per
-	// range). For a trigger they count changes: handled, causing a write or send, and turned into dead tasks. For a
+	// puts: selected, aggregated, and invalid (SkippedKeys has a few per range). A put with an invalid time or a group
+	// over 1 KiB is dropped, and one with a value of the wrong type is handled as if it lacked that value.
+	// For a trigger they count changes: handled, causing a write or send, and turned into dead tasks. For a
 	// schedule, Visited counts runs and Skipped failed runs.
 	Late uint64
 	// Lag is about the age of the oldest change that is not handled yet; 0: there is none. All changes up to Frontier are

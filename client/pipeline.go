@@ -42,8 +42,8 @@ type summaryOption struct{ before, after func(*QueryResult) }
 
 func (s summaryOption) applyRun(o *runOptions) { o.summary = s }
 
-// OnSummary reports the metadata of DB.QueryRows. before gets the columns and timestamp before the first row, and after
-// gets the QueryResult, without rows, after the last. Either may be nil. Both run on the loop's goroutine.
+// OnSummary reports the metadata of DB.QueryRows or DB.Select. before gets the columns and timestamp before the first
+// row, and after gets the QueryResult, without rows, after the last. Either may be nil. Both run on the loop's goroutine.
 func OnSummary(before, after func(*QueryResult)) RunOption { return summaryOption{before, after} }
 
 // QueryRows runs a query and yields its rows, with types as in QueryResult.Rows. Unlike DB.Query it takes any number of

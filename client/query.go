@@ -215,10 +215,22 @@ var selectFunction = NewRangeFunc[api.Query, []json.RawMessage](api.FunctionSele
 // with types as in QueryResult.Rows; JSON objects and arrays are json.RawMessage. Select streams like
 // RangeFunc.Stream, and has its options and errors. Leaving the loop stops the work on the nodes. The rows that
 // Query.Offset leaves out are sent to the client too, and it can't be combined with continuations.
+//
+// Pass OnSummary to learn of misspelled fields and values of the wrong type. Select then runs as QueryRows does, so
+// OnSummary has no effect together with continuations.
 func (db *DB) Select(ctx context.Context, span Span, q Query, opts ...RunOption) iter.Seq2[[]any, error] {
+	o := runOptionsOf(opts)
 	return func(yield func([]any, error) bool) {
-		if err := cmp.Or(db.checkPlain(span, q), checkSelect(q, runOptionsOf(opts))); err != nil {
+		if err := cmp.Or(db.checkPlain(span, q), checkSelect(q, o)); err != nil {
 			yield(nil, err)
+			return
+		}
+		if (o.summary.before != nil || o.summary.after != nil) && o.from == nil && o.onContinuation == nil {
+			q := q
+			if strings.TrimSpace(strings.Join(q.Select, "")) == "" {
+				q.Select = []string{"*"}
+			}
+			db.QueryRows(ctx, span, q, opts...)(yield)
 			return
 		}
 		wire, skip, opts := q.wire(), q.Offset, opts

@@ -381,6 +381,27 @@ func TestWindowsByField(t *testing.T) {
 	})
 }
 
+func TestWindowsReportWrongTypes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		e := newEventsTest(t, 1)
+		q := client.Query{Where: "n > 0", GroupBy: []string{"shop"}, Aggregates: []string{"sum(total)"}}
+		job, err := e.db.CreateWindow(e.ctx, "sums", client.Window{On: e.on.All(), Into: e.out, Size: time.Hour, Query: q})
+		require.NoError(t, err)
+		e.put("a/0", `{"n":"1"}`)
+		require.EqualValues(t, 1, e.caughtUp(job).Skipped)
+		e.put("a/1", `{"n":1,"shop":[]}`)
+		e.put("a/2", `{"n":1,"total":"5"}`)
+		e.put("a/3", `{"n":1,"total":5}`)
+		s := e.caughtUp(job)
+		require.Equal(t, []uint64{3, 3, 3}, []uint64{s.Visited, s.Changed, s.Skipped})
+		require.Len(t, s.SkippedKeys, 3)
+		for i, reason := range []string{"float(n) reads it", "shop is an object or a list", "float(total) reads it"} {
+			require.Contains(t, s.SkippedKeys[i].Reason, reason)
+		}
+	})
+}
+
 // TestAnOptimisticTriggerHoldsUpNobody: puts go on while its function runs, and one that changes what it has read makes it run
 // again.
 func TestAnOptimisticTriggerHoldsUpNobody(t *testing.T) {

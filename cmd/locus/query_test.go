@@ -245,3 +245,42 @@ func TestQueryAtATimestamp(t *testing.T) {
 		require.Contains(t, locus(t, env, "query", "--at", first.Timestamp, "--into", "x", "--into-key", "{key}").err, "--at and --into cannot be used together")
 	})
 }
+
+// TestTimesInQueries: times are compared by instant in a table, and with a warning elsewhere.
+func TestTimesInQueries(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		env := node(t)
+		require.Zero(t, locus(t, env, "table", "create", "events", "--key", "at:time").code)
+		require.Zero(t, locus(t, env, "keyspace", "create", "log", "--split-at", "b").code)
+		for key, at := range map[string]string{"a": "12:00:00+00:00", "b": "13:30:00+02:00"} {
+			record := `{"at":"2026-01-02T` + at + `","due":"2026-01-02T` + at[:8] + `Z"}`
+			require.Zero(t, locus(t, env, "table", "put", "events", record).code)
+			require.Zero(t, locus(t, env, "put", "-k", "log", key, record).code)
+		}
+		got := locus(t, env, "query", "--table", "events", "--where", "at >= '2026-01-02T12:00:00Z'", "--select", "at")
+		require.Equal(t, "2026-01-02T12:00:00+00:00\n", got.out)
+		require.Empty(t, got.err)
+
+		for flags, warns := range map[string]bool{
+			"--agg max(at)": true, "--group at": true, "--select key --by at": true, "--select key --where at<due": true,
+			"--agg max(due)": false, "--agg max(seconds(at))": false, "--select at --by key": false,
+		} {
+			got := locus(t, env, strings.Fields("query -k log "+flags)...)
+			require.Zero(t, got.code, got.err)
+			require.Equal(t, warns, strings.Contains(got.err, "has times in different forms"), "%s: %s", flags, got.err)
+		}
+	})
+}
+
+func TestJobsWarnOfMisspelledFields(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		env := node(t)
+		locus(t, env, "put", "a", `{"user":"ann"}`).is(t, "")
+		for _, command := range []string{"delete", "delete --dry-run", "expire --ttl 1h", "fn apply counter 1"} {
+			got := locus(t, env, strings.Fields(command+" --where usr!=null")...)
+			require.Zero(t, got.code, got.err)
+			require.Contains(t, got.err, "warning: no record has a field usr; did you mean user?", command)
+			require.NotContains(t, locus(t, env, strings.Fields(command+" --where user==null")...).err, "warning")
+		}
+	})
+}

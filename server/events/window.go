@@ -97,7 +97,10 @@ func (w *window) next(ctx context.Context) error {
 			w.since = time.Now()
 			w.Behind(max(hlc.Timestamp(c.Timestamp), w.done.Oldest()))
 		}
-		if w.fold(c); w.inBacklog {
+		if err := w.fold(c); err != nil {
+			w.counts.Fail(c.Key, err)
+		}
+		if w.inBacklog {
 			w.folded = append(w.folded, c)
 		}
 	}
@@ -123,10 +126,14 @@ func (w *window) mayFill(c *locuspb.Change) bool {
 
 // fold adds a put to the parts of its windows. Whether it is late depends on its commit timestamp alone. So the results don't
 // depend on when a range gets to it, and no part can arrive at a window after the watermark has passed its final time (rule V4).
-func (w *window) fold(c *locuspb.Change) {
+// The error says why the put is invalid, which does not stop the job.
+func (w *window) fold(c *locuspb.Change) error {
+	if c.Deleted {
+		return nil
+	}
 	key := c.Key[w.on.HeaderLen():]
-	if c.Deleted || !w.windowing.Place(key, c.Value, &w.placed) {
-		return
+	if !w.windowing.Place(key, c.Value, &w.placed) {
+		return w.windowing.Mistyped()
 	}
 	w.counts.Visited++
 	committed := hlc.Timestamp(c.Timestamp).Time().UnixMilli()
@@ -135,8 +142,7 @@ func (w *window) fold(c *locuspb.Change) {
 		at = w.placed.Time.UnixMilli()
 	}
 	if err := w.checkPlace(committed); err != nil {
-		w.counts.Fail(c.Key, err)
-		return
+		return err
 	}
 	slide, late, counted := cmp.Or(w.SlideMs, w.SizeMs), false, false
 	for start := at - (at%slide+slide)%slide; start > at-w.SizeMs; start -= slide {
@@ -157,6 +163,7 @@ func (w *window) fold(c *locuspb.Change) {
 	if late {
 		w.counts.Late++
 	}
+	return w.windowing.Mistyped()
 }
 
 // checkPlace returns an error if the current put has no place in a window. A time that is far ahead was most likely misread, as

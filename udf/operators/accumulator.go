@@ -28,6 +28,8 @@ type accumulator struct {
 	spill func() error
 
 	notes *notes // nil: the query asks for none
+
+	onMistyped func(f *frame, expression string) // may be nil
 }
 
 type group struct {
@@ -95,6 +97,9 @@ func (a *accumulator) countMistyped(f *frame, expression int) {
 	}
 	if a.notes != nil && a.notes.reasons[expression] == "" {
 		a.notes.reasons[expression] = f.firstMismatch.reason(a.plan.expressions()[expression], f.key(f.firstRow))
+	}
+	if a.onMistyped != nil {
+		a.onMistyped(f, a.plan.expressions()[expression])
 	}
 	a.mistyped[expression] += uint64(f.mistypedRows)
 	f.forgetMismatches()

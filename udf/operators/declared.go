@@ -84,6 +84,7 @@ func (s *schema) comparable(a, b expr) (expr, expr) {
 // sortKeys returns the expression for the sort keys of another one. A value that does not fit the type is a mismatch.
 func (s *schema) sortKeys(t declared, e expr) expr {
 	if t == "" {
+		s.markCompared(e)
 		return e
 	}
 	at := &site{is: "it is not of the declared type " + string(t)}

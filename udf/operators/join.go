@@ -93,7 +93,7 @@ func (j *join) finish(s *schema, sorted bool) {
 	j.fields = j.schema.fields
 	j.source.takeNotes(j.schema)
 	for _, f := range s.namedFields { // these may lack the name of the join
-		f.input = j.schema.input(columns.Path(f.path...))
+		f.input, f.compared = j.schema.input(columns.Path(f.path...)), false
 		j.source.namedFields = append(j.source.namedFields, f)
 	}
 	whole := *j.source

@@ -23,6 +23,7 @@ const (
 	maxNoteText    = 160 // length of a name or an example, in bytes
 	noteBatches    = 16  // batches that are searched for fields named key or value
 	noteRecords    = 4   // records per batch whose field names are compared with missing ones
+	noteTimes      = 16  // values per block and field whose forms are compared, if they are times
 	noteNames      = 256 // field names per record
 	noteDepth      = 3   // levels of nested objects
 )
@@ -33,6 +34,8 @@ type namedField struct {
 	input  fieldExpr
 	around string // the text around it up to the next spaces, for example unit-price for unit
 	text   bool   // it may have been meant as a text, as JFK in origin == JFK
+
+	compared bool // it is compared, sorted or grouped, and has no declared type
 }
 
 // ambiguousName is a use of a name that means something of the record, but may also be the name of a JSON field: key,
@@ -72,13 +75,14 @@ func (w *ambiguousName) note() string {
 // records of each block.
 type notes struct {
 	plan    *plan
-	partial bool      // part of the data was processed by a node of an earlier version, which collects no notes
-	missing int       // number of named fields that have not been found
-	sampled int       // number of batches that findClashes has examined
-	found   []bool    // for each of plan.namedFields: a record has it
-	nearest []nearest // for each of plan.namedFields: the most similar existing name
-	clashes []bool    // for each of plan.ambiguous: records have a field with this name
-	reasons []string  // for each of plan.expressions: why the first skipped value was skipped
+	partial bool       // part of the data was processed by a node of an earlier version, which collects no notes
+	missing int        // number of named fields that have not been found
+	sampled int        // number of batches that findClashes has examined
+	found   []bool     // for each of plan.namedFields: a record has it
+	forms   []timeForm // for each of plan.namedFields
+	nearest []nearest  // for each of plan.namedFields: the most similar existing name
+	clashes []bool     // for each of plan.ambiguous: records have a field with this name
+	reasons []string   // for each of plan.expressions: why the first skipped value was skipped
 }
 
 // nearest is the existing name that is most similar to a missing one, as it is written in an expression.
@@ -88,7 +92,7 @@ type nearest struct {
 }
 
 func newNotes(p *plan) *notes {
-	n := &notes{plan: p, missing: len(p.namedFields)}
+	n := &notes{plan: p, missing: len(p.namedFields), forms: make([]timeForm, len(p.namedFields))}
 	n.found, n.nearest = make([]bool, len(p.namedFields)), make([]nearest, len(p.namedFields))
 	n.clashes, n.reasons = make([]bool, len(p.ambiguous)), make([]string, p.expressionCount())
 	for i := range n.nearest {
@@ -108,6 +112,9 @@ func (n *notes) observe(f *frame) {
 			n.found[i] = true
 			n.missing--
 		}
+	}
+	if f.from == 0 {
+		n.sampleTimes(f)
 	}
 	if n.missing == 0 || f.from > 0 {
 		return
@@ -209,6 +216,7 @@ func (n *notes) merge(o *notes) {
 	n.partial = n.partial || o.partial
 	n.missing = 0
 	for i := range n.found {
+		n.forms[i].add(o.forms[i])
 		if n.found[i] = n.found[i] || o.found[i]; !n.found[i] {
 			n.missing++
 		}
@@ -229,7 +237,7 @@ func (n *notes) merge(o *notes) {
 func (n *notes) append(dst []byte) []byte {
 	dst = append(dst, asByte(n.partial))
 	for i, found := range n.found {
-		dst = append(dst, asByte(found))
+		dst = append(dst, asByte(found)|byte(n.forms[i])<<1) // earlier releases take any byte but 0 for found
 		if !found {
 			dst = wire.AppendBytes(append(dst, byte(n.nearest[i].rank)), n.nearest[i].name)
 		}
@@ -246,7 +254,8 @@ func (n *notes) append(dst []byte) []byte {
 func (n *notes) read(d *decoder) {
 	n.partial = d.Byte() != 0
 	for i := range n.found {
-		if n.found[i] = d.Byte() != 0; !n.found[i] {
+		b := d.Byte()
+		if n.found[i], n.forms[i] = b != 0, timeForm(b>>1); !n.found[i] {
 			n.nearest[i] = nearest{rank: int(d.Byte()), name: string(d.Bytes())}
 		}
 	}
@@ -269,6 +278,10 @@ func asByte(b bool) byte {
 func (n *notes) addTo(out *api.QueryResult) {
 	out.Notes = append(out.Notes, n.plan.remarks...)
 	for i, found := range n.found {
+		if n.forms[i] == severalForms {
+			out.Notes = append(out.Notes, fmt.Sprintf("%s has times in different forms or zones, which are compared as strings; "+
+				"seconds(%[1]s) compares them as times", fieldName(n.plan.namedFields[i].path)))
+		}
 		if !found && !n.partial && out.Records > 0 {
 			f := &n.plan.namedFields[i]
 			out.Missing = append(out.Missing, api.QueryMissing{Field: f.name(), Nearest: n.suggestion(i)})

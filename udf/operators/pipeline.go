@@ -169,8 +169,8 @@ func (p *Pipeline) addOrder(by string, s *schema) error {
 		c := sortColumn{column: i, ascending: ascending}
 		if p.grouped {
 			c.declared = p.plan.declaredAt(i)
-		} else {
-			c.declared = p.plan.arguments[i].declared
+		} else if c.declared = p.plan.arguments[i].declared; c.declared == "" {
+			s.markCompared(p.plan.arguments[i].expr)
 		}
 		p.order = append(p.order, c)
 	}

@@ -1,10 +1,13 @@
 package operators
 
 import (
+	"bytes"
 	"fmt"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 )
 
 // timeLayouts are the forms of times in texts that can mean only one time. Those without a zone are in UTC, and seconds may have
@@ -95,4 +98,39 @@ func seconds(r *evalState, v value) value {
 		return r.mismatch(v, noTime)
 	}
 	return integer(t.Unix())
+}
+
+// timeForm is a hash of the length, separator and zone of some times, or 0 if there are none. Only times of one form compare
+// correctly as strings. It has 7 bits.
+type timeForm byte
+
+const severalForms timeForm = 127
+
+func (f *timeForm) add(other timeForm) {
+	if *f == 0 {
+		*f = other
+	} else if other != 0 && other != *f {
+		*f = severalForms
+	}
+}
+
+// markCompared has the forms of an expression's times examined, if it is a field.
+func (s *schema) markCompared(e expr) {
+	for i, f := range s.namedFields {
+		s.namedFields[i].compared = f.compared || e == expr(f.input)
+	}
+}
+
+// sampleTimes adds the forms that the compared fields have in a block.
+func (n *notes) sampleTimes(f *frame) {
+	for i, field := range n.plan.namedFields {
+		for row := 0; field.compared && row < f.block.Len; row += 1 + f.block.Len/noteTimes {
+			text := f.block.Columns[field.input].At(row).Text
+			if date := len(time.DateOnly); len(text) > date && dateAndTime.Match(text) {
+				zone := bytes.TrimLeft(text[date+1:], "0123456789:.")
+				hash := xxhash.Sum64(zone) + uint64(len(text)) + uint64(text[date])
+				n.forms[i].add(1 + timeForm(hash%uint64(severalForms-1)))
+			}
+		}
+	}
 }

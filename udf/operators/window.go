@@ -22,6 +22,7 @@ type Windowing struct {
 
 	extractor *columns.Extractor // of the fields of grouping and time
 	frame     frame
+	mistyped  error
 }
 
 // Names that the result of a window has besides its groups and aggregates.
@@ -93,6 +94,9 @@ func (w *Windowing) Place(key, value []byte, p *Placed) (selected bool) {
 	f := &w.frame
 	f.setRecord(w.extractor.Extract(key, value))
 	rows := f.filter(w.grouping.where)
+	if w.mistyped = nil; w.grouping.where != nil {
+		w.noteMistyped(f, w.grouping.where.source)
+	}
 	if len(rows) == 0 {
 		return false
 	}
@@ -100,6 +104,7 @@ func (w *Windowing) Place(key, value []byte, p *Placed) (selected bool) {
 	for i := range w.grouping.groups {
 		f.forgetMismatches()
 		v := f.groupValue(&w.grouping.groups[i], rows).at(0).normal()
+		w.noteMistyped(f, w.grouping.groups[i].source)
 		p.Path = append(appendPath(p.Path, v), '/')
 		p.Group = append(v.appendJSON(append(gjson.AppendJSONString(p.Group, w.grouping.names[i]), ':')), ',')
 	}
@@ -107,6 +112,16 @@ func (w *Windowing) Place(key, value []byte, p *Placed) (selected bool) {
 		p.Time, p.NoTime = w.times.read(f.single(w.time.expr), w.time.source)
 	}
 	return true
+}
+
+// Mistyped describes the first value of the wrong type that the last call of Place, or Part.Add since then, has taken for
+// missing. It returns nil if there was none.
+func (w *Windowing) Mistyped() error { return w.mistyped }
+
+func (w *Windowing) noteMistyped(f *frame, expression string) {
+	if f.mistypedRows > 0 && w.mistyped == nil {
+		w.mistyped = fmt.Errorf("%s: a value of the wrong type is treated as missing: %s", expression, f.firstMismatch.reason(expression, nil))
+	}
 }
 
 // appendPath appends a value as a part of a key. Slashes are escaped, so that no two lists of texts have the same path.
@@ -130,7 +145,7 @@ type Part struct{ a *accumulator }
 // NewPart returns a part without records.
 func (w *Windowing) NewPart() Part {
 	a := newAccumulator(w.totals)
-	a.limit = noLimit
+	a.limit, a.onMistyped = noLimit, w.noteMistyped
 	return Part{a}
 }
 

@@ -32,7 +32,7 @@ type Follow struct {
 type FollowCounts struct {
 	Visited uint64
 	Changed uint64 // of these, those that had an effect
-	Failed  uint64 // those that became dead tasks, or have no place in a window
+	Failed  uint64 // those that became dead tasks, have no place in a window, or have a value of the wrong type
 	Late    uint64 // those that came after the lateness of their windows
 	// samples are the first of those that have failed.
 	samples []failedChange

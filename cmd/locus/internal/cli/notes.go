@@ -11,18 +11,42 @@ import (
 )
 
 // ExplainQuery prints which fields of a query no record has, and which values it takes for missing because of their type. It is only
-// a help: if it fails or takes longer than limit, nothing is printed and the command does not fail.
-func (env *Env) ExplainQuery(ctx context.Context, db *client.DB, q client.Query, span client.Span, limit time.Duration, opts ...client.RunOption) error {
+// a help: if it fails or takes longer than limit, nothing is printed and the command does not fail. It leaves out the notes in shown.
+func (env *Env) ExplainQuery(ctx context.Context, db *client.DB, q client.Query, span client.Span, limit time.Duration, shown []string, opts ...client.RunOption) error {
 	limited, cancel := env.WithHintTimeout(ctx, limit)
 	defer cancel()
 	if r, err := db.Query(limited, span, q, opts...); err == nil {
-		for _, note := range append(missingNotes(r.Missing), skippedNotes(r.Skipped)...) {
+		for _, note := range slices.DeleteFunc(ProblemNotes(r), func(n string) bool { return slices.Contains(shown, n) }) {
 			if _, err := fmt.Fprintln(env.Err, note); err != nil {
 				return err
 			}
 		}
 	}
 	return ctx.Err()
+}
+
+// fieldCheckTime bounds the query of CheckFields.
+const fieldCheckTime = 5 * time.Second
+
+// CheckFields warns about the fields of a job's condition that no record has. Such a condition may be intended, and a user
+// may be allowed to start a job but not to query, so it never fails.
+func (env *Env) CheckFields(ctx context.Context, db *client.DB, span client.Span, where string) {
+	if where == "" {
+		return
+	}
+	ctx, cancel := env.WithHintTimeout(ctx, fieldCheckTime)
+	defer cancel()
+	if r, err := db.Query(ctx, span, client.Query{Where: where}); err == nil {
+		env.warnMissing(r)
+	} else if ctx.Err() != nil {
+		fmt.Fprintln(env.Err, `warning: there was no time to check the condition for misspelled fields; "locus query" reports them`)
+	}
+}
+
+func (env *Env) warnMissing(r *client.QueryResult) {
+	for _, note := range missingNotes(r.Missing) {
+		fmt.Fprintln(env.Err, "warning:", note)
+	}
 }
 
 // ProblemNotes returns what may be wrong with a query. r may be nil.

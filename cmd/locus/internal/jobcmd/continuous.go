@@ -174,12 +174,12 @@ const windowExplainTime = time.Second
 // explainWindow tries the expressions of a window job on the records that are there. A misspelt field would otherwise show only as
 // results that are null. The groups are tried as a projection, which needs no memory for them.
 func explainWindow(ctx context.Context, env *cli.Env, db *client.DB, w client.Window) {
-	_ = env.ExplainQuery(ctx, db, client.Query{Where: w.Query.Where, Aggregates: w.Query.Aggregates}, w.On, windowExplainTime)
+	_ = env.ExplainQuery(ctx, db, client.Query{Where: w.Query.Where, Aggregates: w.Query.Aggregates}, w.On, windowExplainTime, nil)
 	fields := w.Query.GroupBy
 	if w.Time != "" {
 		fields = append([]string{w.Time}, fields...)
 	}
 	if len(fields) > 0 {
-		_ = env.ExplainQuery(ctx, db, client.Query{Select: fields}, w.On, windowExplainTime)
+		_ = env.ExplainQuery(ctx, db, client.Query{Select: fields}, w.On, windowExplainTime, nil)
 	}
 }

@@ -143,6 +143,9 @@ func FunctionApply(env *cli.Env) *cobra.Command {
 			j.Where.Given = j.Where.expression != ""
 		}
 		return func(ctx context.Context, db *client.DB) error {
+			if j.Where.expression != part.Where("") { // that of a table has no fields
+				env.CheckFields(ctx, db, span(db.Keyspace(env.Keyspace)), j.Where.expression)
+			}
 			return WatchJob(ctx, env, db, &j, func(opts ...client.JobOption) (*client.Job, error) {
 				where := span(db.Keyspace(env.Keyspace))
 				if opts = append(opts, client.MaxErrors(maxErrors)); byGroup {
@@ -193,6 +196,7 @@ func ExpireCommand(env *cli.Env) *cobra.Command {
 					return err
 				}
 			}
+			env.CheckFields(ctx, db, span(db.Keyspace(env.Keyspace)), j.Where.expression)
 			return WatchJob(ctx, env, db, &j, func(opts ...client.JobOption) (*client.Job, error) {
 				return db.ExpireSpan(ctx, span(db.Keyspace(env.Keyspace)), ttl, opts...)
 			})
@@ -209,6 +213,7 @@ func DeleteSpan(env *cli.Env, c *cobra.Command, part *cli.SpanFlags, j *Flags) c
 	return env.Guard(c, describe, env.WithChosenDeadline, func([]string) (cli.Action, error) {
 		span, err := part.SpanToChange(env)
 		return func(ctx context.Context, db *client.DB) error {
+			env.CheckFields(ctx, db, span(db.Keyspace(env.Keyspace)), j.Where.expression)
 			return WatchJob(ctx, env, db, j, func(opts ...client.JobOption) (*client.Job, error) {
 				return db.DeleteSpan(ctx, span(db.Keyspace(env.Keyspace)), opts...)
 			})

@@ -21,6 +21,8 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/fncmd"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/progress"
+	"github.com/locuskv/locus/internal/tableclient"
+	"github.com/locuskv/locus/internal/tables"
 	"github.com/locuskv/locus/udf/operators"
 )
 
@@ -256,7 +258,8 @@ func selected(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, s
 	if f.ordered {
 		opts = append(opts, client.KeyOrder())
 	}
-	for _, remark := range operators.Remarks(&operators.Query{Where: f.q.Where, Select: f.q.Select, Key: f.q.Key, Delimiter: f.q.Delimiter, Layout: f.q.Layout}) {
+	remarks := f.remarks(ctx, env, db)
+	for _, remark := range remarks {
 		if _, err := fmt.Fprintln(env.Err, remark); err != nil {
 			return err
 		}
@@ -287,7 +290,16 @@ func selected(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, s
 	}
 	q := f.q
 	q.Offset = 0
-	return env.ExplainQuery(ctx, db, q, span, explainTime, f.asOf)
+	return env.ExplainQuery(ctx, db, q, span, explainTime, remarks, f.asOf)
+}
+
+// remarks returns the hints about --select and --where that do not depend on the records.
+func (f *queryFlags) remarks(ctx context.Context, env *cli.Env, db *client.DB) []string {
+	q := &operators.Query{Where: f.q.Where, Select: f.q.Select, Key: f.q.Key, Delimiter: f.q.Delimiter, Layout: f.q.Layout}
+	if len(operators.Remarks(q)) > 0 { // they may not apply to a table; if the types are unknown, all are shown
+		q.Types, _ = tables.TypesOf(cmp.Or(f.part.Table(), env.Keyspace), tableclient.Reader(ctx, db).Get)
+	}
+	return operators.Remarks(q)
 }
 
 // explainTime bounds the query that finds out why rows or values may be missing.
