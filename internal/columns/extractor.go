@@ -4,8 +4,6 @@ import (
 	"encoding/binary"
 	"strconv"
 	"strings"
-
-	"github.com/tidwall/gjson"
 )
 
 // Extractor reads several fields of a record in one pass over its value, which ends at the last of them. It is not safe
@@ -122,14 +120,21 @@ func (e *Extractor) extractJSON(value []byte) {
 // find makes another pass over an object that lacks the field under its exact names.
 func (f foldedField) find(object []byte) Value {
 	for _, name := range f.names {
-		var found gjson.Result
-		gjson.Parse(stringOf(object)).ForEach(func(key, value gjson.Result) bool {
-			if strings.EqualFold(key.Str, name) {
-				found = value
+		if len(object) == 0 || object[0] != '{' {
+			return Value{}
+		}
+		var found []byte
+		for at, exact := 1, false; !exact; {
+			member, colon := readName(object, at)
+			begin := skipSpace(object, colon+1)
+			if begin >= len(object) {
+				break
 			}
-			return key.Str != name
-		})
-		object = object[found.Index:][:len(found.Raw)]
+			if at = skipValue(object, begin); strings.EqualFold(stringOf(member), name) {
+				found, exact = object[begin:at], string(member) == name
+			}
+		}
+		object = found
 	}
 	return Parse(object)
 }
@@ -177,6 +182,22 @@ func (e *Extractor) object(m *member, b []byte) {
 // readLabel parses the label of the n-th member of an object and remembers it. It returns the position after the
 // colon, or len(b) if there is no further member.
 func (m *member) readLabel(b []byte, begin, n int) (*member, int) {
+	name, at := readName(b, begin)
+	if at == len(b) {
+		return nil, at
+	}
+	child, text := m.children[string(name)], b[begin:at+1]
+	if n <= len(m.labels) && n < maxLabels && len(text) <= maxLabelText {
+		if n == len(m.labels) {
+			m.labels = append(m.labels, label{})
+		}
+		m.labels[n].set(text, child)
+	}
+	return child, at + 1
+}
+
+// readName returns the name of the next member and the position of its colon, or len(b) if there is none.
+func readName(b []byte, begin int) ([]byte, int) {
 	at := skipSpace(b, begin)
 	if at < len(b) && b[at] == ',' {
 		at = skipSpace(b, at+1)
@@ -188,14 +209,7 @@ func (m *member) readLabel(b []byte, begin, n int) (*member, int) {
 	if at = skipSpace(b, parseValue(&name, b, at)); at == len(b) || b[at] != ':' {
 		return nil, len(b)
 	}
-	child, text := m.children[string(name.Text)], b[begin:at+1]
-	if n <= len(m.labels) && n < maxLabels && len(text) <= maxLabelText {
-		if n == len(m.labels) {
-			m.labels = append(m.labels, label{})
-		}
-		m.labels[n].set(text, child)
-	}
-	return child, at + 1
+	return name.Text, at
 }
 
 func (l *label) set(text []byte, m *member) {
