@@ -1,7 +1,7 @@
-import http from "node:http";
+import type http from "node:http";
 import type { TLSSocket } from "node:tls";
 import type { Endpoint } from "./config.js";
-import { type ErrorBody, errorOf, type LocusError } from "./errors.js";
+import { type ErrorBody, errorOf, type LocusError, warn } from "./errors.js";
 import { parseJSON } from "./json.js";
 import type { Retry } from "./retry.js";
 import { after, onAbort } from "./waiting.js";
@@ -13,7 +13,7 @@ export interface Request {
   body?: string | Buffer;
   /** A write is sent with an idempotency key. */
   write?: boolean;
-  /** How long the node may wait for a job or a lock. It is added to both timeouts. */
+  /** How long the call waits for a job or a lock. It is added to both timeouts. The body asks for at most maxWait. */
   wait?: number;
   /** A slow request, such as a query, stays on its node for as long as that answers health checks. */
   slow?: boolean;
@@ -31,8 +31,11 @@ export class Attempt {
   readonly #outgoing: http.ClientRequest;
   readonly #response: Promise<http.IncomingMessage>;
   readonly #unlisten: () => void;
+  readonly #replacement: NodeJS.Timeout | undefined;
   #incoming: http.IncomingMessage | undefined;
   #interruption: LocusError | undefined;
+  /** Fails the step that is being awaited. In Bun and Deno, destroying a request does not do so. */
+  #failStep: (() => void) | undefined;
 
   constructor(
     readonly node: Endpoint,
@@ -42,7 +45,7 @@ export class Attempt {
   ) {
     const path = node.basePath + request.path;
     const { protocol, hostname, port, agent } = node.target; // In Node.js 20, a spread here slows down node:http.
-    const outgoing = http.request({ protocol, hostname, port, agent, method: request.method, path, headers });
+    const outgoing = node.send({ protocol, hostname, port, agent, method: request.method, path, headers });
     this.#outgoing = outgoing;
     this.#response = new Promise((resolve, reject) => outgoing.on("response", resolve).on("error", reject));
     const connected = protocol === "https:" ? "secureConnect" : "connect";
@@ -52,6 +55,9 @@ export class Attempt {
     });
     outgoing.end(request.body);
     this.#unlisten = onAbort(retry.signals, () => this.#interrupt(retry.aborted()));
+    if (retry.replaceAfter > 0) {
+      this.#replacement = after(retry.replaceAfter, () => this.#interrupt(errorOf({ code: "replaced", message: "" })));
+    }
   }
 
   /** The headers of the response. Node.js parses them on first use. */
@@ -63,6 +69,7 @@ export class Attempt {
   async body(): Promise<Buffer> {
     const body = await this.#guard(this.#response.then((response) => collect((this.#incoming = response))));
     const status = this.#incoming?.statusCode ?? 0;
+    this.#emitWarnings();
     if (status < 300) return body;
     const error = errorOf({ ...errorBodyOf(body.toString(), this.node, status), status });
     this.uncertain = status >= 500 && ["outcome_unknown", "internal", "bad_response"].includes(error.code);
@@ -75,6 +82,7 @@ export class Attempt {
     const response = await this.#guard(this.#response);
     if (response.statusCode !== 200) await this.body();
     this.#incoming = response;
+    this.#emitWarnings();
     response.socket?.unref(); // The timer of a waiting reader keeps the process alive, but an abandoned stream does not.
     const chunks: AsyncIterator<string> = response.setEncoding("utf8")[Symbol.asyncIterator]();
     let rest = "";
@@ -90,11 +98,19 @@ export class Attempt {
   /** Closes the connection, unless it has gone back to the pool after a complete response. */
   close(): void {
     this.#unlisten();
+    clearTimeout(this.#replacement);
     this.#outgoing.destroy();
+  }
+
+  /** Passes on the node's reasons to doubt the result of a function. Gets and puts skip the parsing of headers. */
+  #emitWarnings(): void {
+    const text = this.request.method === "POST" && this.headers["locus-warning"];
+    if (text) warn(Buffer.from(String(text), "latin1").toString());
   }
 
   #interrupt(error: LocusError | undefined): void {
     this.#interruption ??= error;
+    this.#failStep?.();
     this.#outgoing.destroy();
   }
 
@@ -106,9 +122,11 @@ export class Attempt {
     const timer = after(Math.min(silence + patience, this.retry.left), expire);
     const stopChecks = patience > silence ? checkHealth(this.node, silence, expire) : undefined;
     try {
-      const result = await step;
-      if (this.#interruption) throw this.#interruption; // Destroying a request discards what it has buffered.
-      return result;
+      return await new Promise<T>((resolve, reject) => {
+        this.#failStep = reject;
+        step.then(resolve, reject);
+        if (this.#interruption) reject(); // Destroying a request discards what it has buffered.
+      });
     } catch (error) {
       throw this.#interruption ?? this.#connectionError(error as NodeJS.ErrnoException);
     } finally {
@@ -133,11 +151,11 @@ function checkHealth(node: Endpoint, period: number, onSilence: () => void): () 
   let pending: http.ClientRequest | undefined;
   const timer = after(period, () => {
     if (pending) return onSilence();
-    pending = http.get({ ...node.target, path: `${node.basePath}/healthz` }, (response) => {
+    pending = node.send({ ...node.target, path: `${node.basePath}/healthz` }).on("response", (response) => {
       pending = undefined;
       response.resume();
     });
-    pending.on("error", () => {}); // A failed check remains pending.
+    pending.on("error", () => {}).end(); // A failed check remains pending.
     timer.refresh();
   });
   return () => {

@@ -84,7 +84,9 @@ export class Locus implements AsyncDisposable {
   /** Runs a map function, and yields its outputs. If the node fails after the first output, the iteration throws. */
   map<Output = unknown>(name: string, argument: unknown, options: RunOptions): AsyncGenerator<Output, void, undefined> {
     const path = pathOf("run", name, { ...options, stream: true });
-    const outputs = jsonLines<Output>({ method: "POST", path, slow: true, ...jsonBody(argument) });
+    const content = jsonBody(argument);
+    const headers = { ...content.headers, "locus-late-warnings": "inline" };
+    const outputs = jsonLines<Output>({ method: "POST", path, slow: true, ...content, headers });
     return this.#transport.stream(outputs, options);
   }
 

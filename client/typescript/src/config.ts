@@ -27,6 +27,7 @@ export interface Endpoint {
   origin: string;
   basePath: string;
   target: http.RequestOptions & { agent: http.Agent };
+  send: (options: http.RequestOptions) => http.ClientRequest;
 }
 
 /** @internal */
@@ -41,13 +42,17 @@ export function endpointsOf(options: LocusOptions): Endpoint[] {
     const url = new URL(text);
     if (url.username || url.password) throw new TypeError("a URL cannot have credentials; use the option token");
     const { protocol, hostname, port } = urlToHttpOptions(url);
-    const agent = protocol === "https:" ? secureAgent(options.tls) : new http.Agent({ keepAlive: true });
+    const { agent, send } = protocol === "https:" ? overTLS(options.tls) : overTCP();
     const basePath = url.pathname.replace(/\/$/, "");
-    return { origin: url.origin, basePath, target: { protocol, hostname, port, agent } };
+    return { origin: url.origin, basePath, target: { protocol, hostname, port, agent }, send };
   });
 }
 
-function secureAgent(tls: LocusOptions["tls"]): https.Agent {
+function overTCP() {
+  return { agent: new http.Agent({ keepAlive: true }), send: (options: http.RequestOptions) => http.request(options) };
+}
+
+function overTLS(tls: LocusOptions["tls"]) {
   const [ca, cert, key] = (["ca", "cert", "key"] as const).map((name) => {
     const file = process.env[`LOCUS_TLS_${name.toUpperCase()}`];
     const pem = tls?.[name] !== undefined ? Buffer.from(tls[name]) : file ? readFileSync(file) : undefined;
@@ -55,5 +60,8 @@ function secureAgent(tls: LocusOptions["tls"]): https.Agent {
     return pem;
   });
   if (!cert !== !key) throw new TypeError("tls.cert and tls.key must be given together");
-  return new https.Agent({ keepAlive: true, secureContext: createSecureContext({ ca, cert, key }) });
+  // Bun and Deno may ignore the agent's secureContext. In Node.js, these options would slow down each request.
+  const pems = process.versions.bun || process.versions.deno ? { ca, cert, key } : {};
+  const agent = new https.Agent({ keepAlive: true, secureContext: createSecureContext({ ca, cert, key }) });
+  return { agent, send: (options: http.RequestOptions) => https.request(Object.assign(options, pems)) };
 }

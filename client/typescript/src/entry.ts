@@ -23,7 +23,7 @@ export class Content {
     return typeof this.#data === "string" ? Buffer.from(this.#data) : this.#data;
   }
 
-  /** Parses the content. Integers beyond 2^53 become bigints. The type T is not checked. */
+  /** Parses the content with parseJSON, which rounds no number. The type T is not checked. */
   json<T = unknown>(): T {
     return parseJSON(this.value);
   }

@@ -100,3 +100,8 @@ export function ignore(code: string): (error: unknown) => undefined {
     if (!hasCode(error, code)) throw error;
   };
 }
+
+/** Prints a node's warning, and passes it to the listeners of `process.on("warning")`. */
+export function warn(text: string): void {
+  process.emitWarning(text, "LocusWarning");
+}

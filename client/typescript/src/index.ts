@@ -5,6 +5,7 @@
 
 export { Locus } from "./client.js";
 export type { LocusOptions } from "./config.js";
+export { Decimal } from "./decimal.js";
 export type { Content, Entry } from "./entry.js";
 export { AbortError, ConditionError, DuplicateError, FunctionError, LocusError, UnavailableError } from "./errors.js";
 export type { Outcome } from "./errors.js";
@@ -12,6 +13,7 @@ export type { CallOptions, Definition, Functions, RunOptions } from "./functions
 export { parseJSON, stringifyJSON } from "./json.js";
 export type { DeleteOptions, Keyspace, KeyspaceOptions, PutOptions, ScanOptions } from "./keyspace.js";
 export type { Lease, LockOptions } from "./lock.js";
+export type { PartitionView } from "./partition.js";
 export type { Join, Query, QueryResult } from "./query.js";
 export type { DeadLetter, DeliveryOptions, Job, Payload, Queue, QueueCounts } from "./queue.js";
 export type { FieldValue, Page, Patch, Records, Selection, Table, TableDefinition, TableKey } from "./table.js";

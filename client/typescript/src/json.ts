@@ -1,21 +1,36 @@
 import { randomUUID } from "node:crypto";
+import { Decimal, isDecimal } from "./decimal.js";
 
-// Node.js 20 gives a reviver or a replacer no access to the text of a number. Large integers therefore pass through
+// Node.js 20 gives a reviver or a replacer no access to the text of a number. Exact numbers therefore pass through
 // JSON as strings with a random prefix, which never leaves this module.
 const mark = randomUUID();
 const marked = new RegExp(`"${mark}([^"]+)"`, "g");
 const stringOrNumber = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+/** A double holds any 15 digits with an exponent of two digits. This finds the other numbers, and some text in strings. */
+const longNumber = /(?<![\w."+-])-?\d(?:[\d.]{15}|[\d.]*[eE][+-]?\d{3})[\d.eE+-]*/g;
+const integer = /^-?\d+$/;
 
-/** Like JSON.parse, but an integer beyond Number.MAX_SAFE_INTEGER becomes a bigint. */
+/** Like JSON.parse, but an integer beyond 2^53 becomes a bigint, and another number that would be rounded a Decimal. */
 export function parseJSON<T = unknown>(text: string): T {
   const plain = JSON.parse(text) as T; // This also reports syntax errors against the original text.
-  if (!/(?<![\d."])\d{16}/.test(text)) return plain;
-  const quoted = text.replace(stringOrNumber, (token) =>
-    /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${mark}${token}"` : token,
-  );
-  return JSON.parse(quoted, (_, value: unknown) =>
-    typeof value === "string" && value.startsWith(mark) ? BigInt(value.slice(mark.length)) : value,
-  ) as T;
+  if (!text.match(longNumber)?.some(isRounded)) return plain;
+  const quoted = text.replace(stringOrNumber, (token) => (token[0] !== '"' && isRounded(token) ? `"${mark}${token}"` : token));
+  return JSON.parse(quoted, (_, value: unknown) => {
+    if (typeof value !== "string" || !value.startsWith(mark)) return value;
+    const token = value.slice(mark.length);
+    return integer.test(token) ? BigInt(token) : Decimal.from(token);
+  }) as T;
+}
+
+/** Returns whether a JSON number may have another value after it has been a `number`. */
+function isRounded(token: string): boolean {
+  if (integer.test(token)) return !Number.isSafeInteger(Number(token));
+  const printed = String(Number(token));
+  return printed !== token && significantDigits(printed) !== significantDigits(token);
+}
+
+function significantDigits(token: string): string {
+  return /[1-9](\d*[1-9])?/.exec(token.replace(/\.|e.*/gi, ""))?.[0] ?? "";
 }
 
 /** Like JSON.stringify, but also writes bigints, maps, sets and bytes (in base64), and refuses what would become null. */
@@ -29,6 +44,7 @@ function replacer(this: Record<string, unknown>, name: string, value: unknown): 
   const original = this[name]; // The argument has already been through toJSON.
   if (original instanceof Uint8Array) return Buffer.from(original).toString("base64");
   if (typeof original === "bigint") return `${mark}${original}`;
+  if (isDecimal(original)) return `${mark}${Decimal.from(original.$decimal)}`;
   if (original instanceof Date && value === null) throw new RangeError("an invalid Date cannot be written as JSON");
   if (value instanceof Map) return Object.fromEntries(value);
   if (value instanceof Set) return [...value];

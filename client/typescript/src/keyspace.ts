@@ -2,12 +2,13 @@ import type { Attempt } from "./attempt.js";
 import { Entry, entryOf } from "./entry.js";
 import { ignore } from "./errors.js";
 import { stringifyJSON } from "./json.js";
+import { PartitionView } from "./partition.js";
 import { type Query, query, type QueryResult } from "./query.js";
 import { textOf, wellFormed } from "./text.js";
 import type { Stream, Transport } from "./transport.js";
 import { Watch, type WatchOptions } from "./watch.js";
 import { fields, keyBytes, parameters, segment, valueBytes } from "./wire.js";
-import type { Fields, Key, ReadOptions, Span, Timestamp, Value, WriteOptions } from "./wire.js";
+import type { Fields, Key, Partition, ReadOptions, Span, Timestamp, Value, WriteOptions } from "./wire.js";
 
 export interface DeleteOptions extends WriteOptions {
   /** Throws a ConditionError unless the key was last written at this timestamp. */
@@ -70,7 +71,7 @@ export class Keyspace {
     return (await this.#get(key, options))?.body;
   }
 
-  /** Returns a parsed value, or undefined if the key does not exist. Integers beyond 2^53 become bigints. */
+  /** Returns a value as parseJSON reads it, or undefined if the key does not exist. */
   async getJSON<T = unknown>(key: Key, options?: ReadOptions): Promise<T | undefined> {
     return (await this.getEntry(key, options))?.json<T>();
   }
@@ -98,7 +99,7 @@ export class Keyspace {
     return timestampOf(await this.#write("PUT", key, options, body));
   }
 
-  /** Stores a value as JSON. It may contain bigints. */
+  /** Stores a value as JSON. It may contain bigints and Decimals. */
   async putJSON(key: Key, value: unknown, options?: PutOptions): Promise<Timestamp> {
     return this.put(key, stringifyJSON(value), options);
   }
@@ -140,6 +141,11 @@ export class Keyspace {
   /** Starts a watch. Once the promise has resolved, the watch reports every later write. */
   watch(options: WatchOptions = {}): Promise<Watch> {
     return Watch.open(this.#transport, this.name, options);
+  }
+
+  /** Returns one partition of the keyspace's tables, for queries and watches. It throws if the value is missing. */
+  partition(value: Partition): PartitionView {
+    return new PartitionView(this.#transport, this.name, value);
   }
 
   /** Filters, joins and aggregates records on the nodes. */

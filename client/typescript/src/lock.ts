@@ -1,6 +1,7 @@
 import { randomUUID } from "node:crypto";
 import type { Request } from "./attempt.js";
 import { AbortError, errorOf, hasCode, ignore } from "./errors.js";
+import { maxWait } from "./retry.js";
 import { jsonBody, type Transport } from "./transport.js";
 import { after, onAbort } from "./waiting.js";
 import { atLeast, fields, type RequestOptions, segment, type Value, type WriteOptions } from "./wire.js";
@@ -24,8 +25,8 @@ interface Grant {
   validUntil: number;
 }
 
-/** The longest wait that a node accepts. */
-const maxWait = 600_000;
+/** After this time a waiter joins the queue again, because nodes do not keep its idempotency key for ever. */
+const rejoinTime = 600_000;
 /** How long an aborted call may take to withdraw. */
 const withdrawTime = 2_000;
 
@@ -77,8 +78,8 @@ export class Lease implements AsyncDisposable {
     const path = pathOf(keyspace, name, "acquire");
     const deadline = performance.now() + atLeast(0, "wait", total);
     for (;;) {
-      const wait = Math.max(0, Math.min(maxWait, deadline - performance.now()));
-      const wanted = { ...rest, ttl, wait, idempotencyKey: randomUUID() };
+      const wait = Math.max(0, Math.min(rejoinTime, deadline - performance.now()));
+      const wanted = { ...rest, ttl, wait: Math.min(wait, maxWait), idempotencyKey: randomUUID() };
       try {
         const grant = await requestGrant(transport, { path, wait }, wanted);
         const lease = new Lease(transport, keyspace, name, ttl, grant.token);

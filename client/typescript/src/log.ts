@@ -1,13 +1,13 @@
 import { type ErrorBody, errorOf, ignore, LocusError } from "./errors.js";
-import { parseJSON, stringifyJSON } from "./json.js";
+import { stringifyJSON } from "./json.js";
 import type { Retry } from "./retry.js";
 import type { Transport } from "./transport.js";
 import type { Turn } from "./turn.js";
 import type { Fields } from "./wire.js";
 
 interface Step {
-  /** Once the callback has seen its result, the operation has the digest of that result as `expect`. */
-  operation: Fields;
+  /** The digest of the result, once the callback has seen it. */
+  expect?: string;
   write: boolean;
   /** The JSON of the operation without `expect`, which is the same in all transactions. */
   text: string;
@@ -42,22 +42,30 @@ export class Log {
   ) {}
 
   /** Adds a copy of an operation, so that the caller may change its arguments afterwards. */
-  append(operation: Fields, write = true): Step {
+  append(operation: Fields, write = true, place = this.#steps.length): Step {
     if (this.#ended) throw new TypeError("the transaction is used after the end of its callback; is an await missing?");
-    const text = stringifyJSON(operation);
-    const step = { operation: parseJSON<Fields>(text), write, text };
-    this.#steps.push(step);
+    const step = { write, text: stringifyJSON(operation) };
+    this.#steps.splice(place, 0, step);
     return step;
   }
 
+  /** Returns a function that evaluates reads before all writes that are yet to come. The commit checks them there too. */
+  pin(): (reads: Fields[]) => Promise<unknown[]> {
+    const seen = this.#steps.filter((step) => step.write).length;
+    return (reads) => {
+      const firstUnseen = this.#steps.filter((step) => step.write)[seen];
+      return this.evaluate(reads, false, firstUnseen && this.#steps.indexOf(firstUnseen));
+    };
+  }
+
   /** Adds operations and returns their results. It throws their refusal, after which the transaction can go on. */
-  async evaluate(operations: Fields[], write: boolean): Promise<unknown[]> {
-    const earlier = this.#steps.filter((step) => step.write);
-    const steps = operations.map((operation) => this.append(operation, write));
+  async evaluate(operations: Fields[], write: boolean, place = this.#steps.length): Promise<unknown[]> {
+    const earlier = this.#steps.slice(0, place).filter((step) => step.write);
+    const steps = operations.map((operation, i) => this.append(operation, write, place + i));
     const run = this.#chain.then(async () => {
       await this.turn.take(steps.map((step) => step.text), this.retry.left, this.retry.signals);
       const { results, digests, refusals } = await this.#send([...earlier, ...steps], "dry run");
-      steps.forEach((step, i) => (step.operation.expect = digests[earlier.length + i]));
+      steps.forEach((step, i) => (step.expect = digests[earlier.length + i]));
       const body = refusals?.slice(earlier.length).find((each) => each);
       const refusal = body ? errorOf(body) : undefined;
       this.#unawaited ||= this.#ended;
@@ -90,7 +98,7 @@ export class Log {
   }
 
   async #checkResults(): Promise<void> {
-    const seen = this.#steps.findLastIndex((step) => step.operation.expect) + 1;
+    const seen = this.#steps.findLastIndex((step) => step.expect) + 1;
     if (this.#requests > 1 && seen > 0) await this.#send(this.#steps.slice(0, seen), "dry run");
   }
 
@@ -110,9 +118,11 @@ export class Log {
     if (timeout < 1) throw errorOf({ code: "timeout", message: "the transaction did not finish within its timeout" });
     this.#requests++;
     const write = mode === "commit";
-    const body = { then: steps.map((step) => step.operation), dry_run: write ? undefined : true };
+    const then = steps.map(({ text, expect }) => (expect ? `${text.slice(0, -1)},"expect":"${expect}"}` : text));
+    const body = `{"then":[${then.join()}]${write ? "" : ',"dry_run":true'}}`;
+    const request = { path: "/v1/txn", write, body, headers: { "content-type": "application/json" } };
     try {
-      return await this.transport.json({ path: "/v1/txn", write }, body, { timeout, signal: this.retry.policy.signal });
+      return await this.transport.json(request, undefined, { timeout, signal: this.retry.policy.signal });
     } catch (error) {
       if (error instanceof LocusError) this.turn.stale = steps[error.position ?? 0]?.text;
       throw error;

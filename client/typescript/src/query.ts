@@ -3,6 +3,7 @@ import { type Fields, fields, type Partition, type ReadOptions, segment, type Sp
 
 /** The records that a query or a join reads. */
 export interface Source extends Span {
+  /** An optional filter. To keep tenants apart, use `table.partition(value)`, which refuses undefined. */
   partition?: Partition | undefined;
   /** A condition, such as `total > 20`. It is code, so do not build it from unchecked input. */
   where?: string | undefined;

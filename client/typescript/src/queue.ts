@@ -1,6 +1,7 @@
 import type { Request } from "./attempt.js";
 import { Content } from "./entry.js";
 import { stringifyJSON } from "./json.js";
+import { maxWait } from "./retry.js";
 import { jsonLines, type Transport } from "./transport.js";
 import { atLeast, dataOf, fields, parameters, segment } from "./wire.js";
 import type { Fields, RequestOptions, Value, WriteOptions } from "./wire.js";
@@ -60,8 +61,14 @@ export class Queue {
 
   /** Returns the next job, or undefined after `wait` milliseconds. The caller must extend and acknowledge it. */
   async claim(options: DeliveryOptions & WriteOptions & { wait?: number } = {}): Promise<Job | undefined> {
-    const job = await this.post<Fields | undefined>("claim", { ...options }, { wait: options.wait });
-    return job && new Job(this, job);
+    const total = Math.min(atLeast(0, "wait", options.wait ?? 0), Number.MAX_SAFE_INTEGER);
+    const parts = Math.ceil(total / maxWait) || 1;
+    const wait = options.wait && total / parts; // The requests under one idempotency key must be equal.
+    for (let i = 0; i < parts; i++) {
+      const job = await this.post<Fields | undefined>("claim", { ...options, wait }, { wait });
+      if (job) return new Job(this, job);
+    }
+    return undefined;
   }
 
   /** Counts the jobs in each state. It reads a record for each job that is not ready. */

@@ -8,7 +8,12 @@ const keptCodes = new Set([
   "locked", "not_one_group",
 ]);
 
+/** The longest wait that a request asks of a node. Proxies commonly end a silent request after 30 or 60 seconds. */
+export const maxWait = 25_000;
+
 interface Policy {
+  /** When the wait for a job or a lock ends, by performance.now. */
+  waitUntil: number;
   timeout: number;
   attemptTimeout: number;
   nodes: number;
@@ -42,6 +47,14 @@ export class Retry {
     return this.policy.attemptTimeout * 2 ** Math.min(4, Math.floor(this.#timeouts / this.policy.nodes));
   }
 
+  /**
+   * After how long the next attempt is replaced, if this is positive. A waiter loses its place in a lock's queue when the
+   * node ends its wait, so all attempts of a long wait but the last are replaced before that, under the same key.
+   */
+  get replaceAfter(): number {
+    return Math.min(0.8 * maxWait, this.policy.waitUntil - maxWait - performance.now());
+  }
+
   /** Sets a new deadline, after a stream has made progress. */
   restart(timeout = this.policy.timeout): void {
     this.#deadline = performance.now() + timeout;
@@ -65,6 +78,7 @@ export class Retry {
   async after(attempt: Attempt, error: unknown): Promise<void> {
     if (!(error instanceof LocusError)) throw error;
     this.#uncertain ||= attempt.uncertain;
+    if (error.code === "replaced") return;
     if (error.code === "timeout") this.#timeouts++;
     this.#tlsFailures = error.code === "tls" ? this.#tlsFailures + 1 : 0;
     const rounds = ++this.#failures / this.policy.nodes;

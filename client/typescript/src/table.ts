@@ -1,8 +1,10 @@
+import { warn } from "./errors.js";
 import { parseJSON, stringifyJSON } from "./json.js";
+import { PartitionView } from "./partition.js";
 import { type Query, query, type QueryResult } from "./query.js";
 import type { Transport } from "./transport.js";
 import { Watch, type WatchOptions } from "./watch.js";
-import { type Fields, fields, parameters, type RequestOptions, segment, type WriteOptions } from "./wire.js";
+import { type Fields, fields, parameters, type Partition, type RequestOptions, segment, type WriteOptions } from "./wire.js";
 
 /** The value of a field of a key or an index. */
 export type FieldValue = string | number | bigint | boolean | Date | Uint8Array | null;
@@ -54,12 +56,15 @@ type Expiry = { /** The time to live in milliseconds. */ ttl?: number | undefine
 /** The records of a table, inside or outside a transaction. Read and Write are the additional options of calls. */
 export class Records<T, Read = unknown, Write = unknown> {
   readonly #runner: Runner;
+  /** Returns a runner whose reads do not see the later writes of the transaction. */
+  readonly #pin: () => Runner;
   readonly name: string;
 
   /** @internal */
-  constructor(name: string, runner: Runner) {
+  constructor(name: string, runner: Runner, pin = () => runner) {
     this.name = name;
     this.#runner = runner;
+    this.#pin = pin;
   }
 
   /** Returns the record with a primary key, or with these values in a unique `index`, or else undefined. */
@@ -93,10 +98,11 @@ export class Records<T, Read = unknown, Write = unknown> {
     return this.run("list", [{ equal: equal && valuesOf(equal), from, through, after, before }], rest);
   }
 
-  /** Yields the records of all pages. */
-  scan(options?: Read & Selection): AsyncGenerator<T, void, undefined> {
+  /** Yields the records of all pages. In a transaction, it sees the writes before its loop, and none of those in it. */
+  async *scan(options?: Read & Selection): AsyncGenerator<T, void, undefined> {
+    const pinned = new Records<T>(this.name, this.#pin());
     // 60 records of the largest size fit into the 32 MiB that a transaction may read.
-    return pages(options ?? {}, 60, (page) => this.list({ ...options, ...page } as Read & Selection));
+    yield* pages(options ?? {}, 60, (page) => pinned.list({ ...options, ...page }));
   }
 
   /** @internal Runs an operation for each set of arguments, and returns the result of the first. */
@@ -168,6 +174,11 @@ export class Table<T = Fields> extends Records<T, RequestOptions, WriteOptions> 
     await this.run("put", records.map((record) => ({ record })), options);
   }
 
+  /** Returns one partition of the table, for queries and watches. It throws if the value is missing. */
+  partition(value: Partition): PartitionView {
+    return new PartitionView(this.#transport, this.name, value);
+  }
+
   /** Filters, joins and aggregates records on the nodes. */
   query<Row = Fields>(options: Query): Promise<QueryResult<Row>> {
     return query(this.#transport, this.name, options);
@@ -181,7 +192,9 @@ export class Table<T = Fields> extends Records<T, RequestOptions, WriteOptions> 
   /** Creates the table, or adds the indexes that it lacks. It is safe to repeat. */
   async create(definition: TableDefinition, options?: WriteOptions): Promise<void> {
     const body = definition.ttl === "per-record" ? definition : { ...definition, ...fields({ ttl: definition.ttl }) };
-    await this.#transport.json({ method: "PUT", path: this.#path, write: true, slow: true }, body, options);
+    const request = { method: "PUT", path: this.#path, write: true, slow: true } as const;
+    const { warnings = [] } = await this.#transport.json<{ warnings?: string[] }>(request, body, options);
+    warnings.forEach(warn);
   }
 
   /** Drops the table with all its records. */

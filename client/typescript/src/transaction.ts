@@ -27,7 +27,7 @@ export class Transaction {
   /** Returns a table as this transaction sees it. The callback can catch "duplicate" and "record_not_found". */
   table<T = Fields>(table: string | Table<T>): Records<T> {
     const name = typeof table === "string" ? table : table.name;
-    return new Records(name, (operations, write) => this.#log.evaluate(operations, write));
+    return new Records(name, (operations, write) => this.#log.evaluate(operations, write), () => this.#log.pin());
   }
 
   /** Adds a job if the transaction commits. The `delay` is in milliseconds. */

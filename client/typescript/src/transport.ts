@@ -1,7 +1,7 @@
 import { randomInt, randomUUID } from "node:crypto";
 import { Attempt, type Request } from "./attempt.js";
 import { type Endpoint, endpointsOf, type LocusOptions } from "./config.js";
-import { errorOf, hasCode, UnavailableError } from "./errors.js";
+import { errorOf, hasCode, UnavailableError, warn } from "./errors.js";
 import { parseJSON, stringifyJSON } from "./json.js";
 import { Retry } from "./retry.js";
 import type { Lines } from "./turn.js";
@@ -108,6 +108,7 @@ export class Transport {
       throw new TypeError("idempotencyKey must be 1 to 255 printable ASCII characters, with no space or quote at an end");
     }
     return new Retry({
+      waitUntil: performance.now() + (request.wait ?? 0),
       timeout: atLeast(1, "timeout", timeout) + (request.wait ?? 0),
       attemptTimeout: Math.min(this.#attemptTimeout, (request.renews ?? Infinity) / 4),
       idempotencyKey: request.write ? (idempotencyKey ?? randomUUID()) : undefined,
@@ -152,7 +153,12 @@ export function jsonLines<T>(request: Request): Stream<T> {
     resume: "never",
     request: () => request,
     async *read(attempt) {
-      for await (const lines of attempt.lines()) for (const line of lines) yield parseJSON<T>(line);
+      for await (const lines of attempt.lines()) {
+        for (const line of lines) {
+          if (line.startsWith("#")) warn(line.slice(1));
+          else yield parseJSON<T>(line);
+        }
+      }
     },
   };
 }

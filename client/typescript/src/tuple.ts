@@ -1,5 +1,6 @@
 // The encoding is specified in docs/internals/format.md, "Tuples".
 
+import { Decimal } from "./decimal.js";
 import { textOf, wellFormed } from "./text.js";
 
 /** A UUID in a tuple, which is a different element from its text. */
@@ -34,6 +35,7 @@ function packElement(e: Element): Buffer {
   if (typeof e === "string") return escaped(tags.text, Buffer.from(wellFormed(e)));
   if (e instanceof Uint8Array) return escaped(tags.bytes, Buffer.from(e));
   if (e instanceof UUID) return fixed(tags.uuid, 16, BigInt(`0x${e.text.replaceAll("-", "")}`));
+  if (e instanceof Decimal) return packElement(e.valueOf());
   if (e instanceof Float) return packFloat(e.value);
   if (typeof e === "bigint" || Number.isSafeInteger(e)) return packInteger(BigInt(e as number | bigint));
   if (Number.isInteger(e)) throw new RangeError(`${String(e)} may have been rounded; use a bigint or a Float`);

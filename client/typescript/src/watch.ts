@@ -10,6 +10,7 @@ import type { Fields, Key, Partition, RequestOptions, Span, Time, Timestamp } fr
 export interface WatchOptions extends Span, RequestOptions {
   /** Watches one key instead of a span. */
   key?: Key | undefined;
+  /** An optional filter. To keep tenants apart, use `table.partition(value)`, which refuses undefined. */
   partition?: Partition | undefined;
   /** Watches only the records that match an expression. One that stops matching is reported as a delete. */
   where?: string | undefined;

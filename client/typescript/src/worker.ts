@@ -1,5 +1,5 @@
 import { inspect } from "node:util";
-import { hasCode, ignore, UnavailableError } from "./errors.js";
+import { errorOf, hasCode, UnavailableError } from "./errors.js";
 import type { DeliveryOptions, Job, Queue } from "./queue.js";
 import type { Transport } from "./transport.js";
 import { after, onAbort, sleep } from "./waiting.js";
@@ -15,6 +15,14 @@ export interface WorkerOptions extends DeliveryOptions {
   signal?: AbortSignal | undefined;
   /** Gets the errors of handlers, and others that the worker survives. The default writes them to standard error. */
   onError?: (error: unknown, job?: Job) => void;
+}
+
+/** A job whose handler is running. */
+interface Hold {
+  job: Job;
+  /** When its visibility timeout ends, by performance.now. */
+  until: number;
+  lost: AbortController;
 }
 
 /** The wait of a claim on an empty queue. It is below the usual timeouts of proxies. */
@@ -100,11 +108,11 @@ export class Worker implements AsyncDisposable {
 
   async #process(job: Job, claimed: number, handler: Handler): Promise<void> {
     const finished = new AbortController();
-    const lost = new AbortController();
-    const extending = this.#extend(job, claimed, finished.signal, lost);
+    const hold = { job, until: performance.now() + this.#delivery.visibilityTimeout, lost: new AbortController() };
+    const extending = this.#extend(hold, claimed, finished.signal);
     let settle = () => job.ack();
     try {
-      await handler(job, lost.signal);
+      await handler(job, hold.lost.signal);
     } catch (error) {
       this.#report(error, job);
       const reason = (error instanceof Error ? error.message : inspect(error)).slice(0, 256).toWellFormed();
@@ -115,24 +123,39 @@ export class Worker implements AsyncDisposable {
         settle = () => job.queue.post("release", { receipt: job.receipt, uncounted: true });
       }
     }
-    // A procedure may have acknowledged the job, so "not_owner" is not a failure.
-    if (!job.settled) await settle().catch(ignore("not_owner")).catch((error: unknown) => this.#report(error, job));
+    if (!job.settled) await settle().catch((error: unknown) => this.#refused(hold, error));
     finished.abort();
     await extending;
   }
 
   /** Counts from when the claim was sent, because a retried claim returns a job whose timeout began earlier. */
-  async #extend(job: Job, claimed: number, finished: AbortSignal, lost: AbortController): Promise<void> {
+  async #extend(hold: Hold, claimed: number, finished: AbortSignal): Promise<void> {
+    const { job, lost } = hold;
     const { visibilityTimeout } = this.#delivery;
     for (let sent = claimed; !lost.signal.aborted; ) {
       await sleep(sent + visibilityTimeout / 3 - performance.now(), finished);
       if (finished.aborted || job.settled) return;
       sent = performance.now();
-      await job.extend(visibilityTimeout, { signal: finished }).catch((error: unknown) => {
+      try {
+        await job.extend(visibilityTimeout, { signal: finished });
+        hold.until = sent + visibilityTimeout;
+      } catch (error) {
         if (finished.aborted || job.settled) return;
         if (hasCode(error, "not_owner", "closed")) lost.abort(error);
         else this.#report(error, job);
-      });
+        // A job that is gone before its timeout was acknowledged, perhaps by a procedure, so it cannot time out.
+        if (lost.signal.aborted && performance.now() < hold.until) hold.until = Infinity;
+      }
     }
+  }
+
+  /** Reports why a job could not be acknowledged or released, unless a procedure must have acknowledged it. */
+  #refused({ job, until }: Hold, cause: unknown): void {
+    if (!hasCode(cause, "not_owner")) return this.#report(cause, job);
+    if (performance.now() < until) return;
+    const message =
+      "the job timed out while its handler ran, so it may run again or become a dead letter; " +
+      "if the handler blocks the event loop, raise visibilityTimeout or use a worker thread";
+    this.#report(errorOf({ code: "not_owner", message }, { cause }), job);
   }
 }

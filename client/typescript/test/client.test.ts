@@ -8,7 +8,7 @@ import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { test, type TestContext } from "node:test";
 import { promisify } from "node:util";
-import { Locus, type Transaction } from "@locuskv/client";
+import { Locus, stringifyJSON, type Transaction } from "@locuskv/client";
 
 /** Starts a server and returns its URL. If the script returns a string, that is the response. */
 async function serve(t: TestContext, script: (path: string, body: string, response: http.ServerResponse) => unknown) {
@@ -176,6 +176,51 @@ test("close waits for a handler only until the timeout", { timeout: 30_000 }, as
   await assert.rejects(db.keyspace().get("k"), { code: "closed" });
 });
 
+test("a worker reports a job that has timed out, but not one that a procedure has acknowledged", async (t) => {
+  let now = 0;
+  t.mock.method(performance, "now", () => now);
+  const url = await serve(t, (path, _, response) => {
+    if (path.endsWith("/claim")) return '{"id":"1","payload":"","deliveries":1,"receipt":"r"}';
+    response.statusCode = 409;
+    return '{"code":"not_owner","message":""}';
+  });
+  for (const blocked of [0, 600_001]) {
+    const stop = new AbortController();
+    const errors: unknown[] = [];
+    const handler = () => {
+      now += blocked;
+      stop.abort();
+    };
+    const options = { visibilityTimeout: 600_000, signal: stop.signal, onError: (error: unknown) => errors.push(error) };
+    await new Locus(url).queue("q").work(handler, options).done;
+    assert.match(errors.join(), blocked ? /timed out while its handler ran/ : /^$/);
+  }
+});
+
+test("a node's warning reaches the program", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  const url = await serve(t, (path, _, response) => {
+    if (path.includes("tables")) return '{"warnings":["index"]}';
+    response.setHeader("locus-warning", "early");
+    return response.req.headers["locus-late-warnings"] ? "1\n#late\n" : "1";
+  });
+  const db = new Locus(url);
+  await db.table("t").create({ key: ["id:integer"] });
+  await db.run("f", null, { keyspace: "k" });
+  for await (const output of db.map("f", null, { keyspace: "k" })) assert.equal(output, 1);
+  assert.deepEqual(warn.mock.calls.map((call) => call.arguments[0]), ["index", "early", "early", "late"]);
+});
+
+test("calls and watches round no number", async (t) => {
+  const value = '{"n":1.123456789012345678}';
+  const events = `event: start\ndata: {}\n\nevent: put\ndata: ${JSON.stringify({ value })}\n\n`;
+  const db = new Locus(await serve(t, (path, body) => (path.includes("watch") ? events : body)));
+  for await (const change of await db.keyspace().watch()) {
+    assert.equal(stringifyJSON(await db.call("echo", change.json())), value);
+    break;
+  }
+});
+
 test("a table's scan reads its later pages at the timestamp of the first", async (t) => {
   const url = await serve(t, (path, _, response) => {
     response.setHeader("locus-timestamp", "5.00001");
@@ -201,6 +246,7 @@ test("wrong arguments are refused with their cause", async (t) => {
   assert.throws(() => new Locus("localhost:27400"), /not the URL of a node/);
   assert.throws(() => new Locus({ urls: [] } as never), /no option "urls"/);
   assert.throws(() => new Locus({ url: "https://127.0.0.1", tls: { ca: "ca.pem" } }), /contents of a PEM file/);
+  for (const none of [undefined, null, ""]) assert.throws(() => keys.partition(none as never), /a partition must/);
   await assert.rejects(keys.get(undefined as never), /a key must be/);
   await assert.rejects(keys.put("k", {} as never), /a value must be/);
   await assert.rejects(keys.put("k", "\ud800"), /surrogate/);

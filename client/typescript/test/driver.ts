@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
-import { FunctionError, Locus, LocusError } from "@locuskv/client";
+import { FunctionError, Locus, LocusError, parseJSON, stringifyJSON } from "@locuskv/client";
 import type { Change, Entry, Job, Lease, Transaction, Watch, Worker } from "@locuskv/client";
 
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- The runner decides what the arguments are.
@@ -32,7 +32,10 @@ const operations: Record<string, (target: never, args: Arguments, request: { id:
   "table.get": (s: Transaction, { table, key, index }) => s.table(table).get(key, { index }),
   "table.update": (s: Transaction, a) => s.table(a.table).update(a.key, a.set),
   "table.delete": (s: Transaction, a) => s.table(a.table).delete(a.key),
-  "table.list": (s: Transaction, { table, index, equal, reverse }) => all(s.table(table).scan({ index, equal, reverse })),
+  "table.list": (s: Transaction, { table, ...rest }) => all(s.table(table).scan(rest)),
+  "table.scan": (s: Transaction, { table, ...rest }) => s.table(table).scan(rest),
+  row: async (scan: AsyncIterator<unknown>) => (await scan.next()).value,
+  claim: async (db: Locus, { keyspace, queue, ...rest }) => (await db.queue(queue, { keyspace }).claim(rest))?.json(),
   enqueue: (s: Source, { keyspace, queue, payload, ...rest }) =>
     s instanceof Locus
       ? s.queue(queue, { keyspace }).enqueue(payload, rest)
@@ -42,8 +45,8 @@ const operations: Record<string, (target: never, args: Arguments, request: { id:
   call: (db: Locus, { function: name, argument, ...rest }) => db.call(name, argument, rest),
   run: (db: Locus, a) => db.run(a.function, a.argument, { keyspace: a.keyspace, prefix: a.prefix }),
   map: (db: Locus, a) => all(db.map(a.function, a.argument, { keyspace: a.keyspace, prefix: a.prefix })),
-  async query(db: Locus, { keyspace, ...rest }) {
-    const { columns, rows } = await db.keyspace(keyspace).query(rest);
+  async query(db: Locus, { keyspace, table, partition, ...rest }) {
+    const { columns, rows } = await sourceOf(db, { keyspace, table, partition }).query(rest);
     return { columns, rows: rows.map((row) => columns.map((name) => row[name])) };
   },
   transact: (db: Locus, _, { id }) =>
@@ -55,7 +58,7 @@ const operations: Record<string, (target: never, args: Arguments, request: { id:
     db
       .queue(queue, { keyspace })
       .work((job) => announce(job, { id, job: { payload: job.bytes, deliveries: job.deliveries } }), rest),
-  watch: (db: Locus, { keyspace, ...rest }) => db.keyspace(keyspace).watch(rest),
+  watch: (db: Locus, { keyspace, table, partition, ...rest }) => sourceOf(db, { keyspace, table, partition }).watch(rest),
   async next(watch: Watch, { count }) {
     if (!iterators.has(watch)) iterators.set(watch, watch[Symbol.asyncIterator]());
     const changes = [];
@@ -99,6 +102,11 @@ function announce(argument: unknown, line: object): Promise<unknown> {
   return new Promise((resolve, reject) => callbacks.set(callback, { resolve, reject }));
 }
 
+function sourceOf(db: Locus, { keyspace, table, partition }: Arguments) {
+  const source = table ? db.table(table) : db.keyspace(keyspace);
+  return partition === undefined ? source : source.partition(partition);
+}
+
 function pem(path?: string): Buffer | undefined {
   return path ? readFileSync(path) : undefined;
 }
@@ -114,19 +122,25 @@ async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
 }
 
 function write(line: object): void {
-  console.log(JSON.stringify(line, encode));
+  console.log(stringifyJSON(convert(line, encode)));
 }
 
-function encode(this: Record<string, unknown>, name: string, value: unknown): unknown {
-  const original = this[name];
-  if (original instanceof Uint8Array) return { $hex: Buffer.from(original).toString("hex") };
-  return typeof value === "bigint" ? { $int: String(value) } : value;
+/** Applies a function to all objects in a value, from the inside out. */
+function convert(value: unknown, each: (object: object) => unknown): unknown {
+  if (typeof value !== "object" || value === null) return value;
+  if (Array.isArray(value)) return value.map((item) => convert(item, each));
+  if (Object.getPrototypeOf(value) !== Object.prototype) return each(value);
+  return each(Object.fromEntries(Object.entries(value).map(([name, field]) => [name, convert(field, each)])));
 }
 
-function decode(_: string, value: { $hex?: string; $int?: string } | null): unknown {
-  if (value?.$hex !== undefined) return Buffer.from(value.$hex, "hex");
-  return value?.$int === undefined ? value : BigInt(value.$int);
+function encode(value: object): unknown {
+  return value instanceof Uint8Array ? { $hex: Buffer.from(value).toString("hex") } : value;
 }
 
-for await (const line of createInterface({ input: process.stdin })) void serve(JSON.parse(line, decode));
+function decode(value: { $hex?: string; $int?: string }): unknown {
+  if (value.$hex !== undefined) return Buffer.from(value.$hex, "hex");
+  return value.$int === undefined ? value : BigInt(value.$int);
+}
+
+for await (const line of createInterface({ input: process.stdin })) void serve(convert(parseJSON(line), decode) as Arguments);
 process.exit();

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Element, Float, pack, parseJSON, stringifyJSON, unpack, UUID } from "@locuskv/client";
+import { Decimal, type Element, Float, pack, parseJSON, stringifyJSON, unpack, UUID } from "@locuskv/client";
 
 test("tuples have the specified encoding", () => {
   const cases: [Element, string][] = [
@@ -44,4 +44,20 @@ test("JSON changes no number", () => {
   assert.throws(() => stringifyJSON({ total: NaN }), /NaN cannot be written/);
   assert.throws(() => stringifyJSON({ due: new Date("x") }), /invalid Date/);
   assert.equal(stringifyJSON(new Map([["a", new Set([1n])]])), '{"a":[1]}');
+});
+
+test("a number that would be rounded keeps its digits in copies, and computes as a number", () => {
+  for (const digits of ["1.123456789012345678", "-90071992547409.93", "9007199254740993.0", "1e400", "1E-400"]) {
+    const text = `{"n":${digits},"text":"a ${digits}"}`;
+    const row = parseJSON<{ n: number }>(text);
+    for (const copy of [row, { ...row }, structuredClone(row)]) assert.equal(stringifyJSON(copy), text);
+    assert.equal(String(parseJSON(digits)), digits);
+    assert.equal(row.n + 1, Number(digits) + 1);
+    assert.equal(row.n.toFixed(2), Number(digits).toFixed(2));
+  }
+  const ordinary = '[0.30000000000000004,19.900000000000000000,1.0E+300,0.000000000000000000,{"$decimal":"1","$notJSON":null}]';
+  assert.deepEqual(parseJSON(ordinary), JSON.parse(ordinary));
+  assert.deepEqual(JSON.parse(stringifyJSON(parseJSON(ordinary))), JSON.parse(ordinary));
+  assert.equal(stringifyJSON([Decimal.from("19.90")]), "[19.90]");
+  assert.throws(() => Decimal.from("1,5"), /not a JSON number/);
 });
