@@ -6,7 +6,6 @@ Usage: driver.py sync|async. An event loop serves the protocol in both modes, an
 import asyncio
 import inspect
 import itertools
-import json
 import os
 import sys
 import threading
@@ -72,12 +71,21 @@ async def perform(request_id: int, op: str, name: str, args: dict[str, Any]) -> 
         case "put_json":
             return await call(on.keyspace(args["keyspace"]).put_json, args["key"], args.get("value"))
         case "query":
-            return vars(await call(on.keyspace(args.pop("keyspace")).query, **args))
-        case "table.insert" | "table.put" | "table.get" | "table.update" | "table.delete" | "table.list":
-            method = getattr(on.table(args.pop("table")), "scan" if op == "table.list" else op.removeprefix("table."))
+            return vars(await call(source_of(on, args).query, **args))
+        case "table.insert" | "table.put" | "table.get" | "table.update" | "table.delete":
+            method = getattr(on.table(args.pop("table")), op.removeprefix("table."))
             args.pop("keyspace", None)
             positional = [args.pop(field) for field in ("record", "key", "set") if field in args]
-            return await collect(await call(method, *positional, **args))
+            return await call(method, *positional, **args)
+        case "table.list" | "table.scan":
+            limit = args.pop("limit", None)
+            scan = on.table(args.pop("table")).scan(start=args.pop("from", None), **args)
+            return scan if op == "table.scan" else (await collect(scan))[:limit]
+        case "row":
+            return await call(next if SYNC else anext, on, None)
+        case "claim":
+            job = await call(on.queue(args.pop("queue"), keyspace=args.pop("keyspace")).claim, **args)
+            return job and job.json()
         case "call" | "run" | "map":
             return await collect(await call(getattr(on, op), **args))
         case "enqueue" if name in endings:
@@ -91,7 +99,7 @@ async def perform(request_id: int, op: str, name: str, args: dict[str, Any]) -> 
         case "transact":
             return await call(on.transact, callback(request_id))
         case "watch":
-            watch = on.keyspace(args.pop("keyspace")).watch(since=args.pop("from", None), **args)
+            watch = source_of(on, args).watch(since=args.pop("from", None), **args)
             return await call(watch.__enter__ if SYNC else watch.__aenter__)
         case "next":
             return [await call(next if SYNC else anext, on, None) for _ in range(args["count"])]
@@ -134,6 +142,12 @@ async def serve(request: dict[str, Any]) -> None:
         emit(id=request_id, error={"code": getattr(error, "code", "thrown"), "message": str(error)} | fields)
 
 
+def source_of(db: Any, args: dict[str, Any]) -> Any:
+    keyspace = args.pop("keyspace", None)
+    source = db.table(args.pop("table")) if "table" in args else db.keyspace(keyspace)
+    return source.partition(args.pop("partition")) if "partition" in args else source
+
+
 def argument_of(field: str, value: Any) -> Any:
     if field == "keys":
         return [argument_of("key", key) for key in value]
@@ -142,27 +156,36 @@ def argument_of(field: str, value: Any) -> Any:
     return value / 1000 if field in DURATIONS else value
 
 
-def decode(fields: dict[str, Any]) -> Any:
-    if "$hex" in fields:
-        return bytes.fromhex(fields["$hex"])
-    return int(fields["$int"]) if "$int" in fields else fields
+def decode(value: Any) -> Any:
+    match value:
+        case {"$hex": digits}:
+            return bytes.fromhex(digits)
+        case {"$int": digits}:
+            return int(digits)
+    return map_parts(decode, value)
 
 
-def encode(value: bytes | locuskv.Entry) -> Any:
-    if isinstance(value, bytes):
-        return {"$hex": value.hex()}
-    return {field: getattr(value, field, None) for field in ("kind", "key", "value", "timestamp")}
+def encode(value: Any) -> Any:
+    if isinstance(value, locuskv.Entry):
+        value = {field: getattr(value, field, None) for field in ("kind", "key", "value", "timestamp")}
+    return {"$hex": value.hex()} if isinstance(value, bytes) else map_parts(encode, value)
+
+
+def map_parts(function: Callable[[Any], Any], value: Any) -> Any:
+    if isinstance(value, dict):
+        return {name: function(field) for name, field in value.items()}
+    return list(map(function, value)) if isinstance(value, list | tuple) else value
 
 
 def emit(**line: Any) -> None:
-    print(json.dumps(line, default=encode), flush=True)
+    print(locuskv.dumps(encode(line)).decode(), flush=True)
 
 
 async def main() -> None:
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(256))
     async with asyncio.TaskGroup() as requests:
         while line := await asyncio.to_thread(sys.stdin.buffer.readline):
-            requests.create_task(serve(json.loads(line, object_hook=decode)))
+            requests.create_task(serve(decode(locuskv.loads(line))))
         os._exit(0)  # Threads may still be blocked in calls.
 
 

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
+import anyio
 import pytest
 from conftest import PATIENCE, Node
 
@@ -246,3 +247,36 @@ def test_worker_outlives_its_handlers_error(node: Node, error: BaseException) ->
             await worker
 
     asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("how", ["anyio in the block", "asyncio in the release"])
+def test_cancelled_holder_releases_its_lock(node: Node, how: str) -> None:
+    async def scenario() -> None:
+        with anyio.CancelScope() as scope:
+            async with AsyncLocus(node.url, attempt_timeout=PATIENCE) as db, db.lock("l"):
+                if how == "anyio in the block":
+                    scope.cancel()
+                    await anyio.sleep_forever()
+                elif task := asyncio.current_task():
+                    task.cancel()
+
+    with ThreadPoolExecutor() as threads:
+        threads.submit(asyncio.run, scenario())
+        node.receive("/acquire").answer({"token": "7", "waited_ms": 0, "valid_for_ms": 600_000})
+        node.receive("/release").answer()
+
+
+def test_client_serves_one_event_loop_after_another(node: Node) -> None:
+    async def write() -> object:
+        return await asyncio.gather(keys.put("a", "v"), keys.put("b", "v"))
+
+    keys = AsyncLocus(node.url, attempt_timeout=PATIENCE, max_requests=1).keyspace()
+    with ThreadPoolExecutor() as threads:
+        for _ in range(2):
+            written = threads.submit(asyncio.run, write())
+            node.receive("/kv").answer({"code": "unavailable", "message": ""}, 503)
+            with pytest.raises(RuntimeError, match="another running event loop"):
+                asyncio.run(keys.put("c", "v"))
+            node.receive("/kv").answer()
+            node.receive("/kv").answer()
+            assert written.result(PATIENCE) == ["1", "1"]

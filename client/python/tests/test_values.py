@@ -3,18 +3,21 @@
 import asyncio
 import math
 import pickle
+import statistics
 import subprocess
 import sys
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
+from decimal import Decimal
 from pathlib import Path
 from typing import Any
 from uuid import UUID
 
 import pytest
-from conftest import Node
+from conftest import PATIENCE, Node
 
-from locuskv import Locus, OutcomeUnknownError, QueryResult, tuples
+from locuskv import AsyncLocus, Locus, LocusError, OutcomeUnknownError, QueryResult, dumps, from_pandas, loads, tuples
 from locuskv._query import result_of
 
 ENCODINGS: list[tuple[tuples.Element, str]] = [
@@ -54,6 +57,50 @@ def test_frame_keeps_integers_exact() -> None:
     assert list(QueryResult(["a"], [], "", {}).to_pandas().columns) == ["a"]
 
 
+def test_frame_is_written_with_integers_and_nulls() -> None:
+    pandas = pytest.importorskip("pandas")
+    times = pandas.to_datetime(["2026-03-04T10:30:00Z", None])
+    frame = pandas.DataFrame({"i": [7, None], "f": [0.5, None], "s": ["a", None], "b": [True, None], "t": times})
+    assert list(map(dumps, from_pandas(frame))) == [
+        b'{"i":7,"f":0.5,"s":"a","b":true,"t":"2026-03-04T10:30:00+00:00"}',
+        b'{"i":null,"f":null,"s":null,"b":null,"t":null}',
+    ]
+    assert dumps([pandas.NaT, pandas.NA]) == b"[null,null]"
+
+
+def test_missing_time_is_no_bound(node: Node) -> None:
+    with Locus(node.url) as db, pytest.raises(ValueError, match="before cannot be NaT"):
+        db.table("t").page(before=pytest.importorskip("pandas").NaT)
+
+
+@pytest.mark.parametrize("digits", ["1.123456789012345678", "-90071992547409.93", "1e400", "1E-400"])
+def test_long_number_keeps_its_digits_and_computes_as_a_float(digits: str) -> None:
+    text = f'{{"n":{digits},"list":[{digits},2.0]}}'.encode()
+    row = loads(text)
+    assert dumps({**row}) == dumps(pickle.loads(pickle.dumps(row))) == text
+    assert (str(row["n"]), row["n"] * 1.5) == (digits, float(digits) * 1.5)
+    assert str(statistics.mean([row["n"]])) == str(float(digits))
+
+
+def test_ordinary_number_is_a_plain_float() -> None:
+    assert {type(number) for number in loads("[19.90, 0.30000000000000004, 1E3]")} == {float}
+
+
+def test_transaction_writes_a_decimal_as_it_is(node: Node) -> None:
+    with ThreadPoolExecutor() as threads, Locus(node.url, attempt_timeout=PATIENCE) as db:
+        threads.submit(db.transact, lambda tx: tx.table("t").put({"price": Decimal("19.90")}))
+        node.receive("/txn").answer({"results": [None], "digests": ["d"]})
+        assert b'{"price":19.90}' in node.receive("/txn").body
+
+
+def test_oversized_write_is_not_sent(node: Node) -> None:
+    db = AsyncLocus(node.url, timeout=1)
+    for write in (db.keyspace().put("k", bytes(5 << 20)), db.call("f", bytes(17 << 20))):
+        with pytest.raises(LocusError) as caught:
+            asyncio.run(write)
+        assert (caught.value.code, caught.value.outcome) == ("too_large", "not_applied")
+
+
 def test_error_can_pass_between_processes() -> None:
     error = OutcomeUnknownError("lost", "timeout")
     error.idempotency_key = "k"
@@ -65,6 +112,8 @@ MISTAKES: dict[str, Callable[[Any], object]] = {
     "not the URL of a node": lambda db: Locus("127.0.0.1:1"),
     "a key must be": lambda db: db.keyspace().get(None),
     "a value must be": lambda db: db.keyspace().put("k", 5),
+    "a partition must": lambda db: db.table("k:t").partition(None),
+    "JSON has no NaN": lambda db: db.keyspace().put_json("k", Decimal("NaN")),
     "not a single key": lambda db: db.keyspace().get_many("abc"),
     "needs a time zone": lambda db: db.keyspace().get((datetime(2026, 1, 1),)),
     "is not a tuple": lambda db: tuples.unpack(b"Ann"),
@@ -95,3 +144,17 @@ WARNINGS: dict[str, dict[str, object]] = {
 def test_doubtful_result_warns(message: str) -> None:
     with pytest.warns(UserWarning, match=message):
         result_of({"columns": [], "rows": [], "timestamp": "1"} | WARNINGS[message])
+
+
+def test_doubtful_index_warns(node: Node) -> None:
+    with ThreadPoolExecutor() as threads, Locus(node.url) as db, pytest.warns(UserWarning, match="no record has"):
+        threads.submit(lambda: node.receive("/tables").answer({"warnings": ["no record has the field"]}))
+        db.table("t").create("id:integer")
+
+
+def test_doubtful_function_warns(node: Node) -> None:
+    response = b"HTTP/1.1 200 OK\r\nLocus-Warning: early\r\nContent-Length: 8\r\n\r\n1\n#late\n"
+    with ThreadPoolExecutor() as threads, Locus(node.url) as db, pytest.warns(UserWarning) as caught:
+        threads.submit(lambda: node.receive("/run").handler.wfile.write(response))
+        assert list(db.map("f", keyspace="k")) == [1]
+    assert [str(each.message) for each in caught if each.category is UserWarning] == ["early", "late"]

@@ -5,16 +5,17 @@ Both fail over between nodes, and repeat writes under an idempotency key, so tha
 
 from . import tuples
 from ._async.client import AsyncLocus
-from ._async.keyspace import AsyncKeyspace
+from ._async.keyspace import AsyncKeyspace, AsyncSource
 from ._async.lock import AsyncLease, AsyncLock
 from ._async.queue import AsyncJob, AsyncQueue
 from ._async.table import AsyncRecords, AsyncTable
 from ._async.transaction import AsyncTransaction, AsyncTransactionKeyspace
 from ._async.watch import AsyncWatch
+from ._json import dumps, loads
 from ._models import Change, Entry, Index, Page, QueueCounts
-from ._query import Join, Query, QueryResult
+from ._query import Join, Query, QueryResult, from_pandas
 from ._sync.client import Locus
-from ._sync.keyspace import Keyspace
+from ._sync.keyspace import Keyspace, Source
 from ._sync.lock import Lease, Lock
 from ._sync.queue import Job, Queue
 from ._sync.table import Records, Table
@@ -38,10 +39,11 @@ from .errors import (
 )
 
 __all__ = [
-    "AsyncJob", "AsyncKeyspace", "AsyncLease", "AsyncLock", "AsyncLocus", "AsyncQueue", "AsyncRecords", "AsyncTable",
-    "AsyncTransaction", "AsyncTransactionKeyspace", "AsyncWatch", "AuthError", "Change", "ConditionFailedError",
-    "ConflictError", "DuplicateError", "Duration", "Entry", "FunctionError", "Index", "InvalidRequestError", "Job",
-    "Join", "Key", "Keyspace", "Lease", "Lock", "LockedError", "Locus", "LocusError", "NotFoundError", "NotOwnerError",
-    "OutcomeUnknownError", "Page", "Query", "QueryResult", "Queue", "QueueCounts", "Records", "ResultNotKeptError",
-    "Table", "Transaction", "TransactionKeyspace", "UnavailableError", "Value", "Watch", "tuples",
+    "AsyncJob", "AsyncKeyspace", "AsyncLease", "AsyncLock", "AsyncLocus", "AsyncQueue", "AsyncRecords", "AsyncSource",
+    "AsyncTable", "AsyncTransaction", "AsyncTransactionKeyspace", "AsyncWatch", "AuthError", "Change",
+    "ConditionFailedError", "ConflictError", "DuplicateError", "Duration", "Entry", "FunctionError", "Index",
+    "InvalidRequestError", "Job", "Join", "Key", "Keyspace", "Lease", "Lock", "LockedError", "Locus", "LocusError",
+    "NotFoundError", "NotOwnerError", "OutcomeUnknownError", "Page", "Query", "QueryResult", "Queue", "QueueCounts",
+    "Records", "ResultNotKeptError", "Source", "Table", "Transaction", "TransactionKeyspace", "UnavailableError",
+    "Value", "Watch", "dumps", "from_pandas", "loads", "tuples",
 ]  # fmt: skip

@@ -1,6 +1,5 @@
 """The plain data that the sync and async clients take and return."""
 
-import json
 from collections.abc import Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime
@@ -33,7 +32,7 @@ class Entry:
 
     def json(self) -> Any:
         """Returns the value, decoded as JSON."""
-        return json.loads(self.value)
+        return wire.loads(self.value)
 
 
 @dataclass(frozen=True, slots=True)

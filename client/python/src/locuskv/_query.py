@@ -90,6 +90,15 @@ def _dtype(cells: list[Any]) -> str | None:
     return "object" if largest > 2**53 else None
 
 
+def from_pandas(frame: "pandas.DataFrame") -> list[dict[Any, Any]]:
+    """Returns the rows of a frame as records, without its index. Missing values become None.
+
+    A column of whole numbers becomes integers, because pandas turns integers into floats beside a missing value.
+    """
+    typed: Any = frame.convert_dtypes()  # The stubs of pandas do not allow None in `where`.
+    return list(typed.astype(object).where(typed.notna(), None).to_dict("records"))
+
+
 def body_of(arguments: Mapping[str, Any]) -> wire.Fields:
     """Returns the JSON object of a Query or a Join."""
     body: wire.Fields = {}

@@ -22,6 +22,8 @@ _KEPT = {"condition_failed", "function_failed", "duplicate", "record_not_found",
 _KEPT |= {"not_one_group", "not_owner", "lock_not_held", "locked"}
 _UNCERTAIN = {"outcome_unknown", "internal", "request_id_expired"}
 _TEMPORARY_STATUSES = {408, 429, 500, 502, 503, 504, 520}
+# The most seconds that a request asks a node to wait. Proxies commonly end a silent request after 30 or 60.
+MAX_WAIT = 25
 
 
 def now() -> float:
@@ -45,7 +47,8 @@ class Request:
     params: Fields = field(default_factory=dict)
     body: bytes | None = None
     headers: dict[str, str] = field(default_factory=dict)
-    wait: float = 0  # for how many seconds the node is asked to wait for a job or a lock
+    wait: float = 0  # the seconds to wait for a job or a lock, of which the body asks for at most MAX_WAIT
+    max_body: int = 16 << 20  # the bytes that a node accepts
     slow: bool = False  # The work has no bound, so silence is no sign of a failed node.
     urgent: bool = False  # A renewal must not wait for other requests.
     wanted: Callable[[], bool] = lambda: True  # whether another attempt is still of use
@@ -134,21 +137,30 @@ class Attempts:
         self._max_limit = timeouts.total if timeouts.total < math.inf else timeouts.watch_idle
         self._failures = 0
         self._uncertain = False
+        # A node refuses such a body without reading it, and asyncio loses that response when the connection breaks.
+        if len(request.body or b"") > request.max_body:
+            message = f"the body is longer than the limit of {request.max_body} bytes"
+            self.give_up(errors.from_json({"code": "too_large", "message": message}, 413))
 
     def begin(self) -> Limits:
         self._began = now()
         left = max(self.deadline - self._began, 0.001)
         node = min(self._limit, left)
-        return Limits(node, left if self._request.slow else node + self._request.wait)
+        if self._replace_after() > 0:
+            return Limits(node, self._replace_after())
+        return Limits(node, left if self._request.slow else node + min(self._request.wait, MAX_WAIT))
 
     def pause_after(self, url: str, failure: Failure) -> float:
         """Returns the seconds until the next attempt, or raises the request's error if there is to be none."""
         error = failure.error
         self._uncertain |= failure.uncertain
-        self._failures += 1
         waited = min(now() - self._began, self._wait_left)  # The requested wait does not count towards the timeout.
+        replaced = error.code == "timeout" and failure.uncertain and 0 < self._replace_after() <= waited
         self._wait_left -= waited
         self.deadline += waited
+        if replaced:
+            return 0
+        self._failures += 1
         tried_all = self._failures % len(self._nodes.failed_at) == 0
         if not (is_temporary(error) or (error.code == "tls" and not tried_all)):
             self.give_up(error)
@@ -170,3 +182,10 @@ class Attempts:
             error = OutcomeUnknownError(message, error.code, error.status, error.details)
         error.idempotency_key = key
         raise error from None
+
+    def _replace_after(self) -> float:
+        """Returns the seconds after which an attempt is replaced by one with the same key, if they are positive.
+
+        A waiter loses its place in a lock's queue when the node ends its wait, so only the last attempt gets that far.
+        """
+        return min(0.8 * MAX_WAIT, self._wait_left - MAX_WAIT)

@@ -9,9 +9,13 @@ from asyncio import Semaphore as Semaphore
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeAlias, TypeVar
 
+import anyio
+
 T = TypeVar("T")
 Returned: TypeAlias = Awaitable[T]
 current = asyncio.current_task
+event_loop = asyncio.get_running_loop
+_GRACE = 2  # seconds for which a cancellation by asyncio waits for a cleanup
 
 
 def check_callback(callback: object) -> None:
@@ -35,6 +39,17 @@ async def wait(event: Event, seconds: float) -> bool:
 
 async def acquire(semaphore: Semaphore, seconds: float) -> bool:
     return await _within(seconds, semaphore.acquire())
+
+
+async def clean_up(function: Callable[[], Coroutine[Any, Any, None]]) -> None:
+    """Runs a function to its end even if the caller is cancelled, which anyio does again at each await."""
+    task = asyncio.create_task(function(), name="locuskv")
+    with anyio.CancelScope(shield=True):
+        try:
+            await asyncio.shield(task)
+        except asyncio.CancelledError:  # The caller may close the client or the event loop next.
+            await asyncio.wait([task], timeout=_GRACE)
+            raise
 
 
 async def _within(seconds: float, waiting: Awaitable[bool]) -> bool:
@@ -83,4 +98,5 @@ class Task:
         self._task.cancel()
 
     async def join(self) -> None:
-        await asyncio.wait([self._task])
+        if not self._task.done():  # Otherwise its event loop may be closed.
+            await asyncio.wait([self._task])

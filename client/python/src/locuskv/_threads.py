@@ -3,6 +3,7 @@
 import contextvars
 import inspect
 import threading
+from asyncio import AbstractEventLoop
 from collections.abc import Callable
 from threading import Event as Event
 from threading import Lock as Lock
@@ -12,6 +13,10 @@ from typing import Annotated, TypeAlias, TypeVar
 T = TypeVar("T")
 Returned: TypeAlias = Annotated[T, "not awaitable"]
 current = threading.current_thread
+
+
+def event_loop() -> AbstractEventLoop | None:
+    return None
 
 
 def check_callback(callback: object) -> None:
@@ -33,6 +38,10 @@ def wait(event: Event, seconds: float) -> bool:
 
 def acquire(semaphore: Semaphore, seconds: float) -> bool:
     return semaphore.acquire(timeout=seconds)
+
+
+def clean_up(function: Callable[[], None]) -> None:
+    function()
 
 
 class Calls:

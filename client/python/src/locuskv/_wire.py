@@ -1,16 +1,15 @@
 """The forms that Python values have in the URLs and JSON bodies of the HTTP API."""
 
-import json
 import math
-import operator
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from collections.abc import Iterable, Mapping, Sequence
-from datetime import date, datetime, timedelta
-from typing import Any, SupportsIndex
+from datetime import datetime, timedelta
+from typing import Any
 from urllib.parse import quote
-from uuid import UUID
 
 from . import tuples
+from ._json import dumps as dumps
+from ._json import loads as loads
 
 Key = str | bytes | tuple[tuples.Element, ...]
 Value = str | bytes
@@ -92,32 +91,4 @@ def query_string(params: Mapping[str, object]) -> str:
 
 def text(given: object) -> str:
     """Returns the JSON of a scalar without its quotes."""
-    return given if isinstance(given, str) else _ENCODER.encode(given).strip('"')
-
-
-def dumps(given: object) -> bytes:
-    try:
-        encoded = _ENCODER.encode(given)
-    except ValueError as error:
-        error.add_note("JSON has no NaN. In a frame, replace it: frame.astype(object).where(frame.notna(), None)")
-        raise
-    return encoded.encode()
-
-
-def _to_json(given: object) -> object:
-    """Converts the types that tables have and JSON lacks, and the integers of NumPy."""
-    match given:
-        case bytes():
-            return b64encode(given).decode()
-        case date():
-            return given.isoformat()
-        case UUID():
-            return str(given)
-        case Mapping():
-            return dict(given)
-        case SupportsIndex():
-            return operator.index(given)
-    raise TypeError(f"a value of type {type(given).__name__} cannot be written as JSON")
-
-
-_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_to_json)
+    return given if isinstance(given, str) else dumps(given).decode().strip('"')

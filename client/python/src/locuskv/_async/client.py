@@ -1,7 +1,7 @@
 """The client, and its calls of functions."""
 
 import copy
-import json
+import warnings
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import closing
 from typing import Any, Self, TypeVar, overload
@@ -71,7 +71,7 @@ class AsyncLocus:
 
     async def aclose(self) -> None:
         """Closes the connections. Pending operations fail with the code "closed", workers stop, and locks expire."""
-        await self._transport.pool.aclose()
+        await runtime.clean_up(self._transport.pool.aclose)
 
     def with_timeout(self, timeout: Duration) -> Self:
         """Returns a client with another timeout that shares the connections, so closing either closes both."""
@@ -109,7 +109,7 @@ class AsyncLocus:
         Args:
             ttl: For how long a holder that has crashed keeps the lock.
             wait: For how long to wait for the lock; by default without limit. Waiters are served in arrival order,
-                but join the line again every 10 minutes. If a node fails, the time starts again on the next one.
+                but join the line again every 10 minutes. If a node fails, the wait can take 25 seconds longer.
             value: What `locus locks list` shows about the holder.
         """
         return AsyncLock(self._transport, keyspace, name, ttl, wait, value)
@@ -176,11 +176,15 @@ class AsyncLocus:
         """Yields the outputs of a map function. If the node fails after the first one, it raises UnavailableError."""
         span = wire.keys(prefix=prefix)
         request = _request("run", function, argument, keyspace=keyspace, at=at, version=version, stream=True, **span)
+        request.headers["Locus-Late-Warnings"] = "inline"
         stream = AsyncStream(self._transport, request)
         try:
             while line := await stream.read_line():
                 stream.resumable = False  # Outputs have no position to continue from.
-                yield json.loads(line)
+                if line.startswith(b"#"):
+                    warnings.warn(line[1:].decode(), stacklevel=2)
+                else:
+                    yield wire.loads(line)
         finally:
             await stream.disconnect()
 

@@ -7,6 +7,7 @@ from typing import Any, Literal, TypedDict, Unpack
 
 from .. import _wire as wire
 from .._config import header_text
+from .._json import is_null
 from .._models import Entry, entry_of, expiry_of
 from .._query import Query, QueryResult, body_of, result_of
 from .._retry import Request
@@ -17,6 +18,7 @@ from .transport import AsyncStream, AsyncTransport
 from .watch import AsyncWatch
 
 _MAX_KEYS = 10_000  # of one multi-get
+_MAX_VALUE = 512 << 10  # bytes
 
 
 class KeyspaceOptions(TypedDict, total=False):
@@ -39,15 +41,23 @@ class PutOptions(TypedDict, total=False):
 
 
 class AsyncSource:
-    """A keyspace or a table."""
+    """A keyspace, a table, or one partition of either."""
 
-    def __init__(self, transport: AsyncTransport, name: str) -> None:
+    def __init__(self, transport: AsyncTransport, name: str, partition: str | None = None) -> None:
         self.name = name
         self._transport = transport
+        self._scope = wire.present(partition=partition)
+
+    def partition(self, value: Element) -> "AsyncSource":
+        """Returns one partition, for queries and watches. Unlike their optional argument, the value cannot be None."""
+        if is_null(value) or not wire.text(value):
+            raise ValueError("a partition must not be None or empty")
+        return AsyncSource(self._transport, self.name, wire.text(value))
 
     async def query(self, **query: Unpack[Query]) -> QueryResult:
         """Runs a query on the nodes, such as `query(group_by="city", aggregates="sum(total)")`."""
-        request = Request("POST", wire.path("query", self.name), body=wire.dumps(body_of(query)), slow=True)
+        body = wire.dumps(body_of(query) | self._scope)
+        request = Request("POST", wire.path("query", self.name), body=body, slow=True)
         return result_of((await self._transport.send(request)).json())
 
     def watch(
@@ -78,7 +88,7 @@ class AsyncSource:
             resolved: The interval of events which say that all changes up to their timestamp have been reported.
         """
         params = wire.keys(key=key, prefix=prefix, start=start, end=end)
-        params |= {"partition": partition, "where": where, "existing": existing, "from": since}
+        params |= {"partition": partition, "where": where, "existing": existing, "from": since} | self._scope
         params |= {"previous": previous, "expiries": expiries, "resolved": wire.duration(resolved)}
         return AsyncWatch(self._transport, Request("GET", wire.path("watch", self.name), params), position)
 
@@ -188,7 +198,7 @@ class AsyncKeyspace(AsyncSource, AsyncReader):
         Raises ConditionFailedError if the key exists despite `if_absent`, or was not last written at `if_timestamp`.
         """
         request = self._request("PUT", if_timestamp, key_base64=wire.key(key), ttl=wire.duration(ttl))
-        request.body = wire.value(value)
+        request.body, request.max_body = wire.value(value), _MAX_VALUE
         if if_absent:
             request.headers["If-None-Match"] = "*"
         return (await self._transport.send(request.once(idempotency_key))).timestamp()

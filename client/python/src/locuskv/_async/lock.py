@@ -7,13 +7,13 @@ from dataclasses import replace
 
 from .. import _tasks as runtime
 from .. import _wire as wire
-from .._retry import Request, now
+from .._retry import MAX_WAIT, Request, now
 from .._wire import Duration, Value
 from ..errors import LockedError, LocusError, NotOwnerError
 from .renewal import AsyncRenewal
 from .transport import AsyncTransport, logger
 
-_MAX_WAIT = 600  # seconds; the limit of the HTTP API for one request
+_REJOIN_TIME = 600  # seconds after which a waiter joins again, because nodes do not keep its idempotency key for ever
 _WITHDRAW_TIME = 2  # seconds for which a cancelled call tries to withdraw
 
 
@@ -39,7 +39,7 @@ class AsyncLock:
         deadline = now() + self._wait
         while True:
             try:
-                return await self._contend(min(max(deadline - now(), 0), _MAX_WAIT))
+                return await self._contend(min(max(deadline - now(), 0), _REJOIN_TIME))
             except LockedError:
                 if now() >= deadline:
                     raise
@@ -56,7 +56,8 @@ class AsyncLock:
 
     async def _contend(self, wait: float) -> "AsyncLease":
         """Makes one acquisition. One that is abandoned is withdrawn, or it would keep the lock until it expires."""
-        request = self._request("acquire", ttl=self._ttl, wait=wire.duration(wait), value_base64=self._value).once()
+        asked = wire.duration(min(wait, MAX_WAIT))
+        request = self._request("acquire", ttl=self._ttl, wait=asked, value_base64=self._value).once()
         cancellation = replace(request, headers=request.headers | {"Locus-Cancel": "true"})
         pending = self._transport.pool.before_closing()
 
@@ -76,8 +77,8 @@ class AsyncLock:
         except Exception:
             pending.pop(withdraw, None)
             raise
-        except BaseException:  # A task of its own outlasts a second cancellation.
-            await runtime.Task(withdraw).join()
+        except BaseException:
+            await runtime.clean_up(withdraw)
             raise
         if not pending.pop(withdraw, None):  # Whoever removes the entry decides whether the lock is kept.
             raise LocusError("the client is closed", "closed")
@@ -113,11 +114,14 @@ class AsyncLease:
         """Releases the lock, and returns False if it had been lost. If no node answers, the lock is left to expire."""
         if not self._released and self._pid == os.getpid():  # A forked child leaves the lock to its parent.
             self._released = True
-            await self._renewal.aclose()
-            try:
-                await self.lock._transport.send(self.lock._request("release", token=str(self.token)).once())
-            except NotOwnerError:
-                self.lost.set()
-            except LocusError as error:
-                logger.warning("cannot release the lock %r: %s", self.lock.name, error)
+            await runtime.clean_up(self._release)
         return not self.lost.is_set()
+
+    async def _release(self) -> None:
+        await self._renewal.aclose()
+        try:
+            await self.lock._transport.send(self.lock._request("release", token=str(self.token)).once())
+        except NotOwnerError:
+            self.lost.set()
+        except LocusError as error:
+            logger.warning("cannot release the lock %r: %s", self.lock.name, error)

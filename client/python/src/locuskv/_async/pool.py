@@ -4,6 +4,8 @@ import os
 import socket
 import ssl
 import threading
+import warnings
+from asyncio import AbstractEventLoop
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
@@ -41,6 +43,7 @@ class AsyncPool:
         self._size = size
         self._mutex = threading.RLock()  # guards the fields below; finalizers and signal handlers may enter it again
         self._pid = os.getpid()
+        self._loop: AbstractEventLoop | None = None
         self._idle: list[_Channel] = []
         self._before_closing: dict[Callable[[], Any], bool] = {}
         # The keys are weak, so that a watch that was dropped without being closed does not keep its connection.
@@ -50,7 +53,7 @@ class AsyncPool:
         with self._mutex:
             if self.closed.is_set():
                 raise Failure(LocusError("the client is closed", "closed"))
-            self._forget_after_fork()
+            self.adopt()
             channel = self._idle.pop() if self._idle else _Channel(httpx.AsyncHTTPTransport(verify=self._tls))
             self._lent[exchange] = channel
             return channel
@@ -75,7 +78,7 @@ class AsyncPool:
     def before_closing(self) -> dict[Callable[[], Any], bool]:
         """Returns the functions that the pool removes and calls while it can still send their requests."""
         with self._mutex:
-            self._forget_after_fork()
+            self.adopt()
             return self._before_closing
 
     async def aclose(self) -> None:
@@ -90,11 +93,19 @@ class AsyncPool:
         for channel in idle:
             await channel.transport.aclose()
 
-    def _forget_after_fork(self) -> None:
-        """Keeps a child process from reading the responses to its parent's requests."""
-        if self._pid != os.getpid():
-            self._pid, self._idle, self._lent = os.getpid(), [], WeakKeyDictionary()
-            self._before_closing = {}
+    def adopt(self) -> None:
+        """Forgets what belongs to a parent process or to an earlier event loop, because only they can use it."""
+        pid, loop = os.getpid(), runtime.event_loop()
+        with self._mutex:
+            if (pid, loop) == (self._pid, self._loop):
+                return
+            if pid == self._pid and self._loop and self._loop.is_running():
+                raise RuntimeError("the client is in use by another running event loop; create one for each")
+            self._pid, self._loop = pid, loop
+            self._idle, self._lent, self._before_closing = [], WeakKeyDictionary(), {}
+            self.slots = runtime.Semaphore(self._size)
+            if not self.closed.is_set():
+                self.closed = runtime.Event()
 
 
 class AsyncExchange:
@@ -137,6 +148,8 @@ class AsyncExchange:
         self.headers, self._chunks = response.headers, response.aiter_bytes()
         if not response.is_success:
             raise Failure.of_response(node, response, await self.read_all(now() + limits.node))
+        for warning in self.headers.get_list("Locus-Warning"):
+            warnings.warn(warning, stacklevel=4)
         if body_limit:
             timeouts["read"] = body_limit  # The transport looks this up again when it begins to read the body.
 

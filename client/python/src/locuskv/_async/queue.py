@@ -1,6 +1,6 @@
 """Work queues and their workers."""
 
-import json
+import math
 from collections.abc import Callable
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
@@ -9,7 +9,7 @@ from typing import Any
 from .. import _tasks as runtime
 from .. import _wire as wire
 from .._models import QueueCounts
-from .._retry import Request, is_temporary, now
+from .._retry import MAX_WAIT, Request, is_temporary, now
 from .._wire import Duration
 from ..errors import LocusError, NotOwnerError
 from .renewal import AsyncRenewal
@@ -46,8 +46,12 @@ class AsyncQueue:
     async def claim(
         self, *, wait: Duration = 0, visibility_timeout: Duration = 30, max_deliveries: int = 10
     ) -> "AsyncJob | None":
-        """Hides the next job from other workers and returns it, or returns None after `wait` (up to 10 minutes)."""
-        return await self._claim(wait, visibility_timeout, max_deliveries, lambda: True)
+        """Hides the next job from other workers and returns it, or returns None after `wait`."""
+        parts = math.ceil(wire.seconds(wait) / MAX_WAIT) or 1
+        for _ in range(parts):
+            if job := await self._claim(wait / parts, visibility_timeout, max_deliveries, lambda: True):
+                return job
+        return None
 
     async def work(
         self,
@@ -112,7 +116,7 @@ class AsyncJob:
 
     def json(self) -> Any:
         """Returns the payload, decoded as JSON."""
-        return json.loads(self.payload)
+        return wire.loads(self.payload)
 
     async def ack(self) -> None:
         """Deletes the job."""
@@ -157,7 +161,7 @@ class _AsyncWorker:
             for loop in loops:
                 loop.cancel()
             for loop in loops:
-                await loop.join()
+                await runtime.clean_up(loop.join)
         if self._failure:
             raise self._failure
 

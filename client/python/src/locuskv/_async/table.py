@@ -1,10 +1,12 @@
 """Tables. Their records have the same methods inside and outside a transaction."""
 
+import warnings
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, Generic, Literal, TypedDict, TypeVar, Unpack, cast
 
 from .. import _wire as wire
+from .._json import is_null
 from .._models import Index, Page
 from .._retry import Request
 from .._wire import Duration, Fields
@@ -66,15 +68,21 @@ class AsyncRecords(ABC, Generic[R]):
 
         `equal` fixes the first fields. The next field can have the inclusive bounds `start` and `through`, or the
         exclusive bounds `after` and `before`. All pages are read at one timestamp, unless `equal` contains None.
+        In a transaction, the scan sees the writes before its loop, and none of those in it.
         """
         fields = _fields_of(selection) | {"limit": _SCAN_PAGE}
+        pinned = await self._pin()
         while True:
-            page = await self._list(fields)
+            page = await pinned._list(fields)
             for record in page["records"]:
                 yield record
             if "next" not in page:
                 return
             fields |= {"cursor": page["next"], "at": page.get("at")}
+
+    async def _pin(self) -> "AsyncRecords[R]":
+        """Returns the records without the later writes of their transaction."""
+        return self
 
     async def _list(self, fields: Fields) -> Any:
         return await self._one("list", None, **fields)
@@ -98,20 +106,22 @@ class AsyncTable(AsyncSource, AsyncRecords[R]):
         ttl: Duration | Literal["per-record"] | None = None,
     ) -> None:
         """Creates the table, or adds the indexes that it lacks. The key's fields have types, as in "id:integer"."""
-        await self._transport.define(
+        reply = await self._transport.define(
             "PUT",
             wire.path("tables", self.name),
             key=wire.strings(key),
             indexes=[vars(index) | {"fields": wire.strings(index.fields)} for index in indexes],
             ttl=ttl if isinstance(ttl, str) else wire.duration(ttl),
         )
+        for warning in reply.json().get("warnings", ()):
+            warnings.warn(warning, stacklevel=2)
 
     async def drop(self) -> None:
         """Drops the table with its records and indexes."""
         await self._transport.define("DELETE", wire.path("tables", self.name))
 
     async def _list(self, fields: Fields) -> Any:
-        if None in fields.get("equal", ()):  # A URL cannot tell null from the string "null".
+        if any(map(is_null, fields.get("equal", ()))):  # A URL cannot tell null from the string "null".
             return await super()._list(fields)
         params = fields if "cursor" in fields else fields | {"snapshot": True}  # Only a scan begins without this field.
         reply = await self._transport.send(Request("GET", wire.path("tables", self.name, "records"), params))
@@ -131,5 +141,8 @@ def _values(given: Values) -> list[Any]:
 def _fields_of(selection: Selection) -> Fields:
     if unknown := selection.keys() - Selection.__optional_keys__:
         raise TypeError(f"unexpected keyword argument {unknown.pop()!r}")
+    for bound in ("start", "after", "through", "before"):
+        if (given := selection.get(bound)) is not None and is_null(given):  # As null, it would select everything.
+            raise ValueError(f"{bound} cannot be {given}")
     fields = {"from" if name == "start" else name: given for name, given in selection.items()}
     return fields | {"equal": _values(selection.get("equal", ()))}

@@ -5,16 +5,16 @@ earlier writes and that operation. The commit sends the whole log with a digest 
 seen, and the node refuses it with stale_read if any result is now different.
 """
 
-import json
 import re
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, TypeVar, overload
 
 from .. import _tasks as runtime
 from .. import _wire as wire
 from .. import errors
+from .._json import frozen
 from .._models import Entry, entry_of
 from .._retry import Request, backoff, now
 from .._wire import Duration, Fields, Key, Value
@@ -148,11 +148,16 @@ class AsyncTransactionKeyspace(AsyncReader):
 class _AsyncTransactionTable(AsyncRecords[Any]):
     log: "_AsyncLog"
     name: str
+    seen: int | None = None  # how many of the log's writes it sees, if not all
+
+    async def _pin(self) -> AsyncRecords[Any]:
+        return replace(self, seen=await self.log.count_writes())
 
     async def _run(self, verb: str, idempotency_key: str | None, arguments: list[Fields]) -> Any:
         if idempotency_key is not None:
             raise ValueError("an operation in a transaction cannot have an idempotency key")
-        return await self.log.run(*({"op": f"table.{verb}", "table": self.name} | fields for fields in arguments))
+        operations = ({"op": f"table.{verb}", "table": self.name} | fields for fields in arguments)
+        return await self.log.run(*operations, seen=self.seen)
 
 
 class _AsyncLog:
@@ -174,12 +179,22 @@ class _AsyncLog:
         self._check_open()
         self._operations.append(operation)
 
-    async def run(self, *given: Fields) -> list[Any]:
-        """Logs operations and returns their results. It raises the first refusal, and drops the operations after it."""
-        operations = json.loads(wire.dumps(given))  # The callback may change its records before the commit.
+    async def count_writes(self) -> int:
+        async with self._sending:
+            return sum(operation["op"] not in _READS for operation in self._operations)
+
+    async def run(self, *given: Fields, seen: int | None = None) -> list[Any]:
+        """Logs operations and returns their results. It raises the first refusal, and drops the operations after it.
+
+        Reads that see only the first `seen` writes are logged before the others, so the commit checks them there too.
+        """
+        operations = frozen(given)  # The callback may change its records before the commit.
         async with self._sending:
             self._check_open()
             place = len(self._operations)  # Other threads or tasks may append writes during the request.
+            if seen is not None:
+                places = [i for i, operation in enumerate(self._operations) if operation["op"] not in _READS]
+                place = min(places[seen:], default=place)
             writes = [operation for operation in self._operations[:place] if operation["op"] not in _READS]
             self._dry_runs += 1
             await self._contender.wait_for_turn(operations, (self._deadline - now()) / 4)

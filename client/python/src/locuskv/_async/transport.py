@@ -1,6 +1,5 @@
 """Sends requests, and repeats them on other nodes as the module _retry decides."""
 
-import json
 import logging
 import math
 from collections import deque
@@ -26,7 +25,7 @@ class Reply:
     sent: float  # when the successful attempt began
 
     def json(self) -> Any:
-        return json.loads(self.body) if self.body.strip() else None
+        return wire.loads(self.body) if self.body.strip() else None
 
     def timestamp(self) -> str:
         return self.headers["ETag"].removeprefix("W/").strip('"')  # A proxy may have marked it as weak.
@@ -43,9 +42,10 @@ class AsyncTransport:
 
     async def send(self, request: Request) -> Reply:
         """Returns the whole of a successful response, or raises LocusError."""
-        attempts = Attempts(request, self.pool.nodes, self.timeouts)
+        self.pool.adopt()
+        attempts, slots = Attempts(request, self.pool.nodes, self.timeouts), self.pool.slots
         needs_slot = not (request.wait or request.urgent)  # Waiters must not keep a holder from releasing its lock.
-        if needs_slot and not await runtime.acquire(self.pool.slots, self.timeouts.total):
+        if needs_slot and not await runtime.acquire(slots, self.timeouts.total):
             attempts.give_up(UnavailableError("the client had max_requests other requests in progress", "timeout"))
         try:
             while True:
@@ -60,12 +60,12 @@ class AsyncTransport:
                 await runtime.wait(self.pool.closed, pause)
         finally:
             if needs_slot:
-                self.pool.slots.release()
+                slots.release()
 
-    async def define(self, method: str, path: str, /, **fields: object) -> None:
+    async def define(self, method: str, path: str, /, **fields: object) -> Reply:
         """Creates or drops a keyspace, table or queue."""
         body = wire.dumps(wire.present(**fields)) if fields else None
-        await self.send(Request(method, path, body=body, slow=True).once())
+        return await self.send(Request(method, path, body=body, slow=True).once())
 
 
 class AsyncStream:

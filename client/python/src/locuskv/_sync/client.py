@@ -2,7 +2,7 @@
 """The client, and its calls of functions."""
 
 import copy
-import json
+import warnings
 from collections.abc import Iterator, Callable, Sequence
 from contextlib import closing
 from typing import Any, Self, TypeVar, overload
@@ -72,7 +72,7 @@ class Locus:
 
     def close(self) -> None:
         """Closes the connections. Pending operations fail with the code "closed", workers stop, and locks expire."""
-        self._transport.pool.close()
+        runtime.clean_up(self._transport.pool.close)
 
     def with_timeout(self, timeout: Duration) -> Self:
         """Returns a client with another timeout that shares the connections, so closing either closes both."""
@@ -110,7 +110,7 @@ class Locus:
         Args:
             ttl: For how long a holder that has crashed keeps the lock.
             wait: For how long to wait for the lock; by default without limit. Waiters are served in arrival order,
-                but join the line again every 10 minutes. If a node fails, the time starts again on the next one.
+                but join the line again every 10 minutes. If a node fails, the wait can take 25 seconds longer.
             value: What `locus locks list` shows about the holder.
         """
         return Lock(self._transport, keyspace, name, ttl, wait, value)
@@ -177,11 +177,15 @@ class Locus:
         """Yields the outputs of a map function. If the node fails after the first one, it raises UnavailableError."""
         span = wire.keys(prefix=prefix)
         request = _request("run", function, argument, keyspace=keyspace, at=at, version=version, stream=True, **span)
+        request.headers["Locus-Late-Warnings"] = "inline"
         stream = Stream(self._transport, request)
         try:
             while line := stream.read_line():
                 stream.resumable = False  # Outputs have no position to continue from.
-                yield json.loads(line)
+                if line.startswith(b"#"):
+                    warnings.warn(line[1:].decode(), stacklevel=2)
+                else:
+                    yield wire.loads(line)
         finally:
             stream.disconnect()
 
