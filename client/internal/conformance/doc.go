@@ -41,7 +41,9 @@
 //	        table.get      table, key (an array), [index]                                 the record or null
 //	        table.update   table, key, set                                                the new record
 //	        table.delete   table, key
-//	        table.list     table, [index, equal, reverse]                                 the records of all pages
+//	        table.list     table, [index, equal, from, after, through, before, reverse,   the records of all pages
+//	                       limit]
+//	        table.scan     those of table.list, without limit                             as a scan
 //	        enqueue        keyspace, queue, payload, [delay]
 //	tx      add            keyspace, key, by
 //	        ack            job (the name of a handler's callback)
@@ -53,15 +55,20 @@
 //	        query          keyspace, [prefix, where, select, group_by, aggregates, by]    {columns (names), rows (arrays)}
 //	        transact                                                                      what the callback has returned
 //	        watch          keyspace, [prefix, existing, from, position]                   as a watch
+//	        claim          keyspace, queue, [wait]                                        the decoded payload or null
 //	        work           keyspace, queue, concurrency, visibility_timeout,              as a running worker
 //	                       [max_deliveries]
 //	        lock           keyspace, lock, ttl, wait (0 tries once)                       as a lock, once it is held
+//	scan    row                                                                           the next record or null
 //	watch   next           count                                                          the next puts and deletes,
 //	                                                                                      as [{kind, key, value}]
 //	        position                                                                      a string
 //	lock    token                                                                         a decimal string
 //	        lost                                                                          null, once the lock is lost
 //	any     close          closes a client or watch, releases a lock, or stops a worker and waits for its handlers
+//
+// A query or a watch also takes "table", which replaces its keyspace, and "partition". Drivers read and write their lines
+// with the JSON functions of their clients, so a number keeps its value, though not always its spelling.
 //
 // # Callbacks
 //
