@@ -62,7 +62,8 @@ func TestDeclaredTypes(t *testing.T) {
 			require.NoError(t, job.Wait(ctx))
 			spec, err := tables.ParseSpec([]byte(`{"key":["id:integer"],"indexes":[{"name":"x","fields":["x:time"]}]}`))
 			require.NoError(t, err)
-			require.NoError(t, tableclient.Define(ctx, c.DB, tableclient.Runner(c.DB), plain, spec))
+			_, err = tableclient.Define(ctx, c.DB, tableclient.Runner(c.DB), plain, spec)
+			require.NoError(t, err)
 		}
 		first, err := out.Get(ctx, []byte("first"))
 		require.NoError(t, err)
