@@ -72,7 +72,8 @@ var errKept = errors.New("locus: the idempotency key has an outcome")
 
 // TransactOnce is DB.Transact for a function with a result, under the idempotency key of ctx, if it has one (see
 // WithIdempotencyKey). The result is kept as JSON with the key home, also if f writes nothing. A repetition may run f, but
-// discards that run and returns the kept result. If f returns an error, nothing is kept.
+// discards that run and returns the kept result. A *ConditionError is kept as well, or only the fact of the refusal if its
+// values exceed about 48 KiB. Other errors of f are not, so return a refusal of your own as a result.
 //
 // All repetitions must have the same home, which the user must be allowed to write. It need not exist, and is best a key
 // that f writes. Different transactions with one home and one idempotency key are told apart only by their request parts.
@@ -127,6 +128,11 @@ func (o *once) transact(ctx context.Context, home Key, f func(*Tx) ([]byte, erro
 		}
 		return err
 	})
+	if refusal, ok := err.(*ConditionError); ok { // not one that an *AmbiguousError wraps
+		if err = o.refuse(ctx, home.ks, refusal); !errors.Is(err, ErrKeyReused) { // otherwise another call has been faster
+			return 0, err
+		}
+	}
 	switch {
 	case o.answer != nil:
 		err = nil
@@ -138,7 +144,37 @@ func (o *once) transact(ctx context.Context, home Key, f func(*Tx) ([]byte, erro
 			err = failed
 		}
 	}
+	if errors.Is(err, ErrKeyReused) {
+		return 0, o.refuse(idempotency.OnlyWrites(ctx), home.ks, err)
+	}
 	return Timestamp(o.answer.GetTimestamp()), err
+}
+
+var errRefusedBefore = errors.New("locus: condition failed in the first transaction with this idempotency key; the record was too large to keep")
+
+// refuse returns the refusal that the idempotency key has. If the key has no outcome, it returns the given one, and
+// stores it unless ctx is from idempotency.OnlyWrites.
+//
+// A range keeps no rejected commit (rule T14), so the refusal is the result of an empty one. That has its own request sum,
+// so that no client, whatever its release, takes it for a success: the transaction's commits get ErrKeyReused.
+func (o *once) refuse(ctx context.Context, ks *Keyspace, refusal error) error {
+	k := *idempotency.From(idempotency.ForRequest(ctx))
+	sum := idempotency.Sum([]byte("refused"), k.Request())
+	k.Request = func() []byte { return sum }
+	o.result, _ = json.Marshal(refusal) // a *ConditionError always has an encoding
+	switch err := o.commit(idempotency.With(ctx, &k), ks, &locuspb.TransactRequest{}); {
+	case errors.Is(err, ErrResultNotKept):
+		return errRefusedBefore
+	case err != nil:
+		return err
+	case o.answer.GetCall() == nil:
+		return refusal
+	}
+	kept := &ConditionError{}
+	if err := json.Unmarshal(o.answer.GetCall().Result, kept); err != nil {
+		return fmt.Errorf("locus: decoding the refusal of an idempotency key: %w", err)
+	}
+	return kept
 }
 
 // commit sends a commit to the home. Errors are converted for ks, which may be nil.

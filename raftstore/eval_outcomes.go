@@ -64,6 +64,8 @@ func (b *batch) keepOutcome(req *locuspb.Request, resp *locuspb.Response, wrote 
 	limit, full := idempotency.MaxResult, s.opts.Disks.Full(b.desc, key)
 	if full != nil {
 		limit = idempotency.MaxResultOnFullDisk // a command that has passed rule A9 adds no more than to its session
+	} else if api.Code(resp.Error.GetCode()) == api.CodeConditionFailed {
+		limit = max(limit, kept.SizeVT()) // it has one record, which fits into the engine
 	}
 	if kept.SizeVT() > limit {
 		if resp.Error != nil {

@@ -122,17 +122,25 @@ func (d *Door) write(r *http.Request, what [][]byte, do func(context.Context, ..
 // attempt is for a timestamp that no record has, and the next one for what that found. It starts over if somebody else
 // has written meanwhile.
 func writeIfAny(ctx context.Context, match tags, do func(context.Context, ...client.WriteOption) (client.Timestamp, error)) (client.Timestamp, error) {
-	ctx, cancel := context.WithTimeout(idempotency.OnlyWrites(ctx), writeTime)
+	const never = client.Timestamp(1)
+	ctx, cancel := context.WithTimeout(ctx, writeTime)
 	defer cancel()
-	for want := client.Timestamp(1); ; {
-		at, err := do(ctx, client.IfTimestamp(want))
+	for want := never; ; {
+		at, err := do(idempotency.OnlyWrites(ctx), client.IfTimestamp(want))
 		failed, refused := err.(*client.ConditionError) // not one that an *AmbiguousError wraps
 		switch {
 		case !refused:
 			return at, err
-		case !failed.Exists || !match.fit(failed.Current.Timestamp):
-			return 0, unmatched{failed}
+		case failed.Current.Timestamp == want: // only the kept refusal of an earlier copy can say that
+		case failed.Exists && match.fit(failed.Current.Timestamp):
+			want = failed.Current.Timestamp
+			continue
+		case idempotency.From(ctx) != nil: // a last attempt fails in order to keep the refusal (rule B8)
+			at, err = do(ctx, client.IfTimestamp(never))
+			if failed, refused = err.(*client.ConditionError); !refused {
+				return at, err
+			}
 		}
-		want = failed.Current.Timestamp
+		return 0, unmatched{failed}
 	}
 }

@@ -63,6 +63,7 @@ func TestB8RetriesGetTheFirstResponse(t *testing.T) {
 			{"1", "PUT" + kv, "2", "", "204", "7"},
 			{"1", "PUT" + kv, "2", "If-Match: *", "204", "7"},
 			{"1", "PUT" + kv, "2", "If-None-Match: *", "412", ""},
+			{strings.Repeat("v", 512<<10), "PUT" + kv, "2", "If-None-Match: *", "412", ""},
 			{"1", "DELETE" + kv, "", "", "204", "7"},
 			{"1", "POST /v1/call/counter?keyspace=shop&key=stock", "5", "", "200 6", "7"},
 			{"x", "POST /v1/call/counter?keyspace=shop&key=stock", "5", "", "422", "7"},
@@ -102,6 +103,62 @@ func TestB8RetriesGetTheFirstResponse(t *testing.T) {
 
 		for key, status := range map[string]string{strings.Repeat("k", 255): "204", strings.Repeat("k", 256): "400", strings.Repeat("9a", 24): "204"} {
 			require.Contains(t, node.keyed(t, key, "PUT"+kv, "1")[:3], status, key)
+		}
+	})
+}
+
+// Rule B8: a write with If-Match: * takes several commands, and keeps its refusal like any other.
+func TestB8IfMatchAnyKeepsItsRefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		ks := node.db.Keyspace("default")
+		for _, method := range []string{"PUT", "DELETE"} {
+			request := method + " /v1/kv/default?key=" + method
+			first := node.keyed(t, "1", request, "", "If-Match: *")
+			require.Regexp(t, "^412 ", first)
+			put(t, ks, method, "later")
+			require.Equal(t, first, node.keyed(t, "1", request, "", "If-Match: *"))
+			require.Equal(t, "later", valueOf(t, ks, method))
+		}
+	})
+}
+
+// Rule B8: a transaction whose condition has failed does not commit when it is repeated after the obstacle is gone.
+func TestB8TransactOnceKeepsItsRefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		require.NoError(t, node.db.CreateKeyspace(t.Context(), "shop", splitAt("m")))
+		ks := node.db.Keyspace("shop")
+		once := func(id, request string, f func(*client.Tx) (int, error)) error {
+			_, _, err := client.TransactOnce(client.WithIdempotencyKey(t.Context(), id, []byte(request)), ks.Key([]byte("home")), f)
+			return err
+		}
+		for key, value := range map[string]string{"at home": "ann", "remote": "", "large": strings.Repeat("v", 100<<10)} {
+			claim := func(tx *client.Tx) (int, error) {
+				tx.Put(ks.Key([]byte(key)), []byte("bob"), client.IfAbsent())
+				return 1, nil
+			}
+			put(t, ks, key, value)
+			first := once(key, "claim", claim)
+			require.ErrorAs(t, first, new(*client.ConditionError))
+			node.expect(t, http.StatusNoContent, "DELETE /v1/kv/shop?key="+strings.ReplaceAll(key, " ", "+"), "")
+			for _, repeated := range []func(*client.Tx) (int, error){
+				claim,
+				func(*client.Tx) (int, error) { return 2, nil },
+				func(*client.Tx) (int, error) { return 0, errors.New("another error") },
+			} {
+				if err := once(key, "claim", repeated); key == "large" {
+					require.ErrorContains(t, err, "condition failed")
+					require.NotErrorIs(t, err, client.ErrResultNotKept, "that would say that it has committed")
+				} else {
+					require.Equal(t, first, err)
+				}
+			}
+			require.ErrorIs(t, once(key, "another request", claim), client.ErrKeyReused)
+			require.Empty(t, valueOf(t, ks, key))
+			for range 2 {
+				require.NoError(t, once("new "+key, "claim", claim))
+			}
 		}
 	})
 }
