@@ -45,7 +45,7 @@ type Trigger struct {
 // CreateTrigger begins a trigger, which handles every write that begins after CreateTrigger has returned. The trigger is a job
 // whose id is its name, and goes on until it is canceled.
 //
-// If a job with this name has the same definition and has not ended, it is returned. So a program can create its triggers at
+// If the user's job with this name has the same definition and has not ended, it is returned. So a program can create its triggers at
 // each start. If it has another definition, the error is *JobExistsError: cancel it first. After an *AmbiguousError, repeat the
 // call. One owner can have 68 triggers, schedules, window jobs and sinks in a keyspace. They need a cluster at version 3.
 func (db *DB) CreateTrigger(ctx context.Context, name string, t Trigger) (*Job, error) {

@@ -121,7 +121,7 @@ func TestOutdatedJobsAreRemovedInBatches(t *testing.T) {
 }
 
 // Rule U18: a user gets one job with a name, although the id that it would have changes during its creation.
-// Two users who create the same job at once get one job.
+// Of two users who create the same job at once, one is refused.
 func TestU18ConcurrentCreationsOfOneName(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -158,13 +158,13 @@ func TestU18ConcurrentCreationsOfOneName(t *testing.T) {
 			assert.ErrorAs(t, create("ann", name, "other/"), new(*api.JobExistsError), name)
 		}
 
-		createSame := func(user string) { // sinks are never shared
+		createSame := func(user string) error { // equal sinks are allowed
 			by, req := jobcatalog.Caller{Claimant: share.Claimant{Owner: user}}, &locuspb.CreateJobRequest{Id: "free", Work: addWork("same/")}
 			_, err := h.CreateJob(ctx, by, req)
-			require.NoError(t, err)
+			return err
 		}
-		meanwhile = func() { createSame("bob") }
-		createSame("carl")
+		meanwhile = func() { require.NoError(t, createSame("bob")) }
+		require.ErrorContains(t, createSame("carl"), `another user's job "free/bob"`)
 		_, err := h.FindJob(ctx, jobcatalog.Caller{}, "free/carl", 0)
 		require.ErrorAs(t, err, new(*api.JobNotFoundError))
 	})

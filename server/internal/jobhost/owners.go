@@ -136,9 +136,9 @@ func (h *Host) guardOf(ctx context.Context, name, owner string) (*locuspb.Condit
 	return hasValue(key, value), err
 }
 
-// placeJob returns the job that a request has created before, or else the place for a new one. A job with the same name
-// and definition is the same job whoever owns it, so that two users who repeat one command do not do its work twice.
-// Sinks are the exception: their processes may deliver to different places.
+// placeJob returns the job that a request has created before, or else the place for a new one. It refuses a job whose
+// name and definition another user's job has: that one runs as its owner, who can cancel it, and a second one would do the
+// work twice. Sinks are the exception, because their processes may deliver to different places.
 func (h *Host) placeJob(ctx context.Context, by jobcatalog.Caller, req *locuspb.CreateJobRequest) (*locuspb.Job, place, error) {
 	guard, err := h.guardOf(ctx, req.Id, by.Owner)
 	if err != nil {
@@ -167,6 +167,10 @@ func (h *Host) placeJob(ctx context.Context, by jobcatalog.Caller, req *locuspb.
 		return nil, p, &api.JobExistsError{ID: req.Id}
 	}
 	if i := slices.IndexFunc(named, func(j *locuspb.Job) bool { return !replaceable(j) && !isSink(j) && sameJob(j.Work, req.Work) }); i >= 0 {
+		if owner := named[i].Owner; share.IsUser(owner) && share.IsUser(by.Owner) {
+			return nil, p, invalid("another user's job %q has the same name and definition: to do its work a second time, choose another name",
+				jobcatalog.LongID(req.Id, owner))
+		}
 		return named[i], p, nil
 	}
 	if p.ended.GetId() == long || p.ended == nil && firstIsTaken {

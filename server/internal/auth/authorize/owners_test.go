@@ -172,9 +172,9 @@ func TestU18TeamsHaveTheirOwnJobNames(t *testing.T) {
 		require.ErrorContains(t, c.DB.Job("nightly").Cancel(ctx), "name one of nightly/ann, nightly/bob%40b%2F2")
 		requireDenied(t, bob.Job("nightly/ann").Cancel(ctx), client.PermissionAdmin)
 
-		same, err := schedule(t, c.DB, "nightly", a, "@daily")
-		require.NoError(t, err)
-		require.Equal(t, "nightly/ann", same.ID(), "another user's command with the same definition begins no second job")
+		_, err = schedule(t, c.DB, "nightly", a, "@daily")
+		require.ErrorContains(t, err, `another user's job "nightly/ann" has the same name and definition`)
+		require.Equal(t, both, listed(t, c.DB, client.JobFilter{}))
 
 		require.NoError(t, c.DB.Job("nightly/ann").Cancel(ctx))
 		require.NoError(t, c.DB.Job("nightly/ann").Delete(ctx))
