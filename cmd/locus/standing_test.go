@@ -149,6 +149,18 @@ func TestWindowCommandNamesMistakes(t *testing.T) {
 	})
 }
 
+func TestWindowsWithOneKeyspaceOfResults(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		env := node(t)
+		locus(t, env, "keyspace", "create", "stats")
+		create := func(name string) string {
+			return locus(t, env, "window", "create", name, "--prefix", name, "--into", "stats", "--size", "1h").err
+		}
+		require.NotContains(t, create("eu"), "overwrite")
+		require.Contains(t, create("us"), "jobs us and eu both write to keyspace stats")
+	})
+}
+
 // TestJobsOnTheSameKeys: a delete that leaves most records, because another job has put them again, must not look like any other.
 func TestJobsOnTheSameKeys(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {

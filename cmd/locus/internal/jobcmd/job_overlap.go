@@ -52,6 +52,10 @@ func warnOfOverlaps(ctx context.Context, env *cli.Env, db *client.DB, id string)
 	}
 	own := jobs[at]
 	for _, other := range jobs {
+		if other.ID != id && own.Into != "" && other.Into == own.Into {
+			fmt.Fprintf(env.Err, "warning: jobs %s and %s both write to keyspace %s, and overwrite each other's results if the keys are equal\n",
+				id, other.ID, own.Into)
+		}
 		if other.ID == id || other.Keyspace != own.Keyspace ||
 			!(keys.Span{Start: own.Start, End: own.End}).Overlaps(keys.Span{Start: other.Start, End: other.End}) {
 			continue
