@@ -60,7 +60,8 @@ func (o *jobOptions) addTo(w *locuspb.JobWork) error {
 
 // JobID names a job. If a job with the same id and definition exists, it is returned instead of a new one, which makes
 // starting a job idempotent. Ids have up to 100 letters, digits, '-', '_', '.' and ':'. Without the option the id is
-// random. With permissions, each user has its own ids, so another user's job is no obstacle: see DB.Job.
+// random. With permissions, each user has its own ids: see DB.Job. Only if another user's job has both the same id and
+// the same definition, the error is an *InvalidArgumentError.
 func JobID(id string) JobOption {
 	return jobOptionFunc(func(o *jobOptions) { o.id, o.named = id, true })
 }
@@ -380,7 +381,8 @@ func (j *Job) Resume(ctx context.Context, opts ...FuncOption) error {
 	})
 }
 
-// Cancel ends the job. When it returns, no node works on it. Its changes are not rolled back.
+// Cancel ends the job. When it returns, no node works on it. Its changes are not rolled back. The waiting tasks of a
+// schedule or trigger are canceled too, in an unavailable range only after its return. Dead tasks remain.
 func (j *Job) Cancel(ctx context.Context) error {
 	return j.change(ctx, &locuspb.ChangeJobRequest{Wanted: locuspb.JobState_JOB_STATE_CANCELED})
 }

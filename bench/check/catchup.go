@@ -223,7 +223,7 @@ func (e *events) readWindows(ctx context.Context) (map[string]windowTotal, error
 	return got, nil
 }
 
-// judgeScheduleJob waits until the schedule is due once more, cancels it, checks its runs, and returns their number.
+// judgeScheduleJob waits until the schedule is due once more, checks its runs, cancels it, and returns their number.
 func (e *events) judgeScheduleJob(ctx context.Context) (int, error) {
 	var s client.JobStatus
 	healthy := time.Now()
@@ -235,7 +235,7 @@ func (e *events) judgeScheduleJob(ctx context.Context) (int, error) {
 		return 0, err
 	}
 	e.addSample(s)
-	if err := e.schedule.Cancel(ctx); err != nil {
+	if err := e.schedule.Pause(ctx); err != nil { // a cancellation would drop a run that is late
 		return 0, err
 	}
 	if s, err = e.schedule.Status(ctx); err != nil {
@@ -252,6 +252,9 @@ func (e *events) judgeScheduleJob(ctx context.Context) (int, error) {
 		}
 		return uint64(len(ticks)) >= s.Visited, judgeSchedule(s.Created, s.Visited, e.mu.samples, ticks)
 	})
+	if err == nil {
+		err = e.schedule.Cancel(ctx)
+	}
 	if err != nil {
 		return 0, err
 	}

@@ -221,6 +221,14 @@ func (s *Client) Write(ctx context.Context, key []byte, w *locuspb.WriteRequest)
 	return resp.GetWrite().GetMore(), err
 }
 
+// Task executes a request about the tasks of one range, under this node's session.
+func (s *Client) Task(ctx context.Context, t *locuspb.TaskRequest) (*locuspb.TaskResponse, error) {
+	p := s.session.Begin()
+	defer s.session.End(p)
+	resp, err := s.Do(ctx, t.Key, &locuspb.Request{Session: p, Op: &locuspb.Request_Task{Task: t}})
+	return resp.GetTask(), err
+}
+
 // WriteTimeout bounds a write of the placement driver.
 const WriteTimeout = 10 * time.Second
 

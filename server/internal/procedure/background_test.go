@@ -198,8 +198,8 @@ func TestBackgroundProceduresRunOnce(t *testing.T) {
 		result, err := last.Wait(ctx)
 		require.NoError(w, err)
 		require.Equal(w, "@t", result)
-		require.NoError(w, schedule.Cancel(ctx))
-		time.Sleep(time.Minute) // for any call that is repeated
+		require.NoError(w, schedule.Pause(ctx)) // a cancellation would drop the runs that the faults have delayed
+		time.Sleep(time.Minute)                 // for any call that is repeated
 		for home, log := range logs {
 			w.await(home, log)
 			w.await("job-"+home, "1")
@@ -672,4 +672,35 @@ func TestB8AProcedureThatSendsTakesEffectOnce(t *testing.T) {
 			require.Equal(w, "1", w.get([]*client.Keyspace{w.in, w.out}[i%2], string(rune('a'+i))), i)
 		}
 	}, locustest.Nodes(3), order, count)
+}
+
+// The failed calls of a canceled job do not run once their function works again. Dead tasks and those of others remain.
+func TestCancelEndsTheRetriesOfAJob(t *testing.T) {
+	var repaired atomic.Bool
+	inWorld(t, func(w *world) {
+		schedule := func(name string) *client.Job {
+			job, err := w.DB.CreateSchedule(w.Context(), name, client.Schedule{Cron: "@every 10s", Run: "bill", Key: w.in.Key([]byte("s")), Argument: name})
+			require.NoError(w, err)
+			return job
+		}
+		trigger := w.trigger(w.DB, "trigger", client.Trigger{On: w.in.All(), Run: "bill"})
+		w.put("a", "")
+		w.put("z", "")
+		retried, err := w.DB.RetryTask(w.Context(), w.tasks(2, dead)[1].ID)
+		require.NoError(w, err)
+		require.True(w, retried)
+		canceled, paused := schedule("canceled"), schedule("paused")
+		w.tasks(4, failed)
+		require.NoError(w, errors.Join(canceled.Cancel(w.Context()), trigger.Cancel(w.Context()), paused.Pause(w.Context())))
+
+		repaired.Store(true)
+		w.tasks(0, func(t client.TaskInfo) bool { return !dead(t) })
+		require.Equal(w, "paused;", w.get(w.out, "billed"))
+		w.tasks(1, dead)
+	}, procedure("bill", func(_ context.Context, tx txn.Tx, _ string, in any) error {
+		if !repaired.Load() {
+			return errors.New("broken")
+		}
+		return logTo(tx, "billed", fmt.Append(nil, in))
+	}))
 }
