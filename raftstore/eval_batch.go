@@ -158,7 +158,7 @@ func (b *batch) command(c *command) {
 		return
 	}
 	if err == nil && len(b.sent) > 0 && c.try == nil { // a commit looks before it writes its messages
-		err = b.q.r.roomFor(c.task != nil)
+		err = b.q.r.roomFor(c.task != nil, c.task.depth())
 	}
 	if err == nil && c.try == nil && len(writes)+len(b.sent) > 0 {
 		err = b.mayStore(c.req, resp, writes, nil, nil)

@@ -71,7 +71,7 @@ func (e jobEval) attempted(a *attempt) jobeval.Attempt {
 		_, out.Writes, err = b.finishAttempt(a, false)
 		out.Sent, b.sent = b.sent, nil
 		if err == nil && len(out.Sent) > 0 {
-			err = b.q.r.roomFor(false)
+			err = b.q.r.roomFor(false, 0)
 		}
 		return out, err
 	}
@@ -123,7 +123,7 @@ func (b jobBatch) Size() int                      { return b.bytes }
 func (b jobBatch) Fail(err error) error           { return b.fail(err) }
 func (b jobBatch) Failure() error                 { return b.failed }
 func (b jobBatch) Elapsed() time.Duration         { return b.q.timer.Elapsed() }
-func (b jobBatch) RoomFor(own bool) error         { return b.q.r.roomFor(own) }
+func (b jobBatch) RoomFor() error                 { return b.q.r.roomFor(false, 0) }
 func (b jobBatch) RoomForParts(job []byte) error  { return b.q.r.roomForParts(job) }
 
 func (b jobBatch) Misrouted() error {
@@ -140,7 +140,7 @@ func (b jobBatch) Invoke(in jobeval.Invocation) (jobeval.Effects, error) {
 	tx.only, tx.known = in.Only, record(in.Known)
 	_, err := b.evaluate(in.Call, tx)
 	if err == nil && len(tx.sent) > 0 {
-		err = b.RoomFor(in.Own) // calls can send faster than their messages are delivered (rule Q4)
+		err = b.q.r.roomFor(in.Own, in.Depth) // calls can send faster than their messages are delivered (rule Q4)
 	}
 	return jobeval.Effects{Writes: tx.writes, Sent: tx.sent}, err
 }

@@ -32,7 +32,7 @@ import (
 //
 // Rule Q6: The tasks of procedures wait in lanes of their own.
 // Each lane has its own limits on the records that it keeps and starts. A hash of the procedure and its caller selects
-// the lane of such a task, and all other records share lane 0.
+// the lane of such a task, and all other records share one. Each depth of a chain has its own set of lanes (rule Q8).
 //
 // Without it: slow procedures take all places, and no other task runs. Or they wait for locks whose release is a
 // message behind them in the queue.
@@ -45,7 +45,7 @@ const (
 	maxDueRecords = 10_000
 	// minDueRecords is what a lane keeps even if the store's bytes are used up, so that each lane goes on.
 	minDueRecords = 16
-	// maxStarted bounds the records of lane 0 that are acted on at a time, and maxStartedProcedures those of another lane.
+	// maxStarted bounds the records of a lane that are acted on at a time, and maxStartedProcedures the tasks of procedures.
 	maxStarted           = 64
 	maxStartedProcedures = 16
 	// recordsPerScan is the number of records that one step reads.
@@ -60,17 +60,23 @@ type dueRecord struct {
 	key, id  []byte
 	revision uint64
 	due      hlc.Timestamp
-	lane     uint8
+	lane     laneID
 }
+
+// laneID has the depth of a lane's tasks and messages, and the hash of their procedure or 0.
+type laneID struct{ depth, procedure uint8 }
 
 func dueRecordOf(rec *keyrecord.Record) dueRecord {
 	d := dueRecord{kind: rec.Kind, key: rec.Key, id: rec.ID, revision: rec.Revision, due: rec.Due}
-	if rec.Kind != keyrecord.Task {
-		return d
-	}
-	// The handler reports a task that can't be decoded.
-	if t, _ := jobeval.DecodeTask(rec); t.GetProcedure() && t.State == locuspb.Task_WAITING {
-		d.lane = 1 + uint8(crc32.ChecksumIEEE([]byte(t.Function+"\x00"+t.Caller))%math.MaxUint8)
+	switch rec.Kind { // the handler reports a record that can't be decoded
+	case keyrecord.Outbox:
+		m, _ := decodeMessageRecord(rec)
+		d.lane.depth = uint8(m.GetDepth())
+	case keyrecord.Task:
+		t, _ := jobeval.DecodeTask(rec)
+		if d.lane.depth = uint8(t.GetDepth()); t.GetProcedure() && t.State == locuspb.Task_WAITING {
+			d.lane.procedure = 1 + uint8(crc32.ChecksumIEEE([]byte(t.Function+"\x00"+t.Caller))%math.MaxUint8)
+		}
 	}
 	return d
 }
@@ -86,7 +92,7 @@ type dueHandler func(r *Replica, d dueRecord, done func(again hlc.Timestamp))
 // Invariant: all records in waiting sort before beyond. Records evicted to save memory are therefore the latest ones,
 // and they are read again when waiting is empty.
 type dueLane struct {
-	id      uint8
+	id      laneID
 	waiting ordered.Map[string, dueRecord] // by due time and key
 	// beyond: records at or behind this place of waiting are not kept; empty: all are.
 	beyond  string
@@ -96,7 +102,7 @@ type dueLane struct {
 // next returns the lane's first record, if there is room to start it.
 func (l *dueLane) next() (dueRecord, bool) {
 	_, d, ok := ordered.AsMap(&l.waiting).Min()
-	return d, ok && l.started < maxStarted && (l.id == 0 || l.started < maxStartedProcedures)
+	return d, ok && l.started < maxStarted && (l.id.procedure == 0 || l.started < maxStartedProcedures)
 }
 
 // duePlace says where a record waits.
@@ -165,7 +171,7 @@ func (a *dueQueue) clearLocked() {
 }
 
 // laneLocked returns a lane, which it adds if necessary.
-func (a *dueQueue) laneLocked(id uint8) *dueLane {
+func (a *dueQueue) laneLocked(id laneID) *dueLane {
 	i := slices.IndexFunc(a.mu.lanes, func(l *dueLane) bool { return l.id == id })
 	if i < 0 {
 		i, a.mu.lanes = len(a.mu.lanes), append(a.mu.lanes, &dueLane{id: id})

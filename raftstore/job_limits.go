@@ -6,6 +6,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
 )
 
 // A range's tasks and messages have a limit (rule Q4). Their size is kept by the leaseholder's evaluation. It begins with
@@ -25,7 +26,7 @@ func (h *heldBytes) add(k keyrecord.Kind, n int64) {
 }
 
 // roomFor returns an error if the range has no room for another task or message. own is true for a message that the call
-// of a task or a message sends.
+// of a task or a message sends, and depth is then the place of that call in its chain.
 //
 // Rule Q4: Internal calls have more queue space than clients.
 // A range accepts up to Options.MaxHeldBytes (1 GiB) of tasks and messages together from clients. The calls that it runs
@@ -36,21 +37,41 @@ func (h *heldBytes) add(k keyrecord.Kind, n int64) {
 // would free space. Or messages to a procedure fill a range with tasks, none of which can send a message and end.
 //
 // Tests: TestQ4….
-func (r *Replica) roomFor(own bool) error {
+func (r *Replica) roomFor(own bool, depth uint32) error {
 	held := &r.seq.held
 	if own {
-		return r.checkRoom(held.messages.Load() / 2)
+		return r.checkRoom(held.messages.Load(), r.store.opts.chainLimit(depth))
 	}
-	return r.checkRoom(held.tasks.Load() + held.messages.Load())
+	return r.checkRoom(held.tasks.Load()+held.messages.Load(), r.store.opts.MaxHeldBytes)
 }
 
 // roomToAdopt is roomFor for a message that becomes a task.
-func (r *Replica) roomToAdopt() error { return r.checkRoom(r.seq.held.tasks.Load() / 2) }
+func (r *Replica) roomToAdopt(depth uint32) error {
+	return r.checkRoom(r.seq.held.tasks.Load(), r.store.opts.chainLimit(max(depth, 1)-1))
+}
 
-func (r *Replica) checkRoom(used int64) error {
-	if used < r.store.opts.MaxHeldBytes {
+// chainLimit returns the limit for the messages of a call at a depth of its chain, and for the tasks that they become.
+//
+// Rule Q8: The deepest calls of full ranges can always continue.
+// Each depth has more room than the one before, by more than one call adds. So a call waits only for deeper ones, and
+// chains have a greatest depth. Nor does it queue behind shallower calls: each depth has its own lanes in the due queue,
+// and a full range delivers messages to procedures one by one. Messages to other functions keep their order (rule Q2), and
+// dead tasks keep their room, so these can still block a range. Options.OnFull reports that.
+//
+// Without it: procedures send two messages for each that they get. Every task waits for room for its messages, and every
+// message for room for its task.
+//
+// Tests: TestQ8….
+func (o *Options) chainLimit(depth uint32) int64 {
+	step := max(o.MaxHeldBytes/jobeval.MaxDepth, 2*int64(o.MaxCommandBytes))
+	return 2*o.MaxHeldBytes + int64(min(depth, jobeval.MaxDepth))*step
+}
+
+func (r *Replica) checkRoom(used, limit int64) error {
+	if used < limit {
 		return nil
 	}
+	r.store.opts.OnFull(r.id, used, limit)
 	return &api.OverloadedError{What: "tasks and messages of range " + r.id.String(), RetryAfter: retryAfter}
 }
 

@@ -116,8 +116,9 @@ func decodeMessageRecord(rec *keyrecord.Record) (*locuspb.Message, error) {
 	return m, nil
 }
 
-// deliver is the dueHandler of messages. It delivers all messages from the record's key to the same receiver.
+// deliver is the dueHandler of messages.
 func (s *Store) deliver(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
+	shown := r.snapshot().applied.TS // before the read, so the message is not gone as of it (rule R10)
 	rec, _ := r.loadDue(&d, undeliveredPause, done)
 	if rec == nil {
 		return
@@ -131,12 +132,35 @@ func (s *Store) deliver(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 		s.deliverUnlock(r, d, m.Unlock, done)
 		return
 	}
-	pair := string(keyrecord.EncodeKey(keyrecord.Outbox, d.key, m.Key))
+	if len(m.Parts) > 0 || r.seq.held.messages.Load() < s.opts.chainLimit(0) {
+		s.deliverInOrder(r, d.key, m.Key, done)
+		return
+	}
+	// A message to a procedure has no order, and must not wait behind one for which the receiver has no room (rule Q8).
+	call := &locuspb.Request{RangeId: uint64(r.id), Session: sessionOfTask(d.id), Op: &locuspb.Request_Call{Call: &locuspb.CallRequest{
+		Function: m.Function, Key: m.Key, Codec: locuspb.Codec(m.Codec),
+	}}}
+	s.admitCall(call, func(release func(), err error) {
+		if err == nil {
+			release()
+		}
+		if call.GetProcedure() == nil {
+			s.exec.Go(QueueRead, func() { s.deliverInOrder(r, d.key, m.Key, done) })
+			return
+		}
+		alone := &locuspb.DeliverRequest{Key: m.Key, From: d.key, Shown: uint64(shown), Messages: []*locuspb.Message{m}}
+		s.carryMessages(r, alone, func(ok bool) { done(s.againUnless(ok)) })
+	})
+}
+
+// deliverInOrder delivers all messages from one key to another.
+func (s *Store) deliverInOrder(r *Replica, from, to []byte, done func(hlc.Timestamp)) {
+	pair := string(keyrecord.EncodeKey(keyrecord.Outbox, from, to))
 	if !r.outgoing.claim(pair) { // the one who delivers comes to this message, too
 		done(s.clock.Now().Add(busyPause))
 		return
 	}
-	s.deliverNext(r, d.key, m.Key, func(ok bool) {
+	s.deliverNext(r, from, to, func(ok bool) {
 		r.outgoing.free(pair)
 		done(s.againUnless(ok))
 	})
@@ -157,6 +181,17 @@ func (s *Store) deliverNext(r *Replica, from, to []byte, ended func(ok bool)) {
 		ended(err == nil)
 		return
 	}
+	s.carryMessages(r, req, func(ok bool) {
+		if !ok {
+			ended(false)
+			return
+		}
+		s.exec.Go(QueueRead, func() { s.deliverNext(r, from, to, ended) })
+	})
+}
+
+// carryMessages sends one Deliver, and deletes the messages that have arrived. ok says that there were any.
+func (s *Store) carryMessages(r *Replica, req *locuspb.DeliverRequest, ended func(ok bool)) {
 	ids := make([][]byte, len(req.Messages))
 	for i, m := range req.Messages {
 		ids[i] = m.Id
@@ -176,14 +211,8 @@ func (s *Store) deliverNext(r *Replica, from, to []byte, ended func(ok bool)) {
 			if answer.GetLate() {
 				e.forceEntry()
 			}
-			return e.delivered(from, ids[:min(delivered, len(ids))], answer.GetPartsLeft())
-		}, func(err error) {
-			if err != nil || delivered == 0 {
-				ended(false)
-				return
-			}
-			s.exec.Go(QueueRead, func() { s.deliverNext(r, from, to, ended) })
-		})
+			return e.delivered(req.From, ids[:min(delivered, len(ids))], answer.GetPartsLeft())
+		}, func(err error) { ended(err == nil && delivered > 0) })
 	})
 }
 
@@ -318,7 +347,7 @@ func (e jobEval) runMessage(key []byte, m *locuspb.Message) error {
 	}
 	if err == nil && !m.Procedure {
 		var out jobeval.Effects
-		out, err = e.Invoke(jobeval.Invocation{Call: call, ID: m.Id, Own: true})
+		out, err = e.Invoke(jobeval.Invocation{Call: call, ID: m.Id, Own: true, Depth: m.Depth})
 		if e.Failure() != nil {
 			return e.Failure()
 		}
@@ -332,7 +361,7 @@ func (e jobEval) runMessage(key []byte, m *locuspb.Message) error {
 	case Prevented(err) && !missing:
 		return err
 	default:
-		if full := e.b.q.r.roomToAdopt(); full != nil {
+		if full := e.b.q.r.roomToAdopt(m.Depth); full != nil {
 			return full
 		}
 		e.adopt(key, m, err, missing)

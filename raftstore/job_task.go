@@ -48,6 +48,14 @@ type taskRun struct {
 	task *locuspb.Task
 }
 
+// depth returns the place of the task in its chain of messages, or 0 if t is nil.
+func (t *taskRun) depth() uint32 {
+	if t == nil {
+		return 0
+	}
+	return t.task.Depth
+}
+
 // runTask is the dueHandler of tasks.
 func (s *Store) runTask(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 	rec, desc := r.loadDue(&d, blockedTaskPause, done)
@@ -210,7 +218,7 @@ func (e jobEval) changeTask(t *locuspb.TaskRequest, by *locuspb.Session) (*locus
 		return resp, e.Restore(t.Records, answer)
 	}
 	if t.Action == locuspb.TaskRequest_LATER {
-		if err := e.RoomFor(false); err != nil {
+		if err := e.RoomFor(); err != nil {
 			return nil, err
 		}
 		id := callIDOf(by)

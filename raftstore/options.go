@@ -80,6 +80,9 @@ type Options struct {
 	// OnContention is called for each conflict of a transaction, and after each wait for a lock or a reservation. It is
 	// called on any worker, and must not wait.
 	OnContention func(Contention)
+	// OnFull is called when a range refuses a task or a message, with the bytes that it holds and their limit (rule Q4). It is
+	// called on any worker, and must not wait.
+	OnFull func(id ids.RangeID, used, limit int64)
 	// NameKey describes a global key in an error. It must not wait. Default: the key is quoted.
 	NameKey func(key []byte) string
 
@@ -127,7 +130,7 @@ type Options struct {
 	// never evicted (rule B3). Default 2 MiB.
 	MaxSessionBytes int
 	// MaxHeldBytes bounds a range's tasks and messages. Above it, clients can't create any; calls that the range runs by
-	// itself can, up to twice as much of each (rule Q4). Default 1 GiB, which is above the size at which a range splits.
+	// itself can, up to three times as much of each (rules Q4 and Q8). Default 1 GiB, above the size at which a range splits.
 	MaxHeldBytes int64
 	// MaxInflightEntries bounds the entries of a range that are proposed and not yet applied. Default 4.
 	// Commands that wait for a busy key have four times as many entries of their own.
@@ -277,6 +280,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.OnContention == nil {
 		o.OnContention = func(Contention) {}
+	}
+	if o.OnFull == nil {
+		o.OnFull = func(ids.RangeID, int64, int64) {}
 	}
 	if o.NameKey == nil {
 		o.NameKey = api.Quote

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"github.com/locuskv/locus/api"
@@ -55,7 +56,8 @@ func (b *batch) commit(a *try) (*locuspb.Response, []entry.DataWrite, error) {
 	}
 	resp, writes, err := b.writesOf(a)
 	if err == nil && len(b.sent) > 0 {
-		err = b.q.r.roomFor(a.rider != nil && a.rider.own)
+		rider := cmp.Or(a.rider, &Rider{})
+		err = b.q.r.roomFor(rider.own, rider.by.Depth)
 	}
 	if err == nil {
 		err = b.mayStore(a.req, resp, writes[0], a.parts, writes[1:])

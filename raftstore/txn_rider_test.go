@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/internal/jobeval"
@@ -258,4 +259,72 @@ func TestQ4TasksAndMessagesDoNotBlockEachOther(t *testing.T) {
 		want[*api.OverloadedError](t, "a second message", b.ride(b.attempts[1].Rider(Ran{}), "", large()))
 		b.must(b.ride(b.attempts[1].Rider(Ran{}), ""))
 	})
+}
+
+// Rule Q8: procedures in two ranges send each other many times more than the ranges can hold. All calls run, once.
+func TestQ8ChainsEndInFullRanges(t *testing.T) {
+	const limit, command, depth, fanOut = 64 << 10, 300 << 10, 7, 3
+	full := make(map[ids.RangeID]bool)
+	b := newProcedureBank(t, func(o *Options) {
+		o.MaxHeldBytes, o.MaxCommandBytes = limit, command
+		o.WaitingBytes = 1 // most records are not in memory, as in a range with a gigabyte of them
+		o.OnFull = func(id ids.RangeID, _, _ int64) { full[id] = true }
+	})
+	b.later("a", 0, &locuspb.Task{Function: "procedure"})
+	b.later("a", 0, &locuspb.Task{Function: "procedure", Argument: []byte("begins in the other range")})
+	ran, pending := make(map[string]bool), 2
+	run := func(task ProcedureTask, done func(error)) {
+		id, home := ids.RangeID(task.Request.RangeId), task.Request.GetProcedure().Key
+		to := key("a")
+		if id == testRange && (task.Task.Depth > 0 || len(task.Task.Argument) > 0) {
+			to = key("p")
+		}
+		commit := &locuspb.TransactRequest{Anchor: home, Outcome: &locuspb.Outcome{}}
+		for task.Task.Depth < depth-1 && len(commit.Messages) < fanOut {
+			commit.Messages = append(commit.Messages, &locuspb.Message{Key: to, Function: "procedure", Procedure: true, Argument: make([]byte, 10_000)})
+		}
+		n := b.leaseholder(id)
+		req := &locuspb.Request{RangeId: uint64(id), BoundsEpoch: task.Request.BoundsEpoch, Op: &locuspb.Request_Transact{Transact: commit}}
+		n.DoWith(req, RequestOptions{Rider: task.Rider(Ran{})}, func(resp *locuspb.Response) {
+			if call := task.Request.Session.String(); resp.Error == nil {
+				require.False(t, ran[call])
+				ran[call], pending = true, pending+len(commit.Messages)-1
+			}
+			held := &n.replica(id).seq.held
+			require.Less(t, max(held.tasks.Load(), held.messages.Load()), int64(2*limit+depth*2*command))
+			done(api.FromProto(resp.Error))
+		})
+	}
+	for idle := 0; pending > 0; idle++ {
+		require.Less(t, idle, 100, "%d calls are stuck after %d", pending, len(ran))
+		before, attempts, ends := len(ran), b.attempts, b.ends
+		b.attempts, b.ends = nil, nil
+		for i, task := range attempts {
+			run(task, ends[i])
+		}
+		if b.tick(1); len(ran) > before {
+			idle = 0
+		}
+	}
+	require.Len(t, ran, 2*1093)
+	require.Equal(t, map[ids.RangeID]bool{testRange: true, participant: true}, full)
+}
+
+// Rule Q8: in a full range, a message to a procedure passes one that is held up. A message to another function does not.
+func TestQ8OnlyProceduresOvertake(t *testing.T) {
+	b := newProcedureBank(t, func(o *Options) { o.MaxHeldBytes = 4000 })
+	b.keeps = func(req *locuspb.Request) bool {
+		return req.GetDeliver() != nil && len(req.GetDeliver().Messages[0].Argument) > 1
+	}
+	b.later("a", 0, &locuspb.Task{Function: "procedure"})
+	b.tick(1)
+	b.must(b.ride(b.attempts[0].Rider(Ran{}), "",
+		&locuspb.Message{Key: key("z"), Function: "append", Argument: make([]byte, 8000)},
+		&locuspb.Message{Key: key("z"), Function: "append", Argument: []byte("x")},
+		&locuspb.Message{Key: key("z"), Function: "procedure", Procedure: true}))
+	require.Len(t, b.attempts, 2)
+	b.sendKept()
+	b.tick(2)
+	require.Len(t, b.attempts, 2, "the second copy has no effect")
+	require.Equal(t, append(make([]byte, 8000), 'x'), b.ok(participant, get("z")).resp.GetGet().Value)
 }

@@ -143,7 +143,7 @@ func (n *Node) storeOptions() raftstore.Options {
 		Evaluator: functions.NewEvaluator(n.background, n.functions, n.loads, n.refetchKeyspaces),
 		AdmitCall: n.admitCall, Carry: n.carry, RangeEnd: n.rangeEnd, NameKey: n.nameKey, OnContention: n.loads.Contended,
 		RunProcedure:  func(t raftstore.ProcedureTask, done func(error)) { n.procedures.StartTask(t, done) }, // only after AdmitCall
-		RetriedChange: events.RetriedChange, Windows: events.NewResults(n.surveyWindows),
+		RetriedChange: events.RetriedChange, Windows: events.NewResults(n.surveyWindows), OnFull: n.alerts.RangeFull,
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/internal/units"
 )
 
@@ -61,6 +62,8 @@ func exhaustedText(nodes []client.NodeInfo) string {
 		for _, l := range n.Alerts.Limits {
 			if l.Object == "" && l.Used >= l.Max {
 				out = append(out, "the limit of "+l.Name+" is reached")
+			} else if l.Name == share.HeldBytes {
+				out = append(out, "tasks and messages are waiting for room in "+l.Object)
 			}
 		}
 	}

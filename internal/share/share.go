@@ -138,6 +138,9 @@ type Usage struct {
 	TopUsed, TopMax int64
 }
 
+// HeldBytes is the Name of the limit on a range's tasks and messages. It is reported only while the range refuses some.
+const HeldBytes = "bytes of tasks and messages"
+
 // NearlyFull is the Fullness from which a limit is reported.
 const NearlyFull = 0.8
 

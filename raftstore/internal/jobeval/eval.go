@@ -78,9 +78,8 @@ type Range interface {
 	Invoke(Invocation) (Effects, error)
 	// Elapsed reads a monotonic clock.
 	Elapsed() time.Duration
-	// RoomFor returns an error if the range has no room for another task or message. own selects the higher limit of
-	// tasks and messages that are already in a range (rule Q4).
-	RoomFor(own bool) error
+	// RoomFor returns an error if the range has no room for another task or message of a client or job (rule Q4).
+	RoomFor() error
 	// RoomForParts returns an error if too many parts of a window job are undelivered.
 	RoomForParts(job []byte) error
 	// RoomOnDisk returns an error if a nearly full disk takes no new data at a key (rule A9).
@@ -108,7 +107,8 @@ type Invocation struct {
 	ID    []byte    // what Tx.CallID returns
 	Only  keys.Span // if set, the only keys that the call may write
 	Known Record    // if set, a record that the caller has already read
-	Own   bool      // selects the limit for its messages; see Range.RoomFor
+	Own   bool      // it is the call of a message, and has a higher limit for its own (rule Q4)
+	Depth uint32    // of that message (rule Q8)
 }
 
 // Effects are the writes and messages of a successful call.

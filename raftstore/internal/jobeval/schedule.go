@@ -57,7 +57,7 @@ func (e Eval) Fire(t *Tick) (last hlc.Timestamp, err error) {
 	if e.TS < due {
 		return runs.Done, nil
 	}
-	if err := e.RoomFor(false); err != nil {
+	if err := e.RoomFor(); err != nil {
 		return 0, err
 	}
 	task, id := proto.CloneOf(t.Task), callID(t.Job, binary.BigEndian.AppendUint64(nil, uint64(due)))

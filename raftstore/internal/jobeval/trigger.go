@@ -129,7 +129,7 @@ func (c *Calls) check(change *locuspb.Change, depth uint32) (err error) {
 // The task stores the change instead of the function's argument, because the largest value would not fit once encoded
 // as JSON.
 func (e Eval) deadLetter(calls *Calls, c *locuspb.Change, by Cause, failure error) error {
-	if err := e.RoomFor(false); err != nil {
+	if err := e.RoomFor(); err != nil {
 		return err
 	}
 	if err := e.RoomOnDisk(c.Key); err != nil {

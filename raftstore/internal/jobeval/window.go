@@ -75,7 +75,7 @@ func (e Eval) sendParts(parts []Part, after hlc.Timestamp) error {
 			return &api.InternalError{Reason: "the parts of a window job are too large, or belong to another range"}
 		}
 	}
-	if err := e.RoomFor(false); err != nil {
+	if err := e.RoomFor(); err != nil {
 		return err
 	}
 	if err := e.RoomOnDisk(parts[0].From); err != nil {

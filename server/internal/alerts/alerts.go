@@ -5,6 +5,7 @@ package alerts
 
 import (
 	"cmp"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/share"
 )
 
@@ -24,6 +26,8 @@ const (
 	maxLimits = 16
 	// logEvery bounds the lines about one limit in the log.
 	logEvery = 10 * time.Minute
+	// fullFor is how long a range counts as full after a refusal. Tasks and messages that wait for room try more often.
+	fullFor = 15 * time.Second
 )
 
 // Board has the sources of a node's alerts. Its zero value has none. It is safe for concurrent use.
@@ -32,6 +36,15 @@ type Board struct {
 	sources []func() []share.Usage
 	cutOff  map[uint64]time.Time // since when each store cannot be reached
 	logged  map[string]time.Time // by the name of the limit
+	full    share.Usage          // of the range that last refused a task or a message
+	fullAt  time.Time
+}
+
+// RangeFull implements raftstore.Options.OnFull.
+func (b *Board) RangeFull(id ids.RangeID, used, limit int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.full, b.fullAt = share.Usage{Name: share.HeldBytes, Object: fmt.Sprintf("range %d", id), Used: used, Max: limit}, time.Now()
 }
 
 // Watch adds a source of limits. It is called about once a second, so it must be quick.
@@ -45,6 +58,9 @@ func (b *Board) Watch(source func() []share.Usage) {
 func (b *Board) Limits() (all []share.Usage) {
 	b.mu.Lock()
 	sources := b.sources
+	if time.Since(b.fullAt) < fullFor {
+		all = append(all, b.full)
+	}
 	b.mu.Unlock()
 	for _, source := range sources {
 		all = append(all, source()...)
