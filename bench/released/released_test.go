@@ -1,0 +1,80 @@
+//go:build integration
+
+package released
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/bench/cluster/clustertest"
+	"github.com/locuskv/locus/internal/testflag"
+)
+
+func TestMain(m *testing.M) { os.Exit(clustertest.Main(m)) }
+
+// eachRelease runs a test with the sources of each release that has conformance suites.
+func eachRelease(t *testing.T, test func(t *testing.T, r clustertest.Release, sources string)) {
+	t.Parallel()
+	for _, r := range clustertest.Releases() {
+		if r.Version >= 15 {
+			t.Run(r.Commit, func(t *testing.T) { test(t, r, r.Unpack(t)) })
+		}
+	}
+}
+
+func run(t *testing.T, dir string, command ...string) string {
+	t.Helper()
+	c := exec.CommandContext(t.Context(), command[0], command[1:]...)
+	c.Dir = dir
+	out, err := c.CombinedOutput()
+	require.NoError(t, err, "%v\n%s", command, out)
+	return string(out)
+}
+
+// compile builds test files of a release against the packages of this tree, as if they were in a directory of it.
+func compile(t *testing.T, into, from string, files ...string) (executable string) {
+	added := map[string]string{}
+	for _, file := range files {
+		added[filepath.Join(into, file)] = filepath.Join(from, file)
+	}
+	text, err := json.Marshal(map[string]any{"Replace": added})
+	require.NoError(t, err)
+	overlay, executable := filepath.Join(from, "overlay.json"), filepath.Join(from, "released.test")
+	require.NoError(t, os.WriteFile(overlay, text, 0o600))
+	run(t, ".", "go", "test", "-c", "-tags=integration", "-vet=off", "-ldflags=-w", "-overlay", overlay, "-o", executable, into)
+	return executable
+}
+
+func TestReleasedClients(t *testing.T) {
+	testflag.Program(t, "npm")
+	testflag.Program(t, "micromamba")
+	eachRelease(t, func(t *testing.T, _ clustertest.Release, sources string) {
+		run(t, sources, "git", "init") // the script asks Git for the clients' files
+		run(t, sources, "env", "LOCUS_BINARY="+clustertest.Binary(t), ".ci/clients")
+	})
+}
+
+// The suite runs in its own directory, where it finds the modules in C and Rust, and builds the one in Go.
+func TestReleasedGoRustAndC(t *testing.T) {
+	eachRelease(t, func(t *testing.T, _ clustertest.Release, sources string) {
+		suite := filepath.Join(sources, "udf/conformance")
+		out := run(t, suite, compile(t, "./testdata/guests", suite, "conformance_test.go", "go_test.go"), "-test.v")
+		for _, language := range []string{"Go", "Rust", "C"} {
+			require.Contains(t, out, "--- PASS: Test"+language+" ")
+		}
+	})
+}
+
+func TestReleasedTypeScript(t *testing.T) {
+	testflag.Program(t, "npm")
+	eachRelease(t, func(t *testing.T, r clustertest.Release, sources string) {
+		suite := filepath.Join(sources, "cmd/locus/internal/jsbuild")
+		tests := compile(t, "./testdata/typescript", suite, "engine.go", "adapter.wasm", "main_test.go", "sdk_test.go")
+		require.Contains(t, run(t, suite, tests, "-test.v", "-builder", r.Binary(t)), "--- PASS: TestProcedures ")
+	})
+}
