@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"math/big"
+	"regexp"
 	"slices"
 
 	"github.com/locuskv/locus/client"
@@ -65,6 +67,7 @@ func comparisonOf(o *object) (holds [3]bool, given bool) {
 // testOf takes what a condition asks of a record. No comparison holds for a key without a record.
 func testOf(o *object) func(client.Item) bool {
 	exists, byExistence := o.flag("exists")
+	asText := o.has("value")
 	value, byValue := o.bytes("value")
 	at := o.timestamp("timestamp")
 	holds, compares := comparisonOf(o)
@@ -76,12 +79,29 @@ func testOf(o *object) func(client.Item) bool {
 		}
 		return func(item client.Item) bool { return (item.Value != nil) == exists }
 	case byValue && !byExistence && at == 0:
-		return func(item client.Item) bool { return item.Value != nil && holds[1+bytes.Compare(item.Value, value)] }
+		compare := bytes.Compare
+		if ordered := holds[0] != holds[2]; ordered && asText {
+			compare = compareText
+		}
+		return func(item client.Item) bool { return item.Value != nil && holds[1+compare(item.Value, value)] }
 	case at != 0 && !byExistence && !byValue:
 		return func(item client.Item) bool { return item.Value != nil && holds[1+cmp.Compare(item.Timestamp, at)] }
 	}
 	o.fail("a condition must have exactly one of exists, value and timestamp")
 	return nil
+}
+
+// decimalNumber has no exponent, so that a hexadecimal ID such as 1e10 is not a number.
+var decimalNumber = regexp.MustCompile(`^-?\d{1,100}(\.\d{1,100})?$`)
+
+// compareText orders two decimal numbers by their values, and anything else byte by byte.
+func compareText(a, b []byte) int {
+	if !decimalNumber.Match(a) || !decimalNumber.Match(b) {
+		return bytes.Compare(a, b)
+	}
+	x, _ := new(big.Rat).SetString(string(a))
+	y, _ := new(big.Rat).SetString(string(b))
+	return x.Cmp(y)
 }
 
 // spanTestOf takes what a condition asks of a span. It reads no more records than decide the answer.

@@ -98,6 +98,7 @@ func TestTransactionConditions(t *testing.T) {
 		node := start(t)
 		ks := node.keyspace(t, client.KeyspaceOptions{})
 		older, at := put(t, ks, "empty", ""), put(t, ks, "a", "5")
+		put(t, ks, "debt", "-2")
 		for condition, want := range map[string]bool{
 			`"key":"a","exists":true`: true, `"key":"a","exists":false`: false, `"key":"empty","exists":true`: true,
 			`"key":"none","exists":true`: false, `"key":"none","exists":false`: true,
@@ -105,6 +106,10 @@ func TestTransactionConditions(t *testing.T) {
 			`"key":"empty","value":""`: true, `"key":"none","value":""`: false, `"key":"none","value":"5","compare":"!="`: false,
 			`"key":"a","timestamp":"` + at + `"`: true, `"key":"a","timestamp":"` + older + `"`: false,
 			`"key":"a","timestamp":"` + older + `","compare":">"`: true, `"key":"none","timestamp":"` + at + `","compare":"<"`: false,
+			`"key":"a","value":"10","compare":"<"`: true, `"key":"a","value":"10","compare":">="`: false,
+			`"key":"a","value":"09","compare":"<"`: true, `"key":"a","value":"5.0","compare":">="`: true, `"key":"a","value":"5.0"`: false,
+			`"key":"a","value":"1e10","compare":">"`: true, `"key":"a","value_base64":"MTA=","compare":">"`: true,
+			`"key":"debt","value":"-1","compare":"<"`: true, `"key":"debt","value":"-2.00000000000000000001","compare":">"`: true,
 			`"key":"a","exists":false},{"key":"a","value":"5"`: false, `"key":"a","exists":true},{"key":"a","value":"6"`: false,
 		} {
 			require.Equal(t, want, post[reading](t, node, "/v1/txn", `{"keyspace":%q,"if":[{%s}]}`, ks.Name(), condition).Succeeded, condition)
