@@ -85,6 +85,8 @@ type Watcher struct {
 		// marked is the timestamp of the last mark, and markedAt when it was delivered.
 		marked   Timestamp
 		markedAt time.Time
+		// nextRound is the earliest time for the next round of the feed.
+		nextRound time.Time
 		// taken is the oldest timestamp of the last result of Position.
 		taken hlc.Timestamp
 		// held keeps the timestamp of the existing records readable, until the position is past it.
@@ -167,7 +169,9 @@ func (w *Watcher) begin(span Span, o *watchOptions) error {
 	db := w.ks.db
 	ctx, cancel := context.WithTimeout(w.ctx, min(db.o.Timeout, unlimited))
 	defer cancel()
-	fo := clientcore.FeedOptions{ID: rand.Uint64() | 1<<63, Previous: o.previous, Expiries: o.expiries, Bytes: o.readAhead}
+	fo := clientcore.FeedOptions{
+		ID: rand.Uint64() | 1<<63, Previous: o.previous, Expiries: o.expiries, Bytes: o.readAhead, PositionBytes: o.positionBytes,
+	}
 	whole, err := span.in(w.layout)
 	if err == nil {
 		fo.Where, err = oneCondition(o.where)
@@ -189,8 +193,8 @@ func (w *Watcher) begin(span Span, o *watchOptions) error {
 	if o.resolved != nil {
 		w.marks, fo.Progress = *o.resolved, *o.resolved
 	}
-	if o.hold.d > 0 && (fo.Progress == 0 || fo.Progress > db.watchHoldEvery) {
-		fo.Progress = db.watchHoldEvery // the position of an idle range would stay too old to be held
+	if (o.hold.d > 0 || o.positionBytes > 0) && (fo.Progress == 0 || fo.Progress > db.watchHoldEvery) {
+		fo.Progress = db.watchHoldEvery // the position of an idle range would stay too old to be held, or shared with others
 	}
 	w.mu.Lock()
 	w.mu.feed = clientcore.NewFeed(position, tiles.Tiles, fo)
@@ -277,7 +281,9 @@ func (w *Watcher) submit(left time.Duration) {
 	for i, p := range asks {
 		req := p.Request()
 		ops[i] = clientcore.Op{Request: req, Deadline: left, Token: tokenOf(w.ctx), Tag: feedCompleter{w, p}}
-		if req.GetChanges().Kind != locuspb.ChangesRequest_BEGIN {
+		if p.InRound() {
+			ops[i].Deadline = feedRoundTimeout
+		} else if req.GetChanges().Kind != locuspb.ChangesRequest_BEGIN {
 			ops[i].Deadline = 2 * message.MaxWait // it is repeated then
 		}
 	}
@@ -343,6 +349,9 @@ func (w *Watcher) ready() (c Change, markIn time.Duration, err error) {
 		w.exchange(0)
 		m = w.mu.feed.Next()
 	}
+	if m == nil && w.beginRound() {
+		m = w.mu.feed.Next()
+	}
 	w.submit(0)
 	if m != nil {
 		return w.change(m), 0, nil
@@ -360,6 +369,26 @@ func (w *Watcher) ready() (c Change, markIn time.Duration, err error) {
 	}
 	c, markIn = w.mark()
 	return c, markIn, nil
+}
+
+const (
+	// feedRoundPause, times the number of ranges, is the least interval of rounds. So they ask at most 500 ranges a second.
+	feedRoundPause = 2 * time.Millisecond
+	// feedRoundTimeout is how long a round waits for a range. It is enough for an election.
+	feedRoundTimeout = 10 * time.Second
+	// feedRoundLag keeps the timestamp of a round recent after a slow reader, but not ahead of any node's clock.
+	feedRoundLag = 5 * time.Second
+)
+
+// beginRound begins a round if the feed waits for one and it is due. REQUIRES: mu.
+func (w *Watcher) beginRound() bool {
+	if !w.mu.feed.Stalled() || time.Now().Before(w.mu.nextRound) {
+		return false
+	}
+	pause := feedRoundPause * time.Duration(w.mu.feed.BeginRound(w.ks.db.driver.Clock().Add(-feedRoundLag)))
+	w.mu.nextRound = time.Now().Add(pause)
+	time.AfterFunc(pause, w.rouse)
+	return true
 }
 
 // mark returns a resolved mark if one is due. REQUIRES: mu.
@@ -388,7 +417,7 @@ func (w *Watcher) change(m *locuspb.Change) Change {
 }
 
 // Buffered reports whether the loop over Changes would get its next change without waiting. A caller that batches
-// changes should flush when it is false.
+// changes should flush when it is false. With PositionBytes, it is also false between the changes of different ranges.
 func (w *Watcher) Buffered() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

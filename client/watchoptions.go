@@ -8,8 +8,8 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// WatchOption is an option of Keyspace.Watch: Resume, From, Existing, Where, Previous, Expiries, Resolved, ReadAhead
-// or Hold.
+// WatchOption is an option of Keyspace.Watch: Resume, From, Existing, Where, Previous, Expiries, Resolved, ReadAhead,
+// PositionBytes or Hold.
 type WatchOption interface{ applyWatch(*watchOptions) }
 
 type watchOptions struct {
@@ -21,6 +21,7 @@ type watchOptions struct {
 	resolved           *time.Duration
 	hold               HoldOption
 	readAhead          int
+	positionBytes      int
 }
 
 type watchOptionFunc func(*watchOptions)
@@ -57,6 +58,14 @@ func ReadAhead(bytes int) WatchOption {
 	return watchOptionFunc(func(o *watchOptions) { o.readAhead = max(bytes, 0) })
 }
 
+// PositionBytes limits what the ranges of the span add to a Position to about the given size, plus two keys for each
+// unavailable range. Unlike Position.Shorten, it causes no repeats. Instead, when more ranges have recent changes than fit,
+// the watch brings all ranges to one timestamp. That can cost a Raft entry on each, and delay changes by 2 ms per range, or
+// by 10 s when a range becomes unavailable. 0 and below stand for no limit.
+func PositionBytes(bytes int) WatchOption {
+	return watchOptionFunc(func(o *watchOptions) { o.positionBytes = max(bytes, 0) })
+}
+
 // minResolved is the shortest interval of marks. Nodes end the time of a parked request with their next tick.
 const minResolved = 100 * time.Millisecond
 
@@ -81,7 +90,7 @@ func watchOptionsOf(opts []WatchOption) (o watchOptions, err error) {
 }
 
 // Position says how far a watch has come. It is for Resume in the same cluster. It takes about 50 bytes, and for each range
-// 20 more and one key.
+// 20 more and one key (see PositionBytes).
 type Position []byte
 
 // Timestamp returns the timestamp up to which all changes of the span have been delivered; 0 if it is not valid, or if

@@ -33,6 +33,8 @@ type FeedOptions struct {
 	PageBytes uint64
 	// Bytes bounds the pages that the Feed has asked for. 0: feedBytes.
 	Bytes int
+	// PositionBytes is about how much a position may grow with the number of ranges (see rounds). 0: there is no limit.
+	PositionBytes int
 }
 
 // Feed reads the changes of a span, in all of its ranges at the same time. It decides what to ask for, hands out the changes
@@ -58,6 +60,7 @@ type Feed struct {
 	// existing is the timestamp of the existing records; hlc.Max: there are none. The owner holds it until Resolved is above it,
 	// so an idle range is asked once to move past it.
 	existing hlc.Timestamp
+	rounds   rounds
 }
 
 // FeedPart is the part of a Feed's span that lies in one range, as far as the Feed knows.
@@ -72,6 +75,10 @@ type FeedPart struct {
 	rangeID ids.RangeID
 	// absorbed says that a neighbour has taken over its keys, so the answer to its last request is ignored.
 	absorbed bool
+	// origin is set if this is not a part of its own, but the request of a round for that part.
+	origin *FeedPart
+	// unavailable says that the request of a round has failed. Rounds leave the part out until its range answers.
+	unavailable bool
 }
 
 // Request returns the request that is to be submitted for the part.
@@ -82,7 +89,7 @@ func (p *FeedPart) Request() *locuspb.Request {
 // NewFeed returns a Feed that goes on from a position. If that is done up to 0, it begins at the newest entry of all ranges.
 // tiles cut the position's span where ranges are believed to end.
 func NewFeed(position frontier.Frontier, tiles []keys.Span, o FeedOptions) *Feed {
-	f := &Feed{o: o, unbegun: len(tiles), uneven: position.Oldest() == 0, existing: hlc.Max}
+	f := &Feed{o: o, unbegun: len(tiles), uneven: position.Oldest() == 0, existing: hlc.Max, rounds: rounds{short: position}}
 	if position.Resolved() < position.Oldest() {
 		f.existing = position.Oldest()
 	}
@@ -112,7 +119,12 @@ func (f *Feed) ask(p *FeedPart, done frontier.Frontier) {
 		// The range of the first piece answers. Later pieces may lie in idle ranges, and be older than all that it keeps.
 		r = &locuspb.ChangesRequest{Kind: locuspb.ChangesRequest_BEGIN, Span: api.SpanToProto(done.Span()), From: uint64(done[0].Done)}
 	}
-	r.Where, r.Previous, r.MaxBytes = f.o.Where, f.o.Previous, uint64(max(leastPage, cmp.Or(f.o.Bytes, feedBytes)/len(f.parts)))
+	f.send(p, r, len(f.parts))
+}
+
+// send adds the options to a request, whose page gets one of several equal shares of FeedOptions.Bytes.
+func (f *Feed) send(p *FeedPart, r *locuspb.ChangesRequest, shares int) {
+	r.Where, r.Previous, r.MaxBytes = f.o.Where, f.o.Previous, uint64(max(leastPage, cmp.Or(f.o.Bytes, feedBytes)/shares))
 	r.Expiries, r.Watch = f.o.Expiries, f.o.ID
 	if f.o.PageBytes > 0 {
 		r.MaxBytes = f.o.PageBytes
@@ -127,9 +139,11 @@ func (f *Feed) ask(p *FeedPart, done frontier.Frontier) {
 	p.request, f.asks = r, append(f.asks, p)
 }
 
-// Failed tells that a part's request has failed, and is to be submitted again.
+// Failed tells that a part's request has failed. It is to be submitted again, unless it belongs to a round.
 func (f *Feed) Failed(p *FeedPart) {
-	if !p.absorbed {
+	if p.InRound() {
+		p.unavailable = true
+	} else if !p.absorbed {
 		f.asks = append(f.asks, p)
 	}
 }
@@ -139,10 +153,14 @@ func (f *Feed) Answered(p *FeedPart, d Done) error {
 	if p.absorbed {
 		return nil
 	}
-	p.rangeID = d.Range
+	p.rangeID, p.unavailable = d.Range, false
 	page, asked := d.Response.GetChanges(), api.SpanFromProto(p.request.Span)
 	if err := checkPage(p.request, page); err != nil {
 		return err
+	}
+	if p.InRound() {
+		p.arrived = page
+		return nil
 	}
 	if !d.Covered.ContainsSpan(asked) {
 		p.rangeEnd = d.Covered.End
@@ -242,10 +260,19 @@ func (f *Feed) Next() *locuspb.Change {
 			return f.page.Changes[f.taken-1]
 		}
 		if f.page != nil {
+			if f.o.PositionBytes > 0 && (f.taken > 0 || len(f.rounds.left) > 0) {
+				f.rounds.short = f.shortPosition()
+			}
 			f.part.done = f.part.done.After(f.page, f.taken)
 			f.part, f.page, f.resolved = nil, nil, 0
 		}
-		if len(f.pages) == 0 {
+		if len(f.rounds.left) > 0 {
+			if !f.advanceRound() {
+				break
+			}
+			continue
+		}
+		if len(f.pages) == 0 || f.o.PositionBytes > 0 && !f.admit(f.pages[0]) {
 			break
 		}
 		p := f.pages[0]
@@ -258,9 +285,9 @@ func (f *Feed) Next() *locuspb.Change {
 	return nil
 }
 
-// Buffered reports whether Next would hand out a change.
+// Buffered reports whether Next would hand out a change. With PositionBytes, it looks no further than the current page.
 func (f *Feed) Buffered() bool {
-	return f.page != nil && f.taken < len(f.page.Changes) ||
+	return f.page != nil && f.taken < len(f.page.Changes) || f.o.PositionBytes == 0 &&
 		slices.ContainsFunc(f.pages, func(p *FeedPart) bool { return len(p.arrived.Changes) > 0 })
 }
 
@@ -274,6 +301,9 @@ func (f *Feed) Position() (out frontier.Frontier) {
 		for _, piece := range done {
 			out = out.Append(piece)
 		}
+	}
+	if f.o.PositionBytes > 0 && out.ExtraBytes() > f.o.PositionBytes {
+		return f.shortPosition()
 	}
 	return out
 }

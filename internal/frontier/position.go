@@ -49,6 +49,14 @@ func (f Frontier) EncodeIn(cluster string) []byte {
 	return binary.BigEndian.AppendUint32(out, crc32.Checksum(out, castagnoli))
 }
 
+// ExtraBytes returns about how much the pieces after the first add to the position.
+func (f Frontier) ExtraBytes() (n int) {
+	for _, p := range f[1:] {
+		n += 10 + len(p.Span.Start)
+	}
+	return n
+}
+
 // Decode decodes a position. The keys of the result point into it.
 func Decode(position []byte) (Frontier, error) {
 	f, _, err := DecodeIn(position)

@@ -21,6 +21,8 @@ const (
 	// defaultResolved is the interval of resolved events. They keep the id of an idle watch within the retention window,
 	// and each costs a Raft entry on every idle range.
 	defaultResolved = time.Minute
+	// positionBytes keeps an id below 1 kB, unless keys are long. Every event has one, and proxies limit headers.
+	positionBytes = 512
 	// maxIDBytes bounds the id of an event, so that it fits into the 128 KiB of a request's header when it comes back.
 	maxIDBytes = 96 << 10
 	// lastWords is how long a client has to take the rest of a stream that has ended.
@@ -93,6 +95,7 @@ func watchOptionsOf(db *client.DB, p *parameters, r *http.Request, scope tablecl
 	}
 	opts := []client.WatchOption{
 		client.Resume(position), client.Resolved(cmp.Or(p.duration("resolved"), defaultResolved)), client.ReadAhead(pageBytes),
+		client.PositionBytes(positionBytes),
 	}
 	if at := timeOf(r.Context(), db, p, "from"); at != 0 {
 		opts = append(opts, client.From(at))

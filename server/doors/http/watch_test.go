@@ -267,25 +267,48 @@ func TestWatchOfStalledReader(t *testing.T) {
 	})
 }
 
-// TestWatchWithLongIDs: a client is never given an id that is too long to be sent back.
-func TestWatchWithLongIDs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		node := start(t)
-		var bounds []string
-		for letter := 'a'; letter <= 'x'; letter++ {
-			bounds = append(bounds, strings.Repeat(string(letter), 4096))
-		}
-		ks := node.keyspace(t, splitAt(bounds...))
-		s := node.watch(t, node.HTTPAddr(), ks.Name())
-		for _, key := range bounds { // each range gets a position of its own
-			put(t, ks, key, "1")
-			e := s.change()
-			if e.name == "failure" {
-				require.Equal(t, "too_large", e.Code)
-				return
+// TestWatchOfManyRanges: ids do not grow with the number of ranges, and still resume exactly. With a timestamp and a key
+// for each range, they were too long for the headers of proxies.
+func TestWatchOfManyRanges(t *testing.T) {
+	for _, c := range []struct{ ranges, keyBytes, idBytes int }{{128, 30, 1100}, {24, 4000, 40 << 10}} {
+		synctest.Test(t, func(t *testing.T) {
+			node := start(t)
+			var bounds, want []string
+			for i := range c.ranges {
+				bounds = append(bounds, fmt.Sprintf("%0*d", c.keyBytes, i))
 			}
-			require.LessOrEqual(t, len(e.id), 96<<10)
-		}
-		require.Fail(t, "the ids have not reached the limit")
-	})
+			ks := node.keyspace(t, splitAt(bounds...))
+			write := func(i int) string {
+				key := bounds[i*37%c.ranges]
+				at := put(t, ks, key, "v")
+				want = append(want, fmt.Sprintf("put %s=v %s", key, at))
+				return at
+			}
+			for i := range c.ranges {
+				write(i)
+			}
+			what := ks.Name() + "?existing=true"
+			s := node.watch(t, node.HTTPAddr(), what)
+			var seen []event
+			var last string
+			for i := range c.ranges {
+				last = write(i)
+				for len(seen) < len(want) { // no change waits for a later one, or for a heartbeat
+					e := s.next()
+					require.NotContains(t, []string{"comment", "failure"}, e.name)
+					require.Less(t, len(e.id), c.idBytes)
+					if e.name == "put" {
+						seen = append(seen, e)
+					}
+				}
+			}
+			require.ElementsMatch(t, want, changesOf(seen))
+			require.NoError(t, s.Close())
+			for i := 0; i < len(seen); i += c.ranges/3 + 1 {
+				resumed := node.watch(t, node.HTTPAddr(), what+"&resolved=1s", "Last-Event-ID: "+seen[i].id)
+				require.ElementsMatch(t, changesOf(seen[i+1:]), changesOf(resumed.until(last)), "after event %d", i)
+				require.NoError(t, resumed.Close())
+			}
+		})
+	}
 }
