@@ -32,6 +32,7 @@ func TestAlerts(t *testing.T) {
 
 func TestCompose(t *testing.T) {
 	run(t, []string{"LOCUS_GOSSIP_KEY=key"}, "docker-compose", "-f", "docker/compose.yaml", "config", "--quiet")
+	run(t, nil, "promtool", "check", "config", "--syntax-only", "docker/prometheus.yml")
 }
 
 func TestService(t *testing.T) {

@@ -24,7 +24,7 @@ services:
     entrypoint: [sleep, infinity]
     init: true
     restart: unless-stopped
-    ports: ["127.0.0.1:7400-7402:7400-7402", "127.0.0.1:9090:9090", "127.0.0.1:3000:3000"]
+    ports: ["127.0.0.1:7400-7402:7400-7402", "127.0.0.1:27400-27402:27400-27402", "127.0.0.1:9090:9090", "127.0.0.1:3000:3000"]
 
   certificates:
     image: locus
@@ -34,26 +34,28 @@ services:
       - |
         [ -f /data/ca.key ] || locus cert create-ca --dir /data
         locus cert create-node 127.0.0.1 --dir /data --replace
-        cp /data/ca.pem /data/node-* /certs
+        locus cert create-client prometheus --dir /data --replace
+        cp /data/node-* /certs
+        install -m 644 /data/ca.pem /data/client-prometheus.* /certs # Prometheus runs as another user
     volumes: ["authority:/data", "certs:/certs"]
 
   n1:
     <<: *node
-    command: start --data /data --listen 0.0.0.0:7400 --advertise 127.0.0.1:7400 --tls-node-name node.locus.internal --join 127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402
+    command: start --data /data --listen 0.0.0.0:7400 --http-listen 0.0.0.0:27400 --advertise 127.0.0.1:7400 --tls-node-name node.locus.internal --join 127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402
     volumes: ["n1:/data", "certs:/certs:ro"]
   n2:
     <<: *node
-    command: start --data /data --listen 0.0.0.0:7401 --advertise 127.0.0.1:7401 --tls-node-name node.locus.internal --join 127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402
+    command: start --data /data --listen 0.0.0.0:7401 --http-listen 0.0.0.0:27401 --advertise 127.0.0.1:7401 --tls-node-name node.locus.internal --join 127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402
     volumes: ["n2:/data", "certs:/certs:ro"]
   n3:
     <<: *node
-    command: start --data /data --listen 0.0.0.0:7402 --advertise 127.0.0.1:7402 --tls-node-name node.locus.internal --join 127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402
+    command: start --data /data --listen 0.0.0.0:7402 --http-listen 0.0.0.0:27402 --advertise 127.0.0.1:7402 --tls-node-name node.locus.internal --join 127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402
     volumes: ["n3:/data", "certs:/certs:ro"]
 
   prometheus:
     image: prom/prometheus:v3.5.0
     network_mode: service:machine
-    volumes: ["../prometheus:/etc/prometheus:ro", "prometheus:/prometheus"]
+    volumes: ["./prometheus.yml:/etc/prometheus/prometheus.yml:ro", "../prometheus:/rules:ro", "certs:/certs:ro", "prometheus:/prometheus"]
   grafana:
     image: grafana/grafana:12.1.0
     network_mode: service:machine

@@ -26,6 +26,7 @@ spec:
   selector: {app: locus}
   ports:
     - {name: grpc, port: 7400}
+    - {name: http, port: 27400}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

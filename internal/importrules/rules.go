@@ -352,7 +352,7 @@ var components = []component{
 		because: "the demo uses a cluster as programs do",
 	},
 	{
-		path: "deploy", knows: nil, tests: []string{"client", "internal/testport", "locustest", "server", "udf", "internal/testflag"},
+		path: "deploy", knows: nil, tests: []string{"bench/cluster", "client", "internal/testport", "locustest", "server", "udf", "internal/testflag"},
 		because: "deploy has files for other programs; its tests compare them with a node",
 	},
 	{

@@ -41,7 +41,7 @@ func fromOtherSite(r *http.Request) bool {
 
 // foreignHost is the cause and the cure.
 const foreignHost = "the request names a host other than localhost or an IP address: use one of these in the URL, " +
-	"and make a proxy pass on the Host header"
+	"or serve HTTPS with --http-listen, as deploy/nginx/locus.conf expects"
 
 // OnlyLocal returns a handler that refuses requests with the name of another website in Host, for what a node serves
 // on loopback beside the door: its metrics, its profiles and its page tell much about the data.
