@@ -112,21 +112,29 @@ const knownSize = 64 << 20
 
 // List returns the names of the files and folders in a folder.
 func (b *Bucket) List(ctx context.Context, folder string) (names []string, err error) {
+	return b.ListAfter(ctx, folder, "")
+}
+
+// ListAfter is List, but asks the server only for the names that sort after a string.
+func (b *Bucket) ListAfter(ctx context.Context, folder, after string) (names []string, err error) {
 	err = b.retry(ctx, func(c *minio.Client) (err error) {
-		names, err = b.list(ctx, c, folder)
+		names, err = b.list(ctx, c, folder, after)
 		return err
 	})
 	return names, err
 }
 
-func (b *Bucket) list(ctx context.Context, c *minio.Client, folder string) (names []string, err error) {
+func (b *Bucket) list(ctx context.Context, c *minio.Client, folder, after string) (names []string, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	prefix := b.prefix
 	if folder != "" {
 		prefix += folder + "/"
 	}
-	for object := range c.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
+	if after != "" {
+		after = prefix + after
+	}
+	for object := range c.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix, StartAfter: after}) {
 		if object.Err != nil {
 			return nil, object.Err
 		}

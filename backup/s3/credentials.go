@@ -92,6 +92,9 @@ func (p profile) ownCredentials(client *http.Client) (*credentials.Credentials, 
 		return nil, notSupported(portal)
 	}
 	keys := credentials.NewFileAWSCredentials("", p.name)
+	if source == p.get("credential_process") && word.MatchString(source.value) {
+		keys = credentials.New(&process{command: source.value})
+	}
 	switch found, err := keys.GetWithContext(&credentials.CredContext{Client: client}); {
 	case err != nil:
 		return nil, fmt.Errorf("no credentials from %s: %w", cmp.Or(source.source, "profile "+strconv.Quote(p.name)), err)

@@ -42,7 +42,9 @@ func readSharedFile(variable, name string) (*ini.File, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return ini.Empty(), err
 	}
-	f, err := ini.LoadSources(ini.LoadOptions{AllowNestedValues: true, InsensitiveKeys: true, SpaceBeforeInlineComment: true}, content)
+	f, err := ini.LoadSources(ini.LoadOptions{
+		AllowNestedValues: true, InsensitiveKeys: true, SpaceBeforeInlineComment: true, PreserveSurroundedQuote: true,
+	}, content)
 	if err != nil { // it quotes the line, which may have a secret
 		return ini.Empty(), fmt.Errorf("%s has a line that is neither [section] nor name = value", path)
 	}
@@ -75,6 +77,9 @@ func (p profile) add(f *ini.File, section string) bool {
 	}
 	for _, k := range s.Keys() {
 		p.values[k.Name()] = k.Value()
+		if k.Name() != "credential_process" { // there, quotes keep a path with spaces together
+			p.values[k.Name()] = strings.Trim(k.Value(), `"'`)
+		}
 		for _, line := range k.NestedValues() {
 			name, value, _ := strings.Cut(line, "=")
 			p.values[k.Name()+"."+strings.TrimSpace(name)] = strings.TrimSpace(value)

@@ -148,3 +148,50 @@ func TestRoles(t *testing.T) {
 		require.NotErrorIs(t, err, fs.ErrNotExist)
 	}
 }
+
+// The command may have no arguments and a quoted path. It runs again only when its keys have expired.
+func TestCredentialProcess(t *testing.T) {
+	var signature atomic.Value
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		signature.Store(r.Header.Get("Authorization"))
+		succeed(w, r)
+	}))
+	defer server.Close()
+	for _, c := range []struct{ name, command, expiration, runs string }{
+		{"keys", `%s`, "", `^0:\n$`},
+		{"my keys", `"%s"`, `, "Expiration": "2200-01-01T00:00:00Z"`, `^0:\n$`},
+		{"my keys", `"%s" --user='a b' "c"`, "", `^2:--user=a b\n$`},
+		{"keys", `%s x`, `, "Expiration": "2001-01-01T00:00:00Z"`, `^(1:x\n){3,}$`},
+	} {
+		configure(t, "", "AWS_ENDPOINT_URL="+server.URL)
+		path := writeSetting(t, c.name, `#!/bin/sh
+echo "$#:$1" >> "$0.runs"
+echo '{"Version": 1, "AccessKeyId": "id", "SecretAccessKey": "password"`+c.expiration+"}'")
+		require.NoError(t, os.Chmod(path, 0o700))
+		writeSetting(t, "config", "[default]\nregion = 'r'\ncredential_process = "+fmt.Sprintf(c.command, path))
+		b, err := Open("s3://backups")
+		require.NoError(t, err, c.command)
+		for range 2 {
+			require.NoError(t, b.Put(t.Context(), "a", nil))
+		}
+		require.Regexp(t, `=id/\d+/r/s3`, signature.Load())
+		runs, err := os.ReadFile(path + ".runs")
+		require.NoError(t, err)
+		require.Regexp(t, c.runs, string(runs), c.command)
+	}
+}
+
+func TestListAfterSendsStartAfter(t *testing.T) {
+	var after atomic.Value
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		after.Store(r.FormValue("start-after"))
+		fmt.Fprint(w, "<ListBucketResult/>")
+	}))
+	defer server.Close()
+	configure(t, "[default]\n"+staticKeys, "AWS_ENDPOINT_URL="+server.URL, "AWS_REGION=r")
+	b, err := Open("s3://backups/locus")
+	require.NoError(t, err)
+	_, err = b.ListAfter(t.Context(), "hour", "0a")
+	require.NoError(t, err)
+	require.Equal(t, "locus/hour/0a", after.Load())
+}
