@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/locustest"
 )
 
@@ -38,5 +39,23 @@ func TestStatusReportsACheckThatFailed(t *testing.T) {
 		env := s.withCertificate(t, "slow")
 		require.Contains(t, succeeds(t, env, "status --timeout 300ms").out, "not healthy: the list of jobs could not be read")
 		require.Contains(t, succeeds(t, env, "status").out, "state      healthy")
+	})
+}
+
+func TestStatusCheckFailsWhileABackupIsBehind(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		c := locustest.New(t, locustest.Nodes(1))
+		env := map[string]string{"LOCUS_ADDR": c.Addrs()[0]}
+		succeeds(t, env, "status --wait --check")
+		now, err := c.DB.Snapshot(t.Context())
+		require.NoError(t, err)
+		position := client.BackupPosition{Name: "b", From: now.Timestamp(), Restorable: now.Timestamp()}
+		require.NoError(t, c.DB.AdvanceBackup(t.Context(), position, time.Hour))
+		succeeds(t, env, "status --check")
+		time.Sleep(12 * time.Minute)
+		require.Regexp(t, `"healthy": ?false`, succeeds(t, env, "status --wait --output json").out)
+		checked := locus(t, env, "status", "--check")
+		require.Equal(t, 1, checked.code)
+		require.Contains(t, checked.out, "not healthy: a continuous backup is behind")
 	})
 }

@@ -100,7 +100,7 @@ const WaitTimeout = 6 * time.Minute
 
 // StatusCommand returns "locus status".
 func StatusCommand(env *cli.Env) *cobra.Command {
-	var await bool
+	var await, check bool
 	var survive uint
 	c := &cobra.Command{
 		Use: "status", Short: "Print the state of the cluster",
@@ -110,11 +110,13 @@ func StatusCommand(env *cli.Env) *cobra.Command {
 			"A node that was just stopped is therefore not counted as live, and it is safe to stop the next one afterwards.\n\n" +
 			"A single node is healthy too. To wait until nodes have joined and the data is replicated, add --survive 1.\n\n" +
 			"Any live node answers. Without a placement driver, which needs a majority of the replicas of range 1, it says what\n" +
-			"it knows itself, and how old that is. The exit status is 5 then.",
+			"it knows itself, and how old that is. The exit status is 5 then. Otherwise it is 0 even if the cluster is not healthy,\n" +
+			"unless you add --check.",
 		Example: "  locus status\n  locus status --wait --timeout 1m\n  locus status --output json",
 		Args:    cli.ExactArgs(0),
 	}
 	c.Flags().BoolVar(&await, "wait", false, "wait until every range has its replicas")
+	c.Flags().BoolVar(&check, "check", false, "exit with status 1 if the cluster is not healthy")
 	c.Flags().UintVar(&survive, "survive", 0, "also wait until the cluster survives the failure of any `N` nodes; implies --wait")
 	ask := env.WithDeadline(cli.Plain(func(ctx context.Context, db *client.DB) error {
 		ask := db.Status
@@ -148,9 +150,14 @@ func StatusCommand(env *cli.Env) *cobra.Command {
 			}
 			failed = health.Join(failed, health.Failed("the list of jobs", err))
 		}
-		err = printStatus(env, health.Doubt(st, nodes), nodes, failed, slices.Concat(health.Warnings(st, ranges, nodes), health.Jobs(st, jobs, keyspaces), ownCertificate(env)))
+		doubted := health.Doubt(st, nodes)
+		missing := health.Join(health.Missing(doubted, nodes), failed)
+		err = printStatus(env, doubted, nodes, missing, slices.Concat(health.Warnings(st, ranges, nodes), health.Jobs(st, jobs, keyspaces), ownCertificate(env)))
 		if err == nil && st.LocalView != nil { // scripts take success to mean that the cluster answers
 			return cli.Printed(&client.UnavailableError{Reason: "no placement driver answers"})
+		}
+		if err == nil && check && missing != "" {
+			return cli.Printed(fmt.Errorf("the cluster is not healthy: %s", missing))
 		}
 		return err
 	}))
@@ -177,9 +184,9 @@ func ownCertificate(env *cli.Env) []health.Warning {
 	}}}
 }
 
-// printStatus prints the status. nodes may be nil. failed names the checks that have failed.
-func printStatus(env *cli.Env, st client.Status, nodes []client.NodeInfo, failed string, warnings []health.Warning) error {
-	text, missing := "", health.Join(health.Missing(st, nodes), failed)
+// printStatus prints the status. nodes may be nil. missing says why the cluster is not healthy.
+func printStatus(env *cli.Env, st client.Status, nodes []client.NodeInfo, missing string, warnings []health.Warning) error {
+	text := ""
 	for _, w := range warnings {
 		for i, line := range w.Lines {
 			if i > 0 {
