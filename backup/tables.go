@@ -65,7 +65,13 @@ func (s *restorer) completeTables(live map[string]client.KeyspaceInfo) ([]keyspa
 		k, partner, name := saved[old], saved[keys.Partner(old)], newName(old)
 		replaces := live[name].Protected || live[keys.Partner(name)].Protected
 		switch {
-		case !s.wanted(old) || !replaces && !k.Protected && (partner == nil || !partner.Protected):
+		case !s.wanted(old):
+			continue
+		case !replaces && !k.Protected && (partner == nil || !partner.Protected):
+			if partner != nil && !s.wanted(partner.Name) {
+				reason := fmt.Sprintf("it was not selected; if it forms a table with %s, restore both or run locus table repair", old)
+				s.done.Omitted = append(s.done.Omitted, Omission{Kind: "records", Keyspace: partner.Name, Reason: reason})
+			}
 			continue
 		case partner == nil && replaces:
 			return nil, fmt.Errorf("keyspace %q belongs to a protected table, and backup %s lacks the other half, %q: "+

@@ -215,3 +215,15 @@ func TestO20UnitsKeepHalvesTogether(t *testing.T) {
 	}
 	require.Equal(t, [][]*target{{all[0], all[2]}, {all[1]}, {all[3]}, {all[4]}}, units(all))
 }
+
+func TestRestoreNamesTheOtherHalfOfAnUnprotectedTable(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := tableCluster{t, startCluster(t, 1), openDir(t)}
+		newKeyspaces(t, c.db, "people", "people-indexes")
+		done, err := Restore(t.Context(), c.db, c.repo, c.backUp(CreateOptions{}).ID, RestoreOptions{Keyspaces: []string{"people"}, Replace: true})
+		require.NoError(t, err)
+		require.Len(t, done.Omitted, 1)
+		require.Contains(t, done.Omitted[0].String(), "people-indexes: it was not selected")
+	})
+}
