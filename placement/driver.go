@@ -150,6 +150,7 @@ func (d *Driver) Tick() {
 			c.finishPropagations(now)
 			c.sweepNames(now)
 			c.eraseDropped(now)
+			c.forgetSaved()
 			c.judgeQuotas()
 			c.expire()
 			c.finishPreparing()

@@ -37,14 +37,16 @@ const (
 // keyspaceGC is a dropped keyspace whose data is being deleted. Its progress is not recorded: the next driver begins
 // again at the first key, and passes the empty parts quickly.
 type keyspaceGC struct {
-	id    ids.KeyspaceID
-	parts int // that wait, or that an eraser has
+	id        ids.KeyspaceID
+	parts     int    // that wait, or that an eraser has
+	droppedAt uint64 // as in the keyspace's record
 }
 
 // erasure is the deletion of all dropped keyspaces.
 type erasure struct {
 	waiting []erasePart // ordered by due
 	erasers [maxErasers]eraser
+	kept    []*keyspaceGC // erased, but a backup may need their history
 }
 
 // erasePart is a span of a dropped keyspace that may still have keys.
@@ -65,8 +67,16 @@ type eraser struct {
 
 // beginGC has the data of a dropped keyspace deleted once the nodes have had time to learn of the drop.
 func (d *core) beginGC(ks *locuspb.Keyspace, now time.Duration) {
-	g := &keyspaceGC{id: ids.KeyspaceID(ks.Id)}
-	d.drops = append(d.drops, &propagation{name: ks.Name, version: d.mapVersion()})
+	p := &propagation{name: ks.Name, version: d.mapVersion()}
+	if d.drops = append(d.drops, p); ks.DroppedAt == dropPending {
+		p.await(d, d.then(func(error) {}, func() { d.dateDrop(ks) })) // after an error, the next driver continues
+		return
+	}
+	d.beginErasure(ks, now)
+}
+
+func (d *core) beginErasure(ks *locuspb.Keyspace, now time.Duration) {
+	g := &keyspaceGC{id: ids.KeyspaceID(ks.Id), droppedAt: ks.DroppedAt}
 	d.addPart(g, keys.KeyspaceSpan(g.id), now+d.o.DropDelay)
 }
 
@@ -139,12 +149,16 @@ func (d *core) giveBack(e *eraser, due time.Duration) {
 	d.endPart(e)
 }
 
-// endPart takes the part from an eraser. After the last part of a keyspace, it deletes the keyspace's record.
+// endPart takes the part from an eraser. After the last part of a keyspace, it has the keyspace's record deleted.
 func (d *core) endPart(e *eraser) {
 	g := e.part.of
-	if e.part, g.parts = nil, g.parts-1; g.parts > 0 {
-		return
+	if e.part, g.parts = nil, g.parts-1; g.parts == 0 {
+		d.erasure.kept = append(d.erasure.kept, g)
+		d.forgetSaved()
 	}
+}
+
+func (d *core) forgetErased(g *keyspaceGC) {
 	d.enqueue(job{
 		prepare: func() ([]*locuspb.Mutation, error) {
 			return []*locuspb.Mutation{deleteKey(droppedKey(uint32(g.id)))}, nil

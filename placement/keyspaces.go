@@ -280,7 +280,7 @@ func (d *core) prepareDrop(req *locuspb.DropKeyspaceRequest) (*locuspb.Keyspace,
 		if err := checkDropProtection(ks); err != nil {
 			return nil, err
 		}
-		return droppedKeyspace(ks), nil
+		return d.droppedKeyspace(ks), nil
 	}
 	id := req.GetId()
 	dropped := id != 0 && uint64(id) < d.cat.nextKeyspace && d.cat.byID[ids.KeyspaceID(id)] == nil
@@ -291,9 +291,12 @@ func (d *core) prepareDrop(req *locuspb.DropKeyspaceRequest) (*locuspb.Keyspace,
 }
 
 // droppedKeyspace is the record of a keyspace that has been dropped.
-func droppedKeyspace(ks *locuspb.Keyspace) *locuspb.Keyspace {
+func (d *core) droppedKeyspace(ks *locuspb.Keyspace) *locuspb.Keyspace {
 	gone := proto.CloneOf(ks)
 	gone.Dropped, gone.Creating, gone.SplitAt = true, false, nil
+	if d.backedUpTo() != dropPending && !keys.ForRestores(ks.Name) {
+		gone.DroppedAt = dropPending
+	}
 	return gone
 }
 

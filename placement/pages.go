@@ -2,6 +2,8 @@ package placement
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -131,16 +133,25 @@ func (c *catalog) page(req *locuspb.ListKeyspacesRequest) *locuspb.ListKeyspaces
 		return list
 	}
 	var budget page.Budget
-	ordered.AsMap(&c.live).Ascend(ids.KeyspaceID(req.AfterId), func(id ids.KeyspaceID, _ struct{}) bool {
+	add := func(ks *locuspb.Keyspace) bool {
 		if budget.Full() {
 			list.ResumeAfter = list.Keyspaces[len(list.Keyspaces)-1].Id
 			return false
 		}
-		if uint32(id) > req.AfterId {
-			list.Keyspaces = append(list.Keyspaces, c.byID[id])
-			budget.Spend(max(proto.Size(c.byID[id]), leastItemSize))
+		if ks.Id > req.AfterId {
+			list.Keyspaces = append(list.Keyspaces, ks)
+			budget.Spend(max(proto.Size(ks), leastItemSize))
 		}
 		return true
-	})
+	}
+	if !req.Dropped {
+		ordered.AsMap(&c.live).Ascend(ids.KeyspaceID(req.AfterId), func(id ids.KeyspaceID, _ struct{}) bool { return add(c.byID[id]) })
+		return list
+	}
+	for _, id := range slices.Sorted(maps.Keys(c.dropped)) {
+		if ks := c.dropped[id]; ks.DroppedAt != 0 && !add(ks) {
+			break
+		}
+	}
 	return list
 }

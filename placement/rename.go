@@ -92,7 +92,7 @@ func (d *core) prepareRename(req *locuspb.RenameKeyspaceRequest, all []*locuspb.
 	case to != nil && to.Id != req.Replace:
 		return nil, nil, &api.KeyspaceExistsError{Name: req.To}
 	case to != nil:
-		gone = droppedKeyspace(to)
+		gone = d.droppedKeyspace(to)
 	}
 	if err := cmp.Or(d.checkLockPause(req, to), d.checkRenameProtection(req, all)); err != nil {
 		return nil, nil, err

@@ -101,6 +101,7 @@ type ChangesRequest struct {
 	// EXISTING: only the records that expire up to this timestamp, also those that have expired and are not removed yet. It needs
 	// cluster version 15.
 	ExpiringBy    uint64 `protobuf:"varint,15,opt,name=expiring_by,json=expiringBy,proto3" json:"expiring_by,omitempty"`
+	Dropped       bool   `protobuf:"varint,16,opt,name=dropped,proto3" json:"dropped,omitempty"` // the keyspace may be one that has Keyspace.dropped_at; only for administrators
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -238,6 +239,13 @@ func (x *ChangesRequest) GetExpiringBy() uint64 {
 		return x.ExpiringBy
 	}
 	return 0
+}
+
+func (x *ChangesRequest) GetDropped() bool {
+	if x != nil {
+		return x.Dropped
+	}
+	return false
 }
 
 // RecordCursor is the first version of a key record that a page lacks. Pages are in the order of the records' keys, and have
@@ -589,7 +597,7 @@ var File_locus_v1_changes_proto protoreflect.FileDescriptor
 
 const file_locus_v1_changes_proto_rawDesc = "" +
 	"\n" +
-	"\x16locus/v1/changes.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\x8d\x04\n" +
+	"\x16locus/v1/changes.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xa7\x04\n" +
 	"\x0eChangesRequest\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.locus.v1.ChangesRequest.KindR\x04kind\x12\"\n" +
 	"\x04span\x18\x02 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x12\n" +
@@ -609,7 +617,8 @@ const file_locus_v1_changes_proto_rawDesc = "" +
 	"\x05watch\x18\r \x01(\x06R\x05watch\x12.\n" +
 	"\x06cursor\x18\x0e \x01(\v2\x16.locus.v1.RecordCursorR\x06cursor\x12\x1f\n" +
 	"\vexpiring_by\x18\x0f \x01(\x04R\n" +
-	"expiringBy\"9\n" +
+	"expiringBy\x12\x18\n" +
+	"\adropped\x18\x10 \x01(\bR\adropped\"9\n" +
 	"\x04Kind\x12\v\n" +
 	"\aCHANGES\x10\x00\x12\f\n" +
 	"\bEXISTING\x10\x01\x12\t\n" +

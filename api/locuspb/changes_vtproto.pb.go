@@ -49,6 +49,18 @@ func (m *ChangesRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Dropped {
+		i--
+		if m.Dropped {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x80
+	}
 	if m.ExpiringBy != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ExpiringBy))
 		i--
@@ -434,6 +446,9 @@ func (m *ChangesRequest) SizeVT() (n int) {
 	}
 	if m.ExpiringBy != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.ExpiringBy))
+	}
+	if m.Dropped {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -883,6 +898,26 @@ func (m *ChangesRequest) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 16:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Dropped", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Dropped = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -4351,6 +4351,7 @@ type ListKeyspacesRequest struct {
 	AfterId       uint32 `protobuf:"varint,4,opt,name=after_id,json=afterId,proto3" json:"after_id,omitempty"`    // with paged: only keyspaces with a higher id
 	Name          string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`                          // only the keyspace with this name; empty: all
 	FormerId      uint32 `protobuf:"varint,6,opt,name=former_id,json=formerId,proto3" json:"former_id,omitempty"` // only the keyspaces that have it among their former_ids, as far as the node knows; 0: all
+	Dropped       bool   `protobuf:"varint,7,opt,name=dropped,proto3" json:"dropped,omitempty"`                   // with paged: the keyspaces that have dropped_at, instead of those that exist
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4432,6 +4433,13 @@ func (x *ListKeyspacesRequest) GetFormerId() uint32 {
 		return x.FormerId
 	}
 	return 0
+}
+
+func (x *ListKeyspacesRequest) GetDropped() bool {
+	if x != nil {
+		return x.Dropped
+	}
+	return false
 }
 
 type ListKeyspacesResponse struct {
@@ -7789,7 +7797,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\n" +
 	"former_ids\x18( \x03(\rR\tformerIds\"H\n" +
 	"\x16CreateKeyspaceResponse\x12.\n" +
-	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"\xcd\x01\n" +
+	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"\xe7\x01\n" +
 	"\x14ListKeyspacesRequest\x12\x14\n" +
 	"\x05sizes\x18\x1e \x01(\bR\x05sizes\x12+\n" +
 	"\x12local_view_will_do\x18\x01 \x01(\bR\x0flocalViewWillDo\x12\x10\n" +
@@ -7797,7 +7805,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05paged\x18\x03 \x01(\bR\x05paged\x12\x19\n" +
 	"\bafter_id\x18\x04 \x01(\rR\aafterId\x12\x12\n" +
 	"\x04name\x18\x05 \x01(\tR\x04name\x12\x1b\n" +
-	"\tformer_id\x18\x06 \x01(\rR\bformerId\"\xb9\x01\n" +
+	"\tformer_id\x18\x06 \x01(\rR\bformerId\x12\x18\n" +
+	"\adropped\x18\a \x01(\bR\adropped\"\xb9\x01\n" +
 	"\x15ListKeyspacesResponse\x120\n" +
 	"\tkeyspaces\x18\x01 \x03(\v2\x12.locus.v1.KeyspaceR\tkeyspaces\x122\n" +
 	"\n" +

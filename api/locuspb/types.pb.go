@@ -323,7 +323,10 @@ type Keyspace struct {
 	Protected     bool   `protobuf:"varint,35,opt,name=protected,proto3" json:"protected,omitempty"` // it holds tables, and accepts only mutations with by_table
 	// The ids that it had before restores, the latest first. The tickets of its restored tasks have them. They may be the ids
 	// of other keyspaces of this cluster too.
-	FormerIds     []uint32 `protobuf:"varint,40,rep,packed,name=former_ids,json=formerIds,proto3" json:"former_ids,omitempty"`
+	FormerIds []uint32 `protobuf:"varint,40,rep,packed,name=former_ids,json=formerIds,proto3" json:"former_ids,omitempty"`
+	// If it was dropped while a continuous backup had a hold: a timestamp above all that it has served, and below the deletion
+	// of its data (placement/keptdrops.go). The largest value: the driver has not determined it yet.
+	DroppedAt     uint64 `protobuf:"varint,41,opt,name=dropped_at,json=droppedAt,proto3" json:"dropped_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -510,6 +513,13 @@ func (x *Keyspace) GetFormerIds() []uint32 {
 		return x.FormerIds
 	}
 	return nil
+}
+
+func (x *Keyspace) GetDroppedAt() uint64 {
+	if x != nil {
+		return x.DroppedAt
+	}
+	return 0
 }
 
 // Route says where a range can be reached, as far as the sender knows.
@@ -1896,7 +1906,7 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\tdelimiter\x18\x01 \x01(\rR\tdelimiter\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x16\n" +
 	"\x06length\x18\x03 \x01(\rR\x06length\x12\x1a\n" +
-	"\belements\x18\x04 \x01(\rR\belements\"\x9d\x05\n" +
+	"\belements\x18\x04 \x01(\rR\belements\"\xbc\x05\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x1c\n" +
@@ -1925,7 +1935,9 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\x0einitial_ranges\x18\" \x01(\rR\rinitialRanges\x12\x1c\n" +
 	"\tprotected\x18# \x01(\bR\tprotected\x12\x1d\n" +
 	"\n" +
-	"former_ids\x18( \x03(\rR\tformerIdsB\b\n" +
+	"former_ids\x18( \x03(\rR\tformerIds\x12\x1d\n" +
+	"\n" +
+	"dropped_at\x18) \x01(\x04R\tdroppedAtB\b\n" +
 	"\x06_bytes\"\x9f\x02\n" +
 	"\x05Route\x129\n" +
 	"\n" +

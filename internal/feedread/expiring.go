@@ -9,6 +9,11 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 )
 
+// Existing calls emit with the records as of r.To, in key order and on the caller's goroutine.
+func Existing(ctx context.Context, db *client.DB, r Request, emit func(*locuspb.Change) error) error {
+	return Expiring(ctx, db, r, 0, emit)
+}
+
 // Expiring calls emit with the records as of r.To that expire up to a timestamp, in key order and on the caller's goroutine.
 // They include those that have expired and were not removed yet. REQUIRES: the cluster has version.Restores.
 func Expiring(ctx context.Context, db *client.DB, r Request, by hlc.Timestamp, emit func(*locuspb.Change) error) error {

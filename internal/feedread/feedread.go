@@ -36,6 +36,7 @@ type Request struct {
 	From, To hlc.Timestamp // the changes above From, up to To
 	Previous bool          // add the values that the changes have replaced
 	Expiries bool          // add the deletes of expired records
+	Dropped  bool          // the keyspace was dropped, and is kept for continuous backups
 	// Patience is how long a page is requested again while its range is unavailable or overloaded.
 	Patience time.Duration
 	// Room is shared by requests that run together, so that they need no more memory than one. nil: the request has its own.
@@ -109,7 +110,7 @@ func (r Request) eachRange(ctx context.Context, db *client.DB, emit func(*locusp
 
 // page requests a page, which covers the first part of the request's span, or all of it.
 func (r Request) page(ctx context.Context, db *client.DB, ask *locuspb.ChangesRequest) (*locuspb.ChangesResponse, error) {
-	ask.MaxBytes = pageBytes
+	ask.MaxBytes, ask.Dropped = pageBytes, r.Dropped
 	done, err := r.do(ctx, db, func() clientcore.Op {
 		return clientcore.Op{Request: &locuspb.Request{Op: &locuspb.Request_Changes{Changes: proto.CloneOf(ask)}}}
 	})

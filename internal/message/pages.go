@@ -49,7 +49,7 @@ func AllKeyspaces(req *locuspb.ListKeyspacesRequest, ask func(*locuspb.ListKeysp
 		}
 		// If a name has passed to another keyspace between two pages, the newer one counts.
 		slices.SortFunc(all, func(a, b *locuspb.Keyspace) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(b.Id, a.Id)) })
-		m.Keyspaces = slices.CompactFunc(all, func(a, b *locuspb.Keyspace) bool { return a.Name == b.Name })
+		m.Keyspaces = slices.CompactFunc(all, func(a, b *locuspb.Keyspace) bool { return a.Name == b.Name && !a.Dropped })
 		return m, nil
 	}
 }

@@ -16,3 +16,7 @@ var JobName func(job any) string
 
 // CompleteJob tells the cluster that the state of such a job was written up to a timestamp, so that it can continue.
 var CompleteJob func(ctx context.Context, job any, at uint64) error
+
+// EachDropped calls found with the client.KeyspaceInfo of each dropped keyspace that is kept for continuous backups, and
+// with the timestamps between which it had its name.
+var EachDropped func(ctx context.Context, db any, found func(info any, namedAt, droppedAt uint64)) error

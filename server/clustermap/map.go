@@ -360,6 +360,9 @@ func (m *Map) Gone(id ids.KeyspaceID) bool {
 	return k.GetDropped() || k == nil && id <= s.keyspaces.maxID
 }
 
+// Kept reports whether the history of a dropped keyspace is kept for continuous backups.
+func (m *Map) Kept(id ids.KeyspaceID) bool { return m.load().keyspaces.get(id).GetDroppedAt() != 0 }
+
 // Lost returns the span of the range with a key, if that range will never answer again: its keyspace has been dropped, and a
 // majority of its stores have been decommissioned.
 func (m *Map) Lost(key []byte) (keys.Span, bool) {

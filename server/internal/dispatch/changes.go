@@ -8,6 +8,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/kvclient"
@@ -23,9 +24,15 @@ func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, from Ori
 	finish := func(resp *locuspb.Response) { done(d.enrich(req, resp)) }
 	op := req.GetChanges()
 	span := api.SpanFromProto(op.GetSpan())
+	id, _ := keys.KeyspaceOf(span.Start)
+	// Only administrators get here with a dropped keyspace, because the grants for its name are meant for its successor.
+	kept := func() bool { return op.Dropped && op.Where == "" && d.c.Map.Kept(id) }
 	var first *locuspb.Request
 	d.admit(ctx, nil, finish, func(ctx context.Context, wait bool) (bool, error) {
 		l, ready, err := d.layout(ctx, span.Start, wait)
+		if kept() {
+			l, ready, err = keys.Layout{ID: id}, true, nil
+		}
 		switch size := op.SizeVT(); {
 		case err != nil || !ready:
 			return false, err
@@ -41,7 +48,7 @@ func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, from Ori
 			}
 		}
 		feed.Check = func() error { // the records of a dropped keyspace are deleted, which is no change of them
-			if d.c.Map.Gone(l.ID) {
+			if d.c.Map.Gone(l.ID) && !kept() {
 				return &api.KeyspaceNotFoundError{Name: "#" + strconv.FormatUint(uint64(l.ID), 10)}
 			}
 			return nil
