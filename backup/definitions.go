@@ -20,6 +20,8 @@ type definitions struct {
 	Jobs      *savedJobs       `json:"jobs,omitempty"`
 	Users     json.RawMessage  `json:"users,omitempty"`
 	Omitted   []Omission       `json:"omitted,omitempty"`
+	// Dropped are the keyspaces that were dropped or replaced within the segment, which has their changes until then.
+	Dropped []loggedKeyspace `json:"dropped,omitempty"`
 }
 
 // loggedKeyspace is a keyspace whose changes a log has.
@@ -28,6 +30,8 @@ type loggedKeyspace struct {
 	// Since is set if the keyspace has appeared after the chain's first segment. The log then has all records as of this
 	// timestamp, so the keyspace needs no full backup.
 	Since client.Timestamp `json:"since,omitempty,string"`
+	// Until is the timestamp from which a dropped keyspace does not exist.
+	Until client.Timestamp `json:"until,omitempty,string"`
 	// Expiries says that a trigger needs the deletes of its expired records.
 	Expiries bool `json:"expiries,omitempty"`
 }
@@ -50,6 +54,44 @@ func (d *definitions) lost(later *definitions) (gone []loggedKeyspace) {
 	return gone
 }
 
+// unsaved returns the keyspaces of d that are gone at the end of the next segment, which lacks their last changes.
+func (d *definitions) unsaved(next *definitions) []loggedKeyspace {
+	return slices.DeleteFunc(d.lost(next), func(k loggedKeyspace) bool {
+		return slices.ContainsFunc(next.Dropped, func(saved loggedKeyspace) bool { return saved.ID == k.ID })
+	})
+}
+
+// keyspacesAt returns d.Keyspaces and, in place of their successors, the dropped keyspaces that existed at a timestamp.
+func (d *definitions) keyspacesAt(at client.Timestamp) []loggedKeyspace {
+	list := slices.Clone(d.Keyspaces)
+	for _, k := range d.Dropped {
+		switch i := slices.IndexFunc(list, func(other loggedKeyspace) bool { return other.Name == k.Name }); {
+		case at < k.Since || at >= k.Until:
+		case i < 0:
+			list = append(list, k)
+		case list[i].Since > at || list[i].Since < k.Since:
+			list[i] = k
+		}
+	}
+	slices.SortFunc(list, func(a, b loggedKeyspace) int { return int(a.ID) - int(b.ID) })
+	return list
+}
+
+// around reads the definitions at both ends of a segment.
+func (l changeLog) around(ctx context.Context, previous, n segmentName) (before, end *definitions, err error) {
+	var two [2]*definitions
+	for i, name := range []segmentName{previous, n} {
+		s, _, err := l.read(ctx, name)
+		if err == nil {
+			two[i], err = l.definitions(ctx, s)
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+	}
+	return two[0], two[1], nil
+}
+
 // definitions reads those of a segment.
 func (l changeLog) definitions(ctx context.Context, s *segment) (*definitions, error) {
 	day, d := l.folder()+"/"+dayOf(s.name.end.at), new(definitions)
@@ -68,11 +110,11 @@ func (l changeLog) definitions(ctx context.Context, s *segment) (*definitions, e
 }
 
 func (d *definitions) check() error {
-	for i, k := range d.Keyspaces {
+	for i, k := range slices.Concat(d.Keyspaces, d.Dropped) {
 		if err := errors.Join(keys.CheckName(k.Name), k.layout().Group.Validate()); err != nil {
 			return err
 		}
-		if i > 0 && d.Keyspaces[i-1].ID >= k.ID {
+		if i > 0 && i < len(d.Keyspaces) && d.Keyspaces[i-1].ID >= k.ID {
 			return errForeign
 		}
 	}
@@ -103,16 +145,20 @@ func (l changeLog) store(ctx context.Context, db *client.DB, d *definitions, at 
 		return last.Definitions, nil
 	}
 	f := entryFile{Name: fmt.Sprintf("%s/%016x-%s", dataFolder, uint64(at), randomName())}
+	if before == nil || len(before.unsaved(d)) == 0 {
+		f.Name += "-whole" // see doubtfulForm
+	}
 	name := day + "/" + f.Name
 	file := l.repo.codec.encode(nil, definitionsFile, name, content)
 	f.stored = describe(file)
 	return f, l.repo.wrong(name, l.repo.files.Put(ctx, name, file))
 }
 
-// within returns the functions and jobs at a timestamp within a segment, from the definitions before it and at its end.
+// within returns the keyspaces, functions and jobs at a timestamp within a segment, from the definitions before it and at its end.
 // What has been created by then is taken from the end, and the rest from before.
 func within(before, end *definitions, at client.Timestamp) *definitions {
 	d := *end
+	d.Keyspaces = end.keyspacesAt(at)
 	d.Functions = asOf(before.Functions, end.Functions, at, func(f function) (string, client.Timestamp) { return f.Name, f.Registered })
 	if before.Jobs != nil && end.Jobs != nil {
 		jobs := *end.Jobs

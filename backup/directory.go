@@ -153,9 +153,17 @@ func (d *directory) List(_ context.Context, folder string) ([]string, error) {
 	}
 	names, err := d.files.List(d.path(folder))
 	if errors.Is(err, fs.ErrNotExist) && folder != "" {
+		if top, _ := d.files.List(d.root); slices.ContainsFunc(top, isCluster) { // the disk is mounted
+			return nil, nil
+		}
 		return nil, d.there()
 	}
 	return names, err
+}
+
+// ListAfter implements storage.
+func (d *directory) ListAfter(ctx context.Context, folder, _ string) ([]string, error) {
+	return d.List(ctx, folder)
 }
 
 // Remove implements storage. It also removes folders that it leaves empty.

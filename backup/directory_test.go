@@ -186,3 +186,23 @@ func TestRemove(t *testing.T) {
 	end()
 	require.ErrorIs(t, d.Put(ended, "a/b", nil), context.Canceled)
 }
+
+// An expiry rule removes the marker first, and leaves whole backups.
+func TestLostMarker(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		db, r, ctx := startCluster(t, 1), openDir(t), t.Context()
+		once(t, db, r, FollowOptions{})
+		putText(t, db.Keyspace("default"), "k", "v")
+		once(t, db, r, FollowOptions{})
+		require.NoError(t, r.files.Remove(ctx, []string{markerName}))
+		_, err := r.Verify(ctx, "", VerifyOptions{})
+		require.NoError(t, err)
+		_, err = Restore(ctx, db, r, "", RestoreOptions{As: map[string]string{"default": "copy"}})
+		require.NoError(t, err)
+		require.Equal(t, []string{"k=v"}, values(t, db.Keyspace("copy")))
+		_, err = Create(ctx, db, r, CreateOptions{})
+		require.ErrorContains(t, err, "has lost its file locus-backups")
+		once(t, db, r, FollowOptions{Init: true})
+	})
+}

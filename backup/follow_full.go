@@ -98,13 +98,14 @@ func (b *fullBackups) check(ctx context.Context, s *segment) (based bool, err er
 	return b.newest >= from(), nil
 }
 
-// traceEvery is the time between two checks of the chain, each of which lists all segments since the last full backup.
+// traceEvery is the shortest time between two checks of the chain. Each lists all segments since the last full backup, so
+// the time grows with their number, up to an hour.
 const traceEvery = 5 * time.Minute
 
 // trace checks that no segment is missing between the newest backup and s. Otherwise the follower would report moments as
 // restorable that are not.
 func (b *fullBackups) trace(ctx context.Context, s *segment) error {
-	if time.Since(b.tracedAt) < traceEvery {
+	if time.Since(b.tracedAt) < min(max(traceEvery, s.name.end.at.Time().Sub(b.newest.Time())/4), time.Hour) {
 		return nil
 	}
 	if _, err := b.log.chain(ctx, b.newest, s.name.end.at); errors.Is(err, errMissing) {

@@ -36,11 +36,6 @@ func TestO22BackupOfThePastLacksADroppedKeyspace(t *testing.T) {
 			_, err := Create(ctx, db, r, CreateOptions{At: past.at})
 			require.NoError(t, err)
 			once(t, db, r, o)
-			if !logged {
-				_, err = r.OpenMoment(ctx, MomentOptions{At: later.at})
-				require.ErrorContains(t, err, `keyspace "orders" was dropped or replaced`)
-				return
-			}
 			later.requireIn(t, r)
 			m, err := r.OpenMoment(ctx, MomentOptions{At: past.at, Keyspaces: []string{"orders"}})
 			require.NoError(t, err)
@@ -92,6 +87,7 @@ func TestO22HalfOfATableIsDropped(t *testing.T) {
 		at := stateOf(t, db).at
 		require.NoError(t, db.AlterKeyspace(ctx, "box-indexes", client.KeyspaceChange{Protected: new(false)}))
 		require.NoError(t, db.DropKeyspace(ctx, "box-indexes"))
+		endHolds(t, db)
 		once(t, db, r, o)
 		_, err := r.OpenMoment(ctx, MomentOptions{At: at, Keyspaces: []string{"box"}})
 		require.ErrorContains(t, err, `keyspace "box-indexes" was dropped or replaced`)
@@ -204,6 +200,7 @@ func TestRestoreExcludesKeyspaces(t *testing.T) {
 		putText(t, db.Keyspace("orders"), "k", "live")
 		putText(t, db.Keyspace("kept"), "k", "live")
 		require.NoError(t, db.DropKeyspace(ctx, "drill"))
+		endHolds(t, db)
 		once(t, db, r, o)
 		without := func(names ...string) (Restored, error) {
 			return Restore(ctx, db, r, "", RestoreOptions{At: at, Replace: true, Exclude: names})

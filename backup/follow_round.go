@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,7 +78,11 @@ func (f *follower) fresh(ctx context.Context) (client.Timestamp, error) {
 
 // findLast reads the newest segment, unless the follower knows it. After a damaged one a new chain begins.
 func (f *follower) findLast(ctx context.Context, now client.Timestamp) error {
-	name, ok, err := f.log.newest(ctx, now)
+	var known client.Timestamp
+	if f.last != nil {
+		known = f.last.name.end.at
+	}
+	name, ok, err := f.log.newest(ctx, now, known)
 	if err != nil || ok && f.last != nil && name == f.last.name {
 		return err
 	}
@@ -152,18 +157,29 @@ func (f *follower) extend(ctx context.Context, to client.Timestamp) (err error) 
 //
 // Rule O22: A segment has every keyspace that exists at its end.
 // The keyspaces are listed after the end is chosen. If one has gone, it may have existed there, so a later end is chosen.
-// A keyspace that appears is copied whole, as of the earliest timestamp at which it has its name. The changes of a
-// dropped keyspace can't be read, so a restore refuses the moments within its last segment (Moment.describe).
+// A keyspace that appears is copied whole, as of the earliest timestamp at which it has its name. A dropped keyspace
+// is read up to its drop, which the segment's end must have passed. If the cluster has not kept it, a restore refuses the
+// moments within its last segment (Moment.describe), and Intervals leaves them out.
 //
 // Without it: "orders" is replaced during a round, and the restore of that moment silently has no "orders", or half of them.
 //
 // Tests: TestO22….
 func (f *follower) pollAfter(ctx context.Context, to client.Timestamp) (*definitions, client.Timestamp, error) {
 	before := f.definitions
-	for range listings {
+	for attempt := range listings {
 		d, err := f.poll(ctx)
-		if err != nil || before == nil || len(before.lost(d)) == 0 {
+		if err != nil || before == nil {
 			return d, to, err
+		}
+		if d.Dropped, err = f.pollDropped(ctx); err != nil {
+			return nil, 0, err
+		}
+		late := slices.ContainsFunc(d.Dropped, func(k loggedKeyspace) bool { _, listed := d.keyspace(k.ID); return listed || k.Until > to })
+		if !late && len(before.lost(d)) == 0 {
+			return d, to, nil
+		}
+		if err := retry.Sleep(ctx, time.Duration(attempt)*20*time.Millisecond); err != nil { // a drop may wait for a silent node
+			return nil, 0, err
 		}
 		now, err := f.fresh(ctx)
 		if err != nil {
@@ -228,15 +244,22 @@ func (f *follower) read(ctx context.Context, s *segment, d *definitions, w *entr
 	one := func(ctx context.Context, k *loggedKeyspace) (err error) {
 		before, known := f.definitions.keyspace(k.ID)
 		r := feedread.Request{
-			Span: k.layout().All(), From: hlc.Timestamp(s.name.after.at), To: hlc.Timestamp(s.name.end.at),
-			Expiries: k.Expiries || before.Expiries, Patience: roundPatience, Room: room,
+			Span: k.layout().All(), From: hlc.Timestamp(s.name.after.at), To: hlc.Timestamp(cmp.Or(k.Until, s.name.end.at)),
+			Expiries: k.Expiries || before.Expiries, Dropped: k.Until != 0, Patience: roundPatience, Room: room,
 		}
 		change := func(c *locuspb.Change) error { return w.add(ctx, changelog.Entry{Change: c}) }
 		record := func(c *locuspb.Change) error { return w.add(ctx, changelog.Entry{Record: true, Change: c}) }
 		requests := []feedread.Request{r}
-		if k.Since = before.Since; !known {
+		if known {
+			k.Since = before.Since
+		} else {
 			copying <- struct{}{}
-			k.Since, err = f.copy(ctx, k.keyspace, s.name, change)
+			if first := r; r.Dropped { // it has no name to scan it by
+				first.To = hlc.Timestamp(k.Since)
+				err = feedread.Existing(ctx, f.db, first, change)
+			} else {
+				k.Since, err = f.copy(ctx, k.keyspace, s.name, change)
+			}
 			<-copying
 			if err != nil {
 				return err
@@ -268,7 +291,7 @@ func (f *follower) read(ctx context.Context, s *segment, d *definitions, w *entr
 			return err
 		}
 	}
-	return nil
+	return f.readDropped(ctx, d, one)
 }
 
 // copy emits the records of a keyspace that has appeared, as of the earliest timestamp of a segment at which it can be

@@ -315,15 +315,13 @@ func TestO22KeyspacesComeAndGo(t *testing.T) {
 		created.requireIn(t, r)
 
 		putText(t, db.Keyspace("other"), "a", "1")
-		unknown := stateOf(t, db, "other")
+		last := stateOf(t, db, "other", "old")
 		require.NoError(t, db.DropKeyspace(ctx, "old"))
 		afterDrop := once(t, db, r, o)
-		_, err := r.OpenMoment(ctx, MomentOptions{At: unknown.at})
-		require.ErrorContains(t, err, `keyspace "old" was dropped or replaced`)
-		require.ErrorContains(t, err, "restore it as of "+beforeDrop.String())
-		_, err = r.OpenMoment(ctx, MomentOptions{At: afterDrop, Keyspaces: []string{"old"}})
+		last.requireIn(t, r)
+		_, err := r.OpenMoment(ctx, MomentOptions{At: afterDrop, Keyspaces: []string{"old"}})
 		require.ErrorContains(t, err, `there was no keyspace "old"`)
-		_, err = Restore(ctx, db, r, "", RestoreOptions{At: unknown.at, Keyspaces: []string{"other"}, Replace: true})
+		_, err = Restore(ctx, db, r, "", RestoreOptions{At: last.at, Keyspaces: []string{"other"}, Replace: true})
 		require.NoError(t, err)
 		replaced := stateOf(t, db, "other", "new")
 		once(t, db, r, o)
@@ -351,12 +349,11 @@ func TestO22KeyspacesComeAndGo(t *testing.T) {
 		// The name changes hands between the choice of a segment's end and the list of keyspaces.
 		f := &follower{db: db, o: FollowOptions{Hold: time.Hour}, notes: new(notes)}
 		require.NoError(t, f.begin(ctx, r))
-		early := stateOf(t, db).at
-		require.NoError(t, f.findLast(ctx, early))
+		early := stateOf(t, db, "new")
+		require.NoError(t, f.findLast(ctx, early.at))
 		require.NoError(t, db.DropKeyspace(ctx, "new"))
-		require.NoError(t, f.extend(ctx, early))
-		_, err = r.OpenMoment(ctx, MomentOptions{At: early})
-		require.ErrorContains(t, err, `keyspace "new" was dropped or replaced`)
+		require.NoError(t, f.extend(ctx, early.at))
+		early.requireIn(t, r)
 		ids, err := r.IDs(ctx)
 		require.NoError(t, err)
 		require.Len(t, ids, 1, "no other full backup was needed")
@@ -590,5 +587,36 @@ func TestRestoreOfManyChanges(t *testing.T) {
 			require.EqualValues(t, len(want[k.Name]), k.Records)
 			require.True(t, slices.Equal(want[k.Name], values(t, db.Keyspace(k.Name))))
 		}
+	})
+}
+
+// listCounter is a storage that honours ListAfter as a bucket does, and notes the size of its last answer.
+type listCounter struct {
+	storage
+	last int
+}
+
+func (c *listCounter) ListAfter(ctx context.Context, folder, after string) (names []string, err error) {
+	all, err := c.List(ctx, folder)
+	for _, name := range all {
+		if name > after {
+			names = append(names, name)
+		}
+	}
+	c.last = len(names)
+	return names, err
+}
+
+func TestARoundListsOnlyTheLastSegment(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		db, r := startCluster(t, 1), openDir(t)
+		counter := &listCounter{storage: r.files}
+		r.files = counter
+		stop := following(t, db, r, FollowOptions{})
+		time.Sleep(time.Minute)
+		stop()
+		require.Greater(t, len(logFiles(t, r)), 10)
+		require.Equal(t, 1, counter.last)
 	})
 }

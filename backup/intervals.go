@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"iter"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -37,7 +38,7 @@ func (i Interval) String() string {
 	return timeOf(from) + " to " + timeOf(i.To)
 }
 
-// Intervals returns the times that continuous backups cover, the newest first. It reads only the names of segments, so
+// Intervals returns the times that continuous backups cover, the newest first. It reads few of the segments, so
 // Verify may still find one damaged. A full backup outside of them can be restored too.
 func (r *Repository) Intervals(ctx context.Context) (all []Interval, err error) {
 	places, err := r.places(ctx)
@@ -146,6 +147,10 @@ func (l changeLog) intervals(ctx context.Context, places []place) (all []Interva
 		return nil, nil
 	}
 	segments, err := l.segments(ctx, bases[0], Newest)
+	if err != nil {
+		return nil, err
+	}
+	lossy, err := l.lossy(ctx, segments)
 	reach := make(map[link]client.Timestamp) // of each segment: the end of the oldest that its chain has
 	for _, n := range segments {
 		oldest, ok := reach[n.after]
@@ -157,13 +162,43 @@ func (l changeLog) intervals(ctx context.Context, places []place) (all []Interva
 		if i == len(bases) || bases[i] > n.end.at {
 			continue
 		}
-		if last := len(all) - 1; last >= 0 && all[last].To >= bases[i] {
+		from := bases[i]
+		if lossy[n] {
+			from = n.end.at
+		}
+		if last := len(all) - 1; last >= 0 && all[last].To >= from {
 			all[last].To = n.end.at
 		} else {
-			all = append(all, Interval{Cluster: l.cluster, Selected: of.Selected, Excluded: of.Excluded, From: bases[i], To: n.end.at})
+			all = append(all, Interval{Cluster: l.cluster, Selected: of.Selected, Excluded: of.Excluded, From: from, To: n.end.at})
 		}
 	}
 	return all, err
+}
+
+// doubtfulForm matches a file of definitions unless its name says that its first segment has saved all dropped keyspaces.
+var doubtfulForm = regexp.MustCompile(`^[0-9a-f]{16}-[0-9a-f]{8}$`)
+
+// lossy returns those of some ordered segments that lack the last changes of a dropped keyspace.
+func (l changeLog) lossy(ctx context.Context, segments []segmentName) (_ map[segmentName]bool, err error) {
+	lossy, byEnd := make(map[segmentName]bool), make(map[link]segmentName)
+	var doubtful []string
+	for i, n := range segments {
+		if day := dayOf(n.end.at); i == 0 || day != dayOf(segments[i-1].end.at) {
+			if doubtful, err = l.list(ctx, day+"/"+dataFolder, doubtfulForm); err != nil {
+				return nil, err
+			}
+		}
+		_, changed := slices.BinarySearchFunc(doubtful, hexOf(n.end.at), func(name, at string) int { return cmp.Compare(name[:len(at)], at) })
+		if previous, ok := byEnd[n.after]; ok && changed {
+			before, end, err := l.around(ctx, previous, n)
+			if err != nil && !isDamage(err) {
+				return nil, err
+			}
+			lossy[n] = err != nil || len(before.unsaved(end)) > 0
+		}
+		byEnd[n.end] = n
+	}
+	return lossy, nil
 }
 
 // NotRestorableError says that a repository does not have a moment.

@@ -54,7 +54,7 @@ func (r *Repository) locateAfter(ctx context.Context, o MomentOptions) (*Moment,
 		return nil, err
 	}
 	if o.At == Newest {
-		last, _, err := m.log.newest(ctx, Newest)
+		last, _, err := m.log.newest(ctx, Newest, 0)
 		if err != nil {
 			return nil, err
 		}
@@ -151,7 +151,7 @@ func (r *Repository) unreadable(ctx context.Context, err error, what, advice str
 func (r *Repository) lastLogged(ctx context.Context, places []place, keyspaces []string) (last client.Timestamp, err error) {
 	logs, err := r.logs(ctx, places)
 	for _, l := range logs {
-		name, ok, err := l.newest(ctx, Newest)
+		name, ok, err := l.newest(ctx, Newest, 0)
 		if err != nil {
 			return 0, err
 		}

@@ -45,6 +45,9 @@ func (l changeLog) folder() string { return l.cluster + "/" + l.name }
 func dayOf(at client.Timestamp) string  { return at.Time().UTC().Format("20060102") }
 func hourOf(at client.Timestamp) string { return at.Time().UTC().Format("20060102/15") }
 
+// hexOf returns a timestamp as the names of files begin with it.
+func hexOf(at client.Timestamp) string { return fmt.Sprintf("%016x", uint64(at)) }
+
 var (
 	dayForm     = regexp.MustCompile(`^\d{8}$`)
 	hourForm    = regexp.MustCompile(`^\d{2}$`)
@@ -187,15 +190,19 @@ func (l changeLog) hours(ctx context.Context) ([]string, error) {
 	return slices.Concat(hours...), err
 }
 
-// segmentsOf returns the segments that end in an hour, in the order of their ends.
-func (l changeLog) segmentsOf(ctx context.Context, hour string) (found []segmentName, err error) {
-	names, err := l.list(ctx, hour, segmentForm)
+// segmentsOf returns the segments that end in an hour, in the order of their ends. after is as for storage.ListAfter.
+func (l changeLog) segmentsOf(ctx context.Context, hour, after string) (found []segmentName, err error) {
+	names, err := l.repo.files.ListAfter(ctx, l.folder()+"/"+hour, after)
+	if err != nil {
+		return nil, l.repo.unreachable(err)
+	}
+	slices.Sort(names)
 	for _, name := range names {
 		if n, ok := parseSegmentName(hour, name); ok {
 			found = append(found, n)
 		}
 	}
-	return found, err
+	return found, nil
 }
 
 // segments returns, in the order of their ends, at least the segments from the last one that ends by from, to the first one
@@ -208,28 +215,29 @@ func (l changeLog) segments(ctx context.Context, from, to client.Timestamp) (all
 	start, _ := slices.BinarySearch(hours, hourOf(from))
 	for i := start; i < len(hours) && err == nil && (len(all) == 0 || all[len(all)-1].end.at < to); i++ {
 		var more []segmentName
-		more, err = l.segmentsOf(ctx, hours[i])
+		more, err = l.segmentsOf(ctx, hours[i], "")
 		all = append(all, more...)
 	}
 	for i := start - 1; i >= 0 && err == nil && (len(all) == 0 || all[0].end.at > from || i == start-1); i-- {
 		var more []segmentName
-		more, err = l.segmentsOf(ctx, hours[i])
+		more, err = l.segmentsOf(ctx, hours[i], "")
 		all = append(more, all...)
 	}
 	return all, err
 }
 
-// newest returns the segment that ends last; ok is false if the log has none. It looks at the hour of guess first.
-func (l changeLog) newest(ctx context.Context, guess client.Timestamp) (n segmentName, ok bool, err error) {
+// newest returns the segment that ends last; ok is false if the log has none. It looks at the hour of guess first,
+// and there only at the segments that end at known or later.
+func (l changeLog) newest(ctx context.Context, guess, known client.Timestamp) (n segmentName, ok bool, err error) {
 	var found []segmentName
 	if guess != Newest {
-		found, err = l.segmentsOf(ctx, hourOf(guess))
+		found, err = l.segmentsOf(ctx, hourOf(guess), hexOf(known))
 	}
 	if err == nil && len(found) == 0 {
 		var hours []string
 		hours, err = l.hours(ctx)
 		for i := len(hours) - 1; i >= 0 && err == nil && len(found) == 0; i-- {
-			found, err = l.segmentsOf(ctx, hours[i])
+			found, err = l.segmentsOf(ctx, hours[i], "")
 		}
 	}
 	if err != nil || len(found) == 0 {

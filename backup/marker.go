@@ -16,7 +16,7 @@ import (
 // that is not mounted, and the name of a bucket's folder may be wrong.
 const markerName = "locus-backups"
 
-const markerText = "This folder has backups of Locus clusters. It can be used as long as this file exists.\n"
+const markerText = "This folder has backups of Locus clusters. It takes new ones as long as this file exists.\n"
 
 // sealedText begins the second line of the marker of an encrypted repository. A check value of the key file follows, so
 // that a forgotten key file is noticed, and does not make a backup that anybody can read.
@@ -51,8 +51,10 @@ var (
 
 // checkWritable returns an error unless the repository exists, and takes files with its key.
 func (r *Repository) checkWritable(ctx context.Context) error {
-	if _, err := r.root(ctx); err != nil {
+	if names, err := r.root(ctx); err != nil {
 		return err
+	} else if !slices.Contains(names, markerName) {
+		return lostMarkerError{&NoRepositoryError{r.name}}
 	}
 	return r.checkKey(ctx)
 }
@@ -83,10 +85,11 @@ func (r *Repository) checkKey(ctx context.Context) error {
 
 var errDamagedMarker = errors.New("its check value of the key file is damaged")
 
-// root returns the names of the files and folders in the repository.
+// root returns the names of the files and folders in the repository. Reading needs no marker, which is the oldest file, and
+// so the first that a bucket's expiry rule removes.
 func (r *Repository) root(ctx context.Context) ([]string, error) {
 	names, err := r.files.List(ctx, "")
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !slices.Contains(names, markerName) {
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !slices.Contains(names, markerName) && !slices.ContainsFunc(names, isCluster) {
 		return nil, &NoRepositoryError{r.name}
 	}
 	if err != nil {
@@ -101,4 +104,14 @@ type NoRepositoryError struct{ Name string }
 
 func (e *NoRepositoryError) Error() string {
 	return fmt.Sprintf("there is no repository in %s: mount its disk or, for the first backup, use --init (CreateOptions.Init)", e.Name)
+}
+
+// lostMarkerError refuses a new backup, because only the marker says whether that must be encrypted.
+type lostMarkerError struct{ *NoRepositoryError }
+
+func (e lostMarkerError) Unwrap() error { return e.NoRepositoryError }
+
+func (e lostMarkerError) Error() string {
+	return fmt.Sprintf("the repository %s has lost its file %s: remove any expiry rule of the bucket, run locus backup verify, "+
+		"and use --init (CreateOptions.Init) once more, with the key file if there is one", e.Name, markerName)
 }

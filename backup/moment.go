@@ -297,18 +297,12 @@ func (m *Moment) continueTo(ctx context.Context, o MomentOptions) error {
 	if err != nil {
 		return err
 	}
-	var two [2]*definitions
-	for i, name := range chain[len(chain)-2:] {
-		s, _, err := m.log.read(ctx, name)
-		if err == nil {
-			two[i], err = m.log.definitions(ctx, s)
-		}
-		if err != nil {
-			return err
-		}
+	before, end, err := m.log.around(ctx, chain[len(chain)-2], chain[len(chain)-1])
+	if err != nil {
+		return err
 	}
 	m.at, m.segments = o.At, chain[1:]
-	return m.describe(chain[0].end.at, chain[len(chain)-1], two[0], two[1], o)
+	return m.describe(chain[0].end.at, chain[len(chain)-1], before, end, o)
 }
 
 // errNotSaved says that a full backup and the segments after it lack a part of a keyspace. An older backup may have it.
@@ -319,11 +313,11 @@ var errNotSaved = errors.New("is missing from the full backup before that time, 
 func (m *Moment) describe(from client.Timestamp, last segmentName, before, end *definitions, o MomentOptions) error {
 	d, base := end, m.manifest
 	m.since, m.recent = make(map[uint32]client.Timestamp), make(map[uint32]bool)
-	for _, k := range slices.Concat(before.Keyspaces, end.Keyspaces) {
+	for _, k := range slices.Concat(before.Keyspaces, end.Keyspaces, end.Dropped) {
 		m.nearby = append(m.nearby, k.Name)
 	}
 	if m.at < last.end.at {
-		for _, k := range before.lost(end) {
+		for _, k := range before.unsaved(end) {
 			if slices.ContainsFunc(end.Keyspaces, func(next loggedKeyspace) bool { return next.Name == k.Name && next.Since <= m.at }) {
 				continue // another keyspace had the name by then
 			}

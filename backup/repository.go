@@ -174,7 +174,7 @@ func (r *Repository) places(ctx context.Context) (all []place, err error) {
 		return nil, err
 	}
 	for _, cluster := range clusters {
-		if uuid.Validate(cluster) != nil {
+		if !isCluster(cluster) {
 			continue
 		}
 		ids, err := r.files.List(ctx, cluster)
@@ -190,6 +190,9 @@ func (r *Repository) places(ctx context.Context) (all []place, err error) {
 	slices.SortFunc(all, func(a, b place) int { return cmp.Or(cmp.Compare(b.id, a.id), cmp.Compare(a.cluster, b.cluster)) })
 	return all, nil
 }
+
+// isCluster reports whether a name at the top of a repository is that of a cluster's folder.
+func isCluster(name string) bool { return uuid.Validate(name) == nil }
 
 func (r *Repository) unreachable(err error) error {
 	return fmt.Errorf("the repository %s: %w", r.name, withoutPath(err))

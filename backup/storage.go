@@ -17,6 +17,8 @@ type storage interface {
 	// List returns the names of the files and folders in a folder, without the folder's own name. A folder that does not
 	// exist is empty, but without the repository itself List fails.
 	List(ctx context.Context, folder string) ([]string, error)
+	// ListAfter is List, but may leave out the names up to after.
+	ListAfter(ctx context.Context, folder, after string) ([]string, error)
 	// Remove removes files. It returns when that is durable. Files that do not exist count as removed.
 	Remove(ctx context.Context, names []string) error
 }

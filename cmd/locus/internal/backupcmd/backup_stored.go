@@ -91,6 +91,9 @@ func printBackups(env *cli.Env, all []backup.Info, intervals []backup.Interval) 
 		} else if len(in.Excluded) > 0 {
 			what += " but " + strings.Join(in.Excluded, ", ")
 		}
+		if i := slices.IndexFunc(all, func(i backup.Info) bool { return i.Timestamp == in.From && len(i.Dropped) > 0 }); i >= 0 {
+			what += " (without " + strings.Join(all[i].Dropped, ", ") + ", dropped during the first full backup)"
+		}
 		if err == nil {
 			_, err = fmt.Fprintf(env.Out, "restorable: %s, %s of cluster %s\n", in, what, in.Cluster)
 		}

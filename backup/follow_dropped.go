@@ -1,0 +1,50 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/feedread"
+	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/rawclient"
+)
+
+// pollDropped returns the keyspaces of the selection that were dropped after the last segment, and that the cluster has kept.
+func (f *follower) pollDropped(ctx context.Context) (dropped []loggedKeyspace, err error) {
+	after := f.last.name.end.at
+	err = rawclient.EachDropped(ctx, f.db, func(info any, namedAt, droppedAt uint64) {
+		found := newKeyspace(info.(client.KeyspaceInfo))
+		k, known := f.definitions.keyspace(found.ID) // with the protection that a table loses just before its drop
+		if !known {
+			k = loggedKeyspace{keyspace: found, Since: max(after, client.Timestamp(namedAt))}
+		}
+		if k.Until = client.Timestamp(droppedAt); k.Until > max(after, k.Since) && f.mayHave([]string{k.Name}) {
+			dropped = append(dropped, k)
+		}
+	})
+	return dropped, err
+}
+
+// readDropped calls read for the dropped keyspaces of d, and removes those that the cluster does not serve. They must not
+// stop the backup of the others, because a drop is also the way to get rid of ranges that are lost.
+func (f *follower) readDropped(ctx context.Context, d *definitions, read func(context.Context, *loggedKeyspace) error) error {
+	all, saved := d.Dropped, make([]bool, len(d.Dropped))
+	err := parallel.Limited(ctx, len(all), smallAtOnce, func(ctx context.Context, i int) error {
+		err := read(ctx, &all[i])
+		if feedread.Passing(err) || errors.As(err, new(*client.KeyspaceNotFoundError)) || errors.As(err, new(*client.TimestampUnavailableError)) {
+			f.notes.tell(fmt.Sprintf("the last changes of the dropped keyspace %q can't be saved: %s", all[i].Name, plain(err)))
+			return ctx.Err()
+		}
+		saved[i] = err == nil
+		return err
+	})
+	d.Dropped = nil
+	for i, k := range all {
+		if saved[i] {
+			d.Dropped = append(d.Dropped, k)
+		}
+	}
+	return err
+}
