@@ -1,0 +1,296 @@
+package tablemodel
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// row is a record. Its values are of the type raw, or rows.
+type row map[string]any
+
+// member returns the name under which a row has a declared field. The generator spells names in lower or upper case.
+func (r row) member(name string) string {
+	for _, spelling := range []string{name, strings.ToLower(name), strings.ToUpper(name)} {
+		if r[spelling] != nil {
+			return spelling
+		}
+	}
+	return name
+}
+
+type field struct {
+	name     string
+	kind     *fieldType // nil for id, whose values are their own ranks
+	optional string     // "", "?" or "??"
+}
+
+var id = field{name: "id"}
+
+func (f field) MarshalText() ([]byte, error) {
+	if f == id {
+		return []byte("id:integer"), nil
+	}
+	return []byte(f.name + ":" + f.kind.name + f.optional), nil
+}
+
+func (f field) rank(value raw) int {
+	if f == id && string(value) != "null" {
+		n, err := strconv.Atoi(string(value))
+		check(err)
+		return n
+	}
+	return f.kind.rank(value)
+}
+
+// in returns the field's value, and whether the object around it is missing.
+func (f field) in(r row) (value raw, orphan bool) {
+	name := f.name
+	if parent, child, nested := strings.Cut(name, "."); nested {
+		r, _ = r[parent].(row)
+		name = child
+	}
+	value, _ = r[r.member(name)].(raw)
+	return value, r == nil
+}
+
+// of returns the rank that a query sees.
+func (f field) of(r row) int {
+	value, _ := f.in(r)
+	return f.rank(value)
+}
+
+// indexed returns the rank under which an index lists a row.
+func (f field) indexed(r row) int {
+	if _, orphan := f.in(r); f.of(r) == null && (f.optional == "" || f.optional == "??" && !orphan) {
+		return f.kind.zero
+	}
+	return f.of(r)
+}
+
+type index struct {
+	Name   string  `json:"name"`
+	Fields []field `json:"fields"`
+	Unique bool    `json:"unique"`
+	Sparse bool    `json:"sparse"`
+}
+
+func (x index) of(r row) []int { return convert(x.Fields, func(f field) int { return f.indexed(r) }) }
+
+func (x index) ranks(values []raw) (ranks []int) {
+	for i, value := range values {
+		ranks = append(ranks, x.Fields[i].rank(value))
+	}
+	return ranks
+}
+
+// omits reports whether the index leaves out the rows with these first values.
+func (x index) omits(ranks []int) bool {
+	for i, rank := range ranks {
+		if f := x.Fields[i]; x.Sparse && (rank == null || f != id && f.optional != "?" && rank == f.kind.zero) {
+			return true
+		}
+	}
+	return false
+}
+
+// refuses returns the reason why a row cannot be in the index beside others, or nil.
+func (x index) refuses(r row, others []row) any {
+	own := x.of(r)
+	if slices.Contains(own, invalid) {
+		return refused("invalid")
+	}
+	if x.Unique && !x.omits(own) && slices.ContainsFunc(others, func(o row) bool { return slices.Equal(x.of(o), own) }) {
+		return refused("duplicate")
+	}
+	return nil
+}
+
+func refused(code string) any { return map[string]string{"refused": code} }
+
+type definition struct {
+	Key     []field `json:"key"`
+	Indexes []index `json:"indexes"`
+}
+
+// model is a table. Its rows are in the order of their keys, and are replaced instead of changed.
+type model struct {
+	definition
+	rows []row
+}
+
+func (m *model) index(name string) index {
+	if i := slices.IndexFunc(m.Indexes, func(x index) bool { return x.Name == name }); i >= 0 {
+		return m.Indexes[i]
+	}
+	return index{Fields: m.Key}
+}
+
+func (m *model) find(key []int) (int, bool) {
+	return slices.BinarySearchFunc(m.rows, key, func(r row, key []int) int { return slices.Compare(m.index("").of(r), key) })
+}
+
+// apply returns the result of an operation.
+func (m *model) apply(o op) any {
+	switch o.Op {
+	case "define":
+		return m.define(*o.Definition)
+	case "insert", "put":
+		return m.write(o.Op, o.Record)
+	case "scan":
+		return m.scan(o)
+	case "query":
+		return o.Query.answer(m.rows)
+	case "get":
+		found := m.scan(op{Selection: &selection{Index: o.Index, Equal: o.Key}})
+		if rows, ok := found.([]any); ok {
+			return append(rows, nil)[0]
+		}
+		return found
+	}
+	i, found := m.find(m.index("").ranks(o.Key))
+	switch {
+	case o.Op == "delete" && found:
+		m.rows = slices.Delete(m.rows, i, i+1)
+	case o.Op == "rewrite" && found:
+		m.rows[i] = patched(m.rows[i], row{"rewritten": raw("true")})
+	case o.Op == "update" && found:
+		if refusal := m.write("put", patched(m.rows[i], o.Set)); refusal != nil {
+			return refusal
+		}
+		return m.rows[i]
+	case o.Op == "update":
+		return refused("record_not_found")
+	}
+	return found
+}
+
+// define creates the table, or adds the last index.
+func (m *model) define(d definition) any {
+	for i, r := range m.rows {
+		added := d.Indexes[len(d.Indexes)-1]
+		if slices.Contains(added.of(r), invalid) {
+			return refused("bad_record")
+		}
+		if refusal := added.refuses(r, m.rows[:i]); refusal != nil {
+			return refusal
+		}
+	}
+	m.definition = d
+	return nil
+}
+
+func (m *model) write(verb string, r row) any {
+	i, found := m.find(m.index("").of(r))
+	others := slices.Clone(m.rows)
+	if found && verb == "insert" {
+		return refused("duplicate")
+	} else if found {
+		others = slices.Delete(others, i, i+1)
+	}
+	for _, rivals := range [][]row{nil, others} { // types are checked first
+		for _, x := range m.Indexes {
+			if refusal := x.refuses(r, rivals); refusal != nil {
+				return refusal
+			}
+		}
+	}
+	m.rows = slices.Insert(others, i, r)
+	return nil
+}
+
+func patched(old, patch row) row {
+	r := row{}
+	maps.Copy(r, old)
+	for name, change := range patch {
+		name = r.member(name)
+		if nested, ok := change.(row); ok {
+			inner, _ := r[name].(row)
+			r[name] = patched(inner, nested)
+		} else if r[name] = change; string(change.(raw)) == "null" {
+			delete(r, name)
+		}
+	}
+	return r
+}
+
+// scan returns each row, followed by the results of the operations that the loop runs for it.
+func (m *model) scan(o op) any {
+	s := o.Selection
+	x := m.index(s.Index)
+	equal := x.ranks(s.Equal)
+	if x.omits(equal) {
+		return refused("invalid")
+	}
+	rows := slices.DeleteFunc(slices.Clone(m.rows), func(r row) bool {
+		for operator, bound := range map[string]raw{">=": s.From, ">": s.After, "<=": s.Through, "<": s.Before} {
+			if bound != nil && !(condition{x.Fields[len(equal)], operator, []raw{bound}}).holds(r) {
+				return true
+			}
+		}
+		return x.omits(x.of(r)) || !slices.Equal(x.of(r)[:len(equal)], equal)
+	})
+	slices.SortStableFunc(rows, func(a, b row) int { return slices.Compare(x.of(a), x.of(b)) })
+	if s.Reverse {
+		slices.Reverse(rows)
+	}
+	results := []any{}
+	for i, r := range rows {
+		if results = append(results, r); i < len(o.Loop) {
+			results = append(results, m.apply(o.Loop[i]))
+		}
+	}
+	return results
+}
+
+// condition is a term of a query's condition.
+type condition struct {
+	field    field
+	operator string
+	values   []raw
+}
+
+func (c condition) String() string {
+	values := strings.Join(convert(c.values, func(v raw) string { return string(v) }), ", ")
+	if c.operator == "in" {
+		values = "[" + values + "]"
+	}
+	return c.field.name + " " + c.operator + " " + values
+}
+
+func (c condition) holds(r row) bool {
+	have := c.field.of(r)
+	if c.operator == "== null" || have == null {
+		return c.operator == "== null" && have == null
+	}
+	want := convert(c.values, c.field.rank)
+	return map[string]bool{
+		"==": have == want[0], "!=": have != want[0], "<": have < want[0], "<=": have <= want[0], ">": have > want[0], ">=": have >= want[0],
+		"in": slices.Contains(want, have),
+	}[c.operator]
+}
+
+// answer returns the rows of a query, with ranks for values.
+func (q *query) answer(rows []row) [][]int {
+	answer, counts := [][]int{}, make(map[int]int)
+	for _, r := range rows {
+		if !slices.ContainsFunc(q.conditions, func(c condition) bool { return !c.holds(r) }) {
+			answer = append(answer, []int{q.field.of(r), id.of(r)})
+			counts[q.field.of(r)]++
+		}
+	}
+	values := slices.Sorted(maps.Keys(counts))
+	switch {
+	case q.GroupBy != nil:
+		answer = convert(values, func(v int) []int { return []int{v, counts[v]} })
+	case q.Aggregates != nil:
+		values = slices.DeleteFunc(values, func(v int) bool { return v == null })
+		if len(values) == 0 {
+			return [][]int{{null, null, 0, 0}}
+		}
+		return [][]int{{values[0], slices.Max(values), len(values), len(answer) - counts[null]}}
+	}
+	slices.SortFunc(answer, func(a, b []int) int { return slices.Compare(b, a) })
+	return answer
+}
