@@ -172,10 +172,12 @@ func (t *Table) KeyOf(s Spec, key []any) ([]byte, error) {
 
 // KeyOfRow is KeyOf for the primary key in a row.
 func (t *Table) KeyOfRow(s Spec, r *Row) ([]byte, error) {
-	packed, _, err := t.pack(r, s.Key, false)
-	if err == nil && t.view == nil {
-		err = scope{Table: t, definition: &definition{spec: s}}.checkGiven(r)
+	if t.view == nil {
+		if err := (scope{Table: t, definition: &definition{spec: s}}).checkGiven(r); err != nil {
+			return nil, t.Errorf(ErrInvalid, "%w", err)
+		}
 	}
+	packed, _, err := t.pack(r, s.Key, false)
 	if err != nil {
 		return nil, t.Errorf(ErrInvalid, "%w", err)
 	}

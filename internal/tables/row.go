@@ -206,19 +206,24 @@ func (t *Table) NewRow(record []byte) (*Row, error) {
 }
 
 // checkGiven refuses the records of a caller without a view that would be stored under keys which it does not expect.
-// It can reorder the members of the record.
+// It rewrites a record where encoding/json would otherwise read other values than the indexes, or none.
 func (s scope) checkGiven(r *Row) error {
 	check := func(fields []Field, required bool) error {
 		for _, f := range fields {
-			switch at, _ := lookup(r.JSON, f.Name); { // entriesOf reports the errors
-			case at.ambiguous:
+			at, _ := lookup(r.JSON, f.Name) // entriesOf reports the errors
+			if required && at.raw == nil && f.Missing == Zero {
+				return fmt.Errorf("the record lacks the key field %q", f.Name)
+			}
+			if whole := f.withoutFraction(at.raw); len(whole) < len(at.raw) {
+				start := cap(r.JSON) - cap(at.raw)
+				r.JSON = slices.Concat(r.JSON[:start], whole, r.JSON[start+len(at.raw):])
+			}
+			if at.ambiguous {
 				settled := f.settle(r.JSON)
 				if settled == nil {
 					return fmt.Errorf("the record has the field %q twice, if case is ignored", f.Name)
 				}
 				r.JSON = settled
-			case required && at.raw == nil && f.Missing == Zero:
-				return fmt.Errorf("the record lacks the key field %q", f.Name)
 			}
 		}
 		return nil

@@ -196,6 +196,15 @@ func parseUUID(s string) any {
 	return tuple.UUID(b)
 }
 
+// withoutFraction turns 7.0 into 7 for an integer field, because Python and pandas write whole floats in that way. It
+// leaves other values as they are, and also numbers with more digits than a float keeps.
+func (f Field) withoutFraction(raw []byte) []byte {
+	if whole, ok := bytes.CutSuffix(raw, []byte(".0")); ok && f.Type == "integer" && len(whole) <= 15 {
+		return whole
+	}
+	return raw
+}
+
 // clip shortens a value for an error.
 func clip(raw []byte) string {
 	if len(raw) > 64 {
@@ -217,7 +226,7 @@ func (f Field) convert(value any) (any, error) {
 	case err != nil:
 		return nil, fmt.Errorf("the field %q: %w", f.Name, err)
 	case string(raw) != "null":
-		return f.decode(raw)
+		return f.decode(f.withoutFraction(raw))
 	case f.Missing == Zero:
 		return nil, fmt.Errorf("the field %q cannot be null", f.Name)
 	}

@@ -3,7 +3,7 @@ import type { TLSSocket } from "node:tls";
 import type { Endpoint } from "./config.js";
 import { type ErrorBody, errorOf, type LocusError, warn } from "./errors.js";
 import { parseJSON } from "./json.js";
-import type { Retry } from "./retry.js";
+import { maxWait, type Retry } from "./retry.js";
 import { after, onAbort } from "./waiting.js";
 
 export interface Request {
@@ -120,7 +120,9 @@ export class Attempt {
     const expire = () => this.#interrupt(errorOf({ code: "timeout", message: `${origin} did not answer in time` }));
     const patience = this.request.slow ? Infinity : (this.request.wait ?? 0);
     const timer = after(Math.min(silence + patience, this.retry.left), expire);
-    const stopChecks = patience > silence ? checkHealth(this.node, silence, expire) : undefined;
+    // The checks must be able to find a frozen node before the attempt is replaced.
+    const period = this.#replacement ? Math.min(silence, maxWait / 5) : silence;
+    const stopChecks = patience > period ? checkHealth(this.node, period, expire) : undefined;
     try {
       return await new Promise<T>((resolve, reject) => {
         this.#failStep = reject;

@@ -1,3 +1,4 @@
+import { warn } from "./errors.js";
 import type { Transport } from "./transport.js";
 import { type Fields, fields, type Partition, type ReadOptions, segment, type Span, type Timestamp } from "./wire.js";
 
@@ -63,6 +64,13 @@ export async function query<Row>(transport: Transport, source: string, options: 
   type Response = Omit<QueryResult<unknown[]>, "columns"> & { columns: { name: string }[] };
   const body = fields({ ...options, joins: options.joins?.map(fields) });
   const result = await transport.json<Response>({ path: `/v1/query/${segment(source)}`, slow: true }, body, options);
+  for (const { field, nearest } of result.missing ?? []) {
+    warn(`no record has the field ${field}${nearest ? `; did you mean ${nearest}?` : ""}`);
+  }
+  for (const { expression, records, reason = "a value has the wrong type" } of result.skipped ?? []) {
+    warn(`${expression} skipped ${records} of the records: ${reason}`);
+  }
+  result.notes?.forEach(warn);
   const columns = result.columns.map((column) => column.name);
   const rows = result.rows.map((cells) => Object.fromEntries(columns.map((name, i) => [name, cells[i]])) as Row);
   return { ...result, columns, rows };

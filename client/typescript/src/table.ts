@@ -149,11 +149,12 @@ export class Table<T = Fields> extends Records<T, RequestOptions, WriteOptions> 
     this.#path = `/v1/tables/${segment(name)}`;
   }
 
-  /** Yields the records of all pages, as of one timestamp. With a null in `equal`, each page has its own timestamp. */
+  /** Yields the records of all pages, as of one timestamp. */
   override scan(options: RequestOptions & Selection = {}): AsyncGenerator<T, void, undefined> {
     const { equal = [], from, through, after, before, ...rest } = options;
-    if (valuesOf(equal).includes(null)) return super.scan(options); // A URL cannot tell null from "null".
-    const fixed = valuesOf(equal).map((value) => parameter("equal", value));
+    const fixed = valuesOf(equal).includes(null) // The parameter equal cannot tell null from "null".
+      ? [parameter("equal_json", stringifyJSON(valuesOf(equal)))]
+      : valuesOf(equal).map((value) => parameter("equal", value));
     const bounds = Object.entries({ from, through, after, before }).map((bound) => parameter(...bound));
     let time: Fields = { snapshot: true };
     return pages(options, 500, async (page) => {

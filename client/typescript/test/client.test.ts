@@ -201,6 +201,7 @@ test("a node's warning reaches the program", async (t) => {
   const warn = t.mock.method(process, "emitWarning", () => {});
   const url = await serve(t, (path, _, response) => {
     if (path.includes("tables")) return '{"warnings":["index"]}';
+    if (path.includes("query")) return '{"columns":[],"rows":[],"missing":[{"field":"x"}],"notes":["note"]}';
     response.setHeader("locus-warning", "early");
     return response.req.headers["locus-late-warnings"] ? "1\n#late\n" : "1";
   });
@@ -208,7 +209,9 @@ test("a node's warning reaches the program", async (t) => {
   await db.table("t").create({ key: ["id:integer"] });
   await db.run("f", null, { keyspace: "k" });
   for await (const output of db.map("f", null, { keyspace: "k" })) assert.equal(output, 1);
-  assert.deepEqual(warn.mock.calls.map((call) => call.arguments[0]), ["index", "early", "early", "late"]);
+  await db.keyspace().query({ select: ["x"] });
+  const want = ["index", "early", "early", "late", "no record has the field x", "note"];
+  assert.deepEqual(warn.mock.calls.map((call) => call.arguments[0]), want);
 });
 
 test("calls and watches round no number", async (t) => {

@@ -242,6 +242,13 @@ func selectionOf(p *parameters) tables.Query {
 		Equal: p.all("equal"), From: bound("from"), After: bound("after"), Through: bound("through"), Before: bound("before"),
 		Reverse: p.flag("reverse"), Limit: p.count("limit"),
 	}
+	if text, given := p.text("equal_json"); given {
+		var values []json.RawMessage
+		if json.Unmarshal([]byte(text), &values) != nil || q.Equal != nil {
+			p.fail("equal_json must be a JSON array, and cannot be combined with equal")
+		}
+		q.Equal = convert(values, func(value json.RawMessage) any { return value })
+	}
 	q.Index, _ = p.text("index")
 	q.Cursor, _ = p.text("cursor")
 	return q

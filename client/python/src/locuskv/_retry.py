@@ -146,8 +146,8 @@ class Attempts:
         self._began = now()
         left = max(self.deadline - self._began, 0.001)
         node = min(self._limit, left)
-        if self._replace_after() > 0:
-            return Limits(node, self._replace_after())
+        if self._replace_after() > 0:  # The health checks must be able to find a frozen node before that.
+            return Limits(min(node, MAX_WAIT / 5), self._replace_after())
         return Limits(node, left if self._request.slow else node + min(self._request.wait, MAX_WAIT))
 
     def pause_after(self, url: str, failure: Failure) -> float:

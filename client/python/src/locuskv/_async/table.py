@@ -67,7 +67,7 @@ class AsyncRecords(ABC, Generic[R]):
         """Yields records in the order of the primary key or of an `index`.
 
         `equal` fixes the first fields. The next field can have the inclusive bounds `start` and `through`, or the
-        exclusive bounds `after` and `before`. All pages are read at one timestamp, unless `equal` contains None.
+        exclusive bounds `after` and `before`. All pages are read at one timestamp.
         In a transaction, the scan sees the writes before its loop, and none of those in it.
         """
         fields = _fields_of(selection) | {"limit": _SCAN_PAGE}
@@ -121,8 +121,8 @@ class AsyncTable(AsyncSource, AsyncRecords[R]):
         await self._transport.define("DELETE", wire.path("tables", self.name))
 
     async def _list(self, fields: Fields) -> Any:
-        if any(map(is_null, fields.get("equal", ()))):  # A URL cannot tell null from the string "null".
-            return await super()._list(fields)
+        if any(map(is_null, fields.get("equal", ()))):  # The parameter equal cannot tell null from "null".
+            fields = fields | {"equal": [], "equal_json": wire.dumps(fields["equal"]).decode()}
         params = fields if "cursor" in fields else fields | {"snapshot": True}  # Only a scan begins without this field.
         reply = await self._transport.send(Request("GET", wire.path("tables", self.name, "records"), params))
         return reply.json() | {"at": reply.headers.get("Locus-Timestamp", fields.get("at"))}
