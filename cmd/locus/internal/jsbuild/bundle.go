@@ -1,6 +1,7 @@
 package jsbuild
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -22,6 +24,9 @@ const (
 	// sdkPrefix begins esbuild's names for the files that are not the user's.
 	sdkPrefix = sdkSpace + ":"
 	sdkSpace  = "locus"
+
+	importHooks = `import {register} from "` + sdkPackage + `/runtime/hooks.js";`
+	installURL  = `self.URL = require("core-js-pure/web/url"); self.URLSearchParams = require("core-js-pure/web/url-search-params");`
 )
 
 // script is a project as one file of JavaScript.
@@ -34,17 +39,28 @@ type script struct {
 func bundle(entry string, log io.Writer) (*script, error) {
 	project := projectOf(entry)
 	quoted, _ := json.Marshal(entry) // a string can always be encoded
-	built := esbuild.Build(esbuild.BuildOptions{
+	options := esbuild.BuildOptions{
 		Stdin: &esbuild.StdinOptions{
-			Contents:   fmt.Sprintf(`import {register} from "%s/runtime/hooks.js"; import * as all from %s; register(all);`, sdkPackage, quoted),
+			Contents:   fmt.Sprintf(importHooks+`import * as all from %s; register(all);`, quoted),
 			ResolveDir: project, Sourcefile: sdkPrefix + "start",
 		},
 		AbsWorkingDir: project, Outfile: "bundle.js", Bundle: true, Metafile: true, Format: esbuild.FormatIIFE, Target: esbuild.ES2024,
 		// The variants of libraries for browsers need nothing from Node.js.
 		Platform: esbuild.PlatformBrowser, Define: map[string]string{"process.env.NODE_ENV": `"production"`},
 		Sourcemap: esbuild.SourceMapExternal, SourcesContent: esbuild.SourcesContentExclude, LegalComments: esbuild.LegalCommentsNone,
-		Plugins: []esbuild.Plugin{{Name: sdkSpace, Setup: provideSDK}, {Name: "json", Setup: parseJSONFiles}, {Name: "sources", Setup: preferSources}},
-	})
+		KeepNames: true, // bundling renames classes that refer to themselves, and names that occur in several files
+		Plugins:   []esbuild.Plugin{{Name: sdkSpace, Setup: provideSDK}, {Name: "json", Setup: parseJSONFiles}, {Name: "sources", Setup: preferSources}},
+	}
+	built := esbuild.Build(options)
+	if len(built.Errors) == 0 && usesURL(options) {
+		options.Stdin.Contents = fmt.Sprintf(importHooks+installURL+`register(require(%s));`, quoted)
+		if withURL := esbuild.Build(options); len(withURL.Errors) == 0 {
+			built = withURL
+		} else {
+			fmt.Fprintln(log, `warning: the code or a library refers to URL or URLSearchParams, which need "npm install core-js-pure"; `+
+				"without it, validators such as z.url() reject every value")
+		}
+	}
 	if len(built.Errors) > 0 {
 		return nil, errors.New(strings.Join(describe(built.Errors), "\n"))
 	}
@@ -70,6 +86,18 @@ func bundle(entry string, log io.Writer) (*script, error) {
 	return s, err
 }
 
+// usesURL reports whether a bundle refers to the global URL or URLSearchParams. Other bundles go without them, because each
+// call copies the heap.
+func usesURL(o esbuild.BuildOptions) bool {
+	const mark = "globalThis.URL"
+	o.Define, o.Sourcemap = map[string]string{"URL": mark, "URLSearchParams": mark}, esbuild.SourceMapNone
+	return slices.ContainsFunc(esbuild.Build(o).OutputFiles, func(f esbuild.OutputFile) bool { return bytes.Contains(f.Contents, []byte(mark)) })
+}
+
+// localClosure matches the SDK's local arrow functions. KeepNames would spend 6,000 fuel each time that one is created, but
+// it skips those in a conditional expression.
+var localClosure = regexp.MustCompile(`(?m)^( +const \w+ = )(\(.*=>)`)
+
 // provideSDK bundles the SDK of this binary instead of the project's copy, because it must fit the adapter.
 func provideSDK(b esbuild.PluginBuild) {
 	found := func(file string) (esbuild.OnResolveResult, error) {
@@ -86,6 +114,7 @@ func provideSDK(b esbuild.PluginBuild) {
 	})
 	b.OnLoad(esbuild.OnLoadOptions{Filter: ".", Namespace: sdkSpace}, func(a esbuild.OnLoadArgs) (esbuild.OnLoadResult, error) {
 		text, err := fs.ReadFile(udf.GuestSources(), path.Join("guest/typescript", a.Path))
+		text = localClosure.ReplaceAll(text, []byte("$1 false ? 0 : $2"))
 		return esbuild.OnLoadResult{Contents: new(string(text)), Loader: esbuild.LoaderTS}, err
 	})
 }

@@ -2,10 +2,13 @@
 
 import { Format, host } from "../host.js";
 import { formatUUID } from "../tuple.js";
+import { localeCompare } from "./collation.js";
+import { installDate } from "./dates.js";
 import { show } from "./report.js";
 import { deserialize, serialize } from "./values.js";
 
 let building = true;
+const { now } = Date;
 
 const bytesOf = (data: ArrayBuffer | ArrayBufferView): Uint8Array =>
   ArrayBuffer.isView(data) ? new Uint8Array(data.buffer, data.byteOffset, data.byteLength) : new Uint8Array(data);
@@ -57,13 +60,18 @@ function installRandom(): void {
   };
 }
 
-/** The engine would ignore a locale or a time zone, which a method takes after its first `own` arguments. */
-function refuseLocales(prototype: object, own: number, ...names: string[]): void {
+function checkedNow(): number {
+  if (building) host.log("warning: the top level reads the clock, but it runs once, in the build, where the time is 0");
+  return now();
+}
+
+/** The engine would ignore a locale or a time zone. */
+function refuseLocales(prototype: object, ...names: string[]): void {
   const methods = prototype as Record<string, (...values: unknown[]) => unknown>;
   for (const name of names) {
     const method = methods[name]!;
     methods[name] = function (...values) {
-      if (values[own] ?? values[own + 1]) throw new RangeError(`${name} takes no locale or options, because functions have no Intl`);
+      if (values[0] ?? values[1]) throw new RangeError(`${name} takes no locale or options, because functions have no Intl`);
       return method.apply(this, values);
     };
   }
@@ -81,11 +89,14 @@ export function installGlobals(): void {
   });
   Object.assign(Error, { stackTraceLimit: 24 }); // enough to reach the function from inside most libraries
   installRandom();
-  refuseLocales(Date.prototype, 0, "toLocaleString", "toLocaleDateString", "toLocaleTimeString");
-  refuseLocales(Number.prototype, 0, "toLocaleString");
-  refuseLocales(String.prototype, 1, "localeCompare");
+  installDate(checkedNow);
+  Date.now = checkedNow;
+  String.prototype.localeCompare = localeCompare;
+  refuseLocales(Date.prototype, "toLocaleString", "toLocaleDateString", "toLocaleTimeString");
+  refuseLocales(Number.prototype, "toLocaleString");
 }
 
 export function endBuild(): void {
   building = false;
+  if (Date.now === checkedNow) Date.now = now;
 }

@@ -59,8 +59,9 @@ export function show(value: unknown): string {
 }
 
 const hints: [RegExp, string][] = [
-  [/^(fetch|setTimeout|setInterval|process|require|Buffer|URL|URLSearchParams|Intl|Temporal) is not defined/,
-    "functions have no network, timers, URL, Intl, Temporal or modules of Node.js"],
+  [/^(fetch|setTimeout|setInterval|process|require|Buffer|Intl|Temporal) is not defined/,
+    "functions have no network, timers, Intl, Temporal or modules of Node.js"],
+  [/^URL(SearchParams)? is not defined/, 'run "npm install core-js-pure", and build again'],
   [/convert .*bigint|bigint .*number/i, "an integer beyond 2^53 is read as a bigint, so convert with BigInt() or Number()"],
   [/the value is not JSON/, "other values can be read as text or bytes"],
 ];
