@@ -101,7 +101,7 @@ func NewFunc[In, Out any](name string, opts ...FuncOption) Func[In, Out] {
 	return Func[In, Out]{name, funcOptionsOf(opts)}
 }
 
-// CallOption is an option of Func.Call and Func.Do: DryRun, Optimistic or WithRequestID. Func.Later also takes Delay.
+// CallOption is an option of Func.Call and Func.Do: DryRun, Optimistic, WithRequestID or OnWarning. Func.Later also takes Delay.
 type CallOption interface{ applyCall(*callOptions) }
 
 type callOptionFunc func(*callOptions)
@@ -112,6 +112,7 @@ type callOptions struct {
 	dryRun, optimistic bool
 	id                 *RequestID
 	delay              time.Duration
+	warn               OnWarning
 }
 
 func callOptionsOf(opts []CallOption) callOptions { return *applyAll(opts, CallOption.applyCall) }
@@ -199,6 +200,9 @@ func (f Func[In, Out]) Do(ctx context.Context, t Target, in In, opts ...CallOpti
 		return zero, err
 	}
 	c := resp.GetCall()
+	if warnings := c.GetWarnings(); warnings != nil {
+		callOptionsOf(opts).warn.report(f.name, warnings)
+	}
 	r := Result[Out]{Timestamp: Timestamp(resp.Timestamp), Fuel: c.GetFuel(), Version: c.GetVersion(), Writes: writes}
 	r.addEffects(c.GetEffects())
 	r.Value, err = decode[Out](f.o.codec, c.GetResult())

@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/traceparent"
+	"github.com/locuskv/locus/internal/warning"
 )
 
 // RangeFunc is a handle to a registered function that works on all records of a span, on the nodes that hold them,
@@ -37,7 +38,7 @@ func NewRangeFunc[In, Out any](name string, opts ...FuncOption) RangeFunc[In, Ou
 }
 
 // RunOption is an option of RangeFunc.Run, Do and Stream, and of DB.Query, DB.Select and DB.QueryRows: AtTimestamp, Hold,
-// OnProgress, KeyOrder, OnContinuation, Continue, Explain or OnSummary.
+// OnProgress, KeyOrder, OnContinuation, Continue, Explain, OnSummary or OnWarning.
 type RunOption interface{ applyRun(*runOptions) }
 
 type runOptionFunc func(*runOptions)
@@ -55,6 +56,15 @@ type runOptions struct {
 	plan           func(Plan)
 	account        func([]RangeAccount)
 	summary        summaryOption
+	warn           OnWarning
+	warned         []string
+}
+
+// warnOnce reports the warnings that earlier responses of the run did not have.
+func (o *runOptions) warnOnce(function string, warnings []string) {
+	before := len(o.warned)
+	o.warned = warning.Merge(o.warned, warnings...)
+	o.warn.report(function, o.warned[before:])
 }
 
 func (t TimestampOption) applyRun(o *runOptions) { o.at = t.at }
@@ -271,6 +281,7 @@ func withCallbacks(req *locuspb.RunRequest, o runOptions, take func(*locuspb.Run
 		if p := m.Progress; p != nil && o.progress != nil {
 			o.progress(Progress{p.RangesDone, p.RangesTotal, p.Records, p.Bytes, p.Fuel})
 		}
+		o.warnOnce(req.Function, m.Warnings)
 		if !take(m) {
 			return false
 		}

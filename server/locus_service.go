@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/warning"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/internal/activity"
@@ -88,6 +89,7 @@ func (s *locusService) run(req *locuspb.RunRequest, stream grpc.ServerStreamingS
 			if m.Done { // a caller that has its result may read the counters at once
 				r.Count(nil)
 			}
+			m.Warnings = warning.Merge(r.Warnings, m.Warnings...)
 			return send(m)
 		})
 		if r != nil {

@@ -2180,6 +2180,7 @@ type CallResponse struct {
 	Writes        []*Mutation            `protobuf:"bytes,4,rep,name=writes,proto3" json:"writes,omitempty"`        // dry_run: what the call would write: the last write to each key, sorted by key
 	Conflicts     uint32                 `protobuf:"varint,5,opt,name=conflicts,proto3" json:"conflicts,omitempty"` // of a procedure: the number of runs that were repeated
 	Effects       []*Effect              `protobuf:"bytes,20,rep,name=effects,proto3" json:"effects,omitempty"`     // dry_run of a procedure: its writes, sorted by keyspace and key, and then its messages
+	Warnings      []string               `protobuf:"bytes,21,rep,name=warnings,proto3" json:"warnings,omitempty"`   // reasons to doubt the result
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2252,6 +2253,13 @@ func (x *CallResponse) GetConflicts() uint32 {
 func (x *CallResponse) GetEffects() []*Effect {
 	if x != nil {
 		return x.Effects
+	}
+	return nil
+}
+
+func (x *CallResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -3394,7 +3402,8 @@ type RunResponse struct {
 	Account      []*RangeAccount        `protobuf:"bytes,13,rep,name=account,proto3" json:"account,omitempty"`           // explain, with done
 	// restricted: the caller may not read the span, so `covered`, `continuation` and the counts of records are left out.
 	// A stream that has sent outputs can't be resumed.
-	Restricted    bool `protobuf:"varint,14,opt,name=restricted,proto3" json:"restricted,omitempty"`
+	Restricted    bool     `protobuf:"varint,14,opt,name=restricted,proto3" json:"restricted,omitempty"`
+	Warnings      []string `protobuf:"bytes,15,rep,name=warnings,proto3" json:"warnings,omitempty"` // all reasons to doubt the result that are known so far
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3525,6 +3534,13 @@ func (x *RunResponse) GetRestricted() bool {
 		return x.Restricted
 	}
 	return false
+}
+
+func (x *RunResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // Plan describes the work of a run before it begins.
@@ -7594,14 +7610,15 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"restricted\x18\n" +
 	" \x01(\bR\n" +
 	"restricted\x12\x16\n" +
-	"\x06caller\x18\x14 \x01(\tR\x06caller\"\xca\x01\n" +
+	"\x06caller\x18\x14 \x01(\tR\x06caller\"\xe6\x01\n" +
 	"\fCallResponse\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\fR\x06result\x12\x12\n" +
 	"\x04fuel\x18\x02 \x01(\x04R\x04fuel\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\rR\aversion\x12*\n" +
 	"\x06writes\x18\x04 \x03(\v2\x12.locus.v1.MutationR\x06writes\x12\x1c\n" +
 	"\tconflicts\x18\x05 \x01(\rR\tconflicts\x12*\n" +
-	"\aeffects\x18\x14 \x03(\v2\x10.locus.v1.EffectR\aeffects\"{\n" +
+	"\aeffects\x18\x14 \x03(\v2\x10.locus.v1.EffectR\aeffects\x12\x1a\n" +
+	"\bwarnings\x18\x15 \x03(\tR\bwarnings\"{\n" +
 	"\x06Effect\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12(\n" +
 	"\x05write\x18\x02 \x01(\v2\x12.locus.v1.MutationR\x05write\x12+\n" +
@@ -7703,7 +7720,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\fcontinuation\x18\f \x01(\fR\fcontinuation\x12\x18\n" +
 	"\aexplain\x18\r \x01(\bR\aexplain\x12\x16\n" +
 	"\x06newest\x18\x0e \x01(\bR\x06newest\x12 \n" +
-	"\vtraceparent\x18\x0f \x01(\tR\vtraceparentJ\x04\b\v\x10\f\"\xe0\x03\n" +
+	"\vtraceparent\x18\x0f \x01(\tR\vtraceparentJ\x04\b\v\x10\f\"\xfc\x03\n" +
 	"\vRunResponse\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12.\n" +
 	"\bprogress\x18\x02 \x01(\v2\x12.locus.v1.ProgressR\bprogress\x12\x16\n" +
@@ -7721,7 +7738,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\aaccount\x18\r \x03(\v2\x16.locus.v1.RangeAccountR\aaccount\x12\x1e\n" +
 	"\n" +
 	"restricted\x18\x0e \x01(\bR\n" +
-	"restricted\"\xfc\x01\n" +
+	"restricted\x12\x1a\n" +
+	"\bwarnings\x18\x0f \x03(\tR\bwarnings\"\xfc\x01\n" +
 	"\x04Plan\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12.\n" +
 	"\x06ranges\x18\x02 \x03(\v2\x16.locus.v1.PlannedRangeR\x06ranges\x12%\n" +

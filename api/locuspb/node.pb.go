@@ -2586,6 +2586,7 @@ type RunRangeResponse struct {
 	Remembered    uint64   `protobuf:"varint,11,opt,name=remembered,proto3" json:"remembered,omitempty"`                      // how many of the records did not have to be read, because the function's result was known
 	FromColumns   uint64   `protobuf:"varint,12,opt,name=from_columns,json=fromColumns,proto3" json:"from_columns,omitempty"` // how many of the records were read from cached columns
 	Decoded       uint64   `protobuf:"varint,13,opt,name=decoded,proto3" json:"decoded,omitempty"`                            // how many of the records had their fields decoded
+	Warnings      []string `protobuf:"bytes,14,rep,name=warnings,proto3" json:"warnings,omitempty"`                           // as in RunResponse, including those of cached results
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2709,6 +2710,13 @@ func (x *RunRangeResponse) GetDecoded() uint64 {
 		return x.Decoded
 	}
 	return 0
+}
+
+func (x *RunRangeResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type RunPartRequest struct {
@@ -3784,7 +3792,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"work_bytes\x18\f \x01(\x04R\tworkBytes\x12 \n" +
 	"\vtraceparent\x18\r \x01(\tR\vtraceparent\x12\x12\n" +
-	"\x04keys\x18\x14 \x03(\fR\x04keys\"\xfc\x02\n" +
+	"\x04keys\x18\x14 \x03(\fR\x04keys\"\x98\x03\n" +
 	"\x10RunRangeResponse\x12%\n" +
 	"\x05error\x18\x01 \x01(\v2\x0f.locus.v1.ErrorR\x05error\x12 \n" +
 	"\vaccumulator\x18\x02 \x01(\fR\vaccumulator\x12\x18\n" +
@@ -3801,7 +3809,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"remembered\x18\v \x01(\x04R\n" +
 	"remembered\x12!\n" +
 	"\ffrom_columns\x18\f \x01(\x04R\vfromColumns\x12\x18\n" +
-	"\adecoded\x18\r \x01(\x04R\adecoded\"c\n" +
+	"\adecoded\x18\r \x01(\x04R\adecoded\x12\x1a\n" +
+	"\bwarnings\x18\x0e \x03(\tR\bwarnings\"c\n" +
 	"\x0eRunPartRequest\x12\"\n" +
 	"\x04part\x18\x01 \x01(\v2\x0e.locus.v1.PartR\x04part\x12-\n" +
 	"\x04read\x18\x02 \x01(\v2\x19.locus.v1.RunRangeRequestR\x04read\"\xbd\x01\n" +

@@ -949,10 +949,11 @@ type RunState struct {
 	Codec          uint32                 `protobuf:"varint,5,opt,name=codec,proto3" json:"codec,omitempty"` // Codec of locus.proto
 	Stream         bool                   `protobuf:"varint,6,opt,name=stream,proto3" json:"stream,omitempty"`
 	KeyOrder       bool                   `protobuf:"varint,7,opt,name=key_order,json=keyOrder,proto3" json:"key_order,omitempty"`
-	Span           *Span                  `protobuf:"bytes,8,opt,name=span,proto3" json:"span,omitempty"`        // the span of the run
-	Expires        uint64                 `protobuf:"varint,9,opt,name=expires,proto3" json:"expires,omitempty"` // the hybrid timestamp from which on the token is refused
-	Done           []*RunPiece            `protobuf:"bytes,10,rep,name=done,proto3" json:"done,omitempty"`       // in key order and disjoint; the gaps between them are left to do
-	Fuel           uint64                 `protobuf:"varint,11,opt,name=fuel,proto3" json:"fuel,omitempty"`      // fuel that was used outside the pieces
+	Span           *Span                  `protobuf:"bytes,8,opt,name=span,proto3" json:"span,omitempty"`          // the span of the run
+	Expires        uint64                 `protobuf:"varint,9,opt,name=expires,proto3" json:"expires,omitempty"`   // the hybrid timestamp from which on the token is refused
+	Done           []*RunPiece            `protobuf:"bytes,10,rep,name=done,proto3" json:"done,omitempty"`         // in key order and disjoint; the gaps between them are left to do
+	Fuel           uint64                 `protobuf:"varint,11,opt,name=fuel,proto3" json:"fuel,omitempty"`        // fuel that was used outside the pieces
+	Warnings       []string               `protobuf:"bytes,12,rep,name=warnings,proto3" json:"warnings,omitempty"` // as in RunResponse
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1062,6 +1063,13 @@ func (x *RunState) GetFuel() uint64 {
 		return x.Fuel
 	}
 	return 0
+}
+
+func (x *RunState) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // RunPiece is a part of the span that is done: the accumulator includes its records, or its outputs were sent.
@@ -1296,7 +1304,7 @@ const file_locus_v1_storage_proto_rawDesc = "" +
 	"\x06RunKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x18\n" +
-	"\acreated\x18\x03 \x01(\x04R\acreated\"\xc2\x02\n" +
+	"\acreated\x18\x03 \x01(\x04R\acreated\"\xde\x02\n" +
 	"\bRunState\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x12\n" +
@@ -1309,7 +1317,8 @@ const file_locus_v1_storage_proto_rawDesc = "" +
 	"\aexpires\x18\t \x01(\x04R\aexpires\x12&\n" +
 	"\x04done\x18\n" +
 	" \x03(\v2\x12.locus.v1.RunPieceR\x04done\x12\x12\n" +
-	"\x04fuel\x18\v \x01(\x04R\x04fuel\"\xac\x01\n" +
+	"\x04fuel\x18\v \x01(\x04R\x04fuel\x12\x1a\n" +
+	"\bwarnings\x18\f \x03(\tR\bwarnings\"\xac\x01\n" +
 	"\bRunPiece\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12 \n" +
 	"\vaccumulator\x18\x02 \x01(\fR\vaccumulator\x12\x16\n" +

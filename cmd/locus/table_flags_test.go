@@ -68,6 +68,7 @@ func TestTableFlags(t *testing.T) {
 		// A function over a span gets neither the index entries nor the other table's records.
 		a = succeeds(t, s.root, `fn run find "" --stream --table box:seats --partition 7`)
 		require.Equal(t, []int{2, 2}, []int{strings.Count(a.out, "\n"), strings.Count(a.out, "seats")}, a.out)
+		require.NotContains(t, a.err, "warning")
 		require.Contains(t, succeeds(t, s.root, `fn run find "" --stream -k box`).err, "also holds the index entries")
 		locus(t, s.root, "fn", "run", "find", "--stream", "--table", "box:seats").fails(t, "needs --partition")
 

@@ -86,7 +86,7 @@ func (r *run) state() *locuspb.RunState {
 	m := &locuspb.RunState{
 		Function: r.req.Function, Version: r.reducer.Version(), Hash: r.reducer.Hash(), ArgumentSha256: r.token.argument,
 		Codec: uint32(r.req.Codec), Stream: r.req.Stream, KeyOrder: r.req.KeyOrder, Span: r.req.Span,
-		Expires: uint64(r.g.o.Clock.Now().Add(r.g.o.TokenLife)), Fuel: r.fuel,
+		Expires: uint64(r.g.o.Clock.Now().Add(r.g.o.TokenLife)), Fuel: r.fuel, Warnings: r.warnings,
 	}
 	size, room := proto.Size(m), r.tokenBytes()
 	for _, s := range r.segments {
@@ -187,13 +187,6 @@ func (c *continuation) timestamp(req *locuspb.RunRequest) hlc.Timestamp {
 		return hlc.Timestamp(req.Timestamp)
 	}
 	return c.ts
-}
-
-func (c *continuation) fuel() uint64 {
-	if c == nil {
-		return 0
-	}
-	return c.state.Fuel
 }
 
 // checkFunction refuses to resume a run with other code than it began with.

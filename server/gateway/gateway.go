@@ -161,11 +161,12 @@ func (g *Gateway) RunSelected(ctx context.Context, req *locuspb.RunRequest, sele
 		return err
 	}
 	g.runs.Add(1)
+	r := newRun(g, req, ts, reducer, from.segments(), emit)
 	if from != nil {
 		g.continued.Add(1)
+		r.fuel, r.warnings = from.state.Fuel, from.state.Warnings
 	}
-	r := newRun(g, req, ts, reducer, from.segments(), emit)
-	if r.fuel = from.fuel(); selector != nil {
+	if selector != nil {
 		r.selection = selector(ctx, ts)
 	}
 	if err := r.announce(ctx, from); err != nil {

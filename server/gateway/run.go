@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/message"
 	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/internal/traceparent"
+	"github.com/locuskv/locus/internal/warning"
 	"github.com/locuskv/locus/server/clustermap"
 )
 
@@ -58,6 +59,7 @@ type run struct {
 	total    uint64 // ranges
 	usage    usage  // of all segments that are done
 	fuel     uint64 // of merges
+	warnings []string
 	reported time.Time
 	dirty    bool       // the progress has changed since it was reported
 	token    tokenPace  // (checkpoint.go)
@@ -302,6 +304,7 @@ func (r *run) handle(ctx context.Context, o outcome) error {
 		return r.postpone(ctx, s, o.err)
 	}
 	r.g.parts.Add(1)
+	r.warnings = warning.Merge(r.warnings, o.answer.Warnings...)
 	switch at := hlc.Timestamp(o.answer.Timestamp); {
 	case r.ts != 0:
 	case at != 0:
@@ -393,7 +396,7 @@ func (r *run) report(ctx context.Context) error {
 // message returns a response with the fields that all responses have.
 func (r *run) message() *locuspb.RunResponse {
 	return &locuspb.RunResponse{
-		Clock: uint64(r.g.o.Clock.Hint()), Timestamp: uint64(r.ts), Version: r.reducer.Version(),
+		Clock: uint64(r.g.o.Clock.Hint()), Timestamp: uint64(r.ts), Version: r.reducer.Version(), Warnings: r.warnings,
 		Progress: &locuspb.Progress{
 			RangesDone: r.usage.ranges, RangesTotal: r.total,
 			Records: r.usage.records, Bytes: r.usage.bytes, Fuel: r.usage.fuel + r.fuel,

@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/warning"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/shuffle"
 )
@@ -67,6 +68,7 @@ func (r *Run) read(ctx context.Context, s *stage, how reading) error {
 	})
 	var before locuspb.Progress // of this span
 	take := func(m *locuspb.RunResponse) error {
+		s.warnings = warning.Merge(s.warnings, m.Warnings...)
 		if len(m.Outputs) > 0 {
 			if err := r.addRead(s, m.Outputs[0], m.Outputs[1], how.use); err != nil {
 				return err

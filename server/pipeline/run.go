@@ -317,6 +317,9 @@ func (r *Run) Summary() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	for _, w := range r.scans[0].warnings {
+		out.Notes = append(out.Notes, "function "+r.def.Map+": "+w)
+	}
 	if r.groups != nil {
 		for _, o := range r.groups.outputs {
 			out.Groups += o.Offered

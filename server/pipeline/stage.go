@@ -23,6 +23,8 @@ type stage struct {
 	next, probes *stage
 	// outputs are in the order of their input spans. Invariant: these are disjoint (rule H1).
 	outputs []*locuspb.Output
+
+	warnings []string // of the map function
 }
 
 // add lists an output, unless a part of its input is done already.

@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/warning"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
@@ -40,6 +41,8 @@ type env struct {
 	outputs outputs
 	logged  int // how often the guest called the import log
 	chacha  *rand.ChaCha8
+	// timedAt is the fuel that was used when the guest last read the monotonic clock, or 0.
+	timedAt uint64
 }
 
 // step is the step of a range function that an entry runs. Its zero value stands for every other entry.
@@ -255,6 +258,13 @@ func (e *env) scanBatch(handle uint32) (batch []byte, ok bool) {
 func (s *scan) advance() {
 	if !s.done {
 		s.pending, s.span.Start = nil, s.next
+	}
+}
+
+// checkClock warns the caller if the guest reads a clock that its kind of function does not have.
+func (e *env) checkClock() {
+	if e.view == nil && e.procedure == nil {
+		e.log.Tally(warning.Clock, 0, nil)
 	}
 }
 

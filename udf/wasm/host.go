@@ -285,7 +285,10 @@ func hostLog(e *env, m memory, stack []uint64) {
 	}
 }
 
-func hostTimestamp(e *env, _ memory, stack []uint64) { stack[0] = uint64(e.info.Timestamp) }
+func hostTimestamp(e *env, _ memory, stack []uint64) {
+	e.checkClock()
+	stack[0] = uint64(e.info.Timestamp)
+}
 
 func hostCallID(e *env, m memory, stack []uint64) {
 	copy(m.view(stack[0], uint64(len(e.info.ID))), e.info.ID[:])

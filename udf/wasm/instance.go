@@ -329,8 +329,15 @@ func (i *instance) Read(b []byte) (int, error) {
 	return i.env.random().Read(b)
 }
 
+// collectorFuel tells a program's reading of the wall clock from that of Go's garbage collector, which comes within this much
+// fuel after a reading of the monotonic clock. time.Now reads the two clocks in the opposite order.
+const collectorFuel = hostFuel + 1000
+
 // walltime is the guest's wall clock: it always shows the call's timestamp.
 func (i *instance) walltime() (sec int64, nsec int32) {
+	if i.env.timedAt == 0 || i.used()-i.env.timedAt > collectorFuel {
+		i.env.checkClock()
+	}
 	ms := int64(i.env.info.Timestamp >> 16)
 	return ms / 1000, int32(ms%1000) * 1e6
 }
@@ -338,6 +345,7 @@ func (i *instance) walltime() (sec int64, nsec int32) {
 // nanotime is the guest's monotonic clock. It advances by a microsecond with each call, so a language runtime sees
 // time pass without learning anything about the machine.
 func (i *instance) nanotime() int64 {
+	i.env.timedAt = i.used()
 	i.nanos += int64(time.Microsecond)
 	return i.nanos
 }

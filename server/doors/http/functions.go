@@ -33,20 +33,20 @@ func callOf(r *http.Request, version client.FuncOption, target client.Target, ar
 }
 
 // runOf runs a range function in the encoding of the request.
-func runOf(r *http.Request, version client.FuncOption, span client.Span, argument []byte, at client.RunOption) ([]byte, error) {
+func runOf(r *http.Request, version client.FuncOption, span client.Span, argument []byte, opts ...client.RunOption) ([]byte, error) {
 	name := r.PathValue("function")
 	if isRaw(r.Header) {
-		return client.NewRangeFunc[[]byte, []byte](name, version, client.Raw).Run(r.Context(), span, argument, at)
+		return client.NewRangeFunc[[]byte, []byte](name, version, client.Raw).Run(r.Context(), span, argument, opts...)
 	}
 	f := client.NewRangeFunc[json.RawMessage, json.RawMessage](name, version)
 	if name == queryFunction {
 		if noted := withNotes(argument); noted != nil {
-			if result, err := f.Run(r.Context(), span, noted, at); !failsWithNotes(err) {
+			if result, err := f.Run(r.Context(), span, noted, opts...); !failsWithNotes(err) {
 				return result, err
 			}
 		}
 	}
-	result, err := f.Run(r.Context(), span, argument, at)
+	result, err := f.Run(r.Context(), span, argument, opts...)
 	return result, hintRaw(err)
 }
 
@@ -121,7 +121,7 @@ func (d *Door) call(db *client.DB, w http.ResponseWriter, r *http.Request) (err 
 	} else if atHome {
 		target, key = db.Keyspace(name).Home(home), home
 	}
-	var opts []client.CallOption
+	opts := []client.CallOption{warnInHeader(w)}
 	ctx, id := requestIDOf(r.Context())
 	if id != nil {
 		done, reused := d.used.claim(*id, d.userOf(r), [][]byte{[]byte(r.Method), []byte(r.PathValue("function")), []byte(name), key, argument, fmt.Append(nil, version)})
@@ -162,7 +162,7 @@ func (d *Door) run(db *client.DB, w http.ResponseWriter, r *http.Request) error 
 	}
 	span := db.Keyspace(name).Prefix(prefix)
 	if !stream {
-		result, err := runOf(r, version, span, argument, at)
+		result, err := runOf(r, version, span, argument, at, warnInHeader(w))
 		if err == nil {
 			writeResult(w, r, result)
 		}
@@ -173,7 +173,7 @@ func (d *Door) run(db *client.DB, w http.ResponseWriter, r *http.Request) error 
 	}
 	f := client.NewRangeFunc[json.RawMessage, json.RawMessage](r.PathValue("function"), version)
 	out := &lines{w: w, r: r}
-	for result, err := range f.Stream(r.Context(), span, argument, at) {
+	for result, err := range f.Stream(r.Context(), span, argument, at, client.OnWarning(out.warn)) {
 		if err != nil {
 			return out.fail(err)
 		}
@@ -182,6 +182,24 @@ func (d *Door) run(db *client.DB, w http.ResponseWriter, r *http.Request) error 
 	}
 	out.end()
 	return nil
+}
+
+const warningHeader = "Locus-Warning"
+
+func warnInHeader(w http.ResponseWriter) client.OnWarning {
+	return func(text string) { w.Header().Add(warningHeader, text) }
+}
+
+// warn sends a warning about a stream. Few clients can read trailers, so a request may ask for lines of comment instead.
+func (l *lines) warn(text string) {
+	switch {
+	case !l.begun:
+		l.w.Header().Add(warningHeader, text)
+	case l.r.Header.Get("Locus-Late-Warnings") == "inline":
+		l.part = fmt.Appendf(l.part, "#%s\n", text)
+	default:
+		l.w.Header().Add(http.TrailerPrefix+warningHeader, text)
+	}
 }
 
 // argument reads the argument of a function. Without a body it is null.

@@ -135,7 +135,7 @@ func (d *Dispatcher) callPure(ctx context.Context, req *locuspb.Request, call *l
 	finish(&locuspb.Response{
 		Timestamp: uint64(d.c.Clock.Now()),
 		Result: &locuspb.Response_Call{Call: &locuspb.CallResponse{
-			Result: out.Result, Fuel: out.Fuel, Version: f.Version,
+			Result: out.Result, Fuel: out.Fuel, Version: f.Version, Warnings: log.Warnings(),
 		}},
 	})
 }

@@ -2,10 +2,15 @@ package functions
 
 import (
 	"context"
+	"strings"
 	"time"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/warning"
 	"github.com/locuskv/locus/server/internal/fuel"
+	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host"
 )
@@ -14,6 +19,7 @@ import (
 // the version.
 type Reducer struct {
 	Function Function
+	Warnings []string // about the span, and from the steps on this node
 	codec    udf.Codec
 	arg      []byte
 	span     *locuspb.Span
@@ -40,7 +46,23 @@ func (f *Manager) Reducer(ctx context.Context, req *locuspb.RunRequest, version 
 		fn.Release()
 		return nil, err
 	}
-	return &Reducer{Function: fn, codec: udf.Codec(req.Codec), arg: req.Argument, span: req.Span, accounts: f.accounts, logs: &f.Logs, name: req.Function}, nil
+	r := &Reducer{Function: fn, codec: udf.Codec(req.Codec), arg: req.Argument, span: req.Span, accounts: f.accounts, logs: &f.Logs, name: req.Function}
+	if !strings.HasPrefix(req.Function, "locus.") && f.mixesTables(api.SpanFromProto(req.Span)) { // queries select a table by a condition
+		r.Warnings = []string{warning.Tables}
+	}
+	return r, nil
+}
+
+// mixesTables reports whether a span in a keyspace of partitioned tables reaches beyond one table of one partition.
+func (f *Manager) mixesTables(span keys.Span) bool {
+	id, _ := keys.KeyspaceOf(span.Start)
+	l, ok := f.Map.Layout(id)
+	if !ok || l.Group.Elements == 0 || f.Map.Protected(id) == nil {
+		return false
+	}
+	prefix := span.Prefix()
+	_, _, within := tuple.Cut(prefix[min(l.HeaderLen(), len(prefix)):], 2)
+	return !within
 }
 
 // Count adds the run to the accounts, the first time that it is called.
@@ -57,19 +79,19 @@ func (r *Reducer) Version() uint32 { return r.Function.Version }
 func (r *Reducer) Hash() string { return r.Function.Hash }
 
 func (r *Reducer) Merge(ctx context.Context, accs [][]byte) ([]byte, uint64, error) {
-	began, log := time.Now(), &host.Log{Context: ctx}
-	out, err := r.Function.Runnable.Merge(log, r.codec, r.arg, accs)
-	fuel.Charge(ctx, out.Fuel)
-	r.logs.Add(r.name, log, &locuspb.LoggedCall{Version: r.Function.Version, Span: r.span}, err)
-	r.used.Fuel, r.used.Time = r.used.Fuel+out.Fuel, r.used.Time+time.Since(began)
-	return out.Result, out.Fuel, WithLog(err, log)
+	return r.run(ctx, r.Function.Runnable.Merge, accs)
 }
 
 func (r *Reducer) Result(ctx context.Context, accs [][]byte) ([]byte, uint64, error) {
+	return r.run(ctx, r.Function.Runnable.Result, accs)
+}
+
+func (r *Reducer) run(ctx context.Context, step func(context.Context, udf.Codec, []byte, [][]byte) (udf.Outcome, error), accs [][]byte) ([]byte, uint64, error) {
 	began, log := time.Now(), &host.Log{Context: ctx}
-	out, err := r.Function.Runnable.Result(log, r.codec, r.arg, accs)
+	out, err := step(log, r.codec, r.arg, accs)
 	fuel.Charge(ctx, out.Fuel)
 	r.logs.Add(r.name, log, &locuspb.LoggedCall{Version: r.Function.Version, Span: r.span}, err)
 	r.used.Fuel, r.used.Time = r.used.Fuel+out.Fuel, r.used.Time+time.Since(began)
+	r.Warnings = warning.Merge(r.Warnings, log.Warnings()...)
 	return out.Result, out.Fuel, WithLog(err, log)
 }

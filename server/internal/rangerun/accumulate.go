@@ -1,14 +1,18 @@
 package rangerun
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/warning"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/functions"
 	"github.com/locuskv/locus/udf"
@@ -150,6 +154,11 @@ func (a *accumulation) readCells() (resume []byte, err error) {
 	return a.cells.Resume(), err
 }
 
+// cacheEntry returns the lines of a log's warnings, a zero byte, and the accumulator.
+func cacheEntry(log *host.Log, value []byte) []byte {
+	return slices.Concat([]byte(strings.Join(log.Warnings(), "\n")), []byte{0}, value)
+}
+
 // take adds a cached result.
 //
 // Rule K5: A cached result expires with its first record.
@@ -165,7 +174,11 @@ func (a *accumulation) take(known raftstore.Result) error {
 	if _, err := a.encode(); err != nil {
 		return err
 	}
-	a.append(known.Value)
+	warnings, value, _ := bytes.Cut(known.Value, []byte{0})
+	if len(warnings) > 0 {
+		a.resp.Warnings = warning.Merge(a.resp.Warnings, strings.Split(string(warnings), "\n")...)
+	}
+	a.append(value)
 	a.resp.Records += uint64(known.Records)
 	a.resp.Bytes += uint64(known.Bytes)
 	a.resp.Remembered += uint64(known.Records)
@@ -219,7 +232,7 @@ func (a *accumulation) add() (full bool, err error) {
 		return false, err
 	}
 	if a.worthKeeping(value, read.size) {
-		a.cells.Keep(value)
+		a.cells.Keep(cacheEntry(a.log, value))
 		a.warmedBytes += read.cold
 	}
 	a.judge(value, read.size)

@@ -6,6 +6,7 @@ import (
 	"github.com/locuskv/locus/internal/columns"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/host"
 )
 
 const (
@@ -116,7 +117,7 @@ func (p *fanOut) start(inBackground bool) {
 	if p.single {
 		if t.err = p.collect(0); t.err == nil && p.resume == nil {
 			if t.err = p.begin(); t.err == nil {
-				t.err = p.feed(t, p.open)
+				t.err = p.feed(p.log, t, p.open)
 			}
 		}
 		p.queue = append(p.queue, t)
@@ -147,19 +148,20 @@ func (p *fanOut) execute(t *task, acc udf.Accumulator) {
 		}
 	}
 	defer acc.Close()
-	if t.err = p.feed(t, acc); t.err == nil {
-		t.value, t.err = acc.Encode(p.log)
+	log := p.log.Part() // a warning must leave the cache with the records that have caused it
+	if t.err = p.feed(log, t, acc); t.err == nil {
+		t.value, t.err = acc.Encode(log)
 		t.encoded = true
 	}
 	t.fuel = acc.Fuel()
 	if t.kept = t.err == nil && p.keeps && len(t.chunks) > 0 && t.chunks[0].Cacheable() && p.worthKeeping(t.value, t.size); t.kept {
-		p.cells.KeepAll(t.chunks, t.value)
+		p.cells.KeepAll(t.chunks, cacheEntry(log, t.value))
 	}
 }
 
 // feed adds the chunks of a task to an accumulator. A slow function is stopped, if possible at the end of a cell.
 // Afterwards t.chunks has exactly the records that were added, or is empty.
-func (p *fanOut) feed(t *task, acc udf.Accumulator) error {
+func (p *fanOut) feed(log *host.Log, t *task, acc udf.Accumulator) error {
 	began, fast := time.Now(), false
 	overdue := func(limit time.Duration) bool { return p.maxBytes > 0 && time.Since(began) >= limit }
 	for i, chunk := range t.chunks {
@@ -174,7 +176,7 @@ func (p *fanOut) feed(t *task, acc udf.Accumulator) error {
 			if b.Records == 0 {
 				continue
 			}
-			if err := addBatch(p.log, acc, b); err != nil {
+			if err := addBatch(log, acc, b); err != nil {
 				return err
 			}
 			t.count(b)

@@ -51,6 +51,7 @@ func (r *Runner) Read(ctx context.Context, req *locuspb.RunRangeRequest, sink Si
 	r.functions.Account(req.Function, f.Version, &functions.Usage{
 		RangeID: ids.RangeID(req.RangeId), Part: true, Err: err, Fuel: w.resp.Fuel, Time: time.Since(began), RecordsRead: w.resp.Records, BytesRead: w.resp.Bytes,
 	})
+	w.resp.Warnings = log.Warnings()
 	return w.resp, functions.WithLog(err, log)
 }
 

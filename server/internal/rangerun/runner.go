@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/internal/packed"
 	"github.com/locuskv/locus/internal/parallel"
 	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/internal/warning"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/fuel"
 	"github.com/locuskv/locus/server/internal/functions"
@@ -247,6 +248,7 @@ func (r *Runner) part(ctx context.Context, f functions.Function, w *work) (*locu
 		fuel.Charge(ctx, w.resp.Fuel)
 		return nil, functions.WithLog(err, log)
 	}
+	w.resp.Warnings = warning.Merge(w.resp.Warnings, log.Warnings()...)
 	return w.resp, nil
 }
 

@@ -8,6 +8,7 @@ package redact
 import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/warning"
 )
 
 const hidden = "the details are hidden, because the user may not read the data; an administrator can see them with locus fn logs"
@@ -18,7 +19,7 @@ func Outcome(call *locuspb.CallRequest, result *locuspb.CallResponse, err *locus
 		return result, err
 	}
 	if result != nil {
-		result = &locuspb.CallResponse{Result: result.Result, Version: result.Version}
+		result = &locuspb.CallResponse{Result: result.Result, Version: result.Version, Warnings: warning.Public(result.Warnings)}
 	}
 	if err = Error(err, call.Function); api.Code(err.GetCode()) == api.CodeConflict {
 		err.Key = call.Key

@@ -43,8 +43,9 @@ func (e *encoder) encode(log Log, b *columns.Block, from, to int) []byte {
 		}
 		copy(e.array(header+shape.StatesAt, n), e.states)
 		if first := bytes.IndexByte(e.states, shape.StateMismatch); first >= 0 && log != nil {
-			log.Tally(i, bytes.Count(e.states, []byte{shape.StateMismatch}), func() string {
-				return describeMismatch(d, c.At(first)) + describeKey(b, from+first)
+			text := fmt.Sprintf("%s is not of type %s and is treated as missing", strings.Join(d.Path, "."), d.Type)
+			log.Tally(text, bytes.Count(e.states, []byte{shape.StateMismatch}), func() string {
+				return describeValue(c.At(first)) + describeKey(b, from+first)
 			})
 		}
 	}
@@ -122,12 +123,11 @@ func zeroed[T any](s []T, n int) []T {
 	return s
 }
 
-func describeMismatch(c shape.Column, v columns.Value) string {
-	example := fmt.Sprintf("%.64s", display(v))
+func describeValue(v columns.Value) string {
 	if v.Kind == columns.NotObject {
-		example = "in a value that is not a JSON object"
+		return "in a value that is not a JSON object"
 	}
-	return fmt.Sprintf("%s is not of type %s and is treated as missing, for example %s", strings.Join(c.Path, "."), c.Type, example)
+	return fmt.Sprintf("%.64s", display(v))
 }
 
 // describeKey names the key of a row, or nothing if the records can't be read again.

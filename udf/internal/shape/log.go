@@ -30,35 +30,58 @@ const (
 // for concurrent use. Lines that a goroutine writes after the call has ended are lost.
 type CallLog struct {
 	context.Context
+	whole *CallLog // nil unless this is a Part
 
 	used    atomic.Bool
 	tallied atomic.Bool
 	mu      sync.Mutex
 	lines   []string // the first FirstLogLines lines, followed by a ring buffer of the last ones
 	written int
-	tallies []tally // at most one for each column
+	tallies []tally // at most one for each column, and one for the clock
 }
 
-// tally is a remark of the host about some of the records.
+// tally is a warning of the host about the call, or about some of the records.
 type tally struct {
-	id, records int
-	text        string
+	text, example string
+	records       int
 }
 
-// Tally adds records to the remark with an ID, and calls describe for its text if it is new. Remarks precede the
+// Part returns a log for a part of the work. It passes everything on to l, but its Warnings are only its own.
+func (l *CallLog) Part() *CallLog { return &CallLog{Context: l, whole: l} }
+
+// Tally adds records to a warning, and calls example, unless that is nil, if the warning is new. Warnings precede the
 // function's lines, and do not count for Used, so they don't prevent the caching of results. On a nil log it does nothing.
-func (l *CallLog) Tally(id, records int, describe func() string) {
+func (l *CallLog) Tally(text string, records int, example func() string) {
 	if l == nil {
 		return
 	}
+	l.whole.Tally(text, records, example)
 	l.tallied.Store(true)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if i := slices.IndexFunc(l.tallies, func(t tally) bool { return t.id == id }); i >= 0 {
+	if i := slices.IndexFunc(l.tallies, func(t tally) bool { return t.text == text }); i >= 0 {
 		l.tallies[i].records += records
+	} else if example != nil && l.whole == nil {
+		l.tallies = append(l.tallies, tally{text, example(), records})
 	} else {
-		l.tallies = append(l.tallies, tally{id, records, describe()})
+		l.tallies = append(l.tallies, tally{text, "", records})
 	}
+}
+
+// Warnings returns the warnings for the caller, which have no counts or examples.
+func (l *CallLog) Warnings() (list []string) {
+	if !l.tallied.Load() {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, t := range l.tallies {
+		if t.records > 0 {
+			t.text = "in some records, " + t.text + "; the function's log has an example"
+		}
+		list = append(list, PlainLine(t.text))
+	}
+	return list
 }
 
 // HasLines reports whether Lines would return any.
@@ -90,6 +113,7 @@ func (l *CallLog) Write(text string) {
 	if l == nil {
 		return
 	}
+	l.whole.Write(text)
 	l.used.Store(true)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -139,7 +163,10 @@ func (l *CallLog) Lines() []string {
 	}
 	var remarks []string
 	for _, t := range l.tallies {
-		remarks = append(remarks, fmt.Sprintf("in %d of the records, %s", t.records, t.text))
+		if t.records > 0 {
+			t.text = fmt.Sprintf("in %d of the records, %s, for example %s", t.records, t.text, t.example)
+		}
+		remarks = append(remarks, t.text)
 	}
 	lines := slices.Concat(remarks, first, gap, last)
 	for i := range lines {

@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/jobcmd"
 	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/cmd/locus/internal/progress"
 )
 
 // FunctionCommand returns "locus fn".
@@ -66,7 +67,7 @@ func functionCall(env *cli.Env) *cobra.Command {
 		if home != "" && (len(on) > 0 || opt) {
 			err3 = errors.New("--home cannot be used with --key or --optimistic")
 		}
-		var opts []client.CallOption
+		opts := []client.CallOption{printWarnings(env.Progress())}
 		if dry {
 			opts = append(opts, client.DryRun())
 		}
@@ -94,6 +95,10 @@ func functionCall(env *cli.Env) *cobra.Command {
 		}, cmp.Or(err0, err1, err2, err3)
 	})
 	return c
+}
+
+func printWarnings(to *progress.Reporter) client.OnWarning {
+	return func(text string) { to.Note("warning: " + text) }
 }
 
 // parseHome parses the value of a command's flag --home, or of --partition in its place.

@@ -66,9 +66,6 @@ func functionRun(env *cli.Env) *cobra.Command {
 			err4 = errors.New("--key-order requires --stream")
 		}
 		return func(ctx context.Context, db *client.DB) error {
-			if f.part.Table() == "" {
-				env.NoteSharedKeyspace(ctx, db)
-			}
 			at, err := f.at.Resolve(ctx, db)
 			if err == nil {
 				err = runFunction(ctx, env, &f, name, span(db.Keyspace(env.Keyspace)), at, argument, from)
@@ -81,7 +78,8 @@ func functionRun(env *cli.Env) *cobra.Command {
 
 // runFunction runs a function to its end, and then removes the file that held the continuation.
 func runFunction(ctx context.Context, env *cli.Env, f *runFlags, name string, span client.Span, at client.Timestamp, argument []byte, from client.Continuation) error {
-	opts := []client.RunOption{client.Hold(f.hold), client.Continue(from), client.AtTimestamp(at)}
+	reporter := env.Progress()
+	opts := []client.RunOption{client.Hold(f.hold), client.Continue(from), client.AtTimestamp(at), printWarnings(reporter)}
 	var unwritten error
 	if f.resume != "" {
 		opts = append(opts, client.OnContinuation(func(c client.Continuation) { unwritten = writeContinuation(f.resume, c) }))
@@ -97,7 +95,7 @@ func runFunction(ctx context.Context, env *cli.Env, f *runFlags, name string, sp
 		err = streamOver(ctx, env, &f.FunctionFlags, name, span, argument, opts...)
 	} else {
 		var result []byte
-		step := env.Progress().Step("running "+name, 0, progress.Things)
+		step := reporter.Step("running "+name, 0, progress.Things)
 		opts = append(opts, client.OnProgress(func(p client.Progress) { step.Set(int64(p.Records)) }))
 		result, err = runOver(ctx, &f.FunctionFlags, name, span, argument, opts...)
 		step.Done()

@@ -3,6 +3,7 @@ package authorize
 import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/warning"
 	"github.com/locuskv/locus/server/internal/redact"
 	"github.com/locuskv/locus/udf"
 )
@@ -53,7 +54,7 @@ func (c *Checker) redactRun(m *locuspb.RunResponse, run *locuspb.RunRequest) *lo
 	}
 	out := &locuspb.RunResponse{
 		Restricted: true, Clock: m.Clock, Result: m.Result, Outputs: m.Outputs, Done: m.Done, Timestamp: m.Timestamp, Version: m.Version,
-		Error: c.misuse(redact.Error(m.Error, run.Function), run.Function, run.Version, as, run.Codec),
+		Error: c.misuse(redact.Error(m.Error, run.Function), run.Function, run.Version, as, run.Codec), Warnings: warning.Public(m.Warnings),
 	}
 	if p := m.Progress; p != nil {
 		out.Progress = &locuspb.Progress{RangesDone: p.RangesDone, RangesTotal: p.RangesTotal}

@@ -1,0 +1,30 @@
+// Package warning has the reasons for which the caller of a function should doubt its result. A warning is one line of text
+// without keys, values or counts, so that those of different ranges are equal, and can be cached with results.
+package warning
+
+import "slices"
+
+// These warnings reveal nothing about the records.
+const (
+	Clock  = "it reads the clock, which is always 0 (the year 1970) in pure, range and map functions; pass the time in the argument"
+	Tables = "the span also holds the index entries and definitions of its tables; " +
+		"select one table in one partition, or check the table's name in the second element of each key"
+)
+
+// limit keeps the warnings within the 4 KiB that proxies allow for the headers of a response.
+const limit = 10
+
+// Merge returns a list with those of more warnings that it lacks, as far as there is room. It does not change the list.
+func Merge(list []string, more ...string) []string {
+	for _, w := range more {
+		if len(list) < limit && !slices.Contains(list, w) {
+			list = append(slices.Clip(list), w)
+		}
+	}
+	return list
+}
+
+// Public returns the warnings for a caller who may not read the records.
+func Public(list []string) []string {
+	return slices.DeleteFunc(slices.Clone(list), func(w string) bool { return w != Clock && w != Tables })
+}
