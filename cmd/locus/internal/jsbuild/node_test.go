@@ -97,7 +97,7 @@ func TestLocaleCompare(t *testing.T) {
 	agreesWithNode(t, `const f = s => s.split(" ").sort((a, b) => a.localeCompare(b))`,
 		"Zoe adam Émile Adam eve ADAM Øyvind Otto Łukasz Lutz Straße Strasse Strauß O'Neil O’Toole Oakes Æsa Afra Çelik Cem Müller Muller Mueller",
 		"côté cote Côte coté côte à á â ä ã å ā a A É é e\u0301 Борис анна Анна ёж жук Ωμέγα άλφα",
-		"a10 a2 a_b a-b a.b ab a/b a@b a~ a1 2026-03-10 2026-03-09T10:00 ! \" # $ % & ' ( ) * + , - . / : ; < = > ? @ [ \\ ] ^ _ ` { | } ~ € £ 0")
+		"a10 a2 a_b a-b a.b a:b a;b ab a/b a@b a~ a1 2026-03-10 2026-03-09T10:00 ! \" # $ % & ' ( ) * + , - . / : ; < = > ? @ [ \\ ] ^ _ ` { | } ~ € £ 0")
 }
 
 func TestURL(t *testing.T) {

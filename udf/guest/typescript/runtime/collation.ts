@@ -9,10 +9,16 @@ const variants: Record<string, string> = {
   ß: "ss\u0335", æ: "ae\u0335", œ: "oe\u0335", ø: "o\u0338", ł: "l\u0335", đ: "d\u0335", "’": "'",
 };
 
-const rank = (order: string, c: string): string => (order.includes(c) ? String.fromCharCode(1 + order.indexOf(c)) : c);
-const space = rank(signs, " ");
+/** The most common signs are in order already, and stay. Any other becomes the preceding one of those, and a high code. */
+const weights: Record<string, string> = {};
+let common = "\0";
+for (const [i, sign] of [...signs].entries()) {
+  if (" -./".includes(sign)) common = sign;
+  else weights[sign] = common + String.fromCharCode(0xffc0 + i);
+}
+
 const decompose = (text: string): string => text.toLowerCase().normalize("NFD").replace(/[ßæœøłđ’]/g, (c) => variants[c]!);
-const accentsOf = (text: string): string => decompose(text).replace(/./gs, (c) => (accents.includes(c) ? rank(accents, c) : "\0"));
+const accentsOf = (text: string): string => decompose(text).replace(/./gs, (c) => String.fromCharCode(accents.indexOf(c) + 1));
 const compare = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0);
 
 /** A sort compares each string many times. */
@@ -21,9 +27,9 @@ const maxCachedChars = 200_000;
 let cachedChars = 0;
 
 function lettersOf(text: string): string {
-  const letters = /^[a-zA-Z\d ]*$/.test(text)
-    ? text.toLowerCase().replaceAll(" ", space)
-    : decompose(text).replace(/[^a-z\d]/g, (c) => (c >= "\u0300" && c <= "\u036f" ? "" : rank(signs, c)));
+  const letters = /^[a-zA-Z\d ./:-]*$/.test(text)
+    ? text.toLowerCase().replaceAll(":", weights[":"]!)
+    : decompose(text).replace(/[^a-z\d ./-]/g, (c) => (c >= "\u0300" && c <= "\u036f" ? "" : (weights[c] ?? c)));
   if ((cachedChars += text.length + 32) < maxCachedChars) cache.set(text, letters);
   return letters;
 }
