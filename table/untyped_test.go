@@ -172,3 +172,15 @@ func TestTheExactNameWinsForAllWriters(t *testing.T) {
 		require.ErrorContains(t, putJSON(db, name, `{"id":6,"email":null,"Email":"bob"}`), `the field "email" twice`)
 	})
 }
+
+func TestInsertKeepsItsRefusalUnderAnIdempotencyKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db, run := start(t)
+		users, _ := create[user](t, db)
+		require.NoError(t, put(db, users, user{ID: 1}))
+		insert := func() error { return tabledb.Insert(client.WithIdempotencyKey(ctx, "once"), db, users, user{ID: 1}) }
+		require.ErrorAs(t, insert(), new(*table.DuplicateError))
+		require.NoError(t, run.Transact(ctx, func(tx txn.Tx) error { return users.Delete(tx, 1) }))
+		require.ErrorAs(t, insert(), new(*table.DuplicateError))
+	})
+}

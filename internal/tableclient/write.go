@@ -31,7 +31,9 @@ func Write(ctx context.Context, db *client.DB, ops ...txops.Op) (results []json.
 		return nil, err
 	}
 	if !t.Partitioned() {
-		results, err = transact(ctx, db.Keyspace(home.Keyspace).Key(home.Key), ops)
+		results, err = transact(ctx, db.Keyspace(home.Keyspace).Key(home.Key), func(tx txn.Tx) ([]json.RawMessage, error) {
+			return txops.DoAll(tx, ops)
+		})
 	} else if results, err = do(ctx, db, home, ops); errors.As(err, new(*client.DeniedError)) {
 		// The home may follow from the key of an earlier table with this name, and only a read corrects that guess.
 		if _, failed := describe(t); failed == nil {
@@ -44,16 +46,16 @@ func Write(ctx context.Context, db *client.DB, ops ...txops.Op) (results []json.
 }
 
 // transact is do in the client, which works at any cluster version.
-func transact(ctx context.Context, home client.Key, ops []txops.Op) ([]json.RawMessage, error) {
+func transact(ctx context.Context, home client.Key, f func(txn.Tx) ([]json.RawMessage, error)) ([]json.RawMessage, error) {
 	type outcome struct {
 		Results []json.RawMessage
 		Refusal *txops.Refusal
 	}
 	o, _, err := client.TransactOnce(ctx, home, func(tx *client.Tx) (o outcome, err error) {
-		o.Results, err = txops.DoAll(tx.Portable(), ops)
+		o.Results, err = f(tx.Portable())
 		return o, err
 	})
-	if r, ok := errors.AsType[*txops.Refusal](err); ok && r.Final() {
+	if r, ok := errors.AsType[*txops.Refusal](txops.Refuse(err)); ok && r.Final() {
 		// The run's writes are discarded, so it takes another commit to keep a delayed copy from succeeding (rule B8).
 		o, _, err = client.TransactOnce(ctx, home, func(*client.Tx) (outcome, error) { return outcome{Refusal: r}, nil })
 	}
@@ -124,13 +126,13 @@ func Insert(ctx context.Context, db *client.DB, t *tables.Table, rows []*tables.
 	}
 	home := txn.Key{Keyspace: t.Keyspaces()[0], Key: key}
 	inClient := func() error {
-		_, _, err := client.TransactOnce(ctx, db.Keyspace(home.Keyspace).Key(key), func(tx *client.Tx) (_ struct{}, err error) {
+		_, err := transact(ctx, db.Keyspace(home.Keyspace).Key(key), func(tx txn.Tx) (_ []json.RawMessage, err error) {
 			for i := 0; err == nil && i < len(rows); i++ {
-				err = t.Insert(tx.Portable(), rows[i])
+				err = t.Insert(tx, rows[i])
 			}
-			return struct{}{}, err
+			return nil, err
 		})
-		return err
+		return asDuplicate(t, err)
 	}
 	if !t.Partitioned() || len(t.Declared().Opaque) > 0 || len(rows) > txops.MaxOps { // a node cannot read opaque fields
 		return inClient()
@@ -142,10 +144,15 @@ func Insert(ctx context.Context, db *client.DB, t *tables.Table, rows []*tables.
 		}
 	}
 	_, err = do(ctx, db, home, ops)
-	switch r, refused := errors.AsType[*txops.Refusal](err); {
-	case refused && r.Code == txops.CodeInvalid && idempotency.From(ctx) == nil:
+	if r, ok := errors.AsType[*txops.Refusal](err); ok && r.Code == txops.CodeInvalid && idempotency.From(ctx) == nil {
 		return inClient() // only the Go type knows that a key field which its JSON omits is zero
-	case refused && r.Code == txops.CodeDuplicate:
+	}
+	return asDuplicate(t, err)
+}
+
+// asDuplicate turns the refusal of a duplicate into a *tables.DuplicateError. It returns other errors unchanged.
+func asDuplicate(t *tables.Table, err error) error {
+	if r, ok := errors.AsType[*txops.Refusal](err); ok && r.Code == txops.CodeDuplicate {
 		d := &tables.DuplicateError{Table: t.Name(), Index: r.Index}
 		d.Values, _ = tuple.Parse(r.Values)
 		d.Key, _ = tuple.Parse(r.Key)
