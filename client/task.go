@@ -291,7 +291,7 @@ type TaskInfo struct {
 	Key      []byte
 	Function string
 	State    TaskState
-	Created  Timestamp
+	Created  Timestamp // RetryTask sets it anew
 	Due      Timestamp // when it runs, or when its result is deleted; 0: never
 	Attempts uint32    // that have failed
 	Err      error     // of the last attempt that has failed

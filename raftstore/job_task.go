@@ -244,7 +244,8 @@ func (e jobEval) changeTask(t *locuspb.TaskRequest, by *locuspb.Session) (*locus
 		t.Action == locuspb.TaskRequest_DISCARD && task.State == locuspb.Task_DEAD:
 		e.DropRecord(rec)
 	case t.Action == locuspb.TaskRequest_RETRY && task.State == locuspb.Task_DEAD:
-		task.State, task.Attempts = locuspb.Task_WAITING, 0
+		// It counts as a new task, so that an earlier cancellation of its job does not apply to it.
+		task.Created, task.State, task.Attempts = uint64(e.TS), locuspb.Task_WAITING, 0
 		rec.Due, rec.Revision, rec.Body = e.TS, rec.Revision+1, storefmt.MustMarshal(task)
 		e.SetRecord(rec)
 	default:

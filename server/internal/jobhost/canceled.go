@@ -2,6 +2,7 @@ package jobhost
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/retry"
 )
 
@@ -18,12 +20,12 @@ const lastRunWait = 2 * time.Second
 // Replace implements jobs.Cluster. It cancels the tasks of a trigger or schedule before the record says that the job is
 // canceled. An unavailable range does not prevent that state, but the job is not forgotten until all ranges are done.
 func (c jobCluster) Replace(ctx context.Context, id string, old, next []byte) error {
-	j := new(locuspb.Job)
-	if err := proto.Unmarshal(next, j); err != nil {
+	before, j := new(locuspb.Job), new(locuspb.Job)
+	if err := errors.Join(proto.Unmarshal(old, before), proto.Unmarshal(next, j)); err != nil {
 		return err
 	}
 	if j.State == locuspb.JobState_JOB_STATE_CANCELED && api.Standing(j.Work) && api.JobFunction(j.Work) != "" {
-		if err := c.host.cancelTasks(ctx, j); err != nil && j.Forgotten && api.CodeOf(err) != api.CodeKeyspaceNotFound {
+		if err := c.host.cancelTasks(ctx, j, before.EndedMs); err != nil && j.Forgotten && api.CodeOf(err) != api.CodeKeyspaceNotFound {
 			return err
 		}
 	}
@@ -31,8 +33,9 @@ func (c jobCluster) Replace(ctx context.Context, id string, old, next []byte) er
 }
 
 // cancelTasks deletes the waiting tasks of a job. Dead ones remain, because they run only if a user retries them.
+// So do those that a user has retried since canceledMs, which is 0 until the cancellation is recorded.
 // REQUIRES: the job takes no further steps (rule R12).
-func (h *Host) cancelTasks(ctx context.Context, j *locuspb.Job) error {
+func (h *Host) cancelTasks(ctx context.Context, j *locuspb.Job, canceledMs int64) error {
 	do := func(t *locuspb.TaskRequest) (*locuspb.TaskResponse, error) {
 		ctx, cancel := context.WithTimeout(ctx, quickOrder)
 		defer cancel()
@@ -46,7 +49,8 @@ func (h *Host) cancelTasks(ctx context.Context, j *locuspb.Job) error {
 		}
 		again := false
 		for _, t := range page.Tasks {
-			if t.State != locuspb.Task_WAITING || !slices.Contains(names, string(t.Job)) {
+			retried := canceledMs != 0 && hlc.Timestamp(t.Created).Time().UnixMilli() >= canceledMs
+			if t.State != locuspb.Task_WAITING || retried || !slices.Contains(names, string(t.Job)) {
 				continue
 			}
 			if t.Attempts == 0 && time.Since(began) < lastRunWait {

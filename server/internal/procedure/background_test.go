@@ -704,3 +704,27 @@ func TestCancelEndsTheRetriesOfAJob(t *testing.T) {
 		return logTo(tx, "billed", fmt.Append(nil, in))
 	}))
 }
+
+// A canceled job looks for waiting tasks again before it is forgotten. That must not delete a dead task that a user has retried since.
+func TestATaskRetriedAfterACancelStays(t *testing.T) {
+	var repaired atomic.Bool
+	inWorld(t, func(w *world) {
+		trigger := w.trigger(w.DB, "trigger", client.Trigger{On: w.in.All(), Run: "bill"})
+		w.put("a", "")
+		task := w.tasks(1, dead)[0]
+		require.NoError(w, trigger.Cancel(w.Context()))
+		retried, err := w.DB.RetryTask(w.Context(), task.ID)
+		require.NoError(w, err)
+		require.True(w, retried)
+		time.Sleep(40 * time.Second) // the job's grant ends
+
+		repaired.Store(true)
+		w.tasks(0, func(client.TaskInfo) bool { return true })
+		require.Equal(w, "once;", w.get(w.out, "billed"))
+	}, procedure("bill", func(_ context.Context, tx txn.Tx, _ string, _ any) error {
+		if !repaired.Load() {
+			return errors.New("broken")
+		}
+		return logTo(tx, "billed", []byte("once"))
+	}))
+}
