@@ -259,7 +259,7 @@ var components = []component{
 		because: "tracing uses the client's public hook, so that programs that do not trace do not link OpenTelemetry",
 	},
 	{
-		path: "backup", knows: with("api", "client", "internal/clientcore", "internal/feedread", "internal/rawclient", "internal/version", "server/shuffle"), tests: []string{"locustest", "server", "udf"},
+		path: "backup", knows: with("api", "client", "internal/clientcore", "internal/feedread", "internal/rawclient", "internal/version", "server/shuffle"), tests: []string{"internal/tableclient", "locustest", "server", "udf"},
 		because: "a backup reads the cluster as every program can, with its user's rights",
 	},
 	{
@@ -292,7 +292,7 @@ var components = []component{
 		because: "a sink reads changes as every program can, with its user's rights: nodes never call out",
 	},
 	{
-		path: "server", knows: with("api", "internal/inventory", "internal/recovery", "client", "internal/clientcore", "internal/frontier", "internal/message", "internal/onnode", "internal/tunnel", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples", "internal/tableclient", "locustest", "queue", "sink"},
+		path: "server", knows: with("api", "internal/inventory", "internal/recovery", "client", "internal/clientcore", "internal/frontier", "internal/message", "internal/onnode", "internal/tunnel", "internal/version", "placement", "raftstore", "udf"), tests: []string{"examples", "internal/health", "internal/tableclient", "locustest", "queue", "sink"},
 		because: "server connects the components; programs know it, and it knows no program",
 	},
 	{
