@@ -13,6 +13,7 @@ package rewind
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,6 +56,8 @@ type Options struct {
 	Progress func(compared int64)
 	// Note, if not nil, is told why the rewind is waiting for the cluster. It must be safe for concurrent use.
 	Note func(string)
+
+	jobWhere string // the condition of the job to undo, which has the types that the job has used
 }
 
 // UndoDelete returns the options that put back the records which a job of client.DB.DeleteSpan has selected, unless their keys
@@ -68,7 +71,7 @@ func UndoDelete(j client.JobStatus) (Options, error) {
 	case j.Ended.IsZero():
 		return Options{}, invalid(`job %q has not ended, and would delete more: run "locus job cancel %[1]s" first`, j.ID)
 	}
-	return Options{Keyspace: j.Keyspace, Start: j.Start, End: j.End, Where: j.Where, At: j.Timestamp, OnlyMissing: true}, nil
+	return Options{Keyspace: j.Keyspace, Start: j.Start, End: j.End, Where: j.Where, jobWhere: j.Where, At: j.Timestamp, OnlyMissing: true}, nil
 }
 
 // Table is a *table.Table of any record type.
@@ -125,12 +128,6 @@ func with(ctx context.Context, db *client.DB, o Options, f func(*run) error) (Re
 	} else if len(o.End) > 0 {
 		r.span.End = o.End
 	}
-	if o.Where != "" {
-		var err error
-		if r.where, err = operators.NewFilter(o.Where); err != nil {
-			return Report{}, err
-		}
-	}
 	if err := r.findKeyspace(ctx); err != nil {
 		return Report{}, err
 	}
@@ -144,10 +141,30 @@ func with(ctx context.Context, db *client.DB, o Options, f func(*run) error) (Re
 	r.now = history{db, r.nowAt}
 	defer hold(ctx, db, r.nowAt)()
 	err := r.findTables(ctx)
+	if err == nil && o.Where != "" {
+		r.where, err = r.filter(ctx)
+	}
 	if err == nil {
 		err = f(r)
 	}
 	return r.report, err
+}
+
+// filter compiles the condition with the types that its table declares at present.
+func (r *run) filter(ctx context.Context) (*operators.Filter, error) {
+	name := cmp.Or(r.Table, r.Keyspace)
+	if member := operators.RequirementsOf(&operators.Query{Where: r.Where}).Table; member != "" {
+		name = r.Keyspace + ":" + member
+	}
+	oneTable := r.owners.ofTables && (name != r.Keyspace || !partitioned(r.keyspace))
+	if !oneTable || r.Where == r.jobWhere {
+		return operators.NewFilter(r.Where)
+	}
+	types, err := tables.TypesOf(name, tableclient.Reader(ctx, r.db).Get)
+	if err != nil {
+		return nil, err
+	}
+	return operators.NewFilter(operators.WithTypes(r.Where, types))
 }
 
 func (o Options) validate() error {

@@ -195,8 +195,9 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	})
 	n.diskAdmission.Store = s
 	n.tracker, n.procedures = n.newTracker(), n.newProcedureRunner(s)
+	planner := &queryplan.Planner{Map: n.cmap, Gate: &n.gate, Do: n.system.Do, Client: n.clientOfCaller}
 	n.dispatcher = dispatch.New(dispatch.Config{
-		Store: s, Clock: n.clock, Map: n.cmap, Gate: &n.gate, Refetch: n.refetchKeyspaces,
+		Store: s, Clock: n.clock, Map: n.cmap, Gate: &n.gate, Refetch: n.refetchKeyspaces, Types: planner.UsedTypes,
 		Functions: n.functions, Procedures: n.procedures, Disk: n.diskAdmission, Loads: n.loads, Tracker: n.tracker,
 		CommandBytes: n.o.memoryPlan().Commands, WatchBytes: share.Each(n.o.memoryPlan().Waiting),
 	})
@@ -213,12 +214,11 @@ func (n *Node) connectStore(s *raftstore.Store) {
 	n.runKeys = rangerun.NewKeyring(n.system, n.clock, n.log)
 	n.gateway = gateway.New(gateway.Options{Cluster: gatewayCluster{n}, Clock: n.clock, Keys: n.runKeys, WorkBytes: n.o.workBytes, PendingBytes: int(n.o.memoryPlan().Partials)})
 	n.doorClient = doors.NewClient(client.Options{Addrs: []string{n.address}, ClusterID: n.ident.ClusterID, Dial: n.dialFromDoor, DirectOnly: true}, doorAuthority{n})
-	planner := &queryplan.Planner{Map: n.cmap, Gate: &n.gate, Do: n.system.Do, Client: n.clientOfCaller}
 	n.jobs = jobhost.New(n.background, jobhost.Config{
 		Self: n.ident.StoreID, Store: s, Clock: n.clock, Map: n.cmap, Gate: &n.gate, Log: n.log,
 		KV: n.system, Peers: n.peers, Functions: n.functions, Procedures: n.procedures, Disk: n.diskAdmission,
 		Pipelines: n.pipelines, Runner: n.runner, Ranges: gatewayCluster{n}, PartBytes: n.o.workBytes, BroadcastBytes: n.o.broadcastBytes,
-		Holds: &locusService{n: n}, Fresh: n.gateway.Fresh, Selector: planner.Selector, Types: planner.Types,
+		Holds: &locusService{n: n}, Fresh: n.gateway.Fresh, Planner: planner,
 		Layout: n.dispatcher.Layout, CreateKeyspace: n.createKeyspace, RefetchKeyspaces: n.refetchKeyspaces,
 	})
 	n.alerts.Watch(n.jobs.Usage)

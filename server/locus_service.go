@@ -110,12 +110,12 @@ func (s *locusService) planQuery(ctx context.Context, req *locuspb.RunRequest) (
 	if q == nil {
 		return nil, nil
 	}
-	types, err := s.n.jobs.Types(ctx, span, q)
-	if err == nil && (types != nil || q.Types != nil) {
+	types, err := s.n.jobs.Planner.UsedTypes(ctx, span, q)
+	if err == nil && (len(types) > 0 || q.Types != nil) {
 		q.Types = types
 		req.Argument, err = json.Marshal(q)
 	}
-	return s.n.jobs.Selector(span, q, req.Explain), err
+	return s.n.jobs.Planner.Selector(span, q, req.Explain), err
 }
 
 func (s *locusService) StoreClock(_ context.Context, req *locuspb.StoreClockRequest) (*locuspb.StoreClockResponse, error) {

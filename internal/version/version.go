@@ -89,7 +89,7 @@ const (
 	// Restores adds what continuous backups need: the feed of key records, the operation that puts them, the backlogs of
 	// restored jobs, and the positions of backups. It also adds the retention window as an option of the cluster.
 	Restores Number = 15
-	// Answers adds the declared types of tables to queries and pipelines.
+	// Answers adds the declared types of tables to queries, watches and jobs.
 	Answers Number = 16
 )
 

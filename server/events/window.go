@@ -187,7 +187,7 @@ func (w *window) partOf(from []byte, startMs int64) *part {
 	if p == nil {
 		end := startMs + w.SizeMs
 		p = &part{totals: w.windowing.NewPart(), Part: raftstore.Part{From: from, To: w.into.Encode(w.key), WindowPart: &locuspb.WindowPart{
-			Job: []byte(api.JobName(w.job)), StartMs: startMs, EndMs: end, FinalMs: end + w.LatenessMs, Aggregates: w.Aggregates,
+			Job: []byte(api.JobName(w.job)), StartMs: startMs, EndMs: end, FinalMs: end + w.LatenessMs, Aggregates: w.windowing.Aggregates,
 			Group: bytes.Clone(w.placed.Group),
 		}}}
 		w.parts[string(w.key)] = p

@@ -67,7 +67,7 @@ func (s *schema) comparable(a, b expr) (expr, expr) {
 		switch c, ok := e.(*constantExpr); {
 		case !ok:
 		case !t.fits(c.value):
-			if t.isText() && len(c.value.text) > 0 {
+			if t.isText() && len(c.value.text) > 0 && !s.refuses {
 				s.remark("%s is not of the declared type %s, so it is compared with the stored string", c.value.example(), t)
 			}
 			return a, b

@@ -21,6 +21,7 @@ type schema struct {
 	joins     []*join                    // whose names expressions can use
 	floats    bool                       // decimal constants are computed as floats, as nodes below cluster version 11 do
 	row       *rowScope                  // set while a derived expression is compiled
+	refuses   bool                       // a remark makes the expression invalid, so harmless ones are left out
 	usage
 
 	namedFields []namedField    // JSON fields that the expressions name
@@ -31,15 +32,22 @@ type schema struct {
 // defaultDelimiter separates the parts of keys, unless a query names another byte.
 const defaultDelimiter = '/'
 
-// newSchema parses the names of the key parts, in the form that import writes (origin/date:10/seq), and the layout.
-func newSchema(q *Query) (*schema, error) {
-	s := &schema{delimiter: defaultDelimiter, parts: map[string]int{}, declared: map[columns.Field]declared{}, floats: !q.ExactDecimals}
-	for name, t := range q.Types {
+// typedSchema returns the schema of JSON records with Query.Types.
+func typedSchema(types map[string]string) *schema {
+	s := &schema{delimiter: defaultDelimiter, parts: map[string]int{}, declared: map[columns.Field]declared{}}
+	for name, t := range types {
 		if t == "string" || t == "bool" {
 			t = ""
 		}
 		s.declared[columns.Folded(strings.Split(name, ".")...)] = declared(t)
 	}
+	return s
+}
+
+// newSchema parses the names of the key parts, in the form that import writes (origin/date:10/seq), and the layout.
+func newSchema(q *Query) (*schema, error) {
+	s := typedSchema(q.Types)
+	s.floats = !q.ExactDecimals
 	if q.Delimiter != "" {
 		if len(q.Delimiter) != 1 {
 			return nil, fmt.Errorf("delimiter %q is not one byte", q.Delimiter)

@@ -15,6 +15,9 @@ import (
 // Windowing says which group a record belongs to and what its time is, and aggregates records part by part. Window jobs use it.
 // It is not safe for concurrent use.
 type Windowing struct {
+	// Aggregates is the argument for WindowTotals. If there are declared types, an additional first item has them.
+	Aggregates []string
+
 	grouping *plan     // with the condition and the groups
 	totals   *plan     // with the aggregates alone
 	time     *compiled // nil: records have no time of their own
@@ -35,7 +38,11 @@ const (
 // NewWindowing compiles the parts of a query, and the expression of a record's time, which may be empty. An invalid one is an
 // *api.InvalidArgumentError.
 func NewWindowing(where string, groupBy, aggregates []string, timeField string) (*Windowing, error) {
-	w, s := &Windowing{}, &schema{delimiter: defaultDelimiter}
+	where, types := cutTypes(where)
+	w, s := &Windowing{Aggregates: aggregates}, typedSchema(types)
+	if types != nil {
+		w.Aggregates = append([]string{WithTypes("", types)}, aggregates...)
+	}
 	whole, err := newPlan(&Query{Where: where, GroupBy: groupBy, Aggregates: aggregates, ExactDecimals: true})
 	if err == nil {
 		err = whole.checkWindowNames()
@@ -44,7 +51,7 @@ func NewWindowing(where string, groupBy, aggregates []string, timeField string) 
 		w.grouping, err = s.aggregation(&Query{Where: where, GroupBy: groupBy})
 	}
 	if err == nil {
-		if w.totals, err = newPlan(&Query{Aggregates: aggregates, ExactDecimals: true}); err != nil {
+		if w.totals, err = newPlan(&Query{Aggregates: aggregates, ExactDecimals: true, Types: types}); err != nil {
 			err = fmt.Errorf("the aggregates of a window can't use its groups: %w", err)
 		}
 	}
@@ -103,13 +110,13 @@ func (w *Windowing) Place(key, value []byte, p *Placed) (selected bool) {
 	p.Path, p.Group = p.Path[:0], p.Group[:0]
 	for i := range w.grouping.groups {
 		f.forgetMismatches()
-		v := f.groupValue(&w.grouping.groups[i], rows).at(0).normal()
+		v := w.grouping.groups[i].declared.canonical(f.groupValue(&w.grouping.groups[i], rows).at(0).normal())
 		w.noteMistyped(f, w.grouping.groups[i].source)
 		p.Path = append(appendPath(p.Path, v), '/')
 		p.Group = append(v.appendJSON(append(gjson.AppendJSONString(p.Group, w.grouping.names[i]), ':')), ',')
 	}
 	if w.time != nil {
-		p.Time, p.NoTime = w.times.read(f.single(w.time.expr), w.time.source)
+		p.Time, p.NoTime = w.times.read(w.time.declared.canonical(f.single(w.time.expr)), w.time.source)
 	}
 	return true
 }
@@ -173,7 +180,13 @@ func NewWindowTotals() WindowTotals {
 }
 
 func (t WindowTotals) merged(aggregates []string, accumulators ...[]byte) (*accumulator, error) {
-	query, err := json.Marshal(Query{Aggregates: aggregates, ExactDecimals: true})
+	q := Query{Aggregates: aggregates, ExactDecimals: true}
+	if len(aggregates) > 0 {
+		if _, q.Types = cutTypes(aggregates[0]); q.Types != nil {
+			q.Aggregates = aggregates[1:]
+		}
+	}
+	query, err := json.Marshal(q)
 	if err != nil {
 		return nil, err
 	}

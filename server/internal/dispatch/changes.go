@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/rangerun"
+	"github.com/locuskv/locus/udf/operators"
 )
 
 // maxChangesRequest bounds a request for changes, which is mostly its condition: it outlives its stream while it is parked.
@@ -47,6 +48,19 @@ func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, from Ori
 				return false, err
 			}
 		}
+		where := op.Where
+		if where != "" && from == FromClient { // a node asks for a trigger, whose condition has its types
+			if _, table := d.c.Map.Keyspace(d.c.Map.NameOf(l.ID) + keys.IndexSuffix); table {
+				if !wait {
+					return false, nil
+				}
+				types, err := d.c.Types(ctx, span, &api.Query{Where: where})
+				if err != nil {
+					return false, err
+				}
+				where = operators.WithTypes(where, types)
+			}
+		}
 		feed.Check = func() error { // the records of a dropped keyspace are deleted, which is no change of them
 			if d.c.Map.Gone(l.ID) && !kept() {
 				return &api.KeyspaceNotFoundError{Name: "#" + strconv.FormatUint(uint64(l.ID), 10)}
@@ -56,7 +70,7 @@ func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, from Ori
 		if first, err = d.names().Admit(req, span.Start); err != nil {
 			return false, err
 		}
-		feed.Match, err = rangerun.CompileFilter(op.Where, l)
+		feed.Match, err = rangerun.CompileFilter(where, l)
 		return true, err
 	}, func() { d.after(first, nil, finish, func() { d.c.Store.ReadChanges(req, feed, finish) }) })
 }

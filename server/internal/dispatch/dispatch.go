@@ -50,6 +50,8 @@ type Config struct {
 	Procedures Procedures
 	// Refetch adds the placement driver's keyspaces to Map.
 	Refetch func(ctx context.Context) error
+	// Types is queryplan.Planner.UsedTypes.
+	Types func(ctx context.Context, span keys.Span, q *api.Query) (map[string]string, error)
 	// Gate refuses tasks, procedures and adds until the cluster's version has them.
 	Gate *version.Gate
 	// Disk refuses new tasks and messages while a disk is nearly full. The store judges all other commands (rule A9).

@@ -27,6 +27,7 @@ import (
 	"github.com/locuskv/locus/server/internal/jobcatalog"
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/procedure"
+	"github.com/locuskv/locus/server/internal/queryplan"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/jobs"
 	"github.com/locuskv/locus/server/rpc"
@@ -130,10 +131,8 @@ type Config struct {
 	RefetchKeyspaces func(context.Context) error
 	// Fresh returns a timestamp above all acknowledged writes to a span.
 	Fresh func(ctx context.Context, span keys.Span, token hlc.Timestamp) (hlc.Timestamp, error)
-	// Selector and Types are the methods of queryplan.Planner.
-	Selector func(span keys.Span, q *api.Query, explain bool, joins ...string) gateway.Selector
-	Types    func(ctx context.Context, span keys.Span, q *api.Query, joins ...string) (map[string]string, error)
 
+	Planner   *queryplan.Planner
 	Pipelines *Pipelines
 	Runner    *rangerun.Runner
 	Ranges    gateway.Cluster

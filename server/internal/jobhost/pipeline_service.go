@@ -1,6 +1,7 @@
 package jobhost
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/pipeline"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/operators"
 )
 
 const (
@@ -71,7 +73,7 @@ func (p *Pipelines) selections(ctx context.Context, req *locuspb.QueryRowsReques
 	sources, joins := recordSources(req.Pipeline)
 	all = make(map[*locuspb.Source]*gateway.Selection)
 	for _, s := range sources {
-		if selector := p.host.Selector(api.SpanFromProto(s.Span), queryOf(req.Pipeline, s), req.Explain, joins...); selector != nil {
+		if selector := p.host.Planner.Selector(api.SpanFromProto(s.Span), queryOf(req.Pipeline, s), req.Explain, joins...); selector != nil {
 			if all[s] = selector(ctx, ts); req.Explain {
 				access = append(access, all[s].Access)
 			}
@@ -97,7 +99,9 @@ func queryOf(def *locuspb.Pipeline, s *locuspb.Source) *api.Query {
 
 // withoutTypes returns work as its client has defined it, so that a repeated request finds its job after a table has changed.
 func withoutTypes(w *locuspb.JobWork) *locuspb.JobWork {
-	w = proto.CloneOf(w)
+	if w = proto.CloneOf(w); w.GetOptions() != nil {
+		w.Options.Where = cmp.Or(operators.WithTypes(w.Options.Where, nil), "true")
+	}
 	sources, _ := recordSources(api.JobPipeline(w))
 	for _, s := range sources {
 		s.Types = nil
@@ -135,7 +139,7 @@ func (p *Pipelines) check(ctx context.Context, def *locuspb.Pipeline) (mapVersio
 	}
 	sources, joins := recordSources(def)
 	for _, s := range sources {
-		if s.Types, err = p.host.Types(ctx, api.SpanFromProto(s.Span), queryOf(def, s), joins...); err != nil {
+		if s.Types, err = p.host.Planner.Types(ctx, api.SpanFromProto(s.Span), queryOf(def, s), joins...); err != nil {
 			return 0, err
 		}
 	}

@@ -172,7 +172,7 @@ func (h *Host) checkWork(ctx context.Context, req *locuspb.CreateJobRequest) (ve
 	if api.JobPipeline(w) != nil {
 		return h.checkPipelineJob(ctx, w, l)
 	}
-	if err := h.admitExpressions(w); err != nil {
+	if err := h.admitExpressions(ctx, req); err != nil {
 		return 0, err
 	}
 	if api.Standing(w) {
@@ -193,9 +193,23 @@ func (h *Host) checkWork(ctx context.Context, req *locuspb.CreateJobRequest) (ve
 	return h.checkJobFunction(ctx, w, w.Version)
 }
 
-// admitExpressions refuses a job with expressions that some nodes would not understand.
-func (h *Host) admitExpressions(w *locuspb.JobWork) error {
-	return h.ExpressionGate().AdmitJob(w.Options)
+// admitExpressions refuses a job with expressions that some nodes would not understand. It adds the declared types of
+// a table to the condition, except that a restored job keeps those that it has.
+func (h *Host) admitExpressions(ctx context.Context, req *locuspb.CreateJobRequest) error {
+	o := req.Work.Options
+	if err := h.ExpressionGate().AdmitJob(o); err != nil || o == nil {
+		return err
+	}
+	if req.Restored != nil {
+		if o.Where == operators.WithTypes(o.Where, nil) {
+			return nil
+		}
+		return h.Gate.Refuse(version.Answers)
+	}
+	q := api.Query{Where: o.Where, GroupBy: append([]string{o.Window.GetTime()}, o.Window.GetGroupBy()...), Aggregates: o.Window.GetAggregates()}
+	types, err := h.Planner.UsedTypes(ctx, api.SpanFromProto(req.Work.Span), &q)
+	o.Where = operators.WithTypes(o.Where, types)
+	return err
 }
 
 // ExpressionGate says which parts of the query language some nodes would not understand.

@@ -40,10 +40,7 @@ func cutBound(bound []byte) (element, suffix []byte) {
 
 // intervalsOf fails if a constant has the wrong type for its field, because only a scan reports all such comparisons.
 func intervalsOf(spec tables.Spec, comparisons []operators.Comparison) (intervals, error) {
-	known, fields := intervals{}, slices.Clone(spec.Key)
-	for _, x := range spec.Indexes {
-		fields = append(fields, x.Fields...)
-	}
+	known, fields := intervals{}, spec.Fields()
 	for _, f := range fields {
 		for _, c := range comparisons {
 			if c.Field != columns.Path(strings.Split(f.Name, ".")...) || slices.Contains(spec.Opaque, f.Name) {

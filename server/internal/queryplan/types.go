@@ -42,3 +42,8 @@ func (p *Planner) Types(ctx context.Context, span keys.Span, q *api.Query, joins
 		return resp.GetGet().GetValue(), resp.GetGet().GetFound(), err
 	})
 }
+
+// UsedTypes is Types for only the fields that a query without joins names.
+func (p *Planner) UsedTypes(ctx context.Context, span keys.Span, q *api.Query) (map[string]string, error) {
+	return operators.UsedTypes(*q, func() (map[string]string, error) { return p.Types(ctx, span, q) })
+}

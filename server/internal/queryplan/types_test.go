@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/tableclient"
 	"github.com/locuskv/locus/internal/tables"
 	"github.com/locuskv/locus/locustest"
+	"github.com/locuskv/locus/tuple"
 )
 
 const (
@@ -68,6 +69,30 @@ func TestDeclaredTypes(t *testing.T) {
 		first, err := out.Get(ctx, []byte("first"))
 		require.NoError(t, err)
 		require.JSONEq(t, `{"min(at)":"2026-01-02T11:30:00Z"}`, string(first.Value))
+	})
+}
+
+// TestContinuationOutlivesANewIndex: a continuation is tied to the query's argument, which must not have unused types.
+func TestContinuationOutlivesANewIndex(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, db := t.Context(), locustest.New(t).DB
+		table := create(t, db, "events", `{"key":["id:integer"]}`)
+		put(t, db, table, typedRecords...)
+		_, err := db.Keyspace("events").Split(ctx, tuple.MustPack(3))
+		require.NoError(t, err)
+		run := func(o client.RunOption) {
+			for _, err := range db.Select(ctx, db.Keyspace("events").All(), client.Query{Select: []string{"id"}}, o) {
+				require.NoError(t, err)
+			}
+		}
+		var seen []client.Continuation
+		run(client.OnContinuation(func(c client.Continuation) { seen = append(seen, c) }))
+		require.NotEmpty(t, seen)
+		spec, err := tables.ParseSpec([]byte(`{"key":["id:integer"],"indexes":[{"name":"at","fields":["at:time"]}]}`))
+		require.NoError(t, err)
+		_, err = tableclient.Define(ctx, db, tableclient.Runner(db), table, spec)
+		require.NoError(t, err)
+		run(client.Continue(seen[0]))
 	})
 }
 

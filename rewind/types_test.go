@@ -1,0 +1,81 @@
+package rewind_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/tableclient"
+	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/locustest"
+	"github.com/locuskv/locus/rewind"
+	"github.com/locuskv/locus/tuple"
+	"github.com/locuskv/locus/udf"
+)
+
+// TestConditionsUseDeclaredTypes: as strings with exact names, the condition selects the first row instead of the others.
+func TestConditionsUseDeclaredTypes(t *testing.T) {
+	const where = "at < '2026-01-02' and at > '2025'"
+	rows := []string{
+		`{"id":0,"at":"2026-01-01T23:00:00-05:00"}`, `{"id":1,"at":"2026-01-02T01:00:00+02:00"}`, `{"id":2,"AT":"2026-01-01T23:00:00Z"}`,
+	}
+	synctest.Test(t, func(t *testing.T) {
+		called := make(chan string, 100)
+		note := udf.ReadWrite("note", func(_ context.Context, _ udf.Tx, c udf.Change) (any, error) {
+			called <- string(c.Value)
+			return nil, nil
+		})
+		ctx, db := t.Context(), locustest.New(t, locustest.Functions(note)).DB
+		events, err := tables.Open("events")
+		require.NoError(t, err)
+		spec, err := tables.ParseSpec([]byte(`{"key":["id:integer"],"protected":false,"indexes":[{"name":"at","fields":["at:time"]}]}`))
+		require.NoError(t, err)
+		require.NoError(t, tableclient.Create(ctx, db, events, spec))
+		ks, out := db.Keyspace("events"), db.Keyspace("default")
+		for id, row := range rows {
+			_, err := ks.Put(ctx, tuple.MustPack(id), []byte(row))
+			require.NoError(t, err)
+		}
+		first := func(ks *client.Keyspace, opts ...client.WatchOption) string {
+			w, err := ks.Watch(ctx, ks.All(), append(opts, client.Existing())...)
+			require.NoError(t, err)
+			defer w.Close()
+			for c, err := range w.Changes() {
+				require.NoError(t, err)
+				return string(c.Value)
+			}
+			return ""
+		}
+		assert.Equal(t, rows[1], first(ks, client.Where(where)), "watch")
+
+		_, err = db.CreateTrigger(ctx, "trigger", client.Trigger{On: ks.All(), Run: "note", Where: where, Existing: true})
+		require.NoError(t, err)
+		assert.Equal(t, rows[1], <-called, "trigger")
+
+		q := client.Query{Where: where, GroupBy: []string{"at"}, Aggregates: []string{"count(), max(at)"}}
+		_, err = db.CreateWindow(ctx, "window", client.Window{On: ks.All(), Into: out, Size: 10 * time.Second, Query: q, Existing: true})
+		require.NoError(t, err)
+		assert.Regexp(t, fmt.Sprintf(`"at":%q.*"count\(\)":2,"max\(at\)":%[1]q`, "2026-01-01T23:00:00Z"), first(out), "window")
+
+		job, err := db.DeleteSpan(ctx, ks.All(), client.Where(where))
+		require.NoError(t, err)
+		require.NoError(t, job.Wait(ctx))
+		status, err := job.Status(ctx)
+		require.NoError(t, err)
+		assert.EqualValues(t, 2, status.Changed, "delete")
+
+		undo, err := rewind.UndoDelete(status)
+		require.NoError(t, err)
+		for _, o := range []rewind.Options{undo, {Keyspace: "events", At: status.Timestamp, Where: where}} {
+			report, err := rewind.Plan(ctx, db, o)
+			require.NoError(t, err)
+			assert.EqualValues(t, 2, report.PutBack.Records, "rewind")
+		}
+	})
+}
