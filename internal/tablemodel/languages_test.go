@@ -27,7 +27,9 @@ func TestModelInAProcedure(t *testing.T) {
 		_, err := c.Command(t.Context(), args...)
 		require.NoError(t, err)
 	}
-	locus("fn", "new", "--lang", "ts", "model", "--dir", project)
+	scaffold := exec.CommandContext(t.Context(), clustertest.Binary(t), "fn", "new", "--lang", "ts", "model")
+	scaffold.Dir = filepath.Dir(project)
+	require.NoError(t, scaffold.Run())
 	copyFile(t, "testdata/procedure.mjs", filepath.Join(project, "main.ts"))
 	runProgram(t, c, "npm", "install", "--prefix", project, "--omit=dev", "--prefer-offline", "--no-audit", "--no-fund")
 	locus("fn", "build", project)
@@ -79,7 +81,7 @@ func forSeeds(t *testing.T, c *cluster.Cluster, name string, test func(t *testin
 }
 
 func startNode(t *testing.T) *cluster.Cluster {
-	c := clustertest.New(t, cluster.Options{Binary: os.Getenv("LOCUS_BINARY")}, false)
+	c := clustertest.New(t, cluster.Options{}, false)
 	require.NoError(t, c.Start(t.Context(), 1))
 	return c
 }
