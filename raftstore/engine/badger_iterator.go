@@ -117,7 +117,7 @@ func (it *badgerIterator) step() {
 // findVisible moves on from the cursor's entry to the first key that the options select.
 func (it *badgerIterator) findVisible() {
 	defer it.checkMove()
-	for it.valid = false; !it.valid && it.err == nil && it.walk.Entry != nil && it.o.inside(it.walk.Key); {
+	for it.valid = false; !it.valid && it.walk.Entry != nil && it.o.inside(it.walk.Key); {
 		it.record = Record{Key: append(it.record.Key[:0], it.walk.Key...)}
 		if it.o.Reverse {
 			it.pickBackward()

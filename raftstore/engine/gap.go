@@ -144,9 +144,6 @@ func FindGap(e Engine, span keys.Span, seq ids.Seq, at hlc.Timestamp, visits int
 	var last []byte
 	for ; it.Valid(); it.Next() {
 		r := it.Record()
-		if it.Err() != nil {
-			break
-		}
 		expires := hlc.Timestamp(0)
 		if !r.Deleted {
 			v, err := valueOf(&r)

@@ -146,9 +146,6 @@ func (s *scan) run(it Iterator) error {
 		}
 		before := s.result.Records
 		more, err := s.addRecord(&r)
-		if err != nil && it.Err() != nil {
-			return nil // the value could not be read; the caller returns it.Err
-		}
 		if err != nil || !more {
 			return err
 		}

@@ -107,9 +107,8 @@ func (it *iterator) setNode(n uint32) {
 func (it *iterator) readOlder() {
 	it.olderLater = it.older.Later()
 	if it.older.Valid() {
-		if it.olderRecord = it.older.Record(); it.olderRecord.Value != nil || it.older.Err() == nil {
-			return
-		}
+		it.olderRecord = it.older.Record()
+		return
 	}
 	if it.olderRecord.Version = 0; it.older.Err() != nil {
 		it.node = 0
