@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/raftstore"
 )
@@ -34,14 +35,7 @@ const (
 // findOldTransactions keeps n.oldTransactions up to date, until ctx ends. Heartbeats only read the result, so they never wait for
 // the engine.
 func (n *Node) findOldTransactions(ctx context.Context) {
-	tick := time.NewTicker(oldTransactionsPeriod)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range retry.Ticks(ctx, oldTransactionsPeriod) {
 		found, _ := placement.Await(ctx, func(done func([]raftstore.OldTransaction, error)) { // fails only when ctx has ended
 			n.store.OldTransactions(oldTransactionAge, maxOldTransactions+1, func(found []raftstore.OldTransaction) { done(found, nil) })
 		})

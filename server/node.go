@@ -23,6 +23,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/machine"
+	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/internal/tlsfiles"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
@@ -410,14 +411,7 @@ func (n *Node) startLoops(context.Context) error {
 // tick drives the store's clock. After a pause of the process there is a single tick, because the ticker drops those
 // that were missed. So the pause does not count as silence of the other stores.
 func (n *Node) tick(ctx context.Context) {
-	ticker := time.NewTicker(n.o.TickInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-			n.store.Tick()
-		}
+	for range retry.Ticks(ctx, n.o.TickInterval) {
+		n.store.Tick()
 	}
 }

@@ -36,6 +36,24 @@ func Pace(ctx context.Context, interval time.Duration) iter.Seq[int] {
 	}
 }
 
+// Ticks yields the ticks of a time.Ticker until ctx ends. Unlike Pace, it waits for the first one too.
+func Ticks(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
+	return func(yield func(time.Time) bool) {
+		ticker := time.NewTicker(interval)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case now := <-ticker.C:
+				if !yield(now) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // Backoff gives the pauses between attempts: doubled each time, and shortened at random by up to a half, so that
 // callers that failed together don't try again together.
 type Backoff struct {

@@ -55,3 +55,18 @@ func TestPaceCountsFromTheBeginningOfARound(t *testing.T) {
 		require.Equal(t, 1, rounds, "the first round does not depend on the context")
 	})
 }
+
+func TestTicksDropsMissedTicksAndEndsWithItsContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 55*time.Second)
+		defer cancel()
+		begun := time.Now()
+		var seconds []float64
+		for range Ticks(ctx, 10*time.Second) {
+			if seconds = append(seconds, time.Since(begun).Seconds()); len(seconds) == 1 {
+				time.Sleep(25 * time.Second)
+			}
+		}
+		require.Equal(t, []float64{10, 35, 40, 50}, seconds)
+	})
+}

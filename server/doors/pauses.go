@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/locuskv/locus/internal/boottime"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // A write that waited for a frozen node may be older than its client's next write, which another node has answered. So
@@ -114,14 +115,7 @@ func (p *pauses) restart() {
 
 // watch looks at the clock until ctx ends. Otherwise a time without requests would look like a pause.
 func (p *pauses) watch(ctx context.Context, every time.Duration) {
-	tick := time.NewTicker(every)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			p.recent()
-		case <-ctx.Done():
-			return
-		}
+	for range retry.Ticks(ctx, every) {
+		p.recent()
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/histogram"
+	"github.com/locuskv/locus/internal/retry"
 )
 
 // Reading has a node's counters at one moment. All but the sizes count from the node's start.
@@ -27,15 +28,8 @@ type Recorder struct {
 
 // Run takes a sample in every Interval until ctx ends.
 func (r *Recorder) Run(ctx context.Context, read func() Reading) {
-	ticker := time.NewTicker(Interval)
-	defer ticker.Stop()
 	before, began := read(), time.Now()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range retry.Ticks(ctx, Interval) {
 		after, now := read(), time.Now()
 		if now.Sub(began) < Interval/2 {
 			continue // the tick before was late, and so short an interval would give erratic rates

@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/internal/units"
 	"github.com/locuskv/locus/internal/vfs"
@@ -104,16 +105,9 @@ func (d *Disk) State() *DiskState { return d.state.Load() }
 
 // Run updates the state until ctx ends, and calls changed after each change.
 func (d *Disk) Run(ctx context.Context, changed func()) {
-	ticker := time.NewTicker(diskPeriod)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-			if d.update() {
-				changed()
-			}
+	for range retry.Ticks(ctx, diskPeriod) {
+		if d.update() {
+			changed()
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/server/internal/jobcatalog"
 	"github.com/locuskv/locus/server/jobs"
 )
@@ -184,10 +185,8 @@ func (h *Host) oneJob(ctx context.Context, by jobcatalog.Caller, req *locuspb.Li
 		case !req.Wait || jobs.Ended(j.State) || jobs.Stuck(j) || time.Since(began)+jobLook > patience:
 			return j, nil
 		}
-		select {
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		case <-time.After(jobLook):
+		if err := retry.Sleep(ctx, jobLook); err != nil {
+			return nil, err
 		}
 	}
 }

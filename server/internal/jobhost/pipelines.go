@@ -7,6 +7,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/internal/share"
 	"github.com/locuskv/locus/server/internal/fuel"
 	"github.com/locuskv/locus/server/internal/kvclient"
@@ -58,17 +59,10 @@ func (f sinkFunc) Add(_ context.Context, batch []byte) error { return f(batch) }
 
 // Run deletes orphaned outputs until ctx ends, and then deletes all outputs.
 func (p *Pipelines) Run(ctx context.Context) {
-	ticker := time.NewTicker(time.Minute)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			p.Worker.Expire(time.Now())
-			return
-		case <-ticker.C:
-			p.Worker.Expire(time.Now().Add(-shuffle.Orphaned))
-		}
+	for range retry.Ticks(ctx, time.Minute) {
+		p.Worker.Expire(time.Now().Add(-shuffle.Orphaned))
 	}
+	p.Worker.Expire(time.Now())
 }
 
 // Usage returns the use of the limits of pipelines on this node.

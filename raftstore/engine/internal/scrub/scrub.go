@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/internal/vfs"
 )
 
@@ -83,7 +84,7 @@ func (s *Scrubber) Stats() Stats {
 
 // Run scrubs until ctx ends.
 func (s *Scrubber) Run(ctx context.Context) {
-	for sleep(ctx, s.pause()) == nil {
+	for retry.Sleep(ctx, s.pause()) == nil {
 		if err := s.Pass(ctx); err != nil && ctx.Err() == nil {
 			s.log.Warn("the scrub of tables was interrupted", "error", err)
 		}
@@ -111,7 +112,7 @@ func (s *Scrubber) Pass(ctx context.Context) error {
 	pace := func(bytes int) error {
 		s.bytes.Add(uint64(bytes))
 		s.unsaved += bytes
-		return sleep(ctx, time.Duration(bytes)*time.Second/bytesPerSecond)
+		return retry.Sleep(ctx, time.Duration(bytes)*time.Second/bytesPerSecond)
 	}
 	for _, id := range ids {
 		if id <= s.at.Done || id > s.at.Last {
@@ -141,12 +142,4 @@ func (s *Scrubber) save() {
 	if err != nil {
 		s.log.Warn("can't save the position of the scrub", "error", err)
 	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err()
 }
