@@ -2,6 +2,7 @@ package placement
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -116,12 +117,7 @@ func validNodeID(id string) bool {
 	if len(id) == 0 || len(id) > 64 {
 		return false
 	}
-	for _, c := range []byte(id) {
-		if !letterOrDigit(c) && c != '-' {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc([]byte(id), func(c byte) bool { return !letterOrDigit(c) && c != '-' })
 }
 
 func letterOrDigit(c byte) bool {

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"time"
@@ -66,8 +67,7 @@ func (r *Replica) acquireView(bounds uint64, ts hlc.Timestamp) (*readView, error
 // which may be older than the last write of a neighbor that has merged with it since (rule M6).
 func (r *Replica) acquireViewOf(span keys.Span, bounds uint64, ts hlc.Timestamp) (*readView, error) {
 	v, err := r.acquireViewLocked(span, bounds, ts)
-	var moved *api.EpochMismatchError
-	if errors.As(err, &moved) {
+	if moved, ok := errors.AsType[*api.EpochMismatchError](err); ok {
 		moved.Routes = r.store.routesOf(r.snapshot().desc)
 	}
 	return v, err
@@ -391,11 +391,7 @@ func (v *readView) scan(op *locuspb.ScanRequest) (_ *locuspb.Response, expiry hl
 	if !v.desc.Span.ContainsSpan(span) {
 		return nil, 0, read, &api.EpochMismatchError{Range: v.r.id, Routes: v.r.store.routesOf(v.desc)}
 	}
-	maxBytes := op.MaxBytes
-	if maxBytes == 0 {
-		maxBytes = defaultScanBytes
-	}
-	maxBytes = min(maxBytes, maxScanBytes)
+	maxBytes := min(cmp.Or(op.MaxBytes, defaultScanBytes), maxScanBytes)
 	packed := v.packed
 	if read = span; len(v.late) > 0 {
 		read, packed = v.completed, v.packedPieces

@@ -134,8 +134,7 @@ func (s *Store) observeToken(token hlc.Timestamp) error {
 	if err == nil {
 		return nil // before off, which is an allocation
 	}
-	var off *hlc.OffsetError
-	if errors.As(err, &off) {
+	if off, ok := errors.AsType[*hlc.OffsetError](err); ok {
 		return &api.ClockOffsetError{Remote: off.Remote, Local: off.Wall, Max: off.Max}
 	}
 	return err

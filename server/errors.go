@@ -95,8 +95,7 @@ func (e *ListenError) Unwrap() error { return e.Cause }
 
 // plain removes the path from an error of the file system, because the error that wraps it names the path.
 func plain(err error) error {
-	var p *fs.PathError
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*fs.PathError](err); ok {
 		return fmt.Errorf("%s: %w", p.Op, p.Err)
 	}
 	return err

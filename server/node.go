@@ -297,8 +297,7 @@ func (n *Node) listen(context.Context) error {
 
 // bindCause removes the address from an error of Listen, because ListenError names it already.
 func bindCause(err error) error {
-	var op *net.OpError
-	if errors.As(err, &op) {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op.Err
 	}
 	return err

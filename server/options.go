@@ -248,68 +248,41 @@ func (f TLSFiles) empty() bool { return f == TLSFiles{} }
 
 // withDefaults fills in what was left out.
 func (o Options) withDefaults() Options {
-	def := func(s *string, v string) {
-		if *s == "" {
-			*s = v
-		}
-	}
-	def(&o.Data, DefaultData)
+	o.Data = cmp.Or(o.Data, DefaultData)
 	if o.Expose {
-		def(&o.Listen, exposedListen)
-		def(&o.Advertise, loopbackHost)
+		o.Listen = cmp.Or(o.Listen, exposedListen)
+		o.Advertise = cmp.Or(o.Advertise, loopbackHost)
 	}
-	def(&o.Listen, DefaultListen)
-	def(&o.Version, "dev")
-	def(&o.Reads, readLease)
+	o.Listen = cmp.Or(o.Listen, DefaultListen)
+	o.Version = cmp.Or(o.Version, "dev")
+	o.Reads = cmp.Or(o.Reads, readLease)
 	if host, port, err := splitAddress(o.Listen); err == nil {
 		if o.Expose {
 			host = loopbackHost
 		}
-		def(&o.GossipListen, net.JoinHostPort(host, strconv.Itoa(follow(port, gossipOffset))))
-		def(&o.HTTPListen, net.JoinHostPort(loopbackHost, strconv.Itoa(follow(port, httpOffset))))
+		o.GossipListen = cmp.Or(o.GossipListen, net.JoinHostPort(host, strconv.Itoa(follow(port, gossipOffset))))
+		o.HTTPListen = cmp.Or(o.HTTPListen, net.JoinHostPort(loopbackHost, strconv.Itoa(follow(port, httpOffset))))
 	}
-	durations := []struct {
-		p *time.Duration
-		v time.Duration
-	}{
-		{&o.DeadAfter, DefaultDeadAfter},
-		{&o.CheckPeriod, DefaultCheckPeriod},
-		{&o.SlowRequestThreshold, DefaultSlowRequestThreshold},
-		{&o.TickInterval, 100 * time.Millisecond},
-		{&o.HeartbeatInterval, time.Second},
-		{&o.loadMinBusy, load.DefaultMinBusy},
-	}
-	for _, d := range durations {
-		if *d.p == 0 {
-			*d.p = d.v
-		}
-	}
-	if o.supports == 0 {
-		o.supports = version.Supported
-	}
+	o.DeadAfter = cmp.Or(o.DeadAfter, DefaultDeadAfter)
+	o.CheckPeriod = cmp.Or(o.CheckPeriod, DefaultCheckPeriod)
+	o.SlowRequestThreshold = cmp.Or(o.SlowRequestThreshold, DefaultSlowRequestThreshold)
+	o.TickInterval = cmp.Or(o.TickInterval, 100*time.Millisecond)
+	o.HeartbeatInterval = cmp.Or(o.HeartbeatInterval, time.Second)
+	o.loadMinBusy = cmp.Or(o.loadMinBusy, load.DefaultMinBusy)
+	o.supports = cmp.Or(o.supports, version.Supported)
 	if o.watchVersion == nil {
 		o.watchVersion = func(string) {}
 	}
-	if o.SnapshotRate == 0 {
-		o.SnapshotRate = 64 << 20
-	}
-	if o.MergeAfter == 0 {
-		o.MergeAfter = DefaultMergeAfter
-	}
+	o.SnapshotRate = cmp.Or(o.SnapshotRate, 64<<20)
+	o.MergeAfter = cmp.Or(o.MergeAfter, DefaultMergeAfter)
 	if o.MaxRangeBytes != 0 {
 		o.rangeSizes = rangesize.Policy{Small: o.MaxRangeBytes}
 	} else if o.rangeSizes.Small == 0 {
 		o.rangeSizes = rangesize.Policy{Small: rangesize.Small, Large: rangesize.Large}
 	}
-	if o.MaxRangeRequests == 0 {
-		o.MaxRangeRequests = DefaultMaxRangeRequests
-	}
-	if o.loadSampling == 0 {
-		o.loadSampling = load.DefaultSampling
-	}
-	if o.MemTableBytes == 0 {
-		o.MemTableBytes = 64 << 20
-	}
+	o.MaxRangeRequests = cmp.Or(o.MaxRangeRequests, DefaultMaxRangeRequests)
+	o.loadSampling = cmp.Or(o.loadSampling, load.DefaultSampling)
+	o.MemTableBytes = cmp.Or(o.MemTableBytes, 64<<20)
 	if o.Memory == 0 {
 		o.Memory = memory.Default()
 	}

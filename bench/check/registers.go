@@ -108,8 +108,7 @@ func (w *worker) ask(ctx context.Context, in history.Input) (out history.Output,
 		}
 		ts, err = w.ks.CompareAndSwap(ctx, key, old, []byte(in.New.Data))
 	}
-	var condition *client.ConditionError
-	if errors.As(err, &condition) {
+	if condition, ok := errors.AsType[*client.ConditionError](err); ok {
 		v := history.Value{Exists: condition.Exists, Data: string(condition.Current.Value)}
 		return history.Output{Failed: true, Value: v, Timestamp: uint64(condition.Current.Timestamp)}, true
 	}

@@ -2,6 +2,7 @@ package clientcore
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -171,12 +172,7 @@ func (c *Core) unpark(err error) {
 func (c *Core) mustPark(o *op) bool {
 	switch o.kind {
 	case kindPure:
-		for _, s := range c.order {
-			if s.listed {
-				return false
-			}
-		}
-		return true
+		return !slices.ContainsFunc(c.order, func(s *store) bool { return s.listed })
 	case kindFresh, kindLocate:
 		_, ok := c.routes.tile(o.span)
 		return !ok

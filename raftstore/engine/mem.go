@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"sort"
@@ -70,12 +71,8 @@ var DefaultMemoryLimits = Limits{MaxBatchBytes: 9 << 20, MaxBatchOps: 100_000}
 
 // NewMemory makes an empty engine. Limits that are 0 become DefaultMemoryLimits.
 func NewMemory(limits Limits) *Memory {
-	if limits.MaxBatchBytes == 0 {
-		limits.MaxBatchBytes = DefaultMemoryLimits.MaxBatchBytes
-	}
-	if limits.MaxBatchOps == 0 {
-		limits.MaxBatchOps = DefaultMemoryLimits.MaxBatchOps
-	}
+	limits.MaxBatchBytes = cmp.Or(limits.MaxBatchBytes, DefaultMemoryLimits.MaxBatchBytes)
+	limits.MaxBatchOps = cmp.Or(limits.MaxBatchOps, DefaultMemoryLimits.MaxBatchOps)
 	m := &Memory{limits: limits}
 	m.mu.tree = newMemTree()
 	m.mu.faults = map[Fault]memFault{}

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -43,15 +44,9 @@ const (
 
 // withDefaults fills what is zero.
 func (o BadgerOptions) withDefaults() BadgerOptions {
-	if o.MemTableBytes == 0 {
-		o.MemTableBytes = defaultMemTableBytes
-	}
-	if o.MemTables == 0 {
-		o.MemTables = defaultMemTables
-	}
-	if o.MinBatchBytes == 0 {
-		o.MinBatchBytes = MinBatchBytes
-	}
+	o.MemTableBytes = cmp.Or(o.MemTableBytes, defaultMemTableBytes)
+	o.MemTables = cmp.Or(o.MemTables, defaultMemTables)
+	o.MinBatchBytes = cmp.Or(o.MinBatchBytes, MinBatchBytes)
 	if o.Reserve == nil {
 		o.Reserve = vfs.NewReserve(filepath.Join(o.Dir, "none"), 0)
 	}

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 
@@ -87,9 +88,7 @@ type ScanResult struct {
 // ScanPacked reads the records of a span into packed batches. It allocates per batch, not per record. A
 // stored value that cannot be read is a *ValueError, and the batches yielded before it stand.
 func ScanPacked(e Engine, o ScanOptions) (ScanResult, error) {
-	if o.BatchBytes == 0 {
-		o.BatchBytes = DefaultBatchBytes
-	}
+	o.BatchBytes = cmp.Or(o.BatchBytes, DefaultBatchBytes)
 	options := IterOptions{Span: o.Span, Seq: o.Seq, Reverse: o.Reverse, Tombstones: true}
 	it := e.NewIterator(options)
 	defer it.Close()

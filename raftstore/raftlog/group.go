@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -211,12 +212,6 @@ func (x *index) sortedGroups() []ids.RangeID { return slices.Sorted(maps.Keys(x.
 
 func (x *index) sortedStore() []storeKey {
 	return slices.SortedFunc(maps.Keys(x.store), func(a, b storeKey) int {
-		if a.kind != b.kind {
-			return int(a.kind) - int(b.kind)
-		}
-		if a.key < b.key {
-			return -1
-		}
-		return 1
+		return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.key, b.key))
 	})
 }

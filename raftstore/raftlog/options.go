@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 
@@ -34,15 +35,11 @@ func (o *Options) Validate() error {
 	if o.FS == nil || o.Dir == "" {
 		return fmt.Errorf("raftlog: options need a file system and a directory")
 	}
-	if o.SegmentSize == 0 {
-		o.SegmentSize = defaultSegmentSize
-	}
+	o.SegmentSize = cmp.Or(o.SegmentSize, defaultSegmentSize)
 	if o.SegmentSize < minSegmentSize || o.SegmentSize > maxSegmentSize {
 		return fmt.Errorf("raftlog: segment size %d is not within [%d, %d]", o.SegmentSize, minSegmentSize, maxSegmentSize)
 	}
-	if o.CacheBytes == 0 {
-		o.CacheBytes = defaultCacheBytes
-	}
+	o.CacheBytes = cmp.Or(o.CacheBytes, defaultCacheBytes)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -51,12 +52,7 @@ func (l *log) StoreRecords(kind byte) []StoreRecord {
 			out = append(out, StoreRecord{Kind: kind, Key: k.key, Value: v})
 		}
 	}
-	slices.SortFunc(out, func(a, b StoreRecord) int {
-		if a.Key < b.Key {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(out, func(a, b StoreRecord) int { return cmp.Compare(a.Key, b.Key) })
 	return out
 }
 

@@ -3,6 +3,7 @@ package storesim
 import (
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
@@ -191,11 +192,7 @@ func (c *Cluster) Routes() *locuspb.RoutesResponse {
 			}
 		}
 	}
-	var order []ids.RangeID
-	for id := range best {
-		order = append(order, id)
-	}
-	slices.Sort(order)
+	order := slices.Sorted(maps.Keys(best))
 	for _, id := range order {
 		resp.Routes = append(resp.Routes, api.RouteToProto(best[id]))
 	}

@@ -3,6 +3,7 @@ package storesim
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/locuskv/locus/internal/hlc"
@@ -200,9 +201,7 @@ func (x *watch) described(d *topology.Descriptor, leader ids.StoreID) {
 
 func (x *watch) descriptors() []*topology.Descriptor {
 	if x.sorted == nil {
-		for _, d := range x.newest {
-			x.sorted = append(x.sorted, d)
-		}
+		x.sorted = slices.Collect(maps.Values(x.newest))
 		slices.SortFunc(x.sorted, func(a, b *topology.Descriptor) int { return bytes.Compare(a.Span.Start, b.Span.Start) })
 	}
 	return x.sorted

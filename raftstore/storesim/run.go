@@ -2,6 +2,7 @@ package storesim
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -33,17 +34,10 @@ type Options struct {
 }
 
 func (o *Options) setDefaults() {
-	for _, d := range []struct {
-		v    *int
-		unit int
-	}{{&o.Clients, 10}, {&o.Operations, 2000}, {&o.Keys, 5}} {
-		if *d.v == 0 {
-			*d.v = d.unit
-		}
-	}
-	if o.Chaos == 0 {
-		o.Chaos = 5 * time.Minute
-	}
+	o.Clients = cmp.Or(o.Clients, 10)
+	o.Operations = cmp.Or(o.Operations, 2000)
+	o.Keys = cmp.Or(o.Keys, 5)
+	o.Chaos = cmp.Or(o.Chaos, 5*time.Minute)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}

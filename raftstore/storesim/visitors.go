@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -382,10 +383,5 @@ func (r *run) checkVisitors() error {
 
 // visitorsGone says whether all visitors have left.
 func (r *run) visitorsGone() bool {
-	for _, v := range r.visitors {
-		if !v.gone {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(r.visitors, func(v *visitor) bool { return !v.gone })
 }

@@ -1,10 +1,13 @@
 package shuffle
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -82,9 +85,7 @@ type run struct {
 
 // Open makes a store without outputs. It deletes the files of an earlier process.
 func Open(o Options) (*Store, error) {
-	if o.SortBytes == 0 {
-		o.SortBytes = PartMemory / 2
-	}
+	o.SortBytes = cmp.Or(o.SortBytes, PartMemory/2)
 	if err := os.RemoveAll(o.Dir); err != nil {
 		return nil, fmt.Errorf("shuffle: deleting old outputs: %w", err)
 	}
@@ -224,9 +225,7 @@ func (s *Store) Expire(before time.Time) {
 	s.mu.Lock()
 	for name, r := range s.mu.runs {
 		if r.heard.Before(before) {
-			for _, o := range r.outputs {
-				gone = append(gone, o)
-			}
+			gone = slices.AppendSeq(gone, maps.Values(r.outputs))
 			delete(s.mu.runs, name)
 		}
 	}

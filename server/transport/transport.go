@@ -48,14 +48,9 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	set := func(p *int64, v int64) {
-		if *p == 0 {
-			*p = v
-		}
-	}
-	set(&o.QueueBytes, DefaultQueueBytes)
-	set(&o.FrameBytes, DefaultFrameBytes)
-	set(&o.SnapshotRate, DefaultSnapshotRate)
+	o.QueueBytes = cmp.Or(o.QueueBytes, DefaultQueueBytes)
+	o.FrameBytes = cmp.Or(o.FrameBytes, DefaultFrameBytes)
+	o.SnapshotRate = cmp.Or(o.SnapshotRate, DefaultSnapshotRate)
 	o.Snapshots = cmp.Or(o.Snapshots, DefaultSnapshots)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)

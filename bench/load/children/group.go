@@ -7,9 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -60,10 +62,7 @@ func (g *Group) Close() error {
 		return nil
 	}
 	g.mu.closed = true
-	var all []*child.Process
-	for p := range g.mu.running {
-		all = append(all, p)
-	}
+	all := slices.Collect(maps.Keys(g.mu.running))
 	g.mu.Unlock()
 	for _, p := range all {
 		p.Kill()

@@ -454,9 +454,7 @@ func testConcurrent(t *testing.T, e engine.Engine) {
 	var wg sync.WaitGroup
 	stop := make(chan struct{})
 	for reader := range 3 {
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+		wg.Go(func() {
 			for n := 0; ; n++ {
 				select {
 				case <-stop:
@@ -468,8 +466,7 @@ func testConcurrent(t *testing.T, e engine.Engine) {
 					continue
 				}
 				got, err := tryScan(e, engine.IterOptions{Seq: seq, Reverse: (n+reader)%2 == 0})
-				var de *engine.DiscardedError
-				if errors.As(err, &de) && uint64(seq) < oldest.Load() {
+				if errors.As(err, new(*engine.DiscardedError)) && uint64(seq) < oldest.Load() {
 					continue
 				}
 				if err != nil || len(got) != groupSize {
@@ -487,7 +484,7 @@ func testConcurrent(t *testing.T, e engine.Engine) {
 					return
 				}
 			}
-		}()
+		})
 	}
 	for seq := ids.Seq(1); seq <= rounds; seq++ {
 		var ops []engine.Op

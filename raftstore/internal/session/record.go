@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -170,15 +171,7 @@ func Split(e engine.Engine, span keys.Span, seq ids.Seq, base uint64) ([]entry.L
 			return
 		}
 		merged.Results = slices.DeleteFunc(merged.Results, func(r Result) bool { return r.Number < merged.Floor })
-		slices.SortFunc(merged.Results, func(a, b Result) int {
-			switch {
-			case a.Number < b.Number:
-				return -1
-			case a.Number > b.Number:
-				return 1
-			}
-			return 0
-		})
+		slices.SortFunc(merged.Results, func(a, b Result) int { return cmp.Compare(a.Number, b.Number) })
 		out = append(out, entry.LocalWrite{Suffix: suffix(current, base), Value: merged.encode()})
 	}
 	for ; it.Valid(); it.Next() {

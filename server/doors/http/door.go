@@ -2,6 +2,7 @@ package httpdoor
 
 import (
 	"context"
+	"maps"
 	"net/http"
 	"path"
 	"slices"
@@ -126,11 +127,7 @@ type operation func(db *client.DB, w http.ResponseWriter, r *http.Request) error
 
 // handle serves the paths of a pattern, with one operation for each method.
 func (d *Door) handle(pattern string, methods map[string]operation) {
-	var allowed []string
-	for m := range methods {
-		allowed = append(allowed, m)
-	}
-	slices.Sort(allowed)
+	allowed := slices.Sorted(maps.Keys(methods))
 	for _, m := range allowed {
 		d.routes = append(d.routes, m+" "+pattern)
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -224,10 +225,7 @@ func unknownSubcommand(command string, sub []byte) error {
 
 // commandCommand lists the commands. It knows no DOCS: redis-cli then takes its own.
 func commandCommand(_ *conn, args [][]byte, a *redis.Answer) error {
-	names := make([]string, 0, len(sessionCommands)+len(redis.Commands()))
-	for name := range sessionCommands {
-		names = append(names, name)
-	}
+	names := slices.Collect(maps.Keys(sessionCommands))
 	for _, k := range redis.Commands() {
 		names = append(names, k.Name)
 	}

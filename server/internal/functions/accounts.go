@@ -51,8 +51,7 @@ const trapCode = -1
 func failureOf(err error) failure {
 	switch api.CodeOf(err) {
 	case api.CodeFunction:
-		var own *api.FunctionError
-		if errors.As(err, &own) && own.Code == trapCode {
+		if own, ok := errors.AsType[*api.FunctionError](err); ok && own.Code == trapCode {
 			return failedByTrap
 		}
 		return failedByFunction

@@ -261,8 +261,7 @@ func (c *Catalog) read(ctx context.Context, term *locuspb.Condition) error {
 			Mutations:  []*locuspb.Mutation{{Key: registryKey(), Value: epoch}},
 			Conditions: []*locuspb.Condition{term, was},
 		})
-		var other *api.ConditionError
-		if errors.As(err, &other) && bytes.Equal(other.Key, registryKey()) {
+		if other, ok := errors.AsType[*api.ConditionError](err); ok && bytes.Equal(other.Key, registryKey()) {
 			continue // an earlier write of ours, which was given up, has arrived after all
 		}
 		if err != nil {
@@ -302,8 +301,7 @@ func (c *Catalog) setRegistry(g *registry) {
 
 // asNotDriver turns a failed condition on the term into *api.NotDriverError, which callers follow to the new driver.
 func asNotDriver(err error, term *locuspb.Condition) error {
-	var other *api.ConditionError
-	if errors.As(err, &other) && bytes.Equal(other.Key, term.Key) {
+	if other, ok := errors.AsType[*api.ConditionError](err); ok && bytes.Equal(other.Key, term.Key) {
 		return &api.NotDriverError{}
 	}
 	return err

@@ -227,8 +227,7 @@ func (h *DriverHost) unconfirmed(ctx context.Context, condition *locuspb.Conditi
 	ctx, cancel := context.WithTimeout(ctx, confirmTermTimeout)
 	defer cancel()
 	err := h.Confirm(ctx, condition, since)
-	var other *api.NotDriverError
-	if errors.As(err, &other) {
+	if errors.As(err, new(*api.NotDriverError)) {
 		return false, err
 	}
 	return err != nil, nil

@@ -204,8 +204,7 @@ func (k *Keyring) Create(ctx context.Context) error {
 		Mutations:  []*locuspb.Mutation{{Key: RunKeysKey, Value: value}},
 		Conditions: []*locuspb.Condition{{Key: RunKeysKey, Kind: locuspb.Condition_ABSENT}},
 	})
-	var taken *api.ConditionError
-	if errors.As(err, &taken) {
+	if errors.As(err, new(*api.ConditionError)) {
 		return nil
 	}
 	return err

@@ -129,10 +129,7 @@ func rangeTable(env *cli.Env, ranges []client.RangeInfo) *output.Table {
 			}
 			stores = append(stores, text)
 		}
-		name := r.Keyspace
-		if name == "" {
-			name = "-"
-		}
+		name := cmp.Or(r.Keyspace, "-")
 		t.Row(strconv.FormatUint(uint64(r.ID), 10), name, bound(r.Start), bound(r.End), strings.Join(stores, " "),
 			output.Count(r.Records), output.Bytes(r.Bytes), fmt.Sprintf("%d.%d", r.ConfEpoch, r.BoundsEpoch))
 	}

@@ -86,8 +86,7 @@ func simulate(ctx context.Context, env *cli.Env, o simulation) error {
 	sum, err := c.Run(ctx)
 	took := time.Since(begin)
 	step.Done()
-	var seed *storesim.SeedError
-	if errors.As(err, &seed) {
+	if seed, ok := errors.AsType[*storesim.SeedError](err); ok {
 		what, rest, _ := strings.Cut(seed.Error(), "\n")
 		if rest != "" {
 			fmt.Fprintln(env.Err, rest)

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -91,9 +92,7 @@ func (h *Hosts) addIP(text string, ip netip.Addr) error {
 }
 
 func (h *Hosts) begin(host string) {
-	if h.first == "" {
-		h.first = host
-	}
+	h.first = cmp.Or(h.first, host)
 }
 
 func (h *Hosts) note(format string, args ...any) {

@@ -48,8 +48,7 @@ var Synonyms = map[string][]string{
 
 // FlagError adds to an error about a flag what to do about it.
 func FlagError(cmd *cobra.Command, err error) error {
-	var unknown *pflag.NotExistError
-	if errors.As(err, &unknown) {
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		if letters := unknown.GetSpecifiedShortnames(); letters != "" {
 			return fmt.Errorf("%s: %w (%s)", cmd.CommandPath(), err, DashAdvice)
 		}
