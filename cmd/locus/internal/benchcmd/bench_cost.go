@@ -86,9 +86,7 @@ func printCost(env *cli.Env, r, before *cost.Report) error {
 		}
 		t.Row(cells...)
 	}
-	if err := t.Write(&b, ""); err != nil {
-		return err
-	}
+	b.WriteString(t.Text(""))
 	_, err := env.Out.Write([]byte(b.String()))
 	return err
 }

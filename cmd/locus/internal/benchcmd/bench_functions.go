@@ -103,15 +103,13 @@ func printFunctions(env *cli.Env, r *functions.Report) error {
 		b.WriteString("--quick: these numbers mean nothing\n")
 	}
 	for _, row := range r.Rows {
-		if err := printRow(&b, row); err != nil {
-			return err
-		}
+		printRow(&b, row)
 	}
 	_, err := env.Out.Write([]byte(b.String()))
 	return err
 }
 
-func printRow(b *strings.Builder, row *functions.Row) error {
+func printRow(b *strings.Builder, row *functions.Row) {
 	fmt.Fprintf(b, "\n%s: %s\n", row.Name, row.Title)
 	if len(row.Contenders) > 0 {
 		t := output.NewTable("", "", ">median", ">lowest", ">highest", "", ">to the client")
@@ -122,13 +120,9 @@ func printRow(b *strings.Builder, row *functions.Row) error {
 			}
 			t.Row(cmp.Or(c.Case, c.State), c.Name, figure(c.Median, c.Unit), figure(c.Min, c.Unit), figure(c.Max, c.Unit), c.Unit, received)
 		}
-		if err := t.Write(b, "  "); err != nil {
-			return err
-		}
+		b.WriteString(t.Text("  "))
 	}
-	if err := printCases(b, row.Summary); err != nil {
-		return err
-	}
+	printCases(b, row.Summary)
 	if len(row.Aims) > 0 {
 		t := output.NewTable("", "aim", ">wanted", ">measured", "")
 		for _, a := range row.Aims {
@@ -141,9 +135,7 @@ func printRow(b *strings.Builder, row *functions.Row) error {
 			}
 			t.Row(a.State, a.What, bound+figure(a.Want, a.Unit)+" "+a.Unit, figure(a.Got, a.Unit)+" "+a.Unit, met)
 		}
-		if err := t.Write(b, "  "); err != nil {
-			return err
-		}
+		b.WriteString(t.Text("  "))
 	}
 	for _, n := range row.Notes {
 		fmt.Fprintf(b, "  %s\n", n)
@@ -154,26 +146,23 @@ func printRow(b *strings.Builder, row *functions.Row) error {
 	if row.Failed != "" {
 		fmt.Fprintf(b, "  failed: %s\n", row.Failed)
 	}
-	return nil
 }
 
-func printCases(b *strings.Builder, summary []functions.Times) error {
+func printCases(b *strings.Builder, summary []functions.Times) {
 	if len(summary) == 0 {
-		return nil
+		return
 	}
 	t := output.NewTable("medians in ms", ">cold", ">new question", ">repeated")
 	for _, s := range summary {
 		t.Row(s.Name, figure(s.Cold, "ms"), figure(s.NewQuestion, "ms"), figure(s.Repeated, "ms"))
 	}
-	return t.Write(b, "  ")
+	b.WriteString(t.Text("  "))
 }
 
 // figure formats a number with the digits that are significant in its unit.
 func figure(v float64, unit string) string {
 	switch unit {
-	case "ms":
-		return fmt.Sprintf("%.2f", v)
-	case "x":
+	case "ms", "x":
 		return fmt.Sprintf("%.2f", v)
 	}
 	return output.Count(int64(v + 0.5))

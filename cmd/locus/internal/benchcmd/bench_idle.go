@@ -75,9 +75,7 @@ func printIdle(env *cli.Env, r *idle.Report) error {
 		memory += n.RSSAnon
 	}
 	t.Row("all", "", "", output.Bytes(memory), fmt.Sprintf("%.2f", r.CPUPercent))
-	if err := t.Write(&b, ""); err != nil {
-		return err
-	}
+	b.WriteString(t.Text(""))
 	if r.LastKeyspace > 0 {
 		fmt.Fprintf(&b, "\nCPU time for creating a keyspace: %.1f ms for the 100th, %.1f ms for the last\n", 1000*r.EarlyKeyspace, 1000*r.LastKeyspace)
 	}

@@ -163,9 +163,7 @@ func PrintComparison(env *cli.Env, c *sidebyside.Comparison) error {
 	fmt.Fprintf(&b, "%s of %s in turns, each after %s of warm-up; %s keys, values of %s\n\n", output.Quantity(c.Rounds, "round"), seconds(c.Duration),
 		seconds(c.Warmup), output.Count(c.Keys), output.Bytes(c.ValueSize))
 	for _, t := range append(tables, loadTable(c), nodeTable(c)) {
-		if err := t.Write(&b, ""); err != nil {
-			return err
-		}
+		b.WriteString(t.Text(""))
 		b.WriteByte('\n')
 	}
 	for _, line := range cacheLines(c) {

@@ -127,9 +127,7 @@ func printReport(env *cli.Env, r *loadgen.Report) error {
 	fmt.Fprintf(&b, "%s on %s: %s clients, %s, %s keys chosen %s, values of %s; %s measured after %s\n", r.Workload, r.Target,
 		output.Count(r.Clients), loop, output.Count(r.Keys), r.Choice, output.Bytes(r.ValueSize), seconds(r.Seconds), seconds(r.Warmup))
 	fmt.Fprintf(&b, "durability: %s\n\n", r.Durability)
-	if err := operationTable(r).Write(&b, ""); err != nil {
-		return err
-	}
+	b.WriteString(operationTable(r).Text(""))
 	b.WriteByte('\n')
 	for _, line := range reportNotes(r) {
 		b.WriteString(line + "\n")

@@ -108,9 +108,7 @@ func printSoak(env *cli.Env, r *soak.Report) error {
 	for _, target := range r.Targets {
 		t.Row(target.Name, target.Measured, string(target.Verdict))
 	}
-	if err := t.Write(&b, ""); err != nil {
-		return err
-	}
+	b.WriteString(t.Text(""))
 	b.WriteString("\n")
 	for _, x := range r.Restarts {
 		fmt.Fprintf(&b, "restarts at %s: serving after %.2f s, healthy after %.2f s\n", output.Bytes(x.Bytes), x.Serving, x.Healthy)

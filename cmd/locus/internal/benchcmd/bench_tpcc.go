@@ -142,9 +142,7 @@ func printTPCC(w io.Writer, r *sidebyside.TPCCResult) error {
 	}
 	for _, t := range []*output.Table{tpccKindTable(r), tpccRowTable(r)} {
 		b.WriteByte('\n')
-		if err := t.Write(&b, ""); err != nil {
-			return err
-		}
+		b.WriteString(t.Text(""))
 	}
 	b.WriteByte('\n')
 	for _, s := range tpccStores(r) {

@@ -88,9 +88,7 @@ func PrintWatchReport(env *cli.Env, r *watchbench.Report) error {
 			addDelays(t, row)
 		}
 	}
-	if err := t.Write(&b, ""); err != nil {
-		return err
-	}
+	b.WriteString(t.Text(""))
 	_, err := env.Out.Write([]byte(b.String()))
 	return err
 }

@@ -34,8 +34,14 @@ func (t *Table) Row(cells ...string) {
 	t.rows = append(t.rows, cells)
 }
 
-// Write writes the headings and the rows, each line indented by indent.
+// Write writes the Text of the table.
 func (t *Table) Write(w io.Writer, indent string) error {
+	_, err := io.WriteString(w, t.Text(indent))
+	return err
+}
+
+// Text returns the headings and the rows, each line indented by indent.
+func (t *Table) Text(indent string) string {
 	width := make([]int, len(t.head))
 	for _, row := range t.lines() {
 		for i, c := range row {
@@ -48,8 +54,7 @@ func (t *Table) Write(w io.Writer, indent string) error {
 		b.WriteString(strings.TrimRight(t.line(row, width), " "))
 		b.WriteByte('\n')
 	}
-	_, err := io.WriteString(w, b.String())
-	return err
+	return b.String()
 }
 
 func (t *Table) lines() [][]string { return append([][]string{t.head}, t.rows...) }
