@@ -148,7 +148,7 @@ func requireFormat14(ctx context.Context, t *testing.T, db *client.DB) {
 	require.ErrorContains(t, err, "protected table")
 	seats, _ := tables.Open("box:seats")
 	require.NoError(t, seats.Check(ctx, tableclient.Runner(db), func(p tables.Problem) { t.Error(p) }))
-	record, err := tableclient.Get(ctx, db, seats, "by-code", []any{"acme", "A"})
+	record, err := tableclient.GetAt(ctx, db, 0, seats, "by-code", []any{"acme", "A"})
 	require.NoError(t, err)
 	require.Contains(t, string(record), `"mail":"ann"`)
 

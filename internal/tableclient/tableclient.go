@@ -214,12 +214,7 @@ func stored(ctx context.Context, db *client.DB, t *tables.Table) (s tables.Spec,
 	return s, Explain(t, err)
 }
 
-// Get returns the record with a primary key, or with values in a unique index.
-func Get(ctx context.Context, db *client.DB, t *tables.Table, index string, values []any) ([]byte, error) {
-	return GetAt(ctx, db, 0, t, index, values)
-}
-
-// GetAt is Get as of a timestamp; 0 stands for the present.
+// GetAt returns the record with a primary key, or with values in a unique index, as of a timestamp. 0 is the present.
 func GetAt(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, index string, values []any) (record []byte, err error) {
 	get := func(r txn.Reader) error {
 		row, err := t.GetBy(r, index, values)

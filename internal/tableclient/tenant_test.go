@@ -41,7 +41,7 @@ func TestAllThatATenantDoes(t *testing.T) {
 		require.NoError(t, err)
 		require.True(t, loader.Add(tableclient.Record{JSON: []byte(`{"tenant":"acme","id":2,"code":"B"}`)}))
 		require.NoError(t, loader.Close())
-		_, err = tableclient.Get(ctx, db, seats, "by-code", []any{"acme", "B"})
+		_, err = tableclient.GetAt(ctx, db, 0, seats, "by-code", []any{"acme", "B"})
 		require.NoError(t, err)
 		for _, index := range []string{tables.Primary, "by-code"} {
 			require.NoError(t, tableclient.Runner(db).View(ctx, func(r txn.Reader) error {

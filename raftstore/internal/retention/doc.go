@@ -8,7 +8,7 @@
 // timestamp that is held. It never reads a clock and never writes to the engine: the store tells it the time, and tells
 // the engine what it may drop. All types are safe for concurrent use, and their locks are leaf locks.
 //
-// Start reading at Holds.Advance and Holds.WindowStart, or at History.At. The rule below spans this package,
+// Start reading at Holds.Advance and Holds.WindowStart, or at History.SpanAt. The rule below spans this package,
 // raftstore and the placement driver. T stands for the timestamp of a read.
 //
 // Rule C9: Replica removal and restarts preserve readable history.

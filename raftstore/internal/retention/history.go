@@ -167,16 +167,11 @@ type States struct {
 	Undone  []Interval // from Holds.Undone
 }
 
-// At returns the largest sequence at which the engine has the range's state as of t: the last one before the range's
-// next entry, or visible if there is no such entry. ok is false if t is below everything that this store knows, or if
-// only sequences below oldest have that state.
+// SpanAt returns the largest sequence at which the engine has the state of a part of the range as of t: the last one before
+// the range's next entry, or visible if there is no such entry. ok is false if t is below everything that this store knows,
+// or if only sequences below oldest have that state. After a merge, a part may be readable further back than the whole range.
 //
 // REQUIRES: the caller has a reader at oldest (Holds.AcquireOldest).
-func (h *History) At(states States, t hlc.Timestamp, oldest, visible ids.Seq) (seq ids.Seq, ok bool, err error) {
-	return h.SpanAt(states, keys.Span{}, t, oldest, visible)
-}
-
-// SpanAt is At for a part of the range. After a merge, a part may be readable further back than the whole range.
 func (h *History) SpanAt(states States, span keys.Span, t hlc.Timestamp, oldest, visible ids.Seq) (seq ids.Seq, ok bool, err error) {
 	for i := range h.lineage {
 		le := &h.lineage[i]
@@ -203,7 +198,7 @@ func (h *History) SpanAt(states States, span keys.Span, t hlc.Timestamp, oldest,
 }
 
 // Source returns the range that has applied the entry with a sequence: this one, or one that it was split from.
-// REQUIRES: the sequence is above one that At has returned.
+// REQUIRES: the sequence is above one that SpanAt has returned.
 func (h *History) Source(seq ids.Seq) ids.RangeID {
 	for _, le := range h.lineage {
 		if seq > le.lo {

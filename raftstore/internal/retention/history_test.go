@@ -7,6 +7,7 @@ import (
 	"github.com/locuskv/locus/internal/codectest"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/engine"
 )
 
@@ -81,7 +82,7 @@ func TestAt(t *testing.T) {
 		{"before the split", child, 70, 0, 30, 8},
 		{"the parent's last state", child, 200, 0, 30, 20},
 	} {
-		seq, ok, err := tc.h.At(states, tc.t, tc.oldest, tc.visible)
+		seq, ok, err := tc.h.SpanAt(states, keys.Span{}, tc.t, tc.oldest, tc.visible)
 		if err != nil || ok != (tc.want != 0) || seq != tc.want {
 			t.Errorf("%s: sequence %d, %v, %v; want %d", tc.what, seq, ok, err, tc.want)
 		}
