@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/internal/traceparent"
 	"github.com/locuskv/locus/internal/warning"
 )
@@ -376,14 +377,7 @@ var (
 // errCutOff if the run is movable and the cluster has lost the node, and nil when ctx ends. A run may send nothing for
 // a long time, and gRPC takes 15 s to notice that a node has lost its power or its network.
 func (db *DB) gatewayFailed(ctx context.Context, addr string, heard, movable *atomic.Bool) error {
-	tick := time.NewTicker(gatewayCheckInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
+	for range retry.Ticks(ctx, gatewayCheckInterval) {
 		if heard.Swap(false) {
 			continue
 		}
@@ -396,6 +390,7 @@ func (db *DB) gatewayFailed(ctx context.Context, addr string, heard, movable *at
 			return errCutOff
 		}
 	}
+	return nil
 }
 
 // missedByOthers asks another node whether the placement driver misses the heartbeats of the node at an address.

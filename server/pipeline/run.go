@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/shuffle"
@@ -138,15 +139,8 @@ func End(ctx context.Context, nodes Nodes, run string) {
 }
 
 func (r *Run) keepAlive(ctx context.Context) {
-	ticker := time.NewTicker(keepEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-			tell(ctx, r.o.Nodes, &locuspb.KeepOutputsRequest{Run: r.name})
-		}
+	for range retry.Ticks(ctx, keepEvery) {
+		tell(ctx, r.o.Nodes, &locuspb.KeepOutputsRequest{Run: r.name})
 	}
 }
 
