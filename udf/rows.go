@@ -39,7 +39,7 @@ func RangeRows[In, Row, Acc, Out any](name string, a RowAggregate[In, Row, Acc, 
 	d := declareRow[Row](n)
 	rest := Aggregate[In, Acc, Out]{Init: a.Init, Merge: a.Merge, Result: a.Result}
 	n.begin = newAggregate(n, rest, a.Add != nil, func(ctx context.Context, acc Acc, batch []byte) (Acc, error) {
-		err := d.Decode(batch, func(rows []Row) (err error) {
+		err := d.Decode(batch, shape.LogOf(ctx).Write, func(rows []Row) (err error) {
 			acc, err = a.Add(ctx, acc, rows)
 			return err
 		})
@@ -54,7 +54,7 @@ func MapRows[In, Row, Out any](name string, f func(ctx context.Context, in In, r
 	n.refuseNil(f == nil)
 	d := declareRow[Row](n)
 	n.mapping = newMapping(n, func(ctx context.Context, in In, batch []byte, emit func(Out) error) error {
-		return d.Decode(batch, func(rows []Row) error { return f(ctx, in, rows, emit) })
+		return d.Decode(batch, shape.LogOf(ctx).Write, func(rows []Row) error { return f(ctx, in, rows, emit) })
 	})
 	return n
 }

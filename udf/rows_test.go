@@ -151,7 +151,7 @@ func TestRowsOfOddRecords(t *testing.T) {
 		{`{"n":"1","s":1,"on":1,"f":true,"a.b":[]}`, wideRow{}, 5},
 		{`{"n":1.5,"i8":128,"u32":-1,"f32":1e39,"f":1e999,"u64":18446744073709551616}`, wideRow{}, 6},
 		{`{"n":9223372036854775808,"u32":4294967296,"u64":-1}`, wideRow{}, 3},
-		{`{"tags":["a",1],"at":"noon"}`, wideRow{}, 0},
+		{`{"tags":["a",1],"at":"noon"}`, wideRow{}, 1},
 		{`[1]`, wideRow{}, 16},
 	} {
 		c.want.Key = "k"

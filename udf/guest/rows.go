@@ -38,7 +38,7 @@ func RangeRows[In, Row, Acc, Out any](name string, a RowAggregate[In, Row, Acc, 
 	refuse(name, err)
 	rest := Aggregate[In, Acc, Out]{Init: a.Init, Merge: a.Merge, Result: a.Result}
 	handleRange(name, rest, a.Add != nil, shape.WithColumns(options, d.Columns), func(acc Acc, batch []byte) (Acc, error) {
-		err := d.Decode(batch, func(rows []Row) (err error) {
+		err := d.Decode(batch, Log, func(rows []Row) (err error) {
 			acc, err = a.Add(context.Background(), acc, rows)
 			return err
 		})
@@ -52,7 +52,7 @@ func MapRows[In, Row, Out any](name string, f func(ctx context.Context, in In, r
 	d, err := rows.NewDecoder[Row]()
 	refuse(name, err)
 	handleMap(name, shape.WithColumns(options, d.Columns), func(in In, batch []byte, emit func(Out) error) error {
-		return d.Decode(batch, func(rows []Row) error { return f(context.Background(), in, rows, emit) })
+		return d.Decode(batch, Log, func(rows []Row) error { return f(context.Background(), in, rows, emit) })
 	})
 }
 

@@ -103,3 +103,24 @@ func TestWarnings(t *testing.T) {
 		require.Empty(t, warnings, "after the record was corrected")
 	})
 }
+
+// The function decodes a time itself, so the node cannot see the mismatch.
+func TestWarningOfAnUndecodableTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		type row struct {
+			At time.Time `json:"at"`
+		}
+		node := start(t, udf.MapRows("year", func(_ context.Context, _ any, rows []row, emit func(int) error) error {
+			return emit(rows[0].At.Year())
+		}))
+		ks := node.db.Keyspace("default")
+		for value, want := range map[string]string{`"2026-03-04T10:30:00Z"`: "^$", `"2026-03-04 10:30"`: "a field cannot be decoded"} {
+			put(t, ks, "k", `{"at":`+value+`}`)
+			warning := ""
+			for _, err := range client.NewRangeFunc[any, int]("year").Stream(t.Context(), ks.All(), nil, client.OnWarning(func(w string) { warning = w })) {
+				require.NoError(t, err)
+			}
+			require.Regexp(t, want, warning)
+		}
+	})
+}

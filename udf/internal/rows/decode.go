@@ -38,12 +38,12 @@ func NewDecoder[Row any]() (*Decoder[Row], error) {
 }
 
 // Decode calls use with the rows of a batch. The slice is reused after use returns, but nothing that a row refers to is.
-func (d *Decoder[Row]) Decode(data []byte, use func([]Row) error) error {
+func (d *Decoder[Row]) Decode(data []byte, log func(string), use func([]Row) error) error {
 	b, ok := d.buffers.Get().(*buffer[Row])
 	if !ok {
 		b = new(buffer[Row])
 	}
-	b.data, b.n = data, int(binary.LittleEndian.Uint32(data))
+	b.data, b.log, b.n = data, log, int(binary.LittleEndian.Uint32(data))
 	b.rows = slices.Grow(b.rows[:0], b.n)[:b.n]
 	finishCollection(b.n)
 	if b.n > 0 {
@@ -51,7 +51,7 @@ func (d *Decoder[Row]) Decode(data []byte, use func([]Row) error) error {
 	}
 	err := use(slices.Clip(b.rows))
 	clear(b.rows)
-	b.data = nil
+	b.data, b.log = nil, nil
 	d.buffers.Put(b)
 	return err
 }
@@ -77,6 +77,7 @@ type batch struct {
 	data    []byte
 	n       int
 	strings []string // scratch space for a dictionary
+	log     func(string)
 }
 
 func (b *batch) header(column, at int) int {
@@ -204,7 +205,8 @@ func (b *batch) fillJSON(f *field, to unsafe.Pointer, stride uintptr) {
 		code := load32(&codes[i])
 		if text := b.data[load32(&offsets[code]):load32(&offsets[code+1])]; len(text) > 0 {
 			v := reflect.NewAt(f.typ, unsafe.Add(to, uintptr(i)*stride))
-			if exactjson.Unmarshal(text, v.Interface()) != nil {
+			if err := exactjson.Unmarshal(text, v.Interface()); err != nil {
+				b.log(shape.Undecodable + err.Error())
 				v.Elem().SetZero()
 			}
 		}

@@ -107,10 +107,17 @@ func LogOf(ctx context.Context) *CallLog {
 	return l
 }
 
+// Undecodable begins a line with which a function reports a value that it cannot decode. The line becomes a warning.
+const Undecodable = "locus: undecodable field: "
+
 // Write logs a text, each of its lines separately. It drops lines of the text beyond MaxLogLines. On a nil log it
 // does nothing.
 func (l *CallLog) Write(text string) {
 	if l == nil {
+		return
+	}
+	if example, ok := strings.CutPrefix(text, Undecodable); ok {
+		l.Tally("a field cannot be decoded and is treated as missing", 1, func() string { return fmt.Sprintf("%.200s", example) })
 		return
 	}
 	l.whole.Write(text)
