@@ -284,3 +284,16 @@ func TestJobsWarnOfMisspelledFields(t *testing.T) {
 		}
 	})
 }
+
+func TestQueriesWarnOfRoundedNumbers(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		env := node(t)
+		locus(t, env, "put", "a", `{"long":1.123456789012345678,"float":-0.00030000000000000004,"padded":1.50000000000000000000}`).is(t, "")
+		for flags, warns := range map[string]bool{
+			"--select long": true, "--select long --by key": true, "--agg sum(long)": true, "--select float,padded": false,
+		} {
+			got := locus(t, env, strings.Fields("query "+flags)...)
+			require.Equal(t, warns, strings.Contains(got.err, "rounds to 17 digits"), "%s: %s", flags, got.err)
+		}
+	})
+}

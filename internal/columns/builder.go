@@ -19,8 +19,9 @@ type Builder struct {
 
 // draft is a column that is being built.
 type draft struct {
-	kinds []Kind
-	words []int64
+	kinds   []Kind
+	words   []int64
+	rounded bool
 	dictionary
 	view Column
 }
@@ -72,6 +73,8 @@ func (b *Builder) add(list []record) {
 			v, d := &e.values[i], &b.drafts[i]
 			if d.kinds[first+n], d.words[first+n] = v.Kind, v.Word; v.Kind.HasText() {
 				d.words[first+n] = int64(d.code(v.Text))
+			} else if v.Rounded {
+				d.rounded = true
 			}
 		}
 	}
@@ -109,7 +112,7 @@ func (b *Builder) Len() int { return b.n }
 func (b *Builder) View() []*Column {
 	for i := range b.drafts {
 		d := &b.drafts[i]
-		d.view = Column{n: b.n, words: words{w64: d.words}, texts: d.texts, offsets: d.offsets}
+		d.view = Column{n: b.n, words: words{w64: d.words}, texts: d.texts, offsets: d.offsets, rounded: d.rounded}
 		d.view.setKinds(d.kinds)
 	}
 	return b.views
@@ -130,7 +133,7 @@ func (b *Builder) Reset() {
 	b.n = 0
 	for i := range b.drafts {
 		d := &b.drafts[i]
-		d.kinds, d.words = d.kinds[:0], d.words[:0]
+		d.kinds, d.words, d.rounded = d.kinds[:0], d.words[:0], false
 		d.texts, d.offsets = d.texts[:0], append(d.offsets[:0], 0)
 		clear(d.slots)
 	}

@@ -22,6 +22,7 @@ type Column struct {
 	texts   []byte
 	offsets []uint32 // the text with code i is texts[offsets[i]:offsets[i+1]]
 
+	rounded         bool
 	bounded         bool
 	least, greatest Value
 }
@@ -31,6 +32,9 @@ func (c *Column) Len() int { return c.n }
 
 // KindSet returns exactly the kinds that occur in the column.
 func (c *Column) KindSet() KindSet { return c.set }
+
+// Rounded reports whether a number has lost digits in this column, or in the one of which it is a slice.
+func (c *Column) Rounded() bool { return c.rounded }
 
 // Kinds returns the kind of each record, or nil if they all have the same. The caller must not change it.
 func (c *Column) Kinds() []Kind { return c.kinds }
@@ -112,7 +116,7 @@ func (c *Column) setKinds(kinds []Kind) {
 
 // compact returns a narrow copy of a builder's column, with bounds.
 func (c *Column) compact() *Column {
-	out := &Column{n: c.n, set: c.set, kinds: slices.Clone(c.kinds), words: narrowWords(c.words.w64)}
+	out := &Column{n: c.n, set: c.set, kinds: slices.Clone(c.kinds), words: narrowWords(c.words.w64), rounded: c.rounded}
 	out.texts, out.offsets = append([]byte{}, c.texts...), slices.Clone(c.offsets)
 	switch c.set &^ (1<<Missing | 1<<Null) {
 	case 1 << Int:

@@ -100,7 +100,15 @@ func parseToken(token []byte) Value {
 	if _, end := digits(0, magnitude, 0); end == len(magnitude) && magnitude[0] != '0' {
 		return Value{Kind: BigInt, Text: token}
 	}
-	return Value{Kind: Float, Word: int64(math.Float64bits(f))}
+	return Value{Kind: Float, Rounded: len(s) > 18 && significantDigits(s) > 17, Word: int64(math.Float64bits(f))}
+}
+
+func significantDigits(number string) int {
+	if exponent := strings.IndexAny(number, "eE"); exponent >= 0 {
+		number = number[:exponent]
+	}
+	number = strings.Trim(number, "-0.")
+	return len(number) - strings.Count(number, ".")
 }
 
 var endsToken = [256]bool{',': true, '}': true, ']': true, ' ': true, '\t': true, '\r': true, '\n': true}

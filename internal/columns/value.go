@@ -36,9 +36,10 @@ func (s KindSet) Has(k Kind) bool { return s&(1<<k) != 0 }
 
 // Value is the value of a field in one record. Text aliases the record or the column, and must not be changed.
 type Value struct {
-	Kind Kind
-	Word int64
-	Text []byte
+	Kind    Kind
+	Rounded bool // the JSON of a Float has more digits than any float needs
+	Word    int64
+	Text    []byte
 }
 
 // Float returns the float that is nearest to an Int, a Float or a BigInt.

@@ -161,6 +161,14 @@ func (f *frame) forgetMismatches() {
 	}
 }
 
+// rounds reports whether a number in a JSON field has lost digits in a record of the block.
+func (f *frame) rounds(field int) bool {
+	if f.values != nil {
+		return f.values[field].Rounded
+	}
+	return f.block.Columns[field].Rounded()
+}
+
 // has reports whether a record of the block has a JSON field, even as null.
 func (f *frame) has(field int) bool {
 	const absent columns.KindSet = 1<<columns.Missing | 1<<columns.NotObject

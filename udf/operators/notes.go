@@ -113,6 +113,11 @@ func (n *notes) observe(f *frame) {
 			n.missing--
 		}
 	}
+	for i := range n.forms {
+		if f.rounds(int(n.plan.namedFields[i].input)) {
+			n.forms[i].add(roundedNumbers)
+		}
+	}
 	if f.from == 0 {
 		n.sampleTimes(f)
 	}
@@ -281,6 +286,9 @@ func (n *notes) addTo(out *api.QueryResult) {
 		if n.forms[i] == severalForms {
 			out.Notes = append(out.Notes, fmt.Sprintf("%s has times in different forms or zones, which are compared as strings; "+
 				"seconds(%[1]s) compares them as times", fieldName(n.plan.namedFields[i].path)))
+		}
+		if n.forms[i] == roundedNumbers {
+			out.Notes = append(out.Notes, n.plan.namedFields[i].name()+" has fractions that the query rounds to 17 digits; gets and scans return all digits")
 		}
 		if !found && !n.partial && out.Records > 0 {
 			f := &n.plan.namedFields[i]

@@ -104,7 +104,10 @@ func seconds(r *evalState, v value) value {
 // correctly as strings. It has 7 bits.
 type timeForm byte
 
-const severalForms timeForm = 127
+const (
+	roundedNumbers timeForm = 126 // the field has no times, but numbers with more digits than a float
+	severalForms   timeForm = 127
+)
 
 func (f *timeForm) add(other timeForm) {
 	if *f == 0 {
@@ -129,7 +132,7 @@ func (n *notes) sampleTimes(f *frame) {
 			if date := len(time.DateOnly); len(text) > date && dateAndTime.Match(text) {
 				zone := bytes.TrimLeft(text[date+1:], "0123456789:.")
 				hash := xxhash.Sum64(zone) + uint64(len(text)) + uint64(text[date])
-				n.forms[i].add(1 + timeForm(hash%uint64(severalForms-1)))
+				n.forms[i].add(1 + timeForm(hash%uint64(roundedNumbers-1)))
 			}
 		}
 	}

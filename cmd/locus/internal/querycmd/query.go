@@ -266,6 +266,7 @@ func selected(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, s
 	}
 	w := newRowWriter(env, operators.Columns(f.selects))
 	n, filled := 0, []bool{} // per column: whether any row had a value
+	floats := false          // they may have been rounded
 	for row, err := range db.Select(ctx, span, f.q, opts...) {
 		if err == nil {
 			err = w.row(row)
@@ -275,7 +276,8 @@ func selected(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, s
 		}
 		filled = slices.Grow(filled, len(row))[:len(row)]
 		for i, v := range row {
-			filled[i] = filled[i] || v != nil
+			_, float := v.(float64)
+			filled[i], floats = filled[i] || v != nil, floats || float
 		}
 		if n++; n == f.limit {
 			break
@@ -285,7 +287,7 @@ func selected(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, s
 		return err
 	}
 	whole := f.limit == 0 || n < f.limit
-	if n > 0 && !slices.Contains(filled, false) && (f.q.Where == "" || !whole) {
+	if n > 0 && !slices.Contains(filled, false) && (f.q.Where == "" && !floats || !whole) {
 		return nil
 	}
 	q := f.q
