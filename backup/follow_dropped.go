@@ -30,6 +30,9 @@ func (f *follower) pollDropped(ctx context.Context) (dropped []loggedKeyspace, e
 // readDropped calls read for the dropped keyspaces of d, and removes those that the cluster does not serve. They must not
 // stop the backup of the others, because a drop is also the way to get rid of ranges that are lost.
 func (f *follower) readDropped(ctx context.Context, d *definitions, read func(context.Context, *loggedKeyspace) error) error {
+	for _, k := range f.definitions.unsaved(d) {
+		f.notes.tell(fmt.Sprintf("the last changes of the dropped keyspace %q can't be saved: the cluster has not kept them", k.Name))
+	}
 	all, saved := d.Dropped, make([]bool, len(d.Dropped))
 	err := parallel.Limited(ctx, len(all), smallAtOnce, func(ctx context.Context, i int) error {
 		err := read(ctx, &all[i])

@@ -106,7 +106,10 @@ func TestO22AnUnsavedDropIsNotCalledRestorable(t *testing.T) {
 		require.NoError(t, db.DropKeyspace(ctx, "orders"))
 		time.Sleep(o.Hold)
 		requireNoneKept(t, db)
+		notes := ""
+		o.Note = func(text string) { notes += text }
 		after := once(t, db, r, o)
+		require.Contains(t, notes, `the dropped keyspace "orders" can't be saved`)
 		end := once(t, db, r, o)
 		_, err := r.OpenMoment(ctx, MomentOptions{At: lost})
 		require.ErrorContains(t, err, "restore it as of "+before.String())
