@@ -54,7 +54,7 @@ func ExampleExpiries() {
 // A program with many slow watches bounds the memory of each.
 func ExampleReadAhead() {
 	_, ks := newKeyspace("read-ahead", client.KeyspaceOptions{})
-	w := must(ks.Watch(ctx, ks.All(), client.ReadAhead(256<<10)))
+	w := must(ks.Watch(ctx, ks.All(), client.PositionBytes(4096), client.ReadAhead(256<<10)))
 	defer w.Close()
 	must(ks.Put(ctx, []byte("a"), []byte("1")))
 	c := firstChange(w)
