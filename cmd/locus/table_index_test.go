@@ -17,6 +17,7 @@ func TestTableIndexesWithMissingValues(t *testing.T) {
 		require.Empty(t, run(create).err, "nothing was added")
 
 		run(`insert t {"id":1,"ends":"2020-01-01T00:00:00Z"} {"id":2,"ends":null,"zip":"N1","Email":"ann"} {"id":3}`).is(t, "")
+		run("scan t --index by-end --before 2026-01-01").is(t, `{"id":1,"ends":"2020-01-01T00:00:00Z"}`+"\n")
 		run("delete t --all --index by-end --before 2026-01-01T00:00:00Z").is(t, "deleted 1 record\n")
 
 		run("add-index t by-zip=zip:integer").fails(t, "was not added")
@@ -26,6 +27,10 @@ func TestTableIndexesWithMissingValues(t *testing.T) {
 		require.Contains(t, run("check t").err, `warning: no record has the indexed field "seat"`)
 		require.Empty(t, run("add-index t by-email=email:string?,sparse").err)
 		run(`update t 2 --set {"email":null}`).is(t, `{"ends":null,"id":2,"zip":"N1"}`+"\n")
+
+		for _, command := range []string{"scan", "delete --all"} {
+			require.Equal(t, 1, strings.Count(run(command+" t --index by-end 0001-01-01").err, `records without a value for "ends" are selected too`))
+		}
 
 		require.Zero(t, run("create u --key id:integer --unprotected").code)
 		locus(t, env, "put", "-k", "u", "old", `{"id":4}`, "--ttl", "1h").is(t, "")

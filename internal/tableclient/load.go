@@ -244,8 +244,8 @@ func (p prefetched) GetForUpdate(keyspace string, key []byte) ([]byte, bool, err
 	return p.Get(keyspace, key)
 }
 
-// DeleteAll deletes the records that a query selects, in many transactions, and calls deleted with the number of each.
-func DeleteAll(ctx context.Context, db *client.DB, t *tables.Table, q tables.Query, deleted func(int)) error {
+// DeleteAll deletes the records that a query selects, in many transactions, and calls deleted with those of each.
+func DeleteAll(ctx context.Context, db *client.DB, t *tables.Table, q tables.Query, deleted func([]*tables.Row)) error {
 	for q.Limit = batchRecords; ; {
 		var rows []*tables.Row
 		var next string
@@ -263,7 +263,7 @@ func DeleteAll(ctx context.Context, db *client.DB, t *tables.Table, q tables.Que
 		if err != nil {
 			return Explain(t, err)
 		}
-		if deleted(len(rows)); next == "" {
+		if deleted(rows); next == "" {
 			return nil
 		}
 		q.Cursor = next

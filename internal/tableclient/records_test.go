@@ -159,7 +159,7 @@ func TestDeleteAllPassesRecordsWithoutTheField(t *testing.T) {
 		}
 		put(t, db, "offers", `{"id":-1,"ends":5}`)
 		deleted := 0
-		require.NoError(t, tableclient.DeleteAll(ctx, db, offers, tables.Query{Index: "by-end", Before: 9}, func(n int) { deleted += n }))
+		require.NoError(t, tableclient.DeleteAll(ctx, db, offers, tables.Query{Index: "by-end", Before: 9}, func(rows []*tables.Row) { deleted += len(rows) }))
 		require.Equal(t, 1, deleted)
 	})
 }

@@ -51,7 +51,7 @@ func TestAllThatATenantDoes(t *testing.T) {
 			}))
 		}
 		deleted := 0
-		require.NoError(t, tableclient.DeleteAll(ctx, db, seats, tables.Query{Equal: []any{"acme"}}, func(n int) { deleted += n }))
+		require.NoError(t, tableclient.DeleteAll(ctx, db, seats, tables.Query{Equal: []any{"acme"}}, func(rows []*tables.Row) { deleted += len(rows) }))
 		require.Equal(t, 2, deleted)
 	})
 }

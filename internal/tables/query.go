@@ -38,6 +38,8 @@ type plan struct {
 	// without the field are among them, but are within no bounds. zeros is nil if the query has no bound.
 	bounded Field
 	zeros   []byte
+	// fixedAtZero has the fields whose value in Query.Equal is zero, which also selects the records without them.
+	fixedAtZero []Field
 }
 
 func (p plan) area() area {
@@ -110,6 +112,11 @@ func (p *plan) narrow(q Query) error {
 		return errors.New("a query has at most one lower and one upper bound")
 	case (lower || upper) && len(q.Equal) == len(p.order().Fields):
 		return errors.New("the query has a bound, but its list of equal values leaves no field for it")
+	}
+	for i, value := range unpacked(equal) {
+		if f := p.order().Fields[i]; p.view == nil && f.Missing != Null && sameElement(value, f.Zero()) {
+			p.fixedAtZero = append(p.fixedAtZero, f)
+		}
 	}
 	a := p.area()
 	if p.equal = equal; lower || upper {

@@ -14,9 +14,11 @@ import (
 // Row is a record. Its key and its index entries are always derived from its JSON.
 type Row struct {
 	JSON   []byte
-	Record any    // what View.Decode has made of the JSON; nil without a view
-	key    []byte // the packed primary key
-	spec   *Spec  // the definition under which the row was read
+	Record any // what View.Decode has made of the JSON; nil without a view
+	// Warning is set if a query for a zero value has selected the row although it lacks the field.
+	Warning string
+	key     []byte // the packed primary key
+	spec    *Spec  // the definition under which the row was read
 }
 
 // Key returns the primary key of a row that was read.

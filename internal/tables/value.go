@@ -213,13 +213,20 @@ func clip(raw []byte) string {
 	return string(raw)
 }
 
+const quotedDate = `"` + time.DateOnly + `"`
+
 // convert returns the tuple element for a value of a lookup, which is anything that encodes as suitable JSON. A number or
-// a bool can also be a string, as it is in a URL or on a command line.
+// a bool can also be a string, as it is in a URL or on a command line. A date stands for its midnight in UTC.
 func (f Field) convert(value any) (any, error) {
 	raw, err := json.Marshal(value)
 	if unquoted := f.Type == "integer" || f.Type == "bool" || strings.HasPrefix(f.Type, "float"); err == nil && unquoted && raw[0] == '"' {
 		if text := unquote(raw); json.Valid(text) {
 			raw = text
+		}
+	}
+	if f.Type == "time" && len(raw) == len(quotedDate) {
+		if day, err := time.Parse(quotedDate, string(raw)); err == nil {
+			return day, nil
 		}
 	}
 	switch {

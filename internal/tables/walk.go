@@ -2,6 +2,7 @@ package tables
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 
 	"github.com/locuskv/locus/txn"
@@ -91,6 +92,12 @@ func (p plan) selected(position []byte, record txn.Record) (*Row, error) {
 	}
 	if p.zeros != nil && bytes.HasPrefix(p.area().logical(position), p.zeros) && p.lacks(row, p.bounded) {
 		return nil, nil
+	}
+	for _, f := range p.fixedAtZero {
+		if p.lacks(row, f) {
+			row.Warning = fmt.Sprintf("records without a value for %q are selected too, because they are indexed as zero; "+
+				"the type %s? keeps them apart", f.Name, f.Type)
+		}
 	}
 	return row, nil
 }

@@ -2,6 +2,7 @@ package txops
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"strconv"
@@ -95,14 +96,15 @@ func (o *Op) Row(tx txn.Tx) (*tables.Row, error) {
 type Page struct {
 	Records []json.RawMessage `json:"records"`
 	Next    string            `json:"next,omitempty"` // the cursor of the next page; empty after the last
+	Warning string            `json:"-"`              // that of a row
 }
 
 // List returns a page of a table.
 func List(r txn.Reader, t *tables.Table, q tables.Query) (Page, error) {
 	rows, next, err := t.List(r, q)
-	page := Page{make([]json.RawMessage, len(rows)), next}
+	page := Page{Records: make([]json.RawMessage, len(rows)), Next: next}
 	for i, row := range rows {
-		page.Records[i] = row.JSON
+		page.Records[i], page.Warning = row.JSON, cmp.Or(page.Warning, row.Warning)
 	}
 	return page, err
 }

@@ -160,6 +160,7 @@ export class Table<T = Fields> extends Records<T, RequestOptions, WriteOptions> 
     return pages(options, 500, async (page) => {
       const path = [this.#path, "/records", parameters({ ...rest, ...page, ...time }), ...fixed, ...bounds].join("");
       const { body, attempt } = await this.#transport.send({ method: "GET", path }, options);
+      if (attempt.headers["locus-warning"]) warn(String(attempt.headers["locus-warning"]));
       time = { at: time.at ?? attempt.headers["locus-timestamp"] };
       return parseJSON<Page<T>>(body.toString());
     });

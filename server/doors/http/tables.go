@@ -88,7 +88,11 @@ func (d *Door) onTableAt(parse func(*parameters) tables.Query, read func(context
 				if snapshot {
 					setTimestamp(w, at)
 				}
-				return read(ctx, r, q, at)
+				answer, err := read(ctx, r, q, at)
+				if page, _ := answer.(txops.Page); page.Warning != "" {
+					w.Header().Add(warningHeader, page.Warning)
+				}
+				return answer, err
 			}
 		})(db, w, r)
 	}

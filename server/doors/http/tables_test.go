@@ -180,3 +180,14 @@ func TestATableSnapshotNeedsOnlyItsRanges(t *testing.T) {
 		}
 	})
 }
+
+func TestTableScanForZeroWarnsOfMissingValues(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t)
+		node.expect(t, 200, "PUT /v1/tables/t", `{"key":["id:integer"],"indexes":[{"name":"x","fields":["n:integer"]}]}`)
+		for n, want := range map[string]string{"0": "^$", "null": "indexed as zero"} {
+			node.expect(t, 204, "PUT /v1/tables/t/records", `{"id":1,"n":`+n+`}`)
+			require.Regexp(t, want, node.ask(t, node.HTTPAddr(), "GET /v1/tables/t/records?index=x&equal=0", "").header.Get("Locus-Warning"))
+		}
+	})
+}

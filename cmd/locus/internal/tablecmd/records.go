@@ -133,6 +133,19 @@ func queryFlags(c *cobra.Command) func(args []string) tables.Query {
 	}
 }
 
+// rowWarner returns a function that prints the first warning of all the rows that it gets.
+func rowWarner(env *cli.Env) func(...*tables.Row) {
+	warned := false
+	return func(rows ...*tables.Row) {
+		for _, row := range rows {
+			if row.Warning != "" && !warned {
+				warn(env, []string{row.Warning})
+				warned = true
+			}
+		}
+	}
+}
+
 func scanCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "scan TABLE [VALUE...]", Short: "Print records in the order of the key or of an index", Args: cobra.MinimumNArgs(1),
@@ -149,11 +162,12 @@ func scanCommand(env *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		q, out := query(args), bufio.NewWriter(env.Out)
+		q, out, warnOf := query(args), bufio.NewWriter(env.Out), rowWarner(env)
 		q.Reverse, q.Limit = *reverse, *limit
 		err = tableclient.View(ctx, db, at, func(r txn.Reader) error {
 			for row, err := range t.Scan(r, q) {
 				if err == nil {
+					warnOf(row)
 					err = writeRecord(out, row.JSON)
 				}
 				if err != nil {
@@ -194,8 +208,12 @@ func deleteAll(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 	if err := confirm(ctx, env, "would delete all records of "+t.Name()+" that the command selects"); err != nil {
 		return err
 	}
-	deleted := 0
-	if err := tableclient.DeleteAll(ctx, db, t, q, func(n int) { deleted += n }); err != nil {
+	deleted, warnOf := 0, rowWarner(env)
+	count := func(rows []*tables.Row) {
+		deleted += len(rows)
+		warnOf(rows...)
+	}
+	if err := tableclient.DeleteAll(ctx, db, t, q, count); err != nil {
 		return fmt.Errorf("after %s: %w", output.Quantity(deleted, "record"), err)
 	}
 	if env.JSON() {
