@@ -124,3 +124,6 @@ func (e *Entry) column(words []string) string {
 	e.Columns = append(e.Columns, Column{ColumnType(t), path})
 	return ""
 }
+
+// Undecodable begins a line with which a function reports a value that it cannot decode. The line becomes a warning.
+const Undecodable = "locus: undecodable field: "

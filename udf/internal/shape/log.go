@@ -107,9 +107,6 @@ func LogOf(ctx context.Context) *CallLog {
 	return l
 }
 
-// Undecodable begins a line with which a function reports a value that it cannot decode. The line becomes a warning.
-const Undecodable = "locus: undecodable field: "
-
 // Write logs a text, each of its lines separately. It drops lines of the text beyond MaxLogLines. On a nil log it
 // does nothing.
 func (l *CallLog) Write(text string) {
