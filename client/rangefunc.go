@@ -236,9 +236,12 @@ func runWithFailover(ctx context.Context, ks *Keyspace, req *locuspb.RunRequest,
 // no attempt has told of progress for runStallTimeout.
 func (db *DB) failOver(ctx context.Context, attempt func(addr string, progressed func()) (again bool, err error)) error {
 	stallDeadline := time.Now().Add(runStallTimeout)
-	for {
+	for first := true; ; first = false {
 		var limited *RateLimitError // the refusal with the shortest wait
 		for _, addr := range db.nodes.order() {
+			if first && db.conns.ConnectHangs(ctx, addr) { // the next round waits for it, if no other node answers
+				continue
+			}
 			again, err := attempt(addr, func() { stallDeadline = time.Now().Add(runStallTimeout) })
 			if err == nil {
 				return nil

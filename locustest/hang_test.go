@@ -148,3 +148,24 @@ func TestRowsOutlastAPausedNode(t *testing.T) {
 		require.Equal(t, records, rows)
 	})
 }
+
+// The nodes take turns as gateways. A query whose turn fell on the hung node would wait for its connection.
+func TestQueriesPassOverAConnectionThatHangs(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := locustest.New(t, locustest.Nodes(3))
+		name := load(t, c.Keyspace(t), 30).Name()
+		_, others := driverAndOthers(t, c)
+		hang(c, others[1])
+		time.Sleep(5 * time.Second) // for elections
+		db, err := client.Open(t.Context(), client.Options{Addrs: []string{others[0].Options.Listen}, Dial: c.Dial, DirectOnly: true})
+		require.NoError(t, err)
+		defer db.Close()
+		for range 6 {
+			began := time.Now()
+			_, err := db.Query(t.Context(), db.Keyspace(name).All(), client.Query{})
+			require.NoError(t, err)
+			require.Less(t, time.Since(began), time.Second)
+		}
+	})
+}
