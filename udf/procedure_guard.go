@@ -17,8 +17,8 @@ import (
 // Invariant: I13. A denied access never reaches the transaction.
 type ProcedureGuard struct {
 	tx    fulltx.Tx
-	rules Guard // checks prefixes and limits; it has no store
-	undo  undolog.Log
+	rules Guard        // checks prefixes and limits; it has no store
+	undo  *undolog.Log // a pointer, so that the type stays comparable
 
 	mu     sync.Mutex // guards the fields below, and serializes the use of tx
 	failed error
@@ -31,11 +31,11 @@ var _ fulltx.Tx = (*ProcedureGuard)(nil)
 
 // NewProcedureGuard returns a guard for a transaction. The limits are those of NewGuard.
 func NewProcedureGuard(function string, can *Capabilities, tx txn.Tx, maxReads, maxWrites uint64) *ProcedureGuard {
-	return &ProcedureGuard{tx: fulltx.Of(tx), rules: NewGuard(function, can, nil, nil, maxReads, maxWrites)}
+	return &ProcedureGuard{tx: fulltx.Of(tx), rules: NewGuard(function, can, nil, nil, maxReads, maxWrites), undo: new(undolog.Log)}
 }
 
 // UndoLog lets the scans of tables ignore the writes of their loops. Only package table needs it.
-func (g *ProcedureGuard) UndoLog() *undolog.Log { return &g.undo }
+func (g *ProcedureGuard) UndoLog() *undolog.Log { return g.undo }
 
 // End waits for an access in progress, makes later ones fail, and returns the first error of the run.
 func (g *ProcedureGuard) End() error {
