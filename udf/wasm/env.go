@@ -264,7 +264,7 @@ func (s *scan) advance() {
 // checkClock warns the caller if the guest reads a clock that its kind of function does not have.
 func (e *env) checkClock() {
 	if e.view == nil && e.procedure == nil {
-		e.log.Tally(warning.Clock, 0, nil)
+		e.log.Warn(warning.Clock, 0, nil)
 	}
 }
 

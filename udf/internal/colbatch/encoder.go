@@ -44,7 +44,7 @@ func (e *encoder) encode(log Log, b *columns.Block, from, to int) []byte {
 		copy(e.array(header+shape.StatesAt, n), e.states)
 		if first := bytes.IndexByte(e.states, shape.StateMismatch); first >= 0 && log != nil {
 			text := fmt.Sprintf("%s is not of type %s and is treated as missing", strings.Join(d.Path, "."), d.Type)
-			log.Tally(text, bytes.Count(e.states, []byte{shape.StateMismatch}), func() string {
+			log.Warn(text, bytes.Count(e.states, []byte{shape.StateMismatch}), func() string {
 				return describeValue(c.At(first)) + describeKey(b, from+first)
 			})
 		}

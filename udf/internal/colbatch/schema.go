@@ -28,7 +28,7 @@ type Schema struct {
 
 // Log counts type mismatches. *shape.CallLog implements it. It may be nil.
 type Log interface {
-	Tally(text string, records int, example func() string)
+	Warn(text string, records int, example func() string)
 }
 
 // NewSchema returns the schema of a function that may read the given keys, or nil if it declares no columns.

@@ -44,27 +44,44 @@ type CallLog struct {
 type tally struct {
 	text, example string
 	records       int
+	id            *int // nil unless it is from Tally
 }
 
 // Part returns a log for a part of the work. It passes everything on to l, but its Warnings are only its own.
 func (l *CallLog) Part() *CallLog { return &CallLog{Context: l, whole: l} }
 
-// Tally adds records to a warning, and calls example, unless that is nil, if the warning is new. Warnings precede the
+// Warn adds records to a warning, and calls example, unless that is nil, if the warning is new. Warnings precede the
 // function's lines, and do not count for Used, so they don't prevent the caching of results. On a nil log it does nothing.
-func (l *CallLog) Tally(text string, records int, example func() string) {
+func (l *CallLog) Warn(text string, records int, example func() string) {
 	if l == nil {
 		return
 	}
-	l.whole.Tally(text, records, example)
+	l.whole.Warn(text, records, example)
 	l.tallied.Store(true)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if i := slices.IndexFunc(l.tallies, func(t tally) bool { return t.text == text }); i >= 0 {
 		l.tallies[i].records += records
 	} else if example != nil && l.whole == nil {
-		l.tallies = append(l.tallies, tally{text, example(), records})
+		l.tallies = append(l.tallies, tally{text: text, example: example(), records: records})
 	} else {
-		l.tallies = append(l.tallies, tally{text, "", records})
+		l.tallies = append(l.tallies, tally{text: text, records: records})
+	}
+}
+
+// Tally is Warn for a remark that has an ID and no example. It calls describe for the text if the ID is new.
+func (l *CallLog) Tally(id, records int, describe func() string) {
+	if l == nil {
+		return
+	}
+	l.whole.Tally(id, records, describe)
+	l.tallied.Store(true)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if i := slices.IndexFunc(l.tallies, func(t tally) bool { return t.id != nil && *t.id == id }); i >= 0 {
+		l.tallies[i].records += records
+	} else {
+		l.tallies = append(l.tallies, tally{text: describe(), records: records, id: &id})
 	}
 }
 
@@ -114,7 +131,7 @@ func (l *CallLog) Write(text string) {
 		return
 	}
 	if example, ok := strings.CutPrefix(text, Undecodable); ok {
-		l.Tally("a field cannot be decoded and is treated as missing", 1, func() string { return fmt.Sprintf("%.200s", example) })
+		l.Warn("a field cannot be decoded and is treated as missing", 1, func() string { return fmt.Sprintf("%.200s", example) })
 		return
 	}
 	l.whole.Write(text)
@@ -168,7 +185,10 @@ func (l *CallLog) Lines() []string {
 	var remarks []string
 	for _, t := range l.tallies {
 		if t.records > 0 {
-			t.text = fmt.Sprintf("in %d of the records, %s, for example %s", t.records, t.text, t.example)
+			t.text = fmt.Sprintf("in %d of the records, %s", t.records, t.text)
+		}
+		if t.example != "" {
+			t.text += ", for example " + t.example
 		}
 		remarks = append(remarks, t.text)
 	}
