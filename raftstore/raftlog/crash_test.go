@@ -281,14 +281,14 @@ func TestDamagedEntryIsNotReturned(t *testing.T) {
 	require.Len(t, es, 5)
 }
 
-// TestMarkEnd: only after MarkEnd is a flipped bit in the last synced frame distinguishable from a torn tail.
+// TestMarkEnd: after a power loss, only a mark tells a flipped bit in the last synced frame from a torn tail.
 func TestMarkEnd(t *testing.T) {
 	m := vfs.NewMemory()
 	l := open(t, m, minSegmentSize)
 	write(t, l, create(1))
 	require.NoError(t, l.Sync())
 	inFrame := l.off - 4
-	unmarked := m.Clone()
+	unmarked := m.Clone().CrashClean()
 	require.NoError(t, unmarked.FlipBit(firstSegment, inFrame, 0))
 	require.Empty(t, dump(t, open(t, unmarked, minSegmentSize)), "cut off: nothing tells that it was synced")
 

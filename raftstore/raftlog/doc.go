@@ -45,6 +45,7 @@
 // never acknowledged, and is overwritten with zeros (rule E6). The newest frame has no frame behind
 // it that could say that it was synced, so a store that is idle for a moment calls MarkEnd, as Open and Close do. A
 // frame's checksum covers its segment's id and its offset, so old or misplaced bytes are never taken for a frame.
+// One bad sector can erase the newest frames together with their mark, so the file SYNCED has the position too.
 //
 // # In memory
 //

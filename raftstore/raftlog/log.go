@@ -26,6 +26,9 @@ type log struct {
 	marked bool     // the last frame says that all before it is synced, and is durable itself
 	err    error    // the first failure; never cleared
 
+	syncedFile syncedFile
+	dataEnd    position // the end of the newest frame that is not a mark
+
 	staging staging
 	records []record
 	buf     []byte
@@ -54,6 +57,9 @@ func Open(o Options) (Log, error) {
 		return nil, fmt.Errorf("raftlog: open: %w", err)
 	}
 	l := &log{o: o, lock: lock}
+	if l.syncedFile, l.dataEnd, err = openSyncedFile(o.FS, o.Dir); err != nil {
+		return nil, errors.Join(fmt.Errorf("raftlog: open: %w", err), lock.Close())
+	}
 	l.mu.index = newIndex(o.CacheBytes)
 	if err := l.recover(); err != nil {
 		return nil, errors.Join(err, l.closeFiles())
@@ -102,6 +108,7 @@ func (l *log) appendRecords() error {
 	if err != nil {
 		return err
 	}
+	l.dataEnd = position{l.active.id, l.off}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.index.apply(&l.staging, records, l.active, at.offset+frameHeaderSize)
@@ -160,6 +167,9 @@ func (l *log) syncActive() error {
 		return l.fail(err)
 	}
 	l.synced = position{l.active.id, l.off}
+	if err := l.syncedFile.record(l.dataEnd); err != nil {
+		return l.fail(err)
+	}
 	return nil
 }
 
@@ -207,7 +217,7 @@ func (l *log) Close() error {
 	}
 	var err error
 	if l.err == nil {
-		err = l.MarkEnd()
+		err = errors.Join(l.MarkEnd(), l.syncedFile.Sync())
 	}
 	l.err = ErrClosed
 	return errors.Join(err, l.closeFiles())
@@ -222,7 +232,7 @@ func (l *log) closeFiles() error {
 		errs = append(errs, s.release())
 	}
 	l.mu.segments = nil
-	return errors.Join(append(errs, l.lock.Close())...)
+	return errors.Join(append(errs, l.syncedFile.Close(), l.lock.Close())...)
 }
 
 // Size implements Log.

@@ -51,7 +51,9 @@ func (l *log) recover() error {
 		return fmt.Errorf("raftlog: open: %w", err)
 	}
 	l.synced = position{l.active.id, l.off}
-	l.marked = r.last != frameBatch
+	if l.marked = r.last != frameBatch; !l.marked {
+		l.dataEnd = l.synced
+	}
 	return l.MarkEnd()
 }
 
@@ -96,6 +98,9 @@ func (l *log) listSegments() ([]uint64, error) {
 		if missing := found[i-1] + 1; found[i] != missing {
 			return nil, &CorruptionError{File: segmentName(l.o.Dir, missing), Reason: "the segment is missing"}
 		}
+	}
+	if id := l.dataEnd.segment; id != 0 && (len(found) == 0 || found[len(found)-1] < id) {
+		return nil, &CorruptionError{File: segmentName(l.o.Dir, id), Reason: "the segment is missing"}
 	}
 	return found, nil
 }
@@ -257,14 +262,17 @@ func (r *recovery) batch(s *segment, f *frame, off int64) error {
 // later.
 //
 // Rule E6: Damage below the synced offset is corruption.
-// A torn tail is truncated only above the highest offset that any frame records as synced. A bad record below that
-// offset is reported as corruption.
+// A torn tail is truncated only above the highest offset that any frame, or the file SYNCED, records as synced. A bad
+// record below that offset is reported as corruption.
 //
 // Without it: a flipped bit in the last acknowledged frame looks like a torn write, and the node votes without that
 // frame.
 //
-// Tests: TestFlippedBitInSynced, TestFlippedBitInTail, TestMarkEnd, FuzzRecover in raftlog.
+// Tests: TestFlippedBitInSynced, TestFlippedBitInTail, TestMarkEnd, TestErasedEnd, FuzzRecover in raftlog.
 func (r *recovery) tail(s *segment, off int64) error {
+	if end := r.l.dataEnd; (position{s.id, off}).less(end) {
+		return s.corruption(off, fmt.Sprintf("frame %d is damaged or missing; the log was synced up to offset %d", r.l.seq, end.offset))
+	}
 	rest := r.buf[off:]
 	if allZero(rest) {
 		return nil

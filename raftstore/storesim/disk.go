@@ -49,7 +49,7 @@ func (n *Node) heal() {
 func (n *Node) crashInWrite(still func() bool, after func()) {
 	w, proc, written := n.c.W, n.proc, false
 	n.files.SetHook(func(op vfs.Op, name string) error {
-		if op == vfs.OpWrite && strings.HasPrefix(name, logDir) && !written {
+		if op == vfs.OpWrite && strings.HasPrefix(name, logDir) && path.Base(name) != "SYNCED" && !written {
 			written = true
 			proc.After(w.Between(0, time.Millisecond), "crash in a write", func() {
 				if still() {
