@@ -73,7 +73,7 @@ func (n *Node) openError(err error) error {
 		return &FormatError{Path: n.dir.Path, Have: int(format.Version), Supported: int(format.Known)}
 	case errors.Is(err, engine.ErrLocked):
 		return &DirectoryInUseError{Path: n.dir.Path}
-	case errors.Is(err, engine.ErrCorrupt):
+	case errors.Is(err, engine.ErrCorrupt), errors.As(err, new(*raftlog.CorruptionError)):
 		return fmt.Errorf("%w; start with an empty directory and --join, and the cluster copies the data back", err)
 	}
 	return err

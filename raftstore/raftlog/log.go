@@ -27,7 +27,7 @@ type log struct {
 	err    error    // the first failure; never cleared
 
 	syncedFile syncedFile
-	dataEnd    position // the end of the newest frame that is not a mark
+	dataEnd    position // the end of the newest batch; during recovery, the position in syncedFile
 
 	staging staging
 	records []record

@@ -21,6 +21,8 @@ type recovery struct {
 	last  frameKind // of the newest frame
 	// synced is the highest position up to which a frame says that the log was synced.
 	synced position
+	// dataEnd is the end of the newest batch.
+	dataEnd position
 }
 
 // recover opens the log in the directory. Afterwards everything that was found is durable and marked as synced: if only
@@ -51,8 +53,9 @@ func (l *log) recover() error {
 		return fmt.Errorf("raftlog: open: %w", err)
 	}
 	l.synced = position{l.active.id, l.off}
-	if l.marked = r.last != frameBatch; !l.marked {
-		l.dataEnd = l.synced
+	l.marked, l.dataEnd = r.last != frameBatch, r.dataEnd
+	if err := l.syncedFile.record(l.dataEnd); err != nil {
+		return fmt.Errorf("raftlog: open: %w", err)
 	}
 	return l.MarkEnd()
 }
@@ -239,6 +242,9 @@ func (r *recovery) frame(s *segment, f *frame, off int64) error {
 	}
 	l.seq++
 	r.last = f.kind
+	if f.kind == frameBatch {
+		r.dataEnd = position{s.id, off + f.size()}
+	}
 	return nil
 }
 

@@ -15,7 +15,10 @@ func TestErasedEnd(t *testing.T) {
 	killed, acknowledged, end, _, _ := story(t)
 	stopped := killed.Clone()
 	require.NoError(t, open(t, stopped, minSegmentSize).Close())
-	for disk, synced := range map[*vfs.Memory]int64{killed: acknowledged, stopped.CrashClean(): end} {
+	upgraded := stopped.Clone() // from a release without the file
+	require.NoError(t, upgraded.Remove(filepath.Join(testDir, syncedName)))
+	require.NoError(t, open(t, upgraded, minSegmentSize).Close())
+	for disk, synced := range map[*vfs.Memory]int64{killed: acknowledged, stopped.CrashClean(): end, upgraded: end} {
 		content := contentOf(t, disk, firstSegment)
 		for from := int64(segmentHeaderSize); from < synced; from++ {
 			if content[from] == 0 {
@@ -44,7 +47,7 @@ func TestNewestSegmentsAreMissing(t *testing.T) {
 
 func TestDamagedSyncedFileIsIgnored(t *testing.T) {
 	disk, _, want := longLog(t)
-	name := filepath.Join(testDir, "SYNCED")
+	name := filepath.Join(testDir, syncedName)
 	content := contentOf(t, disk, name)
 	require.NotEmpty(t, content)
 	for p := range content {
