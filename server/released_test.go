@@ -6,6 +6,7 @@ import (
 	"compress/gzip"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -24,6 +25,7 @@ import (
 	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/queue"
 	"github.com/locuskv/locus/tuple"
+	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -35,13 +37,15 @@ import (
 // format6 transactions that were under way. format7 has records that expire, format8 a procedure, format9 merged
 // ranges, format10 a user, and format11 and format12 jobs with the extended query language. format13
 // has a quota, owners and a pattern, and format14 a partitioned table, a queue and the task of a procedure. format15
-// has a retention window, the position of a backup, and a restored keyspace with pending work.
+// has a retention window, the position of a backup, and a restored keyspace with pending work. format16 has jobs that use
+// the types of a table.
 func TestOpensReleased(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{
 		"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed", "format5/killed", "format6/killed",
 		"format7/killed", "format8/killed", "format9/killed", "format10/killed", "format11/killed", "format11/4295ca58",
 		"format12/killed", "format13/killed", "format14/killed", "format15/killed", "format14/dd860307", "format15/dd860307",
+		"format16/killed",
 	} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
@@ -68,6 +72,9 @@ func TestOpensReleased(t *testing.T) {
 				f, err := db.DescribeFunction(ctx, "area")
 				require.NoError(t, err)
 				require.Len(t, f.Versions, 2)
+				if strings.HasPrefix(how, "format16") {
+					requireFormat16(ctx, t, db)
+				}
 				if strings.HasPrefix(how, "format15") {
 					requireFormat15(ctx, t, db)
 				}
@@ -111,7 +118,9 @@ func TestOpensReleased(t *testing.T) {
 				_, err = db.Keyspace("carts").Put(ctx, []byte("ann/3"), []byte("fig"))
 				require.NoError(t, err)
 				want := listing(t, db)
-				require.Error(t, n.gate.Refuse(version.Supported), "a new program alone does not raise the version")
+				if !strings.HasPrefix(how, fmt.Sprintf("format%d/", version.Supported)) {
+					require.Error(t, n.gate.Refuse(version.Supported), "a new program alone does not raise the version")
+				}
 				eventually(t, "the upgrade begins", func() bool { return db.FinishUpgrade(ctx) == nil })
 				eventually(t, "the latest version", func() bool { return n.gate.Refuse(version.Supported) == nil })
 				require.NoError(t, n.Stop(ctx))
@@ -121,6 +130,22 @@ func TestOpensReleased(t *testing.T) {
 			})
 		})
 	}
+}
+
+// requireFormat16 checks that the query and the window in the directory of cluster version 16 still compare times by value.
+func requireFormat16(ctx context.Context, t *testing.T, db *client.DB) {
+	require.Less(t, len(valuesOf(t, db.Keyspace("early"))), 100)
+	require.NoError(t, db.Job("early").Resume(ctx))
+	require.NoError(t, db.Job("early").Wait(ctx))
+	require.Len(t, valuesOf(t, db.Keyspace("early")), 100)
+
+	events, _ := tables.Open("events")
+	row, err := events.NewRow([]byte(`{"id":101,"at":"2020-01-02T13:00:00+02:00"}`))
+	require.NoError(t, err)
+	require.NoError(t, tableclient.Runner(db).Transact(ctx, func(tx txn.Tx) error { return events.Put(tx, row) }))
+	eventually(t, "the window has the new row as its latest", func() bool {
+		return strings.HasSuffix(valuesOf(t, db.Keyspace("latest"))["2020-01-02T00:00:00Z"], `"n":101,"last":"2020-01-02T11:00:00Z"}`)
+	})
 }
 
 // requireFormat15 checks the retention window, the backup's position and the restored keyspace in the directory of cluster

@@ -18,7 +18,8 @@
 # idempotency key, and the dead task of a trigger's procedure. make.sh BINARY ../format15 has instead a retention window, the
 # position of a continuous backup, and a restored keyspace with a dead task and the backlog of a trigger.
 # format14/dd860307 and format15/dd860307 are the killed directories of these two runs with the binary of that release, so
-# both are at version 15.
+# both are at version 15. make.sh BINARY ../format16 has instead a window and the paused job of a query, which compare a
+# table's field as a time.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -67,7 +68,7 @@ for how in stopped killed; do
 		run put -k sales other none
 		run fn apply counter 1 -k sales --job stuck || true # at the key "other"
 	fi
-	if [[ ${2:-} == *format[3-9] || ${2:-} == *format1[0-5] ]]; then
+	if [[ ${2:-} == *format[3-9] || ${2:-} == *format1[0-6] ]]; then
 		run keyspace create visits
 		run keyspace create days
 		run schedule create daily counter 1 -k sales --key days --cron @daily
@@ -171,6 +172,16 @@ for how in stopped killed; do
 		run put -k inbox backlog x
 		run backup follow "$work/$how-backups" -k inbox --init --once
 		run restore "$work/$how-backups" -k inbox --replace
+	fi
+	if [[ ${2:-} == *format16 ]]; then
+		for keyspace in latest early; do run keyspace create $keyspace; done
+		run table create events --key id:integer --index by-time=at:time
+		early=(--table events --where "at < '2020-01-02T12:00:00Z'") # as a string, no time below is early
+		run window create latest "${early[@]}" --into latest --size 1d --time at --lateness 36500d --agg 'count() as n, max(at) as last'
+		for id in {1..100}; do run table put events '{"id":'$id',"at":"2020-01-02T19:00:00+09:00"}'; done
+		until run get -k latest 2020-01-02T00:00:00Z | grep -q '"n":100'; do sleep 0.2; done
+		run query "${early[@]}" --into early --into-key '{id}' --job early --rate 5 --detach
+		run job pause early
 	fi
 	if [[ $how == stopped ]]; then kill -TERM $pid; else kill -9 $pid; fi
 	wait || true
