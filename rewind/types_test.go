@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/tables"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/rewind"
+	"github.com/locuskv/locus/sink"
 	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/udf"
 )
@@ -76,6 +77,67 @@ func TestConditionsUseDeclaredTypes(t *testing.T) {
 			report, err := rewind.Plan(ctx, db, o)
 			require.NoError(t, err)
 			assert.EqualValues(t, 2, report.PutBack.Records, "rewind")
+		}
+	})
+}
+
+// receiver passes on the changes of a sink.
+type receiver chan client.Change
+
+func (receiver) Target() string { return "test" }
+
+func (r receiver) Send(_ context.Context, changes []client.Change) error {
+	for _, c := range changes {
+		r <- c
+	}
+	return nil
+}
+
+// TestJobsKeepTheirTypes: a sink that took the types of a new index would never delete the record that it had sent before.
+func TestJobsKeepTheirTypes(t *testing.T) {
+	const where = "at < '2026-01-02'" // selects the first row as a string, and the others as a time
+	synctest.Test(t, func(t *testing.T) {
+		remove := udf.ReadWrite("remove", func(_ context.Context, tx udf.Tx, _ int) (any, error) { return nil, tx.Delete(tx.Call().Key) })
+		ctx, db := t.Context(), locustest.New(t, locustest.Functions(remove)).DB
+		ks := db.Keyspace("events")
+		events, err := tables.Open("events")
+		require.NoError(t, err)
+		spec, err := tables.ParseSpec([]byte(`{"key":["id:integer"],"protected":false}`))
+		require.NoError(t, err)
+		require.NoError(t, tableclient.Create(ctx, db, events, spec))
+		runSink := func(name string) (sent []client.Change) {
+			ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+			defer cancel()
+			r := make(receiver, 100)
+			require.NoError(t, sink.Run(ctx, ks, ks.All(), r, sink.Options{Name: name, Where: where, Existing: true}))
+			for len(r) > 0 {
+				sent = append(sent, <-r)
+			}
+			return sent
+		}
+		changed := func(job *client.Job, err error) int {
+			require.NoError(t, err)
+			require.NoError(t, job.Wait(ctx))
+			status, err := job.Status(ctx)
+			require.NoError(t, err)
+			return int(status.Changed)
+		}
+		for id, at := range []string{"2026-01-01T23:00:00-05:00", "2026-01-02T01:00:00+02:00", "2026-01-02T00:30:00+02:00"} {
+			_, err := ks.Put(ctx, tuple.MustPack(id), fmt.Appendf(nil, `{"id":%d,"at":%q}`, id, at))
+			require.NoError(t, err)
+		}
+		require.Len(t, runSink("old"), 1)
+
+		index := tables.Index{Name: "at", Fields: []tables.Field{{Name: "at", Type: "time"}}}
+		require.NoError(t, events.AddIndex(ctx, tableclient.Runner(db), index))
+		assert.Len(t, runSink("new"), 2)
+		_, err = ks.Delete(ctx, tuple.MustPack(0))
+		require.NoError(t, err)
+		assert.Len(t, runSink("old"), 1, "the delete")
+
+		assert.Equal(t, 2, changed(db.ExpireSpan(ctx, ks.All(), time.Hour, client.Where(where))), "expire")
+		for _, where := range []string{where, where + ` /* types {"at":"time"} */`} { // the second finds the job of the first
+			assert.Equal(t, 2, changed(client.NewFunc[int, any]("remove").Apply(ctx, ks.All(), 0, client.Where(where), client.JobID("j"))), where)
 		}
 	})
 }

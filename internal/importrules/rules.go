@@ -276,7 +276,7 @@ var components = []component{
 		because: "the server of the tests is a program like any other",
 	},
 	{
-		path: "rewind", knows: with("client", "internal/feedread", "internal/inventory", "internal/tableclient", "udf/operators"), tests: []string{"lock", "locustest", "queue", "server", "table", "udf"},
+		path: "rewind", knows: with("client", "internal/feedread", "internal/inventory", "internal/tableclient", "udf/operators"), tests: []string{"lock", "locustest", "queue", "server", "sink", "table", "udf"},
 		because: "a rewind reads and writes as every program can, with its user's rights",
 	},
 	{

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/locuskv/locus/api"
@@ -48,8 +49,8 @@ func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, from Ori
 				return false, err
 			}
 		}
-		where := op.Where
-		if where != "" && from == FromClient { // a node asks for a trigger, whose condition has its types
+		where, stored := strings.CutPrefix(op.Where, api.StoredCondition)
+		if where != "" && !stored && from == FromClient { // a node asks for a trigger, whose condition has its types
 			if _, table := d.c.Map.Keyspace(d.c.Map.NameOf(l.ID) + keys.IndexSuffix); table {
 				if !wait {
 					return false, nil
