@@ -209,3 +209,20 @@ func TestFrequentValuesAcrossReductions(t *testing.T) {
 	q := Query{Aggregates: []string{"topk(n, 100), count(n)"}}
 	require.Equal(t, answer(t, q, g.cut(batch, 1)...), answer(t, q, batch))
 }
+
+// A span can end within a cached block, before the only record that has a field.
+func TestNotesOfAPartOfABlock(t *testing.T) {
+	p, err := newPlan(&Query{Aggregates: []string{"sum(n)"}, Notes: true})
+	require.NoError(t, err)
+	first := packed.Append(nil, []byte("a"), []byte(`{}`), 1<<40, 0)
+	block := blockOf(t, p, packed.Append(first, []byte("b"), []byte(`{"n":1.123456789012345678}`), 1<<40, 0))
+	block.Len, block.Columns[0] = 1, block.Columns[0].Slice(0, 1)
+	part, whole := newAccumulator(p), newAccumulator(p)
+	require.NoError(t, part.AddBlock(t.Context(), block))
+	encoded, err := part.Encode()
+	require.NoError(t, err)
+	require.NoError(t, whole.Merge(encoded))
+	result := resultOf(t, whole)
+	require.Len(t, result.Missing, 1)
+	require.Empty(t, result.Notes)
+}

@@ -79,7 +79,7 @@ type notes struct {
 	missing int        // number of named fields that have not been found
 	sampled int        // number of batches that findClashes has examined
 	found   []bool     // for each of plan.namedFields: a record has it
-	forms   []timeForm // for each of plan.namedFields
+	forms   []timeForm // for each of plan.namedFields; 0 unless it is found
 	nearest []nearest  // for each of plan.namedFields: the most similar existing name
 	clashes []bool     // for each of plan.ambiguous: records have a field with this name
 	reasons []string   // for each of plan.expressions: why the first skipped value was skipped
@@ -114,7 +114,7 @@ func (n *notes) observe(f *frame) {
 		}
 	}
 	for i := range n.forms {
-		if f.rounds(int(n.plan.namedFields[i].input)) {
+		if n.found[i] && f.rounds(int(n.plan.namedFields[i].input)) {
 			n.forms[i].add(roundedNumbers)
 		}
 	}
