@@ -65,8 +65,8 @@
 //     Therefore Sync records how far each log is durable, and OpenBadger refuses a log that ends before that
 //     (badger_synced.go). The same holds for the end of the MANIFEST.
 //
-// Compression is off: blocks are read from the mapped file without a copy, and a machine with two cores needs its CPU
-// time elsewhere. There is no block cache either, because the operating system caches the mapped file.
+// Compression is off, because a machine with two cores needs its CPU time elsewhere. There is no block cache either,
+// because the operating system caches the mapped file.
 //
 // # The in-memory engine
 //
