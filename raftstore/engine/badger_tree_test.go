@@ -18,12 +18,14 @@ import (
 
 var treeRecords = testflag.Size(20_000, 40_000)
 
+const treeTableBytes = 256 << 10
+
 // grownTree returns an engine with treeRecords records of 1 kB in tables of some 250 records, all in the last level.
 func grownTree(t *testing.T) *Badger {
 	t.Helper()
 	t.Parallel()
 	e, err := OpenBadger(BadgerOptions{
-		Dir: t.TempDir(), MemTableBytes: 4 << 20, MinBatchBytes: 512 << 10, Tuning: Tuning{TableBytes: 256 << 10, Level0Tables: 20, BaseMemTables: 2},
+		Dir: t.TempDir(), MemTableBytes: 4 << 20, MinBatchBytes: 512 << 10, Tuning: Tuning{TableBytes: treeTableBytes, Level0Tables: 20, BaseMemTables: 2},
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, e.Close()) })
@@ -88,7 +90,10 @@ func TestRewriteTakesSmallSteps(t *testing.T) {
 	}
 	e.SetDiscard(last)
 	rewrite(t, e)
-	require.Less(t, largest.Load(), size/4)
+	// A step takes the tables between two fences and their neighbours, and each compactor may be in a step.
+	bound := int64(e.db.Opts().NumCompactors * (fenceTables + 3) * treeTableBytes)
+	require.Less(t, bound, size/2)
+	require.Less(t, largest.Load(), bound)
 	require.Zero(t, leaked.Load(), "a change feed must not see fences")
 	require.Less(t, e.Size(), size*6/10)
 	require.Equal(t, last, e.MaxSeq())
