@@ -56,7 +56,7 @@ type Engine interface {
 	// next checkpoint, the new interval replaces the earlier one that began at the same seq.
 	Undo(seq ids.Seq) (last ids.Seq, err error)
 	// MaxSeq is the highest sequence that the engine holds. After a reopening it may be lower than what was applied:
-	// the batch was lost in the crash, or it was a tombstone at or below the discard sequence and has been dropped.
+	// the batch was empty or lost in the crash, or it was a tombstone at or below the discard sequence and has been dropped.
 	MaxSeq() ids.Seq
 	// SetDiscard sets the discard sequence. Of each key the engine keeps the versions above seq and the newest one at
 	// or below it, unless that one is a tombstone; it may drop all others. After an open nothing is dropped before the

@@ -108,6 +108,19 @@ func (m *model) step(reopen func(*testing.T, engine.Engine) engine.Engine) {
 	case n < 994:
 		m.e = reopen(m.t, m.e)
 		m.e.SetDiscard(m.discard)
+		m.resume()
+	}
+}
+
+// resume brings a reopened engine back to the model's sequence, of which an empty batch has left no trace.
+func (m *model) resume() {
+	for key, vs := range m.versions {
+		if n := len(vs); n > 0 && (!vs[n-1].deleted || vs[n-1].seq > m.discard) {
+			require.GreaterOrEqual(m.t, m.e.MaxSeq(), vs[n-1].seq, "%q after reopening", key)
+		}
+	}
+	if m.e.MaxSeq() < m.last {
+		require.NoError(m.t, m.e.Apply([]engine.Batch{{Seq: m.last}}))
 	}
 }
 
