@@ -41,11 +41,12 @@
 // # Where a tail may be cut
 //
 // Every frame says up to which position the log was synced when the frame was written. A bad frame at offset x of the
-// last segment is corruption if any intact frame behind it says "synced beyond x". Otherwise it is a torn tail that was
-// never acknowledged, and is overwritten with zeros (rule E6). The newest frame has no frame behind
+// last segment is corruption if any intact frame behind it says "synced beyond x", or if the file SYNCED does.
+// Otherwise it is taken for a torn tail, and is overwritten with zeros (rule E6). The newest frame has no frame behind
 // it that could say that it was synced, so a store that is idle for a moment calls MarkEnd, as Open and Close do. A
 // frame's checksum covers its segment's id and its offset, so old or misplaced bytes are never taken for a frame.
-// One bad sector can erase the newest frames together with their mark, so the file SYNCED has the position too.
+// Marks and SYNCED are both needed: one bad sector can erase the newest frames together with their mark, and a power
+// loss can leave SYNCED outdated.
 //
 // # In memory
 //
