@@ -78,7 +78,7 @@ func ReadFile(fsys FS, name string) ([]byte, error) {
 }
 
 // WriteFile replaces a file's content atomically and durably: after a crash the file holds the old content or the new.
-// It uses name + ".tmp" as a temporary file.
+// It uses name + ".tmp" as a temporary file, so calls for one name must not overlap.
 func WriteFile(fsys FS, name string, content []byte) error {
 	tmp := name + ".tmp"
 	f, err := fsys.Create(tmp)

@@ -3,6 +3,7 @@
 package engine_test
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -161,4 +163,25 @@ func TestBadgerOpensAfterAFailedManifestSync(t *testing.T) {
 			require.NoError(t, e.Close())
 		})
 	}
+}
+
+// All parts of a compaction can fail together, and the process may end as soon as one has. It must leave a valid file.
+func TestConcurrentFailuresLeaveAValidRecord(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	e := openSmall(t, dir)
+	var parts sync.WaitGroup
+	for range 8 {
+		parts.Go(func() {
+			for range 50 {
+				e.Fail(syscall.EIO)
+				text, err := os.ReadFile(filepath.Join(dir, "UNMADE"))
+				if !assert.NoError(t, err) || !assert.True(t, json.Valid(text), "%q", text) {
+					return
+				}
+			}
+		})
+	}
+	parts.Wait()
+	require.ErrorIs(t, e.CloseFailed(t), syscall.EIO)
 }

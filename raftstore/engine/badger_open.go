@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"github.com/dgraph-io/badger/v4"
 )
@@ -92,7 +93,10 @@ func (b *Badger) open(o BadgerOptions) error {
 		guard.onCompacted(compactor)
 		b.tables.onCompacted(compactor, level)
 	}
+	var recording sync.Mutex // several goroutines can fail together, and would share one temporary file
 	b.log.onFailure = func() {
+		recording.Lock()
+		defer recording.Unlock()
 		if err := recordUnmade(o.Dir); err != nil {
 			o.Logger.Error("can't record which tables are missing after a failure", "error", err)
 		}

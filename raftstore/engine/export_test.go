@@ -112,3 +112,6 @@ func RewindManifest(t testing.TB, dir string, manifest []byte) {
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "MANIFEST"), manifest, 0o600))
 	require.NoError(t, unmarkManifest(dir))
 }
+
+// Fail stops the engine as a failure of its background work does.
+func (b *Badger) Fail(err error) { b.log.fail(&BackgroundError{Err: err}) }
