@@ -42,7 +42,3 @@ func ReadsChanges(w *locuspb.JobWork) bool {
 
 // JobName identifies a job for ever: an id may be used again.
 func JobName(j *locuspb.Job) string { return j.Id + "@" + strconv.FormatUint(j.Created, 10) }
-
-// StoredCondition precedes the stored condition of a job in a watch. Nodes then use the declared types that the job has,
-// if any, instead of the table's current ones. It is a comment, so nodes of earlier releases ignore it.
-const StoredCondition = "/* stored */ "

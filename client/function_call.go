@@ -201,7 +201,7 @@ func (f Func[In, Out]) Do(ctx context.Context, t Target, in In, opts ...CallOpti
 	}
 	c := resp.GetCall()
 	if warnings := c.GetWarnings(); warnings != nil {
-		callOptionsOf(opts).warn.report(f.name, warnings)
+		callOptionsOf(opts).warn.report("function "+f.name, warnings...)
 	}
 	r := Result[Out]{Timestamp: Timestamp(resp.Timestamp), Fuel: c.GetFuel(), Version: c.GetVersion(), Writes: writes}
 	r.addEffects(c.GetEffects())

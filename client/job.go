@@ -25,8 +25,6 @@ type Job struct {
 	id string
 	// name is how key records refer to a job that RestoreJob has returned.
 	name string
-	// where is the stored condition of a job that createJob has returned.
-	where string
 }
 
 // JobOption is an option of Func.Apply, DB.DeleteSpan, DB.ExpireSpan and DB.QueryInto.
@@ -276,7 +274,7 @@ func createJob(ctx context.Context, ks *Keyspace, id string, work *locuspb.JobWo
 			return c.CreateJob(ctx, &locuspb.CreateJobRequest{Id: id, Work: work, Rate: rate, Clock: max(uint64(db.Token()), uint64(tokenOf(ctx)))})
 		})
 		ks.invalidateLayout(err)
-		job.id, job.where = cmp.Or(resp.GetJob().GetId(), id), resp.GetJob().GetWork().GetOptions().GetWhere()
+		job.id = cmp.Or(resp.GetJob().GetId(), id)
 		return ambiguousIfEnded(ctx, sent, public(err, ks))
 	})
 }

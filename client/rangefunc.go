@@ -65,7 +65,7 @@ type runOptions struct {
 func (o *runOptions) warnOnce(function string, warnings []string) {
 	before := len(o.warned)
 	o.warned = warning.Merge(o.warned, warnings...)
-	o.warn.report(function, o.warned[before:])
+	o.warn.report("function "+function, o.warned[before:]...)
 }
 
 func (t TimestampOption) applyRun(o *runOptions) { o.at = t.at }

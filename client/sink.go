@@ -35,7 +35,6 @@ const (
 type Sink struct {
 	ks      *Keyspace
 	id      string
-	where   string
 	lease   time.Duration
 	process uint64
 	// created identifies the job, and run this process's time as its owner. Both are 0 before the first claim.
@@ -115,16 +114,7 @@ func (k *Keyspace) OpenSink(ctx context.Context, name string, span Span, o SinkO
 	if err != nil {
 		return nil, err
 	}
-	return &Sink{ks: k, id: job.id, where: job.where, lease: cmp.Or(o.Lease, 10*time.Second), process: rand.Uint64() | 1}, nil
-}
-
-// Where returns the condition for the sink's watch, or "" if it has none. Unlike SinkOptions.Where, it keeps its meaning when
-// a table's declared types change, so the watch reports the deletion of every record that the sink has sent.
-func (s *Sink) Where() string {
-	if s.where == "" {
-		return ""
-	}
-	return api.StoredCondition + s.where
+	return &Sink{ks: k, id: job.id, lease: cmp.Or(o.Lease, 10*time.Second), process: rand.Uint64() | 1}, nil
 }
 
 // Claim makes this process the owner, unless another one's lease is running. The owner gets the saved position, which is empty

@@ -63,6 +63,8 @@ func (c Change) Expired() bool { return c.Kind == Delete && c.Expires != 0 }
 type Watcher struct {
 	ks     *Keyspace
 	layout *keys.Layout
+	// types are the declared types by which the condition compares fields.
+	types map[string]string
 	// ctx is that of Watch, and also ends with Close.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -183,6 +185,10 @@ func (w *Watcher) begin(span Span, o *watchOptions) error {
 		return err
 	}
 	position, err := w.firstPosition(ctx, whole, o)
+	if err == nil && fo.Where != "" {
+		err = w.fixTypes(ctx, whole, fo.Where, o)
+		fo.Types = w.types
+	}
 	if err != nil {
 		return err
 	}
@@ -226,7 +232,8 @@ func (w *Watcher) firstPosition(ctx context.Context, span keys.Span, o *watchOpt
 	var at Timestamp
 	switch {
 	case len(o.position) > 0:
-		return o.position.of(w.ks.db.conns.ClusterID(), span)
+		f, w.types, err = o.position.of(w.ks.db.conns.ClusterID(), span)
+		return f, err
 	case o.from != nil:
 		at = *o.from
 	case o.existing || o.hold.d > 0:
@@ -433,7 +440,7 @@ func (w *Watcher) Position() Position {
 	defer w.mu.Unlock()
 	f := w.mu.feed.Position()
 	w.mu.taken = f.Oldest()
-	return f.EncodeIn(w.ks.db.conns.ClusterID())
+	return f.EncodeIn(frontier.Origin{Cluster: w.ks.db.conns.ClusterID(), Types: w.types})
 }
 
 // needed returns the timestamp from which the caller may want to go on: that of the last position that it has taken, or of the

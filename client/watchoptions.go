@@ -9,7 +9,7 @@ import (
 )
 
 // WatchOption is an option of Keyspace.Watch: Resume, From, Existing, Where, Previous, Expiries, Resolved, ReadAhead,
-// PositionBytes or Hold.
+// PositionBytes, Hold or OnWarning.
 type WatchOption interface{ applyWatch(*watchOptions) }
 
 type watchOptions struct {
@@ -22,6 +22,7 @@ type watchOptions struct {
 	hold               HoldOption
 	readAhead          int
 	positionBytes      int
+	warn               OnWarning
 }
 
 type watchOptionFunc func(*watchOptions)
@@ -30,7 +31,7 @@ func (f watchOptionFunc) applyWatch(o *watchOptions) { f(o) }
 
 // Resume continues an earlier watch of the same span, in this process or another. An empty position stands for a first
 // start, and then From and Existing say where to begin. Otherwise they have no effect. So a program passes the same
-// options each time.
+// options each time. On a table, Where keeps the declared types with which the first watch began.
 //
 // A position works for the retention window, 10 minutes by default, or longer with Hold. After that the error is
 // *TimestampUnavailableError. It ages even while the span has no change: see Resolved.
@@ -106,29 +107,29 @@ func (p Position) Timestamp() Timestamp {
 // Shorten returns a position of at most the given size, if possible. Neighbouring ranges then share the lower
 // timestamp, so a watch that resumes there delivers some changes again, and misses none.
 func (p Position) Shorten(bytes int) Position {
-	f, cluster, err := frontier.DecodeIn(p)
+	f, origin, err := frontier.DecodeIn(p)
 	for err == nil && len(p) > bytes && len(f) > 1 {
 		f = f.Coarser()
-		p = f.EncodeIn(cluster)
+		p = f.EncodeIn(origin)
 	}
 	return p
 }
 
 // of decodes the position of a watch of a span in a cluster.
-func (p Position) of(cluster string, span keys.Span) (frontier.Frontier, error) {
-	f, named, err := frontier.DecodeIn(append(Position(nil), p...))
+func (p Position) of(cluster string, span keys.Span) (_ frontier.Frontier, types map[string]string, _ error) {
+	f, origin, err := frontier.DecodeIn(append(Position(nil), p...))
 	if err != nil {
-		return nil, &InvalidArgumentError{Reason: "the position can't be used: " + err.Error()}
+		return nil, nil, &InvalidArgumentError{Reason: "the position can't be used: " + err.Error()}
 	}
-	if named != "" && named != cluster {
-		return nil, &InvalidArgumentError{Reason: "the position belongs to another cluster; a cluster restored from a backup has its own change history"}
+	if origin.Cluster != "" && origin.Cluster != cluster {
+		return nil, nil, &InvalidArgumentError{Reason: "the position belongs to another cluster; a cluster restored from a backup has its own change history"}
 	}
 	was, _ := keys.KeyspaceOf(f.Span().Start)
 	if is, _ := keys.KeyspaceOf(span.Start); was != is {
-		return nil, &InvalidArgumentError{Reason: "the position belongs to another keyspace, or to one with this name that has since been dropped or replaced"}
+		return nil, nil, &InvalidArgumentError{Reason: "the position belongs to another keyspace, or to one with this name that has since been dropped or replaced"}
 	}
 	if !f.Span().Equal(span) {
-		return nil, &InvalidArgumentError{Reason: "the position belongs to a watch on different keys"}
+		return nil, nil, &InvalidArgumentError{Reason: "the position belongs to a watch on different keys"}
 	}
-	return f, nil
+	return f, origin.Types, nil
 }

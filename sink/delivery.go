@@ -124,8 +124,8 @@ func (o *owner) watch(ctx context.Context, at client.Position, existing bool) (*
 		}
 		opts = append(opts, client.From(now))
 	}
-	if where := o.job.Where(); where != "" {
-		opts = append(opts, client.Where(where))
+	if o.o.Where != "" {
+		opts = append(opts, client.Where(o.o.Where), client.OnWarning(func(text string) { o.notes.say("resumes its %s", text) }))
 	}
 	if o.o.Previous {
 		opts = append(opts, client.Previous())

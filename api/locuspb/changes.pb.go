@@ -100,8 +100,11 @@ type ChangesRequest struct {
 	Cursor     *RecordCursor `protobuf:"bytes,14,opt,name=cursor,proto3" json:"cursor,omitempty"`                            // RECORDS: the `next` of the previous page
 	// EXISTING: only the records that expire up to this timestamp, also those that have expired and are not removed yet. It needs
 	// cluster version 15.
-	ExpiringBy    uint64 `protobuf:"varint,15,opt,name=expiring_by,json=expiringBy,proto3" json:"expiring_by,omitempty"`
-	Dropped       bool   `protobuf:"varint,16,opt,name=dropped,proto3" json:"dropped,omitempty"` // the keyspace may be one that has Keyspace.dropped_at; only for administrators
+	ExpiringBy uint64 `protobuf:"varint,15,opt,name=expiring_by,json=expiringBy,proto3" json:"expiring_by,omitempty"`
+	Dropped    bool   `protobuf:"varint,16,opt,name=dropped,proto3" json:"dropped,omitempty"` // the keyspace may be one that has Keyspace.dropped_at; only for administrators
+	// The declared types by which `where` compares fields. They must be the same in all requests of a watch (rule W8).
+	Types         map[string]string `protobuf:"bytes,17,rep,name=types,proto3" json:"types,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	ReadTypes     bool              `protobuf:"varint,18,opt,name=read_types,json=readTypes,proto3" json:"read_types,omitempty"` // BEGIN: return the types that the fields of `where` have now, instead of applying it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -248,6 +251,20 @@ func (x *ChangesRequest) GetDropped() bool {
 	return false
 }
 
+func (x *ChangesRequest) GetTypes() map[string]string {
+	if x != nil {
+		return x.Types
+	}
+	return nil
+}
+
+func (x *ChangesRequest) GetReadTypes() bool {
+	if x != nil {
+		return x.ReadTypes
+	}
+	return false
+}
+
 // RecordCursor is the first version of a key record that a page lacks. Pages are in the order of the records' keys, and have
 // the newest version of a record first. A cursor is valid for every part of the page's span.
 type RecordCursor struct {
@@ -307,10 +324,11 @@ type ChangesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Span          *Span                  `protobuf:"bytes,1,opt,name=span,proto3" json:"span,omitempty"` // the first part of the request's span, or all of it
 	To            uint64                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
-	Changes       []*Change              `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`    // by timestamp and key; if `existing`, by key
-	Existing      bool                   `protobuf:"varint,4,opt,name=existing,proto3" json:"existing,omitempty"` // the request was for the records as of `to`
-	Expiries      bool                   `protobuf:"varint,5,opt,name=expiries,proto3" json:"expiries,omitempty"` // the request's `expiries` was understood; nodes of earlier releases ignore it
-	Next          *RecordCursor          `protobuf:"bytes,6,opt,name=next,proto3" json:"next,omitempty"`          // RECORDS: unset if the page is the last one of `span`
+	Changes       []*Change              `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`                                                                       // by timestamp and key; if `existing`, by key
+	Existing      bool                   `protobuf:"varint,4,opt,name=existing,proto3" json:"existing,omitempty"`                                                                    // the request was for the records as of `to`
+	Expiries      bool                   `protobuf:"varint,5,opt,name=expiries,proto3" json:"expiries,omitempty"`                                                                    // the request's `expiries` was understood; nodes of earlier releases ignore it
+	Next          *RecordCursor          `protobuf:"bytes,6,opt,name=next,proto3" json:"next,omitempty"`                                                                             // RECORDS: unset if the page is the last one of `span`
+	Types         map[string]string      `protobuf:"bytes,7,rep,name=types,proto3" json:"types,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // for `read_types`; empty unless the span is in a table, and before cluster version 16
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -383,6 +401,13 @@ func (x *ChangesResponse) GetExpiries() bool {
 func (x *ChangesResponse) GetNext() *RecordCursor {
 	if x != nil {
 		return x.Next
+	}
+	return nil
+}
+
+func (x *ChangesResponse) GetTypes() map[string]string {
+	if x != nil {
+		return x.Types
 	}
 	return nil
 }
@@ -597,7 +622,7 @@ var File_locus_v1_changes_proto protoreflect.FileDescriptor
 
 const file_locus_v1_changes_proto_rawDesc = "" +
 	"\n" +
-	"\x16locus/v1/changes.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xa7\x04\n" +
+	"\x16locus/v1/changes.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xbb\x05\n" +
 	"\x0eChangesRequest\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.locus.v1.ChangesRequest.KindR\x04kind\x12\"\n" +
 	"\x04span\x18\x02 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x12\n" +
@@ -618,7 +643,14 @@ const file_locus_v1_changes_proto_rawDesc = "" +
 	"\x06cursor\x18\x0e \x01(\v2\x16.locus.v1.RecordCursorR\x06cursor\x12\x1f\n" +
 	"\vexpiring_by\x18\x0f \x01(\x04R\n" +
 	"expiringBy\x12\x18\n" +
-	"\adropped\x18\x10 \x01(\bR\adropped\"9\n" +
+	"\adropped\x18\x10 \x01(\bR\adropped\x129\n" +
+	"\x05types\x18\x11 \x03(\v2#.locus.v1.ChangesRequest.TypesEntryR\x05types\x12\x1d\n" +
+	"\n" +
+	"read_types\x18\x12 \x01(\bR\treadTypes\x1a8\n" +
+	"\n" +
+	"TypesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"9\n" +
 	"\x04Kind\x12\v\n" +
 	"\aCHANGES\x10\x00\x12\f\n" +
 	"\bEXISTING\x10\x01\x12\t\n" +
@@ -626,14 +658,19 @@ const file_locus_v1_changes_proto_rawDesc = "" +
 	"\aRECORDS\x10\x03\">\n" +
 	"\fRecordCursor\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1c\n" +
-	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xd5\x01\n" +
+	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xcb\x02\n" +
 	"\x0fChangesResponse\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12*\n" +
 	"\achanges\x18\x03 \x03(\v2\x10.locus.v1.ChangeR\achanges\x12\x1a\n" +
 	"\bexisting\x18\x04 \x01(\bR\bexisting\x12\x1a\n" +
 	"\bexpiries\x18\x05 \x01(\bR\bexpiries\x12*\n" +
-	"\x04next\x18\x06 \x01(\v2\x16.locus.v1.RecordCursorR\x04next\"\xd8\x01\n" +
+	"\x04next\x18\x06 \x01(\v2\x16.locus.v1.RecordCursorR\x04next\x12:\n" +
+	"\x05types\x18\a \x03(\v2$.locus.v1.ChangesResponse.TypesEntryR\x05types\x1a8\n" +
+	"\n" +
+	"TypesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd8\x01\n" +
 	"\x06Change\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
@@ -664,7 +701,7 @@ func file_locus_v1_changes_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_changes_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_locus_v1_changes_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_locus_v1_changes_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_locus_v1_changes_proto_goTypes = []any{
 	(ChangesRequest_Kind)(0), // 0: locus.v1.ChangesRequest.Kind
 	(*ChangesRequest)(nil),   // 1: locus.v1.ChangesRequest
@@ -673,21 +710,25 @@ var file_locus_v1_changes_proto_goTypes = []any{
 	(*Change)(nil),           // 4: locus.v1.Change
 	(*Causes)(nil),           // 5: locus.v1.Causes
 	(*Cause)(nil),            // 6: locus.v1.Cause
-	(*Span)(nil),             // 7: locus.v1.Span
+	nil,                      // 7: locus.v1.ChangesRequest.TypesEntry
+	nil,                      // 8: locus.v1.ChangesResponse.TypesEntry
+	(*Span)(nil),             // 9: locus.v1.Span
 }
 var file_locus_v1_changes_proto_depIdxs = []int32{
 	0, // 0: locus.v1.ChangesRequest.kind:type_name -> locus.v1.ChangesRequest.Kind
-	7, // 1: locus.v1.ChangesRequest.span:type_name -> locus.v1.Span
+	9, // 1: locus.v1.ChangesRequest.span:type_name -> locus.v1.Span
 	2, // 2: locus.v1.ChangesRequest.cursor:type_name -> locus.v1.RecordCursor
-	7, // 3: locus.v1.ChangesResponse.span:type_name -> locus.v1.Span
-	4, // 4: locus.v1.ChangesResponse.changes:type_name -> locus.v1.Change
-	2, // 5: locus.v1.ChangesResponse.next:type_name -> locus.v1.RecordCursor
-	6, // 6: locus.v1.Causes.causes:type_name -> locus.v1.Cause
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	7, // 3: locus.v1.ChangesRequest.types:type_name -> locus.v1.ChangesRequest.TypesEntry
+	9, // 4: locus.v1.ChangesResponse.span:type_name -> locus.v1.Span
+	4, // 5: locus.v1.ChangesResponse.changes:type_name -> locus.v1.Change
+	2, // 6: locus.v1.ChangesResponse.next:type_name -> locus.v1.RecordCursor
+	8, // 7: locus.v1.ChangesResponse.types:type_name -> locus.v1.ChangesResponse.TypesEntry
+	6, // 8: locus.v1.Causes.causes:type_name -> locus.v1.Cause
+	9, // [9:9] is the sub-list for method output_type
+	9, // [9:9] is the sub-list for method input_type
+	9, // [9:9] is the sub-list for extension type_name
+	9, // [9:9] is the sub-list for extension extendee
+	0, // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_changes_proto_init() }
@@ -703,7 +744,7 @@ func file_locus_v1_changes_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_changes_proto_rawDesc), len(file_locus_v1_changes_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   6,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

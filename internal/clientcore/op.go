@@ -319,7 +319,7 @@ func (o *op) changes(c *locuspb.ChangesRequest) *locuspb.ChangesRequest {
 	out := &locuspb.ChangesRequest{
 		Kind: c.Kind, Span: api.SpanToProto(o.covered), From: c.From, UpTo: c.UpTo, MaxBytes: c.MaxBytes, MaxAgeMs: c.MaxAgeMs,
 		Where: c.Where, Previous: c.Previous, Causes: c.Causes, Expiries: c.Expiries, AnyReplica: o.refusals.Any(), Watch: c.Watch,
-		Cursor: c.Cursor, ExpiringBy: c.ExpiringBy, Dropped: c.Dropped,
+		Cursor: c.Cursor, ExpiringBy: c.ExpiringBy, Dropped: c.Dropped, Types: c.Types, ReadTypes: c.ReadTypes,
 	}
 	if o.covered.Equal(o.span) {
 		out.WaitMs = c.WaitMs

@@ -107,19 +107,26 @@ func TestPositions(t *testing.T) {
 			require.ErrorIs(t, err, ErrDamaged)
 		}
 	}
-	inCluster := sample.EncodeIn("id")
+	inCluster := sample.EncodeIn(Origin{Cluster: "id"})
 	require.Equal(t, sealed(append([]byte("\x02\x02id"), body[1:]...)), inCluster)
-	got, cluster, _ := DecodeIn(inCluster)
+	got, origin, _ := DecodeIn(inCluster)
 	require.Equal(t, sample, got)
-	require.Equal(t, "id", cluster)
-	body[0] = 3
+	require.Equal(t, Origin{Cluster: "id"}, origin)
+	withTypes := sample.EncodeIn(typed)
+	require.Equal(t, sealed(append([]byte("\x03\x02id\x02\x02at\x04time\x01u\x04uuid"), body[1:]...)), withTypes)
+	got, origin, _ = DecodeIn(withTypes)
+	require.Equal(t, sample, got)
+	require.Equal(t, typed, origin)
+	body[0] = 4
 	_, err := Decode(sealed(body))
 	require.ErrorIs(t, err, ErrNewer)
 }
 
+var typed = Origin{Cluster: "id", Types: map[string]string{"u": "uuid", "at": "time"}}
+
 // FuzzDecode adds the checksum itself, or no input would get past it.
 func FuzzDecode(f *testing.F) {
-	position := sample.EncodeIn("id")
+	position := sample.EncodeIn(typed)
 	for n := range len(position) - crc32.Size + 1 {
 		f.Add(position[:n])
 	}

@@ -4,6 +4,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
+	"maps"
+	"slices"
+	"unicode/utf8"
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
@@ -12,14 +15,22 @@ import (
 
 // A position is an encoded frontier (docs/internals/format.md):
 //
-//	u8 format | in format 2: bytes cluster | bytes start | pieces | u32 CRC-32C of all before
+//	u8 format | from format 2: bytes cluster | in format 3: types | bytes start | pieces | u32 CRC-32C of all before
+//	types: uvarint count | for each field: bytes name | bytes type
 //	piece: u8 existing | u64 done | bytes end
 //
 // Numbers are big endian, and bytes have their length before them as a uvarint. An empty end is the end of all keys.
 const (
 	formatPlain     = 1
 	formatOfCluster = 2
+	formatWithTypes = 3
 )
+
+// Origin is what all positions of a watch keep from its beginning.
+type Origin struct {
+	Cluster string            // in any other cluster, the timestamps mean nothing
+	Types   map[string]string // the declared types by which its condition compares fields
+}
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -30,13 +41,20 @@ var (
 )
 
 // Encode returns the frontier as a position that names no cluster.
-func (f Frontier) Encode() []byte { return f.EncodeIn("") }
+func (f Frontier) Encode() []byte { return f.EncodeIn(Origin{}) }
 
-// EncodeIn returns the frontier as a position in a cluster. In any other one its timestamps mean nothing.
-func (f Frontier) EncodeIn(cluster string) []byte {
+// EncodeIn returns the frontier as a position of a watch, in the oldest format that can hold its origin.
+func (f Frontier) EncodeIn(o Origin) []byte {
 	out := []byte{formatPlain}
-	if cluster != "" {
-		out = wire.AppendBytes([]byte{formatOfCluster}, []byte(cluster))
+	switch {
+	case len(o.Types) > 0:
+		out = wire.AppendBytes([]byte{formatWithTypes}, []byte(o.Cluster))
+		out = binary.AppendUvarint(out, uint64(len(o.Types)))
+		for _, name := range slices.Sorted(maps.Keys(o.Types)) {
+			out = wire.AppendBytes(wire.AppendBytes(out, []byte(name)), []byte(o.Types[name]))
+		}
+	case o.Cluster != "":
+		out = wire.AppendBytes([]byte{formatOfCluster}, []byte(o.Cluster))
 	}
 	out = wire.AppendBytes(out, f[0].Span.Start)
 	for _, p := range f {
@@ -63,19 +81,28 @@ func Decode(position []byte) (Frontier, error) {
 	return f, err
 }
 
-// DecodeIn is Decode, and also returns the cluster that the position names, if any.
-func DecodeIn(position []byte) (f Frontier, cluster string, err error) {
+// DecodeIn is Decode, and also returns the position's origin.
+func DecodeIn(position []byte) (f Frontier, o Origin, err error) {
 	n := len(position) - crc32.Size
 	if n < 1 || crc32.Checksum(position[:n], castagnoli) != binary.BigEndian.Uint32(position[n:]) {
-		return nil, "", ErrDamaged
+		return nil, Origin{}, ErrDamaged
 	}
 	r := wire.NewReader(position[:n], ErrDamaged)
 	switch r.Byte() {
 	case formatPlain:
 	case formatOfCluster:
-		cluster = string(r.Bytes())
+		o.Cluster = string(r.Bytes())
+	case formatWithTypes:
+		o = Origin{Cluster: string(r.Bytes()), Types: map[string]string{}}
+		for n := r.Uvarint(); n > 0 && !r.Failed(); n-- {
+			name, declared := r.Bytes(), r.Bytes()
+			if !utf8.Valid(name) || !utf8.Valid(declared) { // a request could not carry them
+				r.Fail()
+			}
+			o.Types[string(name)] = string(declared)
+		}
 	default:
-		return nil, "", ErrNewer
+		return nil, Origin{}, ErrNewer
 	}
 	for start := r.Bytes(); r.Len() > 0; {
 		existing, done, end := r.Byte(), r.Uint64(), r.Bytes()
@@ -89,9 +116,9 @@ func DecodeIn(position []byte) (f Frontier, cluster string, err error) {
 		f, start = f.Append(p), end
 	}
 	if r.Failed() || len(f) == 0 {
-		return nil, "", ErrDamaged
+		return nil, Origin{}, ErrDamaged
 	}
-	return f, cluster, nil
+	return f, o, nil
 }
 
 // Coarser returns a frontier with half as many pieces. Neighbours share the lower timestamp, so whoever goes on from it reads

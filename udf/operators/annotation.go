@@ -10,7 +10,7 @@ import (
 	"github.com/locuskv/locus/internal/columns"
 )
 
-// The condition of a job or a watch carries Query.Types in a final comment: at > '2026-01-02' /* types {"at":"time"} */.
+// The condition of a job carries Query.Types in a final comment: at > '2026-01-02' /* types {"at":"time"} */.
 // So a job keeps its meaning when its table changes or is restored, and earlier releases can still parse its condition.
 const typesBegin, typesEnd = " /* types ", " */"
 
@@ -20,7 +20,8 @@ func WithTypes(where string, types map[string]string) string {
 		return where
 	}
 	encoded, _ := json.Marshal(types) // a map of strings always has an encoding
-	return cmp.Or(where, "true") + typesBegin + string(encoded) + typesEnd
+	// Without asterisks, no name can end the comment and become a part of the condition.
+	return cmp.Or(where, "true") + typesBegin + strings.ReplaceAll(string(encoded), "*", `\u002a`) + typesEnd
 }
 
 // cutTypes reverses WithTypes. It never makes a condition empty, which would select all records.

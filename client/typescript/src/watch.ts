@@ -1,6 +1,6 @@
 import type { Attempt, Request } from "./attempt.js";
 import { Content, Entry } from "./entry.js";
-import { type ErrorBody, errorOf, hasCode } from "./errors.js";
+import { type ErrorBody, errorOf, hasCode, warn } from "./errors.js";
 import type { Transport } from "./transport.js";
 import { onAbort } from "./waiting.js";
 import { dataOf, parameters, segment } from "./wire.js";
@@ -114,6 +114,7 @@ export class Watch implements AsyncIterable<Change>, AsyncDisposable {
 
   /** Yields the server-sent events of one connection. The position moves only when an event is complete. */
   async *#read(attempt: Attempt, silence: number): AsyncGenerator<Event> {
+    if (!this.#started && attempt.headers["locus-warning"]) warn(String(attempt.headers["locus-warning"]));
     let event: Event = {};
     for await (const lines of attempt.lines(silence)) {
       for (const line of lines) {

@@ -203,6 +203,7 @@ test("a node's warning reaches the program", async (t) => {
     if (path.includes("tables")) return '{"warnings":["index"]}';
     if (path.includes("query")) return '{"columns":[],"rows":[],"missing":[{"field":"x"}],"notes":["note"]}';
     response.setHeader("locus-warning", "early");
+    if (path.includes("watch")) return "event: start\ndata: {}\n\n";
     return response.req.headers["locus-late-warnings"] ? "1\n#late\n" : "1";
   });
   const db = new Locus(url);
@@ -210,7 +211,8 @@ test("a node's warning reaches the program", async (t) => {
   await db.run("f", null, { keyspace: "k" });
   for await (const output of db.map("f", null, { keyspace: "k" })) assert.equal(output, 1);
   await db.keyspace().query({ select: ["x"] });
-  const want = ["index", "early", "early", "late", "no record has the field x", "note"];
+  await (await db.keyspace().watch()).close();
+  const want = ["index", "early", "early", "late", "no record has the field x", "note", "early"];
   assert.deepEqual(warn.mock.calls.map((call) => call.arguments[0]), want);
 });
 

@@ -151,11 +151,12 @@ func (p *page) verify() {
 // add adds a change that the entry with a sequence has made, unless the filter drops it.
 //
 // Rule W8: A record that stops matching a filter is delivered as a delete.
-// The filter applies to the state, so a watcher can maintain a copy of exactly the records that match.
+// The filter applies to the state, so a watcher can maintain a copy of exactly the records that match. Therefore the
+// filter must not change with the declared types of a table (client/watchtypes.go).
 //
 // Without it: a copy of all open orders keeps the orders that have been closed.
 //
-// Tests: TestW8FiltersApplyToTheState.
+// Tests: TestW8FiltersApplyToTheState, TestWatchKeepsItsTypes.
 func (p *page) add(key []byte, v engine.Value, deleted bool, seq ids.Seq) (added *locuspb.Change, err error) {
 	q := p.q
 	p.bytes += len(key) + len(v.Data) + ChangeOverhead

@@ -54,7 +54,7 @@ func (d *Door) watch(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 		}
 		return err
 	}
-	watcher, err := ks.Watch(ctx, span, opts...)
+	watcher, err := ks.Watch(ctx, span, append(opts, warnInHeader(w))...)
 	if err != nil {
 		return explain(err)
 	}

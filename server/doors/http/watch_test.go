@@ -312,3 +312,42 @@ func TestWatchOfManyRanges(t *testing.T) {
 		})
 	}
 }
+
+// A watch that took the table's current types would miss the deletion of a record that it has sent.
+func TestWatchKeepsItsTypes(t *testing.T) {
+	for name, prefix := range map[string]string{"events": "", "box:events": "&partition=a"} {
+		synctest.Test(t, func(t *testing.T) {
+			const before, beforeAsText = "2026-01-02T01:00:00+02:00", "2026-01-01T23:00:00-05:00"
+			node, table := start(t), " /v1/tables/"+name
+			what := name + "?existing=true&previous=true&where=" + url.QueryEscape("at < '2026-01-02'") + prefix
+			node.expect(t, 200, "PUT"+table, `{"key":["p:string","id:integer"]}`)
+			for id, at := range []string{beforeAsText, before} {
+				node.expect(t, 204, "PUT"+table+"/records", fmt.Sprintf(`{"p":"a","id":%d,"at":%q}`, id, at))
+			}
+			warning := func(id string) string {
+				resp := node.begin(t, node.HTTPAddr(), "GET /v1/watch/"+what, "", "Last-Event-ID: "+id)
+				require.NoError(t, resp.Body.Close())
+				require.Equal(t, http.StatusOK, resp.StatusCode)
+				return resp.Header.Get("Locus-Warning")
+			}
+			for id, step := range []struct{ selected, method, body string }{{beforeAsText, "PUT", `{"fields":["at:time"]}`}, {before, "DELETE", ""}} {
+				running := node.watch(t, node.HTTPAddr(), what)
+				first := running.change()
+				require.Contains(t, first.Value, step.selected)
+				require.Empty(t, warning(first.id))
+
+				node.expect(t, 200, step.method+table+"/indexes/at", step.body)
+				node.expect(t, 200, fmt.Sprint("PATCH", table, "/record?key=a&key=", id), `{"n":1}`)
+				require.Contains(t, running.change().Value, `"n":1`) // this ends the request that is older than the index
+				resumed := node.watch(t, node.HTTPAddr(), what, "Last-Event-ID: "+running.id)
+				node.expect(t, 200, fmt.Sprint("DELETE", table, "/record?key=a&key=", id), "")
+				for _, s := range []*stream{running, resumed} {
+					e := s.change()
+					require.Equal(t, "delete", e.name)
+					require.Contains(t, e.Previous, step.selected)
+					require.Contains(t, warning(e.id), "at:time")
+				}
+			}
+		})
+	}
+}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"strings"
 	"sync"
 
 	"github.com/locuskv/locus/api"
@@ -23,7 +22,13 @@ const maxChangesRequest = 64 << 10
 // changes executes a request for changes (raftstore/internal/feed). It is neither load nor latency, because it may be parked, and a
 // node that stops does not wait for it.
 func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, from Origin, feed raftstore.Feed, done func(*locuspb.Response)) {
-	finish := func(resp *locuspb.Response) { done(d.enrich(req, resp)) }
+	var types map[string]string
+	finish := func(resp *locuspb.Response) {
+		if page := resp.GetChanges(); page != nil {
+			page.Types = types
+		}
+		done(d.enrich(req, resp))
+	}
 	op := req.GetChanges()
 	span := api.SpanFromProto(op.GetSpan())
 	id, _ := keys.KeyspaceOf(span.Start)
@@ -49,19 +54,6 @@ func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, from Ori
 				return false, err
 			}
 		}
-		where, stored := strings.CutPrefix(op.Where, api.StoredCondition)
-		if where != "" && !stored && from == FromClient { // a node asks for a trigger, whose condition has its types
-			if _, table := d.c.Map.Keyspace(d.c.Map.NameOf(l.ID) + keys.IndexSuffix); table {
-				if !wait {
-					return false, nil
-				}
-				types, err := d.c.Types(ctx, span, &api.Query{Where: where})
-				if err != nil {
-					return false, err
-				}
-				where = operators.WithTypes(where, types)
-			}
-		}
 		feed.Check = func() error { // the records of a dropped keyspace are deleted, which is no change of them
 			if d.c.Map.Gone(l.ID) && !kept() {
 				return &api.KeyspaceNotFoundError{Name: "#" + strconv.FormatUint(uint64(l.ID), 10)}
@@ -71,7 +63,17 @@ func (d *Dispatcher) changes(ctx context.Context, req *locuspb.Request, from Ori
 		if first, err = d.names().Admit(req, span.Start); err != nil {
 			return false, err
 		}
-		feed.Match, err = rangerun.CompileFilter(where, l)
+		switch {
+		case op.ReadTypes && op.Kind == locuspb.ChangesRequest_BEGIN:
+			if !wait {
+				return false, nil
+			}
+			types, err = d.c.Types(ctx, span, &api.Query{Where: op.Where})
+		case len(op.Types) > 0:
+			feed.Match, err = rangerun.CompileFilter(operators.WithTypes(op.Where, op.Types), l)
+		default: // the condition of a job contains its types
+			feed.Match, err = rangerun.CompileFilter(op.Where, l)
+		}
 		return true, err
 	}, func() { d.after(first, nil, finish, func() { d.c.Store.ReadChanges(req, feed, finish) }) })
 }

@@ -68,5 +68,5 @@ func firstPosition(j *locuspb.Job) []byte {
 	if !hasLostChanges(j) {
 		return nil
 	}
-	return frontier.Frontier{{Span: api.SpanFromProto(j.Work.Span), Done: 1}}.EncodeIn("")
+	return frontier.Frontier{{Span: api.SpanFromProto(j.Work.Span), Done: 1}}.Encode()
 }

@@ -142,7 +142,8 @@ func (f *watchFlags) options(env *cli.Env) (o follower.Options, err error) {
 		fmt.Fprintf(env.Err, "warning: --hold has failed, and is tried again each minute: %s\n", strings.TrimPrefix(err.Error(), "locus: "))
 	}
 	if where := f.part.Where(f.where.expression); where != "" {
-		o.Watch = append(o.Watch, client.Where(where))
+		warn := func(text string) { fmt.Fprintln(env.Err, "warning:", text) }
+		o.Watch = append(o.Watch, client.Where(where), client.OnWarning(warn))
 	}
 	if f.existing {
 		o.Watch = append(o.Watch, client.Existing())
