@@ -102,3 +102,19 @@ func ExampleResolved() {
 	// put 2, more waits: false
 	// true
 }
+
+// A watch that has fallen too far behind can go on without the changes that it has missed.
+func ExamplePosition_SkipTo() {
+	_, ks := newKeyspace("skipped", client.KeyspaceOptions{})
+	old := must(ks.Watch(ctx, ks.All()))
+	old.Close()
+	missed := must(ks.Put(ctx, []byte("a"), []byte("missed")))
+	must(ks.Put(ctx, []byte("a"), []byte("next")))
+	w := must(ks.Watch(ctx, ks.All(), client.Resume(old.Position().SkipTo(missed))))
+	defer w.Close()
+	for c, err := range w.Changes() {
+		fmt.Printf("%s\n", must(c, err).Value)
+		break
+	}
+	// Output: next
+}

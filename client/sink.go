@@ -68,7 +68,7 @@ type SinkStatus struct {
 	// Reason says why the job has paused by itself. It is empty if a user has paused it.
 	Reason string
 	// Restart means that a user has allowed the sink to start over if its position is too old: from the existing
-	// records with RestartExisting, otherwise from the current time.
+	// records with RestartExisting, otherwise from the current time (see Position.SkipTo).
 	Restart, RestartExisting bool
 	// Lost says that the job has paused because it has lost changes. Job.Resume then needs FromExisting or FromNow.
 	Lost bool

@@ -63,7 +63,8 @@ func (c Change) Expired() bool { return c.Kind == Delete && c.Expires != 0 }
 type Watcher struct {
 	ks     *Keyspace
 	layout *keys.Layout
-	// types are the declared types by which the condition compares fields.
+	// types are the declared types by which the condition compares fields. They never change, not even with Resume, or a
+	// record that was delivered could stop matching without a change (rule W8).
 	types map[string]string
 	// ctx is that of Watch, and also ends with Close.
 	ctx    context.Context
@@ -185,13 +186,13 @@ func (w *Watcher) begin(span Span, o *watchOptions) error {
 		return err
 	}
 	position, err := w.firstPosition(ctx, whole, o)
-	if err == nil && fo.Where != "" {
-		err = w.fixTypes(ctx, whole, fo.Where, o)
-		fo.Types = w.types
+	if err == nil && fo.Where != "" && len(o.position) == 0 {
+		w.types, err = w.currentTypes(ctx, whole, fo.Where)
 	}
 	if err != nil {
 		return err
 	}
+	fo.Types = w.types
 	tiles := db.driver.Do(ctx, clientcore.Op{Locate: &whole, Deadline: budget(ctx, db.o.Timeout)})
 	if tiles.Err != nil {
 		return tiles.Err
@@ -217,7 +218,10 @@ func (w *Watcher) begin(span Span, o *watchOptions) error {
 		case err != nil:
 			return err
 		case begun:
-			return w.holdPositions(ctx, o.hold)
+			if err = w.holdPositions(ctx, o.hold); err == nil && fo.Where != "" && len(o.position) > 0 {
+				w.warnOfOtherTypes(ctx, whole, fo.Where, o.warn)
+			}
+			return err
 		}
 		select { // the requests end with the time of ctx, and say what they waited for
 		case <-w.wake:

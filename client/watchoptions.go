@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/frontier"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -113,6 +114,16 @@ func (p Position) Shorten(bytes int) Position {
 		p = f.EncodeIn(origin)
 	}
 	return p
+}
+
+// SkipTo returns a position of the same watch that leaves out the existing records and all changes up to a timestamp.
+// Unlike From, it keeps the declared types of the watch's condition. An empty or invalid position stays as it is.
+func (p Position) SkipTo(t Timestamp) Position {
+	f, origin, err := frontier.DecodeIn(p)
+	if err != nil {
+		return p
+	}
+	return frontier.Frontier{{Span: f.Span(), Done: hlc.Timestamp(t)}}.EncodeIn(origin)
 }
 
 // of decodes the position of a watch of a span in a cluster.

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -14,26 +15,28 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// fixTypes gives a new watch the current declared types of its condition's fields. A resumed watch keeps those of its
-// position, because with other types a record that it has delivered could stop matching without a change (rule W8).
-func (w *Watcher) fixTypes(ctx context.Context, span keys.Span, where string, o *watchOptions) error {
+// typesPatience is how long a resumed watch waits for the table's definition, which it needs only for a warning.
+const typesPatience = time.Second
+
+// currentTypes returns the declared types of a condition's fields. There are none unless the span is in a table.
+func (w *Watcher) currentTypes(ctx context.Context, span keys.Span, where string) (map[string]string, error) {
 	db := w.ks.db
 	req := &locuspb.Request{Op: &locuspb.Request_Changes{Changes: &locuspb.ChangesRequest{
 		Kind: locuspb.ChangesRequest_BEGIN, Span: api.SpanToProto(span), Where: where, ReadTypes: true,
 	}}}
 	done := db.driver.Do(ctx, clientcore.Op{Request: req, Deadline: budget(ctx, db.o.Timeout)})
-	if done.Err != nil {
-		return done.Err
-	}
-	current := done.Response.GetChanges().GetTypes()
-	if len(o.position) == 0 {
-		w.types = current
-	} else if !maps.Equal(w.types, current) {
-		o.warn.report("watch of "+w.ks.Name(), fmt.Sprintf(
-			"the condition keeps the declared types with which it began (%s); start over to use the table's current ones (%s)",
+	return done.Response.GetChanges().GetTypes(), done.Err
+}
+
+// warnOfOtherTypes warns if a resumed watch may select other records than a query with its condition.
+func (w *Watcher) warnOfOtherTypes(ctx context.Context, span keys.Span, where string, warn OnWarning) {
+	ctx, cancel := context.WithTimeout(ctx, typesPatience)
+	defer cancel()
+	if current, err := w.currentTypes(ctx, span, where); err == nil && !maps.Equal(w.types, current) {
+		warn.report("watch of "+w.ks.Name(), fmt.Sprintf("the condition keeps the declared types with which it began (%s); "+
+			"to use the table's current ones (%s), clear any copy of the records and start a new watch or sink",
 			typesText(w.types), typesText(current)))
 	}
-	return nil
 }
 
 func typesText(types map[string]string) string {

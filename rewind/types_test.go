@@ -98,18 +98,20 @@ func TestJobsKeepTheirTypes(t *testing.T) {
 	const where = "at < '2026-01-02'" // selects the first row as a string, and the others as a time
 	synctest.Test(t, func(t *testing.T) {
 		remove := udf.ReadWrite("remove", func(_ context.Context, tx udf.Tx, _ int) (any, error) { return nil, tx.Delete(tx.Call().Key) })
-		ctx, db := t.Context(), locustest.New(t, locustest.Functions(remove)).DB
+		cluster := locustest.New(t, locustest.Functions(remove), locustest.Permissions())
+		ctx, db := t.Context(), cluster.DB
 		ks := db.Keyspace("events")
 		events, err := tables.Open("events")
 		require.NoError(t, err)
 		spec, err := tables.ParseSpec([]byte(`{"key":["id:integer"],"protected":false}`))
 		require.NoError(t, err)
 		require.NoError(t, tableclient.Create(ctx, db, events, spec))
+		read := cluster.User(t, "reader", client.Grant{Permission: client.PermissionRead, Keyspace: "events"}).Keyspace("events")
 		runSink := func(name string) (sent []client.Change) {
 			ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 			defer cancel()
 			r := make(receiver, 100)
-			require.NoError(t, sink.Run(ctx, ks, ks.All(), r, sink.Options{Name: name, Where: where, Existing: true}))
+			require.NoError(t, sink.Run(ctx, read, read.All(), r, sink.Options{Name: name, Where: where, Existing: true}))
 			for len(r) > 0 {
 				sent = append(sent, <-r)
 			}
@@ -139,5 +141,27 @@ func TestJobsKeepTheirTypes(t *testing.T) {
 		for _, where := range []string{where, where + ` /* types {"at":"time"} */`} { // the second finds the job of the first
 			assert.Equal(t, 2, changed(client.NewFunc[int, any]("remove").Apply(ctx, ks.All(), 0, client.Where(where), client.JobID("j"))), where)
 		}
+
+		_, err = ks.Put(ctx, tuple.MustPack(3), []byte(`{"id":3,"at":"2026-01-02T01:00:00+02:00"}`))
+		require.NoError(t, err)
+		require.NotEmpty(t, runSink("new"))
+		require.NoError(t, events.DropIndex(ctx, tableclient.Runner(db), "at"))
+		require.NoError(t, db.Job("new").Cancel(ctx))
+		require.Empty(t, runSink("new"), "it is paused, because it has lost changes")
+		require.NoError(t, db.Job("new").Resume(ctx, client.FromNow()))
+		require.Empty(t, runSink("new"))
+		_, err = ks.Delete(ctx, tuple.MustPack(3))
+		require.NoError(t, err)
+		assert.Len(t, runSink("new"), 1, "a delete after the lost changes")
+
+		indexes := db.Keyspace("events" + tables.IndexSuffix)
+		for item, err := range indexes.Scan(ctx, indexes.All()) {
+			require.NoError(t, err)
+			_, err = indexes.Put(ctx, item.Key, []byte("unreadable"))
+			require.NoError(t, err)
+		}
+		_, err = ks.Put(ctx, tuple.MustPack(4), []byte(`{"id":4,"at":"2026-01-02T01:00:00+02:00"}`))
+		require.NoError(t, err)
+		assert.Len(t, runSink("new"), 1, "a sink that has begun needs no definition")
 	})
 }

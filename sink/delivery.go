@@ -56,7 +56,14 @@ func (o *owner) goOn(ctx context.Context, watches *trouble) error {
 	err := o.follow(ctx, before.Position, o.o.Existing, watches)
 	// The permission is for the changes that were lost when it was given, not for those that this watch loses much later.
 	if status.Restart && time.Since(began) < time.Minute && errors.As(err, new(*client.TimestampUnavailableError)) {
-		return o.follow(ctx, nil, status.RestartExisting, watches)
+		if status.RestartExisting {
+			return o.follow(ctx, nil, true, watches)
+		}
+		now, err := o.ks.Fresh(ctx, o.span)
+		if err != nil {
+			return err
+		}
+		return o.follow(ctx, before.Position.SkipTo(now), false, watches)
 	}
 	return err
 }

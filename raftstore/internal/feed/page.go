@@ -152,7 +152,7 @@ func (p *page) verify() {
 //
 // Rule W8: A record that stops matching a filter is delivered as a delete.
 // The filter applies to the state, so a watcher can maintain a copy of exactly the records that match. Therefore the
-// filter must not change with the declared types of a table (client/watchtypes.go).
+// filter must not change with the declared types of a table (client/watch.go).
 //
 // Without it: a copy of all open orders keeps the orders that have been closed.
 //

@@ -18,7 +18,6 @@ import (
 	"github.com/locuskv/locus/server/internal/kvclient"
 	"github.com/locuskv/locus/server/internal/rangerun"
 	"github.com/locuskv/locus/server/jobs"
-	"github.com/locuskv/locus/udf/operators"
 )
 
 // Triggers, schedules, window jobs and sinks are continuous jobs: they go on until they are canceled.
@@ -62,8 +61,6 @@ func (h *Host) checkContinuous(ctx context.Context, w *locuspb.JobWork, l keys.L
 		err = checkSchedule(w, l)
 	case o.Window != nil:
 		err = h.checkWindow(ctx, o, l)
-	case o.Sink != nil: // its position has the types, as that of any watch
-		o.Where = operators.WithTypes(o.Where, nil)
 	}
 	if err != nil || !calls {
 		return 0, err

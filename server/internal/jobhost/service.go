@@ -194,10 +194,10 @@ func (h *Host) checkWork(ctx context.Context, req *locuspb.CreateJobRequest) (ve
 }
 
 // admitExpressions refuses a job with expressions that some nodes would not understand. It adds the declared types of
-// a table to the condition, except that a restored job keeps those that it has.
+// a table to the condition, except that a restored job keeps those that it has, and a sink has them in its position.
 func (h *Host) admitExpressions(ctx context.Context, req *locuspb.CreateJobRequest) error {
 	o := req.Work.Options
-	if err := h.ExpressionGate().AdmitJob(o); err != nil || o == nil {
+	if err := h.ExpressionGate().AdmitJob(o); err != nil || o == nil || o.Sink != nil {
 		return err
 	}
 	if req.Restored != nil {

@@ -182,7 +182,7 @@ func (h *Host) loadSinkState(ctx context.Context, j *locuspb.Job) (*locuspb.Sink
 		return nil, nil, fmt.Errorf("server: the state of sink %q: %w", j.Id, err)
 	}
 	if state.Created != j.Created {
-		state = &locuspb.SinkState{Created: j.Created, Position: firstPosition(j)}
+		state = &locuspb.SinkState{Created: j.Created, Position: firstPosition(j, state.Position)}
 	}
 	return state, raw, nil
 }
