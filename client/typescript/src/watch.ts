@@ -114,7 +114,6 @@ export class Watch implements AsyncIterable<Change>, AsyncDisposable {
 
   /** Yields the server-sent events of one connection. The position moves only when an event is complete. */
   async *#read(attempt: Attempt, silence: number): AsyncGenerator<Event> {
-    if (!this.#started && attempt.headers["locus-warning"]) warn(String(attempt.headers["locus-warning"]));
     let event: Event = {};
     for await (const lines of attempt.lines(silence)) {
       for (const line of lines) {
@@ -126,6 +125,7 @@ export class Watch implements AsyncIterable<Change>, AsyncDisposable {
           throw errorOf(JSON.parse(event.data) as ErrorBody);
         }
         this.#position = event.id ?? this.#position;
+        if (!this.#started && attempt.headers["locus-warning"]) warn(String(attempt.headers["locus-warning"]));
         // A repeated "start" is not progress, so a watch that fails right after each one backs off.
         if (event.event !== "start" || !this.#started) yield event;
         this.#started = true;
