@@ -117,7 +117,8 @@ func (p Position) Shorten(bytes int) Position {
 }
 
 // SkipTo returns a position of the same watch that leaves out the existing records and all changes up to a timestamp.
-// Unlike From, it keeps the declared types of the watch's condition. An empty or invalid position stays as it is.
+// A timestamp before the position repeats changes. Unlike From, SkipTo keeps the declared types of the watch's condition.
+// An empty or invalid position stays as it is.
 func (p Position) SkipTo(t Timestamp) Position {
 	f, origin, err := frontier.DecodeIn(p)
 	if err != nil {

@@ -328,7 +328,7 @@ type ChangesResponse struct {
 	Existing      bool                   `protobuf:"varint,4,opt,name=existing,proto3" json:"existing,omitempty"`                                                                    // the request was for the records as of `to`
 	Expiries      bool                   `protobuf:"varint,5,opt,name=expiries,proto3" json:"expiries,omitempty"`                                                                    // the request's `expiries` was understood; nodes of earlier releases ignore it
 	Next          *RecordCursor          `protobuf:"bytes,6,opt,name=next,proto3" json:"next,omitempty"`                                                                             // RECORDS: unset if the page is the last one of `span`
-	Types         map[string]string      `protobuf:"bytes,7,rep,name=types,proto3" json:"types,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // for `read_types`; empty unless the span is in a table, and before cluster version 16
+	Types         map[string]string      `protobuf:"bytes,7,rep,name=types,proto3" json:"types,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // for `read_types`; only for a table, and from cluster version 16
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
