@@ -133,11 +133,12 @@ func TestO21EveryMomentEqualsItsSnapshot(t *testing.T) {
 		once(t, db, r, o)
 		stop := following(t, db, r, o)
 		var states []state
+		splits := rand.Perm(300) // all different, because a second split at one key is refused
 		for i := range 24 {
 			time.Sleep(rand.N(3 * time.Second))
 			switch i % 8 {
 			case 1:
-				_, err := ordered.Split(ctx, key())
+				_, err := ordered.Split(ctx, fmt.Appendf(nil, "k%05d", splits[i]))
 				require.NoError(t, err)
 			case 2:
 				stop()
