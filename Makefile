@@ -20,7 +20,7 @@ race: ## the core packages under the race detector, with the costly invariant ch
 
 lint: ## formatting, vet, staticcheck, import rules
 	.ci/lint
-	go test -count=1 -run '^TestImportRules$$' ./internal/importrules
+	go test -count=1 -run '^TestImportRules$$' ./internal/suites/importrules
 
 FUZZTIME ?= 10s
 fuzz: ## each fuzz target for FUZZTIME (10s)

@@ -12,10 +12,10 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/moment"
-	"github.com/locuskv/locus/internal/recordtext"
+	"github.com/locuskv/locus/internal/text/moment"
+	"github.com/locuskv/locus/internal/text/recordtext"
+	"github.com/locuskv/locus/internal/text/units"
 	"github.com/locuskv/locus/internal/topology"
-	"github.com/locuskv/locus/internal/units"
 )
 
 // Code identifies a typed error on the wire. The number of an error never changes; new errors get the next number.

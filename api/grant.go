@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/recordtext"
+	"github.com/locuskv/locus/internal/text/recordtext"
 )
 
 // Permission is what a Grant allows.

@@ -4,7 +4,7 @@ import "encoding/json"
 
 // Built-in functions, which every node has, for queries. Their arguments and results are JSON. FunctionQuery is a
 // range function from a Query to a QueryResult. FunctionSelect is a map function from a Query to rows.
-// FunctionDescribe is a range function from a Describe to a description of the records (internal/profile).
+// FunctionDescribe is a range function from a Describe to a description of the records (internal/record/profile).
 const (
 	FunctionQuery    = "locus.query"
 	FunctionSelect   = "locus.select"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/base/parallel"
 )
 
 // takeAt is take for CreateOptions.At. It reads a key of each keyspace, so that one which has been replaced since then is

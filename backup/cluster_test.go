@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/machine"
-	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/base/machine"
+	"github.com/locuskv/locus/internal/record/packed"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
 )

@@ -12,12 +12,12 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/backup/internal/jobstate"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/feedread"
+	"github.com/locuskv/locus/internal/admin/feedread"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/record/packed"
 )
 
 // markBeginnings takes the timestamps from which restored triggers and window jobs read the changes of their keyspaces

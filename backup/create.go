@@ -14,9 +14,9 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/expiry"
+	"github.com/locuskv/locus/internal/admin/expiry"
+	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/parallel"
 )
 
 // CreateOptions configure Create. The zero value is a backup of all keyspaces.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/expiry"
-	"github.com/locuskv/locus/internal/lockqueue"
+	"github.com/locuskv/locus/internal/admin/expiry"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
 )
 
 // delay is how much later than in the backup a restored record may expire. A node of the first release takes only a time to
@@ -23,7 +23,7 @@ const delay = time.Minute
 // Without it: a login that expired yesterday is valid again after a restore, or TTLs are extended because the restoring
 // machine was suspended.
 //
-// Tests: TestRestoreToAnotherCluster, TestReadBack; in internal/expiry, TestClockOfTheCluster.
+// Tests: TestRestoreToAnotherCluster, TestReadBack; in internal/admin/expiry, TestClockOfTheCluster.
 type expiring struct {
 	clock expiry.Clock
 	pull  func() (client.Item, error, bool) // the saved records; nil: none of them expires

@@ -13,11 +13,11 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/expiry"
+	"github.com/locuskv/locus/internal/admin/expiry"
+	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/lockqueue"
-	"github.com/locuskv/locus/internal/parallel"
-	"github.com/locuskv/locus/internal/rawclient"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
 )
 
 // fill restores all keyspaces under their temporary names, and reads them back.

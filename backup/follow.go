@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/retry"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 // FollowOptions configure Follow. The zero value follows all keyspaces, and deletes nothing.

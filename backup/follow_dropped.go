@@ -6,9 +6,9 @@ import (
 	"fmt"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/feedread"
-	"github.com/locuskv/locus/internal/parallel"
-	"github.com/locuskv/locus/internal/rawclient"
+	"github.com/locuskv/locus/internal/admin/feedread"
+	"github.com/locuskv/locus/internal/base/parallel"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
 // pollDropped returns the keyspaces of the selection that were dropped after the last segment, and that the cluster has kept.

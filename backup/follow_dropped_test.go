@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/rawclient"
-	"github.com/locuskv/locus/internal/tableclient"
+	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 	"github.com/locuskv/locus/locustest"
 )
 

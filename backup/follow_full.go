@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // fullBackups takes the full backups of a follower, beside its rounds. Its methods are called by the follower's goroutine.

@@ -13,10 +13,10 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/backup/internal/changelog"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/feedread"
+	"github.com/locuskv/locus/internal/admin/feedread"
+	"github.com/locuskv/locus/internal/base/parallel"
+	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/parallel"
-	"github.com/locuskv/locus/internal/retry"
 )
 
 // errMoved says that a keyspace got or lost its name while a round was running, so that the round needs a later end.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/moment"
+	"github.com/locuskv/locus/internal/text/moment"
 )
 
 // Newest stands for the last moment that a repository has.

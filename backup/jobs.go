@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/base/parallel"
 )
 
 // Omission names something that a backup does not have, or that a restore has not brought back.

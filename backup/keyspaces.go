@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/expiry"
+	"github.com/locuskv/locus/internal/admin/expiry"
+	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/parallel"
 )
 
 // Name prefixes of keyspaces that are being restored. Backups skip such keyspaces.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/locuskv/locus/backup/internal/changelog"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/base/parallel"
 )
 
 // selection says which keyspaces of a cluster a backup or a log has.

@@ -13,7 +13,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/rawclient"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
 // Names of a backup's files, below the folder of the backup. The folders have names that are never used twice: each

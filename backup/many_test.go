@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/machine"
-	"github.com/locuskv/locus/internal/parallel"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/base/machine"
+	"github.com/locuskv/locus/internal/base/parallel"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/locustest"
 )
 

@@ -9,10 +9,10 @@ import (
 	"github.com/locuskv/locus/backup/internal/changelog"
 	"github.com/locuskv/locus/backup/internal/jobstate"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/feedread"
+	"github.com/locuskv/locus/internal/admin/feedread"
+	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/parallel"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 // pendingWork is what a manifest says about the work that was waiting at its timestamp.

@@ -18,8 +18,8 @@ import (
 
 	"github.com/locuskv/locus/backup/s3"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/parallel"
-	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/internal/base/parallel"
+	"github.com/locuskv/locus/internal/base/vfs"
 )
 
 // Options configure Open. The zero value is for backups that are not encrypted.

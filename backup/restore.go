@@ -281,7 +281,7 @@ func (s *restorer) rename(ctx context.Context) (failed error) {
 // Without it: a program inserts into a table while it is restored. The record goes to the restored keyspace, and its
 // index entry to the old one, which is dropped a moment later.
 //
-// Also enforced in placement/rename.go, server/internal/dispatch/transact.go and server/internal/naming/guard.go.
+// Also enforced in placement/rename.go, server/internal/dispatch/transact.go and server/internal/ranges/naming/guard.go.
 //
 // Tests: TestRenameTogether, TestTransactionsWaitForARename, TestO18ReadsWaitForARename, TestTable.
 func (s *restorer) renameTogether(ctx context.Context, targets []*target) error {

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/internal/protocol/share"
 )
 
 // RestoredJob describes a trigger, a schedule or a window job that was restored. It is paused, unless Resumed is set.

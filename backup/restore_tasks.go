@@ -8,9 +8,9 @@ import (
 	"github.com/locuskv/locus/backup/internal/pending"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/keyrecord"
-	"github.com/locuskv/locus/internal/rawclient"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
+	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 )
 
 // whyNoTasks returns why a keyspace does not get its tasks and messages; empty if it does.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/expiry"
-	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/admin/expiry"
+	"github.com/locuskv/locus/internal/base/parallel"
 )
 
 // resume goes on with an incomplete backup. Its process may still run, or wake up later: then both write files of their

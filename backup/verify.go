@@ -12,7 +12,7 @@ import (
 	"github.com/locuskv/locus/backup/internal/changelog"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/record/packed"
 )
 
 // VerifyOptions configure Repository.Verify.

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/locuskv/locus/internal/feedread"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/admin/feedread"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // patience lets a running backup wait while the cluster refuses its requests or does not answer. It is safe for

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
 // TestCanceledBefore: the first operation of a DB whose context has ended already says only that. No node was asked, so

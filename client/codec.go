@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/exactjson"
+	"github.com/locuskv/locus/internal/text/exactjson"
 )
 
 // Codec is the encoding of a function's argument and result. It has to be the codec that the function was declared

@@ -12,12 +12,12 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client/internal/readahead"
 	"github.com/locuskv/locus/client/internal/transport"
-	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/onnode"
-	"github.com/locuskv/locus/internal/readahead"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
+	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/onnode"
 )
 
 // DB is a client of one cluster. It is safe for concurrent use, and a process needs only one. Open makes it.

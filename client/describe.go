@@ -13,7 +13,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/profile"
+	"github.com/locuskv/locus/internal/record/profile"
 )
 
 // Description describes the records of a keyspace, based on a sample.

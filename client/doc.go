@@ -83,7 +83,7 @@
 //
 // # How it works
 //
-// Package internal/clientcore chooses the store for each operation, numbers commands and decides about retries. Package
+// Package internal/protocol/clientcore chooses the store for each operation, numbers commands and decides about retries. Package
 // client/internal/transport sends the requests in batches, on a few streams to each node. No operation has a goroutine
 // of its own: the caller submits the operation on its own goroutine and waits.
 //

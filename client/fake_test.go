@@ -27,8 +27,8 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/record/packed"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/internal/topology"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/examples/functions"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/lock"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/queue"

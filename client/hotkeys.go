@@ -8,7 +8,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/protocol/message"
 )
 
 // HotKeys lists the keys with the most activity, in descending order. Each node contributes up to 128 keys to each list.

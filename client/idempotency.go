@@ -7,9 +7,9 @@ import (
 	"fmt"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/idempotency"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/onnode"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
+	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/onnode"
 )
 
 // WithIdempotencyKey returns a context for one write, call, task or TransactOnce that any process of the same user can

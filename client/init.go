@@ -11,7 +11,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/accesspb"
 	"github.com/locuskv/locus/client/internal/transport"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // Init creates the cluster of nodes that were started with the same --join list, as "locus init" does. If one of them

@@ -7,8 +7,8 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
 )
 
 // OneGroup reports whether all keys are in the same group, so that a Batch or a function call can use them together. It

@@ -8,7 +8,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // MergePolicy says which ranges of a keyspace merge automatically once they are small and have not been written for an

@@ -10,8 +10,8 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client/internal/transport"
-	"github.com/locuskv/locus/internal/clientcore"
-	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
+	"github.com/locuskv/locus/internal/protocol/message"
 )
 
 // checkArgument returns an error for an argument that is larger than a message can be.

@@ -12,9 +12,9 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/locuskv/locus/internal/clientcore"
-	"github.com/locuskv/locus/internal/machine"
-	"github.com/locuskv/locus/internal/tlsfiles"
+	"github.com/locuskv/locus/internal/base/machine"
+	"github.com/locuskv/locus/internal/base/tlsfiles"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
 )
 
 // Options configure Open. Every field but Addrs may be left at its zero value, which stands for the default.

@@ -16,10 +16,10 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/traceparent"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/traceparent"
+	"github.com/locuskv/locus/internal/protocol/message"
 )
 
 // Join pairs each record of a query with every matching record (partner) of another span. The query takes only the

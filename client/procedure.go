@@ -9,7 +9,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/txn"
 )
 

@@ -17,11 +17,11 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client/internal/transport"
+	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/base/traceparent"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/retry"
-	"github.com/locuskv/locus/internal/traceparent"
-	"github.com/locuskv/locus/internal/warning"
+	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/warning"
 )
 
 // RangeFunc is a handle to a registered function that works on all records of a span, on the nodes that hold them,

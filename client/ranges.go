@@ -11,7 +11,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/protocol/message"
 )
 
 // systemName is the value of RangeInfo.Keyspace for the range of the system keyspace. No other keyspace can have this

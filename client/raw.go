@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/clientcore"
-	"github.com/locuskv/locus/internal/rawclient"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
 func init() {

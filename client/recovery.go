@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // RecoveryPlan says what can be saved when some stores are gone for good. It can be kept as JSON.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/lockqueue"
-	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
 )
 
 // retireTokens makes the fencing tokens of the distributed locks in the recovered ranges invalid, if they were granted before
@@ -21,7 +21,7 @@ import (
 //
 // Without it: a lock passes from token 1 to token 2 in writes that are lost, and a transaction that requires token 1 commits.
 //
-// Tests: in internal/seams, TestTable; in lock, TestWaiterKeepsItsLockAfterARecovery.
+// Tests: in internal/suites/seams, TestTable; in lock, TestWaiterKeepsItsLockAfterARecovery.
 func (db *DB) retireTokens(ctx context.Context, plan RecoveryPlan, began Timestamp) error {
 	recovered := func(span keys.Span) bool {
 		return slices.ContainsFunc(plan.Ranges, func(r LostRange) bool { return span.Overlaps(keys.Span{Start: r.Start, End: r.End}) })

@@ -11,10 +11,10 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/lockqueue"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
 )
 
 // lockMove copies the distributed locks of a keyspace to the keyspace that is about to replace it.
@@ -22,7 +22,7 @@ import (
 // Rule O17: Locks do not go back in time.
 // A restore leaves out the records of locks. Before a keyspace is replaced, the client has all nodes pause its locks, reads
 // them at a fresh timestamp, and makes the lock records of the new keyspace equal to them. Nodes accept that copy, and the
-// placement driver the rename, only while the same pause lasts (server/internal/functions/locks.go, placement/lockpause.go).
+// placement driver the rename, only while the same pause lasts (server/internal/compute/functions/locks.go, placement/lockpause.go).
 // Nodes of earlier releases do not pause, nor do those that are cut off from the driver. A rewind leaves locks alone.
 //
 // Without it: a process holds a lock while its keyspace is restored, and another process finds the lock free. Or the backup

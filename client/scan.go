@@ -8,11 +8,11 @@ import (
 	"iter"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client/internal/readahead"
 	"github.com/locuskv/locus/client/internal/transport"
-	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/internal/readahead"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
+	"github.com/locuskv/locus/internal/record/packed"
 )
 
 const (

@@ -10,11 +10,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client/internal/readahead"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/internal/readahead"
+	"github.com/locuskv/locus/internal/record/packed"
 )
 
 func scanAll(t *testing.T, ks *Keyspace, span Span, opts ...ReadOption) (out []string) {

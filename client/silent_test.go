@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client/internal/transport"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
 // TestSilentNodes: nodes that accept a connection and send nothing, like a stopped process, delay a client only

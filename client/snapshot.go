@@ -9,8 +9,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/machine"
 )
 
 // Snapshot is the data of the whole cluster as of one timestamp. It can be read for the retention window, 10 minutes

@@ -6,7 +6,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/locuskv/locus/internal/tlsfiles"
+	"github.com/locuskv/locus/internal/base/tlsfiles"
 )
 
 // TLSFiles name the PEM files of a client, as "locus cert" makes them.

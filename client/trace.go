@@ -6,8 +6,8 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/traceparent"
+	"github.com/locuskv/locus/internal/base/traceparent"
+	"github.com/locuskv/locus/internal/protocol/message"
 )
 
 // Tracer is called at the start of each read, write, call, transaction and query. Watches, bulk writers and

@@ -14,12 +14,12 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client/internal/transport"
-	"github.com/locuskv/locus/internal/idempotency"
+	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/onnode"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
+	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/onnode"
 )
 
 // Limits of a transaction. Its writes are counted like those of a Batch, up to MaxBatchBytes.

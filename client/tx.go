@@ -9,11 +9,11 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/machine"
-	"github.com/locuskv/locus/internal/undolog"
+	"github.com/locuskv/locus/internal/structures/undolog"
 )
 
 // Tx is one run of the function of DB.Transact. Its reads see its own writes, which nobody else sees before the commit.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/protocol/message"
 )
 
 // longestInteger is the value of a mutation whose sum is not known yet, so that it counts against the size limit.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
 )
 
 // txHints is what a DB has learned from earlier transactions, so that the first run of the next one asks for the right

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/undolog"
+	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/structures/undolog"
 	"github.com/locuskv/locus/txn"
 )
 

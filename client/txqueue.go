@@ -9,9 +9,9 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
 )
 
 const (
@@ -257,7 +257,7 @@ func (tx *Tx) reserveSpan(span keys.Span) error {
 //
 // Without it: a reader of many busy keys conflicts on a different one in every run.
 //
-// Also enforced in server/internal/procedure/runner.go (isReadOnly).
+// Also enforced in server/internal/compute/procedure/runner.go (isReadOnly).
 //
 // Tests: TestT27AReaderFinishesBesideWritersOfManyKeys in client; TestT27AReadOnlyProcedureReservesInItsFirstRun in
 // server.

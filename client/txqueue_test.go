@@ -15,8 +15,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/onnode"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/protocol/onnode"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
 // queueScript is a leaseholder on which a test decides which gets have to wait, and which commits conflict.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client/internal/transport"
-	"github.com/locuskv/locus/internal/clientcore"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
 )
 
 // renewEvery is a quarter of the time for which a leaseholder keeps a reservation that is not renewed.

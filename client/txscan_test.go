@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
 // scanned returns the items of a transaction's scan.

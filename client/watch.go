@@ -13,11 +13,11 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client/internal/transport"
-	"github.com/locuskv/locus/internal/clientcore"
-	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
+	"github.com/locuskv/locus/internal/protocol/frontier"
+	"github.com/locuskv/locus/internal/protocol/message"
 )
 
 // ChangeKind says what a Change is.

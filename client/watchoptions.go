@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/frontier"
 )
 
 // WatchOption is an option of Keyspace.Watch: Resume, From, Existing, Where, Previous, Expiries, Resolved, ReadAhead,

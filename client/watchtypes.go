@@ -11,8 +11,8 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
 )
 
 // typesPatience is how long a resumed watch waits for the table's definition, which it needs only for a warning.

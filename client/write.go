@@ -13,9 +13,9 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
 )
 
 // WriteOption is an option of writes: TTL, ExpiresAt, IfAbsent, IfValue, IfTimestamp or WithRequestID. A write has at

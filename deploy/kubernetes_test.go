@@ -14,8 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/testflag"
-	"github.com/locuskv/locus/internal/testport"
+	"github.com/locuskv/locus/internal/testutil/testflag"
+	"github.com/locuskv/locus/internal/testutil/testport"
 )
 
 // TestKubernetes: the API server of Kubernetes accepts the manifests, in a namespace with the strictest rules for pods, and

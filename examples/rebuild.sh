@@ -117,7 +117,7 @@ if have_clang; then
 		for source in examples/guests/c/*.c udf/wasm/testdata/*.c bench/functions/guests/*.c; do
 			build_c "$source" "${source%.c}.wasm"
 		done
-		build_adapter cmd/locus/internal/jsbuild/adapter
+		build_adapter cmd/locus/internal/build/jsbuild/adapter
 	fi
 else
 	echo "examples/rebuild.sh: no clang with wasm-ld here (apt-get install clang lld): the guests in C are skipped" >&2

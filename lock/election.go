@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/lockqueue"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
 )
 
 // MaxValueLen is the maximum size of a candidate's value in bytes.

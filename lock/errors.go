@@ -3,7 +3,7 @@ package lock
 import (
 	"errors"
 
-	"github.com/locuskv/locus/internal/lockqueue"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
 )
 
 var (

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/lockqueue"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
 )
 
 // The tests are in another package, because they start nodes, whose HTTP API imports this one.

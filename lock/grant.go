@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/idempotency"
-	"github.com/locuskv/locus/internal/lockqueue"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
 )
 
 // Grant is an acquisition that nothing renews automatically. Its token is all that Renew and Release need, so another

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/lockqueue"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
 	"github.com/locuskv/locus/txn"
 )
 

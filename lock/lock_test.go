@@ -12,8 +12,8 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/lockqueue"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	. "github.com/locuskv/locus/lock"
 	"github.com/locuskv/locus/locustest"
 )

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/boottime"
-	"github.com/locuskv/locus/internal/lockqueue"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/boottime"
+	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
 )
 
 // The default and the bounds of Options.TTL.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/locuskv/locus/backup"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	. "github.com/locuskv/locus/lock"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"

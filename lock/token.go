@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/locuskv/locus/internal/lockqueue"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
 	"github.com/locuskv/locus/txn"
 )
 

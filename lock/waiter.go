@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/lockqueue"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
 )
 
 // waiter is one call of Lock, TryLock or Campaign.

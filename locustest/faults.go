@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
 // Link is the network between two nodes, or between a node and the clients. It exists only in fake time.

@@ -33,7 +33,7 @@ import (
 	"testing"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/udf"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 // AlterKeyspace changes the number of a keyspace's replicas, their zones, the zone of its leases, its merge policy, its quota or its protection.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/locuskv/locus/internal/rangesize"
+	"github.com/locuskv/locus/internal/protocol/rangesize"
 )
 
 // Replicas are balanced by number. A move begins only if the fuller store still has at least as many afterwards as the

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/ordered"
-	"github.com/locuskv/locus/internal/rangesize"
+	"github.com/locuskv/locus/internal/protocol/rangesize"
 	"github.com/locuskv/locus/internal/topology"
 )
 

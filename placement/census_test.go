@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/ordered"
 )
 
 // checkCensus compares the driver's tiling and lists with a count from the beginning.

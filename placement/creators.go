@@ -2,8 +2,8 @@ package placement
 
 import (
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/share"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/share"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 // createdRanges bounds the ranges with which users create keyspaces, because each takes memory on its nodes. It also

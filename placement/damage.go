@@ -8,8 +8,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/topology"
-	"github.com/locuskv/locus/internal/version"
 )
 
 // Stores report their replicas that the replica check has found damaged, and the planner replaces them (repair.go).

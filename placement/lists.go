@@ -3,8 +3,8 @@ package placement
 import (
 	"slices"
 
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/ordered"
 )
 
 // listKind is a property of tiles. For most kinds there is one list for each store, or each value of a number.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/rangesize"
+	"github.com/locuskv/locus/internal/protocol/rangesize"
 )
 
 // Two neighbours can merge once they have their replicas on the same stores. The planner arranges the candidates in

@@ -11,8 +11,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/rangesize"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/rangesize"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 // splitDefault returns the reports of a cluster whose default keyspace has the cold ranges 2 and 9.

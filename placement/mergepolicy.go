@@ -9,8 +9,8 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/rangesize"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/rangesize"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 // The default merge policies. A keyspace that was created before version.Merges has no policy and does not merge,

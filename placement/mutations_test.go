@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/locuskv/locus/internal/mutation"
+	"github.com/locuskv/locus/internal/testutil/mutation"
 )
 
 // mutations are faults, each with the test that must notice it. Tests of package simulate begin with its name.

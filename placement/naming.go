@@ -13,11 +13,11 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 // Users address a snapshot by a keyspace's name and a timestamp, so two keyspaces must never serve the same timestamp
-// under the same name. Nodes refuse timestamps below Keyspace.NamedAt (server/internal/naming).
+// under the same name. Nodes refuse timestamps below Keyspace.NamedAt (server/internal/ranges/naming).
 //
 // Invariant: NamedAt is above every timestamp that an earlier keyspace with the name has served. A node serves no
 // timestamp above its clock, and the heartbeat that confirms a drop carries that clock. So NamedAt is the highest clock

@@ -8,9 +8,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/ordered"
-	"github.com/locuskv/locus/internal/page"
+	"github.com/locuskv/locus/internal/protocol/page"
 )
 
 // Rule L33: A version of the map stands for all its keyspaces.
@@ -23,7 +23,7 @@ import (
 //
 // Also enforced in package clustermap (Apply).
 //
-// Tests: in server/internal/heartbeat, TestL33….
+// Tests: in server/internal/member/heartbeat, TestL33….
 
 // changeLog numbers changes, and keeps the latest of each item. Whoever has read it up to some number needs only the
 // entries above that, and all entries together are the whole list.

@@ -10,8 +10,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/share"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/share"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 // Rule A10: A keyspace over its quota behaves as on a nearly full disk.
@@ -23,7 +23,7 @@ import (
 // Without it: one team fills the disks of all. Or each new driver, which knows no sizes at first, lets a full keyspace
 // take writes again. Or a backup of a full keyspace can't be restored.
 //
-// Also enforced in server/internal/datadir/disk.go (Admission).
+// Also enforced in server/internal/member/datadir/disk.go (Admission).
 //
 // Tests: TestA10….
 

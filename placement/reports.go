@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/internal/topology"
 )
 

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 // Bounds of the retention window. A longer one would outlast the memory of dropped names (freedFor).

@@ -13,7 +13,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 // large is a driver of three stores in three zones. It has many keyspaces, each with one idle range. Stores 1 and 2 lead

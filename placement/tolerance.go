@@ -4,8 +4,8 @@ import (
 	"math"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/internal/topology"
 )
 

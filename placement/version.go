@@ -8,10 +8,10 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
-// The driver keeps the cluster's version (package internal/version) in the record conf/version:
+// The driver keeps the cluster's version (package internal/protocol/version) in the record conf/version:
 //
 //	at M ── FinishUpgrade ──▶ at M, preparing N ── every member is ready ──▶ at N
 //

@@ -5,7 +5,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/rangesize"
+	"github.com/locuskv/locus/internal/protocol/rangesize"
 	"github.com/locuskv/locus/internal/topology"
 )
 

@@ -28,8 +28,8 @@ func weightOf(work time.Duration) int { return 1 + int(min(work, time.Hour)/work
 //
 // Without it: every heartbeat differs from the last, even in an idle cluster, and noise moves leases.
 //
-// Tests: TestL11MeterIsCalm, TestWorkFollowsTheLease; in server/internal/heartbeat, TestReportedWorkIsCalm; in
-// server/internal/load, TestWorkIsMeasuredAnew; in placement/simulate, TestL11NoiseMovesNothing.
+// Tests: TestL11MeterIsCalm, TestWorkFollowsTheLease; in server/internal/member/heartbeat, TestReportedWorkIsCalm; in
+// server/internal/ranges/load, TestWorkIsMeasuredAnew; in placement/simulate, TestL11NoiseMovesNothing.
 
 // Meter averages the work of one range on its leaseholder. The zero value has measured nothing.
 type Meter struct {

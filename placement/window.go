@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/ordered"
 )
 
 // Rule L36: A plan has a bounded number of ranges, and the loads of all.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/idempotency"
-	"github.com/locuskv/locus/internal/queuefmt"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
 )
 
 // grace is how long a claim that has been sent may outlast its context. Abandoning it at once would hide the job for

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/queuefmt"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
 )
 
 // The tests are in another package, because they start nodes, whose HTTP API imports this one.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/inventory"
-	"github.com/locuskv/locus/internal/queuefmt"
+	"github.com/locuskv/locus/internal/admin/inventory"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
 )
 
 // Counts are the numbers of jobs in each state.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/locuskv/locus/internal/queuefmt"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
 )
 
 // Job is one delivery of a job. The delivery owns the job until it is acknowledged or released, or until a claim

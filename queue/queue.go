@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/idempotency"
-	"github.com/locuskv/locus/internal/inventory"
-	"github.com/locuskv/locus/internal/queuefmt"
+	"github.com/locuskv/locus/internal/admin/inventory"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
 	"github.com/locuskv/locus/txn"
 )
 

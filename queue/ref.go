@@ -18,7 +18,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/locuskv/locus/internal/queuefmt"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
 	"github.com/locuskv/locus/txn"
 )
 

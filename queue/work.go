@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // Work claims jobs and calls handle for one at a time, until ctx ends, the queue is closed, or Claim fails. Call it in

@@ -7,8 +7,8 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/codectest"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/testutil/codectest"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"

@@ -116,7 +116,7 @@
 //     package client).
 //   - Reservations make the transactions on a busy key take turns, and are only advice: rules T17 and T19 are in
 //     txn_reserve.go, T18, T20 and T22 in txn_reserve_write.go, T21 in internal/reserve, and T27 in package client.
-//   - A procedure is a transaction that a node runs. Rules T24 and T26 are in server/internal/procedure, T25 is in
+//   - A procedure is a transaction that a node runs. Rules T24 and T26 are in server/internal/compute/procedure, T25 is in
 //     txn_procedure.go, and T28, for a procedure that stays in its home range, in eval_home.go.
 //
 // The simulation checks all of these rules (storesim/bank.go).

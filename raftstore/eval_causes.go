@@ -2,7 +2,7 @@ package raftstore
 
 import (
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"

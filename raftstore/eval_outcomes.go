@@ -8,9 +8,9 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/idempotency"
-	"github.com/locuskv/locus/internal/keyrecord"
-	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
+	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/fulldisk"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )

@@ -10,8 +10,8 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/idempotency"
-	"github.com/locuskv/locus/internal/keyrecord"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 )
 
 // keyed gives a request an idempotency key. It has no session, or one of its own, as if another process had sent it.

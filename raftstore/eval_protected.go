@@ -17,7 +17,7 @@ import (
 //
 // Also enforced in internal/jobeval (Range.MayBypass).
 //
-// Tests: TestA12… in internal/seams.
+// Tests: TestA12… in internal/suites/seams.
 
 // mayBypass returns an error if only tables may write to the keyspace of a key.
 func (b *batch) mayBypass(key []byte) error {

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/topology"
-	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )

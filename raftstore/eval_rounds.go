@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/internal/base/timeline"
+	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/raftstore/internal/fairqueue"
 )
 

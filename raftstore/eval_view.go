@@ -5,9 +5,9 @@ import (
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/record/keyrecord"
+	"github.com/locuskv/locus/internal/record/packed"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/overlay"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"

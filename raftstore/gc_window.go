@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/locuskv/locus/internal/duration"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/text/duration"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/raftlog"
 )

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/frontier"
 	"github.com/locuskv/locus/raftstore/internal/jobeval"
 )
 

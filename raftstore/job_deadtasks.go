@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 )
 
 // A leaseholder counts the dead tasks of its range by reading all tasks, because an entry that deletes a task does not say

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/keyrecord"
-	"github.com/locuskv/locus/internal/ordered"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 )
 
 // dueLog notes which tasks the due queues of a cluster have started, instead of running them.

@@ -4,8 +4,8 @@ import (
 	"sync/atomic"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/jobeval"
 )
 

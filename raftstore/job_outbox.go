@@ -6,11 +6,11 @@ import (
 	"iter"
 	"sync"
 
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/ordered"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
@@ -189,7 +189,7 @@ func (r *Replica) messages(seq ids.Seq, span keys.Span, f func(*keyrecord.Record
 // that were left of a message that is gone.
 //
 // Rule V2: An undelivered part holds back its range's watermark.
-// A range's watermark is just below its oldest unread change (server/internal/jobhost/continuous_range.go: addUnread).
+// A range's watermark is just below its oldest unread change (server/internal/compute/jobhost/continuous_range.go: addUnread).
 // While a step has an undelivered part, the watermark cannot exceed the frontier from before that step.
 //
 // Without it: a window is closed while its last part is in flight.

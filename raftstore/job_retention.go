@@ -5,10 +5,10 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/frontier"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/retention"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -26,7 +26,7 @@ const surveysPerWindow = 20
 // Each store reads the frontiers in its progress records 20 times per retention window, and retains newer versions for
 // up to Options.UnreadKept (an hour). This needs no other node, so it works while the range has no quorum. A frontier
 // acts as a hold (rule C9) for its own range, and does not restrict the moves of other ranges. A leaseholder that was
-// created from a snapshot reads older changes from another replica (server/internal/jobhost/continuous_range.go:
+// created from a snapshot reads older changes from another replica (server/internal/compute/jobhost/continuous_range.go:
 // elsewhere).
 //
 // If no replica has the next changes, the job pauses and reports the gap. It skips the gap only if the latest Resume

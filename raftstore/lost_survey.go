@@ -23,7 +23,7 @@ import (
 // Rule N1: The lost stores are excluded first.
 // Every remaining store syncs their IDs to its log, and then accepts no Raft message, snapshot, heartbeat or join from
 // them. Survivors are chosen from a later survey. Every other store must answer, and a store that answers is not lost
-// (survey.check in server/internal/recoverer). No store is excluded if every range has its majority.
+// (survey.check in server/internal/member/recoverer). No store is excluded if every range has its majority.
 //
 // Without it: the lost stores return, form a majority of the old configuration, and overwrite the survivor's log.
 //

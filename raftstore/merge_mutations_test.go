@@ -3,7 +3,7 @@ package raftstore
 import (
 	"testing"
 
-	"github.com/locuskv/locus/internal/mutation"
+	"github.com/locuskv/locus/internal/testutil/mutation"
 )
 
 // TestMergeMutations checks that the tests of rules M1 to M11 detect violations. Only a soak run builds the mutants.

@@ -12,8 +12,8 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/topology"
-	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore/internal/session"
 )
 

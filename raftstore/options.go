@@ -9,11 +9,11 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/vfs"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/version"
-	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/session"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -69,7 +69,7 @@ type Options struct {
 	Logger *slog.Logger
 	// Rand is the source of snapshot ids.
 	Rand *rand.Rand
-	// Monotonic is a clock that is never set and that continues while the machine is suspended (internal/boottime in
+	// Monotonic is a clock that is never set and that continues while the machine is suspended (internal/base/boottime in
 	// production). Leases are measured on it.
 	Monotonic func() time.Duration
 	// Stopwatch is a clock that is never set, for the durations in Metrics. It is read several times for each entry, so it

@@ -9,8 +9,8 @@ import (
 
 	"go.etcd.io/raft/v3"
 
+	"github.com/locuskv/locus/internal/base/invariant"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/raftstore/internal/roster"
 	"github.com/locuskv/locus/raftstore/raftlog"
 )

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/vfs"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/vfs"
 	"github.com/locuskv/locus/raftstore/engine"
 )
 

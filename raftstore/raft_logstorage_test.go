@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/internal/base/vfs"
 )
 
 // A failed read of the log stops the store with its error, as a failed write does. The Raft library reports such an

@@ -6,7 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/internal/base/invariant"
 	"github.com/locuskv/locus/raftstore/raftlog"
 )
 

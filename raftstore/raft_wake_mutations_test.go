@@ -3,7 +3,7 @@ package raftstore
 import (
 	"testing"
 
-	"github.com/locuskv/locus/internal/mutation"
+	"github.com/locuskv/locus/internal/testutil/mutation"
 )
 
 // TestIdleRangeMutations checks that the tests of rules D9, D10, E13 and M13 detect violations. Only a soak run builds

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/locuskv/locus/internal/columns"
-	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/internal/base/invariant"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/record/columns"
 	"github.com/locuskv/locus/raftstore/scancache"
 )
 

@@ -7,10 +7,10 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/base/invariant"
+	"github.com/locuskv/locus/internal/base/timeline"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/invariant"
-	"github.com/locuskv/locus/internal/timeline"
 )
 
 // readWaiter is a read that waits for a confirmation that this replica leads now, and for everything that was committed

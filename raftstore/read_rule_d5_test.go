@@ -10,7 +10,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/record/packed"
 )
 
 // Tests for rule D5, the scan cache. The cache's own tests are in package scancache; these check that it is updated in

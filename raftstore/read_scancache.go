@@ -1,7 +1,7 @@
 package raftstore
 
 import (
-	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/internal/base/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/scancache"

@@ -4,9 +4,9 @@ import (
 	"sync"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/columns"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/record/columns"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 	"github.com/locuskv/locus/raftstore/scancache"
 )

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/ordered"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/gapcache"
 	"github.com/locuskv/locus/raftstore/internal/feed"

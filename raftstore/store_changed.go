@@ -4,8 +4,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/ordered"
 )
 
 // changedRanges has the ranges whose replicas may have changed since the last call of TakeChanged. Its lock is the

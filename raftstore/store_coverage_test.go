@@ -8,8 +8,8 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/coverage"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/protocol/coverage"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 )
 

@@ -8,10 +8,10 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/ordered"
+	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/topology"
 )
 

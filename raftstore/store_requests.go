@@ -7,12 +7,12 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/invariant"
+	"github.com/locuskv/locus/internal/base/timeline"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/internal/protocol/message"
 )
 
 // Do executes one data request. It calls done exactly once, on an arbitrary worker. arrived is a reading of
@@ -256,7 +256,7 @@ func checkSize(size, limit int) (int, error) {
 //
 // Without it: a gateway with a slow clock misses an acknowledged write.
 //
-// Tests: TestC2ADeposedLeadersClockDoesNotCount; TestFreshTimestamp in internal/clientcore; the simulation (ledger.go:
+// Tests: TestC2ADeposedLeadersClockDoesNotCount; TestFreshTimestamp in internal/protocol/clientcore; the simulation (ledger.go:
 // fresh).
 //
 // Rule T11: Fresh timestamps wait for locks.

@@ -11,8 +11,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/topology"
-	"github.com/locuskv/locus/internal/version"
 )
 
 // The ranges of idleCluster have the IDs from firstIdle on, and begin at idleKey(0), idleKey(1), and so on.

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/internal/base/timeline"
 )
 
 func (p *pending) waitsIn(t *testing.T, want timeline.Stage) {

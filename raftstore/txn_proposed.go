@@ -22,7 +22,7 @@ import (
 // Without it: a run reads 15 at 1000 from a leader that is cut off. The next leader writes 7 at 1000, and the run
 // commits 15 + 1.
 //
-// Also enforced in internal/message (ReadOf).
+// Also enforced in internal/protocol/message (ReadOf).
 //
 // Tests: TestT30…; the simulation.
 func (q *sequencer) readProposed(key []byte) *locuspb.GetResponse {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/protocol/message"
 )
 
 func getProposed(age byte, k string, mode locuspb.Reserve_Proposed) *locuspb.Request {

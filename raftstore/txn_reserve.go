@@ -5,7 +5,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/internal/base/timeline"
 	"github.com/locuskv/locus/raftstore/internal/reserve"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/lockqueue"
-	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
+	"github.com/locuskv/locus/internal/structures/tables"
 )
 
 // change is the write that rewinds one key.

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/tuple"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/lock"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/queue"

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/feedread"
+	"github.com/locuskv/locus/internal/admin/feedread"
+	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/retry"
 )
 
 // Source has the records of one moment. A *backup.Moment is one.

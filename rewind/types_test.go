@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/tableclient"
-	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/rewind"
 	"github.com/locuskv/locus/sink"

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/retry"
-	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/txn"
 )
 

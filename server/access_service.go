@@ -13,7 +13,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb/accesspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
-	"github.com/locuskv/locus/server/internal/relay"
+	"github.com/locuskv/locus/server/internal/peers/relay"
 	"github.com/locuskv/locus/server/rpc"
 )
 

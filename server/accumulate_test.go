@@ -15,8 +15,8 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/raftstore"
-	"github.com/locuskv/locus/server/internal/load"
-	"github.com/locuskv/locus/server/internal/rangerun"
+	"github.com/locuskv/locus/server/internal/compute/rangerun"
+	"github.com/locuskv/locus/server/internal/ranges/load"
 	"github.com/locuskv/locus/udf"
 )
 

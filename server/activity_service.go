@@ -10,8 +10,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/server/doors"
-	"github.com/locuskv/locus/server/internal/activity"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
+	"github.com/locuskv/locus/server/internal/observe/activity"
 )
 
 // activityWait is how long a list of activities, or their end, waits for a node that does not answer.

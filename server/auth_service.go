@@ -11,13 +11,13 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/authpb"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/internal/auth/audit"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/auth/policy"
-	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/member/datadir"
 )
 
 // authService implements the RPCs about users. Package auth does the work.

@@ -14,8 +14,8 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/accesspb"
-	"github.com/locuskv/locus/internal/machine"
-	"github.com/locuskv/locus/server/internal/founding"
+	"github.com/locuskv/locus/internal/base/machine"
+	"github.com/locuskv/locus/server/internal/member/founding"
 	"github.com/locuskv/locus/server/rpc"
 )
 

@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/simnet"
-	"github.com/locuskv/locus/server/internal/certs"
+	"github.com/locuskv/locus/internal/testutil/simnet"
+	"github.com/locuskv/locus/server/internal/auth/certs"
 )
 
 func serial(n int64) func(*x509.Certificate) {

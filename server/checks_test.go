@@ -18,9 +18,9 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/raftstore/engine"
-	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/member/datadir"
 )
 
 // loseKeys replaces the engine of a stopped node by one that has all versions of all keys, except for the records of users

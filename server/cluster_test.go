@@ -19,12 +19,12 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/machine"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/simnet"
-	"github.com/locuskv/locus/internal/testport"
-	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/testutil/simnet"
+	"github.com/locuskv/locus/internal/testutil/testport"
+	"github.com/locuskv/locus/server/internal/peers/kvclient"
 	"github.com/locuskv/locus/server/rpc"
 	"github.com/locuskv/locus/udf"
 )

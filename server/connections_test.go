@@ -14,12 +14,12 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
-	"github.com/locuskv/locus/server/internal/heartbeat"
-	"github.com/locuskv/locus/server/internal/kvclient"
-	"github.com/locuskv/locus/server/internal/watchdog"
+	"github.com/locuskv/locus/server/internal/member/heartbeat"
+	"github.com/locuskv/locus/server/internal/peers/kvclient"
+	"github.com/locuskv/locus/server/internal/peers/watchdog"
 	"github.com/locuskv/locus/server/rpc"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/examples/functions"
 	"github.com/locuskv/locus/raftstore/engine"
-	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/server/internal/member/datadir"
 	"github.com/locuskv/locus/udf"
 )
 

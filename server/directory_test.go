@@ -10,10 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/machine"
-	"github.com/locuskv/locus/internal/simnet"
-	"github.com/locuskv/locus/internal/version"
-	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/internal/base/machine"
+	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/testutil/simnet"
+	"github.com/locuskv/locus/server/internal/member/datadir"
 )
 
 func tryStart(t *testing.T, o Options) error {

@@ -25,8 +25,8 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/httprecord"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/httprecord"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/udf"
 )
 

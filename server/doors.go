@@ -6,7 +6,7 @@ import (
 	"net"
 	"sync"
 
-	"github.com/locuskv/locus/internal/machine"
+	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/server/doors"
 	redisdoor "github.com/locuskv/locus/server/doors/redis"
 )

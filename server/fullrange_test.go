@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/health"
+	"github.com/locuskv/locus/internal/admin/health"
 )
 
 // A cluster is not healthy for as long as a range refuses tasks or messages.

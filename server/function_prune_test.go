@@ -12,7 +12,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 func writingGuest(v byte) []byte { return guestOf("locus 1\nfunction w read-write raw\n", nil, v) }

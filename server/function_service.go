@@ -11,8 +11,8 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/placement"
-	"github.com/locuskv/locus/server/internal/functions"
-	"github.com/locuskv/locus/server/internal/heartbeat"
+	"github.com/locuskv/locus/server/internal/compute/functions"
+	"github.com/locuskv/locus/server/internal/member/heartbeat"
 )
 
 // The life cycle of functions. The node that runs the placement driver makes a change. The node that was asked

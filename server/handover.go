@@ -11,7 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
-	"github.com/locuskv/locus/server/internal/replicas"
+	"github.com/locuskv/locus/server/internal/ranges/replicas"
 )
 
 // successorLag is how many entries a voter may be behind the leaseholder and still get the lease. The range takes no writes

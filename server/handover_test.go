@@ -12,8 +12,8 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
-	"github.com/locuskv/locus/server/internal/heartbeat"
-	"github.com/locuskv/locus/server/internal/replicas"
+	"github.com/locuskv/locus/server/internal/member/heartbeat"
+	"github.com/locuskv/locus/server/internal/ranges/replicas"
 )
 
 // handOverRig is store 1, which leads idle ranges with voters on stores 1 to 3.

@@ -8,7 +8,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/server/internal/load"
+	"github.com/locuskv/locus/server/internal/ranges/load"
 )
 
 // hotKeysWait bounds how long a node that does not answer delays the list of hot keys.

@@ -17,13 +17,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/machine"
+	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/machine"
-	"github.com/locuskv/locus/internal/retry"
 	"github.com/locuskv/locus/server/doors"
 	httpdoor "github.com/locuskv/locus/server/doors/http"
-	"github.com/locuskv/locus/server/internal/catchup"
-	"github.com/locuskv/locus/server/internal/replicas"
+	"github.com/locuskv/locus/server/internal/member/catchup"
+	"github.com/locuskv/locus/server/internal/ranges/replicas"
 	"github.com/locuskv/locus/server/web"
 )
 

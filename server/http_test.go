@@ -16,8 +16,8 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/simnet"
-	"github.com/locuskv/locus/server/internal/catchup"
+	"github.com/locuskv/locus/internal/testutil/simnet"
+	"github.com/locuskv/locus/server/internal/member/catchup"
 )
 
 func fetch(t testing.TB, n *Node, path string) (int, string) {

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	httpdoor "github.com/locuskv/locus/server/doors/http"
-	"github.com/locuskv/locus/server/internal/certs"
+	"github.com/locuskv/locus/server/internal/auth/certs"
 )
 
 // Other machines can reach the HTTP port if --http-listen is not on loopback. Then it takes TLS, and whoever shows no

@@ -10,17 +10,17 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/vfs"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/version"
-	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/engine/writebuffer"
 	"github.com/locuskv/locus/raftstore/raftlog"
-	"github.com/locuskv/locus/server/internal/datadir"
-	"github.com/locuskv/locus/server/internal/load"
-	"github.com/locuskv/locus/server/internal/memory"
+	"github.com/locuskv/locus/server/internal/member/datadir"
+	"github.com/locuskv/locus/server/internal/member/memory"
+	"github.com/locuskv/locus/server/internal/ranges/load"
 	"github.com/locuskv/locus/server/rpc"
 )
 

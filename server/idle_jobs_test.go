@@ -16,7 +16,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/server/internal/jobcatalog"
+	"github.com/locuskv/locus/server/internal/compute/jobcatalog"
 	"github.com/locuskv/locus/server/jobs"
 )
 

@@ -9,11 +9,11 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/timeline"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/timeline"
-	"github.com/locuskv/locus/server/internal/activity"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
-	"github.com/locuskv/locus/server/internal/tracing"
+	"github.com/locuskv/locus/server/internal/observe/activity"
+	"github.com/locuskv/locus/server/internal/observe/tracing"
 )
 
 // The RPC methods of jobs, sinks and pipelines. Package jobhost does the work.

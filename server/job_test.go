@@ -15,9 +15,9 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/simnet"
-	"github.com/locuskv/locus/internal/version"
-	"github.com/locuskv/locus/server/internal/jobhost"
+	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/testutil/simnet"
+	"github.com/locuskv/locus/server/internal/compute/jobhost"
 	"github.com/locuskv/locus/udf"
 )
 

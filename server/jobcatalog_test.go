@@ -16,9 +16,9 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/placement"
-	"github.com/locuskv/locus/server/internal/jobcatalog"
+	"github.com/locuskv/locus/server/internal/compute/jobcatalog"
 	"github.com/locuskv/locus/server/jobs"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/server/internal/jobhost"
+	"github.com/locuskv/locus/server/internal/compute/jobhost"
 	"github.com/locuskv/locus/server/jobs"
 	"github.com/locuskv/locus/udf"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/locuskv/locus/server/internal/memory"
+	"github.com/locuskv/locus/server/internal/member/memory"
 	"github.com/locuskv/locus/server/pipeline"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/server/internal/load"
+	"github.com/locuskv/locus/server/internal/ranges/load"
 )
 
 // BenchmarkRequestCost measures the constants of cost.go: the CPU time of a process in which one node answers frames of 16

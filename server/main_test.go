@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // Most tests here wait for clusters (elections, leases, retention windows), so several of them share a core.

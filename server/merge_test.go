@@ -14,7 +14,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 func shortRetention(o *Options) { o.Retention, o.checkpointTicks = time.Second, 5 }

@@ -4,9 +4,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/histogram"
+	"github.com/locuskv/locus/internal/base/histogram"
 	"github.com/locuskv/locus/server/checker"
-	"github.com/locuskv/locus/server/internal/queuemetrics"
+	"github.com/locuskv/locus/server/internal/observe/queuemetrics"
 )
 
 // collector exports the counters of the store and the transport to Prometheus when they are scraped. The metrics are

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // TestJoinsAgreeWithDuckDB runs each query with broadcast joins on one node, with shuffled joins on three, and in DuckDB.

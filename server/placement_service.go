@@ -12,7 +12,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/placement"
-	"github.com/locuskv/locus/server/internal/heartbeat"
+	"github.com/locuskv/locus/server/internal/member/heartbeat"
 )
 
 // The RPCs with which people change nodes and the rules of keyspaces, and ask why replicas are where they are. The placement

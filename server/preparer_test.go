@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/compute/functions"
 )
 
 // isReady reports whether a node has compiled the first version of vcall.

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/server/internal/procedure"
+	"github.com/locuskv/locus/server/internal/compute/procedure"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 )

@@ -16,10 +16,10 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/simnet"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/server/internal/dispatch"
-	"github.com/locuskv/locus/server/internal/memory"
+	"github.com/locuskv/locus/server/internal/member/memory"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 )

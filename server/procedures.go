@@ -6,13 +6,13 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/onnode"
+	"github.com/locuskv/locus/internal/protocol/onnode"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/doors"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
+	"github.com/locuskv/locus/server/internal/compute/procedure"
 	"github.com/locuskv/locus/server/internal/dispatch"
-	"github.com/locuskv/locus/server/internal/naming"
-	"github.com/locuskv/locus/server/internal/procedure"
+	"github.com/locuskv/locus/server/internal/ranges/naming"
 )
 
 // newProcedureRunner returns a runner whose reads have the permissions of a client, on this node as on the others.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/locuskv/locus/server/internal/heartbeat"
+	"github.com/locuskv/locus/server/internal/member/heartbeat"
 )
 
 // propagationWait bounds the wait for other nodes. It exceeds the silence after which the driver ignores a node.

@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/tableclient"
-	"github.com/locuskv/locus/internal/tables"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/structures/tables"
 )
 
 // TestExtendedQueriesNeedTheirVersion: nodes of earlier releases don't know the syntax, but conditions with decimals keep working.

@@ -12,8 +12,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/placement"
-	"github.com/locuskv/locus/server/internal/heartbeat"
-	"github.com/locuskv/locus/server/internal/recoverer"
+	"github.com/locuskv/locus/server/internal/member/heartbeat"
+	"github.com/locuskv/locus/server/internal/member/recoverer"
 	"github.com/locuskv/locus/server/rpc"
 )
 

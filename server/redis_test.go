@@ -17,8 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/simnet"
-	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/internal/testutil/simnet"
+	"github.com/locuskv/locus/server/internal/peers/kvclient"
 )
 
 // redisSays sends commands to a node by Redis's protocol, and returns what comes until the node closes the connection.

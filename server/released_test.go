@@ -19,10 +19,10 @@ import (
 
 	"github.com/locuskv/locus/client"
 	examples "github.com/locuskv/locus/examples/functions"
+	"github.com/locuskv/locus/internal/admin/tableclient"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/tableclient"
-	"github.com/locuskv/locus/internal/tables"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/queue"
 	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"

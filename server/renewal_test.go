@@ -19,8 +19,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/machine"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/base/machine"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
 // secret is a directory of files that are all replaced at once, in the way of Kubernetes: the files are links into

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/locuskv/locus/internal/machine"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/machine"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // lookup returns the addresses of a host name.

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 func TestRetentionNeedsItsVersion(t *testing.T) {

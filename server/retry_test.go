@@ -14,9 +14,9 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/simnet"
-	"github.com/locuskv/locus/server/internal/heartbeat"
-	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/internal/testutil/simnet"
+	"github.com/locuskv/locus/server/internal/member/heartbeat"
+	"github.com/locuskv/locus/server/internal/peers/kvclient"
 	"github.com/locuskv/locus/server/rpc"
 )
 

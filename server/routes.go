@@ -8,7 +8,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/server/internal/heartbeat"
+	"github.com/locuskv/locus/server/internal/member/heartbeat"
 )
 
 // Routes answers from this node's map, which heartbeats keep up to date but for the sizes. If the map has no range for

@@ -15,8 +15,8 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/page"
-	"github.com/locuskv/locus/server/internal/recoverer"
+	"github.com/locuskv/locus/internal/protocol/page"
+	"github.com/locuskv/locus/server/internal/member/recoverer"
 	"github.com/locuskv/locus/server/rpc"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore"
-	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/compute/functions"
 )
 
 // rangeOf returns the first range of "on" on a node.

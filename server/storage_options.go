@@ -3,11 +3,11 @@ package server
 import (
 	"syscall"
 
-	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/internal/base/vfs"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/raftlog"
-	"github.com/locuskv/locus/server/internal/datadir"
-	"github.com/locuskv/locus/server/internal/memory"
+	"github.com/locuskv/locus/server/internal/member/datadir"
+	"github.com/locuskv/locus/server/internal/member/memory"
 )
 
 // memoryPlan divides Memory. REQUIRES: Memory and MemTableBytes have their defaults.

@@ -3,8 +3,8 @@ package server
 import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/server/internal/peers/kvclient"
 )
 
 // This file has the functions by which the store calls back into its node (raftstore.Options).

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/simnet"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/udf"
 )

@@ -18,9 +18,9 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/simnet"
-	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/testutil/simnet"
+	"github.com/locuskv/locus/server/internal/compute/functions"
 )
 
 // testCluster is a cluster in one process.

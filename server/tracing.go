@@ -7,9 +7,9 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/internal/base/timeline"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
-	"github.com/locuskv/locus/server/internal/tracing"
+	"github.com/locuskv/locus/server/internal/observe/tracing"
 )
 
 // newTracker returns the tracker behind the slow-request log and the spans. It shares the store's stopwatch.

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/testflag"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // TestUpgradeKilledInEachStep raises the version of a cluster of three processes under load. Each kills itself in another

@@ -14,8 +14,8 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/version"
-	"github.com/locuskv/locus/server/internal/datadir"
+	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/server/internal/member/datadir"
 )
 
 // TestNewClusterBeginsWithItsProgramsVersion: what a new release can do works at once in a new cluster, and older programs

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/simnet"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/simnet"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/server/internal/dispatch"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/recordtext"
+	"github.com/locuskv/locus/internal/text/recordtext"
 )
 
 // Format writes changes as lines of JSON, as "locus watch" prints them and webhooks get them:

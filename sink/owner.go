@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/machine"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/machine"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // releaseTime bounds the last report of an owner. An interrupted command has 2 s to end.

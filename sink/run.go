@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // Receiver is the system that a sink sends changes to.

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/recordtext"
+	"github.com/locuskv/locus/internal/text/recordtext"
 )
 
 // ChangeID identifies a change in Options.Skip. It consists of the timestamp and a hash of the key.

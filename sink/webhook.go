@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/machine"
+	"github.com/locuskv/locus/internal/base/machine"
 )
 
 // DefaultRequestTimeout is the default of WebhookOptions.Timeout.

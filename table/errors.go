@@ -1,6 +1,6 @@
 package table
 
-import "github.com/locuskv/locus/internal/tables"
+import "github.com/locuskv/locus/internal/structures/tables"
 
 // The errors of this package do not fail the transaction, and a write that returns one has written nothing.
 var (

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/tuple"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"iter"
 
-	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/txn"
 )
 

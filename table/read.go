@@ -3,7 +3,7 @@ package table
 import (
 	"iter"
 
-	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/txn"
 )
 

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/internal/structures/tables"
 )
 
 // Primary stands for the primary key where the name of an index is expected.

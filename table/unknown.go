@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/internal/structures/tables"
 )
 
 // keepUnknown returns the JSON of an updated row, with the fields of the old row that T does not have. Otherwise an

@@ -3,7 +3,7 @@ package table
 import (
 	"encoding/json"
 
-	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/txn"
 )
 

@@ -3,7 +3,7 @@ package udf
 import (
 	"context"
 
-	"github.com/locuskv/locus/internal/columns"
+	"github.com/locuskv/locus/internal/record/columns"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/record/packed"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
 

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/locuskv/locus/internal/fulltx"
-	"github.com/locuskv/locus/internal/undolog"
+	"github.com/locuskv/locus/internal/structures/fulltx"
+	"github.com/locuskv/locus/internal/structures/undolog"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf/internal/shape"
 )

@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/columns"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/record/columns"
+	"github.com/locuskv/locus/internal/record/packed"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/guest"
 	"github.com/locuskv/locus/udf/guest/guesttest"

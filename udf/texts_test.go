@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/record/packed"
 	"github.com/locuskv/locus/udf"
 )
 

@@ -1632,7 +1632,7 @@ func (x *ScanRequest) GetKeysOnly() bool {
 
 type ScanResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
-	Batches [][]byte               `protobuf:"bytes,1,rep,name=batches,proto3" json:"batches,omitempty"` // packed batches (internal/packed), in scan order
+	Batches [][]byte               `protobuf:"bytes,1,rep,name=batches,proto3" json:"batches,omitempty"` // packed batches (internal/record/packed), in scan order
 	// resume is where the next request continues: the start key (forward) or the exclusive end (reverse). Empty: the
 	// span is done.
 	Resume        []byte `protobuf:"bytes,2,opt,name=resume,proto3" json:"resume,omitempty"`

@@ -22,7 +22,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/base/parallel"
 )
 
 // Bucket is a folder of a bucket. It is safe for concurrent use.

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/backup/s3/s3test"
-	"github.com/locuskv/locus/internal/testport"
+	"github.com/locuskv/locus/internal/testutil/testport"
 )
 
 // TestNames refuses wrong names and settings before anything is sent, and repeats no password.

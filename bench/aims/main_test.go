@@ -17,7 +17,7 @@ import (
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/locusload"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/health"
+	"github.com/locuskv/locus/internal/admin/health"
 )
 
 var binary = flag.String("aims.binary", "", "run this locus binary instead of building one")

@@ -15,8 +15,8 @@ import (
 
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/locusload"
-	"github.com/locuskv/locus/internal/child"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/base/child"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // BenchmarkRedis runs redis-benchmark against one node and against a Redis that also syncs each write before it

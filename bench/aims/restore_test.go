@@ -17,8 +17,8 @@ import (
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/child"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/child"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 var restoredRecords = flag.Int("aims.records", 3_000_000, "how many records of 1,000 bytes BenchmarkRestore has")

@@ -14,8 +14,8 @@ import (
 	"github.com/locuskv/locus/backup"
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/child"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/base/child"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 // A run has about fullBackups full backups, of which keptBackups stay, and about twice as many moments.

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/bench/cluster/clustertest"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 var length = flag.Duration("check.time", 3*time.Minute, "TestMutants: how long each run may take to find it")
@@ -68,7 +68,7 @@ var mutations = []mutant{
 		{Right: "if ts == 0 || ts >= s.applied.TS {", Wrong: "if true {"},
 		{Right: "v.at = max(v.at, ts)", Wrong: "if ts != 0 { v.at = ts }"}, // otherwise an assertion stops the nodes first
 	}, "transfer", briefly},
-	{"a fresh timestamp asks no leaseholder (C2)", "internal/clientcore/dispatch.go", []clustertest.Break{
+	{"a fresh timestamp asks no leaseholder (C2)", "internal/protocol/clientcore/dispatch.go", []clustertest.Break{
 		// A new client still asks, because a sink refuses to begin at the timestamp 0.
 		{Right: "\t\tc.gather(o)\n", Wrong: "if c.clock == 0 { c.gather(o) } else { c.finish(o, Done{Timestamp: c.clock}) }\n"},
 	}, "transfer", briefly},
@@ -81,10 +81,10 @@ var mutations = []mutant{
 	{"a read-only transaction is not checked (T14)", "client/transact.go", []clustertest.Break{
 		{Right: "if reads == 0 ||", Wrong: "if reads >= 0 ||"},
 	}, "transfer", briefly},
-	{"a backfill does not wait for the copies of the definition (T45)", "internal/tables/backfill.go", []clustertest.Break{
+	{"a backfill does not wait for the copies of the definition (T45)", "internal/structures/tables/backfill.go", []clustertest.Break{
 		{Right: "\t\terr = t.refreshCopies(ctx, run)\n", Wrong: ""},
 	}, "transfer", 0},
-	{"a backfilled entry does not expire", "internal/tables/write.go", []clustertest.Break{
+	{"a backfilled entry does not expire", "internal/structures/tables/write.go", []clustertest.Break{
 		{Right: "put(txn.Write{Expires: expires},", Wrong: "put(txn.Write{},"},
 	}, "transfer", 0},
 	{"a restore ignores the deletes in the log", "backup/moment.go", []clustertest.Break{

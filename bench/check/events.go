@@ -11,7 +11,7 @@ import (
 
 	"github.com/locuskv/locus/bench/functions/native"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 // FunctionsFlag is the argument of "locus start" that gives a node the functions of the workloads for events.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/locuskv/locus/bench/history"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/health"
-	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/admin/health"
+	"github.com/locuskv/locus/internal/base/parallel"
 )
 
 // record is a key with its value and timestamp.

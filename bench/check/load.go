@@ -17,8 +17,8 @@ import (
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/history"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/retry"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 // opTimeout is how long an operation may take. It is longer than any recovery, so that few outcomes stay unknown.

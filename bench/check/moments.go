@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/lockqueue"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // pollEvery is the time between two checks of a condition: long enough to cost little CPU beside the nodes.

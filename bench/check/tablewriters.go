@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/tableclient"
-	"github.com/locuskv/locus/internal/txops"
+	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/table"
 	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"

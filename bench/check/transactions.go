@@ -13,7 +13,7 @@ import (
 
 	"github.com/locuskv/locus/bench/history"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 // txnKeyspaces are the keyspaces of the workloads for transactions. Each has accounts (accounts.go) and lists (lists.go).

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/locuskv/locus/internal/child"
-	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/base/child"
+	"github.com/locuskv/locus/internal/base/parallel"
 )
 
 // Options configures the nodes. Without Args, nodes get only the flags that they need.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // MaxRTT bounds the delay of a round trip. Elections time out after about a second, and need several round trips.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/health"
+	"github.com/locuskv/locus/internal/admin/health"
 )
 
 // healthTimeout limits the wait for replicas and leaseholders. It takes far less, even on a busy machine.

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/locuskv/locus/internal/child"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/child"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // Links are proxies between nodes. All traffic from one node to another, gRPC and gossip, goes through a proxy in front

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/base/child"
 )
 
 // linked is a pair of proxied nodes, whose servers send the data that they receive to the channels of received.

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/base/child"
 )
 
 // Timeouts for a busy machine. On two cores shared by eight test runs, a start with recovery takes under 10 s, and an

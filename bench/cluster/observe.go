@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/base/child"
 )
 
 // Ready returns nil if the node reports that it is ready, and else an error that says what it lacks.

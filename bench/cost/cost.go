@@ -15,7 +15,7 @@ import (
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/locusload"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/base/parallel"
 )
 
 const (

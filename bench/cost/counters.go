@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/cluster"
-	"github.com/locuskv/locus/internal/child"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/child"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // Counter is a row of the report.

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/examples/flights"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 var file = flag.String("flights.file", "", "also check this file of flights (CSV, gzipped or not)")

@@ -22,8 +22,8 @@ import (
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/examples/flights"
-	"github.com/locuskv/locus/internal/health"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/admin/health"
+	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/locustest"
 )
 

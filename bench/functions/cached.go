@@ -10,7 +10,7 @@ import (
 	"github.com/locuskv/locus/bench/functions/native"
 	"github.com/locuskv/locus/examples/guests"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/record/packed"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/wasm"
 )

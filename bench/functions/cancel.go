@@ -8,8 +8,8 @@ import (
 
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/parallel"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/parallel"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // spin is the endless function of guests/spin.c.

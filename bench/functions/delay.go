@@ -10,7 +10,7 @@ import (
 
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/base/parallel"
 )
 
 // smallCallers lists the numbers of concurrent callers of small sums.

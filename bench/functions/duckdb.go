@@ -17,7 +17,7 @@ import (
 	"github.com/locuskv/locus/bench/load/children"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/examples/flights"
-	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/base/child"
 )
 
 const duckName = "DuckDB"

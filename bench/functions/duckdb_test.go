@@ -10,7 +10,7 @@ import (
 
 	"github.com/locuskv/locus/bench/load/children"
 	"github.com/locuskv/locus/examples/flights"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // TestDuckDB compares all statements with plain loops, and checks that wrong answers, errors and cancellation end a

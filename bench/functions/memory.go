@@ -7,7 +7,7 @@ import (
 	"os"
 	"runtime/debug"
 
-	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/base/child"
 
 	"github.com/locuskv/locus/examples/flights"
 	"github.com/locuskv/locus/examples/guests"

@@ -8,7 +8,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/examples/flights"
 	"github.com/locuskv/locus/examples/flights/delays"
-	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/base/parallel"
 )
 
 // pull computes the aggregate in this process from all records.

@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/base/child"
 
 	"github.com/locuskv/locus/bench/load/children"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // redis is one Redis server without persistence, and the tools of its installation, which put the load on it. They are

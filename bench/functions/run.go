@@ -12,7 +12,7 @@ import (
 
 	"github.com/locuskv/locus/bench/load/children"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/base/child"
 )
 
 // bench is one run of the benchmark.

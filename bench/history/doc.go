@@ -12,5 +12,5 @@
 // A history that could not be decided within a number of steps is an error, like a wrong one. Each checker has a test
 // with histories that it must reject, because a checker that never fails proves nothing.
 //
-// The checks that the simulation uses too are implemented in internal/ophistory. Their types are aliases of its types.
+// The checks that the simulation uses too are implemented in internal/testutil/ophistory. Their types are aliases of its types.
 package history

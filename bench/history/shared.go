@@ -1,8 +1,8 @@
 package history
 
-import "github.com/locuskv/locus/internal/ophistory"
+import "github.com/locuskv/locus/internal/testutil/ophistory"
 
-// Operations on registers. "go doc github.com/locuskv/locus/internal/ophistory" describes their fields.
+// Operations on registers. "go doc github.com/locuskv/locus/internal/testutil/ophistory" describes their fields.
 type (
 	// Operation is one operation of a client.
 	Operation = ophistory.Operation

@@ -11,7 +11,7 @@ var functionMutations = map[string]struct {
 	file  string
 	wrong clustertest.Break
 }{
-	"a leaseholder says to go on some keys later": {"server/internal/rangerun/runner.go", clustertest.Break{
+	"a leaseholder says to go on some keys later": {"server/internal/compute/rangerun/runner.go", clustertest.Break{
 		Right: "at := append(w.layout.Encode(lastKey(batch)), 0); ", Wrong: "at := keys.PrefixEnd(w.layout.Encode(lastKey(batch)[:7])); ",
 	}},
 	"what a continuation says is done is done again": {"server/gateway/run.go", clustertest.Break{

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // TestQueryInto joins and groups records and writes the groups into a keyspace, while one node after another is killed. Every row

@@ -21,7 +21,7 @@ import (
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/table"
 	"github.com/locuskv/locus/table/tabledb"
 	"github.com/locuskv/locus/tuple"

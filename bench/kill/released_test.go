@@ -13,8 +13,8 @@ import (
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/testflag"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // TestReleasedAndBack runs nodes of the released program and of this one in one cluster, under load. One node after

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/locuskv/locus/internal/idempotency"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
 )
 
 // errorPause is the pause after a failed operation. It keeps clients from overloading a store that refuses all

@@ -18,7 +18,7 @@ import (
 	"github.com/locuskv/locus/bench/cost"
 	"github.com/locuskv/locus/bench/functions"
 	"github.com/locuskv/locus/bench/idle"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/udf/guestcache"
 )
 

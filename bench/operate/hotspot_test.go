@@ -20,7 +20,7 @@ import (
 
 	"github.com/locuskv/locus/bench/check"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 var (

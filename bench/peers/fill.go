@@ -7,7 +7,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/locuskv/locus/bench/load"
-	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/base/parallel"
 )
 
 // The keys are written in the largest transactions that etcd accepts by default (128 operations and 1.5 MiB; the size

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/base/child"
 
 	"github.com/stretchr/testify/require"
 

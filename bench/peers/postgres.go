@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/locuskv/locus/bench/load"
-	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/base/parallel"
 )
 
 // postgresDurability describes what an acknowledgement guarantees on the servers that "locus bench peers" starts.

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/locuskv/locus/bench/load"
-	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/base/parallel"
 )
 
 // schema leaves room in each page, so that an update stays in its page and does not touch the index. A transfer locks both

@@ -14,8 +14,8 @@ import (
 	"github.com/locuskv/locus/bench/internal/postgres"
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/children"
-	"github.com/locuskv/locus/internal/child"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/base/child"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // postgresServers runs a primary and two standbys until the test ends, and then checks that none of their processes is left.

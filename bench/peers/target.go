@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/locuskv/locus/bench/load"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // defaultConns is the number of connections to a server. With 256 clients on two cores, 4 and 16 connections were no

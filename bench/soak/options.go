@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/locuskv/locus/internal/units"
+	"github.com/locuskv/locus/internal/text/units"
 )
 
 // Options configure a run. Start from Defaults.

@@ -12,9 +12,9 @@ import (
 
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/health"
-	"github.com/locuskv/locus/internal/units"
-	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/internal/admin/health"
+	"github.com/locuskv/locus/internal/base/vfs"
+	"github.com/locuskv/locus/internal/text/units"
 )
 
 // ErrWrongAnswer says that the cluster returned something else than what was written.

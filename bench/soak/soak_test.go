@@ -13,7 +13,7 @@ import (
 
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 func TestMain(m *testing.M) { os.Exit(clustertest.Main(m)) }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/load"
-	"github.com/locuskv/locus/internal/units"
+	"github.com/locuskv/locus/internal/text/units"
 )
 
 // Target is a row of the summary.

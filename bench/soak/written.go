@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/base/child"
 )
 
 // Linux has two counters of written bytes, and both can be too high. That of a process counts a whole folio of the page

@@ -11,9 +11,9 @@ import (
 
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/tpcc/app"
-	"github.com/locuskv/locus/internal/child"
-	"github.com/locuskv/locus/internal/parallel"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/child"
+	"github.com/locuskv/locus/internal/base/parallel"
+	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/txn"
 )
 

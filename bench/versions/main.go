@@ -26,7 +26,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/cluster"
-	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/base/parallel"
 )
 
 // clientsOf has the rows, and how many operations of each are in progress at a time.

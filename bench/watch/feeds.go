@@ -8,7 +8,7 @@ import (
 	"github.com/locuskv/locus/bench/load/feedload"
 	"github.com/locuskv/locus/bench/load/locusload"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/health"
+	"github.com/locuskv/locus/internal/admin/health"
 )
 
 // watched is the keyspace of all rows of feeds. Like etcd's data, it grows from turn to turn.

@@ -9,7 +9,7 @@ import (
 	"github.com/locuskv/locus/bench/functions/native"
 	"github.com/locuskv/locus/bench/load/feedload"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // The rows of functions. Each operation of each ends in the same work: one is added to the counter of a group.

@@ -25,8 +25,8 @@ import (
 	"github.com/locuskv/locus/bench/load/feedload"
 	"github.com/locuskv/locus/bench/load/sidebyside"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/child"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/child"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // Options configures Run. Begin with Defaults.

@@ -20,7 +20,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/traceparent"
+	"github.com/locuskv/locus/internal/base/traceparent"
 )
 
 // Tracer returns the value for client.Options.Tracer. If provider is nil, it uses the global one.

@@ -17,9 +17,9 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/prompt"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/prompt"
 	"github.com/locuskv/locus/examples/functions"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/udf"
 )

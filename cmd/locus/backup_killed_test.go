@@ -16,10 +16,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/cmd/locus/internal/admincmd"
-	"github.com/locuskv/locus/cmd/locus/internal/backupcmd"
-	"github.com/locuskv/locus/internal/child"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/admincmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/backupcmd"
+	"github.com/locuskv/locus/internal/base/child"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // TestKilledBackup: a process that is killed leaves no backup, and another one can go on with what it has done. If it is

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/cmd/locus/internal/backupcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/backupcmd"
 )
 
 // TestBackupCommands makes, lists, checks and deletes backups as users do.

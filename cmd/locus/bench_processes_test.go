@@ -18,9 +18,9 @@ import (
 
 	"github.com/locuskv/locus/bench/functions"
 	"github.com/locuskv/locus/bench/load/sidebyside"
-	"github.com/locuskv/locus/cmd/locus/internal/benchcmd"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/benchcmd"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // TestBenchFunctions measures the rows that need no nodes, with text and with JSON output.

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	watchbench "github.com/locuskv/locus/bench/watch"
-	"github.com/locuskv/locus/cmd/locus/internal/benchcmd"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/benchcmd"
 )
 
 // TestBenchWatch measures every row briefly. The tests of bench/peers run the workloads on etcd.

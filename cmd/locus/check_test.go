@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/cmd/locus/internal/benchcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/benchcmd"
 )
 
 // TestCheck injects random faults into a cluster for a few seconds, and checks that no process and no file is left.

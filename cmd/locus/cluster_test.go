@@ -16,9 +16,9 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/fncmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/fncmd"
 	"github.com/locuskv/locus/examples/flights"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
 // TestKeysAndValues runs the commands of a user's session one after another.

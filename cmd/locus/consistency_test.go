@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/cmd/locus/internal/kvcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/kvcmd"
 )
 
 // TestConsistency reads a key that was written twice, at every level.

@@ -14,9 +14,9 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/exporter"
-	"github.com/locuskv/locus/cmd/locus/internal/importcmd"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/importcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/files/exporter"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
 // TestExportIsOfOneTimestamp: the file has what a scan finds at the timestamp that the command reports, though the

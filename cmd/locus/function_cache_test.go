@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/fncmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/fncmd"
 )
 
 // TestFnTestKeepsCompiledModules: "fn test" keeps a compiled module in the user's cache, which it bounds, unless

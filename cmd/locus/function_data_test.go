@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/fncmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/fncmd"
 )
 
 // TestFnTestExpiry: records of "locus scan -o json" live as long as they would in the cluster.

@@ -10,10 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/queuefmt"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/fncmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/fncmd"
 )
 
 const guestModules = "../../examples/guests/"

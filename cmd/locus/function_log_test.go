@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/cmd/locus/internal/fncmd"
-	"github.com/locuskv/locus/internal/testport"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/fncmd"
+	"github.com/locuskv/locus/internal/testutil/testport"
 )
 
 // TestFunctionLogs follows the log of a function while it is called, across a crash of the node, until Ctrl-C.

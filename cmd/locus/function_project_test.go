@@ -17,9 +17,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/cmd/locus/internal/scaffold"
-	"github.com/locuskv/locus/internal/testflag"
-	"github.com/locuskv/locus/internal/testport"
+	"github.com/locuskv/locus/cmd/locus/internal/build/scaffold"
+	"github.com/locuskv/locus/internal/testutil/testflag"
+	"github.com/locuskv/locus/internal/testutil/testport"
 	"github.com/locuskv/locus/locustest"
 )
 

@@ -10,12 +10,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/cmd/locus/internal/importcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/importcmd"
 	"github.com/locuskv/locus/internal/keys"
 )
 
 // dumpPath returns the path of a dump that a real program has written.
-func dumpPath(name string) string { return filepath.Join("internal", "dump", "testdata", name) }
+func dumpPath(name string) string { return filepath.Join("internal", "files", "dump", "testdata", name) }
 
 func dumpText(t *testing.T, name string) string {
 	t.Helper()

@@ -14,9 +14,9 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/importcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/importcmd"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
 // contentsOf returns all records of a keyspace. What it returns for the time of a write is zero, because an import has

@@ -15,9 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/importcmd"
-	"github.com/locuskv/locus/cmd/locus/internal/output"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/importcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
 // TestImportAgain: importing a file again succeeds, and reports that it replaced the records.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/jobcmd"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/jobcmd"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
 func TestOptionsOfJobs(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/examples/functions"
-	"github.com/locuskv/locus/internal/simnet"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/simnet"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/udf/guestcache"
 )

@@ -12,8 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/cmd/locus/internal/admincmd"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/admincmd"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
 )

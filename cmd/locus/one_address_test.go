@@ -15,7 +15,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb/accesspb"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
 )

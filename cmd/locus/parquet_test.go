@@ -83,7 +83,7 @@ func TestParquetExportAndImport(t *testing.T) {
 // TestImportReportsLosses checks that the command prints what the readers of files find.
 func TestImportReportsLosses(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		env, files := node(t), filepath.Join("internal", "parquetfile", "testdata")
+		env, files := node(t), filepath.Join("internal", "files", "parquetfile", "testdata")
 		indexed := filepath.Join(files, "pandas-index.parquet")
 		require.Contains(t, locus(t, env, "import", indexed, "--key", "order_id").err, `2 columns, 3 rows, column "order_id" is the index of pandas`)
 		locus(t, env, "get", "100").is(t, `{"city":"Ulm","order_id":100}`+"\n")

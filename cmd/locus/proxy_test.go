@@ -18,7 +18,7 @@ import (
 
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // socat runs a proxy in a network until the test ends. Unix sockets connect the proxies of two networks.

@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/kvcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/kvcmd"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
 // TestPutRecords: put restores the output of scan exactly, whatever bytes the records have.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/cmd/locus/internal/querycmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/querycmd"
 	"github.com/locuskv/locus/udf/operators"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/cmd/locus/internal/admincmd"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/admincmd"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server/rpc"
 )

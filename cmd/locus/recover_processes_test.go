@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/testport"
+	"github.com/locuskv/locus/internal/testutil/testport"
 )
 
 // disaster is a cluster of processes, of which the commands know only the first.

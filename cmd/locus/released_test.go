@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/bench/cluster/clustertest"
-	clusterversion "github.com/locuskv/locus/internal/version"
+	clusterversion "github.com/locuskv/locus/internal/protocol/version"
 )
 
 // TestReleasedNodes: nodes of the released program and of this one form a cluster over TLS, if the released one begins it.

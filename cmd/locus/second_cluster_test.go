@@ -19,7 +19,7 @@ import (
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/readiness"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/startcmd/readiness"
 )
 
 var (

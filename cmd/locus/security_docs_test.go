@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/bench/cluster/clustertest"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // TestSecurityPage runs the commands of docs/operations/security.md as they are printed, in one shell. They have a network of

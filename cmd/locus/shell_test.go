@@ -19,8 +19,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/internal/simnet"
-	"github.com/locuskv/locus/internal/testport"
+	"github.com/locuskv/locus/internal/testutil/simnet"
+	"github.com/locuskv/locus/internal/testutil/testport"
 	"github.com/locuskv/locus/server"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/cmd/locus/internal/jobcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/jobcmd"
 )
 
 // awaitShown waits until a job fits, and returns it.

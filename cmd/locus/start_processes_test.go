@@ -18,7 +18,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/readiness"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/startcmd/readiness"
 )
 
 // awaitAddress waits until one node knows the address of another, which takes about a heartbeat. Before that it can't

@@ -16,7 +16,7 @@ import (
 
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/readiness"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/startcmd/readiness"
 )
 
 // process is this test binary, running as locus.

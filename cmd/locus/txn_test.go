@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/kvcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/kvcmd"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/udf"
 )

@@ -37,7 +37,7 @@ func TestTypeScriptGuide(t *testing.T) {
 	dir, address := newProject(t, "ts"), locustest.New(t).Addrs()[0]
 	save(t, dir, "main.ts", source.String())
 	save(t, dir, "tests.txt", tests.String())
-	require.NoError(t, os.CopyFS(dir+"/sdk", os.DirFS("internal/jsbuild/testdata")))
+	require.NoError(t, os.CopyFS(dir+"/sdk", os.DirFS("internal/build/jsbuild/testdata")))
 	_, examples, found := strings.Cut(string(page), "npm install\n```")
 	require.True(t, found)
 	setup := strings.ReplaceAll(shellBlocks(examples), "shop.wasm", "*.wasm") // the module is named after the directory

@@ -22,9 +22,9 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/follower"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/jobcmd/follower"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
 func TestWrongUseOfFeeds(t *testing.T) {

@@ -19,8 +19,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/httprecord"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/httprecord"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/locustest"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/internal/base/invariant"
 )
 
 // Timestamp is a hybrid logical time: 48 bits of milliseconds since the Unix epoch, then 16 bits of

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/internal/base/invariant"
 )
 
 // manual is a wall clock that stands still until it is set.

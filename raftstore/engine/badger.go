@@ -14,8 +14,8 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/raftstore/engine/internal/lsm"
 	"github.com/locuskv/locus/raftstore/engine/internal/scrub"
 )

@@ -17,7 +17,7 @@ import (
 
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/raftstore/engine"
 )
 

@@ -18,7 +18,7 @@ import (
 	"github.com/dgraph-io/badger/v4/y"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/internal/base/vfs"
 )
 
 // Badger 4.9.6 writes a change to its MANIFEST and syncs it. If the sync fails, Badger deletes the new tables that the

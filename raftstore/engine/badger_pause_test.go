@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/internal/base/vfs"
 )
 
 // TestATableOutlivesAPause: the process is paused while a table is being written, as with "docker pause", for longer

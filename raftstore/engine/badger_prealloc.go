@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/internal/base/vfs"
 )
 
 // Badger writes the logs of its memtables, and its tables, through shared mappings of sparse files. On a full disk the

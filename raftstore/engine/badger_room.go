@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/locuskv/locus/internal/machine"
+	"github.com/locuskv/locus/internal/base/machine"
 )
 
 // A compaction writes all of its tables before it deletes its inputs, and can't be cancelled. One that runs out of disk

@@ -19,8 +19,8 @@ import (
 	"github.com/dgraph-io/badger/v4/y"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/locuskv/locus/internal/machine"
-	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/internal/base/machine"
+	"github.com/locuskv/locus/internal/base/vfs"
 )
 
 // A compaction of Badger 4.9.6 that fails to create one of its tables (no file descriptor is left, the name is taken, a

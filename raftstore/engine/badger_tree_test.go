@@ -13,7 +13,7 @@ import (
 
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 var treeRecords = testflag.Size(20_000, 40_000)

@@ -5,7 +5,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/locuskv/locus/internal/boottime"
+	"github.com/locuskv/locus/internal/base/boottime"
 )
 
 // pollDir implements watchDir by polling, for systems without file notifications.

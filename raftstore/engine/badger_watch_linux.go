@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/locuskv/locus/internal/boottime"
+	"github.com/locuskv/locus/internal/base/boottime"
 )
 
 // watchDir calls made with the base name of each file that is created in a directory, until it is closed.

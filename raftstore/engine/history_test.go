@@ -9,7 +9,7 @@ import (
 
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // past is an artificial history of a range's applied-state key, including undos.

@@ -3,7 +3,7 @@ package engine_test
 import (
 	"testing"
 
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 func TestMain(m *testing.M) {

@@ -10,9 +10,9 @@ import (
 
 	"github.com/tidwall/btree"
 
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/ordered"
 )
 
 // Memory is an Engine without a disk: deterministic, cheap to copy, and able to crash. Simulation and tests use it in

@@ -3,8 +3,8 @@ package engine
 import (
 	"math"
 
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/ordered"
 )
 
 // Random is the part of math/rand and math/rand/v2 that Crash draws from.

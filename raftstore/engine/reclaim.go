@@ -3,7 +3,7 @@ package engine
 import (
 	"encoding/binary"
 
-	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/internal/base/vfs"
 )
 
 // Flusher is an engine that keeps its newest writes in memtables, which Reclaim does not reach. A store uses

@@ -9,7 +9,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/record/packed"
 )
 
 // DefaultBatchBytes is the size up to which ScanPacked fills a batch.

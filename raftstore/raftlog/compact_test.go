@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/internal/base/vfs"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/vfs"
 )
 
 // TestCompactDropsAndRewrites: one cold group has its entries in the oldest segment, while a hot one fills and

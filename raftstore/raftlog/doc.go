@@ -13,7 +13,7 @@
 //
 // # What it never does
 //
-// It starts no goroutine, reads no clock and draws no random numbers: on the in-memory file system (internal/vfs) the
+// It starts no goroutine, reads no clock and draws no random numbers: on the in-memory file system (internal/base/vfs) the
 // same calls leave the same bytes. It knows nothing about ranges, replicas or the content of entries. It does not
 // compress.
 //

@@ -11,9 +11,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/internal/base/vfs"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/testflag"
-	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 var seeds = flag.Uint64("raftlog.seeds", testflag.Size[uint64](15, 60), "histories that TestModel tries")

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 
-	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/internal/base/vfs"
 )
 
 // Options of a log. FS and Dir are required; the zero value of the rest is the default.

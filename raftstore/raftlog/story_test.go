@@ -8,8 +8,8 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/internal/base/vfs"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/vfs"
 )
 
 // TestStories runs the stories in testdata. Their commands:

@@ -3,9 +3,9 @@ package rowcache
 import (
 	"encoding/binary"
 
+	"github.com/locuskv/locus/internal/base/invariant"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/invariant"
 )
 
 // A record is a row in a ring: little endian, padded to 8 bytes, never wrapped around the ring's end.

@@ -6,10 +6,10 @@ import (
 	"math/rand/v2"
 	"sync"
 
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/raftstore/engine"
 )
 

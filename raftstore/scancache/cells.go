@@ -5,10 +5,10 @@ import (
 	"math"
 	"slices"
 
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/ordered"
 )
 
 const (

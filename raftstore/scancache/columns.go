@@ -4,7 +4,7 @@ import (
 	"slices"
 	"unsafe"
 
-	"github.com/locuskv/locus/internal/columns"
+	"github.com/locuskv/locus/internal/record/columns"
 )
 
 const (

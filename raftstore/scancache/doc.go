@@ -45,14 +45,14 @@
 // Rule D7: A cached function result is used only for the same records.
 // A result replaces the records of its cell only if a run would read exactly the same records, and if the function,
 // module, codec and argument are identical byte for byte. Rules K1 to K7 ensure the first condition. K5 is in
-// server/internal/rangerun, K6 in raftstore, and the others are in this package.
+// server/internal/compute/rangerun, K6 in raftstore, and the others are in this package.
 //
 // Without it: a function is deployed again with another module, or a record of the cell changes, and a run still
 // returns the old sum.
 //
-// Also enforced in server/internal/rangerun/accumulate.go (resultName).
+// Also enforced in server/internal/compute/rangerun/accumulate.go (resultName).
 //
-// Tests: TestModel; TestRememberedResults in server; TestResultName in server/internal/rangerun;
+// Tests: TestModel; TestRememberedResults in server; TestResultName in server/internal/compute/rangerun;
 // TestColumnsAgreeWithAPlainLoop in locustest; the simulation (views.go: foldView).
 //
 // # Memory

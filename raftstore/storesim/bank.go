@@ -9,12 +9,12 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/ophistory"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
+	"github.com/locuskv/locus/internal/record/keyrecord"
+	"github.com/locuskv/locus/internal/record/packed"
+	"github.com/locuskv/locus/internal/testutil/ophistory"
 )
 
 const (

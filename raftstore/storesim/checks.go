@@ -8,9 +8,9 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/replicacheck"
-	"github.com/locuskv/locus/internal/sim"
+	"github.com/locuskv/locus/internal/protocol/replicacheck"
 	"github.com/locuskv/locus/internal/topology"
+	"github.com/locuskv/locus/raftstore/storesim/internal/sim"
 )
 
 // Every node runs the checker of production. There must be no false alarm, nor even the beginning of one: any two digests

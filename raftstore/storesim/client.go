@@ -12,9 +12,9 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/ophistory"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
+	"github.com/locuskv/locus/internal/testutil/ophistory"
 )
 
 // Client runs one operation after another against a cluster, through the same core as the client library, and records

@@ -11,10 +11,10 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/sim"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/raftstore/internal/merge"
+	"github.com/locuskv/locus/raftstore/storesim/internal/sim"
 )
 
 // epoch is the wall clock at the beginning of every simulation.

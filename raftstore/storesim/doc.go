@@ -1,6 +1,6 @@
 // Package storesim runs whole clusters of raftstore stores, with clients and faults, in one goroutine from one seed.
 //
-// All code is that of production except for four parts: the executor (internal/sim instead of a pool of workers), the
+// All code is that of production except for four parts: the executor (raftstore/storesim/internal/sim instead of a pool of workers), the
 // network, the clocks, and the disks (vfs.Memory under the real log, engine.Memory instead of Badger). nemesis.go
 // injects faults: lost messages, crashes, pauses, wrong clocks, disk errors. placement.go splits and moves ranges and
 // replaces stores. While the workloads pause their writes (lulls.go), merges.go merges ranges and aims faults at each step.

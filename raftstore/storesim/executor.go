@@ -14,9 +14,9 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/internal/sim"
+	"github.com/locuskv/locus/internal/record/packed"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/raftstore/storesim/internal/sim"
 )
 
 // executor runs a store's steps as events of the simulation.

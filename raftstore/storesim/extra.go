@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/clientcore"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/ophistory"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
+	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/testutil/ophistory"
 )
 
 // addExtra attaches puts of a few other registers to a write, as a bulk writer does, and returns their operations. They

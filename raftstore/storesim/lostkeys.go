@@ -9,9 +9,9 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/replicacheck"
-	"github.com/locuskv/locus/internal/sim"
+	"github.com/locuskv/locus/internal/protocol/replicacheck"
 	"github.com/locuskv/locus/internal/topology"
+	"github.com/locuskv/locus/raftstore/storesim/internal/sim"
 )
 
 // At the end of some runs a store loses keys without an error. The checkers must find that by themselves, and name the

@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/clientcore"
-	"github.com/locuskv/locus/internal/ophistory"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
+	"github.com/locuskv/locus/internal/testutil/ophistory"
 )
 
 // lull is a period in which the workloads begin no writes, because only ranges at rest merge. Faults, reads, watchers,

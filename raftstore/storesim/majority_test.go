@@ -14,9 +14,9 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/mutation"
-	"github.com/locuskv/locus/internal/recovery"
-	"github.com/locuskv/locus/internal/sim"
+	"github.com/locuskv/locus/internal/protocol/recovery"
+	"github.com/locuskv/locus/internal/testutil/mutation"
+	"github.com/locuskv/locus/raftstore/storesim/internal/sim"
 )
 
 var majoritySeeds = flag.Uint64("majority.seeds", 12, "number of seeds of TestMajorityLoss")
@@ -46,7 +46,7 @@ func TestMajorityLossFindsMutations(t *testing.T) {
 		"survivor with the shorter log": {File: "recovery.go", Old: "cmp.Or(compareLogs(x, y),", New: "cmp.Or(compareLogs(y, x),"},
 		"no jump of ids":                {File: "steps.go", Old: "d.NextReplica += Jump", New: ""},
 	} {
-		e.File = "../../internal/recovery/" + e.File
+		e.File = "../../internal/protocol/recovery/" + e.File
 		faults = append(faults, mutation.Fault{
 			Name: name, Edits: []mutation.Edit{e}, Package: ".", Test: "TestMajorityLoss",
 			Args: []string{"-test.skip=Mutations", "-majority.seeds=300"},

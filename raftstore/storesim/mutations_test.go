@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/locuskv/locus/internal/mutation"
+	"github.com/locuskv/locus/internal/testutil/mutation"
 )
 
 // mutant is a deliberate bug that the simulation must find. The code under test contains no trace of it: the changed
@@ -48,7 +48,7 @@ var mutations = []mutant{
 		{"eval_home.go", "if call.decided {", "if true {"},
 	}},
 	{name: "the fuel of a call on a key limits a procedure (T29)", byHand: "../server TestT29AGuestThatNeedsMoreFuelRunsInTheLoop", edits: []edit{
-		{"../server/internal/procedure/home.go", " || api.CodeOf(err) == api.CodeFuelExhausted", ""},
+		{"../server/internal/compute/procedure/home.go", " || api.CodeOf(err) == api.CodeFuelExhausted", ""},
 	}},
 	{name: "answer before the sync (I9)", seeds: 20, edits: []edit{{
 		"raft_logwriter.go",
@@ -153,7 +153,7 @@ var mutations = []mutant{
 		{"eval_batch.go", "\t\tif prior != nil {\n\t\t\tb.answerRetry(c, prior)\n", "\t\tif prior != nil && false {\n\t\t\tb.answerRetry(c, prior)\n"},
 	}},
 	{name: "a retry may come for longer than its first attempt (B1)", seeds: 100, edits: []edit{{
-		"../internal/clientcore/dispatch.go",
+		"../internal/protocol/clientcore/dispatch.go",
 		"\tif o.identity != nil || o.session != nil {\n\t\treturn true\n",
 		"\tif o.identity != nil || o.session != nil {\n\t\to.firstAttempt = c.locusClock()\n\t\treturn true\n",
 	}}},
@@ -164,7 +164,7 @@ var mutations = []mutant{
 		{"internal/session/table.go", "d.Floor, d.TS = s.floor, s.lastFirstAttempt", "d.Floor = s.floor"},
 	}},
 	{name: "a client that closes always says that its sessions have ended (B2)", seeds: 100, edits: []edit{
-		{"../internal/clientcore/release.go", "Ended: closing && !s.lateCopies", "Ended: closing"},
+		{"../internal/protocol/clientcore/release.go", "Ended: closing && !s.lateCopies", "Ended: closing"},
 	}},
 	{name: "a released session is forgotten with its floor (B2)", seeds: 100, edits: []edit{
 		{"eval_results.go", "\t\tcase r.ended:\n", "\t\tcase true:\n"},
@@ -213,7 +213,7 @@ var mutations = []mutant{
 		{"eval_keyrecords.go", "\t\t\tif !r.Crosses(at) {\n", "\t\t\tif true {\n"},
 	}},
 	{name: "a split copies a job's counts to both sides (J3)", seeds: 20, edits: []edit{
-		{"../internal/keyrecord/frontier.go", "l, r := f, Frontier{Next: f.Next, Done: f.Done, Backlog: f.Backlog}", "l, r := f, f"},
+		{"../internal/record/keyrecord/frontier.go", "l, r := f, Frontier{Next: f.Next, Done: f.Done, Backlog: f.Backlog}", "l, r := f, f"},
 	}},
 	{name: "a job that goes by group moves on by one key (J1)", seeds: 20, edits: []edit{
 		{"internal/jobeval/step.go", "p.Next = target.End ", "p.Next = keys.Next(r.Key) "},
@@ -323,7 +323,7 @@ var mutations = []mutant{
 		{"internal/feed/page.go", "\t\tdeleted = !matches\n", "\t\tif !matches {\n\t\t\treturn nil, nil\n\t\t}\n"},
 	}},
 	{name: "a position covers the rest of an entry whose first change was taken", seeds: 30, edits: []edit{
-		{"../internal/frontier/frontier.go", "\treturn f.Raise(span, at-1)", "\treturn f.Raise(span, at)"},
+		{"../internal/protocol/frontier/frontier.go", "\treturn f.Raise(span, at-1)", "\treturn f.Raise(span, at)"},
 	}},
 	{name: "a trigger's step for old progress is taken (Y1)", seeds: 20, edits: []edit{
 		{"internal/jobeval/follow.go", "\treturn p.revision != f.Revision || ", "\treturn "},
@@ -389,24 +389,24 @@ var mutations = []mutant{
 	{name: "check: a damaged replica counts as one with history (O13)", byHand: ". TestO13ADamagedReplicaKeepsNoHistory", edits: []edit{
 		{"replica_history.go", "if r.mu.state.damaged {", "if false {"},
 	}},
-	{name: "check: a voter that does not answer passes (O10)", byHand: "../internal/replicacheck TestO10UncheckedIsNeverAPass", edits: []edit{
-		{"../internal/replicacheck/verdict.go", "case len(failures) > 0:", "case false:"},
+	{name: "check: a voter that does not answer passes (O10)", byHand: "../internal/protocol/replicacheck TestO10UncheckedIsNeverAPass", edits: []edit{
+		{"../internal/protocol/replicacheck/verdict.go", "case len(failures) > 0:", "case false:"},
 	}},
-	{name: "check: one timestamp is enough for a verdict", byHand: "../internal/replicacheck TestADifferenceNeedsTwoTimestamps", edits: []edit{
-		{"../internal/replicacheck/check.go", "_EQUAL || first.marked:", "_EQUAL || true:"},
+	{name: "check: one timestamp is enough for a verdict", byHand: "../internal/protocol/replicacheck TestADifferenceNeedsTwoTimestamps", edits: []edit{
+		{"../internal/protocol/replicacheck/check.go", "_EQUAL || first.marked:", "_EQUAL || true:"},
 	}},
 	// The simulation has no package server.
-	{name: "a node is ready for a version before the sync", byHand: "../server/internal/datadir TestReadyMeansDurable", edits: []edit{
-		{"../server/internal/datadir/directory.go", "\treturn d.writeFormatLocked(to)\n", "\td.format.Number = to\n\treturn d.writeFormatLocked(to)\n"},
+	{name: "a node is ready for a version before the sync", byHand: "../server/internal/member/datadir TestReadyMeansDurable", edits: []edit{
+		{"../server/internal/member/datadir/directory.go", "\treturn d.writeFormatLocked(to)\n", "\td.format.Number = to\n\treturn d.writeFormatLocked(to)\n"},
 	}},
 	{name: "DeleteSpan returns before its timestamp is closed (J2)", byHand: "../server TestJ2DeletingBeginsAtAClosedTimestamp", edits: []edit{
-		{"../server/internal/jobhost/service.go", "== \"\" && !jobs.Ended(job.State):", "== \"\" && false:"},
+		{"../server/internal/compute/jobhost/service.go", "== \"\" && !jobs.Ended(job.State):", "== \"\" && false:"},
 	}},
 	{name: "a result's expiry is not compared with the clock (K5)", byHand: "../server TestRememberedResults", edits: []edit{
-		{"../server/internal/rangerun/accumulate.go", "if a.mayHaveExpired(known.Expires) {", "if false {"},
+		{"../server/internal/compute/rangerun/accumulate.go", "if a.mayHaveExpired(known.Expires) {", "if false {"},
 	}},
-	{name: "a result's name lacks the hash of the module", byHand: "../server/internal/rangerun TestResultName", edits: []edit{
-		{"../server/internal/rangerun/accumulate.go", "[]string{req.Function, f.Hash}", "[]string{req.Function}"},
+	{name: "a result's name lacks the hash of the module", byHand: "../server/internal/compute/rangerun TestResultName", edits: []edit{
+		{"../server/internal/compute/rangerun/accumulate.go", "[]string{req.Function, f.Hash}", "[]string{req.Function}"},
 	}},
 }
 

@@ -6,15 +6,15 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/locuskv/locus/internal/base/vfs"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/replicacheck"
-	"github.com/locuskv/locus/internal/sim"
-	clusterversion "github.com/locuskv/locus/internal/version"
-	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/internal/protocol/replicacheck"
+	clusterversion "github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/raftlog"
+	"github.com/locuskv/locus/raftstore/storesim/internal/sim"
 )
 
 const (

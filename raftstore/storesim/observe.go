@@ -9,9 +9,9 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/sim"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/raftstore/storesim/internal/sim"
 )
 
 // watch checks after each step what must hold at every moment: one leader per term (I1), equal state at equal applied

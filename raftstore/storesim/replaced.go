@@ -1,8 +1,8 @@
 package storesim
 
 import (
-	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
 )
 
 // replacement is the record that a write reported as replaced.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/ophistory"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
+	"github.com/locuskv/locus/internal/testutil/ophistory"
 )
 
 // readToWrite reads the keys of a transaction, half of the time with reservations. It calls f unless a read fails.

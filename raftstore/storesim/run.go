@@ -13,10 +13,10 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/ophistory"
-	"github.com/locuskv/locus/internal/sim"
+	"github.com/locuskv/locus/internal/testutil/ophistory"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/raftstore/storesim/internal/sim"
 )
 
 // Options of one run. Zero values are their defaults.

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 var (

@@ -8,11 +8,11 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/clientcore"
-	"github.com/locuskv/locus/internal/coverage"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
+	"github.com/locuskv/locus/internal/protocol/coverage"
+	"github.com/locuskv/locus/internal/record/packed"
 )
 
 // everything is the span of all keys that clients use.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/internal/base/timeline"
+	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/raftstore"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
 )
 
 // visitor is a short-lived client that increments a counter of its own and then leaves. It is a model of a script that

@@ -1,6 +1,6 @@
 // Package checker compares the replicas of ranges, and saves the records in which they differ (Files).
 //
-// The simulation runs the same comparison, so internal/replicacheck implements it and describes the protocol. The types
+// The simulation runs the same comparison, so internal/protocol/replicacheck implements it and describes the protocol. The types
 // of this package are released, so they are not aliases of its types, which the comparison of APIs would report as a
 // change.
 package checker
@@ -12,7 +12,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/replicacheck"
+	"github.com/locuskv/locus/internal/protocol/replicacheck"
 	"github.com/locuskv/locus/internal/topology"
 )
 

@@ -13,8 +13,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/vfs"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/vfs"
 )
 
 // A directory has at most maxFiles reports, of maxFileBytes together. The oldest ones make room for a new one.

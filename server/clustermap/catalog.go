@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/ordered"
 )
 
 // catalog has the keyspaces.

@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/ordered"
 	"github.com/locuskv/locus/internal/topology"
 )
 

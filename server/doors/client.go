@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/boottime"
+	"github.com/locuskv/locus/internal/base/boottime"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/boottime"
+	"github.com/locuskv/locus/internal/base/boottime"
 )
 
 type user struct {

@@ -7,7 +7,7 @@
 //
 // Rule U2: A frontend is a client, never a node.
 // The HTTP and Redis frontends and the dashboard reach the cluster through the Go client, without the header of a node,
-// and can do only what any program can. internal/importrules keeps them from importing gRPC or the nodes' own calls.
+// and can do only what any program can. internal/suites/importrules keeps them from importing gRPC or the nodes' own calls.
 // The only exception is the data of the dashboard's graphs, which the node fetches itself and which holds no keys or
 // values.
 //

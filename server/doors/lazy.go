@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/machine"
+	"github.com/locuskv/locus/internal/base/machine"
 )
 
 // UndelegatedClient is a client that acts for no user. With a node's certificate it may do everything, so it is only

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/locuskv/locus/internal/boottime"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/boottime"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // A write that waited for a frozen node may be older than its client's next write, which another node has answered. So

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/frontier"
+	"github.com/locuskv/locus/internal/protocol/frontier"
 )
 
 type waitRecorder struct{ waitMs int64 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // firstPause bounds the first pause between attempts.

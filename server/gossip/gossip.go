@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/hashicorp/serf/serf"
 
+	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/machine"
 )
 
 // Tags of a member. Short, because serf allows 512 bytes for all.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/locuskv/locus/internal/machine"
+	"github.com/locuskv/locus/internal/base/machine"
 )
 
 // transport is a memberlist.Transport on a simulated network. On the real one, memberlist uses its own, which also

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/machine"
 )
 
 const (

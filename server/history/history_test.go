@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/histogram"
+	"github.com/locuskv/locus/internal/base/histogram"
 	"github.com/locuskv/locus/internal/ids"
 )
 

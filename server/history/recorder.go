@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/locuskv/locus/internal/histogram"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/histogram"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // Reading has a node's counters at one moment. All but the sizes count from the node's start.

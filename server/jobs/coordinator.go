@@ -167,7 +167,7 @@ func (c *Coordinator) Next(now hlc.Timestamp, nodes int) Action {
 // Rule J4: An idle job holds no job lease.
 // The grant of a continuous job is renewed only if a node asks for it. Each node keeps the order to work, and with it the
 // job's parked requests and timers, beyond the deadline. When it has a step to take, it asks by responding to the order,
-// and waits for the next one (server/internal/jobhost/lease.go). Every response that does not say "resting" asks. Steps
+// and waits for the next one (server/internal/compute/jobhost/lease.go). Every response that does not say "resting" asks. Steps
 // still need a grant, so rules R12 and R13 are unaffected.
 //
 // Without it: each idle job costs a write and a round of orders every ten seconds, and the ranges of the jobs' records

@@ -8,8 +8,8 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/retry"
 )
 
 const (

@@ -61,7 +61,7 @@ type Total struct {
 // Rule V3: A job's watermark requires reports for its whole span.
 // The job's watermark is the minimum of range watermarks that were read at one timestamp and cover the span without
 // gaps. It stays valid forever and can be recomputed, so it is not stored. A node polls the ranges when one of its
-// windows is due, unless the job is paused (server/internal/jobhost/continuous_service.go: SurveyWindows).
+// windows is due, unless the job is paused (server/internal/compute/jobhost/continuous_service.go: SurveyWindows).
 //
 // Without it: half of a newly split range has not reported yet, and is treated as finished.
 //

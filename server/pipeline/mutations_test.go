@@ -3,7 +3,7 @@ package pipeline
 import (
 	"testing"
 
-	"github.com/locuskv/locus/internal/mutation"
+	"github.com/locuskv/locus/internal/testutil/mutation"
 )
 
 // TestMutationsAreFound always checks that each mutation fits the source. With LOCUS_SOAK=1 it runs them.

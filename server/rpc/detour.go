@@ -15,9 +15,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/locuskv/locus/api/locuspb/accesspb"
+	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/retry"
-	"github.com/locuskv/locus/internal/tunnel"
+	"github.com/locuskv/locus/internal/protocol/tunnel"
 )
 
 const (

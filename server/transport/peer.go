@@ -7,8 +7,8 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/retry"
 )
 
 // Pauses between attempts to reach a peer. The longest is below an election timeout, so that a node that returns hears

@@ -17,7 +17,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/testport"
+	"github.com/locuskv/locus/internal/testutil/testport"
 	"github.com/locuskv/locus/raftstore"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/recordtext"
+	"github.com/locuskv/locus/internal/text/recordtext"
 )
 
 // endedJobs is how many of the jobs that have ended the page shows.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/health"
+	"github.com/locuskv/locus/internal/admin/health"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/health"
-	"github.com/locuskv/locus/internal/recordtext"
+	"github.com/locuskv/locus/internal/admin/health"
+	"github.com/locuskv/locus/internal/text/recordtext"
 )
 
 // The states of ranges on the map.

@@ -4,7 +4,7 @@ import (
 	"net/http"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/recordtext"
+	"github.com/locuskv/locus/internal/text/recordtext"
 )
 
 // readable is an element of readable.json: keys that the viewer may read.

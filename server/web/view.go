@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/health"
+	"github.com/locuskv/locus/internal/admin/health"
 )
 
 // facts are the cluster's answers.

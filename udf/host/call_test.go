@@ -13,7 +13,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/record/packed"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host/hosttest"
 	"github.com/locuskv/locus/udf/wasm"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/fulltx"
+	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/sequenced"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/warning"
+	"github.com/locuskv/locus/internal/protocol/warning"
 )
 
 // Go's garbage collector reads the wall clock too, which must not cause a warning.

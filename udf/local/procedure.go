@@ -10,8 +10,8 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/queuefmt"
-	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host"

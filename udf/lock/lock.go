@@ -1,5 +1,5 @@
 // Package lockfunc has the built-in function that changes the records of a distributed lock in one atomic step. The
-// rules are in internal/lockqueue.
+// rules are in internal/structures/lockqueue.
 package lockfunc
 
 import (
@@ -10,7 +10,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/lockqueue"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
 	"github.com/locuskv/locus/udf"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/columns"
+	"github.com/locuskv/locus/internal/record/columns"
 	"github.com/locuskv/locus/udf"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/locuskv/locus/internal/columns"
+	"github.com/locuskv/locus/internal/record/columns"
 )
 
 // The condition of a job carries Query.Types in a final comment: at > '2026-01-02' /* types {"at":"time"} */.

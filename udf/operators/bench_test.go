@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/examples/flights"
-	"github.com/locuskv/locus/internal/columns"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/record/columns"
+	"github.com/locuskv/locus/internal/record/packed"
 )
 
 // batchesOf packs the sample of flights into batches, ordered by the keys of each origin. valueOf encodes the values:

@@ -12,9 +12,9 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/columns"
-	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/record/columns"
+	"github.com/locuskv/locus/internal/record/packed"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // blockOf returns a batch as the scan cache would keep it: as columns without the records.

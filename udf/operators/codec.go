@@ -10,7 +10,7 @@ import (
 	"github.com/axiomhq/hyperloglog"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/wire"
+	"github.com/locuskv/locus/internal/base/wire"
 )
 
 // The encoding of an accumulator is: version | records | matched | mistyped... | number of groups | groups...

@@ -11,8 +11,8 @@ import (
 	"github.com/tidwall/gjson"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/internal/profile"
+	"github.com/locuskv/locus/internal/record/packed"
+	"github.com/locuskv/locus/internal/record/profile"
 	"github.com/locuskv/locus/udf"
 )
 

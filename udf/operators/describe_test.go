@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/internal/profile"
+	"github.com/locuskv/locus/internal/record/packed"
+	"github.com/locuskv/locus/internal/record/profile"
 )
 
 // described returns the profile of records that are split into parts. The parts are merged as a gateway does, and the

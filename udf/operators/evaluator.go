@@ -1,6 +1,6 @@
 package operators
 
-import "github.com/locuskv/locus/internal/columns"
+import "github.com/locuskv/locus/internal/record/columns"
 
 // expr is a node of a compiled expression. It is immutable.
 //

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/locuskv/locus/internal/wire"
+	"github.com/locuskv/locus/internal/base/wire"
 )
 
 // tally counts each different value. Values that it does not find are appended, and sorted in whenever the list has

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/record/packed"
 )
 
 func recordsOf(n int, value func(i int) string) (batch []byte) {

@@ -11,7 +11,7 @@ import (
 	"github.com/expr-lang/expr/file"
 	"github.com/expr-lang/expr/parser"
 
-	"github.com/locuskv/locus/internal/columns"
+	"github.com/locuskv/locus/internal/record/columns"
 )
 
 // Limits of one expression. They bound its cost per record: every operation evaluates its operands once, and a

@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/tidwall/gjson"
 
-	"github.com/locuskv/locus/internal/columns"
-	"github.com/locuskv/locus/internal/invariant"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/base/invariant"
+	"github.com/locuskv/locus/internal/record/columns"
+	"github.com/locuskv/locus/internal/record/packed"
 )
 
 const someValue = `{"delay":33,"ratio":2.5,"origin":"LAS","wide":"Zürich","late":true,"none":null,"deep":{"delay":7,"list":[1,{"x":"y"}]},` +

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/columns"
+	"github.com/locuskv/locus/internal/record/columns"
 )
 
 // maxPatternWork bounds the bytes that the regular expressions of a condition examine in one record, times their

@@ -1,8 +1,8 @@
 package operators
 
 import (
-	"github.com/locuskv/locus/internal/columns"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/record/columns"
+	"github.com/locuskv/locus/internal/record/packed"
 )
 
 // frame holds a chunk of records and the working memory to evaluate expressions on it. It is not safe for concurrent

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/record/packed"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // streams generate sequences of values: random ones with different skews, and sequences that are difficult for a

@@ -10,8 +10,8 @@ import (
 	"github.com/expr-lang/expr/ast"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/columns"
-	"github.com/locuskv/locus/internal/wire"
+	"github.com/locuskv/locus/internal/base/wire"
+	"github.com/locuskv/locus/internal/record/columns"
 )
 
 // MaxJoins bounds the joins of a pipeline.

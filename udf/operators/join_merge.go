@@ -8,8 +8,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/locuskv/locus/internal/columns"
-	"github.com/locuskv/locus/internal/wire"
+	"github.com/locuskv/locus/internal/base/wire"
+	"github.com/locuskv/locus/internal/record/columns"
 )
 
 // Segment describes the joins that one stage does. The shuffled joins divide a pipeline's joins into segments. A stage

@@ -4,8 +4,8 @@ import (
 	"context"
 	"encoding/binary"
 
-	"github.com/locuskv/locus/internal/columns"
-	"github.com/locuskv/locus/internal/wire"
+	"github.com/locuskv/locus/internal/base/wire"
+	"github.com/locuskv/locus/internal/record/columns"
 )
 
 // joining is the state with which a scan pairs its records with their partners.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/internal/base/invariant"
 )
 
 const listValue = `{"tags":["a","b","ü","q\"","10"],"n":[1,2.5,-3,9223372036854775808],"flags":[true],"mixed":[null,"b",7,{"x":1}],"nulls":[null],"none":[],` +

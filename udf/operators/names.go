@@ -7,7 +7,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/locuskv/locus/internal/spelling"
+	"github.com/locuskv/locus/internal/text/spelling"
 )
 
 // fieldName returns how a field is written in an expression: address.city, value["unit-price"], tags[0].

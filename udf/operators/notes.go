@@ -11,10 +11,10 @@ import (
 	"github.com/tidwall/gjson"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/columns"
-	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/internal/recordtext"
-	"github.com/locuskv/locus/internal/wire"
+	"github.com/locuskv/locus/internal/base/wire"
+	"github.com/locuskv/locus/internal/record/columns"
+	"github.com/locuskv/locus/internal/record/packed"
+	"github.com/locuskv/locus/internal/text/recordtext"
 )
 
 // Bounds on the notes of a query.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/record/packed"
 )
 
 // TestWideNumbers: the sums of 64-bit integers and of their squares carry into all words, in add and in merge.

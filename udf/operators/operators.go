@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/columns"
+	"github.com/locuskv/locus/internal/record/columns"
 	"github.com/locuskv/locus/udf"
 )
 

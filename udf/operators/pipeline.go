@@ -11,7 +11,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/columns"
+	"github.com/locuskv/locus/internal/record/columns"
 )
 
 // Pipeline is a compiled pipeline. Its stages make rows, each a key and a value, which the caller sorts by their keys between

@@ -16,8 +16,8 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/internal/wire"
+	"github.com/locuskv/locus/internal/base/wire"
+	"github.com/locuskv/locus/internal/record/packed"
 )
 
 // batchOfLines makes records of lines that have a key, a space and a value.

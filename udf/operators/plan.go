@@ -12,7 +12,7 @@ import (
 	"sync"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/exactjson"
+	"github.com/locuskv/locus/internal/text/exactjson"
 )
 
 // Query is a query, as the client sends it.

@@ -17,8 +17,8 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/record/packed"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // sample is a record of the property test, as Go values.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/record/packed"
 )
 
 // generator makes random records with the fields a, b, c and d, and random queries of them.

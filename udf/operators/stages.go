@@ -6,9 +6,9 @@ import (
 	"encoding/binary"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/columns"
-	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/internal/wire"
+	"github.com/locuskv/locus/internal/base/wire"
+	"github.com/locuskv/locus/internal/record/columns"
+	"github.com/locuskv/locus/internal/record/packed"
 )
 
 // Emit takes a row of a stage. It must not retain the key or the value.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/expr-lang/expr/ast"
 
-	"github.com/locuskv/locus/internal/columns"
-	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/internal/record/columns"
+	"github.com/locuskv/locus/internal/structures/tables"
 )
 
 // inTable is the function that tells the records of a partitioned table from the other keys of their keyspace. It reads

@@ -3,7 +3,7 @@ package operators
 import (
 	"math"
 
-	"github.com/locuskv/locus/internal/columns"
+	"github.com/locuskv/locus/internal/record/columns"
 )
 
 // chunkLen is the number of records that are evaluated at a time. A few vectors of this length fit the first-level cache.

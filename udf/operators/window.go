@@ -9,7 +9,7 @@ import (
 	"github.com/tidwall/gjson"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/columns"
+	"github.com/locuskv/locus/internal/record/columns"
 )
 
 // Windowing says which group a record belongs to and what its time is, and aggregates records part by part. Window jobs use it.

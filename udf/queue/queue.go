@@ -15,8 +15,8 @@ import (
 	"math/rand/v2"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/idempotency"
-	"github.com/locuskv/locus/internal/queuefmt"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
 	"github.com/locuskv/locus/udf"
 )
 

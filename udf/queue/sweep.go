@@ -3,8 +3,8 @@ package queuefunc
 import (
 	"cmp"
 
-	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/internal/queuefmt"
+	"github.com/locuskv/locus/internal/record/packed"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
 	"github.com/locuskv/locus/udf"
 )
 

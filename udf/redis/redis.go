@@ -1,5 +1,5 @@
 // Package redisfunc has the built-in function that runs Redis's commands on the leaseholder of a group. The folder is named
-// redis; the package is not, because internal/redis, which knows the commands, is.
+// redis; the package is not, because internal/structures/redis, which knows the commands, is.
 package redisfunc
 
 import (
@@ -9,8 +9,8 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/packed"
-	"github.com/locuskv/locus/internal/redis"
+	"github.com/locuskv/locus/internal/record/packed"
+	"github.com/locuskv/locus/internal/structures/redis"
 	"github.com/locuskv/locus/udf"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/examples/flights"
-	"github.com/locuskv/locus/internal/columns"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/record/columns"
+	"github.com/locuskv/locus/internal/record/packed"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/memstore"
 )

@@ -14,7 +14,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/examples/flights/delays"
 	compiled "github.com/locuskv/locus/examples/guests"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/record/packed"
 	"github.com/locuskv/locus/udf"
 )
 

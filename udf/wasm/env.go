@@ -10,7 +10,7 @@ import (
 	"unicode"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/warning"
+	"github.com/locuskv/locus/internal/protocol/warning"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/shape"
 )

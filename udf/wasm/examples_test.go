@@ -15,7 +15,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/examples/flights"
 	"github.com/locuskv/locus/examples/functions"
-	"github.com/locuskv/locus/internal/columns"
+	"github.com/locuskv/locus/internal/record/columns"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/guestcache"
 	"github.com/locuskv/locus/udf/internal/memstore"

@@ -6,7 +6,7 @@ import (
 
 	wasm "github.com/tetratelabs/wazero/api"
 
-	"github.com/locuskv/locus/internal/wire"
+	"github.com/locuskv/locus/internal/base/wire"
 )
 
 // memoryImage is the initial memory of a module. The host loads it into each instance in wazero's place, so that modules

@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/columns"
+	"github.com/locuskv/locus/internal/record/columns"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/shape"
 )

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/locuskv/locus/internal/wire"
+	"github.com/locuskv/locus/internal/base/wire"
 )
 
 // Section ids and other numbers of the WebAssembly binary format, chapter 5 of the specification.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/txops"
+	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 )

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/tables"
-	"github.com/locuskv/locus/internal/txops"
+	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/memstore"

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/backlog"
-	"github.com/locuskv/locus/internal/feedread"
-	"github.com/locuskv/locus/internal/frontier"
+	"github.com/locuskv/locus/internal/admin/feedread"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/backlog"
+	"github.com/locuskv/locus/internal/protocol/frontier"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 	"github.com/locuskv/locus/udf/operators"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/locuskv/locus/backup"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/keyrecord"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 )
 
 // follow makes a full backup, and then a continuous one until stop is called.

@@ -15,12 +15,12 @@ import (
 	"github.com/locuskv/locus/backup/internal/changelog"
 	"github.com/locuskv/locus/backup/internal/pending"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/frontier"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/rawclient"
+	"github.com/locuskv/locus/internal/protocol/frontier"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 )
 
 // Job is a job of a backup, with the places that its state comes from and goes to.

@@ -20,11 +20,11 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/backup"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/feedread"
+	"github.com/locuskv/locus/internal/admin/feedread"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 	"github.com/locuskv/locus/locustest"
 )
 

@@ -10,12 +10,12 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/feedread"
-	"github.com/locuskv/locus/internal/frontier"
+	"github.com/locuskv/locus/internal/admin/feedread"
+	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/protocol/frontier"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 )
 
 // Unread has the pieces of the jobs' progress at the timestamp of a full backup. The zero value has none.

@@ -5,8 +5,8 @@ import (
 	"iter"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 )
 
 // Source yields the key records at the moment of a restore, for a span of their encoded keys and in that order.

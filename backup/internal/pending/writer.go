@@ -7,11 +7,11 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/rawclient"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 )
 
 // batchBytes is the size from which a Writer sends its records.

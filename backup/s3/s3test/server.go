@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/backup/s3/internal/egress"
-	"github.com/locuskv/locus/internal/child"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/base/child"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // The credentials of the server's only user.

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/internal/base/vfs"
 	"github.com/locuskv/locus/udf/guestcache"
 )
 

@@ -4,7 +4,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/locuskv/locus/internal/mutation"
+	"github.com/locuskv/locus/internal/testutil/mutation"
 )
 
 // Break is a bug to introduce into a source file: it replaces Right by Wrong.

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // Disk is a file system that can lose everything that was not synced, and that can be full (bench/power). A separate

@@ -20,8 +20,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/load/children"
-	"github.com/locuskv/locus/internal/child"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/child"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // Settings are the settings of all three servers that concern durability or speed.

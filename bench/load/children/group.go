@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/base/child"
 )
 
 // Spec says what to run.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/load"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/examples/functions"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/locustest"
 )
 

@@ -16,8 +16,8 @@ import (
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/children"
 	"github.com/locuskv/locus/bench/load/locusload"
-	"github.com/locuskv/locus/internal/child"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/child"
+	"github.com/locuskv/locus/internal/base/retry"
 )
 
 // Run makes a comparison. It returns an error if there is no result: ctx ended, a node did not start or ended early, or

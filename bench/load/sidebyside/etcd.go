@@ -9,8 +9,8 @@ import (
 
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/load/children"
-	"github.com/locuskv/locus/internal/child"
-	"github.com/locuskv/locus/internal/parallel"
+	"github.com/locuskv/locus/internal/base/child"
+	"github.com/locuskv/locus/internal/base/parallel"
 )
 
 // startWithin bounds the start of the servers. It takes far less, even on a busy machine.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/bench/load/children"
-	"github.com/locuskv/locus/internal/child"
+	"github.com/locuskv/locus/internal/base/child"
 )
 
 // nodes is the number of nodes of each store: the fewest that tolerate the failure of one.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/locuskv/locus/bench/tpcc"
 	"github.com/locuskv/locus/bench/tpcc/app"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/udf/guestcache"
 )

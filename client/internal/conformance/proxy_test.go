@@ -26,7 +26,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/bench/cluster"
-	"github.com/locuskv/locus/internal/httprecord"
+	"github.com/locuskv/locus/internal/testutil/httprecord"
 )
 
 // fault says what happens to some requests, whichever node they are for. The first fault that matches a request applies.

@@ -1,4 +1,4 @@
-// Package transport carries a client's requests to the nodes. Package internal/clientcore decides, without I/O, what to
+// Package transport carries a client's requests to the nodes. Package internal/protocol/clientcore decides, without I/O, what to
 // send where and when to repeat it. This package gives it a lock, a clock, streams and connections.
 //
 //	caller ─▶ Driver ─▶ clientcore.Core

@@ -9,11 +9,11 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/clientcore"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/onnode"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
+	"github.com/locuskv/locus/internal/protocol/onnode"
 )
 
 // DriverOptions configure a Driver.

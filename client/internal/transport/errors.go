@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/tlsfiles"
+	"github.com/locuskv/locus/internal/base/tlsfiles"
 )
 
 // ErrClosed is the error of everything that Close ends or prevents. Package client exports it.

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/locuskv/locus/internal/tlsfiles"
+	"github.com/locuskv/locus/internal/base/tlsfiles"
 )
 
 // TestWrongKindOfAddress: if something else listens at the address than the options say, the error names the mistake.

@@ -18,8 +18,8 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/accesspb"
-	"github.com/locuskv/locus/internal/retry"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 const (

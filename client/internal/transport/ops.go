@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/clientcore"
-	"github.com/locuskv/locus/internal/traceparent"
+	"github.com/locuskv/locus/internal/base/traceparent"
+	"github.com/locuskv/locus/internal/protocol/clientcore"
 )
 
 // Completer receives the result of an operation. Complete is called once, on the goroutine that handled the event,

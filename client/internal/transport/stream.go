@@ -13,9 +13,9 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/onnode"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/protocol/onnode"
 )
 
 // Bounds of a frame. They limit how long the requests behind it have to wait.

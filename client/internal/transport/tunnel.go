@@ -8,7 +8,7 @@ import (
 	"net"
 	"slices"
 
-	"github.com/locuskv/locus/internal/tunnel"
+	"github.com/locuskv/locus/internal/protocol/tunnel"
 )
 
 // dialTunnel connects to a store through one of the configured addresses. It prefers those that it is connected to, and

@@ -14,7 +14,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/internal/protocol/share"
 )
 
 // Limit bounds the holds of a cluster. One owner can have 1,024.

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/machine"
 	"github.com/locuskv/locus/raftstore/engine"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/locuskv/locus/internal/invariant"
+	"github.com/locuskv/locus/internal/base/invariant"
 )
 
 // Sample is what a store knows of another store's wall clock. It is relative to the local monotonic clock, so it

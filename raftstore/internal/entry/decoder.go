@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/locuskv/locus/internal/wire"
+	"github.com/locuskv/locus/internal/base/wire"
 )
 
 // ErrShort is the error for input that ends before its last field, or that has a length beyond its end.

@@ -7,8 +7,8 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/locuskv/locus/internal/codectest"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/testutil/codectest"
 )
 
 func samples() []*Batch {

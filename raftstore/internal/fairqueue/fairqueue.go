@@ -27,8 +27,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/invariant"
-	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/base/invariant"
+	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/raftstore/internal/session"
 )
 

@@ -8,8 +8,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/retention"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -29,7 +29,7 @@ import (
 // Without it: a receiver with a slow clock runs a message below the timestamp at which it was sent, and a backup has
 // the effect without its cause.
 //
-// Also enforced in server/internal/kvclient/peers.go and server/internal/dispatch/batch.go.
+// Also enforced in server/internal/peers/kvclient/peers.go and server/internal/dispatch/batch.go.
 //
 // Tests: TestW9…, also in backup/internal/pending.
 func (p *page) readKeyRecords() error {

@@ -5,8 +5,8 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/invariant"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -56,7 +56,7 @@ type request struct {
 // Rule W2: Every write that begins after Watch returns is delivered.
 // Unless the caller gives a timestamp, all ranges start at the highest of their applied timestamps, which are read
 // linearizably. A range that has not reached the start timestamp first closes it (rule C1, see start) and waits for the
-// locks below it. The client's Watch returns when all ranges have responded (internal/clientcore/feed.go: Begun, even).
+// locks below it. The client's Watch returns when all ranges have responded (internal/protocol/clientcore/feed.go: Begun, even).
 //
 // Without it: the watch starts at 1000, and a range with a slow clock commits a later write at 950. Or a transaction
 // locks b at 990, the watch starts at 1000, a get sees the old value of a, and the transaction then commits at 995. Or

@@ -7,10 +7,10 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/backlog"
-	"github.com/locuskv/locus/internal/frontier"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/backlog"
+	"github.com/locuskv/locus/internal/protocol/frontier"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 )
 
 // BacklogAction says what a step does with the backlog of a restored job. With the zero value it is an ordinary step.
@@ -26,7 +26,7 @@ import (
 // Without it: a put is committed just before the backup, and the total that its trigger keeps lacks it after the restore.
 // Or a window gets its result, and is deleted, before the puts in the backlog reach it.
 //
-// Also enforced in backup/internal/jobstate and server/internal/jobhost/restored.go.
+// Also enforced in backup/internal/jobstate and server/internal/compute/jobhost/restored.go.
 //
 // Tests: TestY8….
 type BacklogAction uint8

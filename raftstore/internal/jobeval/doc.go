@@ -12,7 +12,7 @@
 // lease from its coordinator. The protocol and this code call that lease a grant.
 //
 //	coordinator --grant--> node's worker --Step--> range: one entry with the effects and the new progress
-//	(server/jobs)          (server/internal/jobhost)
+//	(server/jobs)          (server/internal/compute/jobhost)
 //
 // Each key is visited exactly once, because a step is one entry (rule R11) that is conditional on the progress's
 // revision (rule R8), and a split divides the progress (rule R7). A job stops when its grant ends (rule R12), and only

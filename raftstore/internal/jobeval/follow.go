@@ -6,11 +6,11 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/frontier"
+	"github.com/locuskv/locus/internal/base/invariant"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/invariant"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/frontier"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 )
 
 // Follow is one step of a trigger or a window job in one range. raftstore.Follow describes its fields.

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 )
 
 // A procedure runs outside the sequencer. This file selects its calls for triggers and jobs, and evaluates the steps that

@@ -7,9 +7,9 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/backlog"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/backlog"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 )
 
 // maxRestoredBytes bounds the value of a restored record. It exceeds what ranges write themselves, and leaves room in the

@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/keyrecord"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 )
 

@@ -4,9 +4,9 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/locuskv/locus/internal/keyrecord"
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/ordered"
+	"github.com/locuskv/locus/internal/record/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 )
 

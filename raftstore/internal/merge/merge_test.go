@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/codectest"
+	"github.com/locuskv/locus/internal/testutil/codectest"
 	"github.com/locuskv/locus/internal/topology"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/ordered"
+	"github.com/locuskv/locus/internal/base/ordered"
 )
 
 func aged(age int) Txn { return Txn{ID: ID{byte(age), byte(age >> 8)}, Age: uint64(age), Run: 1} }

@@ -49,8 +49,8 @@
 //
 // Also enforced in raftstore/store_restart.go, raftstore/raft_ready.go (envelope, roleChanged),
 // raftstore/replica_operators.go (RunOperator), placement/operators.go (refuse, keepReplicas) and
-// server/internal/heartbeat/holds.go.
+// server/internal/member/heartbeat/holds.go.
 //
 // Tests: TestC9…; TestRefusedOperators, TestKeptReplicas, TestNewKeyspacesAreEven, TestHold… in placement; TestHolder
-// in server/internal/heartbeat; TestHeldSnapshot in server; the simulation (holds.go).
+// in server/internal/member/heartbeat; TestHeldSnapshot in server; the simulation (holds.go).
 package retention

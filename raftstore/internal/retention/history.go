@@ -9,9 +9,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/invariant"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/engine"
 )
@@ -30,7 +30,7 @@ import (
 // Without it: a scan reads its first page at 1000, and the range splits at 1005. The new range has no state at 1000, so
 // the next page fails. Or a replica from a snapshot at 1005 answers for 1000 with the snapshot's data.
 //
-// Also enforced in raftstore/snapshot_ingest.go (finish), raftstore/read.go (tooOld), internal/clientcore (tooOld) and
+// Also enforced in raftstore/snapshot_ingest.go (finish), raftstore/read.go (tooOld), internal/protocol/clientcore (tooOld) and
 // server/gateway (tooOld).
 //
 // Tests: TestC6LineageReachesThroughSplits, TestC6AReplicaFromASnapshotKnowsItsBeginning,

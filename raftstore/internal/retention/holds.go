@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/invariant"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/invariant"
 )
 
 // Interval is an interval (Lo, Hi] of sequences that recovery has undone. At Hi the engine has the same state as at Lo.

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/ordered"
 )
 
 // Set is a set of ranges.

@@ -19,7 +19,7 @@
 // results simply expired, a late retry would find nothing and run again. If the table kept only the highest command
 // number, command 7 would look like a duplicate whenever command 8 overtook it.
 //
-//   - The client (internal/clientcore) gives each command a session, a number and an expiry, which identify it in all
+//   - The client (internal/protocol/clientcore) gives each command a session, a number and an expiry, which identify it in all
 //     its attempts (rule B1, Table.Check). It retries until it has the outcome, with three exceptions (rule B6, in that
 //     package).
 //   - The table keeps a session until all its commands have expired (rule B2, Table.ended), so it makes room by

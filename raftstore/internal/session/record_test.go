@@ -6,7 +6,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/locuskv/locus/internal/codectest"
+	"github.com/locuskv/locus/internal/testutil/codectest"
 	"github.com/locuskv/locus/raftstore/internal/entry"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/invariant"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/invariant"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/internal/entry"
@@ -371,10 +371,10 @@ func (s *session) freeSlot() uint64 {
 // 2 for five minutes. The floor passes 1, so its record is deleted. The next leaseholder sees only command 2 and drops
 // the session after five minutes, and a delayed copy of command 1 runs again.
 //
-// Also enforced in raftstore/eval_results.go (pruneSessions) and internal/clientcore/release.go.
+// Also enforced in raftstore/eval_results.go (pruneSessions) and internal/protocol/clientcore/release.go.
 //
 // Tests: TestB2ARetryAfterTheWindowIsRefused, TestB2ASessionLastsAsLongAsItsLongestCommand,
-// TestB2AReleaseKeepsTheFloorForLateCopies; TestReleaseSaysWhatMayStillArrive in internal/clientcore;
+// TestB2AReleaseKeepsTheFloorForLateCopies; TestReleaseSaysWhatMayStillArrive in internal/protocol/clientcore;
 // TestOnlyCloseReleasesSessions in client; the simulation (visitors.go).
 func (t *Table) ended(s *session, now hlc.Timestamp) bool {
 	return now > s.lastFirstAttempt.Add(Window+t.limits.MaxOffset)
@@ -480,7 +480,7 @@ func (t *Table) Lookup(id ID) (floor uint64, results int, ok bool) {
 //
 // Also enforced in raftstore/eval_batch.go (command) and raftstore/eval_results.go (recordResult).
 //
-// Tests: TestUntilIsFixedWithTheNumber in internal/clientcore; TestB1NumbersComeInAnyOrder,
+// Tests: TestUntilIsFixedWithTheNumber in internal/protocol/clientcore; TestB1NumbersComeInAnyOrder,
 // TestB1SessionsSurviveLeaders, TestB1ARefusedRetryRefusesTheFirstAttempt, TestB1RetriesOfReadCallsAreCommands,
 // TestB1AWriteIsNotAnsweredWithACallsResult; TestSessionTableMatchesItsRecords in raftstore/internal/session; the
 // simulation (visitors.go).

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/locuskv/locus/internal/codectest"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/testutil/codectest"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/merge"
 )

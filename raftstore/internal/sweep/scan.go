@@ -5,8 +5,8 @@ import (
 	"math/bits"
 	"slices"
 
+	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/ordered"
 )
 
 // scan is what a scan of a range has found so far.

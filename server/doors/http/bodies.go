@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/server/doors"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/idempotency"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
 )
 
 // etag is the ETag of a record: the timestamp of the write that made it.

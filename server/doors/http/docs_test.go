@@ -17,8 +17,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/httprecord"
-	"github.com/locuskv/locus/internal/testflag"
+	"github.com/locuskv/locus/internal/testutil/httprecord"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/server/doors/doctest"
 )
 

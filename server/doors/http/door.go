@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/share"
-	"github.com/locuskv/locus/internal/traceparent"
+	"github.com/locuskv/locus/internal/base/traceparent"
+	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/server/doors"
 )
 

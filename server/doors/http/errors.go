@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/txops"
+	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/server/doors"
 )
 

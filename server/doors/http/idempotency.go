@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/idempotency"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
 )
 
 // withIdempotency puts the Idempotency-Key of a write into its context, where the client's commands find it. An operation

@@ -17,7 +17,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/examples/functions"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"

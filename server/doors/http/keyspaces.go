@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/idempotency"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
 	"github.com/locuskv/locus/server/doors"
 )
 

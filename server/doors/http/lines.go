@@ -8,10 +8,10 @@ import (
 	"strconv"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/tableclient"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/recordtext"
-	"github.com/locuskv/locus/internal/tableclient"
-	"github.com/locuskv/locus/internal/txops"
+	"github.com/locuskv/locus/internal/structures/txops"
+	"github.com/locuskv/locus/internal/text/recordtext"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/inventory"
+	"github.com/locuskv/locus/internal/admin/inventory"
 	"github.com/locuskv/locus/lock"
 )
 

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/duration"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/moment"
+	"github.com/locuskv/locus/internal/text/duration"
+	"github.com/locuskv/locus/internal/text/moment"
 	"github.com/locuskv/locus/tuple"
 )
 

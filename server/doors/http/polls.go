@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/duration"
+	"github.com/locuskv/locus/internal/text/duration"
 	"github.com/locuskv/locus/queue"
 	"github.com/locuskv/locus/server/doors"
 )

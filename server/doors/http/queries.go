@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/recordtext"
-	"github.com/locuskv/locus/internal/tableclient"
+	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/text/recordtext"
 )
 
 // query runs a query as a pipeline, which takes joins and any number of rows. The answer is one JSON object, whose rows are

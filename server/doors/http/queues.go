@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/inventory"
+	"github.com/locuskv/locus/internal/admin/inventory"
 	"github.com/locuskv/locus/lock"
 	"github.com/locuskv/locus/queue"
 )

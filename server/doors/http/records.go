@@ -12,8 +12,8 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/recordtext"
-	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/internal/protocol/share"
+	"github.com/locuskv/locus/internal/text/recordtext"
 	"github.com/locuskv/locus/server/doors"
 )
 

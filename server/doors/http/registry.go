@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/idempotency"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
 )
 
 // functionInfo is a version of a function in an answer, with the fields of "locus fn list --output json".

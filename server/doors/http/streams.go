@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/internal/protocol/share"
 )
 
 // maxStreamUsers bounds the users who have streams. Each of them holds one of the 256 clients of doors.Client, and other

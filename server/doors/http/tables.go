@@ -10,10 +10,10 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/idempotency"
-	"github.com/locuskv/locus/internal/tableclient"
-	"github.com/locuskv/locus/internal/tables"
-	"github.com/locuskv/locus/internal/txops"
+	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
+	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/txn"
 )
 

@@ -7,8 +7,8 @@ import (
 	"fmt"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/idempotency"
-	"github.com/locuskv/locus/internal/txops"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
+	"github.com/locuskv/locus/internal/structures/txops"
 )
 
 // errDryRun makes the client validate the reads of a run and discard its writes (rule T14).

@@ -11,10 +11,10 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/fulltx"
-	"github.com/locuskv/locus/internal/tableclient"
-	"github.com/locuskv/locus/internal/tables"
-	"github.com/locuskv/locus/internal/txops"
+	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/structures/fulltx"
+	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/internal/structures/txops"
 )
 
 // typedOp is an operation of a transaction on a table, a queue or a lock.

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/duration"
-	"github.com/locuskv/locus/internal/idempotency"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/txops"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
+	"github.com/locuskv/locus/internal/structures/txops"
+	"github.com/locuskv/locus/internal/text/duration"
 )
 
 // maxSteps bounds the conditions of a transaction, and the operations of each of its branches.

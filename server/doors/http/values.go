@@ -10,7 +10,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/recordtext"
+	"github.com/locuskv/locus/internal/text/recordtext"
 )
 
 // read serves GET and HEAD: of one key if there is the parameter key, otherwise of all keys or those with a prefix.

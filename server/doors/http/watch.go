@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/tableclient"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/recordtext"
-	"github.com/locuskv/locus/internal/tableclient"
+	"github.com/locuskv/locus/internal/text/recordtext"
 	"github.com/locuskv/locus/server/doors"
 )
 

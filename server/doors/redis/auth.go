@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/redis"
+	"github.com/locuskv/locus/internal/structures/redis"
 	"github.com/locuskv/locus/server/doors"
 )
 

@@ -5,7 +5,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/locuskv/locus/internal/redis"
+	"github.com/locuskv/locus/internal/structures/redis"
 	"github.com/locuskv/locus/server/doors"
 )
 

@@ -1,5 +1,5 @@
 // Package redisdoor serves a keyspace to programs that speak Redis's protocol. The folder is named redis; the package is
-// not, because internal/redis, which knows the commands, is.
+// not, because internal/structures/redis, which knows the commands, is.
 //
 //	client ── reader ─▶ conn ─┬─ keys.go         commands on keys; batch.go joins pipelined writes of one key
 //	                          ├─ transaction.go  MULTI and EXEC; watch.go has WATCH
@@ -24,7 +24,7 @@
 //   - A write whose client has gone before it begins is refused: the client may have made a newer one (package doors).
 //
 // What it never does: it repeats nothing, which the client library does, and knows nothing of what commands mean, which
-// internal/redis does.
+// internal/structures/redis does.
 //
 // Start reading at Door, then conn.
 package redisdoor

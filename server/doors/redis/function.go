@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/redis"
+	"github.com/locuskv/locus/internal/structures/redis"
 )
 
 // fcall calls a function of the cluster: FCALL name 1 key argument, or FCALL name 0 argument for one that touches no key.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/lockqueue"
-	"github.com/locuskv/locus/internal/redis"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
+	"github.com/locuskv/locus/internal/structures/redis"
 )
 
 const (

@@ -1,7 +1,7 @@
 package redisdoor
 
 import (
-	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/server/doors"
 )
 

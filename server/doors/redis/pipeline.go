@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/locuskv/locus/internal/redis"
+	"github.com/locuskv/locus/internal/structures/redis"
 )
 
 const (

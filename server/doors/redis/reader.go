@@ -8,7 +8,7 @@ import (
 	"io"
 	"math"
 
-	"github.com/locuskv/locus/internal/redis"
+	"github.com/locuskv/locus/internal/structures/redis"
 )
 
 // Limits of the protocol, which are Redis's own, and of one command.

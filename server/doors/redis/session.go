@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/redis"
+	"github.com/locuskv/locus/internal/structures/redis"
 )
 
 // speaks is the version of Redis whose commands the door has. Clients choose by it what they send.

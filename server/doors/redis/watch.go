@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/redis"
+	"github.com/locuskv/locus/internal/structures/redis"
 	"github.com/locuskv/locus/server/doors"
 )
 

@@ -16,9 +16,9 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/authpb"
+	"github.com/locuskv/locus/internal/base/vfs"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/version"
-	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/server/internal/auth/policy"
 )
 

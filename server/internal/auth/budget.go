@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/boottime"
+	"github.com/locuskv/locus/internal/base/boottime"
 	"github.com/locuskv/locus/server/internal/auth/policy"
-	"github.com/locuskv/locus/server/internal/fuel"
+	"github.com/locuskv/locus/server/internal/compute/fuel"
 )
 
 const (

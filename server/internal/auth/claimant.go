@@ -3,7 +3,7 @@ package auth
 import (
 	"net"
 
-	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/internal/protocol/share"
 )
 
 // Claimant returns the owner of what the caller creates, and its class for shared limits. Without permissions, the owner

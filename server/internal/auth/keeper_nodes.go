@@ -9,7 +9,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/retry"
+	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/server/internal/auth/policy"
 )
 

@@ -14,12 +14,12 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/boottime"
+	"github.com/locuskv/locus/internal/base/boottime"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
-	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/peers/kvclient"
 )
 
 // Bounds of one Batch stream. When they are reached, the node stops reading from the stream, and HTTP/2's flow

@@ -11,7 +11,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/compute/functions"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host/hosttest"
 )

@@ -9,10 +9,10 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/raftstore"
-	"github.com/locuskv/locus/server/internal/kvclient"
-	"github.com/locuskv/locus/server/internal/rangerun"
+	"github.com/locuskv/locus/server/internal/compute/rangerun"
+	"github.com/locuskv/locus/server/internal/peers/kvclient"
 	"github.com/locuskv/locus/udf/operators"
 )
 

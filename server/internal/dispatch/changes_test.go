@@ -12,7 +12,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/raftstore"
-	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/peers/kvclient"
 )
 
 // pagingStore answers each request for changes with a page of 1 MiB, when the pacer has room for it.

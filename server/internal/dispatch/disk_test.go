@@ -9,11 +9,11 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/topology"
-	"github.com/locuskv/locus/internal/version"
 	"github.com/locuskv/locus/raftstore"
-	"github.com/locuskv/locus/server/internal/datadir"
-	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/member/datadir"
+	"github.com/locuskv/locus/server/internal/peers/kvclient"
 )
 
 // ledStore has one range, with replicas on stores 1, 2 and 3, which it leads if leads is set.

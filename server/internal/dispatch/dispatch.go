@@ -11,20 +11,20 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/timeline"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/timeline"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
-	"github.com/locuskv/locus/server/internal/datadir"
-	"github.com/locuskv/locus/server/internal/functions"
-	"github.com/locuskv/locus/server/internal/kvclient"
-	"github.com/locuskv/locus/server/internal/load"
-	"github.com/locuskv/locus/server/internal/tracing"
+	"github.com/locuskv/locus/server/internal/compute/functions"
+	"github.com/locuskv/locus/server/internal/member/datadir"
+	"github.com/locuskv/locus/server/internal/observe/tracing"
+	"github.com/locuskv/locus/server/internal/peers/kvclient"
+	"github.com/locuskv/locus/server/internal/ranges/load"
 )
 
 // Store is the part of *raftstore.Store that executes admitted requests.

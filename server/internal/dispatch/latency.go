@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/histogram"
+	"github.com/locuskv/locus/internal/base/histogram"
 )
 
 // latencySampling: one of this many requests is timed, and counts as many times.

@@ -5,12 +5,12 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/timeline"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/timeline"
+	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/raftstore"
-	"github.com/locuskv/locus/server/internal/functions"
-	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/compute/functions"
+	"github.com/locuskv/locus/server/internal/peers/kvclient"
 )
 
 // deliver resolves the functions of messages that have arrived, and passes the messages to the range. A function that can't

@@ -5,10 +5,10 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/timeline"
-	"github.com/locuskv/locus/internal/version"
-	"github.com/locuskv/locus/server/internal/functions"
-	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/internal/base/timeline"
+	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/server/internal/compute/functions"
+	"github.com/locuskv/locus/server/internal/peers/kvclient"
 )
 
 // procedure admits the call of a procedure, and passes it to the runner. Its timeline is in ctx.

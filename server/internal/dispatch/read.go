@@ -7,12 +7,12 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/timeline"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/timeline"
 	"github.com/locuskv/locus/raftstore"
-	"github.com/locuskv/locus/server/internal/kvclient"
-	"github.com/locuskv/locus/server/internal/naming"
-	"github.com/locuskv/locus/server/internal/rangerun"
+	"github.com/locuskv/locus/server/internal/compute/rangerun"
+	"github.com/locuskv/locus/server/internal/peers/kvclient"
+	"github.com/locuskv/locus/server/internal/ranges/naming"
 )
 
 // read executes a get or a scan, if the keyspace exists.

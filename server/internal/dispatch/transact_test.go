@@ -10,7 +10,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/server/internal/peers/kvclient"
 )
 
 // Participants trust the anchor's node, so it has to check every key of a transaction, wherever that stands in the request.

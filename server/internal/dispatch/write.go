@@ -7,11 +7,11 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/idempotency"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/version"
-	"github.com/locuskv/locus/server/internal/kvclient"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
+	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/server/internal/peers/kvclient"
 )
 
 // admitWrite checks that a write touches one group only, and that its keys and values are within the limits.

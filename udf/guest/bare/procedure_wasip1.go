@@ -10,7 +10,7 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/locuskv/locus/internal/undolog"
+	"github.com/locuskv/locus/internal/structures/undolog"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf/internal/shape"
 )

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/locuskv/locus/internal/lockqueue"
-	"github.com/locuskv/locus/internal/queuefmt"
-	"github.com/locuskv/locus/internal/tables"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/lock"
 	"github.com/locuskv/locus/queue"
 	"github.com/locuskv/locus/table"

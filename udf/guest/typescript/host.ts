@@ -1,4 +1,4 @@
-// The native functions of the adapter (cmd/locus/internal/jsbuild/adapter/natives.c). Most are imports of the ABI.
+// The native functions of the adapter (cmd/locus/internal/build/jsbuild/adapter/natives.c). Most are imports of the ABI.
 
 import type { Key } from "./tuple.js";
 

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"reflect"
 
-	"github.com/locuskv/locus/internal/exactjson"
+	"github.com/locuskv/locus/internal/text/exactjson"
 )
 
 // AccumulatorCoder encodes the accumulators of a range function. It never loses data in silence: what JSON would

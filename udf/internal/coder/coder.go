@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"reflect"
 
-	"github.com/locuskv/locus/internal/exactjson"
+	"github.com/locuskv/locus/internal/text/exactjson"
 )
 
 // Coder encodes and decodes values of type T. The value that Decode returns may alias data.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/locuskv/locus/internal/exactjson"
+	"github.com/locuskv/locus/internal/text/exactjson"
 )
 
 var (

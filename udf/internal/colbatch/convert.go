@@ -5,7 +5,7 @@ import (
 	"math"
 	"strconv"
 
-	"github.com/locuskv/locus/internal/columns"
+	"github.com/locuskv/locus/internal/record/columns"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/locuskv/locus/internal/columns"
-	"github.com/locuskv/locus/internal/packed"
+	"github.com/locuskv/locus/internal/record/columns"
+	"github.com/locuskv/locus/internal/record/packed"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
 

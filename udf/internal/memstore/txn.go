@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/locuskv/locus/internal/undolog"
+	"github.com/locuskv/locus/internal/structures/undolog"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf/internal/shape"
 )

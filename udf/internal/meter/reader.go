@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/locuskv/locus/internal/wire"
+	"github.com/locuskv/locus/internal/base/wire"
 )
 
 // Error says why a module can't be metered.

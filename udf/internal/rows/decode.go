@@ -10,7 +10,7 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/locuskv/locus/internal/exactjson"
+	"github.com/locuskv/locus/internal/text/exactjson"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
 

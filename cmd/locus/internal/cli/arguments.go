@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/locuskv/locus/internal/duration"
+	"github.com/locuskv/locus/internal/text/duration"
 )
 
 // PrepareArgs returns a command line as cobra has to see it. Negative numbers may be arguments: "put temperature -5". No flag of

@@ -8,7 +8,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/moment"
+	"github.com/locuskv/locus/internal/text/moment"
 )
 
 // AtFlag is a flag that names a point in time, usually --at.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/locuskv/locus/backup"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/cmd/locus/internal/importer"
+	"github.com/locuskv/locus/cmd/locus/internal/files/importer"
 )
 
 // CompletionTime is how long Tab waits for an answer of the cluster.

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 )
 
 // previewKeys is how many keys a preview lists.

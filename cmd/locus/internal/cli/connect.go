@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/machine"
+	"github.com/locuskv/locus/internal/base/machine"
 )
 
 // defaultAddress is the address that a node listens on by default. It repeats server.DefaultListen, so that the

@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/cmd/locus/internal/output"
-	"github.com/locuskv/locus/cmd/locus/internal/progress"
-	"github.com/locuskv/locus/cmd/locus/internal/secret"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/secret"
 )
 
 // DefaultTimeout bounds a command that makes one request. It is longer than any failover takes.

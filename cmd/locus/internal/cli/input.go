@@ -10,7 +10,7 @@ import (
 	"iter"
 	"os"
 
-	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/internal/keys"
 )
 

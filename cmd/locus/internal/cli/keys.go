@@ -9,7 +9,7 @@ import (
 	"github.com/vbauerster/mpb/v8/cwriter"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/tuple"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/locuskv/locus/cmd/locus/internal/prompt"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/prompt"
 )
 
 // maxCommandLines bounds the lines of one command. It is split anew with each of them, so a forgotten quote in a large input

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/cmd/locus/internal/output"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 )
 
 // ExplainQuery prints which fields of a query no record has, and which values it takes for missing because of their type. It is only

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/spelling"
+	"github.com/locuskv/locus/internal/text/spelling"
 )
 
 // UnknownCommand returns the error for an unknown command, with the one that was probably meant.

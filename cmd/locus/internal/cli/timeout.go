@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/health"
+	"github.com/locuskv/locus/internal/admin/health"
 )
 
 // timeoutError reports that --timeout has ended a command, or one of its requests.

@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/locuskv/locus/internal/retry"
-	"github.com/locuskv/locus/internal/vfs"
+	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/base/vfs"
 )
 
 const (

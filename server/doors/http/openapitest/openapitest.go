@@ -1,6 +1,6 @@
 // Package openapitest checks the HTTP requests and answers of tests against the OpenAPI description that nodes serve. It is a
 // module of its own, so that the main module does not depend on the validator. The tests of the main module record their
-// exchanges (package internal/httprecord), and TestRecordedExchanges checks them.
+// exchanges (package internal/testutil/httprecord), and TestRecordedExchanges checks them.
 //
 // Every answer must be as described, without a field that the description lacks. Every request that a node accepts must be
 // as described too, so a test may send a wrong request to see it refused.

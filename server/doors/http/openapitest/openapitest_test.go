@@ -20,7 +20,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/httprecord"
+	"github.com/locuskv/locus/internal/testutil/httprecord"
 )
 
 // TestRecordedExchanges checks the exchanges that the tests of the main module have recorded, which must include an

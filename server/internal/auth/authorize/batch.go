@@ -11,11 +11,11 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/internal/auth/policy"
-	"github.com/locuskv/locus/server/internal/functions"
-	"github.com/locuskv/locus/server/internal/redact"
+	"github.com/locuskv/locus/server/internal/auth/redact"
+	"github.com/locuskv/locus/server/internal/compute/functions"
 	"github.com/locuskv/locus/udf"
 )
 

@@ -11,12 +11,12 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/lockqueue"
-	"github.com/locuskv/locus/internal/queuefmt"
-	"github.com/locuskv/locus/internal/redis"
-	"github.com/locuskv/locus/internal/txops"
+	"github.com/locuskv/locus/internal/structures/lockqueue"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
+	"github.com/locuskv/locus/internal/structures/redis"
+	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/server/internal/auth/policy"
-	"github.com/locuskv/locus/server/internal/functions"
+	"github.com/locuskv/locus/server/internal/compute/functions"
 	"github.com/locuskv/locus/udf"
 )
 

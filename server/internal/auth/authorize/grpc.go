@@ -15,7 +15,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/accesspb"
-	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/rpc"
 )

@@ -13,9 +13,9 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/server/internal/auth/policy"
-	"github.com/locuskv/locus/server/internal/jobcatalog"
+	"github.com/locuskv/locus/server/internal/compute/jobcatalog"
 )
 
 // createJob checks a new job. It then runs with the cluster's own permissions.

@@ -16,7 +16,7 @@ import (
 	"github.com/locuskv/locus/api"
 	pb "github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/simnet"
+	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/locustest"
 )
 

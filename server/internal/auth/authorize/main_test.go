@@ -19,7 +19,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/message"
+	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/fulltx"
-	"github.com/locuskv/locus/internal/message"
-	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/share"
+	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/server/internal/auth/policy"
 	"github.com/locuskv/locus/txn"
 )
@@ -47,7 +47,7 @@ func (c *Checker) Principal(owner string) Principal {
 //
 // Without it: a user names its own tenant in the home key and another one in the argument, and sells that tenant's seats.
 //
-// Also enforced in server/internal/dispatch/dispatch.go (dispatch) and server/internal/procedure/call.go (runOn).
+// Also enforced in server/internal/dispatch/dispatch.go (dispatch) and server/internal/compute/procedure/call.go (runOn).
 //
 // Tests: TestU26….
 func (p Principal) Restrict(ctx context.Context, tx fulltx.Tx, refetch func(context.Context) error) fulltx.Tx {

@@ -3,8 +3,8 @@ package authorize
 import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/warning"
-	"github.com/locuskv/locus/server/internal/redact"
+	"github.com/locuskv/locus/internal/protocol/warning"
+	"github.com/locuskv/locus/server/internal/auth/redact"
 	"github.com/locuskv/locus/udf"
 )
 

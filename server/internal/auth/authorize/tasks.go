@@ -3,7 +3,7 @@ package authorize
 import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/share"
+	"github.com/locuskv/locus/internal/protocol/share"
 )
 
 // task checks a request about tasks, as far as that is possible without the task. What it needs depends on its function.

@@ -15,8 +15,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb/authpb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/namepattern"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/namepattern"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/udf"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb/authpb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/version"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 var now = hlc.FromTime(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))

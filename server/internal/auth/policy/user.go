@@ -8,7 +8,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb/authpb"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/namepattern"
+	"github.com/locuskv/locus/internal/protocol/namepattern"
 	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/udf"
 )

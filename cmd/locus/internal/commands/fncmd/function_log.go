@@ -1,0 +1,258 @@
+package fncmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/base/retry"
+)
+
+// followPause is the time between two polls of a log that is followed.
+const followPause = 500 * time.Millisecond
+
+func functionLogs(env *cli.Env) *cobra.Command {
+	var follow, failed, crashed bool
+	c := &cobra.Command{
+		Use: "logs NAME[@VERSION]", Short: "Print what the latest calls of a function have logged, on all nodes",
+		Long: "Print what the latest calls of a function have logged, on all nodes: for each line the time, the node's store, the version,\n" +
+			"the keyspace and key that it was called on, or the range that a part of a run was on, and the call's id. A call that\n" +
+			"failed ends with its error, and is listed even if it logged nothing. Each node keeps the latest 256 KiB of each\n" +
+			"function, in memory, until it stops; frequent outcomes, such as its own errors, do not push out rare ones.",
+		Example: "  locus fn logs transfer\n  locus fn logs transfer@3 --follow\n  locus fn logs transfer --output json",
+		Args:    cli.ExactArgs(1),
+	}
+	c.Flags().BoolVar(&failed, "failed", false, "only calls that failed, for any reason")
+	c.Flags().BoolVar(&crashed, "crashed", false, "only calls that panicked, trapped or exceeded a limit, and not errors that the function returned")
+	c.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new log lines until Ctrl-C")
+	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
+		name, version, err := cli.NameAndVersion(args[0])
+		return func(ctx context.Context, db *client.DB) error {
+			l := &logReader{Env: env, name: name, version: version, failed: failed || crashed, crashed: crashed}
+			if !follow {
+				return l.read(ctx, db)
+			}
+			return l.follow(ctx, db)
+		}, err
+	})
+	return c
+}
+
+// withLog prints the log of a failed call, if err has one, and returns err.
+func withLog(env *cli.Env, err error) error {
+	if log := logOf(err); log != "" {
+		printLog(env, strings.Split(log, "\n"))
+	}
+	return err
+}
+
+// logOf returns what a function logged before it failed, or before it reached a limit.
+func logOf(err error) string {
+	var (
+		failed    *client.FunctionError
+		fuel      *client.FuelError
+		limit     *client.LimitError
+		forbidden *client.PermissionError
+	)
+	switch {
+	case errors.As(err, &failed):
+		return failed.Log
+	case errors.As(err, &fuel):
+		return fuel.Log
+	case errors.As(err, &limit):
+		return limit.Log
+	case errors.As(err, &forbidden):
+		return forbidden.Log
+	}
+	return ""
+}
+
+// printLog prints log lines on the error stream.
+func printLog(env *cli.Env, lines []string) {
+	for _, line := range lines {
+		fmt.Fprintf(env.Err, "log: %s\n", logLine(line))
+	}
+}
+
+// logLine makes a log line safe to print on a terminal.
+func logLine(line string) string { return escapedOnce(strings.ReplaceAll(line, "\t", "    ")) }
+
+// escapedOnce escapes control characters as output.Printable does, but leaves backslashes: log lines come from the
+// function's host with escapes, and errors have them in quoted keys.
+func escapedOnce(text string) string {
+	parts := strings.Split(text, `\`)
+	for i, part := range parts {
+		parts[i] = output.Printable([]byte(part))
+	}
+	return strings.Join(parts, `\`)
+}
+
+// logReader prints the log of a function.
+type logReader struct {
+	*cli.Env
+	name    string
+	label   string    // names the function in the output, if that has the logs of several
+	since   time.Time // leave out earlier calls
+	version uint32    // 0: all
+	failed  bool      // leave out calls that succeeded
+	crashed bool      // also leave out those that are known to have failed without a crash
+	last    *client.FunctionLog
+	known   bool   // the function has or had this version
+	warned  string // the latest warning that was printed
+}
+
+// read prints the entries that are newer than the last answer.
+func (l *logReader) read(ctx context.Context, db *client.DB) error {
+	for {
+		log, err := db.FunctionLog(ctx, l.name, l.last)
+		if err != nil {
+			return err
+		}
+		l.last = log
+		for _, c := range log.Calls {
+			if (l.version == 0 || c.Version == l.version) && !c.Time.Before(l.since) {
+				l.known = true
+				if err := l.print(c); err != nil {
+					return &brokenOutput{err}
+				}
+			}
+		}
+		_, silent := cli.StoreList(log.Silent, "results are missing from unresponsive nodes:%s")
+		l.warn(silent)
+		if !log.More {
+			return l.checkVersion(ctx, db)
+		}
+	}
+}
+
+// checkVersion fails if the log is empty because the version never existed. A removed version may still have a log.
+func (l *logReader) checkVersion(ctx context.Context, db *client.DB) error {
+	if l.known || l.version == 0 {
+		return nil
+	}
+	f, err := db.DescribeFunction(ctx, l.name)
+	if err != nil {
+		return err
+	}
+	l.known = slices.ContainsFunc(f.Versions, func(v client.FunctionInfo) bool { return v.Version == l.version })
+	if !l.known {
+		return &client.FunctionNotFoundError{Name: l.name, Version: l.version}
+	}
+	return nil
+}
+
+// brokenOutput is a failed write to standard output. It ends a log that is followed, because nobody can read it.
+type brokenOutput struct{ error }
+
+func (b *brokenOutput) Unwrap() error { return b.error }
+
+// follow prints new entries until the user ends it by a signal, which is not a failure. Errors of nodes are retried,
+// because nodes may be away for a while.
+func (l *logReader) follow(ctx context.Context, db *client.DB) error {
+	for {
+		err := l.read(ctx, db)
+		var broken *brokenOutput
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case err != nil && (l.last == nil || errors.As(err, &broken)):
+			return err
+		case err != nil:
+			l.warn(cli.ErrorLine(err) + "; trying again")
+		}
+		if retry.Sleep(ctx, followPause) != nil {
+			return nil
+		}
+	}
+}
+
+// warn prints a warning on the error stream, and does not repeat it while it stays the same.
+func (l *logReader) warn(text string) {
+	if text != "" && text != l.warned {
+		fmt.Fprintln(l.Err, text)
+	}
+	l.warned = text
+}
+
+// LoggedJSON is the log of one call, in --output json.
+type LoggedJSON struct {
+	Time     time.Time `json:"time"`
+	Node     uint64    `json:"store"`
+	Version  uint32    `json:"version"`
+	Range    uint64    `json:"range,omitempty"`
+	Keyspace string    `json:"keyspace,omitempty"`
+	Key      string    `json:"key,omitempty"`
+	Call     string    `json:"call,omitempty"`
+	Lines    []string  `json:"lines"`
+	Error    string    `json:"error,omitempty"`
+	Failure  string    `json:"failure,omitempty"`
+	Missing  uint64    `json:"missing,omitempty"`
+	Function string    `json:"function,omitempty"`
+}
+
+func (l *logReader) print(c client.LoggedCall) error {
+	outcome := "failed: "
+	if c.Failure == "trap" || c.Failure == "fuel" || c.Failure == "limit" {
+		outcome = "crashed: "
+	} else if l.failed && c.Error == "" || l.crashed && c.Failure != "" { // nodes of earlier releases don't name the kind
+		return nil
+	}
+	key := ""
+	if c.ID != "" {
+		key = l.Keys().Text(c.Key)
+	}
+	if l.JSON() {
+		return output.JSONLine(l.Out, LoggedJSON{
+			c.Time.UTC(), uint64(c.Node), c.Version, uint64(c.Range), c.Keyspace, key, c.ID, c.Lines, c.Error, c.Failure, c.Missing, l.label,
+		})
+	}
+	where := "-"
+	switch {
+	case c.ID != "":
+		where = c.Keyspace + "/" + key + " " + shortCall(c.ID)
+	case c.Range != 0:
+		where = fmt.Sprintf("r%d", c.Range)
+	}
+	version := "native"
+	if c.Version != 0 {
+		version = "v" + strconv.FormatUint(uint64(c.Version), 10)
+	}
+	if l.label != "" {
+		version = l.label + " " + version
+	}
+	head := fmt.Sprintf("%s s%d %s %s: ", c.Time.UTC().Format("2006-01-02T15:04:05.000Z"), c.Node, version, where)
+	var text strings.Builder
+	if c.Missing > 0 {
+		fmt.Fprintf(&text, "%s(%s earlier calls are not kept any more)\n", head, output.Count(c.Missing))
+	}
+	for _, line := range c.Lines {
+		text.WriteString(head + logLine(line) + "\n")
+	}
+	if c.Error != "" {
+		text.WriteString(head + outcome + escapedOnce(cli.ErrorLine(errors.New(c.Error))) + "\n")
+	}
+	_, err := l.Out.Write([]byte(text.String()))
+	return err
+}
+
+// shortCall shortens the id of a call for the text output: the first 8 digits of its session, and its number in that
+// session.
+func shortCall(id string) string {
+	if len(id) != 48 {
+		return id
+	}
+	number, err := strconv.ParseUint(id[32:], 16, 64)
+	if err != nil {
+		return id
+	}
+	return id[:8] + "-" + strconv.FormatUint(number, 10)
+}

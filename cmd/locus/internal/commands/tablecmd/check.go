@@ -1,0 +1,89 @@
+package tablecmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/txn"
+)
+
+func checkCommand(env *cli.Env, verb, short string, survey func(*tables.Table, context.Context, tables.Runner, func(tables.Problem)) error) *cobra.Command {
+	return &cobra.Command{
+		Use: verb + " TABLE", Short: short, Args: cli.ExactArgs(1), Example: "  locus table " + verb + " people",
+		Long: short + ". The table can be in use. Each problem is printed on one line; if check finds any,\n" +
+			"its exit status is 1. Run check first: repair moves every record that does not fit the definition to the quarantine.",
+		RunE: env.WithoutDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, _ []string) error {
+			s, err := tableclient.Describe(ctx, db, t)
+			if err != nil {
+				return err
+			}
+			warnings, err := t.Warnings(ctx, tableclient.Runner(db), s.Key, s.Indexes...)
+			if err != nil {
+				return err
+			}
+			warn(env, warnings)
+			run, done := counting(env, db, "checking")
+			defer done()
+			var failed error
+			problems, quarantined := 0, 0
+			err = survey(t, ctx, run, func(p tables.Problem) {
+				if problems++; p.Quarantined {
+					quarantined++
+				}
+				if env.JSON() {
+					failed = cmp.Or(failed, output.JSONLine(env.Out, p))
+				} else if _, err := fmt.Fprintln(env.Out, text(p.String())); failed == nil {
+					failed = err
+				}
+			})
+			switch done(); {
+			case err != nil || failed != nil:
+				return cmp.Or(err, failed)
+			case problems == 0:
+				fmt.Fprintln(env.Err, "no problems")
+			case verb == "check":
+				return fmt.Errorf("%s; locus table repair %s corrects them", output.Quantity(problems, "problem"), t.Name())
+			default:
+				fmt.Fprintf(env.Err, "corrected %s, and moved %s to the quarantine\n", output.Quantity(problems, "problem"), output.Quantity(quarantined, "record"))
+			}
+			return nil
+		})),
+	}
+}
+
+func quarantineCommand(env *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "quarantine TABLE", Short: "Print the records that a repair has moved out of a table", Args: cli.ExactArgs(1),
+		Example: "  locus table quarantine people\n  locus table quarantine people --discard > removed.jsonl",
+	}
+	discard := c.Flags().Bool("discard", false, "delete each record for good after printing it")
+	c.RunE = env.WithoutDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, _ []string) error {
+		run := tableclient.Runner(db)
+		return run.View(ctx, func(r txn.Reader) error {
+			for record, err := range t.Quarantined(r) {
+				if err == nil {
+					err = output.JSONLine(env.Out, struct {
+						Key string `json:"key"`
+						output.Value
+					}{tables.FormatKey(record.Key), output.NewValue(record.Value)})
+				}
+				if err == nil && *discard {
+					err = run.Transact(ctx, func(tx txn.Tx) error { return t.Discard(tx, record) })
+				}
+				if err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}))
+	return c
+}

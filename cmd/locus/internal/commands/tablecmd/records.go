@@ -1,0 +1,224 @@
+package tablecmd
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/internal/structures/txops"
+	"github.com/locuskv/locus/tuple"
+	"github.com/locuskv/locus/txn"
+)
+
+const keyHelp = `A key has one argument for each field, or is one tuple such as '("acme", 7)'.`
+
+// values returns the values of a key.
+func values(args []string) (all []any) {
+	if len(args) == 1 && strings.HasPrefix(args[0], "(") {
+		if t, err := tuple.Parse(args[0]); err == nil {
+			return t
+		}
+	}
+	for _, arg := range args {
+		all = append(all, arg)
+	}
+	return all
+}
+
+func writeRecord(w io.Writer, record []byte) error {
+	var line bytes.Buffer // a plain put may have stored several lines
+	if err := json.Compact(&line, record); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintf(w, "%s\n", output.PlainJSON(line.Bytes()))
+	return err
+}
+
+func ttlFlag(c *cobra.Command) *string {
+	return c.Flags().String("ttl", "", "the record's time to live, such as 30m or 7d; default: that of the table")
+}
+
+func writeCommand(env *cli.Env, verb, short string) *cobra.Command {
+	c := &cobra.Command{
+		Use: verb + " TABLE RECORD...", Short: short, Args: cobra.MinimumNArgs(2),
+		Long: short + " in one transaction. An argument has JSON objects, or an array of them; \"-\" reads standard input.\n" +
+			"If a key or a unique value is taken, nothing is written and the exit status is 4. For many records, use locus table import.",
+		Example: "  locus table " + verb + " people '{\"id\":1,\"email\":\"ann@example.com\"}'",
+	}
+	ttl := ttlFlag(c)
+	c.RunE = env.WithDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
+		var records []byte
+		for _, arg := range args {
+			given := []byte(arg)
+			if arg == cli.FromInput {
+				var err error
+				if given, err = cli.ReadInput(env.Input(ctx), "standard input", client.MaxBatchBytes, "transaction"); err != nil {
+					return err
+				}
+			}
+			records = append(append(records, given...), '\n')
+		}
+		return tableclient.WriteRecords(ctx, db, txops.Op{Op: "table." + verb, Table: t.Name(), TTL: *ttl}, records)
+	}))
+	return c
+}
+
+func updateCommand(env *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "update TABLE KEY...", Short: "Change fields of a record, and print it", Args: cobra.MinimumNArgs(2),
+		Long:    "Change fields of a record, and print it. " + keyHelp,
+		Example: "  locus table update people 1 --set '{\"address\":{\"city\":\"Oslo\"},\"phone\":null}'",
+	}
+	set, ttl := c.Flags().String("set", "", "a JSON object with the new fields; null removes one"), ttlFlag(c)
+	c.MarkFlagsOneRequired("set")
+	c.RunE = env.WithDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
+		record, err := tableclient.WriteKey(ctx, db, txops.Op{Op: "table.update", Table: t.Name(), Set: []byte(*set), TTL: *ttl}, values(args))
+		if err != nil {
+			return err
+		}
+		return writeRecord(env.Out, record)
+	}))
+	return c
+}
+
+func getCommand(env *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "get TABLE KEY...", Short: "Print a record", Args: cobra.MinimumNArgs(2), Long: "Print a record. " + keyHelp,
+		Example: "  locus table get box:seats acme A7\n  locus table get people --index by-email ann@example.com",
+	}
+	index := c.Flags().String("index", "", "a unique index, whose values are given instead of the key")
+	var asOf cli.AtFlag
+	asOf.Register(c, "read the table as of this time")
+	c.RunE = env.WithDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
+		at, err := asOf.Resolve(ctx, db)
+		if err != nil {
+			return err
+		}
+		record, err := tableclient.GetAt(ctx, db, at, t, *index, values(args))
+		if err != nil {
+			return err
+		}
+		return writeRecord(env.Out, record)
+	}))
+	return c
+}
+
+// queryFlags registers the flags that select records, and returns the query for the values of the first fields.
+func queryFlags(c *cobra.Command) func(args []string) tables.Query {
+	index := c.Flags().String("index", "", "the index to use; default: the primary key")
+	for name, relation := range map[string]string{"from": "at least", "after": "above", "through": "at most", "before": "below"} {
+		c.Flags().String(name, "", "only records in which the next field is "+relation+" this value")
+	}
+	bound := func(name string) any {
+		if f := c.Flags().Lookup(name); f.Changed {
+			return f.Value.String()
+		}
+		return nil
+	}
+	return func(args []string) tables.Query {
+		return tables.Query{Index: *index, Equal: values(args), From: bound("from"), After: bound("after"), Through: bound("through"), Before: bound("before")}
+	}
+}
+
+// rowWarner returns a function that prints the first warning of all the rows that it gets.
+func rowWarner(env *cli.Env) func(...*tables.Row) {
+	warned := false
+	return func(rows ...*tables.Row) {
+		for _, row := range rows {
+			if row.Warning != "" && !warned {
+				warn(env, []string{row.Warning})
+				warned = true
+			}
+		}
+	}
+}
+
+func scanCommand(env *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "scan TABLE [VALUE...]", Short: "Print records in the order of the key or of an index", Args: cobra.MinimumNArgs(1),
+		Long: "Print records as JSON Lines, from one snapshot. The values fix the first fields of the key or of the index, and the\n" +
+			"flags can bound the next field. For other conditions, use locus query --table.",
+		Example: "  locus table scan box:seats acme\n  locus table scan orders --index by-customer ann --from 10 --reverse --limit 20",
+	}
+	query := queryFlags(c)
+	reverse, limit := c.Flags().Bool("reverse", false, "begin with the highest values"), c.Flags().Int("limit", 0, "maximum number of records; 0: all")
+	var asOf cli.AtFlag
+	asOf.Register(c, "read the table as of this time")
+	c.RunE = env.WithoutDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
+		at, err := asOf.Resolve(ctx, db)
+		if err != nil {
+			return err
+		}
+		q, out, warnOf := query(args), bufio.NewWriter(env.Out), rowWarner(env)
+		q.Reverse, q.Limit = *reverse, *limit
+		err = tableclient.View(ctx, db, at, func(r txn.Reader) error {
+			for row, err := range t.Scan(r, q) {
+				if err == nil {
+					warnOf(row)
+					err = writeRecord(out, row.JSON)
+				}
+				if err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		return errors.Join(err, out.Flush())
+	}))
+	return c
+}
+
+func deleteCommand(env *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "delete TABLE [KEY...]", Short: "Delete a record, or all that a scan would print", Args: cobra.MinimumNArgs(1),
+		Long:    "Delete a record. " + keyHelp + "\nWith --all, delete the records that locus table scan prints for the same values and flags, in many transactions.",
+		Example: "  locus table delete people 1\n  locus table delete box:seats acme --all",
+	}
+	query, all := queryFlags(c), c.Flags().Bool("all", false, "delete all records that the values and the other flags select")
+	c.RunE = env.WithChosenDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
+		if *all {
+			return deleteAll(ctx, env, db, t, query(args))
+		}
+		if len(args) == 0 || slices.ContainsFunc([]string{"index", "from", "after", "through", "before"}, c.Flags().Changed) {
+			return cli.Usage(errors.New("give the record's key and no other flags, or add --all"))
+		}
+		found, err := tableclient.WriteKey(ctx, db, txops.Op{Op: "table.delete", Table: t.Name()}, values(args))
+		if err == nil && string(found) != "true" {
+			return t.Errorf(tables.ErrNotFound, "%s", strings.Join(args, " "))
+		}
+		return err
+	}))
+	return c
+}
+
+func deleteAll(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table, q tables.Query) error {
+	if err := confirm(ctx, env, "would delete all records of "+t.Name()+" that the command selects"); err != nil {
+		return err
+	}
+	deleted, warnOf := 0, rowWarner(env)
+	count := func(rows []*tables.Row) {
+		deleted += len(rows)
+		warnOf(rows...)
+	}
+	if err := tableclient.DeleteAll(ctx, db, t, q, count); err != nil {
+		return fmt.Errorf("after %s: %w", output.Quantity(deleted, "record"), err)
+	}
+	if env.JSON() {
+		return output.JSON(env.Out, map[string]int{"deleted": deleted})
+	}
+	_, err := fmt.Fprintln(env.Out, "deleted", output.Quantity(deleted, "record"))
+	return err
+}

@@ -1,0 +1,32 @@
+package tableclient
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/structures/txops"
+	"github.com/locuskv/locus/txn"
+)
+
+var doAtHome = client.NewFunc[[]byte, []byte](txops.Procedure, client.Raw)
+
+// do runs operations as one transaction on the leaseholder of home, and returns their results or a *txops.Refusal. It
+// needs cluster version 14, as partitioned tables do.
+func do(ctx context.Context, db *client.DB, home txn.Key, ops []txops.Op) (results []json.RawMessage, _ error) {
+	list, err := txops.Marshal(ops)
+	if err != nil {
+		return nil, invalid("the record is not valid JSON: %v", errors.Unwrap(err))
+	}
+	list, err = doAtHome.Call(ctx, db.Keyspace(home.Keyspace).Home(home.Key), list)
+	if failed, ok := errors.AsType[*client.FunctionError](err); ok && failed.Code == txops.Refused {
+		if refusal := new(txops.Refusal); json.Unmarshal([]byte(failed.Message), refusal) == nil {
+			return nil, refusal
+		}
+	}
+	if err == nil {
+		err = json.Unmarshal(list, &results)
+	}
+	return results, err
+}

@@ -1,0 +1,203 @@
+package tables
+
+import (
+	"cmp"
+	"encoding/base64"
+	"iter"
+	"slices"
+
+	"github.com/locuskv/locus/internal/structures/undolog"
+	"github.com/locuskv/locus/txn"
+)
+
+const (
+	defaultPageSize = 100
+	// MaxPageSize records, with their entries, are half of what a transaction may read.
+	MaxPageSize = 5000
+	// Without a view, a page may be for a node to hold. It is then read in small batches, and ends after pageBytes.
+	smallBatch = 128
+	pageBytes  = 4 << 20
+)
+
+// Get returns the record with a primary key, or ErrNotFound.
+func (t *Table) Get(r txn.Reader, key []any) (*Row, error) {
+	load := func() (*definition, error) {
+		d, _, err := t.loadNear(r, func(s Spec) []byte { return t.partitionOfKey(s, key) })
+		return d, err
+	}
+	d, err := &definition{spec: t.Declared()}, error(nil) // a view needs the stored one only to explain a missing record
+	if t.view == nil {
+		if d, err = load(); err != nil {
+			return nil, err
+		}
+	}
+	at, err := t.KeyOf(d.spec, key)
+	if err != nil {
+		return nil, err
+	}
+	value, found, err := r.Get(t.keyspace, at)
+	if err == nil && !found && t.view != nil {
+		_, err = load()
+	}
+	if err != nil {
+		return nil, err
+	}
+	return scope{Table: t, definition: d}.decodeAt(at, value)
+}
+
+// GetBy returns the record that has the given values in a unique index, or in the primary key, or ErrNotFound.
+func (t *Table) GetBy(r txn.Reader, index string, values []any) (found *Row, _ error) {
+	if index == Primary {
+		return t.Get(r, values)
+	}
+	p, err := t.plan(r, Query{Index: index, Equal: values})
+	if err != nil {
+		return nil, err
+	}
+	if x := p.order(); !x.Unique || len(values) != len(x.Fields) {
+		return nil, t.Errorf(ErrInvalid, "a lookup needs a unique index and a value for each field; %q is %s", index, x.Shape())
+	}
+	err = p.walk(r, 1, func(_ []byte, row *Row) bool {
+		found = row
+		return row == nil
+	})
+	if err == nil && found == nil {
+		err = t.Errorf(ErrNotFound, "%s in the index %q", FormatKey(p.equal), index)
+	}
+	return found, err
+}
+
+// List returns a page of the records that a query selects, and the cursor of the next page unless this is the last.
+// In the same transaction, the cursor continues without the writes that were made after the first page.
+func (t *Table) List(r txn.Reader, q Query) (rows []*Row, next string, _ error) {
+	return t.list(r, q, func(row *Row) bool { return row != nil })
+}
+
+// Step is List for a pass in many transactions. The records that it reads but leaves out count toward the limit, so a page
+// that is not the last can be empty.
+func (t *Table) Step(r txn.Reader, q Query) (rows []*Row, next string, _ error) {
+	return t.list(r, q, func(*Row) bool { return true })
+}
+
+func (t *Table) list(r txn.Reader, q Query, counts func(*Row) bool) (rows []*Row, next string, _ error) {
+	if q.Limit = cmp.Or(q.Limit, defaultPageSize); q.Limit > MaxPageSize {
+		return nil, "", t.Errorf(ErrInvalid, "a page has at most %d records", MaxPageSize)
+	}
+	p, err := t.plan(r, q)
+	if err != nil {
+		return nil, "", err
+	}
+	p.began = undolog.Of(r).Begin(q.Cursor)
+	var last []byte
+	count, size := 0, 0
+	err = p.walk(r, q.Limit+1, func(position []byte, row *Row) bool {
+		if !counts(row) {
+			return true
+		}
+		if count == q.Limit || t.view == nil && size > pageBytes {
+			next = p.began.Bind(base64.RawURLEncoding.EncodeToString(slices.Concat(p.digest, last)))
+			return false
+		}
+		if count, last = count+1, position; row != nil {
+			rows, size = append(rows, row), size+len(row.JSON)
+		}
+		return true
+	})
+	if err != nil {
+		return nil, "", err
+	}
+	return rows, next, nil
+}
+
+// Scan yields the records that a query selects. An error ends the sequence. The scan does not see the writes of its
+// loop. If a program's own wrapper of the transaction hides the undo log, the scan still yields no record twice.
+func (t *Table) Scan(r txn.Reader, q Query) iter.Seq2[*Row, error] {
+	return func(yield func(*Row, error) bool) {
+		p, err := t.plan(r, q)
+		if err == nil {
+			p.began = undolog.Of(r).Begin(q.Cursor)
+			_, writable := r.(txn.Tx)
+			n, seen := 0, make(map[string]bool) // a transaction's limit on reads bounds seen
+			err = p.walk(r, min(cmp.Or(q.Limit, defaultPageSize), MaxPageSize), func(_ []byte, row *Row) bool {
+				if row == nil || seen[string(row.key)] {
+					return true
+				}
+				if n++; writable {
+					seen[string(row.key)] = true
+				}
+				return yield(row, nil) && n != q.Limit
+			})
+		}
+		if err != nil {
+			yield(nil, err)
+		}
+	}
+}
+
+// Keys yields the stored keys of the records that a query selects, and ignores its Limit. With an index it reads only
+// the entries, so a key may have no record, or one that does not match.
+func (t *Table) Keys(r txn.Reader, q Query) iter.Seq2[[]byte, error] {
+	return func(yield func([]byte, error) bool) {
+		p, err := t.plan(r, q)
+		for more := err == nil; more; {
+			var found []txn.Record
+			p.span.Limit = 1024
+			found, p.span, more, err = p.area().page(r, p.span)
+			for _, record := range found {
+				if p.by != nil {
+					record.Key = t.recordKey(p.by, record.Key)
+				}
+				if record.Key != nil && !yield(record.Key, nil) {
+					return
+				}
+			}
+		}
+		if err != nil {
+			yield(nil, err)
+		}
+	}
+}
+
+// Spans calls visit with spans that contain all keys which the pages of a query can read.
+func (t *Table) Spans(r txn.Reader, q Query, visit func(keyspace string, s txn.Span) error) error {
+	p, err := t.plan(r, q)
+	if err != nil {
+		return err
+	}
+	keyspace, key := t.definitionKey()
+	err = visit(keyspace, txn.Prefix(key))
+	if err == nil {
+		err = visit(p.area().keyspace, p.span)
+	}
+	if err == nil && p.by != nil && !p.by.Local {
+		err = visit(t.keyspace, txn.Span{})
+	}
+	return err
+}
+
+// follow reads the record that each entry refers to. Its value is nil if it is missing, or if indexOf returns nil for
+// the entry.
+func (t *Table) follow(r txn.Reader, entries []txn.Record, indexOf func(entry []byte) *index) ([]txn.Record, error) {
+	records := make([]txn.Record, len(entries))
+	var keys []txn.Key
+	for i, e := range entries {
+		if x := indexOf(e.Key); x != nil {
+			if records[i].Key = t.recordKey(x, e.Key); records[i].Key != nil {
+				keys = append(keys, txn.Key{Keyspace: t.keyspace, Key: records[i].Key})
+			}
+		}
+	}
+	if len(keys) == 0 {
+		return records, nil
+	}
+	values, err := r.GetMany(keys...)
+	if err != nil {
+		return nil, err
+	}
+	for i := range records {
+		if records[i].Key != nil {
+			records[i].Value, values = values[0], values[1:]
+		}
+	}
+	return records, nil
+}

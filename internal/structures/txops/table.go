@@ -1,0 +1,135 @@
+package txops
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"strconv"
+
+	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/txn"
+)
+
+func onTable(f func(txn.Tx, *tables.Table, *Op) (json.RawMessage, error)) func(txn.Tx, *Op) (json.RawMessage, error) {
+	return func(tx txn.Tx, o *Op) (json.RawMessage, error) {
+		t, err := tables.Open(o.Table)
+		if err != nil {
+			return nil, err
+		}
+		ttl, err := parseDuration("ttl", o.TTL)
+		if err != nil {
+			return nil, err
+		}
+		if o.TTL != "" && ttl <= 0 {
+			return nil, invalid("a time to live must be positive, not %s", o.TTL)
+		}
+		return f(tx, t.WithTTL(ttl), o)
+	}
+}
+
+func insert(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
+	row, err := t.NewRow(o.Record)
+	if err != nil {
+		return nil, err
+	}
+	return nil, t.Insert(tx, row)
+}
+
+func put(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
+	row, err := t.NewRow(o.Record)
+	if err != nil {
+		return nil, err
+	}
+	return nil, t.Put(tx, row)
+}
+
+func update(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
+	patch, err := t.NewRow(o.Set)
+	if err != nil {
+		return nil, err
+	}
+	row, err := t.Patch(tx, values(o.Key), patch)
+	if err != nil {
+		return nil, err
+	}
+	return row.JSON, nil
+}
+
+// Marshal is json.Marshal without the escapes for HTML, which would change the text of records.
+func Marshal(v any) ([]byte, error) {
+	var b bytes.Buffer
+	encoder := json.NewEncoder(&b)
+	encoder.SetEscapeHTML(false)
+	err := encoder.Encode(v)
+	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), err
+}
+
+func remove(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
+	err := t.Delete(tx, values(o.Key))
+	if err != nil && !errors.Is(err, tables.ErrNotFound) {
+		return nil, err
+	}
+	return strconv.AppendBool(nil, err == nil), nil
+}
+
+func get(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
+	row, err := t.GetBy(tx, o.Index, values(o.Key))
+	if errors.Is(err, tables.ErrNotFound) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return row.JSON, nil
+}
+
+// Row returns the record of a table.get that has found one.
+func (o *Op) Row(tx txn.Tx) (*tables.Row, error) {
+	t, err := tables.Open(o.Table)
+	if err != nil {
+		return nil, err
+	}
+	return t.GetBy(tx, o.Index, values(o.Key))
+}
+
+// Page is the result of table.list.
+type Page struct {
+	Records []json.RawMessage `json:"records"`
+	Next    string            `json:"next,omitempty"` // the cursor of the next page; empty after the last
+	Warning string            `json:"-"`              // that of a row
+}
+
+// List returns a page of a table.
+func List(r txn.Reader, t *tables.Table, q tables.Query) (Page, error) {
+	rows, next, err := t.List(r, q)
+	page := Page{Records: make([]json.RawMessage, len(rows)), Next: next}
+	for i, row := range rows {
+		page.Records[i], page.Warning = row.JSON, cmp.Or(page.Warning, row.Warning)
+	}
+	return page, err
+}
+
+func list(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
+	bound := func(raw json.RawMessage) any {
+		if raw == nil || string(raw) == "null" {
+			return nil
+		}
+		return raw
+	}
+	page, err := List(tx, t, tables.Query{
+		Index: o.Index, Equal: values(o.Equal), From: bound(o.From), After: bound(o.After), Through: bound(o.Through), Before: bound(o.Before),
+		Reverse: o.Reverse, Limit: o.Limit, Cursor: o.Cursor,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return Marshal(page)
+}
+
+func values(raw []json.RawMessage) []any {
+	all := make([]any, len(raw))
+	for i, value := range raw {
+		all[i] = value
+	}
+	return all
+}

@@ -1,0 +1,12 @@
+// Package tablemodel tests that a table gives the same answers by every way of asking. It has only tests.
+//
+// A seed determines a definition and a list of steps, each of which is a transaction or a single operation
+// (generate_test.go). A model in memory computes their results (model_test.go). It shares no code with Locus and parses no
+// value: it takes the order of values, and which spellings are equal, from a list (values_test.go).
+//
+// The default run sends the steps through HTTP, the Go client and a native procedure. The integration tier also sends them
+// through a TypeScript procedure and the TypeScript and Python clients, whose interpreters are in testdata. To run other
+// seeds:
+//
+//	go test ./internal/suites/tablemodel -first-seed 1000 -seeds 500
+package tablemodel

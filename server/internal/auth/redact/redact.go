@@ -1,0 +1,61 @@
+// Package redact removes the data from the outcome of a function, for a caller who may run the function but not read
+// what it can (rule U15). The result of the function itself stays.
+//
+// A range stores the outcome of a command for its retries, and returns it to any request with the same session and
+// number. So a call's outcome is redacted before it is stored, and not only on its way to the caller.
+package redact
+
+import (
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/protocol/warning"
+)
+
+const hidden = "the details are hidden, because the user may not read the data; an administrator can see them with locus fn logs"
+
+// Outcome returns the outcome of a call as its caller may see it.
+func Outcome(call *locuspb.CallRequest, result *locuspb.CallResponse, err *locuspb.Error) (*locuspb.CallResponse, *locuspb.Error) {
+	if !call.GetRestricted() {
+		return result, err
+	}
+	if result != nil {
+		result = &locuspb.CallResponse{Result: result.Result, Version: result.Version, Warnings: warning.Public(result.Warnings)}
+	}
+	if err = Error(err, call.Function); api.Code(err.GetCode()) == api.CodeConflict {
+		err.Key = call.Key
+	}
+	return result, err
+}
+
+// Error keeps the kind of an error, and what a client needs to retry. Fields that it does not list are left out.
+func Error(m *locuspb.Error, function string) *locuspb.Error {
+	if m == nil {
+		return nil
+	}
+	out := &locuspb.Error{Code: m.Code, Message: hidden}
+	switch api.Code(m.Code) {
+	case api.CodeRangeNotFound, api.CodeEpochMismatch, api.CodeNotLeaseholder, api.CodeFunctionNotFound, api.CodeKeyspaceNotFound,
+		api.CodeTimestampUnavailable, api.CodeClockOffset, api.CodeDiskFull, api.CodeSessionExpired, api.CodeResultNotKept,
+		api.CodeKeyReused:
+		return m // they are about the request and the cluster
+	case api.CodeInvalidArgument:
+		if m.User != "" {
+			return m // somebody has ended the call
+		}
+	case api.CodeFunction:
+		out.What, out.FunctionCode = function, m.FunctionCode // the function's author has chosen the code
+	case api.CodeFuelExhausted:
+		out.What, out.Limit, out.Got, out.Message = function, m.Limit, m.Got, ""
+	case api.CodeLimit:
+		out.What, out.Limit, out.Got = "a size in function "+function+" (the details are hidden)", m.Limit, m.Limit+1
+	case api.CodeOverloaded:
+		out.What, out.RetryAfterMs, out.Message = "the node", m.RetryAfterMs, ""
+	case api.CodeDeadline:
+		out.Canceled = m.Canceled
+	case api.CodeAmbiguous:
+		out.Cause = Error(m.Cause, function)
+	case api.CodeSpanUnavailable: // its span may begin at a record
+		out.Code = uint32(api.CodeUnavailable)
+	}
+	return out
+}

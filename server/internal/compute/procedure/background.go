@@ -1,0 +1,231 @@
+package procedure
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/onnode"
+	"github.com/locuskv/locus/internal/protocol/share"
+	"github.com/locuskv/locus/internal/structures/fulltx"
+	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/compute/functions"
+	"github.com/locuskv/locus/udf"
+)
+
+const (
+	// workTime bounds one Work, with all its runs.
+	workTime = 10 * time.Second
+	// batchTime is the time after which a transaction begins no further call. It is far below the life of a reservation.
+	batchTime = 50 * time.Millisecond
+)
+
+// Work is the next calls of a procedure for a task, a trigger or a job. Their homes are in one range that this node leads.
+type Work struct {
+	Range    ids.RangeID
+	Bounds   uint64 // the range's bounds epoch
+	Function functions.Function
+	Codec    locuspb.Codec
+	Caller   string // as in a CallRequest
+	Calls    []raftstore.ProcedureCall
+	Rider    RiderFunc
+	// ShowsRecords says that the calls reveal their home's record, which a procedure with AsCaller must be allowed to read.
+	ShowsRecords bool
+}
+
+// RiderFunc returns the rider for a transaction that is about to commit. Its error counts as that of the procedure.
+type RiderFunc func(*locuspb.TransactRequest, raftstore.Ran) (*raftstore.Rider, error)
+
+// StartTask implements raftstore.Options.RunProcedure.
+func (r *Runner) StartTask(t raftstore.ProcedureTask, done func(error)) {
+	q, s := t.Request.GetProcedure(), t.Request.Session
+	f, ok := r.Functions.Pinned(q.Function, q.Version)
+	if !ok { // its admission has pinned it, so this should not happen
+		done(&api.FunctionNotFoundError{Name: q.Function, Version: q.Version})
+		return
+	}
+	r.StartWork(context.Background(), &Work{
+		Range: ids.RangeID(t.Request.RangeId), Bounds: t.Request.BoundsEpoch, Function: f, Codec: q.Codec,
+		Caller: t.Task.Caller, ShowsRecords: t.Task.Change != nil,
+		Calls: []raftstore.ProcedureCall{{Key: q.Key, ID: binary.BigEndian.AppendUint64(slices.Clip(s.Id), s.Number), Argument: q.Argument}},
+		Rider: func(_ *locuspb.TransactRequest, ran raftstore.Ran) (*raftstore.Rider, error) {
+			return t.Rider(ran), nil
+		},
+	}, func(err error) {
+		f.Release()
+		done(err)
+	})
+}
+
+// StartWork makes one or more of the first calls in one transaction, and commits it with a rider (rule T33). It does not
+// wait, and calls done once. Unless raftstore.Prevented accepts the error, it is the outcome of the first call. After an
+// *api.RetryError, the commit may still succeed. The end of ctx interrupts the calls, but not their commit.
+func (r *Runner) StartWork(ctx context.Context, w *Work, done func(error)) {
+	b := &batch{Work: w, most: len(w.Calls)}
+	b.call = b.callOf(r, w.Calls[0])
+	// A backlog must not take the memory of the same user's other calls.
+	b.memory = account{pool: r.data, by: share.Claimant{Owner: w.Caller + " in the background"}, limit: r.Bytes * 3 / 4}
+	if err := r.spawn(ctx, b.call, b.execute, func(resp *locuspb.Response) { done(api.FromProto(resp.Error)) }); err != nil {
+		done(err)
+	}
+}
+
+// batch is a Work under way. Its own call only holds the memory.
+type batch struct {
+	*Work
+	*call
+	most    int                      // bounds the calls of the next run
+	made    []*call                  // by the last run
+	pending *locuspb.TransactRequest // what the current run has written and sent
+	changed int                      // calls of the last run that have written or sent something
+	// committed is set once the last run has. refusal is an error of its commit that is no outcome of the procedure.
+	committed bool
+	refusal   error
+}
+
+func (b *batch) callOf(r *Runner, c raftstore.ProcedureCall) *call {
+	f := b.Function.Runnable
+	return &call{r: r, function: f, caller: r.Principal(b.Caller), asCaller: functions.AsCaller(f), req: &locuspb.Request{
+		RangeId: uint64(b.Range), Session: &locuspb.Session{Id: c.ID[:16], Number: binary.BigEndian.Uint64(c.ID[16:])},
+		Op: &locuspb.Request_Procedure{Procedure: &locuspb.CallRequest{
+			Function: f.Name(), Version: b.Function.Version, Key: c.Key, Argument: c.Argument, Codec: b.Codec, Caller: b.Caller,
+		}},
+	}}
+}
+
+// execute runs transactions until one commits, or the first call fails by itself.
+func (b *batch) execute(ctx context.Context) *locuspb.Response {
+	defer b.memory.release()
+	ctx, cancel := context.WithTimeout(ctx, workTime)
+	defer cancel()
+	l, err := b.r.Layout(ctx, b.Calls[0].Key)
+	if err == nil {
+		err = b.transact(ctx, l.HeaderLen())
+		for err != nil && len(b.made) > 1 && ctx.Err() == nil && api.CodeOf(b.refusal) != api.CodeRetry {
+			err = b.transact(ctx, l.HeaderLen())
+		}
+	}
+	switch code := api.CodeOf(err); {
+	case err == nil:
+		b.settle(nil)
+	case b.refusal != nil:
+		err = b.refusal
+	case len(b.made) == 1 && isOutcome(err) && code != api.CodeConflict && ctx.Err() == nil:
+		if code == api.CodeKeyspaceNotFound { // that code would say that the home's keyspace is gone
+			err = &api.InvalidArgumentError{Reason: strings.TrimPrefix(err.Error(), "locus: ")}
+		}
+		err = functions.WithLog(err, &b.made[0].last.Log)
+		b.settle(err)
+	case !message.Retryable(err) || code == api.CodeRetry:
+		err = &api.UnavailableError{
+			Reason: fmt.Sprintf("procedure %q did not finish: %s", b.function.Name(), strings.TrimPrefix(err.Error(), "locus: ")),
+		}
+	}
+	b.discard()
+	return &locuspb.Response{Error: api.ToProto(err)}
+}
+
+// transact runs the transaction loop, and commits also if the calls have only read. header is the length of a global key's
+// part before the user's key.
+func (b *batch) transact(ctx context.Context, header int) error {
+	db, err := b.r.Client.DB(onnode.WithLocal(ctx, b.r.Local))
+	if err != nil {
+		return err
+	}
+	hooks := onnode.WithPending(onnode.WithCommit(onnode.WithProcedure(ctx, b.function.Name()), b.commit), &b.pending)
+	b.readAt, err = db.Transact(hooks, func(tx *client.Tx) error { return b.run(ctx, tx, header) })
+	if err == nil && !b.committed {
+		_, err = b.commit(ctx, &locuspb.TransactRequest{})
+	}
+	return err
+}
+
+// run makes calls one after another. Each run makes at most half as many as the one before, which isolates a call that
+// fails, conflicts or exceeds a limit.
+//
+// NB: a later call may wait for an instance of its guest while the transaction has reservations. If all instances wait for
+// these, that lasts until the reservations expire.
+func (b *batch) run(ctx context.Context, tx *client.Tx, header int) error {
+	if len(b.made) > 0 {
+		b.most = max(1, len(b.made)/2)
+	}
+	b.discard()
+	b.memory.release()
+	b.changed, b.refusal = 0, nil
+	began := time.Now()
+	for i, next := range b.Calls[:b.most] {
+		// Messages are sent from the anchor, which is the last home. A job has to look at a record again that has changed.
+		written := func(m *locuspb.Mutation) bool { return next.Target.Start != nil && next.Target.Contains(m.Key) }
+		if i > 0 && (time.Since(began) > batchTime || len(b.pending.Messages) > 0 || slices.ContainsFunc(b.pending.Mutations, written)) {
+			break
+		}
+		c := b.callOf(b.r, next)
+		b.made = append(b.made, c)
+		c.prepare(next.Key[header:], udf.Timestamp(b.r.Local.Clock()))
+		if c.asCaller && b.ShowsRecords {
+			if err := c.caller.MayRead(next.Key); err != nil {
+				return err
+			}
+		}
+		if err := c.runOn(ctx, meteredTx{fulltx.Of(tx.Portable()), &b.memory}, b.r.Refetch); err != nil {
+			return err
+		}
+		if c.last.Used.RecordsWritten > 0 || len(b.pending.Messages) > 0 {
+			b.changed++
+		}
+	}
+	return nil
+}
+
+// commit implements onnode.Commit.
+func (b *batch) commit(ctx context.Context, t *locuspb.TransactRequest) (*locuspb.Response, error) {
+	last := b.made[len(b.made)-1]
+	rider, err := b.Rider(t, raftstore.Ran{Calls: len(b.made), Changed: b.changed, Result: last.result.Result})
+	if err != nil {
+		return nil, err
+	}
+	t.Anchor, t.Outcome = last.req.GetProcedure().Key, &locuspb.Outcome{}
+	for _, m := range t.Messages {
+		m.Caller = b.Caller
+	}
+	done := make(chan *locuspb.Response, 1)
+	b.r.Commit(ctx, &locuspb.Request{
+		RangeId: uint64(b.Range), BoundsEpoch: b.Bounds, Token: uint64(b.readAt), Op: &locuspb.Request_Transact{Transact: t},
+	}, rider, func(resp *locuspb.Response) { done <- resp })
+	select {
+	case resp := <-done:
+		if err = api.FromProto(resp.Error); err == nil {
+			b.committed = true
+			return resp, nil
+		}
+	case <-b.r.closed:
+		err = &api.RetryError{Reason: "the procedure was interrupted during its commit"}
+	}
+	if !isOutcome(err) {
+		b.refusal = err
+	}
+	return nil, err
+}
+
+// settle lets the calls of the last run count, with an outcome.
+func (b *batch) settle(err error) {
+	for _, c := range b.made {
+		c.usage.Discarded, c.usage.Err = false, err
+	}
+}
+
+// discard accounts for the calls of the last run, and forgets them.
+func (b *batch) discard() {
+	for _, c := range b.made {
+		c.account()
+	}
+	b.made = nil
+}

@@ -1,0 +1,49 @@
+package queryplan
+
+import (
+	"context"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/udf/operators"
+)
+
+// Types returns api.Query.Types for a query, with arguments as for Selector. It does no I/O unless the query reads a table.
+//
+// The types change the answer. So the node reads the definition with its own permissions, and fails if it cannot.
+func (p *Planner) Types(ctx context.Context, span keys.Span, q *api.Query, joins ...string) (map[string]string, error) {
+	id, _ := keys.KeyspaceOf(span.Start)
+	name, layout, _ := p.Map.Named(id)
+	if _, paired := p.Map.Keyspace(name + tables.IndexSuffix); !paired || p.Gate.Version() < version.Answers {
+		return nil, nil
+	}
+	if layout.Group.Elements > 0 {
+		if member := operators.RequirementsOf(q, joins...).Table; member != "" {
+			name += ":" + member
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, maxReadTime)
+	defer cancel()
+	return tables.TypesOf(name, func(keyspace string, key []byte) ([]byte, bool, error) {
+		k, _ := p.Map.Keyspace(keyspace)
+		layout, known := p.Map.Layout(ids.KeyspaceID(k.GetId()))
+		if k == nil || !known { // it has just been dropped
+			return nil, false, nil
+		}
+		key = layout.Encode(key)
+		resp, err := p.Do(ctx, key, &locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}}})
+		if err != nil && ctx.Err() != nil {
+			err = &api.UnavailableError{Reason: "timeout reading the definition of the table " + name}
+		}
+		return resp.GetGet().GetValue(), resp.GetGet().GetFound(), err
+	})
+}
+
+// UsedTypes is Types for only the fields that a query without joins names.
+func (p *Planner) UsedTypes(ctx context.Context, span keys.Span, q *api.Query) (map[string]string, error) {
+	return operators.UsedTypes(*q, func() (map[string]string, error) { return p.Types(ctx, span, q) })
+}

@@ -1,0 +1,121 @@
+package recoverer
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"io/fs"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/vfs"
+	"github.com/locuskv/locus/placement"
+)
+
+// Both files have a locuspb.ClusterFacts. The first has all keyspaces of a map. The second has those that have changed
+// since, and counts only if its map version is higher.
+const (
+	keyspacesFile = "keyspaces"
+	changesFile   = "keyspaces.changes"
+)
+
+// savedKeyspaces is what is in the files, and what has yet to be written.
+type savedKeyspaces struct {
+	list    []byte // the keyspaces in keyspacesFile; nil if changesFile is newer
+	count   int    // of these keyspaces; 0: the file must be rewritten
+	changes map[uint32]*locuspb.Keyspace
+	due     bool
+}
+
+// SaveKeyspaces keeps the keyspaces of the map for a start without a quorum. It follows each answer that the map has
+// taken over, and must not be called concurrently.
+func (l *Local) SaveKeyspaces(r *locuspb.HeartbeatResponse) {
+	s := &l.saved
+	if s.changes == nil || len(r.Keyspaces) > 0 || r.Page.GetFirstKeyspaces() {
+		s.count, s.changes, s.due = 0, map[uint32]*locuspb.Keyspace{}, true
+	}
+	for _, k := range r.Page.GetKeyspaces() {
+		s.changes[k.GetId()], s.due = k, true
+	}
+	for _, id := range r.Page.GetErased() {
+		s.changes[id], s.due = &locuspb.Keyspace{Id: id, Dropped: true}, true
+	}
+	if !s.due || len(r.Nodes) == 0 { // the nodes come with a new version of the map, and so with the last keyspace
+		return
+	}
+	if err := l.save(); err != nil {
+		l.Log.Warn("saving the keyspaces failed", "error", err)
+		return
+	}
+	s.due = false
+}
+
+// save writes the changes, or all keyspaces if the changes exceed the square root of their number. That minimizes what is
+// written for each change.
+func (l *Local) save() error {
+	s := &l.saved
+	if n := len(s.changes); n*n < s.count {
+		s.list = nil
+		return l.write(changesFile, slices.Collect(maps.Values(s.changes)))
+	}
+	all := l.Map.Keyspaces()
+	list, err := proto.Marshal(&locuspb.ClusterFacts{Keyspaces: all})
+	if err == nil && !bytes.Equal(list, s.list) {
+		err = l.write(keyspacesFile, all)
+	}
+	if err == nil {
+		s.list, s.count, s.changes = list, len(all), map[uint32]*locuspb.Keyspace{}
+	}
+	return err
+}
+
+func (l *Local) write(name string, list []*locuspb.Keyspace) error {
+	data, err := proto.Marshal(&locuspb.ClusterFacts{Keyspaces: list, MapVersion: l.Map.Version()})
+	if err != nil {
+		return err
+	}
+	return vfs.WriteFile(l.Dir.FS, l.Dir.File(name), data)
+}
+
+func (l *Local) read(name string) *locuspb.ClusterFacts {
+	f := &locuspb.ClusterFacts{}
+	data, err := vfs.ReadFile(l.Dir.FS, l.Dir.File(name))
+	if err = cmp.Or(err, proto.Unmarshal(data, f)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		l.Log.Warn("the saved keyspaces can't be read", "error", err)
+		f.Reset()
+	}
+	return f
+}
+
+// readSaved returns the keyspaces in the files, dropped ones included, and the version of their map.
+func (l *Local) readSaved() (_ map[uint32]*locuspb.Keyspace, version uint64) {
+	byID := map[uint32]*locuspb.Keyspace{}
+	changes := l.read(changesFile) // first, because the other file may be rewritten meanwhile
+	for _, f := range []*locuspb.ClusterFacts{l.read(keyspacesFile), changes} {
+		if f.MapVersion <= version {
+			break
+		}
+		for _, k := range f.Keyspaces {
+			byID[k.Id] = k
+		}
+		version = f.MapVersion
+	}
+	return byID, version
+}
+
+// Keyspaces returns the keyspaces that the node finds on its disk, and the version of the map that they are from: the
+// saved ones, and newer ones in its replica of the system range.
+func (l *Local) Keyspaces() (_ []*locuspb.Keyspace, mapVersion uint64, err error) {
+	saved, version := l.readSaved()
+	var newest uint32
+	for id := range saved {
+		newest = max(newest, id)
+	}
+	recorded, err := placement.RecordedKeyspaces(l.Store.ReadSystem)
+	all := slices.AppendSeq(slices.DeleteFunc(recorded, func(k *locuspb.Keyspace) bool { return k.Id <= newest }), maps.Values(saved))
+	slices.SortFunc(all, func(a, b *locuspb.Keyspace) int { return cmp.Compare(a.Id, b.Id) })
+	return slices.DeleteFunc(all, (*locuspb.Keyspace).GetDropped), max(version, l.Map.Version()), err
+}

@@ -1,0 +1,211 @@
+package kvclient
+
+import (
+	"context"
+	"fmt"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/internal/peers/watchdog"
+	"github.com/locuskv/locus/server/rpc"
+)
+
+// Peers sends requests to other nodes by their store ids, and to this node without a connection.
+type Peers struct {
+	Self  ids.StoreID
+	Clock *hlc.Clock
+	Pool  *rpc.Pool
+	Map   *clustermap.Map
+	// Watchdog ends the calls to a node that hangs (rule L32).
+	Watchdog *watchdog.Watchdog
+	// Local serves requests to this node; set before the node serves.
+	Local LocalNode
+	// Hint returns the address that a store's node announces in gossip; may be nil.
+	Hint func(ids.StoreID) (string, bool)
+}
+
+// LocalNode is this node, as a destination of its own requests.
+type LocalNode interface {
+	Do(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response))
+	RunRange(ctx context.Context, req *locuspb.RunRangeRequest) *locuspb.RunRangeResponse
+}
+
+// Address returns the gRPC address of a store's node.
+func (p *Peers) Address(store ids.StoreID) (string, error) {
+	if p.Hint != nil {
+		if a, ok := p.Hint(store); ok {
+			return a, nil
+		}
+	}
+	if n, ok := p.Map.Node(store); ok && n.Address != "" {
+		return n.Address, nil
+	}
+	return "", &api.UnavailableError{Reason: fmt.Sprintf("the address of store %s is not known", store)}
+}
+
+// Connection implements transport.Dialer.
+func (p *Peers) Connection(to ids.StoreID, bulk bool) (grpc.ClientConnInterface, error) {
+	if bulk {
+		return p.ConnectOn(to, rpc.Bulk)
+	}
+	return p.ConnectOn(to, rpc.Raft)
+}
+
+// Connect returns a store's Control connection.
+func (p *Peers) Connect(store ids.StoreID) (grpc.ClientConnInterface, error) {
+	return p.ConnectOn(store, rpc.Control)
+}
+
+// ConnectOn returns a connection to a store. Its unary calls fail if the store hangs.
+func (p *Peers) ConnectOn(store ids.StoreID, class rpc.Class) (grpc.ClientConnInterface, error) {
+	address, err := p.Address(store)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := p.Pool.Get(address, class)
+	if err != nil {
+		return nil, err
+	}
+	return p.Watchdog.Conn(address, conn), nil
+}
+
+// Hangs reports whether a store is known to answer no ping (rule L32).
+func (p *Peers) Hangs(store ids.StoreID) bool {
+	address, err := p.Address(store)
+	return err == nil && p.Watchdog.Check(address) != nil
+}
+
+// Do sends requests to one store and returns all answers, in the order of the requests. If the connection fails, the
+// error is an *api.RetryError: reads may be sent again, and commands under their session.
+func (p *Peers) Do(ctx context.Context, store ids.StoreID, reqs []*locuspb.Request) ([]*locuspb.Response, error) {
+	if store == p.Self {
+		return p.doLocal(ctx, reqs)
+	}
+	address, err := p.Address(store)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := p.Pool.Get(address, rpc.Control)
+	if err != nil {
+		return nil, err
+	}
+	var responses []*locuspb.Response
+	err = p.Watchdog.Call(ctx, address, func(ctx context.Context) (err error) {
+		responses, err = p.doRemote(ctx, conn, reqs)
+		return err
+	})
+	if err != nil {
+		return nil, AsRetryable(ctx, err)
+	}
+	return responses, nil
+}
+
+// doLocal executes requests on this node. A store that is stopping may leave some unanswered, so it also waits for
+// ctx.
+func (p *Peers) doLocal(ctx context.Context, reqs []*locuspb.Request) ([]*locuspb.Response, error) {
+	type answer struct {
+		place    int
+		response *locuspb.Response
+	}
+	answers := make(chan answer, len(reqs))
+	for i, r := range reqs {
+		p.Local.Do(ctx, r, func(resp *locuspb.Response) { answers <- answer{i, resp} })
+	}
+	responses := make([]*locuspb.Response, len(reqs))
+	for range reqs {
+		select {
+		case a := <-answers:
+			responses[a.place] = a.response
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	return responses, nil
+}
+
+// doRemote uses a stream of its own, which ends with ctx.
+func (p *Peers) doRemote(ctx context.Context, conn grpc.ClientConnInterface, reqs []*locuspb.Request) ([]*locuspb.Response, error) {
+	stream, err := locuspb.NewLocusClient(conn).Batch(ctx)
+	if err != nil {
+		return nil, err
+	}
+	place := make(map[uint64]int, len(reqs))
+	for i, r := range reqs {
+		r.Id = uint64(i + 1)
+		place[r.Id] = i
+	}
+	if err := stream.Send(&locuspb.BatchRequest{Clock: uint64(p.Clock.Hint()), Requests: reqs}); err != nil {
+		if _, rerr := stream.Recv(); rerr != nil {
+			err = rerr // has the reason; Send returns io.EOF only
+		}
+		return nil, err
+	}
+	responses := make([]*locuspb.Response, len(reqs))
+	for len(place) > 0 {
+		frame, err := stream.Recv()
+		if err != nil {
+			return nil, err
+		}
+		if err := p.Clock.Update(hlc.Timestamp(frame.Clock)); err != nil {
+			return nil, err
+		}
+		for _, r := range frame.Responses {
+			if i, ok := place[r.Id]; ok {
+				responses[i] = r
+				delete(place, r.Id)
+			}
+		}
+	}
+	return responses, nil
+}
+
+// RunRange executes a range function on one range of a store.
+func (p *Peers) RunRange(ctx context.Context, store ids.StoreID, req *locuspb.RunRangeRequest) (*locuspb.RunRangeResponse, error) {
+	if store == p.Self {
+		return p.Local.RunRange(ctx, req), nil
+	}
+	conn, err := p.ConnectOn(store, rpc.Functions)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := locuspb.NewNodeClient(conn).RunRange(ctx, req)
+	if err != nil {
+		return nil, AsRetryable(ctx, err)
+	}
+	return resp, p.Clock.Update(hlc.Timestamp(resp.Clock))
+}
+
+// AsRetryable turns the error of a connection into *api.RetryError. An error that the node itself returned stays as
+// it is.
+func AsRetryable(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	switch status.Code(err) {
+	case codes.Unavailable, codes.Canceled:
+		return &api.RetryError{Reason: err.Error()}
+	}
+	return api.FromStatus(err)
+}
+
+// CallNode calls a method of another node's service.
+func CallNode[Req, Resp any](
+	ctx context.Context, p *Peers, store ids.StoreID, class rpc.Class, req Req,
+	method func(locuspb.NodeClient, context.Context, Req, ...grpc.CallOption) (Resp, error),
+) (resp Resp, err error) {
+	conn, err := p.ConnectOn(store, class)
+	if err != nil {
+		return resp, err
+	}
+	if resp, err = method(locuspb.NewNodeClient(conn), ctx, req); err != nil {
+		err = AsRetryable(ctx, err)
+	}
+	return resp, err
+}
