@@ -15,7 +15,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/internal/testutil/testflag"
-	"github.com/locuskv/locus/internal/testutil/testport"
 )
 
 // TestKubernetes: the API server of Kubernetes accepts the manifests, in a namespace with the strictest rules for pods, and
@@ -26,7 +25,7 @@ func TestKubernetes(t *testing.T) {
 	}
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
-	etcd, peer, api := testport.Reserve(t), testport.Reserve(t), testport.Reserve(t)
+	etcd, peer, api := testflag.ReservePort(t), testflag.ReservePort(t), testflag.ReservePort(t)
 	serve(t, file("etcd.log"), "etcd", "--data-dir", file("etcd"), "--listen-client-urls", "http://"+etcd, "--advertise-client-urls", "http://"+etcd,
 		"--listen-peer-urls", "http://"+peer, "--initial-advertise-peer-urls", "http://"+peer, "--initial-cluster", "default=http://"+peer)
 

@@ -10,7 +10,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/protocol/page"
+	"github.com/locuskv/locus/internal/protocol/message"
 )
 
 // Rule L33: A version of the map stands for all its keyspaces.
@@ -50,7 +50,7 @@ func (l *changeLog[ID]) forget(id ID) {
 // read calls add, which returns the size of an item, for one page of the entries above a number. It returns the number
 // from which to go on, which is l.last after the last page.
 func (l *changeLog[ID]) read(after uint64, add func(ID) int) (next uint64) {
-	var budget page.Budget
+	var budget message.PageBudget
 	next = l.last
 	ordered.AsMap(&l.entries).Ascend(after+1, func(number uint64, id ID) bool {
 		if budget.Full() {
@@ -132,7 +132,7 @@ func (c *catalog) page(req *locuspb.ListKeyspacesRequest) *locuspb.ListKeyspaces
 		}
 		return list
 	}
-	var budget page.Budget
+	var budget message.PageBudget
 	add := func(ks *locuspb.Keyspace) bool {
 		if budget.Full() {
 			list.ResumeAfter = list.Keyspaces[len(list.Keyspaces)-1].Id

@@ -23,7 +23,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/testutil/simnet"
-	"github.com/locuskv/locus/internal/testutil/testport"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
 	"github.com/locuskv/locus/server/rpc"
 	"github.com/locuskv/locus/udf"
@@ -99,7 +99,7 @@ func freeAddress(t testing.TB) string {
 	if network := simnet.Of(t); network != nil {
 		return network.FreeAddress()
 	}
-	return testport.Reserve(t)
+	return testflag.ReservePort(t)
 }
 
 // onHost returns a context that starts a node on the host of its directory, if the test runs in fake time.
@@ -121,7 +121,7 @@ func dialOptions(t testing.TB, creds credentials.TransportCredentials) []grpc.Di
 // listenAt makes a node listen at a reserved address. The kernel chooses its other ports, because the default ones, which
 // are derived from the address, may be in use.
 func listenAt(o *Options, address string) {
-	o.Listen, o.GossipListen, o.HTTPListen = address, testport.Any, testport.Any
+	o.Listen, o.GossipListen, o.HTTPListen = address, testflag.AnyPort, testflag.AnyPort
 }
 
 type testWriter struct{ t testing.TB }

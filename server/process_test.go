@@ -21,7 +21,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/protocol/version"
-	"github.com/locuskv/locus/internal/testutil/testport"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -137,7 +137,7 @@ type processNode struct {
 
 func (n *processNode) start(supports version.Number, killAt string) {
 	if n.p.Listen == anyPort {
-		n.p.Listen = testport.Reserve(n.t) // a port that the kernel chose could be taken while the node is down
+		n.p.Listen = testflag.ReservePort(n.t) // a port that the kernel chose could be taken while the node is down
 	}
 	n.t.Helper()
 	n.p.Supports, n.p.KillAt, n.p.Join = supports, killAt, nil

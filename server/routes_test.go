@@ -15,7 +15,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/protocol/page"
+	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/server/internal/member/recoverer"
 	"github.com/locuskv/locus/server/rpc"
 )
@@ -72,7 +72,7 @@ func testLargeMap(t *testing.T, keyspaces, bounds int) {
 		first, err := locuspb.NewLocusClient(conn).Routes(ctx, &locuspb.RoutesRequest{Span: &locuspb.Span{}, Paged: true})
 		require.NoError(t, err)
 		require.NotEmpty(t, first.Resume)
-		require.Less(t, len(first.Routes), page.Bytes/7000)
+		require.Less(t, len(first.Routes), message.PageBytes/7000)
 		all, err := locuspb.NewLocusClient(conn).Routes(ctx, &locuspb.RoutesRequest{Span: api.SpanToProto(keys.Span{})})
 		if want*8000 < api.MaxMessage {
 			require.NoError(t, err)

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/backup/s3/s3test"
-	"github.com/locuskv/locus/internal/testutil/testport"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // TestNames refuses wrong names and settings before anything is sent, and repeats no password.
@@ -46,7 +46,7 @@ func TestNames(t *testing.T) {
 // TestServerThatIsGone: the error names the server, and neither file nor key.
 func TestServerThatIsGone(t *testing.T) {
 	s3test.Isolate(t)
-	gone := testport.Reserve(t)
+	gone := testflag.ReservePort(t)
 	t.Setenv("AWS_ENDPOINT_URL_S3", "http://"+gone)
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "password")

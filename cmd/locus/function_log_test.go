@@ -10,13 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/cmd/locus/internal/commands/fncmd"
-	"github.com/locuskv/locus/internal/testutil/testport"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // TestFunctionLogs follows the log of a function while it is called, across a crash of the node, until Ctrl-C.
 func TestFunctionLogs(t *testing.T) {
 	t.Parallel()
-	args := []string{"--data", t.TempDir(), "--listen", testport.Reserve(t), "--gossip-listen", testport.Any, "--http-listen", testport.Any}
+	args := []string{"--data", t.TempDir(), "--listen", testflag.ReservePort(t), "--gossip-listen", testflag.AnyPort, "--http-listen", testflag.AnyPort}
 	node, b := spawnNode(t, args...)
 	env := map[string]string{"LOCUS_ADDR": b.Address}
 	require.Zero(t, locus(t, env, "fn", "register", "panic", "../../udf/wasm/testdata/everything.wasm").code)

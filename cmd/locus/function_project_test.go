@@ -19,7 +19,6 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/build/scaffold"
 	"github.com/locuskv/locus/internal/testutil/testflag"
-	"github.com/locuskv/locus/internal/testutil/testport"
 	"github.com/locuskv/locus/locustest"
 )
 
@@ -146,7 +145,7 @@ func spawnDev(t testing.TB, dir, address string) (dev *exec.Cmd, await func(text
 func TestFnDevSurvivesErrors(t *testing.T) {
 	t.Parallel()
 	const module = "../../udf/wasm/testdata/everything.wasm"
-	args := []string{"--data", t.TempDir(), "--listen", testport.Reserve(t), "--gossip-listen", testport.Any, "--http-listen", testport.Any}
+	args := []string{"--data", t.TempDir(), "--listen", testflag.ReservePort(t), "--gossip-listen", testflag.AnyPort, "--http-listen", testflag.AnyPort}
 	node, b := spawnNode(t, args...)
 	env, dir := map[string]string{"LOCUS_ADDR": b.Address}, t.TempDir()
 	save(t, dir, "build.sh", "exit 3")

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/testutil/testport"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // disaster is a cluster of processes, of which the commands know only the first.
@@ -32,7 +32,7 @@ func newDisaster(t *testing.T, nodes int) *disaster {
 
 func (d *disaster) grow(nodes int) {
 	for range nodes {
-		address := testport.Reserve(d.t)
+		address := testflag.ReservePort(d.t)
 		args := []string{"start", "--insecure", "--output", "json", "--listen", address, "--http-listen", "127.0.0.1:0",
 			"--gossip-listen", "127.0.0.1:0", "--data", d.t.TempDir()}
 		if d.env == nil {

@@ -20,7 +20,7 @@ import (
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/internal/testutil/simnet"
-	"github.com/locuskv/locus/internal/testutil/testport"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/server"
 )
 
@@ -276,13 +276,13 @@ func TestShellOutlivesItsNode(t *testing.T) {
 	t.Parallel()
 	start := func(o server.Options) *server.Node {
 		o.Insecure, o.Logger, o.Data = true, slog.New(slog.DiscardHandler), cmp.Or(o.Data, t.TempDir())
-		o.GossipListen, o.HTTPListen, o.MinFreeBytes = testport.Any, testport.Any, 1
+		o.GossipListen, o.HTTPListen, o.MinFreeBytes = testflag.AnyPort, testflag.AnyPort, 1
 		n, err := server.Start(t.Context(), o)
 		require.NoError(t, err)
 		return n
 	}
 	data := t.TempDir()
-	n := start(server.Options{Data: data, Listen: testport.Reserve(t)})
+	n := start(server.Options{Data: data, Listen: testflag.ReservePort(t)})
 	addr := n.Addr()
 	require.NoError(t, n.Stop(t.Context()))
 

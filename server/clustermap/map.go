@@ -18,7 +18,6 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
-	"github.com/locuskv/locus/internal/protocol/page"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -197,7 +196,7 @@ func (m *Map) Pieces(span keys.Span) iter.Seq[Piece] { return m.load().ranges.pi
 // the rest is nil if nothing remains.
 func (m *Map) Page(span keys.Span, limit int, bySize bool) (first, rest keys.Span) {
 	const routeSize, replicaSize = 96, 16 // without keys
-	budget, ranges := page.Budget{Unlimited: !bySize}, 0
+	budget, ranges := message.PageBudget{Unlimited: !bySize}, 0
 	for p := range m.Pieces(span) {
 		if p.Hole() {
 			continue

@@ -17,7 +17,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/testutil/testport"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/raftstore"
 )
 
@@ -175,7 +175,7 @@ func TestOrder(t *testing.T) {
 func TestReconnect(t *testing.T) {
 	store := &fakeStore{}
 	b := &book{}
-	n := serve(t, testport.Reserve(t), "c", 2, store)
+	n := serve(t, testflag.ReservePort(t), "c", 2, store)
 	b.set(t, 2, n.address)
 	tr := newTransport(t, Options{Dialer: b})
 	tr.Send(2, []*locuspb.RaftEnvelope{message(1, 8)})

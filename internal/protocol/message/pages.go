@@ -53,3 +53,19 @@ func AllKeyspaces(req *locuspb.ListKeyspacesRequest, ask func(*locuspb.ListKeysp
 		return m, nil
 	}
 }
+
+// PageBytes is the size at which a page of a long list ends. Its last item may exceed that, but a page stays far below
+// the largest message.
+const PageBytes = 1 << 20
+
+// PageBudget counts the bytes of one page. The zero value is an empty page.
+type PageBudget struct {
+	Unlimited bool // the page is never full, because the receiver can't ask for another
+	spent     int
+}
+
+// Spend adds the size of an item.
+func (b *PageBudget) Spend(bytes int) { b.spent += bytes }
+
+// Full reports whether the page should get no more items.
+func (b *PageBudget) Full() bool { return !b.Unlimited && b.spent >= PageBytes }

@@ -268,7 +268,7 @@ var components = []component{
 		because: "a backlog has the changes that a trigger's condition selects, so the restore evaluates that as a node would",
 	},
 	{
-		path: "backup/s3", knows: []string{"internal/base/parallel", "internal/base/retry"}, tests: []string{"internal/testutil/testport"},
+		path: "backup/s3", knows: []string{"internal/base/parallel", "internal/base/retry"}, tests: []string{"internal/testutil/testflag"},
 		because: "a bucket keeps files and does not know what is in them",
 	},
 	{
@@ -352,7 +352,7 @@ var components = []component{
 		because: "the demo uses a cluster as programs do",
 	},
 	{
-		path: "deploy", knows: nil, tests: []string{"bench/cluster", "client", "internal/testutil/testport", "locustest", "server", "udf", "internal/testutil/testflag"},
+		path: "deploy", knows: nil, tests: []string{"bench/cluster", "client", "internal/testutil/testflag", "locustest", "server", "udf", "internal/testutil/testflag"},
 		because: "deploy has files for other programs; its tests compare them with a node",
 	},
 	{

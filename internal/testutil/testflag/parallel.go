@@ -1,4 +1,5 @@
-// Package testflag configures test binaries: how many tests run in parallel, and whether the long tests run.
+// Package testflag configures test binaries: how many tests run in parallel, whether the long tests run, and which programs
+// and ports they use.
 package testflag
 
 import (

@@ -18,7 +18,6 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
-	"github.com/locuskv/locus/internal/protocol/page"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/raftstore"
@@ -215,7 +214,7 @@ func mapReachesARestartedNode(c *pagedCluster) (beats int) {
 			c.beat(c.nodes[1])
 		}
 	}
-	require.Less(c.t, c.largest, page.Bytes*5/4)
+	require.Less(c.t, c.largest, message.PageBytes*5/4)
 	return beats
 }
 
@@ -366,7 +365,7 @@ func TestALeaseThatReturnsReachesAllMaps(t *testing.T) {
 func TestL33KeyspacesTakeEffectTogether(t *testing.T) {
 	const spaces = 80
 	c := newPagedCluster(t, 3, 12)
-	c.addKeyspaces(spaces, page.Bytes/10)
+	c.addKeyspaces(spaces, message.PageBytes/10)
 	c.settle()
 	c.newDriver()
 	c.beat(c.nodes[0])

@@ -9,7 +9,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/protocol/page"
+	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/raftstore"
 )
 
@@ -81,7 +81,7 @@ type loadReport struct {
 // draft is a report that is being built.
 type draft struct {
 	*locuspb.HeartbeatRequest
-	budget    page.Budget
+	budget    message.PageBudget
 	revisited []ids.RangeID
 	led       []raftstore.RangeInfo // those of the compared replicas that are leaseholders
 }
@@ -105,7 +105,7 @@ func (b *reportBuilder) build(req *locuspb.HeartbeatRequest) *draft {
 			store: b.store, load: b.load, whole: b.whole, told: map[ids.RangeID]replicaReport{}, restless: map[ids.RangeID]bool{},
 		}
 	}
-	d := &draft{HeartbeatRequest: req, budget: page.Budget{Unlimited: b.whole && b.base == 0}}
+	d := &draft{HeartbeatRequest: req, budget: message.PageBudget{Unlimited: b.whole && b.base == 0}}
 	again := b.unconfirmed.list
 	b.unconfirmed = queue{}
 	for _, id := range again {

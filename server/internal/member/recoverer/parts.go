@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/protocol/page"
+	"github.com/locuskv/locus/internal/protocol/message"
 )
 
 // A survey describes a store at one moment, so it can't be asked for page by page. It travels as a stream of parts.
@@ -22,7 +22,7 @@ func SendSurvey(s *locuspb.SurveyStoreResponse, send func(*locuspb.SurveyPart) e
 	if err != nil {
 		return err
 	}
-	for part := range slices.Chunk(data, page.Bytes) {
+	for part := range slices.Chunk(data, message.PageBytes) {
 		if err := send(&locuspb.SurveyPart{Data: part}); err != nil {
 			return err
 		}
