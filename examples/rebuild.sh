@@ -98,14 +98,6 @@ have_clang() { command -v clang >/dev/null 2>&1 && command -v wasm-ld >/dev/null
 go_version=$(go env GOVERSION)
 if ! differing_version go "$go_version"; then
 	build_go ./examples/flights/guest examples/flights/flights.wasm
-	build_go ./examples/guests/go/square examples/guests/go/square.wasm
-	build_go ./examples/guests/go/counter examples/guests/go/counter.wasm
-	build_go ./examples/guests/go/find examples/guests/go/find.wasm
-	build_go ./examples/guests/go/transfer examples/guests/go/transfer.wasm
-	build_go ./examples/guests/go/order examples/guests/go/order.wasm
-	build_go ./examples/guests/go/checkout examples/guests/go/checkout.wasm
-	build_go ./examples/guests/go/fixedsum examples/guests/go/fixedsum.wasm
-	build_go ./bench/kill/testdata/chain bench/kill/testdata/chain.wasm
 	build_go ./bench/tpcc/guest bench/tpcc/locustpcc/tpcc.wasm
 fi
 

@@ -2,7 +2,6 @@ package locustest_test
 
 import (
 	"context"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testutil/goguest"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/udf/guestcache"
@@ -92,8 +92,7 @@ func TestOnlyAMajorityWrites(t *testing.T) {
 func TestCallsTakeEffectOnceUnderFaults(t *testing.T) {
 	t.Parallel()
 	guestcache.Share()
-	module, err := os.ReadFile("../examples/guests/go/counter.wasm")
-	require.NoError(t, err)
+	module := goguest.Module(t, "examples/guests/go/counter")
 	synctest.Test(t, func(t *testing.T) {
 		ctx, c := t.Context(), locustest.New(t, locustest.Nodes(3), locustest.Permissions())
 		ks := c.Keyspace(t)

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"hash/fnv"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -23,6 +22,7 @@ import (
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testutil/goguest"
 	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
@@ -85,11 +85,9 @@ func newStory(t *testing.T, c *cluster.Cluster) *story {
 func (s *story) play(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 25*time.Minute)
 	defer cancel()
-	module, err := os.ReadFile("testdata/chain.wasm")
+	module := goguest.Module(s.t, "bench/kill/testdata/chain")
+	err := s.cluster.Start(ctx, 3)
 	if err != nil {
-		return err
-	}
-	if err := s.cluster.Start(ctx, 3); err != nil {
 		return err
 	}
 	if s.db, err = client.Open(ctx, client.Options{Addrs: s.cluster.Addrs()}); err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/commands/fncmd"
+	"github.com/locuskv/locus/internal/testutil/goguest"
 )
 
 // TestFnTestExpiry: records of "locus scan -o json" live as long as they would in the cluster.
@@ -16,7 +17,7 @@ func TestFnTestExpiry(t *testing.T) {
 	t.Parallel()
 	test := func(expires string) answer {
 		data := dataFile(t, `{"key":"n","value":"1","timestamp":"1.1","expires":"`+expires+`"}`, `{"key":"o","value":"1","timestamp":"1.1"}`)
-		return locus(t, nil, "fn", "test", guestModules+"go/counter.wasm", "5", "--data", data, "--key", "n")
+		return locus(t, nil, "fn", "test", goguest.File(t, "examples/guests/go/counter"), "5", "--data", data, "--key", "n")
 	}
 	a := test("2100-01-01T00:00:00Z")
 	require.Contains(t, a.out, "result   6\n")

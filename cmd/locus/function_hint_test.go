@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/internal/testutil/goguest"
 )
 
 // TestRightCommandIsNamed: a function that is called as another kind, or in another codec, than it has, is refused with
@@ -14,8 +15,11 @@ import (
 func TestRightCommandIsNamed(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		env := node(t)
-		for name, module := range map[string]string{"agg": "c/fieldsum", "sum": "c/fixedsum", "pick": "go/find", "move": "c/transfer", "add": "go/counter"} {
-			require.Zero(t, locus(t, env, "fn", "register", name, guestModules+module+".wasm").code)
+		for name, module := range map[string]string{
+			"agg": guestModules + "c/fieldsum.wasm", "sum": guestModules + "c/fixedsum.wasm", "move": guestModules + "c/transfer.wasm",
+			"pick": goguest.File(t, "examples/guests/go/find"), "add": goguest.File(t, "examples/guests/go/counter"),
+		} {
+			require.Zero(t, locus(t, env, "fn", "register", name, module).code)
 		}
 		for line, want := range map[string]string{
 			`call agg`:                    `; use "locus fn run"`,

@@ -10,10 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/structures/queuefmt"
-
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/commands/fncmd"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
+	"github.com/locuskv/locus/internal/testutil/goguest"
 )
 
 const guestModules = "../../examples/guests/"
@@ -44,15 +44,15 @@ func TestFnTest(t *testing.T) {
 		args []string
 		want string
 	}{
-		{[]string{guestModules + "go/square.wasm", "5"}, "result   25\n"},
+		{[]string{goguest.File(t, "examples/guests/go/square"), "5"}, "result   25\n"},
 		{[]string{guestModules + "rust/square.wasm"}, "result   0\n"},
 		{[]string{transfer, "a b 30", "--group", "accounts/", "--data", accounts}, "result   70 35\nwrote    accounts/a = 70\nwrote    accounts/b = 35\n"},
-		{[]string{guestModules + "go/counter.wasm", "2", "--key", "n", "--data", dataFile(t, "key,value", "n,40")}, "result   42\nwrote    n = 42\n"},
-		{[]string{guestModules + "go/find.wasm", `"[1,2]"`, "--data", accounts}, "output   \"other\"\nrecords  3 (88 B)\n"},
+		{[]string{goguest.File(t, "examples/guests/go/counter"), "2", "--key", "n", "--data", dataFile(t, "key,value", "n,40")}, "result   42\nwrote    n = 42\n"},
+		{[]string{goguest.File(t, "examples/guests/go/find"), `"[1,2]"`, "--data", accounts}, "output   \"other\"\nrecords  3 (88 B)\n"},
 		{[]string{guestModules + "c/fieldsum.wasm", `"delay"`, "--data", csv, "--data-key", "city"}, "result   {\"count\":2,\"sum\":8}\nrecords  2 (86 B)\n"},
 		{[]string{guestModules + "c/fixedsum.wasm", "1", "--data", dataFile(t, `{"key":"a","value_hex":"ff0500000000000000"}`)}, "result   {\"count\":1,\"sum\":5}\nrecords  1 (26 B)\n"},
-		{[]string{guestModules + "go/counter.wasm", "2", "--key", "n", "--data", dataFile(t, "[", `{"key":"n","value":40}`, "]")}, "result   42\nwrote    n = 42\n"},
-		{[]string{guestModules + "go/find.wasm", `"Müller"`, "--encoding", "ansi", "--data", dataFile(t, "key,value", "n,M\xfcller")}, "output   \"n\"\nrecords  1 (24 B)\n"},
+		{[]string{goguest.File(t, "examples/guests/go/counter"), "2", "--key", "n", "--data", dataFile(t, "[", `{"key":"n","value":40}`, "]")}, "result   42\nwrote    n = 42\n"},
+		{[]string{goguest.File(t, "examples/guests/go/find"), `"Müller"`, "--encoding", "ansi", "--data", dataFile(t, "key,value", "n,M\xfcller")}, "output   \"n\"\nrecords  1 (24 B)\n"},
 	} {
 		a := locus(t, nil, append([]string{"fn", "test"}, c.args...)...)
 		require.Zero(t, a.code, "%v: %s", c.args, a.err)

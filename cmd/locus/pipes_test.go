@@ -14,6 +14,7 @@ import (
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/testutil/goguest"
 	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
@@ -203,7 +204,7 @@ func TestNumbersBelowZero(t *testing.T) {
 func TestFunctionsKeepTheTimeToLive(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		env := node(t)
-		require.Zero(t, locus(t, env, "fn", "register", "guest", "../../examples/guests/go/counter.wasm").code)
+		require.Zero(t, locus(t, env, "fn", "register", "guest", goguest.File(t, "examples/guests/go/counter")).code)
 		expires := func(key string) string {
 			var item struct{ Expires string }
 			require.NoError(t, json.Unmarshal([]byte(locus(t, env, "get", key, "-o", "json").out), &item))

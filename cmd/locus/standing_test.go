@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/cmd/locus/internal/commands/jobcmd"
+	"github.com/locuskv/locus/internal/testutil/goguest"
 )
 
 // awaitShown waits until a job fits, and returns it.
@@ -70,7 +71,7 @@ func TestTriggerCommand(t *testing.T) {
 func TestCommandsKnowOfStandingJobs(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		env := node(t)
-		require.Zero(t, locus(t, env, "fn", "register", "sum", "../../examples/guests/go/counter.wasm").code)
+		require.Zero(t, locus(t, env, "fn", "register", "sum", goguest.File(t, "examples/guests/go/counter")).code)
 		require.Zero(t, locus(t, env, "trigger", "create", "t", "sum", "--prefix", "eu/").code)
 		locus(t, env, "expire", "--ttl", "1h").fails(t, "would treat that as new data: t;")
 		locus(t, env, "expire", "--ttl", "1h", "--prefix", "eu/de/").fails(t, "new data")

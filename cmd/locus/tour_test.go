@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/internal/testutil/goguest"
 	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/server"
 )
@@ -190,8 +191,7 @@ func (r *tour) skipBuild(t *testing.T, project string) {
 	require.DirExists(t, folder)
 	for _, tool := range []string{"clang", "wasm-ld"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			module, err := os.ReadFile(guestModules + "go/counter.wasm")
-			require.NoError(t, err)
+			module := goguest.Module(t, "examples/guests/go/counter")
 			require.NoError(t, os.WriteFile(filepath.Join(folder, filepath.Base(folder)+".wasm"), module, 0o600))
 			testflag.Missing(t, tool)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/testutil/goguest"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/guestcache"
 	"github.com/locuskv/locus/udf/host"
@@ -22,6 +23,9 @@ var ctx = context.Background()
 
 func module(t *testing.T, path string) []byte {
 	t.Helper()
+	if strings.HasPrefix(path, "go/") {
+		return goguest.Module(t, "examples/guests/"+path)
+	}
 	b, err := os.ReadFile("../../examples/guests/" + path + ".wasm")
 	require.NoError(t, err)
 	return b

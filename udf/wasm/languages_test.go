@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -316,15 +315,14 @@ func TestRustSDK(t *testing.T) {
 	}
 }
 
-// TestEveryGuestIsBuilt: the modules that examples/rebuild.sh builds are committed, and the versions of the
+// TestEveryGuestIsBuilt: the examples in Go compile, those in C and Rust are committed, and the versions of the
 // toolchains are recorded.
 func TestEveryGuestIsBuilt(t *testing.T) {
 	versions := string(moduleFile(t, "../../examples/toolchain.txt"))
 	require.Regexp(t, regexp.MustCompile(`^go go\S+\nclang \S+\nrustc \S+\n$`), versions)
 	for _, language := range languages {
 		for _, name := range []string{"square", "transfer", "order", "fixedsum"} {
-			_, err := os.Stat(guests + language + "/" + name + ".wasm")
-			require.NoError(t, err)
+			require.NotEmpty(t, moduleFile(t, guests+language+"/"+name+".wasm"))
 		}
 	}
 }

@@ -5,14 +5,12 @@ package jsbuild
 import (
 	"bytes"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/internal/testutil/goguest"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/local"
 	"github.com/locuskv/locus/udf/wasm"
@@ -34,13 +32,7 @@ func (s *oneValue) Put(_, value []byte, _ time.Duration) error {
 // BenchmarkCallOnKey gets a record of 100 bytes, parses it, adds to a field and puts it, in the sandbox and without a store.
 // A guest in TypeScript and one in Go take turns of 100 calls.
 func BenchmarkCallOnKey(b *testing.B) {
-	file := filepath.Join(b.TempDir(), "bump.wasm")
-	build := exec.Command("go", "build", "-buildmode=c-shared", "-o", file, "./testdata/bump")
-	build.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
-	out, err := build.CombinedOutput()
-	require.NoError(b, err, "%s", out)
-	goModule, err := os.ReadFile(file)
-	require.NoError(b, err)
+	goModule := goguest.Module(b, "cmd/locus/internal/build/jsbuild/testdata/bump")
 	guests := map[string]*wasm.Function{"ts": compile(b, testModule(b), "bump"), "go": compile(b, goModule, "bump")}
 	store := &oneValue{value: []byte(`{"n":0,"date":"2001-01-14 21:55","origin":"SAN","destination":"SMF","delay":17,"distance":480}`)}
 	const turn = 100
