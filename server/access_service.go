@@ -24,11 +24,11 @@ const memoryPerTunnel = 2 << 20
 // accessService is the Access service of a member. Package founding has that of a node that waits for a cluster.
 type accessService struct {
 	accesspb.UnimplementedAccessServer
-	n     *Node
+	n     *node
 	relay *relay.Relay
 }
 
-func newAccessService(n *Node) *accessService {
+func newAccessService(n *node) *accessService {
 	s := &accessService{n: n}
 	s.relay = relay.New(s.dialMember, int(n.o.Memory/memoryPerTunnel))
 	n.alerts.Watch(s.relay.Usage)

@@ -54,7 +54,7 @@ func TestRememberedResults(t *testing.T) {
 		require.NoError(t, err)
 		o := testOptions(t, t.TempDir())
 		o.Functions = r
-		db := openClient(t, []*Node{startNode(t, o)})
+		db := openClient(t, []*node{startNode(t, o)})
 		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
 		const records = 5000 // about 5 cells
@@ -122,7 +122,7 @@ func TestPartsWithoutRememberedResults(t *testing.T) {
 		o := testOptions(t, t.TempDir())
 		o.Functions, o.ScanCacheBytes = r, -1
 		n := startNode(t, o)
-		loadRecords(t, openClient(t, []*Node{n}), client.KeyspaceOptions{}, 3000)
+		loadRecords(t, openClient(t, []*node{n}), client.KeyspaceOptions{}, 3000)
 		k, ok := n.cmap.Keyspace("s")
 		require.True(t, ok)
 		l, ok := n.cmap.Layout(ids.KeyspaceID(k.Id))
@@ -217,7 +217,7 @@ type sleeper struct {
 // sleepers is a node with such functions and some records of 1 KiB.
 type sleepers struct {
 	t    *testing.T
-	node *Node
+	node *node
 	ks   *client.Keyspace
 	read atomic.Int64
 }
@@ -247,7 +247,7 @@ func newSleepers(t *testing.T, records int, functions map[string]sleeper) *sleep
 	o := testOptions(t, t.TempDir())
 	o.Functions = r
 	z.node = startNode(t, o)
-	z.ks, _ = loadRecords(t, openClient(t, []*Node{z.node}), client.KeyspaceOptions{}, records)
+	z.ks, _ = loadRecords(t, openClient(t, []*node{z.node}), client.KeyspaceOptions{}, records)
 	return z
 }
 

@@ -78,7 +78,7 @@ func (s *locusService) EndActivity(ctx context.Context, req *locuspb.EndActivity
 }
 
 // askOthers asks all other nodes at once, and returns their answers and the stores of those that gave none.
-func askOthers[T any](ctx context.Context, n *Node, ask func(context.Context, locuspb.LocusClient) (*T, error)) (answers []*T, silent []uint64) {
+func askOthers[T any](ctx context.Context, n *node, ask func(context.Context, locuspb.LocusClient) (*T, error)) (answers []*T, silent []uint64) {
 	ctx, cancel := context.WithTimeout(ctx, activityWait)
 	defer cancel()
 	others := slices.DeleteFunc(n.cmap.Nodes(), func(i *locuspb.NodeInfo) bool { return ids.StoreID(i.StoreId) == n.ident.StoreID })

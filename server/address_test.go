@@ -20,7 +20,7 @@ func TestAddressOfAnotherCluster(t *testing.T) {
 		o := testOptions(t, filepath.Join(t.TempDir(), "first"))
 		reserveAddress(t, &o)
 		first := startNode(t, o)
-		db := openClient(t, []*Node{first})
+		db := openClient(t, []*node{first})
 		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
 		mine := db.Keyspace("default")
@@ -30,7 +30,7 @@ func TestAddressOfAnotherCluster(t *testing.T) {
 		stopNode(t, first)
 		o.Data = filepath.Join(t.TempDir(), "second")
 		second := startNode(t, o)
-		there := openClient(t, []*Node{second}).Keyspace("default")
+		there := openClient(t, []*node{second}).Keyspace("default")
 		_, err = there.Put(ctx, []byte("k"), []byte("of the second"))
 		require.NoError(t, err)
 

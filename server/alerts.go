@@ -13,7 +13,7 @@ import (
 // appear in `locus status` and in the metrics. Its row in docs/operations/limits.md has the same name.
 
 // reportOf describes a node for its heartbeat.
-func reportOf(n *Node) *locuspb.NodeInfo {
+func reportOf(n *node) *locuspb.NodeInfo {
 	info := n.self()
 	var unreachable []uint64
 	for _, other := range n.cmap.Nodes() {
@@ -33,7 +33,7 @@ var (
 	unanswered    = prometheus.NewDesc("locus_heartbeat_unanswered_seconds", "For how long the heartbeats of this node have got no answer.", nil, nil)
 )
 
-func collectAlerts(ch chan<- prometheus.Metric, n *Node) {
+func collectAlerts(ch chan<- prometheus.Metric, n *node) {
 	for _, u := range n.alerts.Limits() {
 		ch <- prometheus.MustNewConstMetric(limitUsed, gauge, float64(u.Used), u.Name, u.Object)
 		ch <- prometheus.MustNewConstMetric(limitFullness, gauge, u.Fullness(), u.Name, u.Object)

@@ -51,7 +51,7 @@ import (
 )
 
 // assemble creates the components that need the node's identity but not its store.
-func (n *Node) assemble(context.Context) error {
+func (n *node) assemble(context.Context) error {
 	n.clock = hlc.NewSteadyClock(n.o.machine.Now, n.o.machine.Monotonic, n.o.MaxClockOffset)
 	n.dial = append(n.o.dialOptions(n.creds), rpc.Identify(n.ident.ClusterID)...)
 	direct := machine.Dialer(n.o.machine, net.ParseIP(n.o.DialFrom))
@@ -123,7 +123,7 @@ type storeDisks struct {
 	*functions.Manager
 }
 
-func (n *Node) storeOptions() raftstore.Options {
+func (n *node) storeOptions() raftstore.Options {
 	n.executor = raftstore.NewPool(raftstore.PoolOptions{})
 	plan := n.o.memoryPlan()
 	n.diskAdmission = &datadir.Admission{Self: n.ident.StoreID, Disk: n.disk, Map: n.cmap}
@@ -148,7 +148,7 @@ func (n *Node) storeOptions() raftstore.Options {
 }
 
 // connectStore creates the components that use the store.
-func (n *Node) connectStore(s *raftstore.Store) {
+func (n *node) connectStore(s *raftstore.Store) {
 	n.receiver = &transport.Receiver{ClusterID: n.ident.ClusterID, Self: n.ident.StoreID, Clock: n.clock, Store: s, Logger: n.log}
 	n.finder = &heartbeat.Finder{
 		Self: n.ident.StoreID, Store: s, Map: n.cmap, Peers: n.peers, Pool: n.pool,
@@ -226,10 +226,10 @@ func (n *Node) connectStore(s *raftstore.Store) {
 }
 
 // refreshMap requests a heartbeat soon. It is the callback of components that are created before the reporter.
-func (n *Node) refreshMap() { n.reporter.Refresh() }
+func (n *node) refreshMap() { n.reporter.Refresh() }
 
 // loopback serves the requests that the node sends to itself, without a connection.
-type loopback struct{ n *Node }
+type loopback struct{ n *node }
 
 func (l loopback) Do(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
 	l.n.dispatcher.Do(ctx, req, dispatch.FromNode, done)
@@ -240,7 +240,7 @@ func (l loopback) RunRange(ctx context.Context, req *locuspb.RunRangeRequest) *l
 }
 
 // gatewayCluster is the gateway's access to the cluster.
-type gatewayCluster struct{ n *Node }
+type gatewayCluster struct{ n *node }
 
 func (c gatewayCluster) Tile(span keys.Span) []clustermap.Piece { return c.n.cmap.Tile(span) }
 func (c gatewayCluster) SizedRoutes(ctx context.Context, span keys.Span) []api.Route {
@@ -261,7 +261,7 @@ func (c gatewayCluster) RunRange(ctx context.Context, store ids.StoreID, req *lo
 }
 
 // self describes this node to the others.
-func (n *Node) self() *locuspb.NodeInfo {
+func (n *node) self() *locuspb.NodeInfo {
 	info := &locuspb.NodeInfo{
 		StoreId: uint64(n.ident.StoreID), NodeId: n.ident.NodeID, Address: n.address, HttpAddress: n.httpAddress,
 		Version: n.o.Version, Supports: uint32(n.o.supports), Ready: uint32(n.dir.Format()), Certificate: n.creds.own.Info(),
@@ -290,7 +290,7 @@ func (n *Node) self() *locuspb.NodeInfo {
 
 // keepPeers saves the addresses of the other nodes for the next start, and closes connections to addresses that no
 // node has any more.
-func (n *Node) keepPeers(nodes []*locuspb.NodeInfo) {
+func (n *node) keepPeers(nodes []*locuspb.NodeInfo) {
 	if err := n.dir.WritePeers(nodes, uint64(n.ident.StoreID)); err != nil {
 		n.log.Warn("saving the addresses of the other nodes failed", "error", err)
 	}
@@ -307,7 +307,7 @@ func (n *Node) keepPeers(nodes []*locuspb.NodeInfo) {
 }
 
 // startGossip starts gossip with the nodes that are known.
-func (n *Node) startGossip(context.Context) error {
+func (n *node) startGossip(context.Context) error {
 	key, err := n.o.gossipKey()
 	if err != nil {
 		return err
@@ -333,7 +333,7 @@ func (n *Node) startGossip(context.Context) error {
 
 // findPeers returns addresses to gossip with. It is called while this node gossips with no other: the others may have
 // moved while it was away, and the nodes that it was told to join may have started since.
-func (n *Node) findPeers() []string {
+func (n *node) findPeers() []string {
 	if err := n.confirmMembership(n.background); err != nil {
 		n.log.Warn("the nodes to join refuse this node", "error", err)
 	}
@@ -341,7 +341,7 @@ func (n *Node) findPeers() []string {
 }
 
 // gossipPeers lists the gossip addresses of the other nodes.
-func (n *Node) gossipPeers() []string {
+func (n *node) gossipPeers() []string {
 	var out []string
 	for _, m := range n.cmap.Nodes() {
 		if m.NodeId != n.ident.NodeID && m.GossipAddress != "" {
@@ -353,7 +353,7 @@ func (n *Node) gossipPeers() []string {
 
 // membersChanged takes over the addresses that gossip knows. What a living member says of its own address takes
 // precedence over the cluster map.
-func (n *Node) membersChanged(members []gossip.Member) {
+func (n *node) membersChanged(members []gossip.Member) {
 	addresses := make(map[ids.StoreID]string)
 	for _, m := range members {
 		if m.Alive && m.NodeID != n.ident.NodeID {
@@ -364,7 +364,7 @@ func (n *Node) membersChanged(members []gossip.Member) {
 	n.reporter.Refresh()
 }
 
-func (n *Node) gossipAddressOf(id ids.StoreID) (string, bool) {
+func (n *node) gossipAddressOf(id ids.StoreID) (string, bool) {
 	g := n.gossiped.Load()
 	if g == nil {
 		return "", false

@@ -23,7 +23,7 @@ import (
 // authService implements the RPCs about users. Package auth does the work.
 type authService struct {
 	authpb.UnimplementedAuthServer
-	n *Node
+	n *node
 }
 
 func (s *authService) Change(ctx context.Context, req *authpb.ChangeRequest) (*authpb.ChangeResponse, error) {
@@ -77,7 +77,7 @@ func (s *authService) WhoAmI(ctx context.Context, _ *authpb.WhoAmIRequest) (*aut
 }
 
 // openAuthority opens the audit log and the node's copy of the users.
-func (n *Node) openAuthority(context.Context) (err error) {
+func (n *node) openAuthority(context.Context) (err error) {
 	if n.o.AuditLog != "" {
 		if n.auditLog, err = audit.Open(n.o.AuditLog, n.log); err != nil {
 			return optionError("--audit-log", "%v", err)
@@ -94,10 +94,10 @@ func (n *Node) openAuthority(context.Context) (err error) {
 }
 
 // clusterTime is the time by which tokens expire.
-func (n *Node) clusterTime() time.Time { return n.clock.Wall().Time() }
+func (n *node) clusterTime() time.Time { return n.clock.Wall().Time() }
 
 // hearPolicy acts on the part of a heartbeat's response that is about users.
-func (n *Node) hearPolicy(resp *locuspb.HeartbeatResponse) {
+func (n *node) hearPolicy(resp *locuspb.HeartbeatResponse) {
 	if resp.AuthCompared {
 		defer n.authority.Confirm()
 	}
@@ -114,7 +114,7 @@ func (n *Node) hearPolicy(resp *locuspb.HeartbeatResponse) {
 }
 
 // admitJoin refuses a node that could not enforce the permissions (rule U6), and returns the policy that it must begin with.
-func (n *Node) admitJoin(ctx context.Context, d *placement.Driver, req *locuspb.JoinRequest) ([]byte, error) {
+func (n *node) admitJoin(ctx context.Context, d *placement.Driver, req *locuspb.JoinRequest) ([]byte, error) {
 	if req.ClusterId != "" { // a member has its own copy
 		return nil, nil
 	}
@@ -129,7 +129,7 @@ func (n *Node) admitJoin(ctx context.Context, d *placement.Driver, req *locuspb.
 }
 
 // serverTLS is the configuration of connections from clients and nodes. A client with a token needs no certificate.
-func (n *Node) serverTLS() *tls.Config {
+func (n *node) serverTLS() *tls.Config {
 	config := n.creds.own.ServerConfig()
 	if n.authority.AcceptsTokens() {
 		config.ClientAuth = tls.VerifyClientCertIfGiven

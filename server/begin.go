@@ -38,7 +38,7 @@ const bootstrapListenTime = 3 * time.Second
 // separate cluster.
 //
 // Tests: TestListenForOldCluster; in cmd/locus, TestLostDirectoryBeginsNoCluster.
-func (n *Node) listenForOldCluster(ctx context.Context) error {
+func (n *node) listenForOldCluster(ctx context.Context) error {
 	if !n.dir.Fresh || len(n.o.Join) > 0 || n.o.NewCluster {
 		return nil
 	}
@@ -86,7 +86,7 @@ func (n *Node) listenForOldCluster(ctx context.Context) error {
 }
 
 // awaitInit serves "locus init" until stop is called, and tells all other callers that the node waits for a cluster.
-func (n *Node) awaitInit() (service *founding.Service, stop func()) {
+func (n *node) awaitInit() (service *founding.Service, stop func()) {
 	listen := bootstrapListenTime
 	if onLoopback(n.address) {
 		listen = 0 // no cluster probes such an address

@@ -23,7 +23,7 @@ import (
 
 // bootstrappingNode is a node without data that listens as if it were outside loopback. beginning returns the result
 // of listenForOldCluster.
-func bootstrappingNode(t *testing.T, o Options) (n *Node, beginning <-chan error) {
+func bootstrappingNode(t *testing.T, o Options) (n *node, beginning <-chan error) {
 	t.Helper()
 	l, err := simnet.Machine(t).Listen("127.0.0.1:0")
 	require.NoError(t, err)
@@ -31,7 +31,7 @@ func bootstrappingNode(t *testing.T, o Options) (n *Node, beginning <-chan error
 	o.Listen = "10.0.0.1:7400"
 	creds, err := o.credentials()
 	require.NoError(t, err)
-	n = &Node{o: o, creds: creds, log: slog.New(slog.DiscardHandler), listener: l, address: l.Addr().String(), dir: &datadir.Dir{Fresh: true}}
+	n = &node{o: o, creds: creds, log: slog.New(slog.DiscardHandler), listener: l, Node: Node{address: l.Addr().String()}, dir: &datadir.Dir{Fresh: true}}
 	done := make(chan error, 1)
 	go func() { done <- n.listenForOldCluster(t.Context()) }()
 	return n, done

@@ -62,7 +62,7 @@ func TestExpiredCertificate(t *testing.T) {
 	dir := t.TempDir()
 	ca := newAuthority(t, dir, "ca")
 	files := ca.issue(t, dir, "node", expiring(time.Now().Add(-time.Minute)))
-	_, err := Start(t.Context(), secureOptions(t, filepath.Join(dir, "n"), files))
+	_, err := start(t.Context(), secureOptions(t, filepath.Join(dir, "n"), files))
 	require.ErrorContains(t, err, "node.pem expired at ")
 	require.NoDirExists(t, filepath.Join(dir, "n"))
 

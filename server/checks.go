@@ -42,7 +42,7 @@ const (
 type checks struct {
 	*checker.Checker
 	checker.Files
-	n     *Node
+	n     *node
 	store *raftstore.Store
 
 	// asking waits for the goroutines of Ask. None is started once mu.closed is set.
@@ -53,7 +53,7 @@ type checks struct {
 	}
 }
 
-func newChecks(n *Node, s *raftstore.Store) *checks {
+func newChecks(n *node, s *raftstore.Store) *checks {
 	c := &checks{n: n, store: s, Files: checker.Files{Dir: n.dir.File(datadir.DamageDir), UserKey: n.userKey}}
 	c.Checker = checker.New(checker.Options{Store: n.ident.StoreID, Host: c, Now: n.executor.Elapsed, Period: n.o.CheckPeriod, Logger: n.log})
 	return c
@@ -144,7 +144,7 @@ func (c *checks) digest(ctx context.Context, req *locuspb.DigestRangeRequest) (*
 }
 
 // userKey returns the keyspace and the user's key for a global key.
-func (n *Node) userKey(global []byte) (keyspace string, key []byte, ok bool) {
+func (n *node) userKey(global []byte) (keyspace string, key []byte, ok bool) {
 	id, ok := keys.KeyspaceOf(global)
 	if !ok {
 		return "", nil, false
@@ -191,7 +191,7 @@ func (s *locusService) CheckRange(ctx context.Context, req *locuspb.CheckRangeRe
 }
 
 // leaderOf returns the store that probably leads a range, or 0, and whether this node knows of the range.
-func (n *Node) leaderOf(id ids.RangeID) (ids.StoreID, bool) {
+func (n *node) leaderOf(id ids.RangeID) (ids.StoreID, bool) {
 	info, here := n.store.Range(id)
 	if here && info.Leader != 0 {
 		return info.Leader, true
@@ -201,7 +201,7 @@ func (n *Node) leaderOf(id ids.RangeID) (ids.StoreID, bool) {
 }
 
 // checkOnLeaseholder runs a check here, or passes the request on once.
-func (n *Node) checkOnLeaseholder(ctx context.Context, req *locuspb.CheckRangeRequest) (*locuspb.CheckRangeResponse, error) {
+func (n *node) checkOnLeaseholder(ctx context.Context, req *locuspb.CheckRangeRequest) (*locuspb.CheckRangeResponse, error) {
 	id := ids.RangeID(req.RangeId)
 	if info, ok := n.store.Range(id); ok && info.Leaseholder {
 		return placement.Await(ctx, func(done func(*locuspb.CheckRangeResponse, error)) {

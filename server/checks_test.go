@@ -118,9 +118,9 @@ func (c *checkedCluster) await(result client.CheckResult) (check client.RangeChe
 }
 
 // damage restarts the node of a store without the keys that contain a text.
-func (c *checkedCluster) damage(store client.StoreID, containing string) *Node {
+func (c *checkedCluster) damage(store client.StoreID, containing string) *node {
 	all := c.nodes()
-	n := all[slices.IndexFunc(all, func(n *Node) bool { return n.StoreID() == uint64(store) })]
+	n := all[slices.IndexFunc(all, func(n *node) bool { return n.StoreID() == uint64(store) })]
 	stopNode(c.t, n)
 	loseKeys(c.t, n.o.Data, containing)
 	o := testOptions(c.t, n.o.Data)
@@ -246,7 +246,7 @@ func TestO10ANodeIsDown(t *testing.T) {
 	})
 }
 
-func metricsOf(t *testing.T, n *Node) string {
+func metricsOf(t *testing.T, n *node) string {
 	resp, err := simnet.HTTPClient(t).Get("http://" + n.HTTPAddr() + "/metrics")
 	require.NoError(t, err)
 	defer resp.Body.Close()

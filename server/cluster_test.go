@@ -138,17 +138,17 @@ func (w testWriter) Write(p []byte) (int, error) {
 const testTimeout = 2 * time.Minute
 
 // startNode starts a node and stops it when the test ends.
-func startNode(t testing.TB, o Options) *Node {
+func startNode(t testing.TB, o Options) *node {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	n, err := Start(onHost(ctx, t, o), o)
+	n, err := start(onHost(ctx, t, o), o)
 	require.NoError(t, err)
 	t.Cleanup(func() { stopNode(t, n) })
 	return n
 }
 
-func stopNode(t testing.TB, n *Node) {
+func stopNode(t testing.TB, n *node) {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	require.NoError(t, n.Stop(ctx))
@@ -167,13 +167,13 @@ func eventually(t testing.TB, what string, f func() bool) {
 // testClient sends single requests to the leaseholders. It is a client's router in its smallest form.
 type testClient struct {
 	t     testing.TB
-	nodes func() []*Node
+	nodes func() []*node
 	mu    sync.Mutex
 	conns map[string]*grpc.ClientConn
 	sess  *kvclient.Session
 }
 
-func newTestClient(t testing.TB, nodes func() []*Node) *testClient {
+func newTestClient(t testing.TB, nodes func() []*node) *testClient {
 	c := &testClient{t: t, nodes: nodes, conns: map[string]*grpc.ClientConn{}, sess: kvclient.NewSession(nodes()[0].clock)}
 	t.Cleanup(func() {
 		for _, conn := range c.conns {
@@ -194,7 +194,7 @@ func (c *testClient) conn(address string) *grpc.ClientConn {
 	return c.conns[address]
 }
 
-func (c *testClient) locus(n *Node) locuspb.LocusClient {
+func (c *testClient) locus(n *node) locuspb.LocusClient {
 	return locuspb.NewLocusClient(c.conn(n.Addr()))
 }
 
@@ -220,7 +220,7 @@ func (c *testClient) do(key []byte, req *locuspb.Request) (*locuspb.Response, er
 	}
 }
 
-func (c *testClient) once(via *Node, key []byte, req *locuspb.Request) (*locuspb.Response, error) {
+func (c *testClient) once(via *node, key []byte, req *locuspb.Request) (*locuspb.Response, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 	defer cancel()
 	routes, err := c.locus(via).Routes(ctx, &locuspb.RoutesRequest{Span: api.SpanToProto(keys.KeySpan(key))})
@@ -275,7 +275,7 @@ func (c *testClient) delete(l keys.Layout, key string) error {
 }
 
 // split splits a range at a key.
-func (c *testClient) split(via *Node, l keys.Layout, key string) error {
+func (c *testClient) split(via *node, l keys.Layout, key string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	_, err := c.locus(via).SplitRange(ctx, &locuspb.SplitRangeRequest{Key: l.Encode([]byte(key))})
@@ -305,7 +305,7 @@ func (c *testClient) call(l keys.Layout, function, key string, arg any) (string,
 }
 
 // pure runs a function that touches no key, on one node.
-func (c *testClient) pure(n *Node, function string, version uint32, arg any) (string, error) {
+func (c *testClient) pure(n *node, function string, version uint32, arg any) (string, error) {
 	a, err := json.Marshal(arg)
 	require.NoError(c.t, err)
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
@@ -328,7 +328,7 @@ func (c *testClient) pure(n *Node, function string, version uint32, arg any) (st
 }
 
 // run executes a range function over a whole keyspace.
-func (c *testClient) run(n *Node, l keys.Layout, function string, arg any) (result string, last *locuspb.RunResponse, err error) {
+func (c *testClient) run(n *node, l keys.Layout, function string, arg any) (result string, last *locuspb.RunResponse, err error) {
 	a, err := json.Marshal(arg)
 	require.NoError(c.t, err)
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
@@ -353,7 +353,7 @@ func (c *testClient) run(n *Node, l keys.Layout, function string, arg any) (resu
 	}
 }
 
-func one(n *Node) func() []*Node { return func() []*Node { return []*Node{n} } }
+func one(n *node) func() []*node { return func() []*node { return []*node{n} } }
 
 func TestOneNode(t *testing.T) {
 	t.Parallel()

@@ -35,7 +35,7 @@ const (
 // to start.
 //
 // Tests: TestDriverBehindAStray, TestJoinNamesAStray.
-func (n *Node) confirmMembership(ctx context.Context) error {
+func (n *node) confirmMembership(ctx context.Context) error {
 	if len(n.o.Join) == 0 {
 		return nil
 	}
@@ -53,7 +53,7 @@ func (n *Node) confirmMembership(ctx context.Context) error {
 }
 
 // confirmMembershipAt asks nodes at some addresses, and reports whether one of this node's cluster answered.
-func (n *Node) confirmMembershipAt(ctx context.Context, addresses []string) (known bool, err error) {
+func (n *node) confirmMembershipAt(ctx context.Context, addresses []string) (known bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	resp, err := n.askToJoin(ctx, addresses, &locuspb.JoinRequest{ClusterId: n.ident.ClusterID, Node: n.joining(n.ident.NodeID)})
@@ -72,7 +72,7 @@ func (n *Node) confirmMembershipAt(ctx context.Context, addresses []string) (kno
 }
 
 // members returns the addresses of some nodes that are known from the last run.
-func (n *Node) members() []string {
+func (n *node) members() []string {
 	var out []string
 	for _, m := range n.cmap.Nodes() {
 		if m.Address != "" && m.NodeId != n.ident.NodeID && !slices.Contains(n.o.Join, m.Address) && len(out) < membersAsked {
@@ -84,7 +84,7 @@ func (n *Node) members() []string {
 
 // askToJoin asks the addresses in turn until a node answers for the cluster that the request names, or for any
 // cluster if it names none.
-func (n *Node) askToJoin(ctx context.Context, addresses []string, req *locuspb.JoinRequest) (*locuspb.JoinResponse, error) {
+func (n *node) askToJoin(ctx context.Context, addresses []string, req *locuspb.JoinRequest) (*locuspb.JoinResponse, error) {
 	pool := rpc.NewPool(n.o.dialOptions(n.creds)...)
 	defer pool.Close()
 	var failures []error
@@ -124,7 +124,7 @@ func (n *Node) askToJoin(ctx context.Context, addresses []string, req *locuspb.J
 // other has written.
 //
 // Tests: TestCopyOfALoneNode; in cmd/locus, TestCopiedDirectory.
-func (n *Node) refuseCopy(ctx context.Context, formerAddress string) error {
+func (n *node) refuseCopy(ctx context.Context, formerAddress string) error {
 	ctx, cancel := context.WithTimeout(ctx, copyCheckTimeout)
 	defer cancel()
 	pool := rpc.NewPool(append(n.o.dialOptions(n.creds), rpc.Identify(n.ident.ClusterID)...)...)
@@ -145,7 +145,7 @@ func (n *Node) refuseCopy(ctx context.Context, formerAddress string) error {
 
 // findOriginalVia asks one node for the address of this node's store, and probes that address. It returns an empty
 // string if the store is not served there.
-func (n *Node) findOriginalVia(ctx context.Context, pool *rpc.Pool, address string) string {
+func (n *node) findOriginalVia(ctx context.Context, pool *rpc.Pool, address string) string {
 	if address == n.address {
 		return ""
 	}
@@ -167,7 +167,7 @@ func (n *Node) findOriginalVia(ctx context.Context, pool *rpc.Pool, address stri
 
 // probeOriginal returns the address if this node's store is served there, else an empty string. It sends a frame
 // without messages to the store; a node with any other store refuses it.
-func (n *Node) probeOriginal(ctx context.Context, pool *rpc.Pool, address string) string {
+func (n *node) probeOriginal(ctx context.Context, pool *rpc.Pool, address string) string {
 	if address == "" || address == n.address {
 		return ""
 	}

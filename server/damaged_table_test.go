@@ -19,7 +19,7 @@ import (
 )
 
 // flipInTable flips a bit among the records of a checkedCluster in a node's only table, and returns the table's path.
-func flipInTable(t *testing.T, n *Node) string {
+func flipInTable(t *testing.T, n *node) string {
 	tables, err := filepath.Glob(filepath.Join(n.o.Data, datadir.EngineDir, "*.sst"))
 	require.NoError(t, err)
 	require.Len(t, tables, 1)
@@ -51,7 +51,7 @@ func TestADamagedTableStopsItsNode(t *testing.T) {
 				o := testOptions(t, n.o.Data, peer.Addr())
 				listenAt(&o, n.Addr())
 				c.change(&o)
-				n, err = Start(onHost(ctx, t, o), o)
+				n, err = start(onHost(ctx, t, o), o)
 				require.NoError(t, err)
 				defer func() { require.ErrorIs(t, n.Stop(ctx), engine.ErrCorrupt) }()
 				store := client.StoreID(n.StoreID())
@@ -82,7 +82,7 @@ func TestADamagedTableStopsItsNode(t *testing.T) {
 				scan()
 
 				require.ErrorIs(t, n.Stop(ctx), engine.ErrCorrupt)
-				_, err = Start(onHost(ctx, t, o), o)
+				_, err = start(onHost(ctx, t, o), o)
 				require.ErrorIs(t, err, engine.ErrCorrupt)
 				require.ErrorContains(t, err, table)
 				require.ErrorContains(t, err, "recorded in DAMAGED")
@@ -97,7 +97,7 @@ func TestADamagedTableStopsItsNode(t *testing.T) {
 }
 
 // zeroFilterSector zeroes a sector of the Bloom filter in a node's newest table, and returns the table's path.
-func zeroFilterSector(t *testing.T, n *Node) string {
+func zeroFilterSector(t *testing.T, n *node) string {
 	tables, err := filepath.Glob(filepath.Join(n.o.Data, datadir.EngineDir, "*.sst"))
 	require.NoError(t, err)
 	table := tables[len(tables)-1]
@@ -139,7 +139,7 @@ func TestAFunctionStoresNothingFromADamagedTable(t *testing.T) {
 			}
 			require.NoError(t, w.Close())
 			stopNode(t, n) // flushes the memtable
-			n, err = Start(onHost(ctx, t, o), o)
+			n, err = start(onHost(ctx, t, o), o)
 			require.NoError(t, err)
 		}
 		defer func() { require.ErrorIs(t, n.Stop(ctx), engine.ErrCorrupt) }()

@@ -14,7 +14,7 @@ import (
 )
 
 // serveDashboard adds the paths of the dashboard, each behind guard. The page reads records through the HTTP API.
-func serveDashboard(mux *http.ServeMux, n *Node, guard func(http.Handler) http.Handler) {
+func serveDashboard(mux *http.ServeMux, n *node, guard func(http.Handler) http.Handler) {
 	mux.Handle("GET /{$}", guard(n.page))
 	mux.Handle("GET /cluster.json", guard(n.page))
 	mux.Handle("GET /history.json", guard(web.History(newHistoryCollector(n).Collect)))
@@ -28,7 +28,7 @@ func serveDashboard(mux *http.ServeMux, n *Node, guard func(http.Handler) http.H
 	})))
 }
 
-func newHistoryCollector(n *Node) *history.Collector {
+func newHistoryCollector(n *node) *history.Collector {
 	return &history.Collector{
 		Stores: func() (stores []ids.StoreID) {
 			for _, node := range n.cmap.Nodes() {
@@ -55,7 +55,7 @@ func (s *nodeService) History(context.Context, *locuspb.HistoryRequest) (*locusp
 }
 
 // takeReading reads the counters for the history. Unlike takeSample, it visits no replica.
-func takeReading(n *Node) history.Reading {
+func takeReading(n *node) history.Reading {
 	r := history.Reading{
 		Requests: n.dispatcher.Received(), Stalled: make(map[string]time.Duration), DiskBytes: n.usedBytes(), MemoryBytes: history.MemoryBytes(),
 	}

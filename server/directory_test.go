@@ -20,7 +20,7 @@ func tryStart(t *testing.T, o Options) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	n, err := Start(onHost(ctx, t, o), o)
+	n, err := start(onHost(ctx, t, o), o)
 	if err == nil {
 		stopNode(t, n)
 	}
@@ -133,7 +133,7 @@ func TestJoinNeverBegins(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "data")
 		ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 		defer cancel()
-		_, err := Start(machine.With(ctx, simnet.Machine(t)), testOptions(t, dir, nobody))
+		_, err := start(machine.With(ctx, simnet.Machine(t)), testOptions(t, dir, nobody))
 		require.ErrorContains(t, err, nobody)
 		d, err := openDirectory(dir, version.Supported)
 		require.NoError(t, err)

@@ -33,7 +33,7 @@ func TestDiskFullCluster(t *testing.T) {
 		require.NoError(t, client.put(defaultLayout, "deleted", "1"))
 
 		// The store does not lead the range, so the leaseholder has to learn of the full disk.
-		var victim *Node
+		var victim *node
 		eventually(t, "a follower", func() bool {
 			for _, n := range c.nodes() {
 				if leader := c.leader(2); leader != nil && n != leader {

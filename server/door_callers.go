@@ -14,7 +14,7 @@ import (
 )
 
 // doorAuthority identifies the callers of the frontends as the gRPC server identifies its own.
-type doorAuthority struct{ n *Node }
+type doorAuthority struct{ n *node }
 
 func (a doorAuthority) AcceptsTokens() bool { return a.n.authority.AcceptsTokens() }
 
@@ -41,7 +41,7 @@ func (c doorCaller) Admit() error {
 }
 
 // clientOfCaller returns a client with the permissions of whoever has made a gRPC call.
-func (n *Node) clientOfCaller(ctx context.Context) (*client.DB, func(), error) {
+func (n *node) clientOfCaller(ctx context.Context) (*client.DB, func(), error) {
 	caller := authorize.CallerOf(ctx)
 	if caller == nil {
 		return nil, nil, errors.New("the caller is a node")
@@ -50,7 +50,7 @@ func (n *Node) clientOfCaller(ctx context.Context) (*client.DB, func(), error) {
 }
 
 // viewerOf returns who has requested the dashboard.
-func (n *Node) viewerOf(r *http.Request) web.Viewer {
+func (n *node) viewerOf(r *http.Request) web.Viewer {
 	revision, caller := n.authority.Policy(), httpdoor.CallerOf(r)
 	return web.Viewer{User: caller.Delegation(), Revision: revision, Open: func(ctx context.Context) (web.Cluster, error) {
 		db, release, err := n.doorClient.Acquire(ctx, caller)

@@ -32,7 +32,7 @@ import (
 
 // frontends is a node with TLS, whose HTTP and Redis ports ask for credentials.
 type frontends struct {
-	*Node
+	*node
 	ca     authority
 	root   TLSFiles
 	db     *client.DB        // of root
@@ -64,7 +64,7 @@ func TestFrontendPermissions(t *testing.T) {
 			}),
 			udf.Map("sizes", func(_ context.Context, _ any, b udf.Batch, emit func(int) error) error { return emit(b.Len()) }))
 		require.NoError(t, err)
-		f.Node = startNode(t, o)
+		f.node = startNode(t, o)
 		eventually(t, "it is ready", func() bool { return f.unready() == "" })
 		f.db, err = client.Open(simnet.Context(t), client.Options{Addrs: []string{f.Addr()}, TLSFiles: client.TLSFiles(f.root)})
 		require.NoError(t, err)

@@ -23,7 +23,7 @@ import (
 )
 
 // request sends a request to a node's HTTP port and returns the status and the body of the answer.
-func request(t testing.TB, n *Node, method, path, body string) (int, string) {
+func request(t testing.TB, n *node, method, path, body string) (int, string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.HTTPAddr()+path, strings.NewReader(body))
 	require.NoError(t, err)
@@ -112,7 +112,7 @@ func TestStopBreaksScans(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := startNode(t, testOptions(t, t.TempDir()))
-		ks := openClient(t, []*Node{n}).Keyspace("default")
+		ks := openClient(t, []*node{n}).Keyspace("default")
 		w := ks.BulkWriter(t.Context(), client.BulkOptions{})
 		for i := range 24 { // more than the buffers between the node and the reader hold
 			require.NoError(t, w.Put(fmt.Append(nil, i), make([]byte, 512<<10)))

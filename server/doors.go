@@ -15,7 +15,7 @@ import (
 //
 // The doors' clients are like any other: they reach this node by its address, and the others by what this one says. With
 // TLS they have the node's certificate, but each names the user for whom it acts, and has only that user's permissions.
-func (n *Node) openDoors(context.Context) error {
+func (n *node) openDoors(context.Context) error {
 	if n.redis == nil {
 		return nil
 	}
@@ -32,7 +32,7 @@ func (n *Node) openDoors(context.Context) error {
 
 // dialFromDoor opens a connection to a node for the doors' client. It does the TLS handshake itself, because a client takes
 // its certificate and authorities once, and those of a node change.
-func (n *Node) dialFromDoor(ctx context.Context, addr string) (net.Conn, error) {
+func (n *node) dialFromDoor(ctx context.Context, addr string) (net.Conn, error) {
 	at, dial := addr, n.pool.Dial
 	if addr == n.address { // what others call this node may not lead here from inside
 		at, dial = n.listener.Addr().String(), machine.Dialer(n.o.machine, nil)
@@ -53,7 +53,7 @@ func (n *Node) dialFromDoor(ctx context.Context, addr string) (net.Conn, error) 
 }
 
 // closeDoors refuses new requests at the doors, and gives those under way until the end of ctx.
-func (n *Node) closeDoors(ctx context.Context) {
+func (n *node) closeDoors(ctx context.Context) {
 	var closing sync.WaitGroup
 	if n.redisDoor != nil {
 		closing.Go(func() { n.redisDoor.Close(ctx) })

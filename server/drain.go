@@ -79,7 +79,7 @@ func (s *locusService) DrainNode(ctx context.Context, req *locuspb.DrainNodeRequ
 }
 
 // setDraining begins or ends a drain. If there is a driver, it usually knows that when setDraining returns.
-func (n *Node) setDraining(ctx context.Context, on bool) {
+func (n *node) setDraining(ctx context.Context, on bool) {
 	if n.drain.asked.Swap(on) != on {
 		n.log.Info("draining", "on", on)
 	}
@@ -91,7 +91,7 @@ func (n *Node) setDraining(ctx context.Context, on bool) {
 }
 
 // passDrainOn sends a request to the node that it is about.
-func (n *Node) passDrainOn(ctx context.Context, store ids.StoreID, req *locuspb.DrainNodeRequest) (*locuspb.DrainNodeResponse, error) {
+func (n *node) passDrainOn(ctx context.Context, store ids.StoreID, req *locuspb.DrainNodeRequest) (*locuspb.DrainNodeResponse, error) {
 	if _, known := n.cmap.Node(store); !known {
 		n.reporter.AwaitReport(ctx, announceWait) // it may have joined a moment ago
 	}
@@ -119,7 +119,7 @@ func (n *Node) passDrainOn(ctx context.Context, store ids.StoreID, req *locuspb.
 }
 
 // askStore calls the node of another store, which must answer the call itself.
-func askStore[T any](ctx context.Context, n *Node, store ids.StoreID, call func(context.Context, grpc.ClientConnInterface) (T, error)) (T, error) {
+func askStore[T any](ctx context.Context, n *node, store ids.StoreID, call func(context.Context, grpc.ClientConnInterface) (T, error)) (T, error) {
 	address, err := n.peers.Address(store)
 	if err != nil {
 		var zero T
@@ -129,7 +129,7 @@ func askStore[T any](ctx context.Context, n *Node, store ids.StoreID, call func(
 }
 
 // drainWhenAsked hands over leases whenever the node has been asked to drain, until ctx ends.
-func (n *Node) drainWhenAsked(ctx context.Context) {
+func (n *node) drainWhenAsked(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -150,7 +150,7 @@ func (n *Node) drainWhenAsked(ctx context.Context) {
 // handOverToStop transfers the leases of a node that stops, and waits until other nodes lead: if the node ended in the
 // middle of a transfer, the range would need an election. Each lease is offered to each store once, so that nodes which
 // stop together don't pass it around. It returns an error if it ran out of time.
-func (n *Node) handOverToStop(ctx context.Context, limit time.Duration) error {
+func (n *node) handOverToStop(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	n.drain.stopping.Store(true)
@@ -165,7 +165,7 @@ func (n *Node) handOverToStop(ctx context.Context, limit time.Duration) error {
 }
 
 // hasCompany reports whether the cluster has another node that is not known to be gone.
-func (n *Node) hasCompany() bool {
+func (n *node) hasCompany() bool {
 	gone := n.goneStores()
 	for _, info := range n.cmap.Nodes() {
 		if store := ids.StoreID(info.StoreId); store != n.ident.StoreID && !gone[store] {
@@ -177,7 +177,7 @@ func (n *Node) hasCompany() bool {
 
 // goneStores returns the stores whose nodes have left gossip or failed there. A node that gossip has never seen is not
 // among them.
-func (n *Node) goneStores() map[ids.StoreID]bool {
+func (n *node) goneStores() map[ids.StoreID]bool {
 	gone := make(map[ids.StoreID]bool)
 	for _, m := range n.gossip.Members() {
 		gone[m.Store] = !m.Alive
@@ -185,7 +185,7 @@ func (n *Node) goneStores() map[ids.StoreID]bool {
 	return gone
 }
 
-func (n *Node) newHandOver(reason string, retry time.Duration) *handOver {
+func (n *node) newHandOver(reason string, retry time.Duration) *handOver {
 	return &handOver{
 		self: n.ident.StoreID, reason: reason, retry: retry, patience: 2 * electionTicks * n.o.TickInterval,
 		run: n.store.RunOperator, node: n.cmap.Node, gone: n.goneStores,
@@ -202,12 +202,9 @@ func (n *Node) newHandOver(reason string, retry time.Duration) *handOver {
 	}
 }
 
-// Left reports whether the node has been decommissioned. It then stops by itself, and its directory can be deleted.
-func (n *Node) Left() bool { return n.reporter.HasLeft() }
-
 // stopWhenLeft stops the node once the driver says that it has left the cluster. It ends when the node stops for another
 // reason. Stop can't wait for this goroutine, which calls it.
-func (n *Node) stopWhenLeft() {
+func (n *node) stopWhenLeft() {
 	select {
 	case <-n.reporter.Left:
 		n.log.Info("the node has been decommissioned", "store", n.ident.StoreID)

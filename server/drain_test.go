@@ -19,12 +19,12 @@ import (
 	"github.com/locuskv/locus/raftstore"
 )
 
-func leasesOf(n *Node) int {
+func leasesOf(n *node) int {
 	return len(slices.DeleteFunc(n.store.Ranges(), func(i raftstore.RangeInfo) bool { return !i.Leaseholder }))
 }
 
 // forceLease makes a node the leaseholder of a range without the driver, as an election does.
-func forceLease(t *testing.T, c *testCluster, id ids.RangeID, to *Node) {
+func forceLease(t *testing.T, c *testCluster, id ids.RangeID, to *node) {
 	eventually(t, "the lease has moved", func() bool {
 		if now, _ := to.store.Range(id); now.Leaseholder {
 			return true
@@ -45,7 +45,7 @@ func TestDrain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := threeNodes(t)
 		drained := c.leader(ids.SystemRange)
-		other := slices.DeleteFunc(c.nodes(), func(n *Node) bool { return n == drained })[0]
+		other := slices.DeleteFunc(c.nodes(), func(n *node) bool { return n == drained })[0]
 		via := newTestClient(t, c.nodes).locus(other)
 
 		_, err := via.DrainNode(t.Context(), &locuspb.DrainNodeRequest{StoreId: drained.StoreID()})
@@ -56,7 +56,7 @@ func TestDrain(t *testing.T) {
 			info, _ := other.cmap.Node(drained.ident.StoreID)
 			return info.GetDraining()
 		})
-		for _, n := range []*Node{drained, other} {
+		for _, n := range []*node{drained, other} {
 			require.Empty(t, n.buildLocalView().status().ClockOff, "its clock is right")
 		}
 
@@ -90,7 +90,7 @@ func TestStoppingNodeSaysThatItDrains(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := threeNodes(t)
 		driver := c.leader(ids.SystemRange)
-		stopping := slices.DeleteFunc(c.nodes(), func(n *Node) bool { return n == driver })[0]
+		stopping := slices.DeleteFunc(c.nodes(), func(n *node) bool { return n == driver })[0]
 		via := newTestClient(t, c.nodes).locus(driver)
 		require.NoError(t, stopping.handOverToStop(t.Context(), testTimeout))
 		eventually(t, "the driver knows", func() bool {

@@ -13,7 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
-func openClient(t *testing.T, nodes []*Node) *client.DB {
+func openClient(t *testing.T, nodes []*node) *client.DB {
 	t.Helper()
 	o := client.Options{Timeout: testTimeout}
 	for _, n := range nodes {

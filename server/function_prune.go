@@ -67,7 +67,7 @@ func (s *nodeService) KeepVersion(ctx context.Context, req *locuspb.KeepVersionR
 }
 
 // catalogUsage returns the use of the limits on users and functions, on the node that runs the placement driver.
-func catalogUsage(n *Node) []share.Usage {
+func catalogUsage(n *node) []share.Usage {
 	if _, err := n.driverHost.Driver(); err != nil {
 		return nil
 	}

@@ -31,7 +31,7 @@ func TestU23PruningSparesWhatIsNeeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, o := t.Context(), testOptions(t, t.TempDir())
 		n := startNode(t, o)
-		db := openClient(t, []*Node{n})
+		db := openClient(t, []*node{n})
 		register := func(from, to byte) {
 			for v := from; v <= to; v++ {
 				_, err := db.RegisterFunction(ctx, "w", writingGuest(v))
@@ -59,7 +59,7 @@ func TestU23PruningSparesWhatIsNeeded(t *testing.T) {
 
 		stopNode(t, n) // so that the node forgets what has run
 		n = startNode(t, o)
-		db = openClient(t, []*Node{n})
+		db = openClient(t, []*node{n})
 		key = db.Keyspace("default").Key([]byte("k"))
 		_, err = at(3).Call(ctx, key, "")
 		require.NoError(t, err)
@@ -92,7 +92,7 @@ func TestSharedAccessNeedsItsVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, o := t.Context(), testOptions(t, t.TempDir())
 		o.supports = version.Sharing - 1
-		db := openClient(t, []*Node{startNode(t, o)})
+		db := openClient(t, []*node{startNode(t, o)})
 		_, err := db.Auth().CreateUser(ctx, "u", client.Grant{Permission: client.PermissionRead, Keyspace: "*"})
 		require.NoError(t, err)
 		_, err = db.Auth().CreateMonitorToken(ctx, "u", 0)

@@ -37,7 +37,7 @@ func TestRegisterModule(t *testing.T) {
 		c, db := threeNodes(t)
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
-		register := func(n *Node, v byte, active string, opts ...client.RegisterOption) {
+		register := func(n *node, v byte, active string, opts ...client.RegisterOption) {
 			t.Helper()
 			all, err := on(t, n).RegisterModule(ctx, versionGuest(v), opts...)
 			require.NoError(t, err)
@@ -91,9 +91,9 @@ func TestU25NoNodeMixesModules(t *testing.T) {
 		c, _ := threeNodes(t)
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
-		var driver *Node
+		var driver *node
 		eventually(t, "a driver", func() bool { driver = c.leader(ids.SystemRange); return driver != nil })
-		others := slices.DeleteFunc(c.nodes(), func(n *Node) bool { return n == driver })
+		others := slices.DeleteFunc(c.nodes(), func(n *node) bool { return n == driver })
 		var clients, watchers sync.WaitGroup
 		halfway := make(chan struct{}, len(others))
 		for i, n := range others {

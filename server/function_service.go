@@ -21,7 +21,7 @@ import (
 
 // onDriver runs an operation on the catalog, on the node that runs the driver. If the first answer is lost, a change
 // is made twice; the second time it changes nothing.
-func onDriver[T any](ctx context.Context, n *Node, local func(ctx context.Context, term *locuspb.Condition) (T, error), remote func(context.Context, locuspb.LocusClient) (T, error)) (T, error) {
+func onDriver[T any](ctx context.Context, n *node, local func(ctx context.Context, term *locuspb.Condition) (T, error), remote func(context.Context, locuspb.LocusClient) (T, error)) (T, error) {
 	return driverCall(ctx, n,
 		func(ctx context.Context, d *placement.Driver) (T, error) {
 			term, err := d.TermCondition()
@@ -38,7 +38,7 @@ func onDriver[T any](ctx context.Context, n *Node, local func(ctx context.Contex
 
 // awaitPropagation waits until every node knows the change that was just made. Only the node that the client asked
 // waits.
-func (n *Node) awaitPropagation(ctx context.Context) error {
+func (n *node) awaitPropagation(ctx context.Context) error {
 	if heartbeat.Forwarded(ctx) {
 		return nil
 	}
@@ -49,7 +49,7 @@ func (n *Node) awaitPropagation(ctx context.Context) error {
 	return nil
 }
 
-func (n *Node) awaitMap(ctx context.Context) (*locuspb.AwaitMapResponse, error) {
+func (n *node) awaitMap(ctx context.Context) (*locuspb.AwaitMapResponse, error) {
 	// The term is confirmed first: a driver that was replaced has an outdated map, and would not wait for the nodes that
 	// report to its successor.
 	return currentDriverCall(ctx, n,
@@ -176,13 +176,13 @@ func (s *locusService) FetchModule(ctx context.Context, req *locuspb.FetchModule
 }
 
 // versionsOf returns the registered versions of one function, from the driver's node.
-func (n *Node) versionsOf(ctx context.Context, name string) ([]*locuspb.FunctionInfo, error) {
+func (n *node) versionsOf(ctx context.Context, name string) ([]*locuspb.FunctionInfo, error) {
 	list, err := n.registered(ctx, name)
 	return functions.VersionsOf(list, name), err
 }
 
 // registered returns the registered functions, from the driver's node. Unless name is empty, others may be left out.
-func (n *Node) registered(ctx context.Context, name string) ([]*locuspb.FunctionInfo, error) {
+func (n *node) registered(ctx context.Context, name string) ([]*locuspb.FunctionInfo, error) {
 	return onDriver(ctx, n,
 		func(ctx context.Context, term *locuspb.Condition) ([]*locuspb.FunctionInfo, error) {
 			if err := n.driverHost.Confirm(ctx, term, n.catalog.Monotonic()); err != nil {

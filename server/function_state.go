@@ -27,7 +27,7 @@ type nodeState struct {
 }
 
 // functionStates asks all nodes, and returns their answers ordered by store.
-func (n *Node) functionStates(ctx context.Context, req *locuspb.FunctionStateRequest) []nodeState {
+func (n *node) functionStates(ctx context.Context, req *locuspb.FunctionStateRequest) []nodeState {
 	ctx, cancel := context.WithTimeout(ctx, functionStateTimeout)
 	defer cancel()
 	var out []nodeState

@@ -88,7 +88,7 @@ func TestHeldSnapshot(t *testing.T) {
 		require.Less(t, age, 60.0)
 
 		refused(free)
-		var home *Node
+		var home *node
 		eventually(t, "the driver has moved", func() bool {
 			now := c.leader(ids.SystemRange)
 			if home == nil {
@@ -186,7 +186,7 @@ func TestHoldsDoNotWaitForRegularHeartbeats(t *testing.T) {
 				require.NoError(t, err)
 				t.Cleanup(func() { require.NoError(t, s.Close()) })
 				holds++
-				return !slices.ContainsFunc(c.nodes(), func(n *Node) bool {
+				return !slices.ContainsFunc(c.nodes(), func(n *node) bool {
 					_, body := fetch(t, n, "/metrics")
 					return int(metricIn(t, body, "locus_holds")) != holds
 				})

@@ -35,7 +35,7 @@ var schedulerMetric = regexp.MustCompile(`^/sched/latencies:seconds$`)
 // On loopback, the port has no TLS, and health checks, metrics and profiles are for everybody on this machine. The data and
 // the dashboard are too if the node runs with --insecure, and otherwise need a token. Elsewhere the port asks for a
 // certificate or a token (https.go).
-func (n *Node) serveHTTP(context.Context) error {
+func (n *node) serveHTTP(context.Context) error {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(newCollector(n), n.functions.Collector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
@@ -83,7 +83,7 @@ func (n *Node) serveHTTP(context.Context) error {
 
 // answerWhileJoining answers HTTP requests until stop is called. A node may wait for its cluster for hours, and its port is bound
 // already, so health checks would hang.
-func (n *Node) answerWhileJoining() (stop func()) {
+func (n *node) answerWhileJoining() (stop func()) {
 	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		const reason = "the node is waiting to join its cluster; its log says why"
 		switch {
@@ -115,7 +115,7 @@ type lentListener struct{ machine.Listener }
 func (l lentListener) Close() error { return l.SetDeadline(time.Unix(1, 0)) }
 
 // healthz reports whether the node has failed. A restart cures what it reports.
-func (n *Node) healthz(w http.ResponseWriter, _ *http.Request) {
+func (n *node) healthz(w http.ResponseWriter, _ *http.Request) {
 	if err := n.failure(); err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
@@ -125,7 +125,7 @@ func (n *Node) healthz(w http.ResponseWriter, _ *http.Request) {
 
 // readyz reports whether the node takes part in its cluster. What it reports goes away by itself, or with the
 // problems of the cluster.
-func (n *Node) readyz(w http.ResponseWriter, _ *http.Request) {
+func (n *node) readyz(w http.ResponseWriter, _ *http.Request) {
 	if reason := n.unready(); reason != "" {
 		http.Error(w, reason, http.StatusServiceUnavailable)
 		return
@@ -134,7 +134,7 @@ func (n *Node) readyz(w http.ResponseWriter, _ *http.Request) {
 }
 
 // unready returns the reason why the node does not take part; empty if it does.
-func (n *Node) unready() string {
+func (n *node) unready() string {
 	if err := n.failure(); err != nil {
 		return err.Error()
 	}
@@ -165,7 +165,7 @@ func (n *Node) unready() string {
 }
 
 // awaitCatchUp sets caughtUp. A rolling restart that went on earlier would leave ranges without a current majority.
-func (n *Node) awaitCatchUp(ctx context.Context) {
+func (n *node) awaitCatchUp(ctx context.Context) {
 	t := catchup.Tracker{Self: n.ident.StoreID, Do: n.peers.Do}
 	for after, more := ids.RangeID(0), true; more; {
 		if page, next := replicas.Page(n.store, after); t.Behind(ctx, page) == 0 {
@@ -178,7 +178,7 @@ func (n *Node) awaitCatchUp(ctx context.Context) {
 }
 
 // leaders reports whether some range of this node has a known leader, and names one that has none.
-func (n *Node) leaders() (some bool, lost string) {
+func (n *node) leaders() (some bool, lost string) {
 	t := n.replicaCounter.Totals(n.store)
 	if t.Leaderless > 0 {
 		lost = fmt.Sprintf("range %s has no known leader", t.Unled)
@@ -187,7 +187,7 @@ func (n *Node) leaders() (some bool, lost string) {
 }
 
 // countReplicas counts a page of the store's replicas once a second, and at each call until all have had a leader.
-func (n *Node) countReplicas() {
+func (n *node) countReplicas() {
 	if n.led.Load() {
 		n.replicaCounter.Step(n.store, time.Second)
 		return

@@ -20,7 +20,7 @@ import (
 	"github.com/locuskv/locus/server/internal/member/catchup"
 )
 
-func fetch(t testing.TB, n *Node, path string) (int, string) {
+func fetch(t testing.TB, n *node, path string) (int, string) {
 	t.Helper()
 	resp, err := simnet.HTTPClient(t).Get("http://" + n.HTTPAddr() + path)
 	require.NoError(t, err)
@@ -159,7 +159,7 @@ func TestANodeAnswersWhileItWaitsToJoin(t *testing.T) {
 
 		ctx, cancel := context.WithCancel(t.Context())
 		failed := make(chan error, 1)
-		go func() { _, err := Start(onHost(ctx, t, o), o); failed <- err }()
+		go func() { _, err := start(onHost(ctx, t, o), o); failed <- err }()
 		eventually(t, "the node says that it waits", func() bool { return strings.HasPrefix(ask("/readyz"), "503 Service Unavailable the node is waiting") })
 		eventually(t, "it needs no restart", func() bool { return ask("/healthz") == "200 OK ok\n" })
 		require.Contains(t, ask("/v1/kv/default"), `503 Service Unavailable {"code":"unavailable"`, "an EventSource needs the API's own errors")

@@ -38,7 +38,7 @@ const (
 )
 
 // openDirectory locks the directory and opens the log and the engine.
-func (n *Node) openDirectory(context.Context) error {
+func (n *node) openDirectory(context.Context) error {
 	err := n.checkMemory()
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ func (n *Node) openDirectory(context.Context) error {
 
 // openError turns the format and lock errors of the log and the engine into the node's own types. Damage keeps its
 // type.
-func (n *Node) openError(err error) error {
+func (n *node) openError(err error) error {
 	var format *raftlog.FormatError
 	switch {
 	case errors.As(err, &format):
@@ -82,7 +82,7 @@ func (n *Node) openError(err error) error {
 // identify determines the node's identity: the one in its log; without one, a new one from the cluster to join;
 // without Join, that of the first node of a new cluster. An empty directory with Join begins a cluster only on
 // "locus init", however long no node answers.
-func (n *Node) identify(ctx context.Context) error {
+func (n *node) identify(ctx context.Context) error {
 	ident, known, err := raftstore.ReadIdent(n.raftLog)
 	switch {
 	case err != nil:
@@ -107,7 +107,7 @@ func (n *Node) identify(ctx context.Context) error {
 }
 
 // bootstrap begins a cluster.
-func (n *Node) bootstrap() error {
+func (n *node) bootstrap() error {
 	n.ident = raftstore.Ident{ClusterID: uuid.NewString(), NodeID: uuid.NewString(), StoreID: firstStore}
 	if err := n.beginAt(&locuspb.ClusterVersion{Number: uint32(n.o.supports)}); err != nil {
 		return err
@@ -119,7 +119,7 @@ func (n *Node) bootstrap() error {
 	return n.completed()
 }
 
-func (n *Node) completed() error {
+func (n *node) completed() error {
 	if err := n.dir.Complete(); err != nil {
 		return &DirectoryError{Path: n.dir.Path, Cause: err}
 	}
@@ -128,7 +128,7 @@ func (n *Node) completed() error {
 
 // join asks the given nodes for a store id until one answers, "locus init" makes this node create the cluster, or
 // ctx ends.
-func (n *Node) join(ctx context.Context) error {
+func (n *node) join(ctx context.Context) error {
 	nodeID := uuid.NewString()
 	mac, err := n.o.gossipMAC(nodeID)
 	if err != nil {
@@ -170,7 +170,7 @@ func (n *Node) join(ctx context.Context) error {
 }
 
 // joined makes the identity that the cluster assigned durable.
-func (n *Node) joined(nodeID string, resp *locuspb.JoinResponse) error {
+func (n *node) joined(nodeID string, resp *locuspb.JoinResponse) error {
 	n.ident = raftstore.Ident{ClusterID: resp.ClusterId, NodeID: nodeID, StoreID: ids.StoreID(resp.StoreId)}
 	n.cmap.AddNodes(resp.Nodes)
 	if err := n.dir.WritePeers(resp.Nodes, resp.StoreId); err != nil {
@@ -192,7 +192,7 @@ func (n *Node) joined(nodeID string, resp *locuspb.JoinResponse) error {
 	return n.completed()
 }
 
-func (n *Node) joining(nodeID string) *locuspb.NodeInfo {
+func (n *node) joining(nodeID string) *locuspb.NodeInfo {
 	return &locuspb.NodeInfo{
 		NodeId: nodeID, StoreId: uint64(n.ident.StoreID), Address: n.address, HttpAddress: n.httpAddress, Version: n.o.Version,
 		Supports: uint32(n.o.supports), Ready: uint32(n.dir.Format()),

@@ -76,7 +76,7 @@ func TestJ4IdleJobsWriteNothing(t *testing.T) {
 	})
 }
 
-func (e *eventsTest) record(n *Node, id string) *locuspb.Job {
+func (e *eventsTest) record(n *node, id string) *locuspb.Job {
 	e.Helper()
 	j, _, err := n.jobs.Records.Job(e.ctx, id)
 	require.NoError(e, err)
@@ -92,13 +92,13 @@ func TestJ4AnIdleJobWakes(t *testing.T) {
 		e.ctx = t.Context()
 		job := e.trigger("notes", client.Trigger{On: e.on.Prefix([]byte("m/k")), Run: "note"})
 		yearly := e.schedule("yearly", "@yearly")
-		holder := func() (ids.RangeID, *Node) {
+		holder := func() (ids.RangeID, *node) {
 			ranges, err := e.on.Ranges(e.ctx)
 			require.NoError(t, err)
 			id := ids.RangeID(ranges[len(ranges)-1].ID)
 			return id, e.cluster.leader(id)
 		}
-		var down *Node
+		var down *node
 		for i, event := range []func(){
 			func() {},
 			func() { e.split("m/") },

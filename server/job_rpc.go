@@ -84,7 +84,7 @@ func (s *locusService) queryRows(req *locuspb.QueryRowsRequest, stream grpc.Serv
 }
 
 // surveyWindows is called by the store, which exists before the job host.
-func (n *Node) surveyWindows(ctx context.Context, name string) (watermark hlc.Timestamp, ended bool) {
+func (n *node) surveyWindows(ctx context.Context, name string) (watermark hlc.Timestamp, ended bool) {
 	if !n.jobsReady.Load() { // the store is open, and the rest of the node is not
 		return 0, false
 	}

@@ -24,14 +24,14 @@ import (
 // jobCase is a node, or several, with a client and some counters.
 type jobTest struct {
 	*testClient
-	n *Node
+	n *node
 }
 
 func newJobTest(t *testing.T, counters int) *jobTest {
 	o := testOptions(t, t.TempDir())
 	o.supports = version.Records
 	n := startNode(t, o)
-	c := &jobTest{newTestClient(t, func() []*Node { return []*Node{n} }), n}
+	c := &jobTest{newTestClient(t, func() []*node { return []*node{n} }), n}
 	for i := range counters {
 		require.NoError(t, c.put(defaultLayout, counterKey(i), "0"))
 	}
@@ -219,7 +219,7 @@ func TestJobsNeedVersion2(t *testing.T) {
 		o := testOptions(t, t.TempDir())
 		o.supports = version.First
 		n := startNode(t, o)
-		c := newTestClient(t, func() []*Node { return []*Node{n} })
+		c := newTestClient(t, func() []*node { return []*node{n} })
 		_, err := c.locus(n).CreateJob(context.Background(), &locuspb.CreateJobRequest{Id: "add", Work: addWork("n/")})
 		require.ErrorAs(t, api.FromStatus(err), new(*api.InvalidArgumentError), "a client would repeat the request")
 		require.ErrorContains(t, err, "locus upgrade finish")
@@ -232,7 +232,7 @@ func TestJobsOfClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := testOptions(t, t.TempDir())
 		o.supports = version.Records
-		db := openClient(t, []*Node{startNode(t, o)})
+		db := openClient(t, []*node{startNode(t, o)})
 		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
 		add := client.NewFunc[int, int]("count")
@@ -336,7 +336,7 @@ func TestWaitingForAJobOutlastsTheTimeout(t *testing.T) {
 		n := startNode(t, testOptions(t, t.TempDir()))
 		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
-		db := openClient(t, []*Node{n})
+		db := openClient(t, []*node{n})
 		ks := db.Keyspace("default")
 		for i := range 40 {
 			_, err := ks.Put(ctx, []byte(counterKey(i)), []byte("0"))
@@ -365,7 +365,7 @@ func TestAJobDoesNotExceedItsRate(t *testing.T) {
 		require.NoError(t, err)
 		o := testOptions(t, t.TempDir())
 		o.supports, o.Functions = version.Records, functions
-		db, records := openClient(t, []*Node{startNode(t, o)}), make(map[string]string)
+		db, records := openClient(t, []*node{startNode(t, o)}), make(map[string]string)
 		for i := range 100 {
 			records[counterKey(i)] = "0"
 		}

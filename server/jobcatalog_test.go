@@ -25,7 +25,7 @@ import (
 // countedCatalog is a catalog of its own for a node's jobs, which counts the records that it reads.
 type countedCatalog struct {
 	*jobcatalog.Catalog
-	n        *Node
+	n        *node
 	records  atomic.Int64
 	released bool // changes are refused, as by a node of an earlier release
 }

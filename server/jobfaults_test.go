@@ -44,7 +44,7 @@ func TestJobsOnAFullDisk(t *testing.T) {
 		o.supports, o.MinFreeBytes = version.Records, 1000
 		o.fileSystem = func() (uint64, uint64, error) { return 10_000, free.Load(), nil }
 		n := startNode(t, o)
-		db, ctx := openClient(t, []*Node{n}), t.Context()
+		db, ctx := openClient(t, []*node{n}), t.Context()
 		kept := jobKeyspaceOf(t, db, "kept", client.KeyspaceOptions{}, zeroCounters(20))
 		deleted := jobKeyspaceOf(t, db, "deleted", client.KeyspaceOptions{}, zeroCounters(20))
 		free.Store(999)
@@ -80,7 +80,7 @@ func TestJobsOnAFullDisk(t *testing.T) {
 func TestTheKeyspaceOfAJobIsDropped(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db := openClient(t, []*Node{newJobTest(t, 0).n})
+		db := openClient(t, []*node{newJobTest(t, 0).n})
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
 		ks := jobKeyspaceOf(t, db, "gone", client.KeyspaceOptions{}, zeroCounters(200))
@@ -118,7 +118,7 @@ func TestTheKeyspaceOfAJobIsDropped(t *testing.T) {
 func TestJ3AJobThatIsCanceledAfterADrop(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, ctx := openClient(t, []*Node{newJobTest(t, 0).n}), t.Context()
+		db, ctx := openClient(t, []*node{newJobTest(t, 0).n}), t.Context()
 		ks := jobKeyspaceOf(t, db, "gone", client.KeyspaceOptions{}, map[string]string{"a": "0", "b": "broken"})
 		job, err := countFunc.Apply(ctx, ks.All(), 1)
 		require.NoError(t, err)
@@ -145,7 +145,7 @@ func TestNoJobBesideAnOldNode(t *testing.T) {
 		o.supports = version.First
 		o = testOptions(t, t.TempDir(), startNode(t, o).Addr())
 		o.supports = version.Records
-		db, ctx := openClient(t, []*Node{startNode(t, o)}), t.Context()
+		db, ctx := openClient(t, []*node{startNode(t, o)}), t.Context()
 		ks := db.Keyspace("default")
 		_, apply := countFunc.Apply(ctx, ks.All(), 1)
 		_, deleteSpan := db.DeleteSpan(ctx, ks.All(), client.Where("age > 1"))

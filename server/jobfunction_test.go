@@ -33,7 +33,7 @@ func registerOrder(t *testing.T, db *client.DB) {
 func TestAJobPausesWhenItsFunctionIsRemoved(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db := openClient(t, []*Node{newJobTest(t, 0).n})
+		db := openClient(t, []*node{newJobTest(t, 0).n})
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
 		records := make(map[string]string)
@@ -60,7 +60,7 @@ func TestAJobPausesWhenItsFunctionIsRemoved(t *testing.T) {
 func TestSendingToAnAbsentKeyspaceFailsForCertain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db := openClient(t, []*Node{newJobTest(t, 0).n})
+		db := openClient(t, []*node{newJobTest(t, 0).n})
 		registerOrder(t, db)
 		_, err := orderFunc.Call(t.Context(), db.Keyspace("default").Key([]byte("1")), "tea")
 		require.ErrorContains(t, err, `function "order"`)
@@ -100,7 +100,7 @@ func TestResumeWaitsForAPendingPause(t *testing.T) {
 		raw, err := jobs.Encode(pending)
 		require.NoError(t, err)
 		require.NoError(t, records.Replace(ctx, "j", nil, raw))
-		require.NoError(t, openClient(t, []*Node{c.n}).Job("j").Resume(ctx))
+		require.NoError(t, openClient(t, []*node{c.n}).Job("j").Resume(ctx))
 		after, _, err := records.Job(ctx, "j")
 		require.NoError(t, err)
 		require.NotEqual(t, paused, after.Wanted)
@@ -112,7 +112,7 @@ func TestResumeWaitsForAPendingPause(t *testing.T) {
 func TestTheStartOfAJobMayBeAmbiguous(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db := openClient(t, []*Node{newJobTest(t, 0).n})
+		db := openClient(t, []*node{newJobTest(t, 0).n})
 		ks := jobKeyspaceOf(t, db, "k", client.KeyspaceOptions{}, map[string]string{"a": "0"})
 		_, err := db.DeleteSpan(t.Context(), ks.All(), client.Where("true"), client.Where("false"))
 		require.ErrorContains(t, err, "one condition")

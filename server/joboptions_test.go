@@ -59,7 +59,7 @@ var countFunc = client.NewFunc[int, int]("count")
 func TestJobsWithACondition(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, ctx := openClient(t, []*Node{newJobTest(t, 0).n}), t.Context()
+		db, ctx := openClient(t, []*node{newJobTest(t, 0).n}), t.Context()
 		for name, o := range map[string]client.KeyspaceOptions{"ordered": {SplitAt: [][]byte{[]byte("f")}}, "hashed": {Partition: client.PartitionHash, SplitInto: 3}} {
 			spared := map[string]string{"eu/new": `{"status":"new"}`, "eu/number": `{"status":7}`, "eu/none": `{}`, "n/1": "1", "n/2": "2", "us/new": `{"status":"new"}`}
 			ks := jobKeyspaceOf(t, db, name, o, spared)
@@ -91,7 +91,7 @@ func TestJobsWithACondition(t *testing.T) {
 func TestAJobPausesAtARecordThatItCannotJudge(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, ctx := openClient(t, []*Node{newJobTest(t, 0).n}), t.Context()
+		db, ctx := openClient(t, []*node{newJobTest(t, 0).n}), t.Context()
 		ks := jobKeyspaceOf(t, db, "texts", client.KeyspaceOptions{}, map[string]string{"a": "a", "b": strings.Repeat("b", 400<<10), "c": "c"})
 		job, err := db.DeleteSpan(ctx, ks.All(), client.Where(`not (value matches '[a-z]{1,100}!')`))
 		require.NoError(t, err)
@@ -109,7 +109,7 @@ func TestAJobPausesAtARecordThatItCannotJudge(t *testing.T) {
 func TestAJobGoesByGroup(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, ctx := openClient(t, []*Node{newJobTest(t, 0).n}), t.Context()
+		db, ctx := openClient(t, []*node{newJobTest(t, 0).n}), t.Context()
 		rule := client.GroupRule{Delimiter: '/', Depth: 1}
 		for name, o := range map[string]client.KeyspaceOptions{"ordered": {Group: rule}, "hashed": {Group: rule, Partition: client.PartitionHash, SplitInto: 3}} {
 			ks := jobKeyspaceOf(t, db, name, o, map[string]string{"a/1": "0", "a/2": "0", "b/1": "0", "single": "0"})
@@ -128,7 +128,7 @@ func TestAJobGoesByGroup(t *testing.T) {
 func TestAJobSkipsErrors(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, ctx := openClient(t, []*Node{newJobTest(t, 0).n}), t.Context()
+		db, ctx := openClient(t, []*node{newJobTest(t, 0).n}), t.Context()
 		records, o := make(map[string]string), client.KeyspaceOptions{}
 		for i := range 240 {
 			records[counterKey(i)] = []string{"0", "broken"}[i%2]
@@ -167,7 +167,7 @@ func TestAJobSkipsErrors(t *testing.T) {
 func TestBadOptionsOfJobs(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, ctx := openClient(t, []*Node{newJobTest(t, 0).n}), t.Context()
+		db, ctx := openClient(t, []*node{newJobTest(t, 0).n}), t.Context()
 		ks := jobKeyspaceOf(t, db, "users", client.KeyspaceOptions{}, map[string]string{"a": "1"})
 		refused := func(want string) func(*client.Job, error) {
 			return func(_ *client.Job, err error) {
@@ -196,7 +196,7 @@ func TestBadOptionsOfJobs(t *testing.T) {
 func TestJobsThatWereNotSentHaveAKnownOutcome(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db := openClient(t, []*Node{newJobTest(t, 0).n})
+		db := openClient(t, []*node{newJobTest(t, 0).n})
 		ks := jobKeyspaceOf(t, db, "users", client.KeyspaceOptions{}, map[string]string{"a": "1"})
 		known := func(ctx context.Context, want error) {
 			_, err := db.DeleteSpan(ctx, ks.All())

@@ -11,7 +11,7 @@ var keyspaceBytes = prometheus.NewDesc("locus_keyspace_bytes",
 	[]string{"keyspace"}, nil)
 
 // collectKeyspaces exports the sizes of keyspaces, if this node runs a placement driver that knows them.
-func collectKeyspaces(ch chan<- prometheus.Metric, n *Node) {
+func collectKeyspaces(ch chan<- prometheus.Metric, n *node) {
 	if d, err := n.driverHost.Driver(); err == nil && d.CheckNodesReported() == nil {
 		for _, k := range d.LargestKeyspaces() {
 			ch <- prometheus.MustNewConstMetric(keyspaceBytes, gauge, float64(k.GetBytes()), k.Name)
@@ -20,7 +20,7 @@ func collectKeyspaces(ch chan<- prometheus.Metric, n *Node) {
 }
 
 // quotaUsage returns the keyspaces that are near their quota, if this node runs the placement driver.
-func quotaUsage(n *Node) []share.Usage {
+func quotaUsage(n *node) []share.Usage {
 	if d, err := n.driverHost.Driver(); err == nil {
 		return d.QuotaUsage()
 	}

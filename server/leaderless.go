@@ -22,7 +22,7 @@ const (
 )
 
 // knownRanges returns the descriptors of a span that this node has, from maps and from its own replicas.
-func (n *Node) knownRanges(span keys.Span) []*topology.Descriptor {
+func (n *node) knownRanges(span keys.Span) []*topology.Descriptor {
 	n.reporter.CheckChanges()
 	routes := n.cmap.Routes(span, 0)
 	out := make([]*topology.Descriptor, 0, len(routes))
@@ -33,7 +33,7 @@ func (n *Node) knownRanges(span keys.Span) []*topology.Descriptor {
 }
 
 // askForRanges adds the ranges in some spans that the other nodes know to this node's map.
-func (n *Node) askForRanges(ctx context.Context, spans []keys.Span) {
+func (n *node) askForRanges(ctx context.Context, spans []keys.Span) {
 	n.eachOtherNode(func(conn grpc.ClientConnInterface) {
 		for _, span := range spans {
 			m, err := message.AllRoutes(&locuspb.RoutesRequest{Span: api.SpanToProto(span)}, func(req *locuspb.RoutesRequest) (*locuspb.RoutesResponse, error) {

@@ -60,10 +60,10 @@ func threeNodes(t *testing.T, change ...func(*Options)) (*testCluster, *client.D
 }
 
 // on opens a client with the address of one node. It may learn the addresses of the others.
-func on(t *testing.T, n *Node) *client.DB { return openClient(t, []*Node{n}) }
+func on(t *testing.T, n *node) *client.DB { return openClient(t, []*node{n}) }
 
 // vcallAt runs vcall on one particular node.
-func vcallAt(ctx context.Context, t *testing.T, n *Node, version uint32) (string, uint32, error) {
+func vcallAt(ctx context.Context, t *testing.T, n *node, version uint32) (string, uint32, error) {
 	t.Helper()
 	stream, err := newTestClient(t, one(n)).locus(n).Batch(ctx)
 	require.NoError(t, err)
@@ -84,7 +84,7 @@ func TestLifeCycle(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
 		n := startNode(t, testOptions(t, filepath.Join(t.TempDir(), "n")))
-		db := openClient(t, []*Node{n})
+		db := openClient(t, []*node{n})
 		registerVersions(t, db, 3, "vcall")
 		shown := func() (out string) {
 			d, err := db.DescribeFunction(ctx, "vcall")
@@ -190,7 +190,7 @@ func TestLifeCycle(t *testing.T) {
 		// Versions and marks are durable.
 		stopNode(t, n)
 		n = startNode(t, testOptions(t, n.o.Data))
-		db = openClient(t, []*Node{n})
+		db = openClient(t, []*node{n})
 		require.Equal(t, "5*", shown())
 		runs("5", 5)
 	})
@@ -397,7 +397,7 @@ func TestActivationOutlivesTheDriver(t *testing.T) {
 		registerVersions(t, db, 3, "vcall")
 		_, err := db.ActivateFunction(ctx, "vcall", 1)
 		require.NoError(t, err)
-		var driver *Node
+		var driver *node
 		eventually(t, "a driver", func() bool {
 			for _, n := range c.nodes() {
 				if _, err := n.driverHost.Driver(); err == nil {
@@ -419,7 +419,7 @@ func TestActivationOutlivesTheDriver(t *testing.T) {
 		all("1")
 		// Until there is another driver, a rollback may end with an unknown outcome.
 		eventually(t, "another driver", func() bool {
-			return slices.ContainsFunc(c.nodes(), func(n *Node) bool { _, err := n.driverHost.Driver(); return err == nil })
+			return slices.ContainsFunc(c.nodes(), func(n *node) bool { _, err := n.driverHost.Driver(); return err == nil })
 		})
 		now, before, err := on(t, c.nodes()[0]).RollbackFunction(ctx, "vcall")
 		require.NoError(t, err)
@@ -470,7 +470,7 @@ func TestCompiledOnce(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
 		n := startNode(t, testOptions(t, filepath.Join(t.TempDir(), "n")))
-		registerVersions(t, openClient(t, []*Node{n}), 1, "vcall")
+		registerVersions(t, openClient(t, []*node{n}), 1, "vcall")
 		files := func() (out []string) {
 			_ = filepath.WalkDir(n.dir.File(datadir.CompiledDir), func(path string, d os.DirEntry, err error) error {
 				require.NoError(t, err)
@@ -487,7 +487,7 @@ func TestCompiledOnce(t *testing.T) {
 		o, counting := testOptions(t, n.o.Data), &countingCompiler{}
 		o.watchCompiler = func(c functions.Compiler) functions.Compiler { counting.Compiler = c; return counting }
 		n = startNode(t, o)
-		db := openClient(t, []*Node{n})
+		db := openClient(t, []*node{n})
 		var wg sync.WaitGroup
 		for range 32 {
 			wg.Go(func() {
@@ -521,7 +521,7 @@ func TestEvictedUnderCalls(t *testing.T) {
 		o := testOptions(t, filepath.Join(t.TempDir(), "n"))
 		o.maxCompiled = 1
 		n := startNode(t, o)
-		db := openClient(t, []*Node{n})
+		db := openClient(t, []*node{n})
 		registerVersions(t, db, 4, "vcall", "vread")
 		key := db.Keyspace("default").Key([]byte("k"))
 		var wg sync.WaitGroup

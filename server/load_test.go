@@ -20,7 +20,7 @@ import (
 func TestLoadOfRanges(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db := openClient(t, []*Node{startNode(t, testOptions(t, t.TempDir()))})
+		db := openClient(t, []*node{startNode(t, testOptions(t, t.TempDir()))})
 		ks := db.Keyspace("default")
 		eventually(t, "the range has a load", func() bool {
 			for range 500 {
@@ -45,7 +45,7 @@ func TestWorkOfFunctions(t *testing.T) {
 		}))
 		require.NoError(t, err)
 		n := startNode(t, o)
-		db, calls := openClient(t, []*Node{n}), newTestClient(t, func() []*Node { return []*Node{n} })
+		db, calls := openClient(t, []*node{n}), newTestClient(t, func() []*node { return []*node{n} })
 		eventually(t, "the group is hot", func() bool {
 			_, err := calls.call(defaultLayout, "slow", "a", 0)
 			require.NoError(t, err)

@@ -46,7 +46,7 @@ const costRecords = 256
 
 func measureCost(b *testing.B, value []byte, request func(key []byte) *locuspb.Request) {
 	n := startNode(b, testOptions(b, b.TempDir()))
-	c := newTestClient(b, func() []*Node { return []*Node{n} })
+	c := newTestClient(b, func() []*node { return []*node{n} })
 	for i := range costRecords {
 		require.NoError(b, c.put(defaultLayout, fmt.Sprint(i), string(value)))
 	}

@@ -29,7 +29,7 @@ import (
 const driverWait = 2 * time.Second
 
 // orLocalView asks the driver, and if none answers in time, returns what this node knows.
-func orLocalView[T any](ctx context.Context, n *Node, driver func(context.Context) (T, error), known func(*locuspb.LocalView) T) (T, error) {
+func orLocalView[T any](ctx context.Context, n *node, driver func(context.Context) (T, error), known func(*locuspb.LocalView) T) (T, error) {
 	if heartbeat.Forwarded(ctx) {
 		return driver(ctx)
 	}
@@ -47,7 +47,7 @@ func orLocalView[T any](ctx context.Context, n *Node, driver func(context.Contex
 }
 
 // localViewInfo says which node answers instead of the driver, and how old its information is.
-func (n *Node) localViewInfo() *locuspb.LocalView {
+func (n *node) localViewInfo() *locuspb.LocalView {
 	h := &locuspb.LocalView{StoreId: uint64(n.ident.StoreID)}
 	if since, ever := n.reporter.SinceAnswer(); ever {
 		h.AgeMs = max(1, since.Milliseconds())
@@ -72,7 +72,7 @@ type localView struct {
 
 // buildLocalView puts the view together. A node that is not alive according to gossip, or that accepts no connection,
 // is at least suspect.
-func (n *Node) buildLocalView() localView {
+func (n *node) buildLocalView() localView {
 	v := localView{nodes: n.knownNodes()}
 	by := make(map[ids.StoreID]*locuspb.NodeInfo)
 	for _, info := range v.nodes {
@@ -108,7 +108,7 @@ func (v localView) up(r topology.Replica) bool {
 }
 
 // knownNodes returns the nodes of the map that have not left, and this one, ordered by store id.
-func (n *Node) knownNodes() []*locuspb.NodeInfo {
+func (n *node) knownNodes() []*locuspb.NodeInfo {
 	self := n.self()
 	self.State, self.ClockOff = stateUp, n.store.ClockState().Wrong
 	out := []*locuspb.NodeInfo{self}
@@ -175,7 +175,7 @@ func (v localView) status() *locuspb.StatusResponse {
 }
 
 // knownKeyspaces returns the keyspaces of the map that were not dropped.
-func (n *Node) knownKeyspaces() (out []*locuspb.Keyspace) {
+func (n *node) knownKeyspaces() (out []*locuspb.Keyspace) {
 	for _, k := range n.cmap.Keyspaces() {
 		if !k.Dropped {
 			out = append(out, k)
@@ -189,7 +189,7 @@ const wantedReplicas = 3
 
 // assumeKeyspaces gives a node that starts without a quorum the keyspaces that it finds on its disk, so that its replicas
 // can be read with eventual consistency. The first map of a driver replaces them.
-func (n *Node) assumeKeyspaces(ctx context.Context) {
+func (n *node) assumeKeyspaces(ctx context.Context) {
 	for retry.Sleep(ctx, driverWait) == nil && len(n.cmap.Keyspaces()) == 0 {
 		v := n.buildLocalView()
 		if system, known := n.cmap.Range(ids.SystemRange); known && system.Descriptor.Quorum(v.up) {
@@ -203,7 +203,7 @@ func (n *Node) assumeKeyspaces(ctx context.Context) {
 }
 
 // warnOfQuorum logs that a stop takes the majority from ranges which other running nodes share.
-func (n *Node) warnOfQuorum() {
+func (n *node) warnOfQuorum() {
 	v, needed := localView{nodes: n.knownNodes()}, 0
 	others := func(r topology.Replica) bool { return r.Store != n.ident.StoreID && v.up(r) }
 	for _, r := range n.store.Ranges() {

@@ -35,7 +35,7 @@ func TestAnswersWithoutADriver(t *testing.T) {
 
 		require.NoError(t, c.nodes()[0].jobs.EnsureJobKeyspace(ctx)) // a keyspace that users don't see
 
-		var last *Node
+		var last *node
 		var dir string
 		driver := c.leader(ids.SystemRange)
 		for d, n := range c.by {
@@ -69,7 +69,7 @@ func TestAnswersWithoutADriver(t *testing.T) {
 }
 
 // viewOf checks the answers of a node without a driver, in a cluster of three of which live are alive.
-func (c *testClient) viewOf(n *Node, live int) *locuspb.StatusResponse {
+func (c *testClient) viewOf(n *node, live int) *locuspb.StatusResponse {
 	t, store := c.t, uint64(n.ident.StoreID)
 	var status *locuspb.StatusResponse
 	ask := func(f func(context.Context) error) {

@@ -34,7 +34,7 @@ const (
 
 // findOldTransactions keeps n.oldTransactions up to date, until ctx ends. Heartbeats only read the result, so they never wait for
 // the engine.
-func (n *Node) findOldTransactions(ctx context.Context) {
+func (n *node) findOldTransactions(ctx context.Context) {
 	for range retry.Ticks(ctx, oldTransactionsPeriod) {
 		found, _ := placement.Await(ctx, func(done func([]raftstore.OldTransaction, error)) { // fails only when ctx has ended
 			n.store.OldTransactions(oldTransactionAge, maxOldTransactions+1, func(found []raftstore.OldTransaction) { done(found, nil) })
@@ -65,7 +65,7 @@ func summarizeOld(found []raftstore.OldTransaction) *locuspb.OldTransactions {
 
 // locksOf asks the replicas of a range for its locks, and prefers the leaseholder's answer. Others may lag, but they also answer if
 // the range has lost its majority. It returns nil if none has answered in time.
-func (n *Node) locksOf(ctx context.Context, route *locuspb.Route, nodes []*locuspb.NodeInfo) (best *locuspb.RangeLocksResponse) {
+func (n *node) locksOf(ctx context.Context, route *locuspb.Route, nodes []*locuspb.NodeInfo) (best *locuspb.RangeLocksResponse) {
 	ctx, cancel := context.WithTimeout(ctx, rangeLocksWait)
 	defer cancel()
 	req := &locuspb.RangeLocksRequest{RangeId: route.GetDescriptor_().GetRangeId()}
@@ -98,7 +98,7 @@ func (s *nodeService) RangeLocks(ctx context.Context, req *locuspb.RangeLocksReq
 }
 
 // rangeLocks lists the locks of this node's replica of a range.
-func (n *Node) rangeLocks(ctx context.Context, req *locuspb.RangeLocksRequest) (*locuspb.RangeLocksResponse, error) {
+func (n *node) rangeLocks(ctx context.Context, req *locuspb.RangeLocksRequest) (*locuspb.RangeLocksResponse, error) {
 	l, err := placement.Await(ctx, func(done func(raftstore.RangeLocks, error)) {
 		n.store.RangeLocks(ids.RangeID(req.RangeId), explainedLocks, done)
 	})
@@ -118,7 +118,7 @@ func (n *Node) rangeLocks(ctx context.Context, req *locuspb.RangeLocksRequest) (
 }
 
 // logLostWrites logs the keys that a lock with a lost anchor has held for writing.
-func (n *Node) logLostWrites(lock []byte) {
+func (n *node) logLostWrites(lock []byte) {
 	for _, p := range n.store.LocksWithID(lock) {
 		var names []string
 		for _, key := range p.Writes[:min(len(p.Writes), explainedKeys)] {
@@ -132,13 +132,13 @@ func (n *Node) logLostWrites(lock []byte) {
 }
 
 // nameKey returns a global key as users know it, for a message.
-func (n *Node) nameKey(key []byte) string {
+func (n *node) nameKey(key []byte) string {
 	k := n.describeKey(key)
 	return api.Quote(k.Key) + " of " + k.Keyspace
 }
 
 // describePart names a part's ranges and its first keys as users know them.
-func (n *Node) describePart(p raftstore.TransactionPart) *locuspb.TransactionPart {
+func (n *node) describePart(p raftstore.TransactionPart) *locuspb.TransactionPart {
 	rangeOf := func(key []byte) uint64 {
 		if piece, ok := n.cmap.Locate(key); ok && !piece.Hole() {
 			return uint64(piece.Route.Descriptor.ID)
@@ -164,7 +164,7 @@ func (n *Node) describePart(p raftstore.TransactionPart) *locuspb.TransactionPar
 	return out
 }
 
-func (n *Node) describeKey(global []byte) *locuspb.TransactionKey {
+func (n *node) describeKey(global []byte) *locuspb.TransactionKey {
 	keyspace, key, _ := n.userKey(global) // the bound of a span may have no user's key
 	if keyspace == "" {
 		key = global

@@ -21,7 +21,7 @@ import (
 func TestStuckTransactionIsShown(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var victim atomic.Pointer[Node]
+		var victim atomic.Pointer[node]
 		cut := make(chan struct{})
 		functions, err := udf.NewRegistry(udf.ReadWrite("cut", func(_ context.Context, tx udf.Tx, _ any) (any, error) {
 			if n := victim.Swap(nil); n != nil { // the function runs when the lock is granted
@@ -63,7 +63,7 @@ func TestStuckTransactionIsShown(t *testing.T) {
 		})
 		anchor, participant := c.leader(ids.RangeID(from.ID)), c.leader(ids.RangeID(to.ID))
 		first, second := append(slices.Clone(from.Start), 'a'), append(slices.Clone(to.Start), 'a')
-		restart := func(n *Node) *Node {
+		restart := func(n *node) *node {
 			o := testOptions(t, n.o.Data, n.o.Join...)
 			o.Functions = functions
 			listenAt(&o, n.Addr())

@@ -36,7 +36,7 @@ import (
 // locusService implements the RPCs for clients.
 type locusService struct {
 	locuspb.UnimplementedLocusServer
-	n *Node
+	n *node
 }
 
 var _ locuspb.LocusServer = (*locusService)(nil)
@@ -163,7 +163,7 @@ func (s *locusService) CreateKeyspace(ctx context.Context, req *locuspb.CreateKe
 }
 
 // createKeyspace creates a keyspace of a user or of the cluster itself.
-func (n *Node) createKeyspace(ctx context.Context, req *locuspb.CreateKeyspaceRequest) (*locuspb.CreateKeyspaceResponse, error) {
+func (n *node) createKeyspace(ctx context.Context, req *locuspb.CreateKeyspaceRequest) (*locuspb.CreateKeyspaceResponse, error) {
 	if req.RequestId == 0 && !heartbeat.Forwarded(ctx) { // an older node's retries would each get another id
 		req.RequestId = rand.Uint64()
 	}
@@ -447,7 +447,7 @@ func (s *locusService) status(ctx context.Context, req *locuspb.StatusRequest) (
 }
 
 // refetchKeyspaces fetches keyspaces that this node does not know yet from the driver's node.
-func (n *Node) refetchKeyspaces(ctx context.Context) error {
+func (n *node) refetchKeyspaces(ctx context.Context) error {
 	newer := &locuspb.ListKeyspacesRequest{AfterId: uint32(n.cmap.LastKeyspaceID())}
 	list, err := message.AllKeyspaces(newer, func(req *locuspb.ListKeyspacesRequest) (*locuspb.ListKeyspacesResponse, error) {
 		return (&locusService{n: n}).keyspaces(ctx, req)

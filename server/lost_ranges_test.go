@@ -46,7 +46,7 @@ func TestLostRangesAreCounted(t *testing.T) {
 		eventually(t, "three replicas of the new ranges", healthy)
 
 		driver := c.leader(ids.SystemRange)
-		shared := func(n *Node) (count int) {
+		shared := func(n *node) (count int) {
 			for _, r := range n.store.Ranges() {
 				if _, has := r.Descriptor.On(driver.ident.StoreID); has {
 					count++
@@ -54,7 +54,7 @@ func TestLostRangesAreCounted(t *testing.T) {
 			}
 			return count
 		}
-		var other *Node
+		var other *node
 		for _, n := range c.nodes() {
 			if n != driver && (other == nil || shared(n) > shared(other)) {
 				other = n

@@ -103,7 +103,7 @@ func backupAge(s *sample) float64 {
 	return 0
 }
 
-func takeSample(n *Node) *sample {
+func takeSample(n *node) *sample {
 	s := &sample{
 		store: n.store.Collect(), transport: n.raft.Stats(), clockRefusals: n.receiver.ClockRefusals(), clock: n.store.ClockState(), ahead: n.clock.Ahead(),
 		splitter: n.splitter.Stats(), disk: *n.disk.State(), diskRefusals: n.diskAdmission.Refused.Load(), requests: n.loads.Requests(),

@@ -12,7 +12,7 @@ import (
 // collector exports the counters of the store and the transport to Prometheus when they are scraped. The metrics are
 // named after the steps of the write path.
 type collector struct {
-	node       *Node
+	node       *node
 	metrics    []metric
 	histograms []*prometheus.Desc // of histogramTable
 	queues     *queuemetrics.Collector
@@ -27,7 +27,7 @@ type metric struct {
 	value func(s *sample) float64
 }
 
-func newCollector(n *Node) *collector {
+func newCollector(n *node) *collector {
 	c := &collector{node: n, queues: queuemetrics.New(n.store, n.cmap, n.clock)}
 	for _, m := range metricTable {
 		c.metrics = append(c.metrics, metric{

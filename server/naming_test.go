@@ -52,7 +52,7 @@ func scannedValues(ctx context.Context, ks *client.Keyspace, opts ...client.Read
 func TestTimestampsOfAReplacedKeyspace(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, ctx := openClient(t, []*Node{startNode(t, testOptions(t, t.TempDir()))}), t.Context()
+		db, ctx := openClient(t, []*node{startNode(t, testOptions(t, t.TempDir()))}), t.Context()
 		filledKeyspace(t, db, "restored-renamed", "9")
 		for name, replace := range map[string]func(){
 			"renamed": func() { replaceByRestored(t, db, "renamed") },
@@ -102,7 +102,7 @@ func TestTimestampsOfAReplacedKeyspace(t *testing.T) {
 func TestIdleRangeOfARenamedKeyspace(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, ctx := openClient(t, []*Node{startNode(t, testOptions(t, t.TempDir()))}), t.Context()
+		db, ctx := openClient(t, []*node{startNode(t, testOptions(t, t.TempDir()))}), t.Context()
 		renamed := func() *client.Keyspace {
 			filledKeyspace(t, db, "restored-default", "9")
 			replaceByRestored(t, db, "default")
@@ -144,7 +144,7 @@ func TestSnapshotsDuringARename(t *testing.T) {
 			var stop atomic.Bool
 			var readers sync.WaitGroup
 			for _, n := range c.nodes() {
-				ks := openClient(t, []*Node{n}).Keyspace("p")
+				ks := openClient(t, []*node{n}).Keyspace("p")
 				readers.Go(func() {
 					for !stop.Load() && !t.Failed() {
 						read(ks, before.Timestamp())
@@ -167,7 +167,7 @@ func TestASinkOfAReplacedKeyspace(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := startNode(t, testOptions(t, t.TempDir()))
-		db := openClient(t, []*Node{n})
+		db := openClient(t, []*node{n})
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
 		ks, job, got, done := filledKeyspace(t, db, "u", "0"), db.Job("crm"), make(channelReceiver, 100), make(chan error, 1)
@@ -226,7 +226,7 @@ func TestRedisCursorOfAReplacedKeyspace(t *testing.T) {
 		o := testOptions(t, t.TempDir())
 		o.RedisListen, o.RedisKeyspace = "127.0.0.1:0", "r"
 		n := startNode(t, o)
-		db := openClient(t, []*Node{n})
+		db := openClient(t, []*node{n})
 		filledKeyspace(t, db, "r", "old")
 		filledKeyspace(t, db, "restored-r", "new")
 		next := "SCAN " + strings.Fields(redisSays(t, dialRedis(t, n), "SCAN 0 COUNT 1"))[2]

@@ -61,14 +61,12 @@ import (
 	"github.com/locuskv/locus/server/web"
 )
 
-// Node is one running node. Make it with Start, end it with Stop.
-type Node struct {
-	o           Options
-	log         *slog.Logger
-	ident       raftstore.Ident
-	address     string // gRPC, as advertised
-	httpAddress string
-	started     time.Time
+// node holds the components of a running node. Other packages see only its handle.
+type node struct {
+	Node
+	o       Options
+	log     *slog.Logger
+	started time.Time
 
 	dir  *datadir.Dir
 	gate version.Gate
@@ -133,9 +131,8 @@ type Node struct {
 	web        machine.Listener
 	doorClient *doors.Client
 	door       *httpdoor.Door
-	page       *web.Pages   // as door
-	redis      net.Listener // nil without Options.RedisListen, like redisDoor
-	redisDoor  *redisdoor.Door
+	page       *web.Pages      // as door
+	redisDoor  *redisdoor.Door // nil without Options.RedisListen
 
 	// background is the context of the node's goroutines. cancel ends it, and wg waits for them.
 	background context.Context
@@ -145,23 +142,13 @@ type Node struct {
 
 	replicaCounter replicas.Counter
 
-	stopping atomic.Bool
 	ready    atomic.Bool
-	caughtUp atomic.Bool   // the replicas have applied what they missed before the start
-	led      atomic.Bool   // since the start, a round of replicaCounter has found a leader for each range
-	failed   chan struct{} // closed after a failure that ends the node
-	stopped  chan struct{} // closed once Stop is done
-	mu       struct {
-		sync.Mutex
-		failure error
-		stopErr error
-	}
+	caughtUp atomic.Bool // the replicas have applied what they missed before the start
+	led      atomic.Bool // since the start, a round of replicaCounter has found a leader for each range
 }
 
-// Start opens a node's directory, or creates it, and starts the node; the package comment has the steps. ctx bounds
-// the start only: an empty node with Options.Join keeps asking until ctx ends. If a step fails, everything that was
-// started is stopped, and nothing on disk is damaged.
-func Start(ctx context.Context, o Options) (*Node, error) {
+// start runs the steps that the package comment lists, and undoes them if one fails.
+func start(ctx context.Context, o Options) (*node, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
@@ -173,7 +160,8 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	if err != nil {
 		return nil, err // before any data is touched
 	}
-	n := &Node{o: o, started: o.machine.Now(), creds: creds, failed: make(chan struct{}), stopped: make(chan struct{}), cmap: &clustermap.Map{}}
+	n := &node{o: o, started: o.machine.Now(), creds: creds, cmap: &clustermap.Map{}}
+	n.Node = Node{httpSecure: o.exposesHTTP(), shutDown: n.stop, failed: make(chan struct{}), stopped: make(chan struct{})}
 	n.log = n.o.Logger
 	n.background, n.cancel = context.WithCancel(context.Background())
 	steps := []func(context.Context) error{
@@ -185,58 +173,17 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 			return nil, err
 		}
 	}
+	n.gossipAddress, n.hasLeft = n.gossip.Address(), n.reporter.HasLeft
 	n.ready.Store(true)
 	go n.stopWhenLeft()
 	go n.stopWithEngine()
 	n.log.Info("node started", "cluster", n.ident.ClusterID, "node", n.ident.NodeID, "store", n.ident.StoreID,
-		"address", n.address, "http", n.httpAddress, "gossip", n.gossip.Address())
+		"address", n.address, "http", n.httpAddress, "gossip", n.gossipAddress)
 	return n, nil
 }
 
-// Addr is the gRPC address under which clients and nodes reach this node.
-func (n *Node) Addr() string { return n.address }
-
-// HTTPAddr is the address of health checks, metrics and profiles and, with Options.Insecure, of data.
-func (n *Node) HTTPAddr() string { return n.httpAddress }
-
-// RedisAddr is the address for clients that speak Redis's protocol; empty without Options.RedisListen.
-func (n *Node) RedisAddr() string {
-	if n.redis == nil {
-		return ""
-	}
-	return n.redis.Addr().String()
-}
-
-// HTTPSecure reports whether HTTPAddr takes TLS.
-func (n *Node) HTTPSecure() bool { return n.o.exposesHTTP() }
-
-// GossipAddr is the address of membership gossip.
-func (n *Node) GossipAddr() string { return n.gossip.Address() }
-
-// ClusterID is the UUID of the node's cluster.
-func (n *Node) ClusterID() string { return n.ident.ClusterID }
-
-// NodeID is the node's UUID, which never changes.
-func (n *Node) NodeID() string { return n.ident.NodeID }
-
-// StoreID is the number of the node's store in its cluster.
-func (n *Node) StoreID() uint64 { return uint64(n.ident.StoreID) }
-
-// Wait waits until the node has been stopped or has failed: a write or a sync failed, or data was found damaged.
-// After a failure the process must end, because what it would acknowledge could be lost. A node that has been
-// decommissioned stops by itself (Left).
-func (n *Node) Wait() error {
-	select {
-	case <-n.failed:
-	case <-n.stopped:
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return errors.Join(n.mu.failure, n.mu.stopErr)
-}
-
 // fail records a failure that ends the node.
-func (n *Node) fail(err error) {
+func (n *node) fail(err error) {
 	n.mu.Lock()
 	first := n.mu.failure == nil
 	if first {
@@ -250,14 +197,14 @@ func (n *Node) fail(err error) {
 }
 
 // failure returns why the node has failed; nil if it has not.
-func (n *Node) failure() error {
+func (n *node) failure() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.mu.failure
 }
 
 // listen binds the addresses first, so that one that is in use is noticed before any data is touched.
-func (n *Node) listen(context.Context) error {
+func (n *node) listen(context.Context) error {
 	var err error
 	if n.listener, err = n.o.machine.Listen(n.o.Listen); err != nil {
 		return &ListenError{Address: n.o.Listen, Use: "gRPC", Cause: bindCause(err)}
@@ -304,7 +251,7 @@ func bindCause(err error) error {
 }
 
 // openStore opens the replicas. From here on Raft could send messages, but none comes in yet.
-func (n *Node) openStore(context.Context) error {
+func (n *node) openStore(context.Context) error {
 	s, err := raftstore.Open(n.storeOptions())
 	if corrupt := (*raftstore.CorruptStoreError)(nil); errors.As(err, &corrupt) {
 		return &DirectoryError{Path: n.dir.Path, Cause: fmt.Errorf("its files contradict each other, as in a copy that was made while the node was running: "+
@@ -319,7 +266,7 @@ func (n *Node) openStore(context.Context) error {
 }
 
 // serve starts to accept gRPC requests.
-func (n *Node) serve(context.Context) error {
+func (n *node) serve(context.Context) error {
 	if n.creds.own != nil {
 		for _, fault := range n.creds.own.Files.Faults() {
 			n.log.Warn("this node's certificate", "file", n.o.TLS.Cert, "fault", fault)
@@ -359,7 +306,7 @@ func (n *Node) serve(context.Context) error {
 // and read and write everything.
 //
 // The doors of a node are clients with the node's own certificate, which is no cause for a warning.
-func (n *Node) warnAmbiguousCertificate(c *x509.Certificate) {
+func (n *node) warnAmbiguousCertificate(c *x509.Certificate) {
 	if n.o.TLSNodeName != "" { // the certificate has that name, so it was issued for a node
 		return
 	}
@@ -372,7 +319,7 @@ func (n *Node) warnAmbiguousCertificate(c *x509.Certificate) {
 }
 
 // startLoops starts the goroutines that run for as long as the node does.
-func (n *Node) startLoops(context.Context) error {
+func (n *node) startLoops(context.Context) error {
 	ticks, stop := context.WithCancel(context.Background())
 	n.ticking = stop
 	n.wg.Go(func() { n.tick(ticks) })
@@ -409,7 +356,7 @@ func (n *Node) startLoops(context.Context) error {
 
 // tick drives the store's clock. After a pause of the process there is a single tick, because the ticker drops those
 // that were missed. So the pause does not count as silence of the other stores.
-func (n *Node) tick(ctx context.Context) {
+func (n *node) tick(ctx context.Context) {
 	for range retry.Ticks(ctx, n.o.TickInterval) {
 		n.store.Tick()
 	}

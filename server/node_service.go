@@ -24,7 +24,7 @@ const adminTimeout = 2 * time.Minute
 // nodeService implements the RPCs for other nodes.
 type nodeService struct {
 	locuspb.UnimplementedNodeServer
-	n *Node
+	n *node
 }
 
 var _ locuspb.NodeServer = (*nodeService)(nil)
@@ -85,7 +85,7 @@ func (s *nodeService) Join(ctx context.Context, req *locuspb.JoinRequest) (*locu
 // admitGossip refuses a new node that has another gossip key, because it would serve requests and never be seen by
 // the others. A former member is admitted with another key. Otherwise keys could not be changed one node after
 // another.
-func (n *Node) admitGossip(req *locuspb.JoinRequest) error {
+func (n *node) admitGossip(req *locuspb.JoinRequest) error {
 	if req.ClusterId != "" {
 		return nil
 	}
@@ -100,14 +100,14 @@ func (n *Node) admitGossip(req *locuspb.JoinRequest) error {
 }
 
 // isMember reports whether a joining node is in this node's cluster map.
-func (n *Node) isMember(req *locuspb.JoinRequest) bool {
+func (n *node) isMember(req *locuspb.JoinRequest) bool {
 	known, ok := n.cmap.Node(ids.StoreID(req.GetNode().GetStoreId()))
 	return ok && req.ClusterId == n.ident.ClusterID && known.NodeId == req.Node.NodeId
 }
 
 // joinWithoutDriver answers a former member instead of the driver, with the nodes that this one knows and its own
 // current addresses.
-func (n *Node) joinWithoutDriver(req *locuspb.JoinRequest) *locuspb.JoinResponse {
+func (n *node) joinWithoutDriver(req *locuspb.JoinRequest) *locuspb.JoinResponse {
 	n.cmap.UpdateNodes([]*locuspb.NodeInfo{n.self(), req.Node})
 	return &locuspb.JoinResponse{
 		ClusterId: n.ident.ClusterID, StoreId: req.Node.StoreId, Nodes: n.cmap.Nodes(), Clock: uint64(n.clock.Hint()),
@@ -152,7 +152,7 @@ func (s *nodeService) AllocateIDs(ctx context.Context, req *locuspb.AllocateIDsR
 // driverCall runs a method of the driver here, or forwards the call to the node that runs the driver, and waits while
 // no node does. A forwarded call is not forwarded again: two nodes that each believe the other to run the driver
 // would do so for ever.
-func driverCall[T any](ctx context.Context, n *Node, local func(context.Context, *placement.Driver) (T, error), remote func(context.Context, grpc.ClientConnInterface) (T, error)) (T, error) {
+func driverCall[T any](ctx context.Context, n *node, local func(context.Context, *placement.Driver) (T, error), remote func(context.Context, grpc.ClientConnInterface) (T, error)) (T, error) {
 	here := func(ctx context.Context) (T, error) {
 		d, err := n.driverHost.Driver()
 		if err != nil {
@@ -178,7 +178,7 @@ func driverCall[T any](ctx context.Context, n *Node, local func(context.Context,
 // confirms its term before it answers: one that was paused or cut off does not notice that another has replaced it while
 // the system range is quiescent, and would answer from memory, for example that a keyspace still exists. Its writes need
 // no confirmation, because they carry the term as a condition, but a request may turn out to need no write.
-func currentDriverCall[T any](ctx context.Context, n *Node, local func(context.Context, *placement.Driver) (T, error), remote func(context.Context, grpc.ClientConnInterface) (T, error)) (T, error) {
+func currentDriverCall[T any](ctx context.Context, n *node, local func(context.Context, *placement.Driver) (T, error), remote func(context.Context, grpc.ClientConnInterface) (T, error)) (T, error) {
 	return driverCall(ctx, n,
 		func(ctx context.Context, d *placement.Driver) (T, error) {
 			if err := n.driverHost.ConfirmDriver(ctx, d); err != nil {

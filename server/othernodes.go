@@ -13,7 +13,7 @@ import (
 )
 
 // eachOtherNode calls f with a connection to each other node, for all at the same time, and waits for the calls.
-func (n *Node) eachOtherNode(f func(grpc.ClientConnInterface)) {
+func (n *node) eachOtherNode(f func(grpc.ClientConnInterface)) {
 	var wg sync.WaitGroup
 	for _, node := range n.cmap.Nodes() {
 		store := ids.StoreID(node.StoreId)
@@ -31,7 +31,7 @@ func (n *Node) eachOtherNode(f func(grpc.ClientConnInterface)) {
 
 // livingPeers returns the addresses of the other nodes that are alive according to the map or to gossip. Gossip asks
 // third nodes, so it also lists a node whose link to the placement driver is cut.
-func (n *Node) livingPeers() map[ids.StoreID]string {
+func (n *node) livingPeers() map[ids.StoreID]string {
 	peers := make(map[ids.StoreID]string)
 	for _, node := range n.cmap.Nodes() {
 		if node.State == stateUp {
@@ -50,7 +50,7 @@ const askHeartbeatsWait = 250 * time.Millisecond
 
 // askForHeartbeats makes all nodes send their next heartbeats at once whenever the driver signals that a caller waits for
 // them, until ctx ends. Otherwise each hold, each change of a function and each drop would take up to a heartbeat interval.
-func (n *Node) askForHeartbeats(ctx context.Context, awaited <-chan struct{}) {
+func (n *node) askForHeartbeats(ctx context.Context, awaited <-chan struct{}) {
 	for {
 		select {
 		case <-ctx.Done():

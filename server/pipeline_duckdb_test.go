@@ -33,7 +33,7 @@ func TestJoinsAgreeWithDuckDB(t *testing.T) {
 		require.NoError(t, err, "%s", out)
 		return strings.Split(strings.TrimSpace(string(out)), "\n")
 	}
-	broadcast := openClient(t, []*Node{startNode(t, testOptions(t, t.TempDir()))})
+	broadcast := openClient(t, []*node{startNode(t, testOptions(t, t.TempDir()))})
 	shuffled := openClient(t, startCluster(t, 3, smallBroadcasts).nodes())
 	awaitThreeReplicas(t, shuffled)
 	loadJoinData(t, broadcast)

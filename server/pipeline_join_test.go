@@ -54,7 +54,7 @@ func TestShuffledJoinsNeedTheirVersion(t *testing.T) {
 		o := testOptions(t, t.TempDir())
 		smallBroadcasts(&o)
 		o.supports = version.Queries - 1
-		db := openClient(t, []*Node{startNode(t, o)})
+		db := openClient(t, []*node{startNode(t, o)})
 		loadJoinData(t, db)
 		count := func(keyspace string) (string, error) {
 			join := client.Join{Span: db.Keyspace(keyspace).All(), As: "j", On: "id == j.id"}

@@ -99,7 +99,7 @@ func awaitThreeReplicas(t *testing.T, db *client.DB) {
 }
 
 // requireNothingKept waits until no node has outputs or holds.
-func requireNothingKept(t *testing.T, nodes ...*Node) {
+func requireNothingKept(t *testing.T, nodes ...*node) {
 	eventually(t, "outputs and holds are gone", func() bool {
 		for _, n := range nodes {
 			if s := takeSample(n); s.shuffle.Memory+s.shuffle.Disk > 0 || s.driverHeld.count > 0 {
@@ -116,7 +116,7 @@ func TestPipelinesOnOneNode(t *testing.T) {
 		o := testOptions(t, t.TempDir())
 		pipelineNodes(t)(&o)
 		n := startNode(t, o)
-		db, ctx := openClient(t, []*Node{n}), t.Context()
+		db, ctx := openClient(t, []*node{n}), t.Context()
 		text := jobKeyspaceOf(t, db, "text", client.KeyspaceOptions{}, map[string]string{"1": `to be "or"`, "2": "not to be"})
 		numbers := numbered(t, db, "numbers", 3000)
 		target := jobKeyspaceOf(t, db, "target", client.KeyspaceOptions{}, nil)
@@ -332,7 +332,7 @@ func TestH5AJobHoldsItsTimestamp(t *testing.T) {
 		o := testOptions(t, t.TempDir())
 		o.Retention = 40 * time.Second
 		n := startNode(t, o)
-		db, ctx := openClient(t, []*Node{n}), t.Context()
+		db, ctx := openClient(t, []*node{n}), t.Context()
 		job, err := db.QueryInto(ctx, numbered(t, db, "numbers", 100).All(), client.Query{}, db.Keyspace("default"), "{key}", client.JobRate(1))
 		require.NoError(t, err)
 		status := awaitStatus(t, job, "the job writes", func(s client.JobStatus) bool { return s.Visited > 0 })
@@ -393,7 +393,7 @@ func TestPipelinesNeedTheirVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := testOptions(t, t.TempDir())
 		o.supports = version.Placement
-		db := openClient(t, []*Node{startNode(t, o)})
+		db := openClient(t, []*node{startNode(t, o)})
 		ks := db.Keyspace("default")
 		_, err := rowsOf(t.Context(), db, ks.All(), client.Query{})
 		require.ErrorContains(t, err, "locus upgrade finish")

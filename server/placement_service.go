@@ -19,7 +19,7 @@ import (
 // driver answers them.
 
 // driverRPC is currentDriverCall for a request that drivers of earlier releases don't know. lacks says what those can't do.
-func driverRPC[Req, Resp any](ctx context.Context, n *Node, req Req, lacks string,
+func driverRPC[Req, Resp any](ctx context.Context, n *node, req Req, lacks string,
 	remote func(locuspb.LocusClient, context.Context, Req, ...grpc.CallOption) (Resp, error),
 	local func(context.Context, *placement.Driver) (Resp, error),
 ) (Resp, error) {

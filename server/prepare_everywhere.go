@@ -22,7 +22,7 @@ const (
 // for a compiler afterwards: a Go guest takes seconds on a busy machine. module is nil if the function is registered already.
 //
 // The change does not depend on it. A node that is silent, of an earlier release or too slow compiles the function later.
-func (n *Node) prepareEverywhere(ctx context.Context, info *locuspb.FunctionInfo, module []byte) {
+func (n *node) prepareEverywhere(ctx context.Context, info *locuspb.FunctionInfo, module []byte) {
 	patience := preparePatience
 	if end, ok := ctx.Deadline(); ok {
 		patience = min(patience, time.Until(end)/2)
@@ -42,7 +42,7 @@ func (n *Node) prepareEverywhere(ctx context.Context, info *locuspb.FunctionInfo
 }
 
 // compiling makes a node compile a function, and reports whether that still goes on.
-func (n *Node) compiling(ctx context.Context, store ids.StoreID, req *locuspb.PrepareFunctionRequest) bool {
+func (n *node) compiling(ctx context.Context, store ids.StoreID, req *locuspb.PrepareFunctionRequest) bool {
 	if store == n.ident.StoreID {
 		resp, err := n.functions.PrepareFor(ctx, req)
 		return err == nil && !resp.Finished

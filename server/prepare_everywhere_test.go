@@ -82,12 +82,12 @@ func TestASlowCompilerDoesNotStopARegistration(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := threeNodes(t)
-		var driver *Node
+		var driver *node
 		eventually(t, "a driver", func() bool { driver = c.leader(ids.SystemRange); return driver != nil })
 		held := make(chan struct{})
 		driver.functions.Compiler = heldCompiler{driver.functions.Compiler, held}
 		defer close(held)
-		asked := slices.DeleteFunc(c.nodes(), func(n *Node) bool { return n == driver })[0]
+		asked := slices.DeleteFunc(c.nodes(), func(n *node) bool { return n == driver })[0]
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		resp, err := newTestClient(t, one(asked)).locus(asked).RegisterFunction(ctx, &locuspb.RegisterFunctionRequest{Name: "vcall", Module: versionGuest('1')})

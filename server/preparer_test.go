@@ -13,7 +13,7 @@ import (
 )
 
 // isReady reports whether a node has compiled the first version of vcall.
-func isReady(n *Node) bool {
+func isReady(n *node) bool {
 	return n.functions.IsCompiled(&locuspb.FunctionInfo{Name: "vcall", Hash: functions.HashOf(versionGuest('1'))})
 }
 
@@ -39,7 +39,7 @@ func TestReadyAgain(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "n")
 		n := startNode(t, testOptions(t, dir))
 		eventually(t, "it has heard of the functions", n.functions.Lease.Current)
-		registerVersions(t, openClient(t, []*Node{n}), 1, "vcall")
+		registerVersions(t, openClient(t, []*node{n}), 1, "vcall")
 		eventually(t, "its module is on the disk", func() bool { return n.functions.OnDisk(functions.HashOf(versionGuest('1'))) })
 		require.NoError(t, n.Stop(context.Background()))
 		again := startNode(t, testOptions(t, dir))

@@ -108,7 +108,7 @@ func (s *storeProber) logOtherCluster(n *locuspb.NodeInfo, cluster string) {
 
 // silentStores returns the stores that this node has to probe. The driver's node probes those that send it no
 // heartbeats. A node that finds no driver probes those that gossip does not show as alive.
-func (n *Node) silentStores() []*locuspb.NodeInfo {
+func (n *node) silentStores() []*locuspb.NodeInfo {
 	_, err := n.driverHost.Driver()
 	drives := err == nil
 	if since, ok := n.reporter.SinceAnswer(); !drives && ok && since < noDriverAfter {

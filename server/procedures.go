@@ -17,7 +17,7 @@ import (
 
 // newProcedureRunner returns a runner whose reads have the permissions of a client, on this node as on the others.
 // The runner is created before the dispatcher, which it needs only once a call has been dispatched.
-func (n *Node) newProcedureRunner(s *raftstore.Store) *procedure.Runner {
+func (n *node) newProcedureRunner(s *raftstore.Store) *procedure.Runner {
 	return procedure.New(procedure.Config{
 		Client: doors.NewUndelegatedClient(client.Options{Addrs: []string{n.address}, ClusterID: n.ident.ClusterID, Dial: n.dialFromDoor, DirectOnly: true}),
 		Local: &onnode.Local{

@@ -23,7 +23,7 @@ const propagationWait = 6 * time.Second
 // Without it: just after "locus upgrade finish", a node rejects a new feature and advises finishing the upgrade.
 //
 // Tests: TestAFinishedUpgradeHoldsOnEveryNode, TestAdministrativeChangesHoldOnEveryNode.
-func (n *Node) propagate(ctx context.Context) {
+func (n *node) propagate(ctx context.Context) {
 	if heartbeat.Forwarded(ctx) {
 		return // the node that the client has asked waits
 	}

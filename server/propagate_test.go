@@ -22,7 +22,7 @@ func TestAFinishedUpgradeHoldsOnEveryNode(t *testing.T) {
 		stopNode(t, startNode(t, o))
 		o.supports, o.regularHeartbeats = version.Supported, time.Second
 		first := startNode(t, o)
-		nodes := []*Node{first, startNode(t, testOptions(t, t.TempDir(), first.address))}
+		nodes := []*node{first, startNode(t, testOptions(t, t.TempDir(), first.address))}
 		db, ctx := openClient(t, nodes), t.Context()
 		require.NoError(t, db.CreateKeyspace(ctx, "old", client.KeyspaceOptions{}))
 		require.ErrorContains(t, db.MergeRange(ctx, 2), "upgrade finish")
@@ -50,24 +50,24 @@ func TestAdministrativeChangesHoldOnEveryNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := startCluster(t, 3, func(o *Options) { o.regularHeartbeats = time.Second }).nodes()
 		db, ctx := openClient(t, nodes), t.Context()
-		everywhere := func(what string, err error, holds func(*Node) bool) {
+		everywhere := func(what string, err error, holds func(*node) bool) {
 			t.Helper()
 			require.NoError(t, err, what)
 			for _, n := range nodes {
 				require.True(t, holds(n), "%s on store %d", what, n.ident.StoreID)
 			}
 		}
-		everywhere("create", db.CreateKeyspace(ctx, "k", client.KeyspaceOptions{}), func(n *Node) bool {
+		everywhere("create", db.CreateKeyspace(ctx, "k", client.KeyspaceOptions{}), func(n *node) bool {
 			k, ok := n.cmap.Keyspace("k")
 			return ok && !k.Creating
 		})
 		split, err := db.Keyspace("k").Split(ctx, []byte("m"))
-		everywhere("split", err, func(n *Node) bool {
+		everywhere("split", err, func(n *node) bool {
 			_, ok := n.cmap.Range(ids.RangeID(split.Right))
 			return ok
 		})
 		route, _ := nodes[0].cmap.Range(ids.RangeID(split.Right))
-		everywhere("transfer", db.TransferRange(ctx, split.Right, client.StoreID(route.Leaseholder%3+1)), func(n *Node) bool {
+		everywhere("transfer", db.TransferRange(ctx, split.Right, client.StoreID(route.Leaseholder%3+1)), func(n *node) bool {
 			r, _ := n.cmap.Range(ids.RangeID(split.Right))
 			return r.Term > route.Term
 		})

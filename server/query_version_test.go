@@ -19,7 +19,7 @@ func TestExtendedQueriesNeedTheirVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := testOptions(t, t.TempDir())
 		o.supports = version.Queries - 1
-		ctx, db := t.Context(), openClient(t, []*Node{startNode(t, o)})
+		ctx, db := t.Context(), openClient(t, []*node{startNode(t, o)})
 		require.NoError(t, db.CreateKeyspace(ctx, "out", client.KeyspaceOptions{}))
 		ks, out := db.Keyspace("default"), db.Keyspace("out")
 		_, err := ks.Put(ctx, []byte("k"), []byte(`{"d":0.07}`))
@@ -55,7 +55,7 @@ func TestDeclaredTypesNeedTheirVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := testOptions(t, t.TempDir())
 		o.supports = version.Answers - 1
-		ctx, db := t.Context(), openClient(t, []*Node{startNode(t, o)})
+		ctx, db := t.Context(), openClient(t, []*node{startNode(t, o)})
 		table, err := tables.Open("events")
 		require.NoError(t, err)
 		require.NoError(t, tableclient.Create(ctx, db, table, tables.Spec{Key: []tables.Field{{Name: "at", Type: "time"}}}))

@@ -60,14 +60,14 @@ func (s *nodeService) RecoverStore(ctx context.Context, req *locuspb.RecoverStor
 }
 
 // refuseExcluded returns an error for a node that a recovery has declared lost (rule N1).
-func (n *Node) refuseExcluded(node *locuspb.NodeInfo) error {
+func (n *node) refuseExcluded(node *locuspb.NodeInfo) error {
 	if id := ids.StoreID(node.GetStoreId()); n.store.Excluded(id) {
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("store %s was declared lost by locus recover: start the node with an empty directory and --join", id)}
 	}
 	return nil
 }
 
-func (n *Node) recoveryCoordinator() recoverer.Coordinator {
+func (n *node) recoveryCoordinator() recoverer.Coordinator {
 	return recoverer.Coordinator{Cluster: recoveryCluster{&nodeService{n: n}}, ClusterID: n.ident.ClusterID, Self: n.self()}
 }
 

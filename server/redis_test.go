@@ -33,7 +33,7 @@ func redisSays(t testing.TB, c net.Conn, commands ...string) string {
 	return strings.TrimSuffix(string(answers), "+OK\r\n")
 }
 
-func dialRedis(t testing.TB, n *Node) net.Conn {
+func dialRedis(t testing.TB, n *node) net.Conn {
 	t.Helper()
 	c, err := simnet.Dial(t)(t.Context(), n.RedisAddr())
 	require.NoError(t, err)

@@ -60,9 +60,9 @@ func TestOpensReleased(t *testing.T) {
 				registry, err := udf.NewRegistry(examples.All()...)
 				require.NoError(t, err)
 				o.Functions = registry
-				n, err := Start(onHost(ctx, t, o), o)
+				n, err := start(onHost(ctx, t, o), o)
 				require.NoError(t, err)
-				db := openClient(t, []*Node{n})
+				db := openClient(t, []*node{n})
 
 				require.Equal(t, string(unzip(t, filepath.Join("testdata", how+".records.gz"))), listing(t, db))
 				area := client.NewFunc[int64, int64]("area")
@@ -126,7 +126,7 @@ func TestOpensReleased(t *testing.T) {
 				require.NoError(t, n.Stop(ctx))
 				again := startNode(t, testOptions(t, dir))
 				require.NoError(t, again.gate.Need(version.Supported))
-				require.Equal(t, want, listing(t, openClient(t, []*Node{again})), "what was written since is there, too")
+				require.Equal(t, want, listing(t, openClient(t, []*node{again})), "what was written since is there, too")
 			})
 		})
 	}
@@ -256,7 +256,7 @@ func requireFormat8(ctx context.Context, t *testing.T, db *client.DB) {
 }
 
 // requireFormat7 checks that the record is deleted which expired after the node of cluster version 7 was killed.
-func requireFormat7(ctx context.Context, t *testing.T, db *client.DB, n *Node) {
+func requireFormat7(ctx context.Context, t *testing.T, db *client.DB, n *node) {
 	cache := db.Keyspace("cache")
 	require.Empty(t, valuesOf(t, cache)) // the log is replayed by now
 	ranges, err := cache.Ranges(ctx)
@@ -269,7 +269,7 @@ func requireFormat7(ctx context.Context, t *testing.T, db *client.DB, n *Node) {
 
 // requireFormat6 checks that the transactions end which the directory of cluster version 6 has. Each wrote one number to two keys in
 // two ranges. Some had only a lock, and others an undelivered write as well.
-func requireFormat6(ctx context.Context, t *testing.T, db *client.DB, n *Node) {
+func requireFormat6(ctx context.Context, t *testing.T, db *client.DB, n *node) {
 	pairs := db.Keyspace("pairs")
 	halves := map[byte][]string{}
 	for item, err := range pairs.Scan(ctx, pairs.All()) {

@@ -36,7 +36,7 @@ func TestRenameUnderUse(t *testing.T) {
 			var ready sync.WaitGroup
 			failed := make(chan error, 3)
 			for i, n := range c.nodes() {
-				ks := openClient(t, []*Node{n}).Keyspace("default")
+				ks := openClient(t, []*node{n}).Keyspace("default")
 				ready.Add(1)
 				programs.Go(func() {
 					for k := 0; !stop.Load(); k++ {

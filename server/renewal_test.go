@@ -107,7 +107,7 @@ func TestAuthorityReplacedUnderLoad(t *testing.T) {
 
 		oldNode, oldAlice := old.issue(t, dir, "old-node"), old.issue(t, dir, "old-alice", clientOnly, nameless)
 		atNodes, atClients := newSecret(t, secretFiles(old.file, oldNode)), newSecret(t, secretFiles(old.file, oldAlice))
-		var nodes []*Node
+		var nodes []*node
 		for i := range 3 {
 			var join []string
 			if i > 0 {

@@ -19,27 +19,27 @@ import (
 // a backup, for example, would count although its keyspace was dropped and created again.
 func TestReplacedDriverAnswersNothing(t *testing.T) {
 	t.Parallel()
-	for name, ask := range map[string]func(ctx context.Context, n *Node, locus locuspb.LocusClient) error{
-		"list": func(ctx context.Context, _ *Node, locus locuspb.LocusClient) error {
+	for name, ask := range map[string]func(ctx context.Context, n *node, locus locuspb.LocusClient) error{
+		"list": func(ctx context.Context, _ *node, locus locuspb.LocusClient) error {
 			resp, err := locus.ListKeyspaces(ctx, &locuspb.ListKeyspacesRequest{})
 			if err == nil && (len(resp.Keyspaces) != 2 || resp.Keyspaces[0].Name != "created") {
 				err = fmt.Errorf("the keyspaces are %v", resp.Keyspaces)
 			}
 			return err
 		},
-		"look up": func(ctx context.Context, _ *Node, locus locuspb.LocusClient) error {
+		"look up": func(ctx context.Context, _ *node, locus locuspb.LocusClient) error {
 			_, err := locus.LookupKeyspace(ctx, &locuspb.LookupKeyspaceRequest{Name: "created"})
 			return err
 		},
-		"create": func(ctx context.Context, _ *Node, locus locuspb.LocusClient) error {
+		"create": func(ctx context.Context, _ *node, locus locuspb.LocusClient) error {
 			_, err := locus.CreateKeyspace(ctx, &locuspb.CreateKeyspaceRequest{Name: "dropped"})
 			return err
 		},
-		"drop": func(ctx context.Context, _ *Node, locus locuspb.LocusClient) error {
+		"drop": func(ctx context.Context, _ *node, locus locuspb.LocusClient) error {
 			_, err := locus.DropKeyspace(ctx, &locuspb.DropKeyspaceRequest{Name: "created"})
 			return err
 		},
-		"fetch for this node": func(ctx context.Context, n *Node, _ locuspb.LocusClient) error {
+		"fetch for this node": func(ctx context.Context, n *node, _ locuspb.LocusClient) error {
 			err := n.refetchKeyspaces(ctx)
 			if _, ok := n.cmap.Keyspace("created"); err == nil && !ok {
 				err = errors.New("the node does not know the new keyspace")
@@ -52,7 +52,7 @@ func TestReplacedDriverAnswersNothing(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 				defer cancel()
 				n := startNode(t, testOptions(t, t.TempDir()))
-				locus := newTestClient(t, func() []*Node { return []*Node{n} }).locus(n)
+				locus := newTestClient(t, func() []*node { return []*node{n} }).locus(n)
 				_, err := locus.CreateKeyspace(ctx, &locuspb.CreateKeyspaceRequest{Name: "dropped"})
 				require.NoError(t, err)
 				n.replaceDriver(t, func(other *placement.Driver) {
@@ -70,7 +70,7 @@ func TestReplacedDriverAnswersNothing(t *testing.T) {
 }
 
 // replaceDriver lets another driver change the cluster's records. The node's own driver does not notice it.
-func (n *Node) replaceDriver(t *testing.T, change func(other *placement.Driver)) {
+func (n *node) replaceDriver(t *testing.T, change func(other *placement.Driver)) {
 	t.Helper()
 	info, ok := n.store.Range(ids.SystemRange)
 	require.True(t, ok)

@@ -22,7 +22,7 @@ import (
 
 // losingFirstAnswers returns the service of a node that forwards requests to the driver on n. The first call of each
 // method is executed, and its answer is lost.
-func losingFirstAnswers(t *testing.T, n *Node) *locusService {
+func losingFirstAnswers(t *testing.T, n *node) *locusService {
 	var called sync.Map
 	lossy := grpc.NewServer(grpc.UnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 		resp, err := handle(ctx, req)
@@ -47,7 +47,7 @@ func losingFirstAnswers(t *testing.T, n *Node) *locusService {
 		Self: self, Store: &fakeStore{}, Map: n.cmap, Pool: pool, Peers: &kvclient.Peers{Self: self, Map: n.cmap, Pool: pool, Watchdog: watchdogOf(t, pool)},
 		Gossip: func() (string, bool) { return listener.Addr().String(), true },
 	}
-	return &locusService{n: &Node{finder: finder, cmap: n.cmap, reporter: n.reporter, functions: n.functions, driverHost: n.driverHost}}
+	return &locusService{n: &node{finder: finder, cmap: n.cmap, reporter: n.reporter, functions: n.functions, driverHost: n.driverHost}}
 }
 
 // A request whose answer was lost succeeds when the node retries it. A new request for the same change still fails.
@@ -55,7 +55,7 @@ func TestRetriesRecognizeTheirOwnWork(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, n := t.Context(), startNode(t, testOptions(t, t.TempDir()))
-		db := openClient(t, []*Node{n})
+		db := openClient(t, []*node{n})
 		_, err := db.RegisterFunction(ctx, "vcall", versionGuest('1'))
 		require.NoError(t, err)
 

@@ -43,7 +43,7 @@ func testLargeMap(t *testing.T, keyspaces, bounds int) {
 		require.Len(t, ranges, want)
 
 		driver := c.leader(ids.SystemRange)
-		var restarted *Node
+		var restarted *node
 		for dir, n := range c.by {
 			if n != driver && restarted == nil {
 				crash(t, n)

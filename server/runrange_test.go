@@ -52,7 +52,7 @@ func TestParts(t *testing.T) {
 		o := testOptions(t, t.TempDir())
 		o.Functions = r
 		n := startNode(t, o)
-		db := openClient(t, []*Node{n})
+		db := openClient(t, []*node{n})
 		for name, options := range map[string]client.KeyspaceOptions{
 			"range": {}, "hash": {Partition: client.PartitionHash, SplitInto: 1},
 		} {
@@ -220,7 +220,7 @@ func TestNewest(t *testing.T) {
 		o := testOptions(t, t.TempDir())
 		o.Functions = r
 		n := startNode(t, o)
-		db := openClient(t, []*Node{n})
+		db := openClient(t, []*node{n})
 		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
 		ks, want := loadRecords(t, db, client.KeyspaceOptions{}, 400)

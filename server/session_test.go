@@ -49,7 +49,7 @@ func TestStatusNamesCrowdedRanges(t *testing.T) {
 		o := testOptions(t, t.TempDir())
 		o.Functions = functions
 		n := startNode(t, o)
-		db, ctx := openClient(t, []*Node{n}), context.Background()
+		db, ctx := openClient(t, []*node{n}), context.Background()
 		ks, pay := db.Keyspace("default"), client.NewFunc[int64, string]("pay")
 		s, err := db.Status(ctx)
 		require.NoError(t, err)

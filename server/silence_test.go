@@ -31,7 +31,7 @@ func TestDeadWhileDriverMoves(t *testing.T) {
 			}
 		}
 
-		var driver *Node
+		var driver *node
 		var since time.Time
 		var longest time.Duration
 		eventually(t, "the silent node to be dead, and its replicas replaced", func() bool {
@@ -56,7 +56,7 @@ func TestDeadWhileDriverMoves(t *testing.T) {
 }
 
 // moveDriver transfers the lease of the system range to another node that has a replica.
-func (c *testCluster) moveDriver(client *testClient, from *Node) {
+func (c *testCluster) moveDriver(client *testClient, from *node) {
 	info, _ := from.store.Range(ids.SystemRange)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()

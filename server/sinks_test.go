@@ -32,7 +32,7 @@ func TestASinkThatHasLostChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := testOptions(t, t.TempDir())
 		o.Retention, o.checkpointTicks = time.Second, 10
-		db := openClient(t, []*Node{startNode(t, o)})
+		db := openClient(t, []*node{startNode(t, o)})
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
 		ks, job, got := db.Keyspace("default"), db.Job("late"), make(channelReceiver, 100)
@@ -74,7 +74,7 @@ func TestASinkOutlastsTheRetentionWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := testOptions(t, t.TempDir())
 		o.Retention, o.checkpointTicks = time.Second, 10
-		ks, ctx := openClient(t, []*Node{startNode(t, o)}).Keyspace("default"), t.Context()
+		ks, ctx := openClient(t, []*node{startNode(t, o)}).Keyspace("default"), t.Context()
 		process, err := ks.OpenSink(ctx, "held", ks.All(), client.SinkOptions{})
 		require.NoError(t, err)
 		_, _, err = process.Claim(ctx)

@@ -23,7 +23,7 @@ import (
 const sizesWait = time.Second
 
 // ledSizes returns the routes of the ranges in a span that this node leads, with their sizes and their load.
-func (n *Node) ledSizes(span keys.Span) []api.Route {
+func (n *node) ledSizes(span keys.Span) []api.Route {
 	var led []raftstore.RangeInfo
 	for _, r := range n.cmap.Routes(span, 0) {
 		if info, _ := n.store.Range(r.Descriptor.ID); info.Leaseholder {
@@ -41,7 +41,7 @@ func (n *Node) ledSizes(span keys.Span) []api.Route {
 
 // sizedRoutes lists the known ranges of a span with the sizes that their leaseholders tell. If one does not answer in
 // time, its ranges have the sizes from this node's map.
-func (n *Node) sizedRoutes(ctx context.Context, span keys.Span) []api.Route {
+func (n *node) sizedRoutes(ctx context.Context, span keys.Span) []api.Route {
 	n.reporter.CheckChanges()
 	var told []api.Route
 	for rest := span; ; {
@@ -58,7 +58,7 @@ func (n *Node) sizedRoutes(ctx context.Context, span keys.Span) []api.Route {
 }
 
 // askForSizes returns what the leaseholders in a span tell of their ranges.
-func (n *Node) askForSizes(ctx context.Context, span keys.Span) []api.Route {
+func (n *node) askForSizes(ctx context.Context, span keys.Span) []api.Route {
 	ctx, cancel := context.WithTimeout(ctx, sizesWait)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -99,7 +99,7 @@ func takeSizes(routes, told []api.Route) {
 }
 
 // sizesOn returns the ranges in a span that a store leads; nil if it does not answer.
-func (n *Node) sizesOn(ctx context.Context, store ids.StoreID, span keys.Span) []api.Route {
+func (n *node) sizesOn(ctx context.Context, store ids.StoreID, span keys.Span) []api.Route {
 	if store == n.ident.StoreID {
 		return n.ledSizes(span)
 	}

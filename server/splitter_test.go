@@ -110,7 +110,7 @@ func TestRangesSplitBySize(t *testing.T) {
 	})
 }
 
-func measure(n *Node, d *topology.Descriptor) (raftstore.Measure, error) {
+func measure(n *node, d *topology.Descriptor) (raftstore.Measure, error) {
 	type result struct {
 		m   raftstore.Measure
 		err error

@@ -20,7 +20,7 @@ import (
 )
 
 // rangeOf returns the first range of "on" on a node.
-func (e *eventsTest) rangeOf(n *Node) raftstore.RangeInfo {
+func (e *eventsTest) rangeOf(n *node) raftstore.RangeInfo {
 	ranges, err := e.on.Ranges(e.ctx)
 	require.NoError(e, err)
 	i, _ := n.store.Range(ids.RangeID(ranges[0].ID))

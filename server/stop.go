@@ -15,27 +15,10 @@ const (
 
 var errCrashed = errors.New("server: the machine has crashed")
 
-// Stop ends the node in order (see the package comment) and returns the errors of the steps. A crash instead loses
-// nothing that was acknowledged, but Stop saves the other nodes an election and this node the recovery. If it is
-// called again, it waits for the first call.
-func (n *Node) Stop(ctx context.Context) error {
-	if !n.stopping.Swap(true) {
-		err := n.stop(ctx)
-		n.mu.Lock()
-		n.mu.stopErr = err
-		n.mu.Unlock()
-		close(n.stopped)
-	}
-	<-n.stopped
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.mu.stopErr
-}
-
 // stopWithEngine stops the node when its engine has failed. An idle store would not notice what a compaction or the scrub
 // has found. Halting the store is not enough in a process that lives on: clients and peers turn to other nodes only once
 // this one is unreachable.
-func (n *Node) stopWithEngine() {
+func (n *node) stopWithEngine() {
 	select {
 	case <-n.background.Done():
 	case <-n.engine.Failed():
@@ -44,7 +27,7 @@ func (n *Node) stopWithEngine() {
 	}
 }
 
-func (n *Node) stop(ctx context.Context) error {
+func (n *node) stop(ctx context.Context) error {
 	n.ready.Store(false)
 	n.log.Info("node stops", "node", n.ident.NodeID)
 	leave := n.gossip.Stop
@@ -73,7 +56,7 @@ func (n *Node) stop(ctx context.Context) error {
 
 // endRequests gives requests under way some time to end, and then ends every stream. It does not wait for the streams
 // to end by themselves, as GracefulStop does, because clients and peers keep theirs open for as long as they live.
-func (n *Node) endRequests(ctx context.Context) {
+func (n *node) endRequests(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, graceTime)
 	defer cancel()
 	n.closeDoors(ctx)      // while their requests can still reach this node
@@ -94,7 +77,7 @@ func (n *Node) endRequests(ctx context.Context) {
 }
 
 // closeStore takes the last checkpoint and ends the store's workers.
-func (n *Node) closeStore(ctx context.Context) error {
+func (n *node) closeStore(ctx context.Context) error {
 	n.engine.EndReclaim() // otherwise the checkpoint would wait for it
 	done := make(chan struct{})
 	n.store.Stop(func() { close(done) })
@@ -112,7 +95,7 @@ func (n *Node) closeStore(ctx context.Context) error {
 }
 
 // endBackground waits for the goroutines that end with n.background.
-func (n *Node) endBackground() {
+func (n *node) endBackground() {
 	if n.catalog != nil {
 		n.catalog.Close()
 	}
@@ -120,7 +103,7 @@ func (n *Node) endBackground() {
 }
 
 // closeFiles closes what is open on disk, in the reverse order of opening.
-func (n *Node) closeFiles() error {
+func (n *node) closeFiles() error {
 	var err error
 	if n.executor != nil {
 		n.executor.Close()
@@ -146,7 +129,7 @@ func (n *Node) closeFiles() error {
 }
 
 // abandon undoes what a failed start had done.
-func (n *Node) abandon() {
+func (n *node) abandon() {
 	if n.doorClient != nil {
 		n.closeDoors(n.background)
 	}

@@ -28,7 +28,7 @@ func (o Options) HeapLimit() int64 {
 
 // checkMemory rejects a budget that would get the node killed once its caches fill. The smallest budget cannot be
 // lowered, and a node with little data stays below it, so it only causes a warning.
-func (n *Node) checkMemory() error {
+func (n *node) checkMemory() error {
 	if err := memory.CheckThrottle(n.o.Memory); err != nil {
 		n.log.Warn("the node may stall once its caches fill", "error", err)
 	}
@@ -41,7 +41,7 @@ func (n *Node) checkMemory() error {
 }
 
 // raftLogOptions returns the options of the node's Raft log.
-func (n *Node) raftLogOptions(reserve *vfs.Reserve) raftlog.Options {
+func (n *node) raftLogOptions(reserve *vfs.Reserve) raftlog.Options {
 	return raftlog.Options{
 		FS:          reserve.FS(n.dir.FS, engine.ReservedBytes(n.o.MemTableBytes)),
 		Dir:         n.dir.File(datadir.LogDir),
@@ -52,7 +52,7 @@ func (n *Node) raftLogOptions(reserve *vfs.Reserve) raftlog.Options {
 }
 
 // engineOptions returns the options of the node's engine.
-func (n *Node) engineOptions(reserve *vfs.Reserve) engine.BadgerOptions {
+func (n *node) engineOptions(reserve *vfs.Reserve) engine.BadgerOptions {
 	plan, stagger := n.o.memoryPlan(), staggerOf(n.address)
 	return engine.BadgerOptions{
 		Dir:           n.dir.File(datadir.EngineDir),
@@ -90,7 +90,7 @@ func engineTuning(capacity uint64, largestTable int64, stagger int) engine.Tunin
 }
 
 // capacity is Options.CapacityBytes, or the size of the disk; 0 if it is not known.
-func (n *Node) capacity() uint64 {
+func (n *node) capacity() uint64 {
 	var fs syscall.Statfs_t
 	if n.o.CapacityBytes == 0 && syscall.Statfs(n.dir.Path, &fs) == nil {
 		return fs.Blocks * uint64(fs.Bsize)
@@ -102,7 +102,7 @@ func (n *Node) capacity() uint64 {
 type simulatedDisk interface{ FreeBytes() uint64 }
 
 // diskUsage returns the usage of the file system, limited to Options.CapacityBytes if that is set.
-func (n *Node) diskUsage() (capacity, available uint64, err error) {
+func (n *node) diskUsage() (capacity, available uint64, err error) {
 	if n.o.fileSystem != nil {
 		capacity, available, err = n.o.fileSystem()
 	} else {
@@ -121,10 +121,10 @@ func (n *Node) diskUsage() (capacity, available uint64, err error) {
 }
 
 // usedBytes estimates the size of the store's own files.
-func (n *Node) usedBytes() uint64 { return uint64(max(0, n.engine.Size()+n.raftLog.Size())) }
+func (n *node) usedBytes() uint64 { return uint64(max(0, n.engine.Size()+n.raftLog.Size())) }
 
 // shuffleSpace returns the free space, and what must stay free.
-func (n *Node) shuffleSpace() (available, least uint64, err error) {
+func (n *node) shuffleSpace() (available, least uint64, err error) {
 	capacity, available, err := n.diskUsage()
 	if n.o.CapacityBytes != 0 { // only the store's own files count against it
 		available = min(available, capacity-min(capacity, n.usedBytes()+uint64(n.pipelines.Worker.Stats().Disk)))

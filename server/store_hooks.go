@@ -13,7 +13,7 @@ import (
 var errStarting = &api.RetryError{Reason: "the node is starting"}
 
 // admitCall implements raftstore.Options.AdmitCall.
-func (n *Node) admitCall(req *locuspb.Request, done func(release func(), err error)) {
+func (n *node) admitCall(req *locuspb.Request, done func(release func(), err error)) {
 	if !n.dispatching.Load() {
 		done(nil, errStarting)
 		return
@@ -22,7 +22,7 @@ func (n *Node) admitCall(req *locuspb.Request, done func(release func(), err err
 }
 
 // carry implements raftstore.Options.Carry.
-func (n *Node) carry(req *locuspb.Request, done func(*locuspb.Response)) {
+func (n *node) carry(req *locuspb.Request, done func(*locuspb.Response)) {
 	if !n.dispatching.Load() {
 		done(kvclient.ErrorResponse(errStarting))
 		return
@@ -36,7 +36,7 @@ func (n *Node) carry(req *locuspb.Request, done func(*locuspb.Response)) {
 
 // answerForLost answers in the place of a range that is lost for good, so that transactions with it end in the other ranges (rule
 // T16). It returns nil for all other requests.
-func (n *Node) answerForLost(req *locuspb.Request) *locuspb.Response {
+func (n *node) answerForLost(req *locuspb.Request) *locuspb.Response {
 	span, lost := n.cmap.Lost(message.RoutingKey(req))
 	switch settle := req.GetSettle(); {
 	case !lost:
@@ -50,7 +50,7 @@ func (n *Node) answerForLost(req *locuspb.Request) *locuspb.Response {
 }
 
 // rangeEnd implements raftstore.Options.RangeEnd.
-func (n *Node) rangeEnd(key []byte) []byte {
+func (n *node) rangeEnd(key []byte) []byte {
 	p, _ := n.cmap.Locate(key)
 	return p.Span.End
 }

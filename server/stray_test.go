@@ -101,7 +101,7 @@ func TestJoinNamesAStray(t *testing.T) {
 		stray := startNode(t, testOptions(t, filepath.Join(t.TempDir(), "stray")))
 		nodes := c.nodes()
 		a, b := nodes[0], nodes[1]
-		remembers := func(n *Node) bool {
+		remembers := func(n *node) bool {
 			others, formerAddress := n.dir.ReadPeers()
 			return len(others) == 1 && formerAddress == n.Addr()
 		}

@@ -23,7 +23,7 @@ func streamNode(t *testing.T, functions ...udf.Function) *client.DB {
 	require.NoError(t, err)
 	o := testOptions(t, t.TempDir())
 	o.Functions = r
-	return openClient(t, []*Node{startNode(t, o)})
+	return openClient(t, []*node{startNode(t, o)})
 }
 
 // loadRecords puts n records of 1 KiB into a new keyspace and returns their keys.

@@ -28,11 +28,11 @@ type testCluster struct {
 	t    testing.TB
 	base string // of the data directories
 	mu   sync.Mutex
-	by   map[string]*Node // by data directory
+	by   map[string]*node // by data directory
 }
 
 func startCluster(t testing.TB, size int, change ...func(*Options)) *testCluster {
-	c := &testCluster{t: t, base: t.TempDir(), by: map[string]*Node{}}
+	c := &testCluster{t: t, base: t.TempDir(), by: map[string]*node{}}
 	c.grow(size, change...)
 	return c
 }
@@ -54,7 +54,7 @@ func (c *testCluster) grow(by int, change ...func(*Options)) {
 	}
 }
 
-func (c *testCluster) set(dir string, n *Node) {
+func (c *testCluster) set(dir string, n *node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if n == nil {
@@ -65,10 +65,10 @@ func (c *testCluster) set(dir string, n *Node) {
 }
 
 // nodes returns the running nodes, always in the same order.
-func (c *testCluster) nodes() []*Node {
+func (c *testCluster) nodes() []*node {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var out []*Node
+	var out []*node
 	for _, dir := range slices.Sorted(maps.Keys(c.by)) {
 		out = append(out, c.by[dir])
 	}
@@ -88,7 +88,7 @@ func (c *testCluster) status(client *testClient) *locuspb.StatusResponse {
 }
 
 // leader returns the node that considers itself the leaseholder of a range.
-func (c *testCluster) leader(id ids.RangeID) *Node {
+func (c *testCluster) leader(id ids.RangeID) *node {
 	for _, n := range c.nodes() {
 		if r, ok := n.store.Range(id); ok && r.Leaseholder {
 			return n
@@ -98,7 +98,7 @@ func (c *testCluster) leader(id ids.RangeID) *Node {
 }
 
 // crash ends a node as a kill would: it transfers no leases, announces nothing, and takes no checkpoint.
-func crash(t testing.TB, n *Node) {
+func crash(t testing.TB, n *node) {
 	t.Helper()
 	n.o.machine.(*simnet.Host).Crash()
 	stopNode(t, n)
@@ -149,7 +149,7 @@ func TestThreeNodes(t *testing.T) {
 		}
 		piece, ok := c.nodes()[0].cmap.Locate(l.Encode([]byte("k/counter")))
 		require.True(t, ok)
-		var victim *Node
+		var victim *node
 		eventually(t, "a leader", func() bool { victim = c.leader(piece.Route.Descriptor.ID); return victim != nil })
 		dir := victim.o.Data
 		c.set(dir, nil)
@@ -223,7 +223,7 @@ func TestRegisterFunction(t *testing.T) {
 		defer cancel()
 		nodes := c.nodes()
 
-		register := func(n *Node, name string, module []byte) (*locuspb.FunctionInfo, error) {
+		register := func(n *node, name string, module []byte) (*locuspb.FunctionInfo, error) {
 			resp, err := client.locus(n).RegisterFunction(ctx, &locuspb.RegisterFunctionRequest{Name: name, Module: module})
 			return resp.GetFunction(), api.FromStatus(err)
 		}

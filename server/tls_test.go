@@ -125,7 +125,7 @@ func secureOptions(t *testing.T, dir string, files TLSFiles, join ...string) Opt
 
 // callerWith opens a connection to a node with a certificate, and with a chain of authorities if the certificate
 // needs one. Its calls claim to come from a node of the cluster.
-func callerWith(t *testing.T, n *Node, files TLSFiles, chain ...authority) *grpc.ClientConn {
+func callerWith(t *testing.T, n *node, files TLSFiles, chain ...authority) *grpc.ClientConn {
 	t.Helper()
 	cert, err := tls.LoadX509KeyPair(files.Cert, files.Key)
 	require.NoError(t, err)

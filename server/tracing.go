@@ -13,7 +13,7 @@ import (
 )
 
 // newTracker returns the tracker behind the slow-request log and the spans. It shares the store's stopwatch.
-func (n *Node) newTracker() *tracing.Tracker {
+func (n *node) newTracker() *tracing.Tracker {
 	return tracing.New(tracing.Config{
 		Store: n.ident.StoreID, Clock: n.executor.Elapsed, Threshold: n.o.SlowRequestThreshold, Log: n.log,
 		Provider: n.o.TracerProvider, Keyspace: n.cmap.NameOf,
@@ -27,7 +27,7 @@ func (n *Node) newTracker() *tracing.Tracker {
 }
 
 // runRange runs a function on a part of a range, for this node's gateway or for that of another.
-func (n *Node) runRange(ctx context.Context, req *locuspb.RunRangeRequest) *locuspb.RunRangeResponse {
+func (n *node) runRange(ctx context.Context, req *locuspb.RunRangeRequest) *locuspb.RunRangeResponse {
 	tracked := n.tracker.Begin(ctx, tracing.Description{
 		Operation: "run_range", Function: req.Function, Key: req.GetSpan().GetStart(), Range: req.RangeId, Traceparent: req.Traceparent,
 	})

@@ -20,7 +20,7 @@ import (
 func TestGuestOnKeysOfTwoRanges(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, db := t.Context(), openClient(t, []*Node{startNode(t, testOptions(t, t.TempDir()))})
+		ctx, db := t.Context(), openClient(t, []*node{startNode(t, testOptions(t, t.TempDir()))})
 		ann, zoe := []byte("accounts/ann"), []byte("accounts/zoe")
 		require.NoError(t, db.CreateKeyspace(ctx, "bank", client.KeyspaceOptions{SplitAt: [][]byte{zoe}}))
 		ks := db.Keyspace("bank")

@@ -26,7 +26,7 @@ func TestNewClusterBeginsWithItsProgramsVersion(t *testing.T) {
 		o := testOptions(t, filepath.Join(t.TempDir(), "data"))
 		n := startNode(t, o)
 		require.NoError(t, n.gate.Refuse(version.Events))
-		db := openClient(t, []*Node{n})
+		db := openClient(t, []*node{n})
 		s, err := db.Status(context.Background())
 		require.NoError(t, err)
 		require.Equal(t, client.Upgrade{Version: uint32(version.Supported)}, s.Upgrade)
@@ -44,7 +44,7 @@ func TestNothingToFinish(t *testing.T) {
 		o := testOptions(t, filepath.Join(t.TempDir(), "data"))
 		o.supports = version.First
 		n := startNode(t, o)
-		db := openClient(t, []*Node{n})
+		db := openClient(t, []*node{n})
 		require.NoError(t, db.FinishUpgrade(context.Background()))
 		s, err := db.Status(context.Background())
 		require.NoError(t, err)
@@ -68,7 +68,7 @@ func TestUpgradeStopsAtWhatMembersSupport(t *testing.T) {
 		for _, v := range []version.Number{version.Records, version.Events} {
 			o.supports = v
 			n := startNode(t, o)
-			db := openClient(t, []*Node{n})
+			db := openClient(t, []*node{n})
 			require.NoError(t, n.gate.Refuse(v-1))
 			require.ErrorAs(t, n.gate.Refuse(v), new(*api.InvalidArgumentError))
 			require.ErrorContains(t, n.gate.Refuse(v), fmt.Sprintf("this needs cluster version %d, and the cluster is at version %d", v, v-1))
@@ -112,7 +112,7 @@ func TestTransactionsBeforeTheirVersion(t *testing.T) {
 		stopNode(t, startNode(t, o))
 		o.supports = version.Transactions
 		n := startNode(t, o)
-		db := openClient(t, []*Node{n})
+		db := openClient(t, []*node{n})
 		require.NoError(t, db.CreateKeyspace(ctx, "two", client.KeyspaceOptions{SplitAt: [][]byte{[]byte("m")}}))
 		ks := db.Keyspace("two")
 		putBoth := func(first, second string) error {

@@ -25,7 +25,7 @@ const (
 )
 
 // hearVersion acts on what the driver says of the cluster's version. It is called by one goroutine.
-func (n *Node) hearVersion(m *locuspb.ClusterVersion) {
+func (n *node) hearVersion(m *locuspb.ClusterVersion) {
 	at, next := version.Number(m.GetNumber()), n.formatFor(m)
 	if at > n.o.supports {
 		return // the driver refuses this program
@@ -53,7 +53,7 @@ func (n *Node) hearVersion(m *locuspb.ClusterVersion) {
 
 // formatFor returns the version for which the data directory has to be ready. A version that is being prepared counts only
 // if this program supports it: a member may return with an older program, and the driver then waits for a newer one.
-func (n *Node) formatFor(m *locuspb.ClusterVersion) version.Number {
+func (n *node) formatFor(m *locuspb.ClusterVersion) version.Number {
 	at, preparing := version.Number(m.GetNumber()), version.Number(m.GetPreparing())
 	if preparing > n.o.supports {
 		return at
@@ -63,7 +63,7 @@ func (n *Node) formatFor(m *locuspb.ClusterVersion) version.Number {
 
 // beginAt makes a new store's directory and log ready for the version at which its cluster is, or begins. The store has
 // no identity yet, so an older program that finds the directory refuses it, or begins it anew.
-func (n *Node) beginAt(m *locuspb.ClusterVersion) error {
+func (n *node) beginAt(m *locuspb.ClusterVersion) error {
 	if err := n.dir.RaiseFormat(n.formatFor(m)); err != nil {
 		return &DirectoryError{Path: n.dir.Path, Cause: plain(err)}
 	}

@@ -132,7 +132,7 @@ func TestWatchAcrossSplitsTransfersAndARestart(t *testing.T) {
 func TestWatchOnOneNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startNode(t, testOptions(t, t.TempDir()))
-		db := openClient(t, []*Node{n})
+		db := openClient(t, []*node{n})
 		create := func(t *testing.T, name string, o client.KeyspaceOptions) *client.Keyspace {
 			require.NoError(t, db.CreateKeyspace(watchContext(t), name, o))
 			return db.Keyspace(name)
