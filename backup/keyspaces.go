@@ -32,8 +32,8 @@ const listings = 10
 // fails instead if the user selected that keyspace, or if another keyspace has taken its name.
 //
 // Keyspaces that a restore is filling are never included, and the backup fails if one of them receives its final name
-// in the meantime. The placement driver confirms its term before it lists keyspaces (currentDriverCall in package
-// server), so a deposed one cannot return a stale list.
+// in the meantime. The placement driver confirms its term before it lists keyspaces (CallCurrentDriver in package
+// heartbeat), so a deposed one cannot return a stale list.
 //
 // Without it: "orders" is dropped and recreated, and the backup silently contains an empty "orders". Or a restore
 // finishes during the nightly backup, which then has no "orders" at all.

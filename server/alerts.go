@@ -6,6 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/protocol/share"
+	"github.com/locuskv/locus/server/internal/member/heartbeat"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -17,7 +19,7 @@ func reportOf(n *node) *locuspb.NodeInfo {
 	info := n.self()
 	var unreachable []uint64
 	for _, other := range n.cmap.Nodes() {
-		if other.State == stateUp && other.StoreId != info.StoreId && n.pool.Unreachable(other.Address, rpc.Raft) {
+		if other.State == heartbeat.StateUp && other.StoreId != info.StoreId && n.pool.Unreachable(other.Address, rpc.Raft) {
 			unreachable = append(unreachable, other.StoreId)
 		}
 	}
@@ -40,4 +42,12 @@ func collectAlerts(ch chan<- prometheus.Metric, n *node) {
 	}
 	ch <- prometheus.MustNewConstMetric(cutOffNodes, gauge, float64(n.alerts.CutOff()))
 	ch <- prometheus.MustNewConstMetric(unanswered, gauge, n.reporter.Unanswered().Round(time.Millisecond).Seconds())
+}
+
+// catalogUsage returns the use of the limits on users and functions, on the node that runs the placement driver.
+func catalogUsage(n *node) []share.Usage {
+	if _, err := n.driverHost.Driver(); err != nil {
+		return nil
+	}
+	return append(n.authority.Usage(n.gate.Version()), n.functions.Usage()...)
 }

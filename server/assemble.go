@@ -19,12 +19,14 @@ import (
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/checker"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/doors"
 	"github.com/locuskv/locus/server/events"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/gossip"
 	"github.com/locuskv/locus/server/internal/auth"
+	"github.com/locuskv/locus/server/internal/compute/fnservice"
 	"github.com/locuskv/locus/server/internal/compute/fuel"
 	"github.com/locuskv/locus/server/internal/compute/functions"
 	"github.com/locuskv/locus/server/internal/compute/jobhost"
@@ -33,10 +35,13 @@ import (
 	"github.com/locuskv/locus/server/internal/compute/rangerun"
 	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/server/internal/member/datadir"
+	"github.com/locuskv/locus/server/internal/member/drain"
 	"github.com/locuskv/locus/server/internal/member/heartbeat"
 	"github.com/locuskv/locus/server/internal/member/recoverer"
+	"github.com/locuskv/locus/server/internal/observe/views"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
 	"github.com/locuskv/locus/server/internal/peers/watchdog"
+	"github.com/locuskv/locus/server/internal/ranges/checks"
 	"github.com/locuskv/locus/server/internal/ranges/naming"
 	"github.com/locuskv/locus/server/internal/ranges/split"
 	"github.com/locuskv/locus/server/rpc"
@@ -53,6 +58,7 @@ import (
 // assemble creates the components that need the node's identity but not its store.
 func (n *node) assemble(context.Context) error {
 	n.clock = hlc.NewSteadyClock(n.o.machine.Now, n.o.machine.Monotonic, n.o.MaxClockOffset)
+	n.guard = &rpc.Guard{Cluster: n.ident.ClusterID, TLS: !n.o.Insecure, NodeName: n.o.TLSNodeName, AmbiguousCertificate: n.warnAmbiguousCertificate}
 	n.dial = append(n.o.dialOptions(n.creds), rpc.Identify(n.ident.ClusterID)...)
 	direct := machine.Dialer(n.o.machine, net.ParseIP(n.o.DialFrom))
 	n.pool = rpc.NewDetouringPool(rpc.DetourOptions{Dial: direct, Members: n.livingPeers, Log: n.log}, n.dial...)
@@ -84,10 +90,10 @@ func (n *node) assemble(context.Context) error {
 		NeedProcedures:   func() error { return n.gate.Refuse(version.Procedures) },
 		NeedApplications: func() error { return n.gate.Refuse(version.Applications) },
 		NeedColumns:      func() error { return n.gate.Refuse(version.Columns) },
-		List:             n.versionsOf, Clock: boottime.Now, Refresh: n.refreshMap,
+		List:             n.fnService.VersionsOf, Clock: boottime.Now, Refresh: n.refreshMap,
 		Fetch: func(ctx context.Context, hash string) ([]byte, error) { return n.catalog.Module(ctx, hash) },
 		Exempt: func(ctx context.Context, req *locuspb.KeepVersionRequest) error {
-			_, err := (&nodeService{n: n}).KeepVersion(ctx, req)
+			_, err := n.fnService.KeepVersion(ctx, req)
 			return err
 		},
 	})
@@ -141,7 +147,8 @@ func (n *node) storeOptions() raftstore.Options {
 		Flow: raftstore.FlowOptions{CommandBytes: plan.Commands, BacklogBytes: plan.Backlog},
 		Gate: &n.gate, RaiseFormat: n.dir.RaiseFormat,
 		Evaluator: functions.NewEvaluator(n.background, n.functions, n.loads, n.refetchKeyspaces),
-		AdmitCall: n.admitCall, Carry: n.carry, RangeEnd: n.rangeEnd, NameKey: n.nameKey, OnContention: n.loads.Contended,
+		AdmitCall: n.admitCall, Carry: n.carry, RangeEnd: n.rangeEnd, OnContention: n.loads.Contended,
+		NameKey:       func(key []byte) string { return views.NameKey(n.cmap, key) },
 		RunProcedure:  func(t raftstore.ProcedureTask, done func(error)) { n.procedures.StartTask(t, done) }, // only after AdmitCall
 		RetriedChange: events.RetriedChange, Windows: events.NewResults(n.surveyWindows), OnFull: n.alerts.RangeFull,
 	}
@@ -161,7 +168,6 @@ func (n *node) connectStore(s *raftstore.Store) {
 		},
 	}
 	n.recovery = &recoverer.Local{Store: s, Map: n.cmap, Dir: n.dir, Log: n.log}
-	n.drain.wake = make(chan struct{}, 1)
 	n.system = kvclient.New(n.background, n.peers, s, n.refreshMap)
 	n.catalog = functions.NewCatalog(n.background, n.system, n.clock.Now)
 	n.keeper = auth.NewKeeper(auth.KeeperConfig{
@@ -171,7 +177,7 @@ func (n *node) connectStore(s *raftstore.Store) {
 	n.driverHost = &heartbeat.DriverHost{
 		OnHeartbeat: n.keeper.Heartbeat,
 		Store:       s, KV: n.system, Catalog: n.catalog, Self: n.self, Finder: n.finder, Log: n.log,
-		KnownRanges: n.knownRanges, AskForRanges: n.askForRanges, Awaited: make(chan struct{}, 1),
+		KnownRanges: n.views.KnownRanges, AskForRanges: n.views.AskForRanges, Awaited: make(chan struct{}, 1),
 		Options: placement.Options{ClusterID: n.ident.ClusterID, DeadAfter: n.o.DeadAfter, Limits: placement.Limits{MaxRangeBytes: sizes.Small, LargeRangeBytes: sizes.Large}},
 		Announce: func(term ids.Term) {
 			if err := n.gossip.SetDriver(term); err != nil {
@@ -193,6 +199,7 @@ func (n *node) connectStore(s *raftstore.Store) {
 			n.moduleGC.Collect(list, n.wg.Go)
 		},
 	})
+	assembleServices(n) // before dispatching is set, which lets the store call them
 	n.diskAdmission.Store = s
 	n.tracker, n.procedures = n.newTracker(), n.newProcedureRunner(s)
 	planner := &queryplan.Planner{Map: n.cmap, Gate: &n.gate, Do: n.system.Do, Client: n.clientOfCaller}
@@ -221,8 +228,32 @@ func (n *node) connectStore(s *raftstore.Store) {
 		Holds: &locusService{n: n}, Fresh: n.gateway.Fresh, Planner: planner,
 		Layout: n.dispatcher.Layout, CreateKeyspace: n.createKeyspace, RefetchKeyspaces: n.refetchKeyspaces,
 	})
+	n.fnService.Jobs = n.jobs
 	n.alerts.Watch(n.jobs.Usage)
 	n.jobsReady.Store(true)
+}
+
+// assembleServices creates the components that answer administrative requests. They need the store and the reporter.
+func assembleServices(n *node) {
+	n.fnService = fnservice.Service{
+		Ident: n.ident, Functions: n.functions, Catalog: n.catalog, Map: n.cmap, Gate: &n.gate, Guard: n.guard,
+		Peers: n.peers, DriverHost: n.driverHost, Reporter: n.reporter, Log: n.log,
+	}
+	n.views = views.Service{
+		Ident: n.ident, Self: n.self, Store: n.store, Clock: n.clock, Map: n.cmap, Loads: n.loads,
+		Peers: n.peers, Finder: n.finder, Reporter: n.reporter, Log: n.log,
+	}
+	n.drain = drain.New(drain.Config{
+		Self: n.ident.StoreID, Store: n.store, TickInterval: n.o.TickInterval, Map: n.cmap, Finder: n.finder, Reporter: n.reporter, Log: n.log,
+		Members: func() []gossip.Member { return n.gossip.Members() }, // gossip starts later
+	})
+	files := checker.Files{
+		Dir:     n.dir.File(datadir.DamageDir),
+		UserKey: func(global []byte) (string, []byte, bool) { return views.UserKey(n.cmap, global) },
+	}
+	n.checks = checks.New(n.background,
+		checks.Config{Files: files, Store: n.store, Map: n.cmap, Finder: n.finder, Reporter: n.reporter},
+		checker.Options{Store: n.ident.StoreID, Now: n.executor.Elapsed, Period: n.o.CheckPeriod, Logger: n.log})
 }
 
 // refreshMap requests a heartbeat soon. It is the callback of components that are created before the reporter.
@@ -244,7 +275,7 @@ type gatewayCluster struct{ n *node }
 
 func (c gatewayCluster) Tile(span keys.Span) []clustermap.Piece { return c.n.cmap.Tile(span) }
 func (c gatewayCluster) SizedRoutes(ctx context.Context, span keys.Span) []api.Route {
-	return c.n.sizedRoutes(ctx, span)
+	return c.n.views.SizedRoutes(ctx, span)
 }
 
 func (c gatewayCluster) Learn(routes []api.Route) { c.n.cmap.Learn(routes) }
@@ -275,14 +306,14 @@ func (n *node) self() *locuspb.NodeInfo {
 	d := n.disk.State()
 	info.CapacityBytes, info.AvailableBytes, info.UsedBytes = d.Capacity, d.Available, n.usedBytes()
 	info.MinFreeBytes, info.NearlyFull = d.Limit, d.NearlyFull
-	info.Requests, info.OldTransactions = n.loads.Requests(), n.oldTransactions.Load()
+	info.Requests, info.OldTransactions = n.loads.Requests(), n.views.OldTransactions()
 	if n.store != nil {
 		c, flow := n.store.ClockState(), n.store.FlowStats()
 		info.Pressure, info.Stalls = flow.Pressure, recentStalls(flow.Stalls)
 		info.ClockOff, info.ClockOffsetUs = c.Off, c.Ahead.Microseconds()
-		info.Checks, info.TimestampsAheadMs = n.checks.info(), n.clock.Ahead().Milliseconds()
+		info.Checks, info.TimestampsAheadMs = n.checks.Info(), n.clock.Ahead().Milliseconds()
 	}
-	if n.drain.draining() {
+	if n.drain != nil && n.drain.Draining() {
 		info.Draining, info.ClockOff = true, true // drivers of all releases give no lease to a store whose clock is off (rule L1)
 	}
 	return info

@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/auth/policy"
 	"github.com/locuskv/locus/server/internal/member/datadir"
+	"github.com/locuskv/locus/server/internal/member/heartbeat"
 )
 
 // authService implements the RPCs about users. Package auth does the work.
@@ -32,7 +33,7 @@ func (s *authService) Change(ctx context.Context, req *authpb.ChangeRequest) (*a
 	if err := s.n.gate.Refuse(needs); err != nil && (authorize.CallerOf(ctx) != nil || needs > version.Users) {
 		return nil, err
 	}
-	return currentDriverCall(ctx, s.n,
+	return heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*authpb.ChangeResponse, error) {
 			return s.n.keeper.Change(ctx, d, req)
 		},
@@ -45,7 +46,7 @@ func (s *authService) GetPolicy(ctx context.Context, req *authpb.GetPolicyReques
 	if s.n.gate.Version() < version.Users && authorize.CallerOf(ctx) != nil { // the driver's release may not know the RPC
 		return &authpb.GetPolicyResponse{}, nil
 	}
-	return currentDriverCall(ctx, s.n,
+	return heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*authpb.GetPolicyResponse, error) {
 			p, err := s.n.keeper.Policy(ctx, d)
 			if err != nil {

@@ -95,7 +95,7 @@ func (c *checkedCluster) pinned() (r client.RangeInfo) {
 		for _, n := range c.nodes() {
 			store := client.StoreID(n.StoreID())
 			has := slices.ContainsFunc(r.Replicas, func(rep client.ReplicaInfo) bool { return rep.Store == store })
-			n.setDraining(c.t.Context(), !has)
+			n.drain.Set(c.t.Context(), !has)
 			if s, err := c.db.NodeStatus(c.t.Context(), store); err != nil || s.Draining == has {
 				return false
 			}

@@ -6,11 +6,13 @@
 //	clients ──gRPC──▶ locusService ─▶ dispatch ─▶ raftstore.Store ◀─ functions
 //	                       ├─▶ gateway ─▶ kvclient ─▶ rangerun (range functions)
 //	                       ├─▶ jobhost (jobs and pipelines)
-//	                       └─▶ driverCall ─▶ heartbeat (placement driver)
+//	                       ├─▶ fnservice, views, drain, checks (administration)
+//	                       └─▶ heartbeat.CallDriver ─▶ placement driver
 //	nodes ────gRPC──▶ nodeService ─▶ transport.Receiver ─▶ raftstore.Store
 //
-// The components are in the packages under internal/. None of them knows Node: each is given its dependencies in
-// assemble.go. Start reading at node.go (start-up), then assemble.go and internal/dispatch (the path of a request).
+// The components are in the packages under internal/. The private struct node holds them, and Node is a handle that hides
+// them from importers (handle.go). None of them knows the node: each is given its dependencies in assemble.go. Start
+// reading at node.go (start-up), then assemble.go and internal/dispatch (the path of a request).
 //
 // # Start
 //
@@ -31,7 +33,7 @@
 //
 // # Stop
 //
-//  1. /readyz reports that the node is not ready. It drains (drain.go): its leases go to other voters, for at most 5 s.
+//  1. /readyz reports that the node is not ready. It drains (package drain): its leases go to other voters, for at most 5 s.
 //  2. The placement driver stops, heartbeats end, and gossip announces that the node leaves.
 //  3. Requests by HTTP are refused, and then gRPC accepts no new connections. Requests under way have 1 s to end. Then
 //     all streams are ended, and with them the contexts of range functions, which are waited for.

@@ -57,7 +57,7 @@ func TestDrain(t *testing.T) {
 			return info.GetDraining()
 		})
 		for _, n := range []*node{drained, other} {
-			require.Empty(t, n.buildLocalView().status().ClockOff, "its clock is right")
+			require.Empty(t, n.views.Local().Status().ClockOff, "its clock is right")
 		}
 
 		var log *locuspb.PlacementLogResponse
@@ -92,7 +92,7 @@ func TestStoppingNodeSaysThatItDrains(t *testing.T) {
 		driver := c.leader(ids.SystemRange)
 		stopping := slices.DeleteFunc(c.nodes(), func(n *node) bool { return n == driver })[0]
 		via := newTestClient(t, c.nodes).locus(driver)
-		require.NoError(t, stopping.handOverToStop(t.Context(), testTimeout))
+		require.NoError(t, stopping.drain.HandOverToStop(t.Context(), testTimeout))
 		eventually(t, "the driver knows", func() bool {
 			resp, _ := via.ListNodes(t.Context(), &locuspb.ListNodesRequest{})
 			return slices.ContainsFunc(resp.GetNodes(), func(i *locuspb.NodeInfo) bool { return i.StoreId == stopping.StoreID() && i.Draining })
@@ -115,7 +115,7 @@ func TestNodesStopTogether(t *testing.T) {
 		c, _ := threeNodes(t)
 		var wg sync.WaitGroup
 		for _, n := range c.nodes() {
-			wg.Go(func() { assert.NoError(t, n.handOverToStop(t.Context(), testTimeout)) })
+			wg.Go(func() { assert.NoError(t, n.drain.HandOverToStop(t.Context(), testTimeout)) })
 		}
 		wg.Wait()
 	})

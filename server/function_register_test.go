@@ -11,11 +11,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
-	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
@@ -109,7 +105,7 @@ func TestU25NoNodeMixesModules(t *testing.T) {
 			})
 			watchers.Go(func() {
 				for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
-					next, _ := n.registered(ctx, "") // what a heartbeat would bring now; nothing during the failover
+					next, _ := n.fnService.Registered(ctx, "") // what a heartbeat would bring now; nothing during the failover
 					for _, active := range [][]string{activeModules(n.cmap.Functions()), activeModules(next)} {
 						if len(active) > 0 && !assert.Equal(t, slices.Repeat(active[:1], 4), active) {
 							return
@@ -127,25 +123,4 @@ func TestU25NoNodeMixesModules(t *testing.T) {
 		require.Len(t, others[0].cmap.Functions(), 4*4, "each module is one version of each function")
 		require.Equal(t, activeModules(others[0].cmap.Functions()), activeModules(others[1].cmap.Functions()))
 	})
-}
-
-// earlierDriver is a connection to a node that knows no other registration than RegisterFunction.
-type earlierDriver struct{ grpc.ClientConnInterface }
-
-func (earlierDriver) Invoke(_ context.Context, method string, req, resp any, _ ...grpc.CallOption) error {
-	if method != locuspb.Locus_RegisterFunction_FullMethodName {
-		return status.Error(codes.Unimplemented, "unknown method")
-	}
-	resp.(*locuspb.RegisterFunctionResponse).Function = req.(*locuspb.RegisterFunctionRequest).Checked
-	return nil
-}
-
-func TestRegistrationWithADriverOfAnEarlierRelease(t *testing.T) {
-	versions := []*locuspb.NewVersion{{Info: &locuspb.FunctionInfo{Name: "a"}}, {Info: &locuspb.FunctionInfo{Name: "b"}}}
-	resp, err := forwardVersions(t.Context(), earlierDriver{}, &locuspb.AddVersionsRequest{Versions: versions[:1]})
-	require.NoError(t, err)
-	require.Equal(t, "a", resp.Functions[0].Name)
-	_, err = forwardVersions(t.Context(), earlierDriver{}, &locuspb.AddVersionsRequest{Versions: versions})
-	require.ErrorAs(t, err, new(*api.InvalidArgumentError))
-	require.ErrorContains(t, err, "upgrade all nodes first")
 }

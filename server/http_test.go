@@ -195,7 +195,7 @@ func TestReadyAfterCatchingUp(t *testing.T) {
 		require.GreaterOrEqual(t, own.LastWrite, missed.LastWrite)
 
 		// The node may have caught up before it was asked, so its answers are also made to lag.
-		back.setDraining(t.Context(), true)
+		back.drain.Set(t.Context(), true)
 		lagging := true
 		tracker := catchup.Tracker{Self: back.ident.StoreID}
 		tracker.Do = func(ctx context.Context, store ids.StoreID, reqs []*locuspb.Request) ([]*locuspb.Response, error) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/locuskv/locus/server/internal/member/heartbeat"
 	"github.com/locuskv/locus/server/internal/member/memory"
 	"github.com/locuskv/locus/server/pipeline"
 )
@@ -24,8 +25,6 @@ const (
 	leastTick         = time.Millisecond
 	leastClockOffset  = 10 * time.Millisecond
 	leastSnapshotRate = 64 << 10 // bytes per second
-	// mostHeartbeat is below the 5 s of silence after which the driver gives a node no new replicas or leases.
-	mostHeartbeat = 4 * time.Second
 	// silentHeartbeats is the minimum of DeadAfter, in heartbeats.
 	silentHeartbeats = 2
 )
@@ -60,7 +59,7 @@ func (o Options) validateNumbers() error {
 		within("--shuffle-memory", o.ShuffleMemory, pipeline.LeastMemory, 0, signed),
 		within("SnapshotRate", o.SnapshotRate, leastSnapshotRate, 0, func(n int64) string { return signed(n) + " bytes per second" }),
 		within("TickInterval", int64(o.TickInterval), int64(leastTick), 0, duration),
-		within("HeartbeatInterval", int64(o.HeartbeatInterval), 1, int64(mostHeartbeat), duration),
+		within("HeartbeatInterval", int64(o.HeartbeatInterval), 1, int64(heartbeat.MaxInterval), duration),
 		within("--dead-after", int64(o.DeadAfter), int64(silentHeartbeats*o.HeartbeatInterval), 0, duration),
 		within("MaxClockOffset", int64(o.MaxClockOffset), int64(leastClockOffset), 0, duration),
 	)

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/server/internal/member/heartbeat"
 )
 
 // clientTimeout is how long a client waits for an answer of one node.
@@ -43,7 +44,7 @@ func TestAnswersWithoutADriver(t *testing.T) {
 				last, dir = n, d
 			}
 		}
-		eventually(t, "the last node to know the keyspaces", func() bool { return len(last.knownKeyspaces()) == 3 })
+		eventually(t, "the last node to know the keyspaces", func() bool { return len(last.views.KnownKeyspaces()) == 3 })
 		for d, n := range c.by {
 			if n != last {
 				c.set(d, nil)
@@ -95,7 +96,7 @@ func (c *testClient) viewOf(n *node, live int) *locuspb.StatusResponse {
 		require.Equal(t, store, nodes.LocalView.GetStoreId())
 		require.Len(t, nodes.Nodes, 3)
 		for _, info := range nodes.Nodes {
-			require.Equal(t, info.StoreId == store, info.State == stateUp, "store %d is %s", info.StoreId, info.State)
+			require.Equal(t, info.StoreId == store, info.State == heartbeat.StateUp, "store %d is %s", info.StoreId, info.State)
 			require.NotEmpty(t, info.Address)
 			require.Zero(t, info.Leases)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/server/internal/observe/views"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -109,7 +110,7 @@ func TestStuckTransactionIsShown(t *testing.T) {
 		requirePart := func(parts []client.TransactionPart) {
 			require.Len(t, parts, 1)
 			got := parts[0]
-			require.Greater(t, got.Age, oldTransactionAge)
+			require.Greater(t, got.Age, views.OldTransactionAge)
 			// A new placement driver knows nothing of a range whose only replica is down.
 			got.Age, got.AnchorRange, got.Range = 0, cmp.Or(got.AnchorRange, from.ID), cmp.Or(got.Range, to.ID)
 			require.Equal(t, want, got)

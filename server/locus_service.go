@@ -23,20 +23,28 @@ import (
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
+	"github.com/locuskv/locus/server/internal/compute/fnservice"
 	"github.com/locuskv/locus/server/internal/compute/functions"
 	"github.com/locuskv/locus/server/internal/compute/rangerun"
 	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/server/internal/member/heartbeat"
 	"github.com/locuskv/locus/server/internal/observe/activity"
 	"github.com/locuskv/locus/server/internal/observe/tracing"
+	"github.com/locuskv/locus/server/internal/observe/views"
 	"github.com/locuskv/locus/server/internal/ranges/naming"
 	"github.com/locuskv/locus/udf/operators"
 )
 
 // locusService implements the RPCs for clients.
 type locusService struct {
-	locuspb.UnimplementedLocusServer
+	unimplementedLocus
+	*fnservice.Service
 	n *node
+}
+
+// unimplementedLocus embeds the default methods one level deeper, so that those of fnservice take precedence.
+type unimplementedLocus struct {
+	locuspb.UnimplementedLocusServer
 }
 
 var _ locuspb.LocusServer = (*locusService)(nil)
@@ -125,6 +133,22 @@ func (s *locusService) StoreClock(_ context.Context, req *locuspb.StoreClockRequ
 	return s.n.store.StoreClock(req)
 }
 
+func (s *locusService) Routes(ctx context.Context, req *locuspb.RoutesRequest) (*locuspb.RoutesResponse, error) {
+	return s.n.views.Routes(ctx, req)
+}
+
+func (s *locusService) HotKeys(ctx context.Context, req *locuspb.HotKeysRequest) (*locuspb.HotKeysResponse, error) {
+	return s.n.views.HotKeys(ctx, req)
+}
+
+func (s *locusService) CheckRange(ctx context.Context, req *locuspb.CheckRangeRequest) (*locuspb.CheckRangeResponse, error) {
+	return s.n.checks.CheckRange(ctx, req)
+}
+
+func (s *locusService) DrainNode(ctx context.Context, req *locuspb.DrainNodeRequest) (*locuspb.DrainNodeResponse, error) {
+	return s.n.drain.DrainNode(ctx, req)
+}
+
 func (s *locusService) LookupKeyspace(ctx context.Context, req *locuspb.LookupKeyspaceRequest) (*locuspb.LookupKeyspaceResponse, error) {
 	if placement.IsOwn(req.Name) {
 		return nil, &api.KeyspaceNotFoundError{Name: req.Name}
@@ -133,7 +157,7 @@ func (s *locusService) LookupKeyspace(ctx context.Context, req *locuspb.LookupKe
 		return &locuspb.LookupKeyspaceResponse{Keyspace: k, Clock: uint64(s.n.clock.Hint())}, nil
 	}
 	// This node may not know a new keyspace yet, so the driver is asked.
-	return currentDriverCall(ctx, s.n,
+	return heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(_ context.Context, d *placement.Driver) (*locuspb.LookupKeyspaceResponse, error) {
 			k, err := d.LookupKeyspace(req.Name)
 			if err != nil {
@@ -157,7 +181,7 @@ func (s *locusService) CreateKeyspace(ctx context.Context, req *locuspb.CreateKe
 	}
 	resp, err := s.n.createKeyspace(ctx, req)
 	if err == nil {
-		s.n.propagate(ctx)
+		s.n.reporter.Propagate(ctx)
 	}
 	return resp, err
 }
@@ -167,7 +191,7 @@ func (n *node) createKeyspace(ctx context.Context, req *locuspb.CreateKeyspaceRe
 	if req.RequestId == 0 && !heartbeat.Forwarded(ctx) { // an older node's retries would each get another id
 		req.RequestId = rand.Uint64()
 	}
-	resp, err := currentDriverCall(ctx, n,
+	resp, err := heartbeat.CallCurrentDriver(ctx, n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.CreateKeyspaceResponse, error) {
 			create := d.CreateKeyspace
 			if placement.IsOwn(req.Name) {
@@ -196,20 +220,20 @@ func isOwn(k *locuspb.Keyspace) bool { return placement.IsOwn(k.Name) }
 func (s *locusService) allKeyspaces(ctx context.Context, req *locuspb.ListKeyspacesRequest) (*locuspb.ListKeyspacesResponse, error) {
 	if req.FormerId != 0 { // clients ask whenever they miss a task, and all nodes know of a rename when it returns
 		other := func(k *locuspb.Keyspace) bool { return !slices.Contains(k.FormerIds, req.FormerId) }
-		return &locuspb.ListKeyspacesResponse{Keyspaces: slices.DeleteFunc(s.n.knownKeyspaces(), other)}, nil
+		return &locuspb.ListKeyspacesResponse{Keyspaces: slices.DeleteFunc(s.n.views.KnownKeyspaces(), other)}, nil
 	}
 	if !req.LocalViewWillDo {
 		return s.keyspaces(ctx, req)
 	}
-	return orLocalView(ctx, s.n,
+	return views.OrLocal(ctx, &s.n.views,
 		func(ctx context.Context) (*locuspb.ListKeyspacesResponse, error) { return s.keyspaces(ctx, req) },
 		func(h *locuspb.LocalView) *locuspb.ListKeyspacesResponse {
-			return &locuspb.ListKeyspacesResponse{Keyspaces: s.n.knownKeyspaces(), LocalView: h}
+			return &locuspb.ListKeyspacesResponse{Keyspaces: s.n.views.KnownKeyspaces(), LocalView: h}
 		})
 }
 
 func (s *locusService) keyspaces(ctx context.Context, req *locuspb.ListKeyspacesRequest) (*locuspb.ListKeyspacesResponse, error) {
-	return currentDriverCall(ctx, s.n,
+	return heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(_ context.Context, d *placement.Driver) (*locuspb.ListKeyspacesResponse, error) {
 			list, err := d.KeyspacePage(req)
 			if err == nil && req.Sizes {
@@ -223,7 +247,7 @@ func (s *locusService) keyspaces(ctx context.Context, req *locuspb.ListKeyspaces
 }
 
 func (s *locusService) DropKeyspace(ctx context.Context, req *locuspb.DropKeyspaceRequest) (*locuspb.DropKeyspaceResponse, error) {
-	resp, err := currentDriverCall(ctx, s.n,
+	resp, err := heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.DropKeyspaceResponse, error) {
 			_, err := placement.Await(ctx, func(done func(struct{}, error)) {
 				d.DropKeyspace(req, func(err error) { done(struct{}{}, err) })
@@ -238,7 +262,7 @@ func (s *locusService) DropKeyspace(ctx context.Context, req *locuspb.DropKeyspa
 }
 
 func (s *locusService) RenameKeyspace(ctx context.Context, req *locuspb.RenameKeyspaceRequest) (*locuspb.RenameKeyspaceResponse, error) {
-	resp, err := currentDriverCall(ctx, s.n,
+	resp, err := heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.RenameKeyspaceResponse, error) {
 			_, err := placement.Await(ctx, func(done func(struct{}, error)) {
 				d.RenameKeyspace(req, func(err error) { done(struct{}{}, err) })
@@ -267,7 +291,7 @@ func explainOlderDriver(ctx context.Context, conn grpc.ClientConnInterface, err 
 }
 
 func (s *locusService) FinishUpgrade(ctx context.Context, req *locuspb.FinishUpgradeRequest) (*locuspb.FinishUpgradeResponse, error) {
-	return currentDriverCall(ctx, s.n,
+	return heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.FinishUpgradeResponse, error) {
 			v, err := placement.Await(ctx, d.FinishUpgrade)
 			return &locuspb.FinishUpgradeResponse{ClusterVersion: v}, err
@@ -279,7 +303,7 @@ func (s *locusService) FinishUpgrade(ctx context.Context, req *locuspb.FinishUpg
 }
 
 func (s *locusService) SetRetention(ctx context.Context, req *locuspb.SetRetentionRequest) (*locuspb.SetRetentionResponse, error) {
-	return currentDriverCall(ctx, s.n,
+	return heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.SetRetentionResponse, error) {
 			return placement.Await(ctx, func(done func(*locuspb.SetRetentionResponse, error)) {
 				d.SetRetention(req.Ms, func(err error) { done(&locuspb.SetRetentionResponse{}, err) })
@@ -293,7 +317,7 @@ func (s *locusService) SetRetention(ctx context.Context, req *locuspb.SetRetenti
 
 func (s *locusService) Hold(ctx context.Context, req *locuspb.HoldRequest) (*locuspb.HoldResponse, error) {
 	req.Holder = holderOf(ctx, req.Holder)
-	resp, err := currentDriverCall(ctx, s.n,
+	resp, err := heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.HoldResponse, error) {
 			if err := s.n.clock.Update(hlc.Timestamp(max(req.Clock, req.Timestamp))); err != nil {
 				return nil, err
@@ -317,7 +341,7 @@ func (s *locusService) AdvanceBackup(ctx context.Context, req *locuspb.AdvanceBa
 		}
 	}
 	req.Holder = holderOf(ctx, req.Holder)
-	return currentDriverCall(ctx, s.n,
+	return heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.AdvanceBackupResponse, error) {
 			if err := s.n.clock.Update(hlc.Timestamp(max(req.Timestamp, req.Restorable))); err != nil {
 				return nil, err
@@ -342,7 +366,7 @@ func holderOf(ctx context.Context, named *locuspb.Holder) *locuspb.Holder {
 
 func (s *locusService) Release(ctx context.Context, req *locuspb.ReleaseRequest) (*locuspb.ReleaseResponse, error) {
 	req.Holder = holderOf(ctx, req.Holder)
-	return currentDriverCall(ctx, s.n,
+	return heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.ReleaseResponse, error) {
 			_, err := placement.Await(ctx, func(done func(struct{}, error)) {
 				d.Release(req, func(err error) { done(struct{}{}, err) })
@@ -355,8 +379,8 @@ func (s *locusService) Release(ctx context.Context, req *locuspb.ReleaseRequest)
 }
 
 func (s *locusService) SplitRange(ctx context.Context, req *locuspb.SplitRangeRequest) (*locuspb.SplitRangeResponse, error) {
-	attempt := noteUnknownOutcome[*locuspb.SplitRangeResponse](ctx, &req.Retry)
-	resp, err := currentDriverCall(ctx, s.n,
+	attempt := heartbeat.NoteUnknownOutcome[*locuspb.SplitRangeResponse](ctx, &req.Retry)
+	resp, err := heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.SplitRangeResponse, error) {
 			return attempt(splitRange(ctx, d, req))
 		},
@@ -365,13 +389,13 @@ func (s *locusService) SplitRange(ctx context.Context, req *locuspb.SplitRangeRe
 		})
 	s.n.reporter.Refresh()
 	if err == nil {
-		s.n.propagate(ctx)
+		s.n.reporter.Propagate(ctx)
 	}
 	return resp, err
 }
 
 func (s *locusService) TransferRange(ctx context.Context, req *locuspb.TransferRangeRequest) (*locuspb.TransferRangeResponse, error) {
-	resp, err := currentDriverCall(ctx, s.n,
+	resp, err := heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.TransferRangeResponse, error) {
 			_, err := placement.Await(ctx, func(done func(struct{}, error)) {
 				d.TransferRange(req, func(err error) { done(struct{}{}, err) })
@@ -383,21 +407,21 @@ func (s *locusService) TransferRange(ctx context.Context, req *locuspb.TransferR
 		})
 	s.n.reporter.Refresh()
 	if err == nil {
-		s.n.propagate(ctx)
+		s.n.reporter.Propagate(ctx)
 	}
 	return resp, err
 }
 
 func (s *locusService) ListNodes(ctx context.Context, req *locuspb.ListNodesRequest) (*locuspb.ListNodesResponse, error) {
-	return orLocalView(ctx, s.n,
+	return views.OrLocal(ctx, &s.n.views,
 		func(ctx context.Context) (*locuspb.ListNodesResponse, error) { return s.nodes(ctx, req) },
 		func(h *locuspb.LocalView) *locuspb.ListNodesResponse {
-			return &locuspb.ListNodesResponse{Nodes: s.n.buildLocalView().nodes, LocalView: h}
+			return &locuspb.ListNodesResponse{Nodes: s.n.views.Local().Nodes, LocalView: h}
 		})
 }
 
 func (s *locusService) nodes(ctx context.Context, req *locuspb.ListNodesRequest) (*locuspb.ListNodesResponse, error) {
-	return currentDriverCall(ctx, s.n,
+	return heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(_ context.Context, d *placement.Driver) (*locuspb.ListNodesResponse, error) {
 			if err := d.CheckNodesReported(); err != nil {
 				return nil, err
@@ -412,11 +436,11 @@ func (s *locusService) nodes(ctx context.Context, req *locuspb.ListNodesRequest)
 
 // Status returns the driver's view of the cluster, with the ids and version of the node that was asked.
 func (s *locusService) Status(ctx context.Context, req *locuspb.StatusRequest) (*locuspb.StatusResponse, error) {
-	resp, err := orLocalView(ctx, s.n,
+	resp, err := views.OrLocal(ctx, &s.n.views,
 		func(ctx context.Context) (*locuspb.StatusResponse, error) { return s.status(ctx, req) },
 		func(h *locuspb.LocalView) *locuspb.StatusResponse {
-			resp := s.n.buildLocalView().status()
-			resp.Keyspaces, resp.LocalView = uint64(len(slices.DeleteFunc(s.n.knownKeyspaces(), isOwn))), h
+			resp := s.n.views.Local().Status()
+			resp.Keyspaces, resp.LocalView = uint64(len(slices.DeleteFunc(s.n.views.KnownKeyspaces(), isOwn))), h
 			resp.ClusterVersion = &locuspb.ClusterVersion{Number: uint32(s.n.gate.Version())}
 			return resp
 		})
@@ -430,7 +454,7 @@ func (s *locusService) Status(ctx context.Context, req *locuspb.StatusRequest) (
 }
 
 func (s *locusService) status(ctx context.Context, req *locuspb.StatusRequest) (*locuspb.StatusResponse, error) {
-	return currentDriverCall(ctx, s.n,
+	return heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(_ context.Context, d *placement.Driver) (*locuspb.StatusResponse, error) {
 			if err := d.CheckNodesReported(); err != nil {
 				return nil, err

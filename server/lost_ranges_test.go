@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/topology"
+	"github.com/locuskv/locus/server/internal/member/heartbeat"
 )
 
 // TestLostRangesAreCounted: the node of the placement driver and another one are gone, and with them the majorities of
@@ -109,7 +110,7 @@ func (c *testCluster) requireCounts(client *testClient) {
 			}
 			dead, on := map[uint64]bool{}, map[uint64]uint64{}
 			for _, info := range nodes.Nodes {
-				dead[info.StoreId] = info.State == stateDead
+				dead[info.StoreId] = info.State == heartbeat.StateDead
 			}
 			lost := uint64(0)
 			for _, r := range api.RoutesFromProto(routes.Routes) {

@@ -112,8 +112,8 @@ func takeSample(n *node) *sample {
 		working: n.runner.Working(), runner: n.runner.Stats(), expires: n.creds.own.Expires(), lifetime: n.creds.own.Lifetime(), authority: n.creds.own.CAExpires(),
 		refusesFiles: n.creds.own.ReloadFailed(),
 		jobs:         n.jobs.Counts(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
-		lag: n.jobs.Lag(), consumers: n.jobs.Consumers(), checks: n.checks.info(),
-		old: n.oldTransactions.Load(), flow: n.store.FlowStats(), tree: n.engine.CompactionStats(), scrub: n.engine.ScrubStats(), memory: n.o.Memory,
+		lag: n.jobs.Lag(), consumers: n.jobs.Consumers(), checks: n.checks.Info(),
+		old: n.views.OldTransactions(), flow: n.store.FlowStats(), tree: n.engine.CompactionStats(), scrub: n.engine.ScrubStats(), memory: n.o.Memory,
 		auth: n.authority.Stats(), procedures: n.procedures.Stats(),
 	}
 	t := n.replicaCounter.Totals(n.store)

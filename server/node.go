@@ -41,6 +41,7 @@ import (
 	"github.com/locuskv/locus/server/internal/auth/audit"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/auth/callshare"
+	"github.com/locuskv/locus/server/internal/compute/fnservice"
 	"github.com/locuskv/locus/server/internal/compute/functions"
 	"github.com/locuskv/locus/server/internal/compute/jobhost"
 	"github.com/locuskv/locus/server/internal/compute/procedure"
@@ -48,11 +49,14 @@ import (
 	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/server/internal/member/alerts"
 	"github.com/locuskv/locus/server/internal/member/datadir"
+	"github.com/locuskv/locus/server/internal/member/drain"
 	"github.com/locuskv/locus/server/internal/member/heartbeat"
 	"github.com/locuskv/locus/server/internal/member/recoverer"
 	"github.com/locuskv/locus/server/internal/observe/activity"
 	"github.com/locuskv/locus/server/internal/observe/tracing"
+	"github.com/locuskv/locus/server/internal/observe/views"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
+	"github.com/locuskv/locus/server/internal/ranges/checks"
 	"github.com/locuskv/locus/server/internal/ranges/load"
 	"github.com/locuskv/locus/server/internal/ranges/replicas"
 	"github.com/locuskv/locus/server/internal/ranges/split"
@@ -111,17 +115,20 @@ type node struct {
 	driverHost *heartbeat.DriverHost
 	reporter   *heartbeat.Reporter
 	recovery   *recoverer.Local
-	drain      drainState
+	drain      *drain.Drainer
 	jobs       *jobhost.Host
-	checks     *checks
+	checks     *checks.Host
 	history    history.Recorder
-	// oldTransactions is what findOldTransactions has found last; nil: none.
-	oldTransactions atomic.Pointer[locuspb.OldTransactions]
-	jobsReady       atomic.Bool // jobs is set
-	dispatching     atomic.Bool // dispatcher is set
-	diskAdmission   *datadir.Admission
-	gossip          *gossip.Gossip
-	gossiped        atomic.Pointer[map[ids.StoreID]string] // addresses of living members
+
+	// These are values, so that components which are created before them can be given their methods.
+	fnService fnservice.Service
+	views     views.Service
+
+	jobsReady     atomic.Bool // jobs is set
+	dispatching   atomic.Bool // dispatcher is set
+	diskAdmission *datadir.Admission
+	gossip        *gossip.Gossip
+	gossiped      atomic.Pointer[map[ids.StoreID]string] // addresses of living members
 
 	listener   machine.Listener
 	guard      *rpc.Guard
@@ -260,7 +267,7 @@ func (n *node) openStore(context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.store, n.checks = s, newChecks(n, s)
+	n.store = s
 	n.connectStore(s)
 	return nil
 }
@@ -272,7 +279,6 @@ func (n *node) serve(context.Context) error {
 			n.log.Warn("this node's certificate", "file", n.o.TLS.Cert, "fault", fault)
 		}
 	}
-	n.guard = &rpc.Guard{Cluster: n.ident.ClusterID, TLS: !n.o.Insecure, NodeName: n.o.TLSNodeName, AmbiguousCertificate: n.warnAmbiguousCertificate}
 	n.checker = &authorize.Checker{
 		Authority: n.authority, Guard: n.guard, Map: n.cmap, Functions: n.functions, Refetch: n.refetchKeyspaces, FindJob: n.jobs.FindJob,
 	}
@@ -291,8 +297,8 @@ func (n *node) serve(context.Context) error {
 		rpc.ServerOptions(n.activity.Credentials(creds)), n.guard.Options(), activity.Options(), n.checker.Options(), calls.Options(),
 	)...)
 	authpb.RegisterAuthServer(n.grpc, &authService{n: n})
-	locuspb.RegisterLocusServer(n.grpc, &locusService{n: n})
-	locuspb.RegisterNodeServer(n.grpc, &nodeService{n: n})
+	locuspb.RegisterLocusServer(n.grpc, &locusService{Service: &n.fnService, n: n})
+	locuspb.RegisterNodeServer(n.grpc, &nodeService{Service: &n.fnService, n: n})
 	accesspb.RegisterAccessServer(n.grpc, newAccessService(n))
 	n.wg.Go(func() {
 		if err := n.grpc.Serve(n.listener); err != nil && n.background.Err() == nil {
@@ -334,7 +340,7 @@ func (n *node) startLoops(context.Context) error {
 	n.wg.Go(func() { n.reporter.Run(n.background) })
 	n.wg.Go(func() { n.askForHeartbeats(n.background, n.driverHost.Awaited) })
 	n.wg.Go(func() { n.awaitCatchUp(n.background) })
-	n.wg.Go(func() { n.drainWhenAsked(n.background) })
+	n.wg.Go(func() { n.drain.Run(n.background) })
 	n.wg.Go(func() { n.runKeys.Run(n.background) })
 	n.wg.Go(func() { n.keeper.Run(n.background) })
 	if n.creds.own != nil {
@@ -344,12 +350,12 @@ func (n *node) startLoops(context.Context) error {
 	n.wg.Go(func() { n.jobs.Run(n.background) })
 	n.wg.Go(func() { n.jobs.TendHistory(n.background) })
 	n.wg.Go(func() { n.pipelines.Run(n.background) })
-	n.wg.Go(func() { n.checks.run(n.background) })
+	n.wg.Go(func() { n.checks.Run(n.background) })
 	n.wg.Go(func() { n.tracker.Run(n.background) })
 	n.wg.Go(func() { n.history.Run(n.background, func() history.Reading { return takeReading(n) }) })
 	n.wg.Go(n.system.Wait)
-	n.wg.Go(func() { n.assumeKeyspaces(n.background) })
-	n.wg.Go(func() { n.findOldTransactions(n.background) })
+	n.wg.Go(func() { n.views.AssumeKeyspaces(n.background, n.recovery) })
+	n.wg.Go(func() { n.views.FindOldTransactions(n.background) })
 	n.wg.Go(func() { n.disk.Run(n.background, n.reporter.Refresh) })
 	return nil
 }

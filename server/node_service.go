@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"crypto/hmac"
-	"time"
 
 	"google.golang.org/grpc"
 
@@ -13,18 +12,20 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/placement"
+	"github.com/locuskv/locus/server/internal/compute/fnservice"
 	"github.com/locuskv/locus/server/internal/member/heartbeat"
-	"github.com/locuskv/locus/server/internal/peers/kvclient"
-	"github.com/locuskv/locus/server/rpc"
 )
-
-// adminTimeout bounds calls of the driver whose callers set no deadline: creating a keyspace waits for replicas.
-const adminTimeout = 2 * time.Minute
 
 // nodeService implements the RPCs for other nodes.
 type nodeService struct {
-	locuspb.UnimplementedNodeServer
+	unimplementedNode
+	*fnservice.Service
 	n *node
+}
+
+// unimplementedNode embeds the default methods one level deeper, so that those of fnservice take precedence.
+type unimplementedNode struct {
+	locuspb.UnimplementedNodeServer
 }
 
 var _ locuspb.NodeServer = (*nodeService)(nil)
@@ -56,7 +57,7 @@ func (s *nodeService) Join(ctx context.Context, req *locuspb.JoinRequest) (*locu
 		ctx, cancel = context.WithTimeout(ctx, joinTimeout/4)
 		defer cancel()
 	}
-	resp, err := driverCall(ctx, s.n,
+	resp, err := heartbeat.CallDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.JoinResponse, error) {
 			if _, err := s.n.admitJoin(ctx, d, req); err != nil {
 				return nil, err
@@ -139,7 +140,7 @@ func (s *nodeService) RunRange(ctx context.Context, req *locuspb.RunRangeRequest
 }
 
 func (s *nodeService) AllocateIDs(ctx context.Context, req *locuspb.AllocateIDsRequest) (*locuspb.AllocateIDsResponse, error) {
-	return driverCall(ctx, s.n,
+	return heartbeat.CallDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.AllocateIDsResponse, error) {
 			first, err := placement.Await(ctx, func(done func(ids.RangeID, error)) { d.AllocateIDs(req.Count, done) })
 			return &locuspb.AllocateIDsResponse{First: uint64(first)}, err
@@ -149,53 +150,15 @@ func (s *nodeService) AllocateIDs(ctx context.Context, req *locuspb.AllocateIDsR
 		})
 }
 
-// driverCall runs a method of the driver here, or forwards the call to the node that runs the driver, and waits while
-// no node does. A forwarded call is not forwarded again: two nodes that each believe the other to run the driver
-// would do so for ever.
-func driverCall[T any](ctx context.Context, n *node, local func(context.Context, *placement.Driver) (T, error), remote func(context.Context, grpc.ClientConnInterface) (T, error)) (T, error) {
-	here := func(ctx context.Context) (T, error) {
-		d, err := n.driverHost.Driver()
-		if err != nil {
-			var zero T
-			return zero, err
-		}
-		return local(ctx, d)
-	}
-	if heartbeat.Forwarded(ctx) {
-		return here(ctx)
-	}
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, adminTimeout)
-		defer cancel()
-	}
-	return heartbeat.UntilDriver(ctx, func(ctx context.Context) (T, error) {
-		return heartbeat.AskDriver(ctx, n.finder, rpc.Control, here, remote)
-	})
+// AwaitMap is answered by the node that runs the driver.
+func (s *nodeService) AwaitMap(ctx context.Context, _ *locuspb.AwaitMapRequest) (*locuspb.AwaitMapResponse, error) {
+	return s.n.reporter.AwaitMap(ctx)
 }
 
-// currentDriverCall is driverCall for answers that the caller takes for the present state of the cluster. The driver
-// confirms its term before it answers: one that was paused or cut off does not notice that another has replaced it while
-// the system range is quiescent, and would answer from memory, for example that a keyspace still exists. Its writes need
-// no confirmation, because they carry the term as a condition, but a request may turn out to need no write.
-func currentDriverCall[T any](ctx context.Context, n *node, local func(context.Context, *placement.Driver) (T, error), remote func(context.Context, grpc.ClientConnInterface) (T, error)) (T, error) {
-	return driverCall(ctx, n,
-		func(ctx context.Context, d *placement.Driver) (T, error) {
-			if err := n.driverHost.ConfirmDriver(ctx, d); err != nil {
-				var zero T
-				return zero, err
-			}
-			return local(ctx, d)
-		}, remote)
+func (s *nodeService) RangeLocks(ctx context.Context, req *locuspb.RangeLocksRequest) (*locuspb.RangeLocksResponse, error) {
+	return s.n.views.RangeLocks(ctx, req)
 }
 
-// noteUnknownOutcome returns a function that passes on the result of one attempt of a driver call, and sets *unknown if
-// the attempt failed but may have taken effect. Later attempts must not report that effect as a conflict.
-func noteUnknownOutcome[T any](ctx context.Context, unknown *bool) func(T, error) (T, error) {
-	return func(v T, err error) (T, error) {
-		if err != nil && api.CodeOf(kvclient.AsRetryable(ctx, api.FromStatus(err))) == api.CodeRetry {
-			*unknown = true
-		}
-		return v, err
-	}
+func (s *nodeService) DigestRange(ctx context.Context, req *locuspb.DigestRangeRequest) (*locuspb.DigestRangeResponse, error) {
+	return s.n.checks.DigestRange(ctx, req)
 }

@@ -3,38 +3,21 @@ package server
 import (
 	"context"
 	"maps"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/server/internal/member/heartbeat"
 )
-
-// eachOtherNode calls f with a connection to each other node, for all at the same time, and waits for the calls.
-func (n *node) eachOtherNode(f func(grpc.ClientConnInterface)) {
-	var wg sync.WaitGroup
-	for _, node := range n.cmap.Nodes() {
-		store := ids.StoreID(node.StoreId)
-		if store == n.ident.StoreID {
-			continue
-		}
-		wg.Go(func() {
-			if conn, err := n.peers.Connect(store); err == nil { // otherwise it is dead, or its address is not known
-				f(conn)
-			}
-		})
-	}
-	wg.Wait()
-}
 
 // livingPeers returns the addresses of the other nodes that are alive according to the map or to gossip. Gossip asks
 // third nodes, so it also lists a node whose link to the placement driver is cut.
 func (n *node) livingPeers() map[ids.StoreID]string {
 	peers := make(map[ids.StoreID]string)
 	for _, node := range n.cmap.Nodes() {
-		if node.State == stateUp {
+		if node.State == heartbeat.StateUp {
 			peers[ids.StoreID(node.StoreId)] = node.Address
 		}
 	}
@@ -59,7 +42,7 @@ func (n *node) askForHeartbeats(ctx context.Context, awaited <-chan struct{}) {
 		}
 		n.reporter.Refresh()
 		round, cancel := context.WithTimeout(ctx, askHeartbeatsWait)
-		n.eachOtherNode(func(conn grpc.ClientConnInterface) {
+		n.peers.EachOther(func(conn grpc.ClientConnInterface) {
 			// A node that misses this, or whose release does not know it, sends its heartbeat at the usual time.
 			_, _ = locuspb.NewNodeClient(conn).AskForHeartbeat(round, &locuspb.AskForHeartbeatRequest{})
 		})

@@ -18,12 +18,12 @@ import (
 // The RPCs with which people change nodes and the rules of keyspaces, and ask why replicas are where they are. The placement
 // driver answers them.
 
-// driverRPC is currentDriverCall for a request that drivers of earlier releases don't know. lacks says what those can't do.
+// driverRPC is heartbeat.CallCurrentDriver for a request that drivers of earlier releases don't know. lacks says what those can't do.
 func driverRPC[Req, Resp any](ctx context.Context, n *node, req Req, lacks string,
 	remote func(locuspb.LocusClient, context.Context, Req, ...grpc.CallOption) (Resp, error),
 	local func(context.Context, *placement.Driver) (Resp, error),
 ) (Resp, error) {
-	return currentDriverCall(ctx, n, local, func(ctx context.Context, conn grpc.ClientConnInterface) (Resp, error) {
+	return heartbeat.CallCurrentDriver(ctx, n.driverHost, local, func(ctx context.Context, conn grpc.ClientConnInterface) (Resp, error) {
 		resp, err := remote(locuspb.NewLocusClient(conn), ctx, req)
 		return resp, explainOlderDriver(ctx, conn, err, lacks)
 	})
@@ -37,7 +37,7 @@ func (s *locusService) DecommissionNode(ctx context.Context, req *locuspb.Decomm
 			})
 		})
 	if err == nil {
-		s.n.propagate(ctx)
+		s.n.reporter.Propagate(ctx)
 	}
 	return resp, err
 }
@@ -48,7 +48,7 @@ func splitRange(ctx context.Context, d *placement.Driver, req *locuspb.SplitRang
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := propagationContext(ctx)
+	ctx, cancel := heartbeat.PropagationContext(ctx)
 	defer cancel()
 	d.AwaitRange(ids.RangeID(resp.Right), func(error) { cancel() }) // the split has been made in any case
 	<-ctx.Done()
@@ -61,7 +61,7 @@ func (s *locusService) MergeRange(ctx context.Context, req *locuspb.MergeRangeRe
 			return d.MergeRange(req)
 		})
 	if resp.GetMerged() {
-		s.n.propagate(ctx)
+		s.n.reporter.Propagate(ctx)
 	}
 	return resp, err
 }
@@ -88,7 +88,7 @@ func (s *locusService) ExplainRange(ctx context.Context, req *locuspb.ExplainRan
 			return d.ExplainRange(ids.RangeID(req.RangeId))
 		})
 	if err == nil && !heartbeat.Forwarded(ctx) {
-		resp.Locks = s.n.locksOf(ctx, resp.Route, resp.Nodes)
+		resp.Locks = s.n.views.LocksOf(ctx, resp.Route, resp.Nodes)
 	}
 	return resp, err
 }
@@ -118,7 +118,7 @@ func (s *locusService) PlacementLog(ctx context.Context, req *locuspb.PlacementL
 	var wg sync.WaitGroup
 	for i, other := range others {
 		wg.Go(func() {
-			answers[i], _ = askStore(ctx, s.n, ids.StoreID(other.StoreId), func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.PlacementLogResponse, error) {
+			answers[i], _ = heartbeat.AskStore(ctx, s.n.finder, ids.StoreID(other.StoreId), func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.PlacementLogResponse, error) {
 				return locuspb.NewLocusClient(conn).PlacementLog(ctx, req)
 			})
 		})

@@ -45,7 +45,7 @@ func (s *nodeService) SurveyStoreInParts(req *locuspb.SurveyStoreRequest, stream
 func (s *nodeService) RecoverStore(ctx context.Context, req *locuspb.RecoverStoreRequest) (*locuspb.RecoverStoreResponse, error) {
 	resp := &locuspb.RecoverStoreResponse{}
 	if len(req.Decommission) > 0 {
-		return driverCall(ctx, s.n,
+		return heartbeat.CallDriver(ctx, s.n.driverHost,
 			func(ctx context.Context, d *placement.Driver) (*locuspb.RecoverStoreResponse, error) {
 				return resp, recoverer.Await(ctx, func(done func(error)) { d.FinishRecovery(req.Decommission, done) })
 			},

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/testutil/simnet"
+	"github.com/locuskv/locus/server/internal/compute/fnservice"
 	"github.com/locuskv/locus/server/internal/member/heartbeat"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
 	"github.com/locuskv/locus/server/rpc"
@@ -34,8 +35,8 @@ func losingFirstAnswers(t *testing.T, n *node) *locusService {
 		}
 		return resp, nil
 	}))
-	locuspb.RegisterLocusServer(lossy, &locusService{n: n})
-	locuspb.RegisterNodeServer(lossy, &nodeService{n: n})
+	locuspb.RegisterLocusServer(lossy, &locusService{Service: &n.fnService, n: n})
+	locuspb.RegisterNodeServer(lossy, &nodeService{Service: &n.fnService, n: n})
 	listener, err := simnet.Machine(t).Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	go func() { _ = lossy.Serve(listener) }()
@@ -47,7 +48,12 @@ func losingFirstAnswers(t *testing.T, n *node) *locusService {
 		Self: self, Store: &fakeStore{}, Map: n.cmap, Pool: pool, Peers: &kvclient.Peers{Self: self, Map: n.cmap, Pool: pool, Watchdog: watchdogOf(t, pool)},
 		Gossip: func() (string, bool) { return listener.Addr().String(), true },
 	}
-	return &locusService{n: &node{finder: finder, cmap: n.cmap, reporter: n.reporter, functions: n.functions, driverHost: n.driverHost}}
+	host := &heartbeat.DriverHost{Finder: finder}
+	reporter := &heartbeat.Reporter{Config: heartbeat.Config{DriverHost: host, Log: n.log}}
+	return &locusService{
+		Service: &fnservice.Service{Functions: n.functions, Map: n.cmap, DriverHost: host, Reporter: reporter},
+		n:       &node{cmap: n.cmap, reporter: reporter, driverHost: host},
+	}
 }
 
 // A request whose answer was lost succeeds when the node retries it. A new request for the same change still fails.
@@ -85,17 +91,4 @@ func TestRetriesRecognizeTheirOwnWork(t *testing.T) {
 			require.ErrorAs(t, err, new(*api.FunctionNotFoundError))
 		})
 	})
-}
-
-func TestARefusalIsNotAnUnknownOutcome(t *testing.T) {
-	for err, want := range map[error]bool{
-		api.ToStatus(&api.UnavailableError{}):              false,
-		api.ToStatus(&api.NotDriverError{}):                false,
-		api.ToStatus(&api.RetryError{}):                    true,
-		status.Error(codes.Unavailable, "connection lost"): true,
-	} {
-		unknown := false
-		_, _ = noteUnknownOutcome[int](t.Context(), &unknown)(0, err)
-		require.Equal(t, want, unknown, "%v", err)
-	}
 }

@@ -7,10 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/testutil/simnet"
-	"github.com/locuskv/locus/internal/topology"
 )
 
 // TestRangeSizes: after records were replaced and after they were deleted, every node lists what is there, and so does
@@ -69,18 +67,4 @@ func TestRangeSizes(t *testing.T) {
 		write(func(w *client.BulkWriter, key []byte) { require.NoError(t, w.Delete(key)) })
 		everywhere(0)
 	})
-}
-
-// TestSizesOfARangeThatWasSplit: the size of one side is not taken for that of the range before the split.
-func TestSizesOfARangeThatWasSplit(t *testing.T) {
-	route := func(bounds, records uint64) []api.Route {
-		return []api.Route{{Descriptor: &topology.Descriptor{ID: 7, Epoch: topology.Epoch{Bounds: bounds}}, Records: records, Requests: records}}
-	}
-	routes := route(1, 3000)
-	takeSizes(routes, route(2, 1500))
-	require.EqualValues(t, 3000, routes[0].Records)
-	require.Zero(t, routes[0].Requests, "the load in a node's map is that of another time")
-	takeSizes(routes, route(1, 2900))
-	require.EqualValues(t, 2900, routes[0].Records)
-	require.EqualValues(t, 2900, routes[0].Requests)
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/locuskv/locus/server/internal/member/drain"
 )
 
 const (
@@ -14,6 +16,17 @@ const (
 )
 
 var errCrashed = errors.New("server: the machine has crashed")
+
+// stopWhenLeft stops the node once the driver says that it has left the cluster. It ends when the node stops for another
+// reason. Stop can't wait for this goroutine, which calls it.
+func (n *node) stopWhenLeft() {
+	select {
+	case <-n.reporter.Left:
+		n.log.Info("the node has been decommissioned", "store", n.ident.StoreID)
+		_ = n.Stop(context.Background()) // Wait returns the error
+	case <-n.background.Done():
+	}
+}
 
 // stopWithEngine stops the node when its engine has failed. An idle store would not notice what a compaction or the scrub
 // has found. Halting the store is not enough in a process that lives on: clients and peers turn to other nodes only once
@@ -36,8 +49,8 @@ func (n *node) stop(ctx context.Context) error {
 		leave = n.gossip.Abort
 	}
 	if n.failure() == nil {
-		n.warnOfQuorum()
-		_ = n.handOverToStop(ctx, handOverTime) // the remaining ranges hold elections
+		n.views.WarnOfQuorum()
+		_ = n.drain.HandOverToStop(ctx, drain.HandOverTime) // the remaining ranges hold elections
 	}
 	n.cancel()
 	err := leave()

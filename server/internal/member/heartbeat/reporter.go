@@ -44,6 +44,16 @@ type Store interface {
 	RemoveIfEnded(id ids.RangeID, owner func(key []byte) *topology.Descriptor)
 }
 
+// MaxInterval bounds Config.Interval. It is below the 5 s of silence after which the driver gives a node no new replicas or leases.
+const MaxInterval = 4 * time.Second
+
+// The driver's names for the states of nodes.
+const (
+	StateUp      = "up"
+	StateSuspect = "suspect"
+	StateDead    = "dead"
+)
+
 // Config holds the dependencies of a Reporter.
 type Config struct {
 	Store      Store

@@ -3,6 +3,7 @@ package kvclient
 import (
 	"context"
 	"fmt"
+	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -193,6 +194,23 @@ func AsRetryable(ctx context.Context, err error) error {
 		return &api.RetryError{Reason: err.Error()}
 	}
 	return api.FromStatus(err)
+}
+
+// EachOther calls f with a connection to each other node, for all at the same time, and waits for the calls.
+func (p *Peers) EachOther(f func(grpc.ClientConnInterface)) {
+	var wg sync.WaitGroup
+	for _, node := range p.Map.Nodes() {
+		store := ids.StoreID(node.StoreId)
+		if store == p.Self {
+			continue
+		}
+		wg.Go(func() {
+			if conn, err := p.Connect(store); err == nil { // otherwise it is dead, or its address is not known
+				f(conn)
+			}
+		})
+	}
+	wg.Wait()
 }
 
 // CallNode calls a method of another node's service.

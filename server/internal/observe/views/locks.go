@@ -1,4 +1,4 @@
-package server
+package views
 
 import (
 	"bytes"
@@ -17,11 +17,13 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/internal/member/heartbeat"
 )
 
 const (
-	// oldTransactionAge is when a transaction is reported: it takes milliseconds, and a failover some seconds.
-	oldTransactionAge = 10 * time.Second
+	// OldTransactionAge is when a transaction is reported: it takes milliseconds, and a failover some seconds.
+	OldTransactionAge = 10 * time.Second
 	// oldTransactionsPeriod is the time between two searches for them, and maxOldTransactions bounds those in a heartbeat.
 	oldTransactionsPeriod = 2 * time.Second
 	maxOldTransactions    = 100
@@ -32,22 +34,25 @@ const (
 	rangeLocksWait = time.Second
 )
 
-// findOldTransactions keeps n.oldTransactions up to date, until ctx ends. Heartbeats only read the result, so they never wait for
+// FindOldTransactions keeps OldTransactions up to date, until ctx ends. Heartbeats only read the result, so they never wait for
 // the engine.
-func (n *node) findOldTransactions(ctx context.Context) {
+func (s *Service) FindOldTransactions(ctx context.Context) {
 	for range retry.Ticks(ctx, oldTransactionsPeriod) {
 		found, _ := placement.Await(ctx, func(done func([]raftstore.OldTransaction, error)) { // fails only when ctx has ended
-			n.store.OldTransactions(oldTransactionAge, maxOldTransactions+1, func(found []raftstore.OldTransaction) { done(found, nil) })
+			s.Store.OldTransactions(OldTransactionAge, maxOldTransactions+1, func(found []raftstore.OldTransaction) { done(found, nil) })
 		})
 		old := summarizeOld(found)
-		switch before := n.oldTransactions.Swap(old); {
+		switch before := s.oldTransactions.Swap(old); {
 		case before == nil && old != nil:
-			n.log.Warn("transactions are stuck and keep keys locked: see locus range explain", "ranges", old.Ranges)
+			s.Log.Warn("transactions are stuck and keep keys locked: see locus range explain", "ranges", old.Ranges)
 		case before != nil && old == nil && ctx.Err() == nil:
-			n.log.Info("no range that is led here has an old transaction any more")
+			s.Log.Info("no range that is led here has an old transaction any more")
 		}
 	}
 }
+
+// OldTransactions returns the latest result of FindOldTransactions, which is nil if there are none.
+func (s *Service) OldTransactions() *locuspb.OldTransactions { return s.oldTransactions.Load() }
 
 func summarizeOld(found []raftstore.OldTransaction) *locuspb.OldTransactions {
 	if len(found) == 0 {
@@ -63,9 +68,9 @@ func summarizeOld(found []raftstore.OldTransaction) *locuspb.OldTransactions {
 	return out
 }
 
-// locksOf asks the replicas of a range for its locks, and prefers the leaseholder's answer. Others may lag, but they also answer if
+// LocksOf asks the replicas of a range for its locks, and prefers the leaseholder's answer. Others may lag, but they also answer if
 // the range has lost its majority. It returns nil if none has answered in time.
-func (n *node) locksOf(ctx context.Context, route *locuspb.Route, nodes []*locuspb.NodeInfo) (best *locuspb.RangeLocksResponse) {
+func (s *Service) LocksOf(ctx context.Context, route *locuspb.Route, nodes []*locuspb.NodeInfo) (best *locuspb.RangeLocksResponse) {
 	ctx, cancel := context.WithTimeout(ctx, rangeLocksWait)
 	defer cancel()
 	req := &locuspb.RangeLocksRequest{RangeId: route.GetDescriptor_().GetRangeId()}
@@ -73,10 +78,10 @@ func (n *node) locksOf(ctx context.Context, route *locuspb.Route, nodes []*locus
 	for _, node := range nodes {
 		go func() { // ends with ctx
 			var resp *locuspb.RangeLocksResponse // nil: no answer
-			if store := ids.StoreID(node.StoreId); store == n.ident.StoreID {
-				resp, _ = n.rangeLocks(ctx, req)
+			if store := ids.StoreID(node.StoreId); store == s.Ident.StoreID {
+				resp, _ = s.RangeLocks(ctx, req)
 			} else {
-				resp, _ = askStore(ctx, n, store, func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.RangeLocksResponse, error) {
+				resp, _ = heartbeat.AskStore(ctx, s.Finder, store, func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.RangeLocksResponse, error) {
 					return locuspb.NewNodeClient(conn).RangeLocks(ctx, req)
 				})
 			}
@@ -93,69 +98,65 @@ func (n *node) locksOf(ctx context.Context, route *locuspb.Route, nodes []*locus
 	return best
 }
 
-func (s *nodeService) RangeLocks(ctx context.Context, req *locuspb.RangeLocksRequest) (*locuspb.RangeLocksResponse, error) {
-	return s.n.rangeLocks(ctx, req)
-}
-
-// rangeLocks lists the locks of this node's replica of a range.
-func (n *node) rangeLocks(ctx context.Context, req *locuspb.RangeLocksRequest) (*locuspb.RangeLocksResponse, error) {
+// RangeLocks lists the locks of this node's replica of a range.
+func (s *Service) RangeLocks(ctx context.Context, req *locuspb.RangeLocksRequest) (*locuspb.RangeLocksResponse, error) {
 	l, err := placement.Await(ctx, func(done func(raftstore.RangeLocks, error)) {
-		n.store.RangeLocks(ids.RangeID(req.RangeId), explainedLocks, done)
+		s.Store.RangeLocks(ids.RangeID(req.RangeId), explainedLocks, done)
 	})
 	if err != nil {
 		return nil, err
 	}
 	resp := &locuspb.RangeLocksResponse{
-		StoreId: uint64(n.ident.StoreID), LockCount: uint64(l.LockCount), UndeliveredCount: uint64(l.UndeliveredCount),
+		StoreId: uint64(s.Ident.StoreID), LockCount: uint64(l.LockCount), UndeliveredCount: uint64(l.UndeliveredCount),
 	}
 	for _, p := range l.Locks {
-		resp.Locks = append(resp.Locks, n.describePart(p))
+		resp.Locks = append(resp.Locks, s.describePart(p))
 	}
 	for _, p := range l.Undelivered {
-		resp.Undelivered = append(resp.Undelivered, n.describePart(p))
+		resp.Undelivered = append(resp.Undelivered, s.describePart(p))
 	}
 	return resp, nil
 }
 
-// logLostWrites logs the keys that a lock with a lost anchor has held for writing.
-func (n *node) logLostWrites(lock []byte) {
-	for _, p := range n.store.LocksWithID(lock) {
+// LogLostWrites logs the keys that a lock with a lost anchor has held for writing.
+func (s *Service) LogLostWrites(lock []byte) {
+	for _, p := range s.Store.LocksWithID(lock) {
 		var names []string
 		for _, key := range p.Writes[:min(len(p.Writes), explainedKeys)] {
-			names = append(names, n.nameKey(key))
+			names = append(names, NameKey(s.Map, key))
 		}
 		if len(names) > 0 {
-			n.log.Warn("a lock is released without applying its transaction's writes, because the anchor's range is permanently lost; other ranges may have applied theirs",
+			s.Log.Warn("a lock is released without applying its transaction's writes, because the anchor's range is permanently lost; other ranges may have applied theirs",
 				"transaction", hex.EncodeToString(p.Attempt), "writes", len(p.Writes), "keys", strings.Join(names, ", "))
 		}
 	}
 }
 
-// nameKey returns a global key as users know it, for a message.
-func (n *node) nameKey(key []byte) string {
-	k := n.describeKey(key)
+// NameKey returns a global key as users know it, for a message.
+func NameKey(m *clustermap.Map, key []byte) string {
+	k := describeKey(m, key)
 	return api.Quote(k.Key) + " of " + k.Keyspace
 }
 
 // describePart names a part's ranges and its first keys as users know them.
-func (n *node) describePart(p raftstore.TransactionPart) *locuspb.TransactionPart {
+func (s *Service) describePart(p raftstore.TransactionPart) *locuspb.TransactionPart {
 	rangeOf := func(key []byte) uint64 {
-		if piece, ok := n.cmap.Locate(key); ok && !piece.Hole() {
+		if piece, ok := s.Map.Locate(key); ok && !piece.Hole() {
 			return uint64(piece.Route.Descriptor.ID)
 		}
 		return 0
 	}
 	out := &locuspb.TransactionPart{
-		Attempt: p.Attempt, AgeMs: p.Age.Milliseconds(), Anchor: n.describeKey(p.Anchor), AnchorRange: rangeOf(p.Anchor),
+		Attempt: p.Attempt, AgeMs: p.Age.Milliseconds(), Anchor: describeKey(s.Map, p.Anchor), AnchorRange: rangeOf(p.Anchor),
 		ParticipantRange: rangeOf(p.First), KeyCount: uint64(len(p.Writes) + len(p.Reads)),
 	}
 	for _, key := range p.Writes[:min(len(p.Writes), explainedKeys)] {
-		out.Keys = append(out.Keys, n.describeKey(key))
+		out.Keys = append(out.Keys, describeKey(s.Map, key))
 	}
 	for _, span := range p.Reads[:min(len(p.Reads), explainedKeys-len(out.Keys))] {
-		k := n.describeKey(span.Start)
+		k := describeKey(s.Map, span.Start)
 		if k.Shared, k.Span = true, !bytes.Equal(span.End, keys.KeySpan(span.Start).End); k.Span {
-			if end := n.describeKey(span.End); end.Keyspace == k.Keyspace {
+			if end := describeKey(s.Map, span.End); end.Keyspace == k.Keyspace {
 				k.End = end.Key
 			}
 		}
@@ -164,10 +165,24 @@ func (n *node) describePart(p raftstore.TransactionPart) *locuspb.TransactionPar
 	return out
 }
 
-func (n *node) describeKey(global []byte) *locuspb.TransactionKey {
-	keyspace, key, _ := n.userKey(global) // the bound of a span may have no user's key
+func describeKey(m *clustermap.Map, global []byte) *locuspb.TransactionKey {
+	keyspace, key, _ := UserKey(m, global) // the bound of a span may have no user's key
 	if keyspace == "" {
 		key = global
 	}
 	return &locuspb.TransactionKey{Keyspace: keyspace, Key: key}
+}
+
+// UserKey returns the keyspace and the user's key for a global key.
+func UserKey(m *clustermap.Map, global []byte) (keyspace string, key []byte, ok bool) {
+	id, ok := keys.KeyspaceOf(global)
+	if !ok {
+		return "", nil, false
+	}
+	layout, ok := m.Layout(id)
+	if !ok {
+		return "", nil, false
+	}
+	key, err := layout.Decode(global)
+	return m.NameOf(id), key, err == nil
 }

@@ -1,4 +1,4 @@
-package server
+package views
 
 import (
 	"context"
@@ -17,14 +17,12 @@ import (
 // node gives it the descriptors that it has itself. Some may be missing or out of date, if the node has restarted or a
 // range has changed a moment before. So it also asks the other nodes, each of which knows its own replicas.
 
-const (
-	askRangesWait = 2 * time.Second
-)
+const askRangesWait = 2 * time.Second
 
-// knownRanges returns the descriptors of a span that this node has, from maps and from its own replicas.
-func (n *node) knownRanges(span keys.Span) []*topology.Descriptor {
-	n.reporter.CheckChanges()
-	routes := n.cmap.Routes(span, 0)
+// KnownRanges returns the descriptors of a span that this node has, from maps and from its own replicas.
+func (s *Service) KnownRanges(span keys.Span) []*topology.Descriptor {
+	s.Reporter.CheckChanges()
+	routes := s.Map.Routes(span, 0)
 	out := make([]*topology.Descriptor, 0, len(routes))
 	for _, r := range routes {
 		out = append(out, r.Descriptor)
@@ -32,9 +30,9 @@ func (n *node) knownRanges(span keys.Span) []*topology.Descriptor {
 	return out
 }
 
-// askForRanges adds the ranges in some spans that the other nodes know to this node's map.
-func (n *node) askForRanges(ctx context.Context, spans []keys.Span) {
-	n.eachOtherNode(func(conn grpc.ClientConnInterface) {
+// AskForRanges adds the ranges in some spans that the other nodes know to this node's map.
+func (s *Service) AskForRanges(ctx context.Context, spans []keys.Span) {
+	s.Peers.EachOther(func(conn grpc.ClientConnInterface) {
 		for _, span := range spans {
 			m, err := message.AllRoutes(&locuspb.RoutesRequest{Span: api.SpanToProto(span)}, func(req *locuspb.RoutesRequest) (*locuspb.RoutesResponse, error) {
 				ctx, cancel := context.WithTimeout(ctx, askRangesWait)
@@ -44,7 +42,7 @@ func (n *node) askForRanges(ctx context.Context, spans []keys.Span) {
 			if err != nil {
 				return
 			}
-			n.cmap.Learn(api.RoutesFromProto(m.Routes))
+			s.Map.Learn(api.RoutesFromProto(m.Routes))
 		}
 	})
 }

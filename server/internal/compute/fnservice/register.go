@@ -1,4 +1,4 @@
-package server
+package fnservice
 
 import (
 	"context"
@@ -20,11 +20,11 @@ import (
 // a bound.
 
 // RegisterFunction registers one function of a module, under a name that the client chooses.
-func (s *locusService) RegisterFunction(ctx context.Context, req *locuspb.RegisterFunctionRequest) (*locuspb.RegisterFunctionResponse, error) {
-	if !s.n.guard.FromNode(ctx) {
+func (s *Service) RegisterFunction(ctx context.Context, req *locuspb.RegisterFunctionRequest) (*locuspb.RegisterFunctionResponse, error) {
+	if !s.Guard.FromNode(ctx) {
 		req.Checked, req.Unused = nil, nil
 	}
-	info, err := s.n.functions.Inspect(ctx, req.Name, req.Module, req.Checked)
+	info, err := s.Functions.Inspect(ctx, req.Name, req.Module, req.Checked)
 	if err != nil {
 		return nil, err
 	}
@@ -38,11 +38,11 @@ func (s *locusService) RegisterFunction(ctx context.Context, req *locuspb.Regist
 }
 
 // RegisterModule registers all functions of a module, under the names in its manifest.
-func (s *locusService) RegisterModule(req *locuspb.RegisterModuleRequest, stream grpc.ServerStreamingServer[locuspb.RegisterModuleResponse]) error {
+func (s *Service) RegisterModule(req *locuspb.RegisterModuleRequest, stream grpc.ServerStreamingServer[locuspb.RegisterModuleResponse]) error {
 	ctx := stream.Context()
 	report := func(stage string) { _ = stream.Send(&locuspb.RegisterModuleResponse{Stage: stage}) } // a broken stream ends ctx
 	report("compiling the module")
-	versions, err := s.n.functions.InspectAll(ctx, req.Module)
+	versions, err := s.Functions.InspectAll(ctx, req.Module)
 	if err != nil {
 		return api.ToStatus(err)
 	}
@@ -54,7 +54,7 @@ func (s *locusService) RegisterModule(req *locuspb.RegisterModuleRequest, stream
 }
 
 // register adds versions of a module that has been checked, and waits until all nodes know them.
-func (s *locusService) register(ctx context.Context, req *locuspb.AddVersionsRequest, report func(stage string)) ([]*locuspb.FunctionInfo, error) {
+func (s *Service) register(ctx context.Context, req *locuspb.AddVersionsRequest, report func(stage string)) ([]*locuspb.FunctionInfo, error) {
 	if !heartbeat.Forwarded(ctx) {
 		var wg sync.WaitGroup
 		for _, v := range req.Versions {
@@ -63,32 +63,32 @@ func (s *locusService) register(ctx context.Context, req *locuspb.AddVersionsReq
 		wg.Wait()
 		if !req.Inactive {
 			report("waiting for the other nodes to compile it")
-			s.n.prepareEverywhere(ctx, req.Versions[0].Info, req.Module) // the other functions share its machine code
+			s.prepareEverywhere(ctx, req.Versions[0].Info, req.Module) // the other functions share its machine code
 		}
 	}
 	report("storing the module")
-	resp, err := (&nodeService{n: s.n}).AddVersions(ctx, req)
+	resp, err := s.AddVersions(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	report("waiting for all nodes to learn the versions")
-	return resp.Functions, s.n.awaitPropagation(ctx)
+	return resp.Functions, s.awaitPropagation(ctx)
 }
 
 // AddVersions is answered by the node that runs the driver. If the first answer is lost, the second attempt finds the versions.
-func (s *nodeService) AddVersions(ctx context.Context, req *locuspb.AddVersionsRequest) (*locuspb.AddVersionsResponse, error) {
+func (s *Service) AddVersions(ctx context.Context, req *locuspb.AddVersionsRequest) (*locuspb.AddVersionsResponse, error) {
 	retried := false
-	attempt := noteUnknownOutcome[*locuspb.AddVersionsResponse](ctx, &retried)
-	resp, err := driverCall(ctx, s.n,
+	attempt := heartbeat.NoteUnknownOutcome[*locuspb.AddVersionsResponse](ctx, &retried)
+	resp, err := heartbeat.CallDriver(ctx, s.DriverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.AddVersionsResponse, error) {
 			term, err := d.TermCondition()
 			if err != nil {
 				return nil, err
 			}
 			for _, v := range req.Versions {
-				v.Info.Prunable = s.n.gate.Version() >= version.Sharing
+				v.Info.Prunable = s.Gate.Version() >= version.Sharing
 			}
-			stored, err := s.n.catalog.Add(ctx, term, req)
+			stored, err := s.Catalog.Add(ctx, term, req)
 			return attempt(&locuspb.AddVersionsResponse{Functions: stored}, err)
 		},
 		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.AddVersionsResponse, error) {

@@ -1,4 +1,4 @@
-package server
+package drain
 
 import (
 	"testing"
@@ -143,7 +143,7 @@ func TestLeasesAreHandedToTheirZone(t *testing.T) {
 	require.Equal(t, []ids.StoreID{3, 3, 2}, r.asked)
 }
 
-// TestEachSuccessorIsTriedOnce: a node that stops together with the others must not wait for the whole of handOverTime.
+// TestEachSuccessorIsTriedOnce: a node that stops together with the others must not wait for the whole of HandOverTime.
 func TestEachSuccessorIsTriedOnce(t *testing.T) {
 	for name, fail := range map[string]func(*handOverRig) time.Duration{
 		"refused":   func(*handOverRig) time.Duration { return 0 },

@@ -1,4 +1,6 @@
-package server
+// Package checks runs the comparison of replicas on a node. Package checker decides what to compare and judges the results.
+// This package connects it to the store and to other nodes, and implements the RPCs.
+package checks
 
 import (
 	"context"
@@ -16,13 +18,12 @@ import (
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/checker"
-	"github.com/locuskv/locus/server/internal/member/datadir"
+	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/internal/member/heartbeat"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
 	"github.com/locuskv/locus/server/internal/ranges/replicas"
@@ -36,14 +37,25 @@ const (
 	verdictTimeout = 10 * time.Second
 	// leaseholderSearch is how long CheckRange looks for the leaseholder of a range: longer than an election takes.
 	leaseholderSearch = 5 * time.Second
+	// mapWait bounds the wait for a heartbeat that brings a newer map. There may be no driver to answer it.
+	mapWait = 200 * time.Millisecond
 )
 
-// checks connects the checker of replicas to the node's store and to other nodes. It is its checker.Host.
-type checks struct {
-	*checker.Checker
+// Config holds the dependencies of a Host.
+type Config struct {
 	checker.Files
-	n     *node
-	store *raftstore.Store
+	Store    *raftstore.Store
+	Map      *clustermap.Map
+	Finder   *heartbeat.Finder
+	Reporter *heartbeat.Reporter
+}
+
+// Host runs a node's checker, and is its checker.Host.
+type Host struct {
+	*checker.Checker
+	Config
+	self ids.StoreID
+	life context.Context
 
 	// asking waits for the goroutines of Ask. None is started once mu.closed is set.
 	asking sync.WaitGroup
@@ -53,35 +65,37 @@ type checks struct {
 	}
 }
 
-func newChecks(n *node, s *raftstore.Store) *checks {
-	c := &checks{n: n, store: s, Files: checker.Files{Dir: n.dir.File(datadir.DamageDir), UserKey: n.userKey}}
-	c.Checker = checker.New(checker.Options{Store: n.ident.StoreID, Host: c, Now: n.executor.Elapsed, Period: n.o.CheckPeriod, Logger: n.log})
-	return c
+// New creates a checker with the options o, and sets their Host. The checker's requests are canceled when life ends.
+func New(life context.Context, c Config, o checker.Options) *Host {
+	h := &Host{Config: c, self: o.Store, life: life}
+	o.Host = h
+	h.Checker = checker.New(o)
+	return h
 }
 
-// run checks the ranges that are due until ctx ends, and then waits for the requests under way.
-func (c *checks) run(ctx context.Context) {
-	for retry.Sleep(ctx, c.Tick(c.n.cmap.Nodes())) == nil {
+// Run checks the ranges that are due until ctx ends, and then waits for the requests under way.
+func (h *Host) Run(ctx context.Context) {
+	for retry.Sleep(ctx, h.Tick(h.Map.Nodes())) == nil {
 	}
-	c.mu.Lock()
-	c.mu.closed = true
-	c.mu.Unlock()
-	c.asking.Wait()
+	h.mu.Lock()
+	h.mu.closed = true
+	h.mu.Unlock()
+	h.asking.Wait()
 }
 
-// info returns what the node tells the placement driver.
-func (c *checks) info() *locuspb.Checks {
-	info := c.State()
-	info.Damaged = c.store.Damaged()
+// Info returns what the node tells the placement driver.
+func (h *Host) Info() *locuspb.Checks {
+	info := h.State()
+	info.Damaged = h.Store.Damaged()
 	return info
 }
 
 // Ranges implements checker.Host.
-func (c *checks) Ranges() []checker.Range { return checkedRanges(c.store.Ranges()) }
+func (h *Host) Ranges() []checker.Range { return checkedRanges(h.Store.Ranges()) }
 
 // RangesAfter implements checker.Pager.
-func (c *checks) RangesAfter(after ids.RangeID) ([]checker.Range, ids.RangeID) {
-	page, next := replicas.Page(c.store, after)
+func (h *Host) RangesAfter(after ids.RangeID) ([]checker.Range, ids.RangeID) {
+	page, next := replicas.Page(h.Store, after)
 	return checkedRanges(page), next
 }
 
@@ -94,34 +108,34 @@ func checkedRanges(all []raftstore.RangeInfo) []checker.Range {
 }
 
 // ClosedTimestamp implements checker.Host.
-func (c *checks) ClosedTimestamp(id ids.RangeID, above hlc.Timestamp, done func(*topology.Descriptor, hlc.Timestamp, error)) {
-	c.store.ClosedTimestamp(id, above, done)
+func (h *Host) ClosedTimestamp(id ids.RangeID, above hlc.Timestamp, done func(*topology.Descriptor, hlc.Timestamp, error)) {
+	h.Store.ClosedTimestamp(id, above, done)
 }
 
 // Ask implements checker.Host. A check has one request under way for each voter.
-func (c *checks) Ask(store ids.StoreID, req *locuspb.DigestRangeRequest, done func(*locuspb.DigestRangeResponse, error)) {
-	c.mu.Lock()
-	closed := c.mu.closed
+func (h *Host) Ask(store ids.StoreID, req *locuspb.DigestRangeRequest, done func(*locuspb.DigestRangeResponse, error)) {
+	h.mu.Lock()
+	closed := h.mu.closed
 	if !closed {
-		c.asking.Go(func() { done(c.ask(store, req)) })
+		h.asking.Go(func() { done(h.ask(store, req)) })
 	}
-	c.mu.Unlock()
+	h.mu.Unlock()
 	if closed {
 		done(nil, errors.New("the node is stopping"))
 	}
 }
 
-func (c *checks) ask(store ids.StoreID, req *locuspb.DigestRangeRequest) (*locuspb.DigestRangeResponse, error) {
+func (h *Host) ask(store ids.StoreID, req *locuspb.DigestRangeRequest) (*locuspb.DigestRangeResponse, error) {
 	timeout := verdictTimeout
 	if req.Kind == locuspb.DigestRangeRequest_SUM || req.Kind == locuspb.DigestRangeRequest_PARTS {
 		timeout = digestTimeout
 	}
-	ctx, cancel := context.WithTimeout(c.n.background, timeout)
+	ctx, cancel := context.WithTimeout(h.life, timeout)
 	defer cancel()
-	if store == c.n.ident.StoreID {
-		return c.digest(ctx, req)
+	if store == h.self {
+		return h.digest(ctx, req)
 	}
-	return askStore(ctx, c.n, store, func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.DigestRangeResponse, error) {
+	return heartbeat.AskStore(ctx, h.Finder, store, func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.DigestRangeResponse, error) {
 		resp, err := locuspb.NewNodeClient(conn).DigestRange(ctx, req)
 		if status.Code(err) == codes.Unimplemented {
 			return nil, errChecksUnknown
@@ -133,49 +147,36 @@ func (c *checks) ask(store ids.StoreID, req *locuspb.DigestRangeRequest) (*locus
 var errChecksUnknown = errors.New("its node runs an earlier release, which does not compare replicas")
 
 // digest passes a request to this node's store.
-func (c *checks) digest(ctx context.Context, req *locuspb.DigestRangeRequest) (*locuspb.DigestRangeResponse, error) {
+func (h *Host) digest(ctx context.Context, req *locuspb.DigestRangeRequest) (*locuspb.DigestRangeResponse, error) {
 	resp, err := placement.Await(ctx, func(done func(*locuspb.DigestRangeResponse, error)) {
-		context.AfterFunc(ctx, c.store.DigestRange(req, done))
+		context.AfterFunc(ctx, h.Store.DigestRange(req, done))
 	})
 	if err == nil && resp.Damaged && req.Kind == locuspb.DigestRangeRequest_VERDICT {
-		c.n.reporter.Refresh()
+		h.Reporter.Refresh()
 	}
 	return resp, err
 }
 
-// userKey returns the keyspace and the user's key for a global key.
-func (n *node) userKey(global []byte) (keyspace string, key []byte, ok bool) {
-	id, ok := keys.KeyspaceOf(global)
-	if !ok {
-		return "", nil, false
-	}
-	layout, ok := n.cmap.Layout(id)
-	if !ok {
-		return "", nil, false
-	}
-	key, err := layout.Decode(global)
-	return n.cmap.NameOf(id), key, err == nil
-}
-
-func (s *nodeService) DigestRange(ctx context.Context, req *locuspb.DigestRangeRequest) (*locuspb.DigestRangeResponse, error) {
-	resp, err := s.n.checks.digest(ctx, req)
+// DigestRange answers a request of another node's checker.
+func (h *Host) DigestRange(ctx context.Context, req *locuspb.DigestRangeRequest) (*locuspb.DigestRangeResponse, error) {
+	resp, err := h.digest(ctx, req)
 	if err == nil {
-		s.n.checks.Told(req)
+		h.Told(req)
 	}
 	return resp, err
 }
 
 // CheckRange compares the replicas of a range on the node of its leaseholder. If none answers, the range is unchecked.
-func (s *locusService) CheckRange(ctx context.Context, req *locuspb.CheckRangeRequest) (*locuspb.CheckRangeResponse, error) {
+func (h *Host) CheckRange(ctx context.Context, req *locuspb.CheckRangeRequest) (*locuspb.CheckRangeResponse, error) {
 	id := ids.RangeID(req.RangeId)
-	if _, known := s.n.leaderOf(id); !known && !heartbeat.Forwarded(ctx) {
-		s.n.reporter.AwaitReport(ctx, announceWait) // it may have been split off a moment ago
-		if _, known = s.n.leaderOf(id); !known {
+	if _, known := h.leaderOf(id); !known && !heartbeat.Forwarded(ctx) {
+		h.Reporter.AwaitReport(ctx, mapWait) // it may have been split off a moment ago
+		if _, known = h.leaderOf(id); !known {
 			return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the cluster has no range %d", id)}
 		}
 	}
 	for backoff, began := kvclient.NewBackoff(), time.Now(); ; {
-		resp, err := s.n.checkOnLeaseholder(ctx, req)
+		resp, err := h.checkOnLeaseholder(ctx, req)
 		switch {
 		case errors.Is(err, errChecksUnknown):
 			return &locuspb.CheckRangeResponse{Reason: "the leaseholder can't check it: " + err.Error()}, nil
@@ -191,28 +192,28 @@ func (s *locusService) CheckRange(ctx context.Context, req *locuspb.CheckRangeRe
 }
 
 // leaderOf returns the store that probably leads a range, or 0, and whether this node knows of the range.
-func (n *node) leaderOf(id ids.RangeID) (ids.StoreID, bool) {
-	info, here := n.store.Range(id)
+func (h *Host) leaderOf(id ids.RangeID) (ids.StoreID, bool) {
+	info, here := h.Store.Range(id)
 	if here && info.Leader != 0 {
 		return info.Leader, true
 	}
-	route, known := n.cmap.Range(id)
+	route, known := h.Map.Range(id)
 	return route.Leaseholder, known || here
 }
 
 // checkOnLeaseholder runs a check here, or passes the request on once.
-func (n *node) checkOnLeaseholder(ctx context.Context, req *locuspb.CheckRangeRequest) (*locuspb.CheckRangeResponse, error) {
+func (h *Host) checkOnLeaseholder(ctx context.Context, req *locuspb.CheckRangeRequest) (*locuspb.CheckRangeResponse, error) {
 	id := ids.RangeID(req.RangeId)
-	if info, ok := n.store.Range(id); ok && info.Leaseholder {
+	if info, ok := h.Store.Range(id); ok && info.Leaseholder {
 		return placement.Await(ctx, func(done func(*locuspb.CheckRangeResponse, error)) {
-			n.checks.Check(id, func(resp *locuspb.CheckRangeResponse) { done(resp, nil) })
+			h.Check(id, func(resp *locuspb.CheckRangeResponse) { done(resp, nil) })
 		})
 	}
-	leader, _ := n.leaderOf(id)
-	if leader == 0 || leader == n.ident.StoreID || heartbeat.Forwarded(ctx) {
-		return nil, &api.UnavailableError{Reason: fmt.Sprintf("store %d knows no leaseholder of range %d", n.ident.StoreID, id)}
+	leader, _ := h.leaderOf(id)
+	if leader == 0 || leader == h.self || heartbeat.Forwarded(ctx) {
+		return nil, &api.UnavailableError{Reason: fmt.Sprintf("store %d knows no leaseholder of range %d", h.self, id)}
 	}
-	return askStore(ctx, n, leader, func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.CheckRangeResponse, error) {
+	return heartbeat.AskStore(ctx, h.Finder, leader, func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.CheckRangeResponse, error) {
 		resp, err := locuspb.NewLocusClient(conn).CheckRange(ctx, req)
 		if status.Code(err) == codes.Unimplemented {
 			return nil, errChecksUnknown

@@ -1,4 +1,4 @@
-package server
+package fnservice
 
 import (
 	"context"
@@ -22,7 +22,7 @@ const (
 // for a compiler afterwards: a Go guest takes seconds on a busy machine. module is nil if the function is registered already.
 //
 // The change does not depend on it. A node that is silent, of an earlier release or too slow compiles the function later.
-func (n *node) prepareEverywhere(ctx context.Context, info *locuspb.FunctionInfo, module []byte) {
+func (s *Service) prepareEverywhere(ctx context.Context, info *locuspb.FunctionInfo, module []byte) {
 	patience := preparePatience
 	if end, ok := ctx.Deadline(); ok {
 		patience = min(patience, time.Until(end)/2)
@@ -30,10 +30,10 @@ func (n *node) prepareEverywhere(ctx context.Context, info *locuspb.FunctionInfo
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	var wg sync.WaitGroup
-	for _, node := range n.cmap.Nodes() {
+	for _, node := range s.Map.Nodes() {
 		wg.Go(func() {
 			req := &locuspb.PrepareFunctionRequest{Name: info.Name, Hash: info.Hash, Module: module}
-			for n.compiling(ctx, ids.StoreID(node.StoreId), req) {
+			for s.compiling(ctx, ids.StoreID(node.StoreId), req) {
 				req = &locuspb.PrepareFunctionRequest{Name: info.Name, Hash: info.Hash}
 			}
 		})
@@ -42,12 +42,12 @@ func (n *node) prepareEverywhere(ctx context.Context, info *locuspb.FunctionInfo
 }
 
 // compiling makes a node compile a function, and reports whether that still goes on.
-func (n *node) compiling(ctx context.Context, store ids.StoreID, req *locuspb.PrepareFunctionRequest) bool {
-	if store == n.ident.StoreID {
-		resp, err := n.functions.PrepareFor(ctx, req)
+func (s *Service) compiling(ctx context.Context, store ids.StoreID, req *locuspb.PrepareFunctionRequest) bool {
+	if store == s.Ident.StoreID {
+		resp, err := s.Functions.PrepareFor(ctx, req)
 		return err == nil && !resp.Finished
 	}
-	conn, err := n.peers.ConnectOn(store, rpc.Bulk)
+	conn, err := s.Peers.ConnectOn(store, rpc.Bulk)
 	if err != nil {
 		return false
 	}
@@ -58,6 +58,6 @@ func (n *node) compiling(ctx context.Context, store ids.StoreID, req *locuspb.Pr
 }
 
 // PrepareFunction compiles a function for a node that is about to make it active.
-func (s *nodeService) PrepareFunction(ctx context.Context, req *locuspb.PrepareFunctionRequest) (*locuspb.PrepareFunctionResponse, error) {
-	return s.n.functions.PrepareFor(ctx, req)
+func (s *Service) PrepareFunction(ctx context.Context, req *locuspb.PrepareFunctionRequest) (*locuspb.PrepareFunctionResponse, error) {
+	return s.Functions.PrepareFor(ctx, req)
 }

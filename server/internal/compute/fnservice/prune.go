@@ -1,4 +1,4 @@
-package server
+package fnservice
 
 import (
 	"context"
@@ -10,24 +10,24 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/internal/compute/functions"
 	"github.com/locuskv/locus/server/internal/compute/jobcatalog"
+	"github.com/locuskv/locus/server/internal/member/heartbeat"
 )
 
 // unusedVersions returns the versions that the registration of a module may prune (rule U23). If it can't find out, it
 // returns none, and a later registration prunes them.
-func (s *locusService) unusedVersions(ctx context.Context, info *locuspb.FunctionInfo) []uint32 {
-	old := functions.Old(s.n.cmap.FunctionVersions(info.Name), info.Hash)
+func (s *Service) unusedVersions(ctx context.Context, info *locuspb.FunctionInfo) []uint32 {
+	old := functions.Old(s.Map.FunctionVersions(info.Name), info.Hash)
 	if len(old) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*functionStateTimeout)
 	defer cancel()
-	list, err := s.n.jobs.ListJobs(ctx, jobcatalog.Caller{}, &locuspb.ListJobsRequest{Unfinished: true, Brief: true})
+	list, err := s.Jobs.ListJobs(ctx, jobcatalog.Caller{}, &locuspb.ListJobsRequest{Unfinished: true, Brief: true})
 	if err != nil {
-		s.n.log.Warn("old versions of a function are not pruned, because the jobs can't be listed", "function", info.Name, "error", err)
+		s.Log.Warn("old versions of a function are not pruned, because the jobs can't be listed", "function", info.Name, "error", err)
 		return nil
 	}
 	used := make(map[uint32]bool)
@@ -36,8 +36,8 @@ func (s *locusService) unusedVersions(ctx context.Context, info *locuspb.Functio
 			used[j.Version] = true
 		}
 	}
-	for _, answer := range s.n.functionStates(ctx, &locuspb.FunctionStateRequest{Name: info.Name}) {
-		if node, _ := s.n.cmap.Node(answer.store); answer.state == nil && node.GetState() == "up" {
+	for _, answer := range s.functionStates(ctx, &locuspb.FunctionStateRequest{Name: info.Name}) {
+		if node, _ := s.Map.Node(answer.store); answer.state == nil && node.GetState() == heartbeat.StateUp {
 			return nil
 		}
 		for _, v := range answer.state.GetInUse() {
@@ -48,12 +48,12 @@ func (s *locusService) unusedVersions(ctx context.Context, info *locuspb.Functio
 }
 
 // KeepVersion is answered by the node that runs the driver.
-func (s *nodeService) KeepVersion(ctx context.Context, req *locuspb.KeepVersionRequest) (*locuspb.KeepVersionResponse, error) {
-	return driverCall(ctx, s.n,
+func (s *Service) KeepVersion(ctx context.Context, req *locuspb.KeepVersionRequest) (*locuspb.KeepVersionResponse, error) {
+	return heartbeat.CallDriver(ctx, s.DriverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.KeepVersionResponse, error) {
 			term, err := d.TermCondition()
 			if err == nil {
-				err = s.n.catalog.Keep(ctx, term, req.Name, req.Version)
+				err = s.Catalog.Keep(ctx, term, req.Name, req.Version)
 			}
 			return &locuspb.KeepVersionResponse{}, err
 		},
@@ -64,12 +64,4 @@ func (s *nodeService) KeepVersion(ctx context.Context, req *locuspb.KeepVersionR
 			}
 			return resp, err
 		})
-}
-
-// catalogUsage returns the use of the limits on users and functions, on the node that runs the placement driver.
-func catalogUsage(n *node) []share.Usage {
-	if _, err := n.driverHost.Driver(); err != nil {
-		return nil
-	}
-	return append(n.authority.Usage(n.gate.Version()), n.functions.Usage()...)
 }

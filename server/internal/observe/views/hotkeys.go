@@ -1,4 +1,4 @@
-package server
+package views
 
 import (
 	"context"
@@ -15,8 +15,8 @@ import (
 const hotKeysWait = time.Second
 
 // HotKeys merges the busiest and the most contended keys of all nodes.
-func (s *locusService) HotKeys(ctx context.Context, req *locuspb.HotKeysRequest) (*locuspb.HotKeysResponse, error) {
-	resp := s.n.loads.HotKeys(s.n.ident.StoreID, api.SpanFromProto(req.Span))
+func (s *Service) HotKeys(ctx context.Context, req *locuspb.HotKeysRequest) (*locuspb.HotKeysResponse, error) {
+	resp := s.Loads.HotKeys(s.Ident.StoreID, api.SpanFromProto(req.Span))
 	if !req.Local {
 		s.addRemoteHotKeys(ctx, req.Span, resp)
 	}
@@ -24,17 +24,17 @@ func (s *locusService) HotKeys(ctx context.Context, req *locuspb.HotKeysRequest)
 	return resp, nil
 }
 
-func (s *locusService) addRemoteHotKeys(ctx context.Context, span *locuspb.Span, resp *locuspb.HotKeysResponse) {
+func (s *Service) addRemoteHotKeys(ctx context.Context, span *locuspb.Span, resp *locuspb.HotKeysResponse) {
 	ctx, cancel := context.WithTimeout(ctx, hotKeysWait)
 	defer cancel()
-	nodes := s.n.cmap.Nodes()
+	nodes := s.Map.Nodes()
 	answers := make([]*locuspb.HotKeysResponse, len(nodes)) // nil after any error
 	var wg sync.WaitGroup
 	for i, node := range nodes {
 		wg.Go(func() {
-			if store := ids.StoreID(node.StoreId); store == s.n.ident.StoreID {
+			if store := ids.StoreID(node.StoreId); store == s.Ident.StoreID {
 				answers[i] = &locuspb.HotKeysResponse{}
-			} else if conn, err := s.n.peers.Connect(store); err == nil {
+			} else if conn, err := s.Peers.Connect(store); err == nil {
 				answers[i], _ = locuspb.NewLocusClient(conn).HotKeys(ctx, &locuspb.HotKeysRequest{Span: span, Local: true})
 			}
 		})

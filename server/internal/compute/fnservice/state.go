@@ -1,4 +1,4 @@
-package server
+package fnservice
 
 import (
 	"cmp"
@@ -16,8 +16,8 @@ import (
 const functionStateTimeout = 3 * time.Second
 
 // FunctionState returns which versions of a function are compiled on this node, and what functions have used here.
-func (s *nodeService) FunctionState(_ context.Context, req *locuspb.FunctionStateRequest) (*locuspb.FunctionStateResponse, error) {
-	return s.n.functions.State(req), nil
+func (s *Service) FunctionState(_ context.Context, req *locuspb.FunctionStateRequest) (*locuspb.FunctionStateResponse, error) {
+	return s.Functions.State(req), nil
 }
 
 // nodeState is one node's answer; state is nil if there was none.
@@ -27,19 +27,19 @@ type nodeState struct {
 }
 
 // functionStates asks all nodes, and returns their answers ordered by store.
-func (n *node) functionStates(ctx context.Context, req *locuspb.FunctionStateRequest) []nodeState {
+func (s *Service) functionStates(ctx context.Context, req *locuspb.FunctionStateRequest) []nodeState {
 	ctx, cancel := context.WithTimeout(ctx, functionStateTimeout)
 	defer cancel()
 	var out []nodeState
-	for _, node := range n.cmap.Nodes() {
+	for _, node := range s.Map.Nodes() {
 		out = append(out, nodeState{store: ids.StoreID(node.StoreId)})
 	}
 	var wg sync.WaitGroup
 	for i := range out {
 		wg.Go(func() {
-			if out[i].store == n.ident.StoreID {
-				out[i].state = n.functions.State(req)
-			} else if conn, err := n.peers.Connect(out[i].store); err == nil {
+			if out[i].store == s.Ident.StoreID {
+				out[i].state = s.Functions.State(req)
+			} else if conn, err := s.Peers.Connect(out[i].store); err == nil {
 				out[i].state, _ = locuspb.NewNodeClient(conn).FunctionState(ctx, req) // on an error it is nil: no answer
 			}
 		})
@@ -48,12 +48,13 @@ func (n *node) functionStates(ctx context.Context, req *locuspb.FunctionStateReq
 	return out
 }
 
-func (s *locusService) DescribeFunction(ctx context.Context, req *locuspb.DescribeFunctionRequest) (*locuspb.DescribeFunctionResponse, error) {
+// DescribeFunction returns the versions of a function, and which of them each node has compiled.
+func (s *Service) DescribeFunction(ctx context.Context, req *locuspb.DescribeFunctionRequest) (*locuspb.DescribeFunctionResponse, error) {
 	resp := &locuspb.DescribeFunctionResponse{}
-	if _, native := s.n.functions.Native.Lookup(req.Name); native {
-		resp.Versions = append(resp.Versions, s.n.functions.NativeInfo(req.Name))
+	if _, native := s.Functions.Native.Lookup(req.Name); native {
+		resp.Versions = append(resp.Versions, s.Functions.NativeInfo(req.Name))
 	} else {
-		list, err := s.n.versionsOf(ctx, req.Name)
+		list, err := s.VersionsOf(ctx, req.Name)
 		if err != nil {
 			return nil, err
 		}
@@ -62,7 +63,7 @@ func (s *locusService) DescribeFunction(ctx context.Context, req *locuspb.Descri
 	if len(resp.Versions) == 0 {
 		return nil, &api.FunctionNotFoundError{Name: req.Name}
 	}
-	for _, n := range s.n.functionStates(ctx, &locuspb.FunctionStateRequest{Name: req.Name}) {
+	for _, n := range s.functionStates(ctx, &locuspb.FunctionStateRequest{Name: req.Name}) {
 		ready := &locuspb.FunctionOnNode{StoreId: uint64(n.store), Silent: true}
 		if n.state.GetReady() != nil {
 			ready = n.state.Ready
@@ -73,7 +74,7 @@ func (s *locusService) DescribeFunction(ctx context.Context, req *locuspb.Descri
 }
 
 // FunctionStats adds up the accounts of all nodes.
-func (s *locusService) FunctionStats(ctx context.Context, req *locuspb.FunctionStatsRequest) (*locuspb.FunctionStatsResponse, error) {
+func (s *Service) FunctionStats(ctx context.Context, req *locuspb.FunctionStatsRequest) (*locuspb.FunctionStatsResponse, error) {
 	resp := &locuspb.FunctionStatsResponse{}
 	type key struct {
 		name    string
@@ -81,7 +82,7 @@ func (s *locusService) FunctionStats(ctx context.Context, req *locuspb.FunctionS
 		of      uint64
 	}
 	sums := make(map[key]*locuspb.FunctionStats)
-	for _, n := range s.n.functionStates(ctx, &locuspb.FunctionStateRequest{Name: req.Name, ByRange: req.ByRange}) {
+	for _, n := range s.functionStates(ctx, &locuspb.FunctionStateRequest{Name: req.Name, ByRange: req.ByRange}) {
 		if n.state == nil {
 			resp.Silent = append(resp.Silent, uint64(n.store))
 		}
@@ -127,21 +128,21 @@ const (
 )
 
 // FunctionLog returns what all nodes have kept of a function's log, after the positions of the request.
-func (s *locusService) FunctionLog(ctx context.Context, req *locuspb.FunctionLogRequest) (*locuspb.FunctionLogResponse, error) {
+func (s *Service) FunctionLog(ctx context.Context, req *locuspb.FunctionLogRequest) (*locuspb.FunctionLogResponse, error) {
 	if req.Name == "" {
 		return nil, &api.InvalidArgumentError{Reason: "the log of a function needs the function's name"}
 	}
 	if len(req.After) == 0 { // a client that follows a log may go on after the function was removed
-		if err := s.n.functions.Exists(ctx, req.Name); err != nil {
+		if err := s.Functions.Exists(ctx, req.Name); err != nil {
 			return nil, err
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, functionLogTimeout)
 	defer cancel()
-	each := maxLogAnswer / max(1, len(s.n.cmap.Nodes()))
+	each := maxLogAnswer / max(1, len(s.Map.Nodes()))
 	resp := &locuspb.FunctionLogResponse{}
 	answered := make(map[uint64]bool)
-	for _, n := range s.n.functionStates(ctx, &locuspb.FunctionStateRequest{
+	for _, n := range s.functionStates(ctx, &locuspb.FunctionStateRequest{
 		Name: req.Name, Log: &locuspb.FunctionLogRequest{Name: req.Name, After: req.After, MaxBytes: uint64(each)},
 	}) {
 		if n.state == nil {

@@ -1,4 +1,4 @@
-package server
+package views
 
 import (
 	"cmp"
@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/server/internal/member/heartbeat"
+	"github.com/locuskv/locus/server/internal/member/recoverer"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -28,8 +29,8 @@ import (
 // client waits three seconds for one node.
 const driverWait = 2 * time.Second
 
-// orLocalView asks the driver, and if none answers in time, returns what this node knows.
-func orLocalView[T any](ctx context.Context, n *node, driver func(context.Context) (T, error), known func(*locuspb.LocalView) T) (T, error) {
+// OrLocal asks the driver, and if none answers in time, returns what this node knows.
+func OrLocal[T any](ctx context.Context, s *Service, driver func(context.Context) (T, error), known func(*locuspb.LocalView) T) (T, error) {
 	if heartbeat.Forwarded(ctx) {
 		return driver(ctx)
 	}
@@ -43,51 +44,44 @@ func orLocalView[T any](ctx context.Context, n *node, driver func(context.Contex
 	if err == nil || ctx.Err() != nil || limited.Err() == nil && !message.Retryable(err) {
 		return v, err
 	}
-	return known(n.localViewInfo()), nil
+	return known(s.localViewInfo()), nil
 }
 
 // localViewInfo says which node answers instead of the driver, and how old its information is.
-func (n *node) localViewInfo() *locuspb.LocalView {
-	h := &locuspb.LocalView{StoreId: uint64(n.ident.StoreID)}
-	if since, ever := n.reporter.SinceAnswer(); ever {
+func (s *Service) localViewInfo() *locuspb.LocalView {
+	h := &locuspb.LocalView{StoreId: uint64(s.Ident.StoreID)}
+	if since, ever := s.Reporter.SinceAnswer(); ever {
 		h.AgeMs = max(1, since.Milliseconds())
 	}
 	return h
 }
 
-// The driver's names for the states of nodes.
-const (
-	stateUp      = "up"
-	stateSuspect = "suspect"
-	stateDead    = "dead"
-)
-
-// localView is the cluster according to this node.
-type localView struct {
-	nodes []*locuspb.NodeInfo
+// Local is the cluster according to this node.
+type Local struct {
+	Nodes []*locuspb.NodeInfo
 	// ranges have a leaseholder only if a majority of their voters is on nodes that are up.
 	ranges []api.Route
 	holes  int // parts of the key space that no known range covers
 }
 
-// buildLocalView puts the view together. A node that is not alive according to gossip, or that accepts no connection,
+// Local puts the view together. A node that is not alive according to gossip, or that accepts no connection,
 // is at least suspect.
-func (n *node) buildLocalView() localView {
-	v := localView{nodes: n.knownNodes()}
+func (s *Service) Local() Local {
+	v := Local{Nodes: s.knownNodes()}
 	by := make(map[ids.StoreID]*locuspb.NodeInfo)
-	for _, info := range v.nodes {
+	for _, info := range v.Nodes {
 		by[ids.StoreID(info.StoreId)] = info
 		info.Replicas, info.Leases, info.SinceHeartbeatMs, info.Unheard = 0, 0, 0, true
 	}
-	n.cmap.Learn(heartbeat.RoutesOf(n.store.Ranges()))
-	for _, p := range n.cmap.Tile(keys.Span{}) {
+	s.Map.Learn(heartbeat.RoutesOf(s.Store.Ranges()))
+	for _, p := range s.Map.Tile(keys.Span{}) {
 		if p.Hole() {
 			v.holes++
 		}
 	}
-	for _, r := range n.cmap.Routes(keys.Span{}, 0) {
+	for _, r := range s.Map.Routes(keys.Span{}, 0) {
 		leader := by[r.Leaseholder]
-		if r.Descriptor.ID == ids.SystemRange || leader.GetState() != stateUp || !r.Descriptor.Quorum(v.up) {
+		if r.Descriptor.ID == ids.SystemRange || leader.GetState() != heartbeat.StateUp || !r.Descriptor.Quorum(v.up) {
 			r.Leaseholder = 0 // the system range has none, or there would be a driver
 		} else {
 			leader.Leases++
@@ -103,27 +97,27 @@ func (n *node) buildLocalView() localView {
 }
 
 // up reports whether the node of a replica is up.
-func (v localView) up(r topology.Replica) bool {
-	return slices.ContainsFunc(v.nodes, func(n *locuspb.NodeInfo) bool { return n.StoreId == uint64(r.Store) && n.State == stateUp })
+func (v Local) up(r topology.Replica) bool {
+	return slices.ContainsFunc(v.Nodes, func(n *locuspb.NodeInfo) bool { return n.StoreId == uint64(r.Store) && n.State == heartbeat.StateUp })
 }
 
 // knownNodes returns the nodes of the map that have not left, and this one, ordered by store id.
-func (n *node) knownNodes() []*locuspb.NodeInfo {
-	self := n.self()
-	self.State, self.ClockOff = stateUp, n.store.ClockState().Wrong
+func (s *Service) knownNodes() []*locuspb.NodeInfo {
+	self := s.Self()
+	self.State, self.ClockOff = heartbeat.StateUp, s.Store.ClockState().Wrong
 	out := []*locuspb.NodeInfo{self}
-	for _, known := range n.cmap.Nodes() {
+	for _, known := range s.Map.Nodes() {
 		if known.StoreId == self.StoreId {
 			continue
 		}
 		info := proto.CloneOf(known)
 		info.ClockOff = info.ClockOff && !info.Draining // a draining node sets both (rule L1)
 		// Gossip takes seconds to notice that a node is gone, but the search for a driver has just called all nodes.
-		address, alive := n.gossipAddressOf(ids.StoreID(info.StoreId))
-		if alive && !n.pool.Unreachable(address, rpc.Control) && n.peers.Watchdog.Check(address) == nil {
-			info.State = stateUp
-		} else if info.State != stateDead {
-			info.State = stateSuspect
+		address, alive := s.Peers.Hint(ids.StoreID(info.StoreId))
+		if alive && !s.Peers.Pool.Unreachable(address, rpc.Control) && s.Peers.Watchdog.Check(address) == nil {
+			info.State = heartbeat.StateUp
+		} else if info.State != heartbeat.StateDead {
+			info.State = heartbeat.StateSuspect
 		}
 		out = append(out, info)
 	}
@@ -131,15 +125,15 @@ func (n *node) knownNodes() []*locuspb.NodeInfo {
 	return out
 }
 
-// status sums up the view, as the driver sums up its own.
-func (v localView) status() *locuspb.StatusResponse {
+// Status sums up the view, as the driver sums up its own.
+func (v Local) Status() *locuspb.StatusResponse {
 	s := &locuspb.StatusResponse{Ranges: uint64(len(v.ranges) + v.holes), Unavailable: uint64(v.holes), FaultTolerance: &locuspb.FaultTolerance{}}
 	healthy := make(map[ids.StoreID]bool)
-	for _, info := range v.nodes {
+	for _, info := range v.Nodes {
 		switch info.State {
-		case stateUp:
+		case heartbeat.StateUp:
 			s.LiveNodes++
-		case stateDead:
+		case heartbeat.StateDead:
 			s.DeadNodes++
 			continue
 		default:
@@ -174,9 +168,9 @@ func (v localView) status() *locuspb.StatusResponse {
 	return s
 }
 
-// knownKeyspaces returns the keyspaces of the map that were not dropped.
-func (n *node) knownKeyspaces() (out []*locuspb.Keyspace) {
-	for _, k := range n.cmap.Keyspaces() {
+// KnownKeyspaces returns the keyspaces of the map that were not dropped.
+func (s *Service) KnownKeyspaces() (out []*locuspb.Keyspace) {
+	for _, k := range s.Map.Keyspaces() {
 		if !k.Dropped {
 			out = append(out, k)
 		}
@@ -187,31 +181,31 @@ func (n *node) knownKeyspaces() (out []*locuspb.Keyspace) {
 // wantedReplicas is the number of voters of a range whose keyspace does not name another number.
 const wantedReplicas = 3
 
-// assumeKeyspaces gives a node that starts without a quorum the keyspaces that it finds on its disk, so that its replicas
+// AssumeKeyspaces gives a node that starts without a quorum the keyspaces that it finds on its disk, so that its replicas
 // can be read with eventual consistency. The first map of a driver replaces them.
-func (n *node) assumeKeyspaces(ctx context.Context) {
-	for retry.Sleep(ctx, driverWait) == nil && len(n.cmap.Keyspaces()) == 0 {
-		v := n.buildLocalView()
-		if system, known := n.cmap.Range(ids.SystemRange); known && system.Descriptor.Quorum(v.up) {
+func (s *Service) AssumeKeyspaces(ctx context.Context, disk *recoverer.Local) {
+	for retry.Sleep(ctx, driverWait) == nil && len(s.Map.Keyspaces()) == 0 {
+		v := s.Local()
+		if system, known := s.Map.Range(ids.SystemRange); known && system.Descriptor.Quorum(v.up) {
 			continue
 		}
-		n.cmap.AddNodes([]*locuspb.NodeInfo{n.self()}) // clients need its address
-		if list, _, err := n.recovery.Keyspaces(); err == nil {
-			n.cmap.AddKeyspaces(list)
+		s.Map.AddNodes([]*locuspb.NodeInfo{s.Self()}) // clients need its address
+		if list, _, err := disk.Keyspaces(); err == nil {
+			s.Map.AddKeyspaces(list)
 		}
 	}
 }
 
-// warnOfQuorum logs that a stop takes the majority from ranges which other running nodes share.
-func (n *node) warnOfQuorum() {
-	v, needed := localView{nodes: n.knownNodes()}, 0
-	others := func(r topology.Replica) bool { return r.Store != n.ident.StoreID && v.up(r) }
-	for _, r := range n.store.Ranges() {
+// WarnOfQuorum logs that a stop takes the majority from ranges which other running nodes share.
+func (s *Service) WarnOfQuorum() {
+	v, needed := Local{Nodes: s.knownNodes()}, 0
+	others := func(r topology.Replica) bool { return r.Store != s.Ident.StoreID && v.up(r) }
+	for _, r := range s.Store.Ranges() {
 		if d := r.Descriptor; d.Quorum(v.up) && !d.Quorum(others) && len(d.Voters()) > 1 {
 			needed++
 		}
 	}
 	if needed > 0 {
-		n.log.Warn("ranges have no majority until this node runs again: keep its data directory, or the other nodes will need locus recover", "ranges", needed)
+		s.Log.Warn("ranges have no majority until this node runs again: keep its data directory, or the other nodes will need locus recover", "ranges", needed)
 	}
 }

@@ -1,4 +1,4 @@
-package server
+package views
 
 import (
 	"context"
@@ -23,55 +23,55 @@ import (
 const sizesWait = time.Second
 
 // ledSizes returns the routes of the ranges in a span that this node leads, with their sizes and their load.
-func (n *node) ledSizes(span keys.Span) []api.Route {
+func (s *Service) ledSizes(span keys.Span) []api.Route {
 	var led []raftstore.RangeInfo
-	for _, r := range n.cmap.Routes(span, 0) {
-		if info, _ := n.store.Range(r.Descriptor.ID); info.Leaseholder {
+	for _, r := range s.Map.Routes(span, 0) {
+		if info, _ := s.Store.Range(r.Descriptor.ID); info.Leaseholder {
 			led = append(led, info)
 		}
 	}
 	routes := heartbeat.RoutesOf(led)
 	for i := range routes {
 		id, _ := keys.KeyspaceOf(routes[i].Descriptor.Span.Start)
-		layout, _ := n.cmap.Layout(id) // without one each key is a group
-		n.loads.Describe(&routes[i], layout)
+		layout, _ := s.Map.Layout(id) // without one each key is a group
+		s.Loads.Describe(&routes[i], layout)
 	}
 	return routes
 }
 
-// sizedRoutes lists the known ranges of a span with the sizes that their leaseholders tell. If one does not answer in
+// SizedRoutes lists the known ranges of a span with the sizes that their leaseholders tell. If one does not answer in
 // time, its ranges have the sizes from this node's map.
-func (n *node) sizedRoutes(ctx context.Context, span keys.Span) []api.Route {
-	n.reporter.CheckChanges()
+func (s *Service) SizedRoutes(ctx context.Context, span keys.Span) []api.Route {
+	s.Reporter.CheckChanges()
 	var told []api.Route
 	for rest := span; ; {
 		var first keys.Span
-		first, rest = n.cmap.Page(rest, 0, true)
-		if told = append(told, n.askForSizes(ctx, first)...); rest.Start == nil {
+		first, rest = s.Map.Page(rest, 0, true)
+		if told = append(told, s.askForSizes(ctx, first)...); rest.Start == nil {
 			break
 		}
 	}
-	n.cmap.Learn(told) // a leaseholder may tell of a split that this node had not heard of
-	routes := n.cmap.Routes(span, 0)
+	s.Map.Learn(told) // a leaseholder may tell of a split that this node had not heard of
+	routes := s.Map.Routes(span, 0)
 	takeSizes(routes, told)
 	return routes
 }
 
 // askForSizes returns what the leaseholders in a span tell of their ranges.
-func (n *node) askForSizes(ctx context.Context, span keys.Span) []api.Route {
+func (s *Service) askForSizes(ctx context.Context, span keys.Span) []api.Route {
 	ctx, cancel := context.WithTimeout(ctx, sizesWait)
 	defer cancel()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var all []api.Route
 	asked := make(map[ids.StoreID]bool)
-	for _, r := range n.cmap.Routes(span, 0) {
+	for _, r := range s.Map.Routes(span, 0) {
 		if asked[r.Leaseholder] {
 			continue
 		}
 		asked[r.Leaseholder] = true
 		wg.Go(func() {
-			led := n.sizesOn(ctx, r.Leaseholder, span)
+			led := s.sizesOn(ctx, r.Leaseholder, span)
 			mu.Lock()
 			defer mu.Unlock()
 			all = append(all, led...)
@@ -99,20 +99,20 @@ func takeSizes(routes, told []api.Route) {
 }
 
 // sizesOn returns the ranges in a span that a store leads; nil if it does not answer.
-func (n *node) sizesOn(ctx context.Context, store ids.StoreID, span keys.Span) []api.Route {
-	if store == n.ident.StoreID {
-		return n.ledSizes(span)
+func (s *Service) sizesOn(ctx context.Context, store ids.StoreID, span keys.Span) []api.Route {
+	if store == s.Ident.StoreID {
+		return s.ledSizes(span)
 	}
-	address, err := n.peers.Address(store)
+	address, err := s.Peers.Address(store)
 	if err != nil {
 		return nil
 	}
-	led, err := heartbeat.AskOne(ctx, n.finder, rpc.Control, address, nil, func(ctx context.Context, conn grpc.ClientConnInterface) ([]api.Route, error) {
+	led, err := heartbeat.AskOne(ctx, s.Finder, rpc.Control, address, nil, func(ctx context.Context, conn grpc.ClientConnInterface) ([]api.Route, error) {
 		m, err := locuspb.NewLocusClient(conn).Routes(ctx, &locuspb.RoutesRequest{Span: api.SpanToProto(span), Sizes: true})
 		return api.RoutesFromProto(m.GetRoutes()), err
 	})
 	if err != nil {
-		n.log.Debug("a leaseholder did not report the sizes of its ranges", "store", store, "error", err)
+		s.Log.Debug("a leaseholder did not report the sizes of its ranges", "store", store, "error", err)
 	}
 	return led
 }

@@ -1,0 +1,71 @@
+// Package views describes the cluster without the placement driver: its routes, the sizes of its ranges, its hot keys and
+// locks and, while there is no driver, its health. The answers come from the node's map, its store and the other nodes.
+package views
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/internal/member/heartbeat"
+	"github.com/locuskv/locus/server/internal/peers/kvclient"
+	"github.com/locuskv/locus/server/internal/ranges/load"
+)
+
+// Service builds the views of one node.
+type Service struct {
+	Ident    raftstore.Ident
+	Self     func() *locuspb.NodeInfo // returns a new description of this node
+	Store    *raftstore.Store
+	Clock    *hlc.Clock
+	Map      *clustermap.Map
+	Loads    *load.Tracker
+	Peers    *kvclient.Peers // must have a Hint
+	Finder   *heartbeat.Finder
+	Reporter *heartbeat.Reporter
+	Log      *slog.Logger
+
+	oldTransactions atomic.Pointer[locuspb.OldTransactions]
+}
+
+// Routes answers from this node's map, which heartbeats keep up to date but for the sizes. If the map has no range for
+// the span, it also requests a newer one.
+func (s *Service) Routes(ctx context.Context, req *locuspb.RoutesRequest) (*locuspb.RoutesResponse, error) {
+	if err := s.Clock.Update(hlc.Timestamp(req.Clock)); err != nil {
+		return nil, err
+	}
+	s.Reporter.CheckChanges()
+	span := api.SpanFromProto(req.Span)
+	if req.Sizes && heartbeat.Forwarded(ctx) { // SizedRoutes of another node asks
+		return &locuspb.RoutesResponse{Routes: api.RoutesToProto(s.ledSizes(span))}, nil
+	}
+	if req.Last > 0 {
+		span = s.Map.Tail(span, req.Last)
+	}
+	resp := &locuspb.RoutesResponse{Nodes: s.Map.Nodes(), ClusterId: s.Ident.ClusterID}
+	if req.Paged || req.Limit > 0 {
+		var rest keys.Span
+		if span, rest = s.Map.Page(span, int(req.Limit), req.Paged); req.Paged {
+			resp.Resume = rest.Start
+		}
+	}
+	routes := s.Map.Routes(span, int(req.Limit))
+	if len(routes) == 0 {
+		s.Reporter.Refresh()
+	}
+	if req.Sizes {
+		routes = slices.DeleteFunc(s.SizedRoutes(ctx, span), func(r api.Route) bool {
+			_, lost := s.Map.Lost(r.Descriptor.Span.Start) // it is of no use to people, and can't be checked or moved
+			return lost
+		})
+	}
+	resp.Routes, resp.Clock = api.RoutesToProto(routes), uint64(s.Clock.Hint())
+	return resp, nil
+}
