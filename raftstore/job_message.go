@@ -149,7 +149,7 @@ func (s *Store) deliver(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 			return
 		}
 		alone := &locuspb.DeliverRequest{Key: m.Key, From: d.key, Shown: uint64(shown), Messages: []*locuspb.Message{m}}
-		s.carryMessages(r, alone, func(ok bool) { done(s.againUnless(ok)) })
+		s.carryMessages(r, alone, func(ok bool) { done(againUnless(s.clock, ok)) })
 	})
 }
 
@@ -162,16 +162,16 @@ func (s *Store) deliverInOrder(r *Replica, from, to []byte, done func(hlc.Timest
 	}
 	s.deliverNext(r, from, to, func(ok bool) {
 		r.outgoing.free(pair)
-		done(s.againUnless(ok))
+		done(againUnless(s.clock, ok))
 	})
 }
 
 // againUnless returns when the dueHandler of a message or receipt is called again: never if it has succeeded.
-func (s *Store) againUnless(ok bool) hlc.Timestamp {
+func againUnless(clock *hlc.Clock, ok bool) hlc.Timestamp {
 	if ok {
 		return 0
 	}
-	return s.clock.Now().Add(undeliveredPause)
+	return clock.Now().Add(undeliveredPause)
 }
 
 // deliverNext delivers the next messages from one key to another until there are none.
@@ -403,7 +403,7 @@ func (s *Store) settle(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 	if rec == nil {
 		return
 	}
-	written := func(err error) { done(s.againUnless(err == nil)) }
+	written := func(err error) { done(againUnless(s.clock, err == nil)) }
 	if rec.Revision > 1 { // the message is gone
 		r.submitJob(func(e jobEval) error { return e.forget(d) }, written)
 		return
@@ -412,7 +412,7 @@ func (s *Store) settle(r *Replica, d dueRecord, done func(hlc.Timestamp)) {
 	s.opts.Carry(&locuspb.Request{Op: &locuspb.Request_Settle{Settle: req}}, func(resp *locuspb.Response) {
 		answer := resp.GetSettle()
 		if answer == nil || answer.Open {
-			done(s.againUnless(false))
+			done(againUnless(s.clock, false))
 			return
 		}
 		r.submitJob(func(e jobEval) error {

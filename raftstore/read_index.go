@@ -121,7 +121,7 @@ func (q *readRounds) kick(r *Replica) { r.post(raftInput{run: func() {}}) }
 
 // ask sends the round under a new id.
 func (q *readRounds) ask(r *Replica) {
-	q.id = r.store.nextReadID()
+	q.id = r.store.readIDs.Add(1) // unique within the process
 	q.ticks = 0
 	r.raft.node.ReadIndex(binary.LittleEndian.AppendUint64(nil, q.id))
 	r.store.metrics.rounds.Add(1)

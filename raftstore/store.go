@@ -169,9 +169,6 @@ func (s *Store) newID() (id [16]byte) {
 	return id
 }
 
-// nextReadID returns an id that is unique within the process.
-func (s *Store) nextReadID() uint64 { return s.readIDs.Add(1) }
-
 // removeWiped removes a replica whose data has been deleted, and frees its span.
 func (s *Store) removeWiped(id ids.RangeID) {
 	s.logs.forget(id)
