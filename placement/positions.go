@@ -27,7 +27,7 @@ const maxStatusBackups = 20
 //
 // Without it: the slower of two processes takes the position back, or the alert for a dead backup ends with its hold.
 //
-// Tests: in server/internal/auth/authorize, TestC17….
+// Tests: in internal/suites/permissions, TestC17….
 func (d *Driver) AdvanceBackup(req *locuspb.AdvanceBackupRequest, now hlc.Timestamp, done func(error)) {
 	d.step(func(c *core) {
 		if err := cmp.Or(c.ready(), validatePosition(req)); err != nil {

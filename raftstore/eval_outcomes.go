@@ -26,7 +26,7 @@ import (
 //
 // Also enforced in txn_coordinator.go (transact, locked) and client/idempotency.go.
 //
-// Tests: TestB8…, in raftstore and server/doors/http.
+// Tests: TestB8…, in raftstore and internal/suites/httpapi.
 
 // outcomeKept is the time after which the outcome of an idempotency key may be deleted (gc_outcomes.go).
 const outcomeKept = time.Hour

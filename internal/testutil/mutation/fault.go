@@ -84,7 +84,7 @@ func lazyBinary(t testing.TB, pkg string, sources map[string]string) func() (str
 	t.Helper()
 	overlay, path := writeOverlay(t, sources), filepath.Join(t.TempDir(), "mutant.test")
 	return sync.OnceValues(func() (string, error) {
-		cmd := exec.CommandContext(t.Context(), "go", "test", "-C", pkg, "-c", "-o", path, "-overlay", overlay, "-vet=off", "-ldflags=-w")
+		cmd := exec.CommandContext(t.Context(), "go", "test", "-C", pkg, "-tags=integration", "-c", "-o", path, "-overlay", overlay, "-vet=off", "-ldflags=-w")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return "", fmt.Errorf("compiling the mutation: %w\n%s", err, out)
 		}

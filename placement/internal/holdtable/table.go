@@ -167,7 +167,7 @@ func (t *Table) Usage() share.Usage {
 //
 // Without it: a monitoring user reads the id of a backup's hold in the list, and releases it.
 //
-// Tests: in placement, TestU19AHoldBelongsToItsUser; in server/internal/auth/authorize, TestU19WhoSeesAndEndsActivities.
+// Tests: in placement, TestU19AHoldBelongsToItsUser; in internal/suites/permissions, TestU19WhoSeesAndEndsActivities.
 func MayChange(h *locuspb.Hold, by *locuspb.Holder) error {
 	if by == nil || by.Admin || !share.IsUser(h.GetHolder()) || h.Holder == by.Owner {
 		return nil

@@ -182,7 +182,7 @@ func (l *lines) fail(err error) error {
 //
 // Without it: an HTTP scan ends early after its status 200, and a script takes a part of the keyspace for all.
 //
-// Tests: TestFailedScanBreaksConnection, TestFailedScanBreaksTLSConnection.
+// Tests: in internal/suites/httpapi, TestFailedScanBreaksConnection, TestFailedScanBreaksTLSConnection.
 func (l *lines) abort() {
 	if !l.r.ProtoAtLeast(1, 1) {
 		if c, _, err := http.NewResponseController(l.w).Hijack(); err == nil {

@@ -18,7 +18,7 @@ import (
 //
 // Without it: a page in a developer's browser points its own name at 127.0.0.1, and reads the data.
 //
-// Tests: TestOtherWebsitesAreKeptOut.
+// Tests: in internal/suites/httpapi, TestOtherWebsitesAreKeptOut.
 func (d *Door) checkOrigin(r *http.Request) error {
 	if r.TLS == nil && !local(r.Host) {
 		return &problem{http.StatusForbidden, "foreign_host", foreignHost}

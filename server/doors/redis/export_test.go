@@ -1,3 +1,5 @@
+//go:build integration
+
 package redisdoor
 
 // Free returns how much of Options.MaxBytes is free.

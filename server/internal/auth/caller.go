@@ -126,7 +126,7 @@ func (c *Caller) standing() *standing {
 //
 // Without it: the only administrator's certificate expires, and nobody can change a grant.
 //
-// Tests: in server/internal/auth/authorize, TestNodeCertificateIsAdministrator.
+// Tests: in internal/suites/permissions, TestNodeCertificateIsAdministrator.
 func (c *Caller) resolve(p *policy.Policy) *standing {
 	s := &standing{policy: p}
 	refuse := func(format string, args ...any) *standing {

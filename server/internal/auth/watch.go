@@ -21,7 +21,7 @@ var errChanged = &api.UnavailableError{Reason: "the user's permissions have chan
 //
 // Without it: a request for changes that is already waiting returns writes made after the revocation.
 //
-// Tests: in server/internal/auth/authorize, TestU10RevocationEndsWatches, TestU10RevocationEndsWaitingRequests,
+// Tests: in internal/suites/permissions, TestU10RevocationEndsWatches, TestU10RevocationEndsWaitingRequests,
 // TestU10ClientsGoOnWithNewTokens, TestU10StreamsEndWhenTokensExpire, TestU10ConnectionsEndWithTheirCertificates.
 type watch struct {
 	caller *Caller

@@ -30,7 +30,8 @@ func TestRecordedExchanges(t *testing.T) {
 	if dir == "" {
 		dir = t.TempDir()
 		t.Setenv(httprecord.Variable, dir)
-		run := exec.CommandContext(t.Context(), "go", "test", "-C", "..", "-count=1", "-run", "^Test", ".")
+		run := exec.CommandContext(t.Context(), "go", "test", "-C", "../../../../internal/suites/httpapi",
+			"-tags", "integration", "-count=1", "-run", "^Test", ".")
 		out, err := run.CombinedOutput()
 		require.NoError(t, err, "%s", out)
 	}

@@ -56,7 +56,7 @@ func (c *Checker) Options() []grpc.ServerOption {
 //
 // Without it: strangers make nodes decode messages of 33 MiB.
 //
-// Tests: TestEveryRequest.
+// Tests: in internal/suites/permissions, TestEveryRequest.
 func (c *Checker) authenticate(ctx context.Context, info *tap.Info) (context.Context, error) {
 	_, mayBeNode := c.Guard.Claims(ctx)
 	internal := rpc.NodeMethod(info.FullMethodName)

@@ -128,7 +128,7 @@ func adminOf(j *locuspb.Job) api.Grant {
 // Without it: a user who may only read a keyspace cancels the administrator's sink, or takes it over and moves its
 // position past changes that the receiver never gets.
 //
-// Tests: TestU17…, TestEveryRequest.
+// Tests: in internal/suites/permissions, TestU17…, TestEveryRequest.
 func (s *scope) control(j *locuspb.Job) {
 	s.manage(j)
 	if !share.IsUser(j.Owner) || j.Owner == s.user.Name || s.allowsSpan(api.PermissionAdmin, api.SpanFromProto(j.GetWork().GetSpan())) {

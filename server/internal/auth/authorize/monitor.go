@@ -21,7 +21,7 @@ import (
 //
 // Without it: whoever reads the configuration of Prometheus has an administrator's token.
 //
-// Tests: TestEveryRequest; in server, TestFrontendPermissions, TestSharedAccessNeedsItsVersion.
+// Tests: in internal/suites/permissions, TestEveryRequest; in server, TestFrontendPermissions, TestSharedAccessNeedsItsVersion.
 var observing = map[string]bool{
 	accesspb.Access_Identify_FullMethodName:       true,
 	accesspb.Access_Init_FullMethodName:           true,
@@ -79,7 +79,7 @@ func checkFunctionLog(s *scope, r *locuspb.FunctionLogRequest) {
 //
 // Without it: another team runs the function on its own keyspace, and the function logs the records.
 //
-// Tests: TestU22LogsShowOnlyWhatTheUserMayRead.
+// Tests: in internal/suites/permissions, TestU22LogsShowOnlyWhatTheUserMayRead.
 func filterFunctionLog(s *scope, _, resp any) any {
 	r := resp.(*locuspb.FunctionLogResponse)
 	r.Calls = slices.DeleteFunc(r.Calls, func(c *locuspb.LoggedCall) bool {

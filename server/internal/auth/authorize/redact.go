@@ -18,7 +18,7 @@ import (
 //
 // Without it: a function fails on a record, and its error quotes the record.
 //
-// Tests: TestU15RetryAsAnotherOperationIsRedacted, TestU15ErrorsOfCallsRevealNoData,
+// Tests: in internal/suites/permissions, TestU15RetryAsAnotherOperationIsRedacted, TestU15ErrorsOfCallsRevealNoData,
 // TestU15ProceduresHideWhatTheyReadElsewhere, TestU15RunsRevealOnlyTheirResults, TestJobsRevealNoKeys.
 
 // misuse replaces a redacted error with the reason why a function can't be called in some way, if there is one. That

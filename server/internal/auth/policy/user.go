@@ -218,7 +218,7 @@ func Covers(g api.Grant, k Keyspace, span keys.Span) bool {
 //
 // Without it: each bucket holds keys of every prefix, and the scan returns them.
 //
-// Tests: TestPrefixes, TestExactGrantsInHashKeyspaces; in server/internal/auth/authorize,
+// Tests: TestPrefixes, TestExactGrantsInHashKeyspaces; in internal/suites/permissions,
 // TestU11PrefixesInHashKeyspaces.
 func covers(prefix []byte, k Keyspace, span keys.Span) bool {
 	if len(prefix) == 0 {

@@ -61,7 +61,7 @@ func (c Caller) MayChange(j *locuspb.Job) error {
 // Without it: one team's "nightly" is refused because of another's. Or an administrator reads "nightly" in a list,
 // cancels it, and ends the job of another team.
 //
-// Tests: in server/internal/auth/authorize, TestU18TeamsHaveTheirOwnJobNames; in server,
+// Tests: in internal/suites/permissions, TestU18TeamsHaveTheirOwnJobNames; in server,
 // TestU18ConcurrentCreationsOfOneName.
 func (c Caller) Own(named []*locuspb.Job) *locuspb.Job {
 	i := slices.IndexFunc(named, c.Owns)

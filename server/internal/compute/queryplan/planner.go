@@ -9,7 +9,7 @@
 //
 // Without it: a query returns other rows once an index has been added.
 //
-// Tests: TestH7IndexesGiveTheResultsOfScans.
+// Tests: in internal/suites/compute, TestH7IndexesGiveTheResultsOfScans.
 package queryplan
 
 import (

@@ -113,7 +113,7 @@ func (r *Registry) collect(c *Conn) {
 // Without it: the client repeats the call or resumes the watch on the next leaseholder. Or a caller is told that its
 // call has failed, and submits it again, although it was in the log.
 //
-// Tests: TestU20AnEndedCallKeepsItsAnswer, TestU20AnEndedWatchIsRefused; in server/internal/auth/authorize,
+// Tests: TestU20AnEndedCallKeepsItsAnswer, TestU20AnEndedWatchIsRefused; in internal/suites/permissions,
 // TestU20EndingActivities.
 func (r *Registry) End(ids []string, by string) {
 	chosen := make(map[string]error, len(ids))
