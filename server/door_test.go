@@ -1,3 +1,5 @@
+//go:build integration
+
 package server
 
 import (
@@ -7,7 +9,6 @@ import (
 	"math"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,19 +22,6 @@ import (
 	httpdoor "github.com/locuskv/locus/server/doors/http"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
 )
-
-// request sends a request to a node's HTTP port and returns the status and the body of the answer.
-func request(t testing.TB, n *node, method, path, body string) (int, string) {
-	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.HTTPAddr()+path, strings.NewReader(body))
-	require.NoError(t, err)
-	resp, err := simnet.HTTPClient(t).Do(r)
-	require.NoError(t, err)
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	require.NoError(t, err)
-	return resp.StatusCode, string(text)
-}
 
 // TestDoorIsAClient: a node takes the requests that reach it by HTTP for those of a client, so curl can neither write
 // the system keyspace nor read its secrets (rule U2). No keyspace has the system's id; here one

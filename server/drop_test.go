@@ -1,3 +1,5 @@
+//go:build integration
+
 package server
 
 import (
@@ -10,20 +12,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/testutil/simnet"
 )
-
-func openClient(t *testing.T, nodes []*node) *client.DB {
-	t.Helper()
-	o := client.Options{Timeout: testTimeout}
-	for _, n := range nodes {
-		o.Addrs = append(o.Addrs, n.Addr())
-	}
-	db, err := client.Open(simnet.Context(t), o)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	return db
-}
 
 // Once a drop has returned, no client reads or writes the keyspace any more, not even one that knows its id. Once the
 // name was created again, all clients use the new keyspace.

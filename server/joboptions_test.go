@@ -1,3 +1,5 @@
+//go:build integration
+
 package server
 
 import (
@@ -28,16 +30,6 @@ func jobKeyspaceOf(t *testing.T, db *client.DB, name string, o client.KeyspaceOp
 		require.NoError(t, err)
 	}
 	return ks
-}
-
-func valuesOf(t *testing.T, ks *client.Keyspace) map[string]string {
-	t.Helper()
-	out := make(map[string]string)
-	for item, err := range ks.Scan(t.Context(), ks.All()) {
-		require.NoError(t, err)
-		out[string(item.Key)] = string(item.Value)
-	}
-	return out
 }
 
 // succeeded returns a function that waits for the success of a job that has just begun.

@@ -1,3 +1,5 @@
+//go:build integration
+
 package server
 
 import (
@@ -42,21 +44,6 @@ func registerVersions(t testing.TB, db *client.DB, n int, names ...string) {
 			require.Equal(t, uint32(v), info.Version)
 		}
 	}
-}
-
-// threeNodes starts a cluster, and waits until every range has three replicas.
-func threeNodes(t *testing.T, change ...func(*Options)) (*testCluster, *client.DB) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("three nodes")
-	}
-	c := startCluster(t, 3, change...)
-	db := openClient(t, c.nodes())
-	eventually(t, "three replicas of everything", func() bool {
-		s, err := db.Status(context.Background())
-		return err == nil && s.LiveNodes == 3 && s.UnderReplicated == 0 && s.Unavailable == 0 && s.WantedReplicas == 3
-	})
-	return c, db
 }
 
 // on opens a client with the address of one node. It may learn the addresses of the others.

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build integration && unix
 
 package server
 
@@ -18,7 +18,7 @@ import (
 // BenchmarkRequestCost measures the constants of cost.go: the CPU time of a process in which one node answers frames of 16
 // requests. The sender is in the same process. Its share stands in for the messages to followers, which one node does not send.
 //
-//	go test ./server -run '^$' -bench RequestCost
+//	go test -tags integration ./server -run '^$' -bench RequestCost
 func BenchmarkRequestCost(b *testing.B) {
 	for _, size := range []int{16, 16 << 10} {
 		value := make([]byte, size)

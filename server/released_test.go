@@ -29,24 +29,15 @@ import (
 	"github.com/locuskv/locus/udf"
 )
 
-// TestOpensReleased opens data directories that the released version has written (testdata/released/make.sh). All
-// records and functions are there, and the node can write and finish the upgrade. One of the directories is from a node
-// that was killed, so its log is replayed. format2 is that of a node at cluster version 2, with a job that is paused and a
-// message that has arrived. format3 also has a schedule, a trigger with a dead task, and a window that has a result.
-// format4 also has the rules of a keyspace, and a store that has left. format5 has instead the job of a query, and
-// format6 transactions that were under way. format7 has records that expire, format8 a procedure, format9 merged
-// ranges, format10 a user, and format11 and format12 jobs with the extended query language. format13
-// has a quota, owners and a pattern, and format14 a partitioned table, a queue and the task of a procedure. format15
-// has a retention window, the position of a backup, and a restored keyspace with pending work. format16 has jobs that use
-// the types of a table.
-func TestOpensReleased(t *testing.T) {
+// TestOpensOldAndRecentData is the short form of TestOpensReleased.
+func TestOpensOldAndRecentData(t *testing.T) {
 	t.Parallel()
-	for _, how := range []string{
-		"released/stopped", "released/killed", "format2/killed", "format3/killed", "format4/killed", "format5/killed", "format6/killed",
-		"format7/killed", "format8/killed", "format9/killed", "format10/killed", "format11/killed", "format11/4295ca58",
-		"format12/killed", "format13/killed", "format14/killed", "format15/killed", "format14/dd860307", "format15/dd860307",
-		"format16/killed",
-	} {
+	testOpens(t, "released/killed", "format15/dd860307")
+}
+
+// testOpens opens data directories from testdata, checks their contents, and upgrades them.
+func testOpens(t *testing.T, directories ...string) {
+	for _, how := range directories {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
 			today := time.Now()

@@ -1,3 +1,5 @@
+//go:build integration
+
 package server
 
 import (
@@ -85,3 +87,6 @@ func testLargeMap(t *testing.T, keyspaces, bounds int) {
 		require.Len(t, survey.Replicas, want)
 	})
 }
+
+// TestMapAboveTheLargestMessage: the routes, the driver's map and a survey each take more than 16 MiB.
+func TestMapAboveTheLargestMessage(t *testing.T) { testLargeMap(t, 22, 99) }

@@ -3,21 +3,17 @@ package server
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
-	"github.com/locuskv/locus/internal/protocol/rangesize"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
 )
@@ -119,44 +115,4 @@ func measure(n *node, d *topology.Descriptor) (raftstore.Measure, error) {
 	n.store.MeasureRange(d.ID, d.Epoch.Bounds, func(m raftstore.Measure, err error) { ch <- result{m, err} })
 	r := <-ch
 	return r.m, r.err
-}
-
-// TestL28RangesGrowWithTheKeyspace runs the default sizes at a 4,096th. A keyspace is loaded with 5 GB at that scale, and
-// another has the small ranges of a fixed size. Both end with few ranges, and keep them.
-func TestL28RangesGrowWithTheKeyspace(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		scaled := func(o *Options) {
-			o.rangeSizes = rangesize.Policy{Small: rangesize.Small >> 12, Large: rangesize.Large >> 12}
-		}
-		e := newEventsTest(t, 3, scaled, quickMerges)
-		require.NoError(t, e.db.CreateKeyspace(e.ctx, "many", client.KeyspaceOptions{Partition: client.PartitionHash, SplitInto: 32}))
-		many := e.db.Keyspace("many")
-		for from := 0; from < 4800; from += 400 {
-			for _, ks := range []*client.Keyspace{e.out, many} {
-				w := ks.BulkWriter(e.ctx, client.BulkOptions{})
-				for i := range uint32(400) {
-					require.NoError(t, w.Put(fmt.Appendf(nil, "%08x", (uint32(from)+i)*2654435761), make([]byte, 240)))
-				}
-				require.NoError(t, w.Close())
-			}
-			time.Sleep(time.Second)
-		}
-		require.NoError(t, e.db.AlterKeyspace(e.ctx, "many", client.KeyspaceChange{Merge: client.MergeAll}))
-		eventually(t, "pairs of small ranges have merged", func() bool { return len(e.rangesOf(many)) <= 22 })
-		epochs := func() (out []topology.Epoch) {
-			time.Sleep(5 * time.Second)
-			for _, p := range e.cluster.nodes()[0].cmap.Tile(keys.Span{}) {
-				out = append(out, p.Route.Descriptor.Epoch)
-			}
-			return out
-		}
-		eventually(t, "the ranges stay as they are", func() bool {
-			before := epochs()
-			return slices.Equal(before, epochs())
-		})
-		// The small size would make 50 ranges or more. At this scale splits miss the middle, so there may be more than 8.
-		require.InDelta(t, 12, len(e.rangesOf(e.out)), 6)
-		require.GreaterOrEqual(t, len(e.rangesOf(many)), 13, "no merge exceeds half of the large size")
-	})
 }

@@ -1,3 +1,5 @@
+//go:build integration
+
 package server
 
 import (
@@ -40,17 +42,6 @@ func loadRecords(t *testing.T, db *client.DB, o client.KeyspaceOptions, n int) (
 	require.NoError(t, w.Close())
 	return ks, want
 }
-
-// copyAll emits each record with its value repeated 16 times. So a large part of a stream is still to come when its
-// first output arrives, although the buffers on the way to the client hold some megabytes.
-var copyAll = udf.Map("copy", func(_ context.Context, _ any, b udf.Batch, emit func(string) error) error {
-	for key, value := range b.All() {
-		if err := emit(string(key) + "=" + strings.Repeat(string(value), 16)); err != nil {
-			return err
-		}
-	}
-	return nil
-})
 
 // TestStreamThroughSplits: while a stream runs, ranges are split and all records are overwritten. The stream yields
 // each record once, as it was when the stream began.

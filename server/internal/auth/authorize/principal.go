@@ -49,7 +49,7 @@ func (c *Checker) Principal(owner string) Principal {
 //
 // Also enforced in server/internal/dispatch/dispatch.go (dispatch) and server/internal/compute/procedure/call.go (runOn).
 //
-// Tests: TestU26….
+// Tests: TestU26…, in internal/suites.
 func (p Principal) Restrict(ctx context.Context, tx fulltx.Tx, refetch func(context.Context) error) fulltx.Tx {
 	if p.all {
 		return tx

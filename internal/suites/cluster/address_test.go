@@ -1,8 +1,9 @@
-package server
+//go:build integration
+
+package cluster
 
 import (
 	"context"
-	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/locustest"
 )
 
 // TestAddressOfAnotherCluster: a node's address passes to a node of another cluster, whose ranges and keyspaces have
@@ -17,20 +19,21 @@ import (
 func TestAddressOfAnotherCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		o := testOptions(t, filepath.Join(t.TempDir(), "first"))
-		reserveAddress(t, &o)
-		first := startNode(t, o)
-		db := openClient(t, []*node{first})
+		empty := t.TempDir()
+		c := locustest.New(t)
+		db := c.DB
 		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
 		mine := db.Keyspace("default")
 		_, err := mine.Put(ctx, []byte("k"), []byte("of the first"))
 		require.NoError(t, err)
 
-		stopNode(t, first)
-		o.Data = filepath.Join(t.TempDir(), "second")
-		second := startNode(t, o)
-		there := openClient(t, []*node{second}).Keyspace("default")
+		c.Nodes[0].Options.Data = empty
+		require.NoError(t, c.Nodes[0].Restart(ctx))
+		second, err := client.Open(ctx, client.Options{Addrs: c.Addrs(), Dial: c.Dial, Timeout: testTimeout})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, second.Close()) }()
+		there := second.Keyspace("default")
 		_, err = there.Put(ctx, []byte("k"), []byte("of the second"))
 		require.NoError(t, err)
 

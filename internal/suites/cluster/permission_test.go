@@ -1,4 +1,6 @@
-package server
+//go:build integration
+
+package cluster
 
 import (
 	"context"
@@ -17,7 +19,7 @@ import (
 func TestPermissionsReachClients(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db := streamNode(t,
+		db := startNode(t,
 			udf.ReadWrite("move", func(_ context.Context, tx udf.Tx, to string) (bool, error) {
 				v, found, err := tx.Get(tx.Call().Key)
 				if err != nil || !found {

@@ -1,4 +1,6 @@
-package server
+//go:build integration
+
+package cluster
 
 import (
 	"context"
@@ -15,12 +17,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/locustest"
 )
 
 func TestGuestOnKeysOfTwoRanges(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, db := t.Context(), openClient(t, []*node{startNode(t, testOptions(t, t.TempDir()))})
+		ctx, db := t.Context(), startNode(t)
 		ann, zoe := []byte("accounts/ann"), []byte("accounts/zoe")
 		require.NoError(t, db.CreateKeyspace(ctx, "bank", client.KeyspaceOptions{SplitAt: [][]byte{zoe}}))
 		ks := db.Keyspace("bank")
@@ -28,7 +31,7 @@ func TestGuestOnKeysOfTwoRanges(t *testing.T) {
 			_, err := ks.Put(ctx, key, []byte("10"))
 			require.NoError(t, err)
 		}
-		module, err := os.ReadFile("../examples/guests/c/transfer.wasm")
+		module, err := os.ReadFile("../../../examples/guests/c/transfer.wasm")
 		require.NoError(t, err)
 		_, err = db.RegisterFunction(ctx, "transfer", module)
 		require.NoError(t, err)
@@ -54,7 +57,7 @@ func TestTransfersKeepTheSum(t *testing.T) {
 		const accounts, tellers, transfers = 9, 6, 15
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
-		db := openClient(t, startCluster(t, 3).nodes())
+		db := locustest.New(t, locustest.Nodes(3)).DB
 		ks := spreadOverStores(t, db, "bank", "3", "6")
 		account := func(i int) client.Key { return ks.Key([]byte(strconv.Itoa(i))) }
 		number := func(item client.Item) int {

@@ -1,8 +1,11 @@
-package server
+//go:build integration
+
+package cluster
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"testing/synctest"
 
@@ -52,8 +55,8 @@ func TestErrorTextIsNotUTF8(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
-		db := streamNode(t, failing()...)
-		ks, _ := loadRecords(t, db, client.KeyspaceOptions{}, 3)
+		db := startNode(t, failing()...)
+		ks := putRecords(t, db, 3)
 		requireText := func(t *testing.T, err error) {
 			t.Helper()
 			var failed *client.FunctionError
@@ -100,8 +103,8 @@ func TestNamesThatAreNotUTF8(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
-		db := streamNode(t)
-		ks, _ := loadRecords(t, db, client.KeyspaceOptions{}, 1)
+		db := startNode(t)
+		ks := putRecords(t, db, 1)
 		key := ks.Key([]byte("k00000"))
 		for what, f := range map[string]func() error{
 			"create": func() error { return db.CreateKeyspace(ctx, latin, client.KeyspaceOptions{}) },
@@ -133,14 +136,14 @@ func TestResultsTooLong(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
 		long := make([]byte, 17<<20)
-		db := streamNode(t,
+		db := startNode(t,
 			udf.Pure("pure", func(context.Context, []byte) ([]byte, error) { return long, nil }, udf.Raw()),
 			udf.ReadWrite("write", func(_ context.Context, tx udf.Tx, _ []byte) ([]byte, error) {
 				return long, tx.Put(tx.Call().Key, []byte("written"))
 			}, udf.Raw()),
 			udf.ReadWrite("fail", func(context.Context, udf.Tx, []byte) ([]byte, error) { return nil, errors.New(string(long)) }, udf.Raw()),
 		)
-		ks, _ := loadRecords(t, db, client.KeyspaceOptions{}, 1)
+		ks := putRecords(t, db, 1)
 		var limit *client.LimitError
 		_, err := client.NewFunc[[]byte, []byte]("pure", client.Raw).Call(ctx, db, nil)
 		require.ErrorAs(t, err, &limit)
@@ -152,4 +155,15 @@ func TestResultsTooLong(t *testing.T) {
 		_, err = client.NewFunc[[]byte, []byte]("fail", client.Raw).Call(ctx, ks.Key([]byte("a")), nil)
 		require.ErrorAs(t, err, &failed)
 	})
+}
+
+// putRecords puts n records into the default keyspace, and returns the keyspace.
+func putRecords(t *testing.T, db *client.DB, n int) *client.Keyspace {
+	t.Helper()
+	ks := db.Keyspace("default")
+	for i := range n {
+		_, err := ks.Put(t.Context(), fmt.Appendf(nil, "k%05d", i), make([]byte, 1<<10))
+		require.NoError(t, err)
+	}
+	return ks
 }

@@ -1,4 +1,6 @@
-package server
+//go:build integration
+
+package cluster
 
 import (
 	"context"
@@ -19,7 +21,7 @@ func TestT27AReadOnlyProcedureReservesInItsFirstRun(t *testing.T) {
 		read, hasRead := context.WithCancel(t.Context())
 		resumed, resume := context.WithCancel(t.Context())
 		defer resume()
-		registry, err := udf.NewRegistry(udf.Procedure("p", func(_ context.Context, tx txn.Tx, _ any) (string, error) {
+		db := startNode(t, udf.Procedure("p", func(_ context.Context, tx txn.Tx, _ any) (string, error) {
 			values, err := tx.GetMany(txn.Key{Keyspace: "default", Key: []byte("a")}, txn.Key{Keyspace: "default", Key: []byte("b")})
 			if hasRead(); err != nil {
 				return "", err
@@ -27,8 +29,6 @@ func TestT27AReadOnlyProcedureReservesInItsFirstRun(t *testing.T) {
 			<-resumed.Done()
 			return string(values[1]), nil
 		}, udf.ReadKeyspaces("default")))
-		require.NoError(t, err)
-		db := openClient(t, startCluster(t, 1, func(o *Options) { o.Functions = registry }).nodes())
 		ks := db.Keyspace("default")
 		var (
 			both errgroup.Group

@@ -1,4 +1,6 @@
-package server
+//go:build integration
+
+package cluster
 
 import (
 	"testing"
@@ -15,7 +17,7 @@ import (
 func TestOddTimesOfExpiry(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ks, key := streamNode(t).Keyspace("default"), []byte("k")
+		ks, key := startNode(t).Keyspace("default"), []byte("k")
 		never, last := client.Timestamp(0).Time(), hlc.Max.Time()
 		for _, c := range []struct{ given, want time.Time }{ // a zero want: the key is deleted
 			{time.Time{}, never}, {never, never}, {time.Unix(1<<62, 0), last}, {time.Unix(1<<63-62135596801, 999999999), last},

@@ -1,4 +1,6 @@
-package server
+//go:build integration
+
+package cluster
 
 import (
 	"context"
@@ -20,7 +22,7 @@ func TestEachLimitIsNamed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx := context.Background()
-		db := streamNode(t,
+		db := startNode(t,
 			udf.Pure("length", func(_ context.Context, b []byte) (string, error) { return fmt.Sprint(len(b)), nil }, udf.Raw()),
 			udf.ReadWrite("length-at", func(_ context.Context, _ udf.Tx, b []byte) (string, error) { return fmt.Sprint(len(b)), nil }, udf.Raw()),
 			udf.Pure("zeros", func(_ context.Context, n int) (string, error) { return string(make([]byte, n)), nil }),

@@ -1,4 +1,6 @@
-package server_test
+//go:build integration
+
+package cluster
 
 import (
 	"bytes"
