@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/internal/structures/fulltx"
 )
 
 // accessError is the error of a transaction together with a copy that says where it occurred. Only the copy reaches the
@@ -18,11 +18,8 @@ func (e *accessError) Unwrap() []error { return []error{e.located, e.original} }
 
 // locate adds the procedure and the keyspaces of an access to an invalid argument or an exceeded limit, which the caller
 // would otherwise attribute to the call itself. It returns other errors unchanged.
-func (g *ProcedureGuard) locate(err error, keyspaces ...string) error {
-	if err == nil {
-		return nil
-	}
-	place := fmt.Sprintf(` (procedure %q, keyspace "%s")`, g.rules.function, strings.Join(keyspaces, `" or "`))
+func (g *ProcedureGuard) locate(err error, a fulltx.Access) error {
+	place := fmt.Sprintf(` (procedure %q, keyspace "%s")`, g.rules.function, strings.Join(keyspacesOf(a), `" or "`))
 	m := api.ToProto(err)
 	switch api.Code(m.Code) {
 	case api.CodeInvalidArgument:
@@ -35,11 +32,11 @@ func (g *ProcedureGuard) locate(err error, keyspaces ...string) error {
 	return &accessError{api.FromProto(m), err}
 }
 
-func keyspacesOf(keys []txn.Key) []string {
-	names := make([]string, len(keys))
-	for i, k := range keys {
-		names[i] = k.Keyspace
-	}
+func keyspacesOf(a fulltx.Access) (names []string) {
+	_ = a.Each(func(a fulltx.Access) error {
+		names = append(names, a.Keyspace)
+		return nil
+	})
 	slices.Sort(names)
 	return slices.Compact(names)
 }

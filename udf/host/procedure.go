@@ -1,9 +1,9 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"iter"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -49,84 +49,37 @@ func (p *Procedure) Run(ctx context.Context, tx txn.Tx) (udf.Outcome, error) {
 		ctx = limited
 	}
 	p.Log.Context = ctx
-	out, err := f.CallProcedure(&p.Log, countingTx{fulltx.Of(tx), &p.Used}, p.Info, p.Codec, p.Argument)
+	counted := fulltx.Wrap(tx, (*usageHooks)(&p.Used))
+	out, err := f.CallProcedure(&p.Log, &counted, p.Info, p.Codec, p.Argument)
 	if p.Sequenced && ctx.Err() != nil {
 		err = ctx.Err()
 	}
 	return out, err
 }
 
-// countingTx records the usage of a transaction.
-type countingTx struct {
-	tx   fulltx.Tx
-	used *Usage
-}
+// usageHooks records the usage of a transaction. A write counts even if it fails.
+type usageHooks Usage
 
-func (t countingTx) read(key, value []byte, found bool) {
-	if found {
-		t.used.RecordsRead++
-		t.used.BytesRead += uint64(len(key) + len(value))
-	}
-}
+func (u *usageHooks) Before(a fulltx.Access) (fulltx.Access, error) { return a, nil }
 
-func (t countingTx) wrote(bytes int) {
-	t.used.RecordsWritten++
-	t.used.BytesWritten += uint64(bytes)
-}
+func (u *usageHooks) After(a fulltx.Access, err error) error { return cmp.Or(err, a.Each(u.count)) }
 
-func (t countingTx) Get(keyspace string, key []byte) ([]byte, bool, error) {
-	value, found, err := t.tx.Get(keyspace, key)
-	t.read(key, value, found)
-	return value, found, err
-}
-
-func (t countingTx) GetForUpdate(keyspace string, key []byte) ([]byte, bool, error) {
-	value, found, err := t.tx.GetForUpdate(keyspace, key)
-	t.read(key, value, found)
-	return value, found, err
-}
-
-func (t countingTx) GetMany(keys ...txn.Key) ([][]byte, error) {
-	values, err := t.tx.GetMany(keys...)
-	for i, value := range values {
-		t.read(keys[i].Key, value, value != nil)
-	}
-	return values, err
-}
-
-func (t countingTx) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, error] {
-	return func(yield func(txn.Record, error) bool) {
-		for r, err := range t.tx.Scan(keyspace, span) {
-			t.read(r.Key, r.Value, err == nil)
-			if !yield(r, err) {
-				return
-			}
+func (u *usageHooks) count(a fulltx.Access) error {
+	switch a.Kind {
+	case fulltx.Send: // a message is not a record
+	case fulltx.Read, fulltx.ReadNext:
+		if a.Found {
+			u.RecordsRead++
+			u.BytesRead += uint64(a.Size())
 		}
+	case fulltx.Add:
+		u.BytesWritten += shape.AddBytes
+		fallthrough
+	case fulltx.Write:
+		u.RecordsWritten++
+		u.BytesWritten += uint64(a.Size())
+	default:
+		return fulltx.ErrUnknownKind
 	}
+	return nil
 }
-
-func (t countingTx) Put(keyspace string, key, value []byte) error {
-	t.wrote(len(key) + len(value))
-	return t.tx.Put(keyspace, key, value)
-}
-
-func (t countingTx) Add(keyspace string, key []byte, n int64) error {
-	t.wrote(len(key) + shape.AddBytes)
-	return t.tx.Add(keyspace, key, n)
-}
-
-func (t countingTx) Delete(keyspace string, key []byte) error {
-	t.wrote(len(key))
-	return t.tx.Delete(keyspace, key)
-}
-
-func (t countingTx) Write(w txn.Write) error {
-	t.wrote(len(w.Key) + len(w.Value))
-	return t.tx.Write(w)
-}
-
-func (t countingTx) Expiry(keyspace string, key []byte) (time.Time, error) {
-	return t.tx.Expiry(keyspace, key)
-}
-
-func (t countingTx) Send(m txn.Message) error { return t.tx.Send(m) }

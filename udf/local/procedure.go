@@ -4,15 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"iter"
 	"maps"
 	"slices"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/internal/structures/queuefmt"
 	"github.com/locuskv/locus/internal/structures/tables"
-	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host"
 	"github.com/locuskv/locus/udf/internal/memstore"
@@ -42,7 +41,8 @@ func (r *runner) procedure(ctx context.Context) error {
 		Function: r.f, Info: udf.Info{Timestamp: udf.Timestamp(r.now()), Key: r.o.Home, Caller: r.o.Caller},
 		Codec: r.f.Codec(), Argument: r.o.Argument,
 	}
-	out, err := p.Run(ctx, &limitedTx{Txn: tx, got: make(map[[2]string]bool)})
+	limited := fulltx.Wrap(tx, &limitHooks{got: make(map[[2]string]bool)})
+	out, err := p.Run(ctx, &limited)
 	r.report.Result, r.report.Fuel, r.report.Logs, r.report.Sent = out.Result, out.Fuel, p.Log.Lines(), tx.Sent
 	for _, keyspace := range slices.Sorted(maps.Keys(tx.Writes)) {
 		for _, key := range slices.Sorted(maps.Keys(tx.Writes[keyspace])) {
@@ -109,15 +109,43 @@ func (t Table) create(tx *memstore.Txn, name string) error {
 	return nil
 }
 
-// limitedTx enforces the limits of a transaction that do not depend on the cluster's ranges.
-type limitedTx struct {
-	*memstore.Txn
+// limitHooks enforces the limits of a transaction that do not depend on the cluster's ranges.
+type limitHooks struct {
 	got              map[[2]string]bool // by keyspace and key; a repeated get counts once
 	reads, readBytes int64
 	writes           keys.WriteSet
 }
 
-func (t *limitedTx) admitRead(key []byte) error {
+func (t *limitHooks) Before(a fulltx.Access) (fulltx.Access, error) { return a, a.Each(t.admit) }
+
+func (t *limitHooks) After(a fulltx.Access, err error) error {
+	if a.Kind == fulltx.ReadNext && a.Found {
+		return t.admitRead(a.Key)
+	}
+	return invalid(err)
+}
+
+func (t *limitHooks) admit(a fulltx.Access) error {
+	switch a.Kind {
+	case fulltx.Read:
+		if id := [2]string{a.Keyspace, string(a.Key)}; !t.got[id] {
+			t.got[id] = true
+			return cmp.Or(check(a.Key, nil), t.admitRead(a.Key))
+		}
+		return nil
+	case fulltx.ReadSpan:
+		return t.admitRead(a.Key)
+	case fulltx.ReadNext:
+		return nil
+	case fulltx.Write, fulltx.Add:
+		return cmp.Or(check(a.Key, a.Value), t.writes.Admit(keys.Layout{}.Encode(a.Key), a.Value))
+	case fulltx.Send:
+		return check(a.Key, a.Value)
+	}
+	return fulltx.ErrUnknownKind
+}
+
+func (t *limitHooks) admitRead(key []byte) error {
 	t.reads++
 	t.readBytes += int64(keys.Layout{}.HeaderLen() + len(key))
 	switch {
@@ -127,71 +155,6 @@ func (t *limitedTx) admitRead(key []byte) error {
 		return &api.LimitError{What: "bytes of the keys that a transaction reads", Limit: api.MaxTransactionReadBytes, Got: t.readBytes}
 	}
 	return nil
-}
-
-func (t *limitedTx) admitWrite(key, value []byte) error {
-	if err := check(key, value); err != nil {
-		return err
-	}
-	return t.writes.Admit(keys.Layout{}.Encode(key), value)
-}
-
-func (t *limitedTx) Get(keyspace string, key []byte) ([]byte, bool, error) {
-	if id := [2]string{keyspace, string(key)}; !t.got[id] {
-		if err := cmp.Or(check(key, nil), t.admitRead(key)); err != nil {
-			return nil, false, err
-		}
-		t.got[id] = true
-	}
-	return t.Txn.Get(keyspace, key)
-}
-
-func (t *limitedTx) GetForUpdate(keyspace string, key []byte) ([]byte, bool, error) {
-	return t.Get(keyspace, key)
-}
-
-func (t *limitedTx) GetMany(list ...txn.Key) (values [][]byte, err error) {
-	values = make([][]byte, len(list))
-	for i, k := range list {
-		if values[i], _, err = t.Get(k.Keyspace, k.Key); err != nil {
-			return nil, err
-		}
-	}
-	return values, nil
-}
-
-func (t *limitedTx) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, error] {
-	return func(yield func(txn.Record, error) bool) {
-		if err := t.admitRead(span.Start); err != nil {
-			yield(txn.Record{}, err)
-			return
-		}
-		for r, err := range t.Txn.Scan(keyspace, span) {
-			if err = cmp.Or(err, t.admitRead(r.Key)); !yield(r, err) || err != nil {
-				return
-			}
-		}
-	}
-}
-
-func (t *limitedTx) Put(keyspace string, key, value []byte) error {
-	return t.Write(txn.Write{Keyspace: keyspace, Key: key, Value: value})
-}
-
-func (t *limitedTx) Add(keyspace string, key []byte, n int64) error {
-	return cmp.Or(t.admitWrite(key, nil), invalid(t.Txn.Add(keyspace, key, n)))
-}
-
-func (t *limitedTx) Delete(keyspace string, key []byte) error {
-	return t.Write(txn.Write{Keyspace: keyspace, Key: key, Delete: true})
-}
-
-func (t *limitedTx) Write(w txn.Write) error {
-	return cmp.Or(t.admitWrite(w.Key, w.Value), invalid(t.Txn.Write(w)))
-}
-
-func (t *limitedTx) Send(m txn.Message) error {
-	return cmp.Or(check(m.Key, m.Argument), t.Txn.Send(m))
 }
 
 // invalid gives an error of package memstore or tables the type that it has in a cluster.

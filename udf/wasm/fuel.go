@@ -109,22 +109,31 @@ func (exhausted) Error() string { return "it exceeded its fuel or time limit" }
 
 // charge subtracts fuel for the host's work. If there is not enough, it panics, which ends the guest.
 func (t *fuelMeter) charge(n uint64) {
-	t.left.Set(t.left.Get() - n)
-	if t.remaining() < 0 {
+	if !t.spend(n) {
 		panic(exhausted{})
 	}
 }
 
+// spend subtracts fuel, and reports whether there was enough.
+func (t *fuelMeter) spend(n uint64) bool {
+	t.left.Set(t.left.Get() - n)
+	return t.remaining() >= 0
+}
+
 // checkDeadline panics, which ends the guest, if the deadline has passed or the caller's context has ended.
 func (t *fuelMeter) checkDeadline() {
+	if t.timeIsUp() {
+		panic(exhausted{})
+	}
+}
+
+func (t *fuelMeter) timeIsUp() bool {
 	now := time.Now()
 	t.worked += min(now.Sub(t.checked), t.bound.time/pauseShare)
 	t.checked = now
 	t.deadlinePassed = now.After(t.deadline)
 	t.cancelled = !t.deadlinePassed && !t.callerLimit.IsZero() && now.After(t.callerLimit)
-	if t.deadlinePassed || t.cancelled || t.callerGone.Load() {
-		panic(exhausted{})
-	}
+	return t.deadlinePassed || t.cancelled || t.callerGone.Load()
 }
 
 // watch makes the end of ctx stop the guest at the end of its current slice. After unwatch has returned, ctx has no

@@ -81,23 +81,25 @@ type procedureRun struct {
 	refusals map[int64]string
 	// sequenced: the run is in a sequencer, where its transaction never waits.
 	sequenced bool
+	paused    time.Time // zero while the guest has its worker
 }
 
-// wait calls f, which may block, without the guest's worker and with the guest's clock stopped.
-func (p *procedureRun) wait(f func() error) error {
-	if p.sequenced {
-		return f()
+// pause gives up the guest's worker and stops its clock, before an access that may block.
+func (p *procedureRun) pause() {
+	if !p.sequenced {
+		p.paused = time.Now()
+		<-p.instance.f.runtime.procedureWorkers
 	}
-	i, began := p.instance, time.Now()
-	workers := i.f.runtime.procedureWorkers
-	<-workers
-	defer func() {
+}
+
+// resume ends a pause, if there is one.
+func (p *procedureRun) resume() {
+	if i := p.instance; !p.paused.IsZero() {
 		// The entry releases a worker however it ends, so this wait cannot be canceled. Fuel bounds it.
-		workers <- struct{}{}
-		waited := time.Since(began)
-		i.checked, i.deadline = i.checked.Add(waited), i.deadline.Add(waited)
-	}()
-	return f()
+		i.f.runtime.procedureWorkers <- struct{}{}
+		waited := time.Since(p.paused)
+		i.checked, i.deadline, p.paused = i.checked.Add(waited), i.deadline.Add(waited), time.Time{}
+	}
 }
 
 // transact accesses the transaction of a procedure, and reports whether the call can continue.
@@ -106,7 +108,9 @@ func (e *env) transact(f func(tx txn.Tx) error) bool {
 		e.deny("use the imports of procedures")
 	}
 	if e.failed == nil {
-		e.fail(e.procedure.wait(func() error { return f(e.procedure.tx) }))
+		e.procedure.pause()
+		defer e.procedure.resume()
+		e.fail(f(e.procedure.tx))
 	}
 	return e.failed == nil
 }

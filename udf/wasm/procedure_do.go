@@ -2,13 +2,11 @@ package wasm
 
 import (
 	"fmt"
-	"iter"
-	"time"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/txn"
-	"github.com/locuskv/locus/udf"
 )
 
 // answerRefused is the result of tx_do for a refusal that has none in refusalAnswers.
@@ -29,8 +27,13 @@ func hostTxDo(e *env, m memory, stack []uint64) {
 	p := e.procedure
 	if len(op) > 0 {
 		m.meter.charge(operationFuel + jsonFuel*uint64(len(op)))
+		hooks := &fuelHooks{env: e}
+		hooks.tx = fulltx.Wrap(p.tx, hooks)
+		defer p.resume() // in case the transaction panics
 		var err error
-		p.answer, err = txops.Do(&chargedTx{ProcedureGuard: p.tx, env: e}, op)
+		if p.answer, err = txops.Do(&hooks.tx, op); hooks.err == (exhausted{}) {
+			panic(exhausted{})
+		}
 		if refusal, ok := err.(*txops.Refusal); ok && e.failed == nil {
 			stack[0] = uint64(p.refuse(refusal))
 			return
@@ -56,92 +59,37 @@ func (p *procedureRun) refuse(r *txops.Refusal) int64 {
 	return answer
 }
 
-// chargedTx is the transaction of one operation. The host's work on the operation counts as the guest's: it occupies the
-// guest's worker, and uses its fuel and time. Only the accesses wait without them, as in the other imports.
-type chargedTx struct {
-	*udf.ProcedureGuard
+// fuelHooks charges for one operation. The host's work on the operation counts as the guest's: it occupies the guest's
+// worker, and uses its fuel and time. Only the accesses wait without them, as in the other imports.
+type fuelHooks struct {
+	tx    fulltx.Wrapper // is here to save an allocation
 	env   *env
 	bytes int
+	err   error // the first one; exhausted becomes a panic only after the operation, so that its scans can finish
 }
 
-// access calls f, which returns the number of bytes that it has read or written. It panics, which ends the guest, if the
-// guest has no fuel or time left.
-func (t *chargedTx) access(f func() (bytes int, err error)) error {
-	var n int
-	e := t.env
-	e.transact(func(txn.Tx) (err error) {
-		n, err = f()
-		return err
-	})
+func (t *fuelHooks) Before(a fulltx.Access) (fulltx.Access, error) {
+	if t.err == nil && !t.env.procedure.instance.spend(accessFuel*uint64(len(a.Keys))) {
+		t.err = exhausted{}
+	}
+	if t.err == nil {
+		t.env.procedure.pause()
+	}
+	return a, t.err
+}
+
+func (t *fuelHooks) After(a fulltx.Access, err error) error {
+	e, i, n := t.env, t.env.procedure.instance, len(a.Key)+len(a.Value)
+	for _, value := range a.Values { // Before has charged for their keys
+		n += len(value)
+	}
+	e.procedure.resume()
+	e.fail(err)
 	if t.bytes += n; t.bytes > e.maxMany {
 		e.fail(&api.LimitError{What: fmt.Sprintf("bytes that one tx_do of function %q reads and writes", e.function), Limit: int64(e.maxMany), Got: int64(t.bytes)})
 	}
-	if e.failed == nil {
-		e.procedure.instance.charge(accessFuel + jsonFuel*uint64(n))
-		e.procedure.instance.checkDeadline()
+	if t.err = e.failed; t.err == nil && (!i.spend(accessFuel+jsonFuel*uint64(n)) || i.timeIsUp()) {
+		t.err = exhausted{}
 	}
-	return e.failed
-}
-
-func (t *chargedTx) Get(keyspace string, key []byte) ([]byte, bool, error) {
-	return t.get(txn.Tx.Get, keyspace, key)
-}
-
-func (t *chargedTx) GetForUpdate(keyspace string, key []byte) ([]byte, bool, error) {
-	return t.get(txn.Tx.GetForUpdate, keyspace, key)
-}
-
-func (t *chargedTx) get(get func(txn.Tx, string, []byte) ([]byte, bool, error), keyspace string, key []byte) (value []byte, found bool, err error) {
-	err = t.access(func() (_ int, err error) {
-		value, found, err = get(t.ProcedureGuard, keyspace, key)
-		return len(key) + len(value), err
-	})
-	return value, found, err
-}
-
-func (t *chargedTx) GetMany(keys ...txn.Key) (values [][]byte, err error) {
-	t.env.procedure.instance.charge(accessFuel * uint64(len(keys)))
-	err = t.access(func() (n int, err error) {
-		values, err = t.ProcedureGuard.GetMany(keys...)
-		for _, value := range values {
-			n += len(value)
-		}
-		return n, err
-	})
-	return values, err
-}
-
-func (t *chargedTx) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, error] {
-	return func(yield func(txn.Record, error) bool) {
-		next, stop := iter.Pull2(t.ProcedureGuard.Scan(keyspace, span))
-		defer stop()
-		for more := true; more; {
-			var r txn.Record
-			err := t.access(func() (_ int, err error) {
-				r, err, more = next()
-				return len(r.Key) + len(r.Value), err
-			})
-			more = (more || err != nil) && yield(r, err) && err == nil
-		}
-	}
-}
-
-func (t *chargedTx) Expiry(keyspace string, key []byte) (at time.Time, err error) {
-	err = t.access(func() (_ int, err error) {
-		at, err = t.ProcedureGuard.Expiry(keyspace, key)
-		return len(key), err
-	})
-	return at, err
-}
-
-func (t *chargedTx) Put(keyspace string, key, value []byte) error {
-	return t.Write(txn.Write{Keyspace: keyspace, Key: key, Value: value})
-}
-
-func (t *chargedTx) Delete(keyspace string, key []byte) error {
-	return t.Write(txn.Write{Keyspace: keyspace, Key: key, Delete: true})
-}
-
-func (t *chargedTx) Write(w txn.Write) error {
-	return t.access(func() (int, error) { return len(w.Key) + len(w.Value), t.ProcedureGuard.Write(w) })
+	return t.err
 }

@@ -1,9 +1,10 @@
-// Package fulltx joins txn.Tx and its optional interfaces, for the wrappers that must pass all of them on.
+// Package fulltx has the wrapper through which permissions, limits, fuel and statistics apply to the transaction of a
+// procedure. Each of these is a set of Hooks, which sees what an operation reads or writes. A new operation therefore
+// needs only a method of Wrapper that describes it as an Access.
 package fulltx
 
 import (
 	"errors"
-	"time"
 
 	"github.com/locuskv/locus/txn"
 )
@@ -15,28 +16,68 @@ type Tx interface {
 	txn.Sender
 }
 
-// Of returns tx as a Tx. The methods that tx lacks return errors.ErrUnsupported.
-func Of(tx txn.Tx) Tx {
-	if full, ok := tx.(Tx); ok {
-		return full
-	}
-	return partial{tx}
+// Hooks surround each access to a transaction. They must not retain the slices of an Access.
+type Hooks interface {
+	// Before returns the access to make, in which it may have cleared Reserve or replaced the argument of a message.
+	// If it returns an error, the access reaches neither the transaction nor After.
+	Before(Access) (Access, error)
+	// After gets what the access has read, and the transaction's error, which it may replace but must not drop. If it
+	// returns an error, the caller gets no records.
+	After(Access, error) error
 }
 
-type partial struct{ txn.Tx }
+// Kind says what an access does. Hooks that tell kinds apart must refuse all others with ErrUnknownKind.
+type Kind uint8
 
-func (p partial) Write(w txn.Write) error {
-	if tx, ok := p.Tx.(txn.Writer); ok {
-		return tx.Write(w)
-	}
-	return errors.ErrUnsupported
+// The kinds of access.
+const (
+	Read     Kind = iota + 1 // reads Key, or all of Keys
+	ReadSpan                 // begins to read [Key, End); After sees this step as a ReadNext
+	ReadNext                 // reads the next record of a span that was admitted; at its end, Found is false
+	Write                    // sets Key to Value, or deletes it
+	Add                      // adds to the integer at Key
+	Send                     // calls Function on Key after the commit, with Value as its argument
+)
+
+// ErrUnknownKind refuses an access that a hook cannot check.
+var ErrUnknownKind = errors.New("locus: unknown kind of access to a transaction")
+
+// Access describes what one operation, or one step of a scan, reads or writes. It is passed by value so that it needs
+// no allocation.
+type Access struct {
+	Kind               Kind
+	Reserve            bool // the read makes other writers of the key wait
+	Metadata           bool // the read returns only the expiry of the record
+	Found              bool // the read has returned a record
+	Batch              bool // Keys and Values take the place of Keyspace, Key, Value and Found
+	Keyspace, Function string
+	Key, End, Value    []byte
+	Keys               []txn.Key
+	Values             [][]byte
 }
 
-func (p partial) Expiry(keyspace string, key []byte) (time.Time, error) {
-	if tx, ok := p.Tx.(txn.Writer); ok {
-		return tx.Expiry(keyspace, key)
+// Each calls f for each key of a batch, or else for the access itself, and stops at the first error.
+func (a *Access) Each(f func(Access) error) error {
+	if !a.Batch {
+		return f(*a)
 	}
-	return time.Time{}, errors.ErrUnsupported
+	for i, k := range a.Keys {
+		one := Access{Kind: a.Kind, Reserve: a.Reserve, Keyspace: k.Keyspace, Key: k.Key}
+		if i < len(a.Values) {
+			one.Value, one.Found = a.Values[i], a.Values[i] != nil
+		}
+		if err := f(one); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-func (p partial) Send(m txn.Message) error { return txn.Send(p.Tx, m) }
+// Size returns the number of bytes in the keys and values that have been read or are to be written.
+func (a *Access) Size() int {
+	n := len(a.Key) + len(a.Value)
+	for i, value := range a.Values {
+		n += len(a.Keys[i].Key) + len(value)
+	}
+	return n
+}

@@ -57,7 +57,7 @@ func (t *typedOp) locate(err error) error {
 
 func (t *typedOp) run(tx *client.Tx, read *reads) ([]byte, error) {
 	// The wrapper hides the undo log. A client's dry runs leave out its earlier reads, so no result may depend on them.
-	result, err := t.Run(struct{ fulltx.Tx }{fulltx.Of(tx.Portable())})
+	result, err := t.Run(struct{ fulltx.Tx }{tx.Portable().(fulltx.Tx)})
 	if err != nil {
 		return nil, t.locate(err)
 	}

@@ -2,16 +2,13 @@ package authorize
 
 import (
 	"context"
-	"iter"
 	"strings"
-	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/server/internal/auth/policy"
-	"github.com/locuskv/locus/txn"
 )
 
 // Principal is the user for whom a procedure runs, with the grants that it had when the request began.
@@ -38,7 +35,7 @@ func (c *Checker) Principal(owner string) Principal {
 }
 
 // Restrict returns a transaction that passes on only the accesses that the user could make as a client. If the node does
-// not know a keyspace, it calls refetch, whose error fails the access. It is not safe for concurrent use.
+// not know a keyspace, it calls refetch, whose error fails the access.
 //
 // Rule U26: AsCaller checks each access against the caller's grants.
 // The node that has authenticated a call sets its caller, whatever the client has sent. Each access of the procedure is
@@ -54,13 +51,15 @@ func (p Principal) Restrict(ctx context.Context, tx fulltx.Tx, refetch func(cont
 	if p.all {
 		return tx
 	}
-	return &restrictedTx{tx: tx, s: scope{Checker: p.c, user: p.user, fetched: true}, refetch: func() error { return refetch(ctx) }}
+	t := &grantHooks{s: scope{Checker: p.c, user: p.user, fetched: true}, refetch: func() error { return refetch(ctx) }}
+	t.tx = fulltx.Wrap(tx, t)
+	return &t.tx
 }
 
-// restrictedTx does not embed its transaction, so that a new method cannot bypass the checks.
-type restrictedTx struct {
-	tx      fulltx.Tx
-	s       scope // keeps the first refusal
+// grantHooks checks each access against a user's grants.
+type grantHooks struct {
+	tx      fulltx.Wrapper // is here to save an allocation
+	s       scope          // keeps the first refusal
 	refetch func() error
 	last    policy.Keyspace // of the last access
 }
@@ -68,7 +67,7 @@ type restrictedTx struct {
 var errNoUser = &api.DeniedError{Reason: "the procedure runs with its caller's grants, but the call was not made by a user who exists"}
 
 // in makes a keyspace the last one, and reports whether the access can be checked.
-func (t *restrictedTx) in(keyspace string) bool {
+func (t *grantHooks) in(keyspace string) bool {
 	if t.s.user == nil {
 		t.s.fail(errNoUser)
 	}
@@ -86,89 +85,41 @@ func (t *restrictedTx) in(keyspace string) bool {
 	return t.s.err == nil
 }
 
-func (t *restrictedTx) need(p api.Permission, keyspace string, key []byte) error {
-	if t.in(keyspace) {
-		t.s.key(p, t.last.Encode(key), "")
-	}
-	return t.s.err
-}
-
-func (t *restrictedTx) Get(keyspace string, key []byte) ([]byte, bool, error) {
-	if err := t.need(api.PermissionRead, keyspace, key); err != nil {
-		return nil, false, err
-	}
-	return t.tx.Get(keyspace, key)
-}
-
-// GetForUpdate reserves only a key that the user may write, so that a reader cannot hold up the writers.
-func (t *restrictedTx) GetForUpdate(keyspace string, key []byte) ([]byte, bool, error) {
-	if t.need(api.PermissionRead, keyspace, key) != nil || !t.s.allowsKey(api.PermissionWrite, t.last.Encode(key)) {
-		return t.Get(keyspace, key)
-	}
-	return t.tx.GetForUpdate(keyspace, key)
-}
-
-func (t *restrictedTx) GetMany(wanted ...txn.Key) ([][]byte, error) {
-	for _, k := range wanted {
-		if err := t.need(api.PermissionRead, k.Keyspace, k.Key); err != nil {
-			return nil, err
+func (t *grantHooks) Before(a fulltx.Access) (fulltx.Access, error) {
+	err := a.Each(func(one fulltx.Access) error {
+		if one.Kind != fulltx.ReadNext && t.in(one.Keyspace) {
+			t.check(one, &a)
 		}
-	}
-	return t.tx.GetMany(wanted...)
+		return t.s.err
+	})
+	return a, err
 }
 
-func (t *restrictedTx) Expiry(keyspace string, key []byte) (time.Time, error) {
-	if err := t.need(api.PermissionRead, keyspace, key); err != nil {
-		return time.Time{}, err
-	}
-	return t.tx.Expiry(keyspace, key)
-}
+func (t *grantHooks) After(_ fulltx.Access, err error) error { return err }
 
-func (t *restrictedTx) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, error] {
-	if t.in(keyspace) {
-		if global, ok := t.last.OrderedSpan(span.Start, span.End); !ok {
+// check checks an access to one key or span of the last keyspace, and amends the whole access that it is a part of.
+func (t *grantHooks) check(a fulltx.Access, whole *fulltx.Access) {
+	switch a.Kind {
+	case fulltx.Read:
+		key := t.last.Encode(a.Key)
+		t.s.key(api.PermissionRead, key, "")
+		// Only a key that the user may write is reserved, so that a reader cannot hold up the writers.
+		whole.Reserve = whole.Reserve && t.s.allowsKey(api.PermissionWrite, key)
+	case fulltx.ReadSpan:
+		if global, ok := t.last.OrderedSpan(a.Key, a.End); !ok {
 			t.s.span(api.PermissionRead, t.last.All(), "")
 		} else if !global.Empty() {
 			t.s.span(api.PermissionRead, global, "")
 		}
+	case fulltx.Write:
+		t.s.key(api.PermissionWrite, t.last.Encode(a.Key), "")
+	case fulltx.Add:
+		t.s.add(t.last.Encode(a.Key))
+	case fulltx.Send:
+		argument := a.Value // a grant may replace it
+		t.s.execute(invocation{function: a.Function, argument: &argument}, t.last.GroupSpan(a.Key))
+		whole.Value = argument
+	default:
+		t.s.fail(fulltx.ErrUnknownKind)
 	}
-	if err := t.s.err; err != nil {
-		return func(yield func(txn.Record, error) bool) { yield(txn.Record{}, err) }
-	}
-	return t.tx.Scan(keyspace, span)
-}
-
-func (t *restrictedTx) Put(keyspace string, key, value []byte) error {
-	return t.Write(txn.Write{Keyspace: keyspace, Key: key, Value: value})
-}
-
-func (t *restrictedTx) Delete(keyspace string, key []byte) error {
-	return t.Write(txn.Write{Keyspace: keyspace, Key: key, Delete: true})
-}
-
-func (t *restrictedTx) Write(w txn.Write) error {
-	if err := t.need(api.PermissionWrite, w.Keyspace, w.Key); err != nil {
-		return err
-	}
-	return t.tx.Write(w)
-}
-
-func (t *restrictedTx) Add(keyspace string, key []byte, n int64) error {
-	if t.in(keyspace) {
-		t.s.add(t.last.Encode(key))
-	}
-	if t.s.err != nil {
-		return t.s.err
-	}
-	return t.tx.Add(keyspace, key, n)
-}
-
-func (t *restrictedTx) Send(m txn.Message) error {
-	if t.in(m.Keyspace) {
-		t.s.execute(invocation{function: m.Function, argument: &m.Argument}, t.last.GroupSpan(m.Key))
-	}
-	if t.s.err != nil {
-		return t.s.err
-	}
-	return t.tx.Send(m)
 }

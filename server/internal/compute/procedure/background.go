@@ -15,7 +15,6 @@ import (
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/protocol/onnode"
 	"github.com/locuskv/locus/internal/protocol/share"
-	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/compute/functions"
 	"github.com/locuskv/locus/udf"
@@ -175,7 +174,7 @@ func (b *batch) run(ctx context.Context, tx *client.Tx, header int) error {
 				return err
 			}
 		}
-		if err := c.runOn(ctx, meteredTx{fulltx.Of(tx.Portable()), &b.memory}, b.r.Refetch); err != nil {
+		if err := c.runOn(ctx, b.memory.meter(tx.Portable()), b.r.Refetch); err != nil {
 			return err
 		}
 		if c.last.Used.RecordsWritten > 0 || len(b.pending.Messages) > 0 {

@@ -167,7 +167,7 @@ func (c *call) run(ctx context.Context, tx *client.Tx, home []byte) error {
 	c.memory.release()
 	timeline.From(ctx).Enter(timeline.Function)
 	c.prepare(home, udf.Timestamp(c.r.Local.Clock()))
-	err := c.runOn(ctx, meteredTx{fulltx.Of(tx.Portable()), &c.memory}, c.r.Refetch)
+	err := c.runOn(ctx, c.memory.meter(tx.Portable()), c.r.Refetch)
 	c.runs++
 	if err != nil && ctx.Err() != nil {
 		return ctx.Err() // the interruption may have caused the error (rule T25)

@@ -1,7 +1,6 @@
 package procedure
 
 import (
-	"iter"
 	"sync/atomic"
 	"time"
 
@@ -62,77 +61,40 @@ func (a *account) release() {
 	}
 }
 
-// meteredTx charges an account for the data that a transaction reads and writes.
-type meteredTx struct {
-	tx fulltx.Tx
-	*account
+// meter returns a transaction that charges the account for the data that it reads and writes.
+func (a *account) meter(tx txn.Tx) fulltx.Tx { return &splitReads{fulltx.Wrap(tx, a)} }
+
+func (a *account) Before(access fulltx.Access) (fulltx.Access, error) { return access, nil }
+
+func (a *account) After(access fulltx.Access, err error) error {
+	if err != nil || access.Kind == fulltx.ReadNext && !access.Found || access.Metadata {
+		return err
+	}
+	return access.Each(func(one fulltx.Access) error { return a.charge(one.Key, one.Value) })
 }
 
-func (m meteredTx) Get(keyspace string, key []byte) ([]byte, bool, error) {
-	value, found, err := m.tx.Get(keyspace, key)
-	return value, found, m.after(err, key, value)
-}
+// splitReads divides reads into several accesses, so that the hooks see each value soon after it has arrived.
+type splitReads struct{ fulltx.Wrapper }
 
-func (m meteredTx) GetForUpdate(keyspace string, key []byte) ([]byte, bool, error) {
-	value, found, err := m.tx.GetForUpdate(keyspace, key)
-	return value, found, m.after(err, key, value)
-}
-
-func (m meteredTx) GetMany(keys ...txn.Key) ([][]byte, error) {
+func (s *splitReads) GetMany(keys ...txn.Key) ([][]byte, error) {
 	all := make([][]byte, 0, len(keys))
 	for n, largest := minReads, 1; len(all) < len(keys); n = min(max(readBytes/largest, minReads), maxReads) {
 		some := keys[len(all):min(len(all)+n, len(keys))]
-		values, err := m.tx.GetMany(some...)
-		for i, value := range values {
-			err, largest = m.after(err, some[i].Key, value), max(largest, len(value))
-		}
+		values, err := s.Wrapper.GetMany(some...)
 		if err != nil {
 			return nil, err
+		}
+		for _, value := range values {
+			largest = max(largest, len(value))
 		}
 		all = append(all, values...)
 	}
 	return all, nil
 }
 
-func (m meteredTx) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, error] {
-	return func(yield func(txn.Record, error) bool) {
-		for r, err := range m.tx.Scan(keyspace, span) {
-			if err = m.after(err, r.Key, r.Value); !yield(r, err) || err != nil {
-				return
-			}
-		}
-	}
-}
-
-func (m meteredTx) Put(keyspace string, key, value []byte) error {
-	return m.after(m.tx.Put(keyspace, key, value), key, value)
-}
-
-func (m meteredTx) Add(keyspace string, key []byte, n int64) error {
-	return m.after(m.tx.Add(keyspace, key, n), key, nil)
-}
-
-func (m meteredTx) Delete(keyspace string, key []byte) error {
-	return m.after(m.tx.Delete(keyspace, key), key, nil)
-}
-
-func (m meteredTx) Write(w txn.Write) error { return m.after(m.tx.Write(w), w.Key, w.Value) }
-
-func (m meteredTx) Expiry(keyspace string, key []byte) (time.Time, error) {
-	if _, _, err := m.Get(keyspace, key); err != nil { // the transaction keeps the value too
+func (s *splitReads) Expiry(keyspace string, key []byte) (time.Time, error) {
+	if _, _, err := s.Get(keyspace, key); err != nil { // the transaction keeps the value too
 		return time.Time{}, err
 	}
-	return m.tx.Expiry(keyspace, key)
-}
-
-func (m meteredTx) Send(sent txn.Message) error {
-	return m.after(m.tx.Send(sent), sent.Key, sent.Argument)
-}
-
-// after charges for an operation unless it has failed with err.
-func (m meteredTx) after(err error, key, value []byte) error {
-	if err != nil {
-		return err
-	}
-	return m.charge(key, value)
+	return s.Wrapper.Expiry(keyspace, key)
 }
