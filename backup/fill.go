@@ -31,7 +31,7 @@ func (s *restorer) fill(ctx context.Context) error {
 		return eachBySize(ctx, fillers, 1, (*filler).size, func(f *filler) error { return f.named(do(f)) })
 	}
 	written := newCounter(s.o.Progress, total)
-	if err := each(func(f *filler) error { return f.create(ctx, s.db.CreateKeyspace) }); err != nil {
+	if err := each(func(f *filler) error { return f.create(ctx, rawclient.Of(s.db).CreateKeyspace) }); err != nil {
 		return err
 	}
 	if len(fillers) > fewKeyspaces {
@@ -85,7 +85,7 @@ type content struct {
 // attempts is how many names a restore tries for a keyspace.
 const attempts = 3
 
-// create makes a new keyspace with the options of the old one. createKeyspace is client.DB.CreateKeyspace.
+// create makes a new keyspace with the options of the old one. createKeyspace is the client's entry of that name.
 //
 // Rule O7: Every restore fills its own keyspace.
 // The keyspace has a random name that nobody else knows. So two restores never write to the same keyspace, even if they
@@ -95,7 +95,7 @@ const attempts = 3
 // overwrites their data.
 //
 // Tests: TestPausedRestoreWakesUp.
-func (f *filler) create(ctx context.Context, createKeyspace func(context.Context, string, client.KeyspaceOptions) error) (err error) {
+func (f *filler) create(ctx context.Context, createKeyspace func(context.Context, string, client.KeyspaceOptions, rawclient.FormerIDs) error) (err error) {
 	o := client.KeyspaceOptions{
 		Group: client.GroupRule(f.layout().Group), Replicas: f.Replicas, Quota: f.quota, Protected: f.Protected,
 	}
@@ -111,7 +111,7 @@ func (f *filler) create(ctx context.Context, createKeyspace func(context.Context
 	for range attempts {
 		name := Unfinished + randomName() + "-" + f.name
 		name = name[:min(len(name), keys.MaxNameLen)]
-		err = createKeyspace(rawclient.WithFormerIDs(ctx, f.formerIDs(f.target)), name, o)
+		err = createKeyspace(ctx, name, o, f.formerIDs(f.target))
 		// Before cluster version 7, a retry is not recognized, and the name may be taken by this restore itself.
 		if exists := (*client.KeyspaceExistsError)(nil); !errors.As(err, &exists) {
 			f.filling = name // it may exist in spite of an error

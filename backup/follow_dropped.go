@@ -14,8 +14,8 @@ import (
 // pollDropped returns the keyspaces of the selection that were dropped after the last segment, and that the cluster has kept.
 func (f *follower) pollDropped(ctx context.Context) (dropped []loggedKeyspace, err error) {
 	after := f.last.name.end.at
-	err = rawclient.EachDropped(ctx, f.db, func(info any, namedAt, droppedAt uint64) {
-		found := newKeyspace(info.(client.KeyspaceInfo))
+	err = rawclient.Of(f.db).EachDropped(ctx, func(info client.KeyspaceInfo, namedAt, droppedAt uint64) {
+		found := newKeyspace(info)
 		k, known := f.definitions.keyspace(found.ID) // with the protection that a table loses just before its drop
 		if !known {
 			k = loggedKeyspace{keyspace: found, Since: max(after, client.Timestamp(namedAt))}

@@ -17,7 +17,7 @@ import (
 func requireNoneKept(t *testing.T, db *client.DB) {
 	t.Helper()
 	time.Sleep(10 * time.Second)
-	require.NoError(t, rawclient.EachDropped(t.Context(), db, func(info any, _, _ uint64) { t.Errorf("%v is still kept", info) }))
+	require.NoError(t, rawclient.Of(db).EachDropped(t.Context(), func(info client.KeyspaceInfo, _, _ uint64) { t.Errorf("%v is still kept", info) }))
 }
 
 // endHolds ends the holds of continuous backups, so that the last changes of dropped keyspaces are lost.

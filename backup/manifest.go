@@ -140,7 +140,7 @@ func newKeyspace(k client.KeyspaceInfo) keyspace {
 	return keyspace{
 		Name: k.Name, ID: k.ID, Hashed: k.Partition == client.PartitionHash, Replicas: k.Replicas, Merge: uint32(k.Merge),
 		Delimiter: k.Group.Delimiter, Depth: k.Group.Depth, Length: k.Group.Length, Elements: k.Group.Elements, Quota: k.Quota, Protected: k.Protected,
-		Former: rawclient.FormerIDsOf(k),
+		Former: *rawclient.Of(&k),
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
 // records returns the keys and values that a keyspace has, without the times at which they were written.
@@ -347,7 +348,7 @@ func TestLostAnswer(t *testing.T) {
 		db := startCluster(t, 1)
 		f := &filler{restorer: &restorer{db: db}, target: &target{name: "orders"}}
 		lost := ""
-		require.NoError(t, f.create(t.Context(), func(ctx context.Context, name string, o client.KeyspaceOptions) error {
+		require.NoError(t, f.create(t.Context(), func(ctx context.Context, name string, o client.KeyspaceOptions, _ rawclient.FormerIDs) error {
 			err := db.CreateKeyspace(ctx, name, o)
 			if lost == "" {
 				lost = name

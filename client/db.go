@@ -17,13 +17,14 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/protocol/clientcore"
 	"github.com/locuskv/locus/internal/protocol/message"
-	"github.com/locuskv/locus/internal/protocol/onnode"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
 // DB is a client of one cluster. It is safe for concurrent use, and a process needs only one. Open makes it.
 //
 // A DB is also a Target, for function calls that touch no key.
 type DB struct {
+	hiddenEntries
 	o      Options
 	driver *transport.Driver
 	conns  *transport.Conns
@@ -69,6 +70,7 @@ func Open(ctx context.Context, o Options) (*DB, error) {
 		o: o, closeWait: clientcore.ReleaseTime,
 		scanHoldAfter: scanHoldAfter, dropHeardAfter: dropHeardAfter, watchHoldEvery: watchHoldEvery,
 	}
+	rawclient.Of(db).db = db
 	db.life.ctx, db.life.cancel = context.WithCancel(context.Background())
 	db.ahead.MaxRequests, db.ahead.MaxBytes = requestsAhead, bytesAhead
 	if o.MaxInFlight > 0 {
@@ -91,7 +93,7 @@ func Open(ctx context.Context, o Options) (*DB, error) {
 		Entries: o.Addrs, Credentials: o.credentials(), Dial: o.dialer(ctx), Token: o.Token, Spawn: db.spawn,
 	})
 	db.driver = transport.NewDriver(transport.DriverOptions{
-		Core: core, Conns: db.conns, Local: onnode.LocalOf(ctx), FetchRoutes: db.fetchRoutes, OnRetry: traceRetry,
+		Core: core, Conns: db.conns, Local: *rawclient.Of(&o), FetchRoutes: db.fetchRoutes, OnRetry: traceRetry,
 	})
 
 	ctx, cancel := context.WithTimeout(ctx, budget(ctx, o.Timeout))

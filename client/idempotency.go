@@ -9,7 +9,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/protocol/idempotency"
 	"github.com/locuskv/locus/internal/protocol/message"
-	"github.com/locuskv/locus/internal/protocol/onnode"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
 // WithIdempotencyKey returns a context for one write, call, task or TransactOnce that any process of the same user can
@@ -122,7 +122,7 @@ func (o *once) transact(ctx context.Context, home Key, f func(*Tx) ([]byte, erro
 		}
 		return nil, errKept
 	}
-	_, err := o.db.Transact(onnode.WithCommit(idempotency.Without(ctx), commit), func(tx *Tx) (err error) {
+	_, err := raw{o.db}.Transact(idempotency.Without(ctx), rawclient.TxOptions{Commit: commit}, func(tx *Tx) (err error) {
 		if o.home, err = tx.encode(home); err == nil {
 			o.result, err = f(tx)
 		}

@@ -82,7 +82,7 @@ type KeyspaceInfo struct {
 	Quota     uint64 // in bytes; 0: none
 	OverQuota bool   // writes that add data fail with *DiskFullError
 	Protected bool   // only tables write to it
-	former    rawclient.FormerIDs
+	hiddenFormerIDs
 }
 
 // Zones returns the zones in which the keyspace's replicas should be; nil: all. DB.AlterKeyspace sets them.
@@ -97,6 +97,11 @@ func (k KeyspaceInfo) Zones() []string {
 // allows. If the name is taken, the error is *KeyspaceExistsError. If ctx has no deadline, it takes up to six times
 // Options.Timeout.
 func (db *DB) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions) error {
+	return raw{db}.CreateKeyspace(ctx, name, o, rawclient.FormerIDs{})
+}
+
+// CreateKeyspace is DB.CreateKeyspace for a keyspace that may have former ids.
+func (r raw) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions, former rawclient.FormerIDs) error {
 	req := &locuspb.CreateKeyspaceRequest{
 		Name: name, Partition: uint32(o.Partition), SplitAt: o.SplitAt, RequestId: rand.Uint64(), QuotaBytes: o.Quota,
 		SplitInto: uint32(max(o.SplitInto, 0)), Replicas: uint32(max(o.Replicas, 0)), Merge: uint32(o.Merge), Protected: o.Protected,
@@ -104,7 +109,7 @@ func (db *DB) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions
 			Delimiter: uint32(o.Group.Delimiter), Depth: uint32(o.Group.Depth), Length: uint32(o.Group.Length),
 			Elements: uint32(o.Group.Elements),
 		},
-		FormerIds: rawclient.FormerIDsIn(ctx),
+		FormerIds: slices.DeleteFunc(former[:], func(id uint32) bool { return id == 0 }),
 	}
 	if k := idempotency.From(ctx); k != nil && k.Request != nil { // the keyspace's record keeps the ID
 		req.RequestId = binary.BigEndian.Uint64(idempotency.Sum([]byte(k.Name), k.Request()))
@@ -115,12 +120,12 @@ func (db *DB) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions
 	if err := keys.GroupRule(o.Group).Validate(); err != nil {
 		return &InvalidArgumentError{Reason: err.Error()}
 	}
-	ctx, cancel := db.limitedTo(ctx, creation*db.o.Timeout)
+	ctx, cancel := r.db.limitedTo(ctx, creation*r.db.o.Timeout)
 	defer cancel()
-	m, err := call(ctx, db, false, rpc(service.CreateKeyspace, req))
+	m, err := call(ctx, r.db, false, rpc(service.CreateKeyspace, req))
 	if k := keyspaceInfo(m.GetKeyspace()); err == nil && (o.Protected && !k.Protected || k.Group.Elements != o.Group.Elements) {
 		// An earlier release has ignored the fields (rule R3), and a group rule can't be added afterwards.
-		_, err = call(ctx, db, false, rpc(service.DropKeyspace, &locuspb.DropKeyspaceRequest{Name: name, Id: &k.ID}))
+		_, err = call(ctx, r.db, false, rpc(service.DropKeyspace, &locuspb.DropKeyspaceRequest{Name: name, Id: &k.ID}))
 		reason := "protection and groups of tuple elements need cluster version 14: upgrade all nodes, and run locus upgrade finish"
 		if err != nil {
 			reason += "; drop keyspace " + name + ", which was created without them"
@@ -197,13 +202,13 @@ func (db *DB) askKeyspaces(ctx context.Context, req *locuspb.ListKeyspacesReques
 }
 
 func keyspaceInfo(k *locuspb.Keyspace) KeyspaceInfo {
-	var former rawclient.FormerIDs
-	copy(former[:], k.GetFormerIds())
+	var former hiddenFormerIDs
+	copy(rawclient.Of(&former)[:], k.GetFormerIds())
 	return KeyspaceInfo{
 		Name: k.GetName(), ID: k.GetId(), Partition: Partition(k.GetPartition()), Replicas: int(max(k.GetReplicas(), 0)),
 		Quota: k.GetQuotaBytes(), OverQuota: k.GetOverQuota(),
 		zones: strings.Join(k.GetZones(), ","), LeaseZone: k.GetLeaseZone(), Merge: cmp.Or(MergePolicy(k.GetMerge()), MergeOff),
-		Group: GroupRule(message.Layout(k).Group), Protected: k.GetProtected(), former: former,
+		Group: GroupRule(message.Layout(k).Group), Protected: k.GetProtected(), hiddenFormerIDs: former,
 	}
 }
 

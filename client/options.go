@@ -69,6 +69,7 @@ type Options struct {
 	DirectOnly bool
 	// Tracer follows the operations of the DB. For OpenTelemetry, use otellocus.Tracer. Default: none.
 	Tracer Tracer
+	hiddenLocal
 }
 
 // RetryOptions set how the client repeats requests that failed. Repeating a write or a call is always safe: each has

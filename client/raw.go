@@ -8,26 +8,43 @@ import (
 	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
-func init() {
-	rawclient.FormerIDsOf = func(keyspace any) rawclient.FormerIDs { return keyspace.(KeyspaceInfo).former }
-	rawclient.Do = func(ctx context.Context, through any, op clientcore.Op) clientcore.Done {
-		db := through.(*DB)
-		op.Deadline, op.Token = budget(ctx, db.o.Timeout), tokenOf(ctx)
-		done := db.driver.Do(ctx, op)
-		done.Err = public(done.Err, nil)
-		return done
-	}
-	rawclient.EachDropped = func(ctx context.Context, db any, found func(any, uint64, uint64)) error {
-		list, err := db.(*DB).askKeyspaces(ctx, &locuspb.ListKeyspacesRequest{Dropped: true})
-		for _, k := range list.GetKeyspaces() {
-			if k.Dropped { // earlier releases list the keyspaces that exist
-				found(keyspaceInfo(k), k.NamedAt, k.DroppedAt)
-			}
+// Public types embed these aliases for rawclient.Of.
+type (
+	hiddenEntries   = rawclient.Hidden[raw]
+	hiddenLocal     = rawclient.Hidden[*rawclient.Local]
+	hiddenFormerIDs = rawclient.Hidden[rawclient.FormerIDs]
+)
+
+// raw has the entries to a DB that only Locus's own packages can use.
+type raw struct{ db *DB }
+
+// Do runs an operation with the client's timeout, or the deadline of ctx. Done.Err is one of the errors of this package.
+func (r raw) Do(ctx context.Context, op clientcore.Op) clientcore.Done {
+	op.Deadline, op.Token = budget(ctx, r.db.o.Timeout), tokenOf(ctx)
+	done := r.db.driver.Do(ctx, op)
+	done.Err = public(done.Err, nil)
+	return done
+}
+
+// Pending returns the request of a run, which collects its writes and messages.
+func (raw) Pending(tx *Tx) *locuspb.TransactRequest { return &tx.request }
+
+// EachDropped calls found with each dropped keyspace that is kept for continuous backups, and with the timestamps between
+// which it had its name.
+func (r raw) EachDropped(ctx context.Context, found func(k KeyspaceInfo, namedAt, droppedAt uint64)) error {
+	list, err := r.db.askKeyspaces(ctx, &locuspb.ListKeyspacesRequest{Dropped: true})
+	for _, k := range list.GetKeyspaces() {
+		if k.Dropped { // earlier releases list the keyspaces that exist
+			found(keyspaceInfo(k), k.NamedAt, k.DroppedAt)
 		}
-		return public(err, nil)
 	}
-	rawclient.JobName = func(job any) string { return job.(*Job).name }
-	rawclient.CompleteJob = func(ctx context.Context, job any, at uint64) error {
-		return job.(*Job).change(ctx, &locuspb.ChangeJobRequest{Complete: at})
-	}
+	return public(err, nil)
+}
+
+// JobName returns the name by which key records refer to a job that DB.RestoreJob has returned.
+func (raw) JobName(j *Job) string { return j.name }
+
+// CompleteJob tells the cluster that the state of such a job was written up to a timestamp, so that it can continue.
+func (raw) CompleteJob(ctx context.Context, j *Job, at uint64) error {
+	return j.change(ctx, &locuspb.ChangeJobRequest{Complete: at})
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/idempotency"
 	"github.com/locuskv/locus/internal/protocol/message"
-	"github.com/locuskv/locus/internal/protocol/onnode"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
 // Limits of a transaction. Its writes are counted like those of a Batch, up to MaxBatchBytes.
@@ -55,16 +55,21 @@ const (
 // it safely, even after a restart of the program, use TransactOnce.
 //
 // For keys that many transactions read and write, Tx.Add or a procedure (see Keyspace.Home) is faster.
-func (db *DB) Transact(ctx context.Context, f func(tx *Tx) error) (_ Timestamp, err error) {
+func (db *DB) Transact(ctx context.Context, f func(tx *Tx) error) (Timestamp, error) {
+	return raw{db}.Transact(ctx, rawclient.TxOptions{}, f)
+}
+
+// Transact is DB.Transact with options.
+func (r raw) Transact(ctx context.Context, o rawclient.TxOptions, f func(tx *Tx) error) (_ Timestamp, err error) {
 	if f == nil {
 		return 0, &InvalidArgumentError{Reason: "the transaction has no function"}
 	}
 	if idempotency.From(ctx) != nil {
 		return 0, &InvalidArgumentError{Reason: "a transaction with an idempotency key needs a home: use TransactOnce"}
 	}
-	ctx, trace := db.startTrace(ctx, "transact", nil, "")
+	ctx, trace := r.db.startTrace(ctx, "transact", nil, "")
 	defer func() { trace.end(err) }()
-	t := newTransaction(ctx, db)
+	t := newTransaction(ctx, r.db, o)
 	for {
 		at, err := t.run(ctx, f)
 		switch {
@@ -118,8 +123,8 @@ func (e *ConflictError) Unwrap() error { return e.Cause }
 
 // transaction is one call of Transact.
 type transaction struct {
-	db        *DB
-	procedure string // its name, if a node runs it
+	db *DB
+	o  rawclient.TxOptions
 	// id, age and runs make the locuspb.Txn of each run.
 	id   [16]byte
 	age  uint64
@@ -132,7 +137,6 @@ type transaction struct {
 	queues bool
 	// readsAdds makes Add read the key and compute the sum in the client.
 	readsAdds bool
-	dryRun    onnode.DryRun // nil unless a node runs it as a dry run
 	// commitTime is the time that must be left for a commit after contention. expired is set by expire.
 	commitTime time.Duration
 	expired    bool
@@ -147,13 +151,11 @@ type transaction struct {
 	gone []ids.KeyspaceID
 }
 
-func newTransaction(ctx context.Context, db *DB) *transaction {
+func newTransaction(ctx context.Context, db *DB, o rawclient.TxOptions) *transaction {
 	t := &transaction{
-		db: db, procedure: onnode.ProcedureOf(ctx), readOnly: onnode.IsReadOnly(ctx), age: uint64(db.driver.Clock()),
+		db: db, o: o, readOnly: o.ReadOnly, readsAdds: o.DryRun != nil, age: uint64(db.driver.Clock()),
 		commitTime: min(budget(ctx, db.o.Timeout)/10, maxCommitTime),
 	}
-	t.dryRun = onnode.DryRunOf(ctx)
-	t.readsAdds = t.dryRun != nil
 	binary.LittleEndian.PutUint64(t.id[:], rand.Uint64())
 	binary.LittleEndian.PutUint64(t.id[8:], rand.Uint64())
 	return t
@@ -182,7 +184,6 @@ func (t *transaction) run(ctx context.Context, f func(*Tx) error) (Timestamp, er
 	tx.request.Txn = &locuspb.Txn{Id: t.id[:], Age: t.age, Run: t.runs}
 	tx.reserved.driver, tx.reserved.txn = t.db.driver, tx.request.Txn
 	defer tx.reserved.release()
-	onnode.SetPending(ctx, &tx.request)
 	err := tx.call(f)
 	if err == nil && tx.learns {
 		t.db.hints.learn(tx.sites, tx.written)
@@ -223,8 +224,8 @@ func (tx *Tx) conclude(outcome error) (at Timestamp, changed []byte, err error) 
 		return 0, changed, err
 	}
 	wrote := outcome == nil && len(tx.request.Mutations)+len(tx.request.Messages) > 0
-	if wrote && tx.t.dryRun != nil {
-		outcome, wrote = tx.t.dryRun(tx.ctx, &tx.request), false
+	if wrote && tx.t.o.DryRun != nil {
+		outcome, wrote = tx.t.o.DryRun(tx.ctx, &tx.request), false
 	}
 	if wrote {
 		switch at, outcome = tx.commit(); e := outcome.(type) {
@@ -370,7 +371,7 @@ func (tx *Tx) commit() (Timestamp, error) {
 
 // send sends the commit.
 func (tx *Tx) send() (*locuspb.Response, error) {
-	if commit := onnode.CommitOf(tx.ctx); commit != nil {
+	if commit := tx.t.o.Commit; commit != nil {
 		return commit(tx.ctx, &tx.request)
 	}
 	req := &locuspb.Request{Op: &locuspb.Request_Transact{Transact: &tx.request}}

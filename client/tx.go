@@ -182,7 +182,7 @@ func (tx *Tx) fetch(global [][]byte, p purpose) error {
 		at     site
 	)
 	if p == forReading && tx.learns {
-		at = callSite(tx.t.procedure)
+		at = callSite(tx.t.o.Procedure)
 	}
 	for _, key := range slices.CompactFunc(global, bytes.Equal) {
 		_, read := tx.got[string(key)]

@@ -16,7 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
-	"github.com/locuskv/locus/internal/protocol/onnode"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
 // proposalScript is a leaseholder on which the key "a" is 7. It hands a proposed record to the first gets that accept one.
@@ -26,6 +26,7 @@ type proposalScript struct {
 	proposals []*locuspb.GetResponse
 	refusal   error // of the next commit
 	gets      []*locuspb.Reserve
+	options   rawclient.TxOptions
 }
 
 func newProposalScript(t *testing.T, proposed ...string) *proposalScript {
@@ -61,7 +62,7 @@ func (s *proposalScript) answer(r *locuspb.Request) (resp *locuspb.Response) {
 
 // run returns the values of "a" that the runs of a transaction have read, and its error. end concludes a run that has not read 7.
 func (s *proposalScript) run(ctx context.Context, end func(*Tx) error) (seen []string, err error) {
-	_, err = s.db.Transact(ctx, func(tx *Tx) error {
+	_, err = rawclient.Of(s.db).Transact(ctx, s.options, func(tx *Tx) error {
 		item, err := tx.GetForUpdate(s.key("a"))
 		if seen = append(seen, string(item.Value)); err != nil || string(item.Value) == "7" {
 			return err
@@ -159,10 +160,10 @@ func TestT31AnAppliedWriteCounts(t *testing.T) {
 func TestT31ARunThatMayHaveCommittedIsNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newProposalScript(t, "15")
-		ctx := onnode.WithCommit(t.Context(), func(context.Context, *locuspb.TransactRequest) (*locuspb.Response, error) {
+		s.options = rawclient.TxOptions{Commit: func(context.Context, *locuspb.TransactRequest) (*locuspb.Response, error) {
 			return nil, &AmbiguousError{Cause: ErrPermission}
-		})
-		seen, err := s.run(ctx, s.put)
+		}}
+		seen, err := s.run(t.Context(), s.put)
 		require.ErrorAs(t, err, new(*AmbiguousError))
 		require.Equal(t, []string{"15"}, seen)
 	})
@@ -198,13 +199,13 @@ func TestTransactChoosesTheAnchor(t *testing.T) {
 					return &locuspb.Response{Result: &locuspb.Response_Get{Get: g}}, true
 				}
 			})
-			ctx := onnode.WithCommit(t.Context(), func(_ context.Context, r *locuspb.TransactRequest) (*locuspb.Response, error) {
+			o := rawclient.TxOptions{Commit: func(_ context.Context, r *locuspb.TransactRequest) (*locuspb.Response, error) {
 				if last = r; c.conflict != "" && r.Txn.Run == 1 {
 					return nil, &api.ConflictError{Key: keys.Layout{ID: 1}.Encode([]byte(c.conflict))}
 				}
 				return &locuspb.Response{}, nil
-			})
-			_, err := s.db.Transact(ctx, func(tx *Tx) error {
+			}}
+			_, err := rawclient.Of(s.db).Transact(t.Context(), o, func(tx *Tx) error {
 				for step := range strings.SplitSeq(c.steps, ", ") {
 					switch op, name, _ := strings.Cut(step, " "); op {
 					case "get":
@@ -237,12 +238,12 @@ func TestBlindWritesAgreeOnTheAnchor(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newQueueScript(t)
 				var anchor []byte
-				ctx := onnode.WithCommit(t.Context(), func(_ context.Context, r *locuspb.TransactRequest) (*locuspb.Response, error) {
+				o := rawclient.TxOptions{Commit: func(_ context.Context, r *locuspb.TransactRequest) (*locuspb.Response, error) {
 					anchor = message.Anchor(r)
 					return &locuspb.Response{}, nil
-				})
+				}}
 				for i := range 1500 { // the counts are halved meanwhile
-					_, err := s.db.Transact(ctx, func(tx *Tx) error {
+					_, err := rawclient.Of(s.db).Transact(t.Context(), o, func(tx *Tx) error {
 						for name := range strings.FieldsSeq(strings.Replace(c.keys, "?", strconv.Itoa(i), 1)) {
 							if adds {
 								tx.Add(s.key(name), 1)

@@ -15,7 +15,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/protocol/onnode"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 	"github.com/locuskv/locus/internal/testutil/simnet"
 )
 
@@ -287,14 +287,16 @@ func TestTransactOnAnOlderNode(t *testing.T) {
 func TestTransactOnANodeBypassesTheNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newQueueScript(t)
-		local := &onnode.Local{Store: 1, Clock: func() uint64 { return 0 }}
+		local := &rawclient.Local{Store: 1, Clock: func() uint64 { return 0 }}
 		local.Do = func(_ context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
 			var resp *locuspb.Response
 			s.locked(func() { resp, _ = s.serve(1, req) })
 			resp.Id = req.Id
 			done(resp)
 		}
-		db, err := Open(onnode.WithLocal(simnet.Context(t), local), s.db.o)
+		o := s.db.o
+		*rawclient.Of(&o) = local
+		db, err := Open(simnet.Context(t), o)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, db.Close()) }()
 		s.db, s.ks = db, db.Keyspace("default")

@@ -6,7 +6,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/protocol/onnode"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/doors"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
@@ -18,14 +18,16 @@ import (
 // newProcedureRunner returns a runner whose reads have the permissions of a client, on this node as on the others.
 // The runner is created before the dispatcher, which it needs only once a call has been dispatched.
 func (n *node) newProcedureRunner(s *raftstore.Store) *procedure.Runner {
-	return procedure.New(procedure.Config{
-		Client: doors.NewUndelegatedClient(client.Options{Addrs: []string{n.address}, ClusterID: n.ident.ClusterID, Dial: n.dialFromDoor, DirectOnly: true}),
-		Local: &onnode.Local{
-			Store: n.ident.StoreID, Clock: func() uint64 { return uint64(n.clock.Now()) },
-			Do: func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
-				n.dispatcher.Do(ctx, req, dispatch.FromClient, done)
-			},
+	clock := func() uint64 { return uint64(n.clock.Now()) }
+	o := client.Options{Addrs: []string{n.address}, ClusterID: n.ident.ClusterID, Dial: n.dialFromDoor, DirectOnly: true}
+	*rawclient.Of(&o) = &rawclient.Local{
+		Store: n.ident.StoreID, Clock: clock,
+		Do: func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
+			n.dispatcher.Do(ctx, req, dispatch.FromClient, done)
 		},
+	}
+	return procedure.New(procedure.Config{
+		Client: doors.NewUndelegatedClient(o), Clock: clock,
 		Commit: func(ctx context.Context, req *locuspb.Request, rider *raftstore.Rider, done func(*locuspb.Response)) {
 			n.dispatcher.Commit(ctx, req, rider, done)
 		},

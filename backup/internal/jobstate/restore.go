@@ -67,7 +67,7 @@ type writer struct {
 //
 // Crash: until the last step the cluster treats the job like one from a backup without state, and discards what was written.
 func (j *Job) Restore(ctx context.Context, restored *client.Job) (changes int64, err error) {
-	w := &writer{Job: j, work: new(locuspb.JobWork), old: j.Names[0], name: rawclient.JobName(restored), out: pending.NewWriter(j.DB)}
+	w := &writer{Job: j, work: new(locuspb.JobWork), old: j.Names[0], name: rawclient.Of(j.DB).JobName(restored), out: pending.NewWriter(j.DB)}
 	if err := proto.Unmarshal(j.Work, w.work); err != nil {
 		return 0, err
 	}
@@ -99,7 +99,7 @@ func (j *Job) Restore(ctx context.Context, restored *client.Job) (changes int64,
 	if err != nil {
 		return 0, err
 	}
-	return w.changes, rawclient.CompleteJob(ctx, restored, uint64(w.DB.Token()))
+	return w.changes, rawclient.Of(w.DB).CompleteJob(ctx, restored, uint64(w.DB.Token()))
 }
 
 // progress returns the frontier of a trigger or a window job, if it can continue from there.

@@ -53,7 +53,7 @@ func (w *Writer) Flush(ctx context.Context) error {
 			}
 			req.Records = append(req.Records, &locuspb.Change{Key: rec.EncodeKey(), Value: rec.EncodeValue()})
 		}
-		done := rawclient.Do(ctx, w.db, clientcore.Op{Request: &locuspb.Request{Op: &locuspb.Request_Task{Task: req}}})
+		done := rawclient.Of(w.db).Do(ctx, clientcore.Op{Request: &locuspb.Request{Op: &locuspb.Request_Task{Task: req}}})
 		if done.Err != nil {
 			return done.Err
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/clientcore"
-	"github.com/locuskv/locus/internal/protocol/onnode"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
 // DriverOptions configure a Driver.
@@ -21,7 +21,7 @@ type DriverOptions struct {
 	Core  clientcore.Options
 	Conns *Conns
 	// Local is the node in whose process the client runs, or nil. Requests to its store bypass Conns.
-	Local *onnode.Local
+	Local *rawclient.Local
 	// FetchRoutes runs on a goroutine of its own when the core lacks routes. Unless it returns an error, it must pass
 	// the response to RoutesArrived.
 	FetchRoutes func(ctx context.Context, req *locuspb.RoutesRequest) error

@@ -15,7 +15,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/protocol/onnode"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
 // Bounds of a frame. They limit how long the requests behind it have to wait.
@@ -254,7 +254,7 @@ func (l *link) retire(ctx context.Context, p *path, end context.CancelFunc) {
 }
 
 // serveLocal passes the requests to the node in this process.
-func (l *link) serveLocal(ctx context.Context, local *onnode.Local) error {
+func (l *link) serveLocal(ctx context.Context, local *rawclient.Local) error {
 	deliver := func(resp *locuspb.Response) {
 		l.node.d.delivered(&locuspb.BatchResponse{Clock: local.Clock(), Responses: []*locuspb.Response{resp}})
 	}

@@ -127,7 +127,7 @@ func (r Request) page(ctx context.Context, db *client.DB, ask *locuspb.ChangesRe
 // do runs an operation, and repeats it for r.Patience if the error may pass.
 func (r Request) do(ctx context.Context, db *client.DB, op func() clientcore.Op) (clientcore.Done, error) {
 	for began := time.Now(); ; {
-		done := rawclient.Do(ctx, db, op())
+		done := rawclient.Of(db).Do(ctx, op())
 		if !Passing(done.Err) || time.Since(began) >= r.Patience || retry.Sleep(ctx, time.Second) != nil {
 			return done, done.Err
 		}

@@ -1,22 +1,45 @@
-// Package rawclient lets Locus's own packages send requests through a client.DB that its public API has no methods for.
+// Package rawclient gives Locus's own packages the entries to package client that are not part of its public API, as in
+// rawclient.Of(db).Transact(ctx, options, f). The entries are the methods of the private type client.raw.
 package rawclient
 
 import (
 	"context"
 
-	"github.com/locuskv/locus/internal/protocol/clientcore"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 )
 
-// Do runs an operation through db, which is a *client.DB. The operation gets the client's timeout, or the deadline of ctx.
-// Done.Err is one of the errors of package client, which sets this variable.
-var Do func(ctx context.Context, db any, op clientcore.Op) clientcore.Done
+// Hidden holds a value that only Of can reach. A public struct embeds it under a private alias, which exports nothing.
+type Hidden[T any] struct{ value T }
 
-// JobName returns the name by which key records refer to a *client.Job that DB.RestoreJob has returned.
-var JobName func(job any) string
+func (h *Hidden[T]) hidden() *T { return &h.value }
 
-// CompleteJob tells the cluster that the state of such a job was written up to a timestamp, so that it can continue.
-var CompleteJob func(ctx context.Context, job any, at uint64) error
+// Of returns the entries of a client.DB, the *Local of client.Options, or the FormerIDs of a client.KeyspaceInfo.
+func Of[T any](owner interface{ hidden() *T }) *T { return owner.hidden() }
 
-// EachDropped calls found with the client.KeyspaceInfo of each dropped keyspace that is kept for continuous backups, and
-// with the timestamps between which it had its name.
-var EachDropped func(ctx context.Context, db any, found func(info any, namedAt, droppedAt uint64)) error
+// TxOptions adapts the client's transaction loop. The zero value gives client.DB.Transact.
+type TxOptions struct {
+	Procedure string // its name, by which the client learns which keyspaces it only reads
+	ReadOnly  bool   // the function cannot write (rule T27)
+	// Commit commits a run that has written something, in place of the client's own request. It may modify t. If it
+	// returns an *api.ConflictError, the transaction runs again.
+	Commit func(ctx context.Context, t *locuspb.TransactRequest) (*locuspb.Response, error)
+	// DryRun receives the writes and messages of a run in place of any commit. The transaction has no adds, because it reads
+	// their keys. Its reads are then validated like those of a run that wrote nothing. An error counts as the run's own.
+	DryRun func(ctx context.Context, t *locuspb.TransactRequest) error
+}
+
+// Local is the node in whose process a client runs. Requests to its store bypass the network.
+type Local struct {
+	Store ids.StoreID
+	// Do executes a request, and calls done once, on any goroutine, with a response that has the request's id. It must
+	// not wait for the response. ctx ends when the client is closed.
+	Do func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response))
+	// Clock returns the node's hybrid clock.
+	Clock func() uint64
+}
+
+// FormerIDs are the ids that a keyspace had before restores, the latest first, followed by zeros. The tickets of its
+// restored tasks have them.
+type FormerIDs [keys.MaxFormerIDs]uint32

@@ -13,7 +13,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/protocol/message"
-	"github.com/locuskv/locus/internal/protocol/onnode"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/compute/functions"
@@ -81,10 +81,9 @@ func (r *Runner) StartWork(ctx context.Context, w *Work, done func(error)) {
 type batch struct {
 	*Work
 	*call
-	most    int                      // bounds the calls of the next run
-	made    []*call                  // by the last run
-	pending *locuspb.TransactRequest // what the current run has written and sent
-	changed int                      // calls of the last run that have written or sent something
+	most    int     // bounds the calls of the next run
+	made    []*call // by the last run
+	changed int     // calls of the last run that have written or sent something
 	// committed is set once the last run has. refusal is an error of its commit that is no outcome of the procedure.
 	committed bool
 	refusal   error
@@ -135,12 +134,12 @@ func (b *batch) execute(ctx context.Context) *locuspb.Response {
 // transact runs the transaction loop, and commits also if the calls have only read. header is the length of a global key's
 // part before the user's key.
 func (b *batch) transact(ctx context.Context, header int) error {
-	db, err := b.r.Client.DB(onnode.WithLocal(ctx, b.r.Local))
+	db, err := b.r.Client.DB(ctx)
 	if err != nil {
 		return err
 	}
-	hooks := onnode.WithPending(onnode.WithCommit(onnode.WithProcedure(ctx, b.function.Name()), b.commit), &b.pending)
-	b.readAt, err = db.Transact(hooks, func(tx *client.Tx) error { return b.run(ctx, tx, header) })
+	raw, o := rawclient.Of(db), rawclient.TxOptions{Procedure: b.function.Name(), ReadOnly: isReadOnly(b.function), Commit: b.commit}
+	b.readAt, err = raw.Transact(ctx, o, func(tx *client.Tx) error { return b.run(ctx, tx, raw.Pending(tx), header) })
 	if err == nil && !b.committed {
 		_, err = b.commit(ctx, &locuspb.TransactRequest{})
 	}
@@ -148,11 +147,11 @@ func (b *batch) transact(ctx context.Context, header int) error {
 }
 
 // run makes calls one after another. Each run makes at most half as many as the one before, which isolates a call that
-// fails, conflicts or exceeds a limit.
+// fails, conflicts or exceeds a limit. pending has what the run has written and sent so far.
 //
 // NB: a later call may wait for an instance of its guest while the transaction has reservations. If all instances wait for
 // these, that lasts until the reservations expire.
-func (b *batch) run(ctx context.Context, tx *client.Tx, header int) error {
+func (b *batch) run(ctx context.Context, tx *client.Tx, pending *locuspb.TransactRequest, header int) error {
 	if len(b.made) > 0 {
 		b.most = max(1, len(b.made)/2)
 	}
@@ -163,12 +162,12 @@ func (b *batch) run(ctx context.Context, tx *client.Tx, header int) error {
 	for i, next := range b.Calls[:b.most] {
 		// Messages are sent from the anchor, which is the last home. A job has to look at a record again that has changed.
 		written := func(m *locuspb.Mutation) bool { return next.Target.Start != nil && next.Target.Contains(m.Key) }
-		if i > 0 && (time.Since(began) > batchTime || len(b.pending.Messages) > 0 || slices.ContainsFunc(b.pending.Mutations, written)) {
+		if i > 0 && (time.Since(began) > batchTime || len(pending.Messages) > 0 || slices.ContainsFunc(pending.Mutations, written)) {
 			break
 		}
 		c := b.callOf(b.r, next)
 		b.made = append(b.made, c)
-		c.prepare(next.Key[header:], udf.Timestamp(b.r.Local.Clock()))
+		c.prepare(next.Key[header:], udf.Timestamp(b.r.Clock()))
 		if c.asCaller && b.ShowsRecords {
 			if err := c.caller.MayRead(next.Key); err != nil {
 				return err
@@ -177,14 +176,14 @@ func (b *batch) run(ctx context.Context, tx *client.Tx, header int) error {
 		if err := c.runOn(ctx, b.memory.meter(tx.Portable()), b.r.Refetch); err != nil {
 			return err
 		}
-		if c.last.Used.RecordsWritten > 0 || len(b.pending.Messages) > 0 {
+		if c.last.Used.RecordsWritten > 0 || len(pending.Messages) > 0 {
 			b.changed++
 		}
 	}
 	return nil
 }
 
-// commit implements onnode.Commit.
+// commit is TxOptions.Commit.
 func (b *batch) commit(ctx context.Context, t *locuspb.TransactRequest) (*locuspb.Response, error) {
 	last := b.made[len(b.made)-1]
 	rider, err := b.Rider(t, raftstore.Ran{Calls: len(b.made), Changed: b.changed, Result: last.result.Result})

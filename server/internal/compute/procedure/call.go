@@ -15,7 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/base/timeline"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/protocol/message"
-	"github.com/locuskv/locus/internal/protocol/onnode"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/auth/redact"
@@ -139,14 +139,15 @@ func (c *call) transact(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	db, err := c.r.Client.DB(onnode.WithLocal(ctx, c.r.Local))
+	db, err := c.r.Client.DB(ctx)
 	if err != nil {
 		return err
 	}
+	o := rawclient.TxOptions{Procedure: q.Function, ReadOnly: isReadOnly(c.function), Commit: c.commit}
 	if q.DryRun {
-		ctx = onnode.WithDryRun(ctx, c.describe)
+		o.DryRun = c.describe
 	}
-	c.readAt, err = db.Transact(onnode.WithCommit(onnode.WithProcedure(ctx, q.Function), c.commit), func(tx *client.Tx) error {
+	c.readAt, err = rawclient.Of(db).Transact(ctx, o, func(tx *client.Tx) error {
 		return c.run(ctx, tx, q.Key[l.HeaderLen():])
 	})
 	if conflict, ok := errors.AsType[*client.ConflictError](err); ok {
@@ -166,7 +167,7 @@ func (c *call) transact(ctx context.Context) error {
 func (c *call) run(ctx context.Context, tx *client.Tx, home []byte) error {
 	c.memory.release()
 	timeline.From(ctx).Enter(timeline.Function)
-	c.prepare(home, udf.Timestamp(c.r.Local.Clock()))
+	c.prepare(home, udf.Timestamp(c.r.Clock()))
 	err := c.runOn(ctx, c.memory.meter(tx.Portable()), c.r.Refetch)
 	c.runs++
 	if err != nil && ctx.Err() != nil {
@@ -205,7 +206,7 @@ func (c *call) account() {
 	}
 }
 
-// commit implements onnode.Commit. The loop decides what follows a rejection. Any other response goes to the caller, who
+// commit is TxOptions.Commit. The loop decides what follows a rejection. Any other response goes to the caller, who
 // alone may retry a commit whose outcome is unknown.
 func (c *call) commit(ctx context.Context, t *locuspb.TransactRequest) (*locuspb.Response, error) {
 	t.Outcome = &locuspb.Outcome{Result: c.result}

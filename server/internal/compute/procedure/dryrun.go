@@ -13,7 +13,7 @@ import (
 // A dry run always runs in the transaction loop, and sends no command to any range. It therefore neither finds nor leaves
 // an outcome under its session. Nodes of earlier releases refuse it.
 
-// describe implements onnode.DryRun. It adds the effects of the last run to its result.
+// describe is TxOptions.DryRun. It adds the effects of the last run to its result.
 func (c *call) describe(ctx context.Context, t *locuspb.TransactRequest) (failed error) {
 	cluster := c.r.Functions.Map
 	// add appends an effect, and turns its global key into a user key.

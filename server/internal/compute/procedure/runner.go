@@ -8,7 +8,6 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/protocol/onnode"
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/raftstore"
@@ -38,8 +37,8 @@ type Store interface {
 
 // Config holds the dependencies of a Runner.
 type Config struct {
-	Client Client // the runner closes it
-	Local  *onnode.Local
+	Client Client        // the runner closes it
+	Clock  func() uint64 // the node's hybrid clock
 	// CheckHome returns a routing error unless this node should run a call.
 	CheckHome func(*locuspb.Request) error
 	// Commit admits and executes a TransactRequest on this node. rider is nil unless the procedure runs in the background.
@@ -120,9 +119,6 @@ func (r *Runner) spawn(ctx context.Context, c *call, execute func(context.Contex
 	size := min(callBytes+int64(len(c.req.GetProcedure().Argument)), r.Bytes/4)
 	if err := r.calls.Take(c.memory.by, size); err != nil {
 		return err
-	}
-	if isReadOnly(c.function) {
-		ctx = onnode.WithReadOnly(ctx)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	c.gone, r.mu.cancels[c] = ctx.Done(), cancel
