@@ -40,7 +40,6 @@ import (
 	"github.com/locuskv/locus/server/internal/member/recoverer"
 	"github.com/locuskv/locus/server/internal/observe/views"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
-	"github.com/locuskv/locus/server/internal/peers/watchdog"
 	"github.com/locuskv/locus/server/internal/ranges/checks"
 	"github.com/locuskv/locus/server/internal/ranges/naming"
 	"github.com/locuskv/locus/server/internal/ranges/split"
@@ -63,8 +62,11 @@ func (n *node) assemble(context.Context) error {
 	direct := machine.Dialer(n.o.machine, net.ParseIP(n.o.DialFrom))
 	n.pool = rpc.NewDetouringPool(rpc.DetourOptions{Dial: direct, Members: n.livingPeers, Log: n.log}, n.dial...)
 	n.peers = &kvclient.Peers{
-		Self: n.ident.StoreID, Clock: n.clock, Pool: n.pool, Map: n.cmap, Local: loopback{n}, Hint: n.gossipAddressOf,
-		Watchdog: watchdog.New(watchdog.PingOver(n.pool)),
+		Self: n.ident.StoreID, Clock: n.clock, Pool: n.pool, Map: n.cmap, Hint: n.gossipAddressOf,
+		Watchdog: n.pool.Watchdog(),
+		Local: func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
+			n.dispatcher.Do(ctx, req, dispatch.FromNode, done)
+		},
 	}
 	n.raft = transport.New(transport.Options{
 		ClusterID: n.ident.ClusterID, Self: n.ident.StoreID, Dialer: n.peers, Clock: n.clock, Logger: n.log,
@@ -259,17 +261,6 @@ func assembleServices(n *node) {
 // refreshMap requests a heartbeat soon. It is the callback of components that are created before the reporter.
 func (n *node) refreshMap() { n.reporter.Refresh() }
 
-// loopback serves the requests that the node sends to itself, without a connection.
-type loopback struct{ n *node }
-
-func (l loopback) Do(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
-	l.n.dispatcher.Do(ctx, req, dispatch.FromNode, done)
-}
-
-func (l loopback) RunRange(ctx context.Context, req *locuspb.RunRangeRequest) *locuspb.RunRangeResponse {
-	return l.n.runRange(ctx, req)
-}
-
 // gatewayCluster is the gateway's access to the cluster.
 type gatewayCluster struct{ n *node }
 
@@ -285,10 +276,12 @@ func (c gatewayCluster) Do(ctx context.Context, store ids.StoreID, reqs []*locus
 	return c.n.peers.Do(ctx, store, reqs)
 }
 
-func (c gatewayCluster) RunRange(ctx context.Context, store ids.StoreID, req *locuspb.RunRangeRequest) (*locuspb.RunRangeResponse, error) {
-	resp, err := c.n.peers.RunRange(ctx, store, req)
-	fuel.Charge(ctx, resp.GetFuel())
-	return resp, err
+func (c gatewayCluster) RunRange(ctx context.Context, store ids.StoreID, req *locuspb.RunRangeRequest) (resp *locuspb.RunRangeResponse, err error) {
+	defer func() { fuel.Charge(ctx, resp.GetFuel()) }()
+	if store == c.n.peers.Self {
+		return c.n.runRange(ctx, req), nil
+	}
+	return c.n.peers.RunRange(ctx, store, req)
 }
 
 // self describes this node to the others.

@@ -19,7 +19,6 @@ import (
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/internal/member/heartbeat"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
-	"github.com/locuskv/locus/server/internal/peers/watchdog"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -59,7 +58,7 @@ func TestHeartbeatsPassRangeFunctions(t *testing.T) {
 	t.Cleanup(pool.Close)
 	cmap := &clustermap.Map{}
 	cmap.AddNodes([]*locuspb.NodeInfo{{StoreId: 2, Address: listener.Addr().String()}})
-	p := &kvclient.Peers{Self: 1, Clock: hlc.NewClock(time.Now, 0), Pool: pool, Map: cmap, Watchdog: watchdogOf(t, pool)}
+	p := &kvclient.Peers{Self: 1, Clock: hlc.NewClock(time.Now, 0), Pool: pool, Map: cmap, Watchdog: pool.Watchdog()}
 	f := &heartbeat.Finder{Self: 1, Store: &fakeStore{}, Map: cmap, Peers: p, Pool: pool, Gossip: func() (string, bool) { return "", false }}
 
 	ctx, cancel := context.WithCancel(t.Context())
@@ -90,9 +89,3 @@ func TestHeartbeatsPassRangeFunctions(t *testing.T) {
 type fakeStore struct{}
 
 func (*fakeStore) Range(ids.RangeID) (raftstore.RangeInfo, bool) { return raftstore.RangeInfo{}, false }
-
-func watchdogOf(t testing.TB, pool *rpc.Pool) *watchdog.Watchdog {
-	w := watchdog.New(watchdog.PingOver(pool))
-	t.Cleanup(w.Close)
-	return w
-}

@@ -353,7 +353,6 @@ func (n *node) startLoops(context.Context) error {
 	n.wg.Go(func() { n.checks.Run(n.background) })
 	n.wg.Go(func() { n.tracker.Run(n.background) })
 	n.wg.Go(func() { n.history.Run(n.background, func() history.Reading { return takeReading(n) }) })
-	n.wg.Go(n.system.Wait)
 	n.wg.Go(func() { n.views.AssumeKeyspaces(n.background, n.recovery) })
 	n.wg.Go(func() { n.views.FindOldTransactions(n.background) })
 	n.wg.Go(func() { n.disk.Run(n.background, n.reporter.Refresh) })

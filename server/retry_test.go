@@ -45,7 +45,7 @@ func losingFirstAnswers(t *testing.T, n *node) *locusService {
 	t.Cleanup(pool.Close)
 	self := n.ident.StoreID + 1
 	finder := &heartbeat.Finder{
-		Self: self, Store: &fakeStore{}, Map: n.cmap, Pool: pool, Peers: &kvclient.Peers{Self: self, Map: n.cmap, Pool: pool, Watchdog: watchdogOf(t, pool)},
+		Self: self, Store: &fakeStore{}, Map: n.cmap, Pool: pool, Peers: &kvclient.Peers{Self: self, Map: n.cmap, Pool: pool, Watchdog: pool.Watchdog()},
 		Gossip: func() (string, bool) { return listener.Addr().String(), true },
 	}
 	host := &heartbeat.DriverHost{Finder: finder}

@@ -125,7 +125,6 @@ func (n *node) closeFiles() error {
 		err = errors.Join(err, n.functions.Close())
 	}
 	if n.pool != nil {
-		n.peers.Watchdog.Close()
 		n.pool.Close()
 	}
 	if n.buffered != nil {

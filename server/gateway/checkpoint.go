@@ -175,20 +175,6 @@ func checkDone(m *locuspb.RunState) error {
 	return nil
 }
 
-func (c *continuation) version(req *locuspb.RunRequest) uint32 {
-	if c == nil {
-		return req.Version
-	}
-	return c.state.Version
-}
-
-func (c *continuation) timestamp(req *locuspb.RunRequest) hlc.Timestamp {
-	if c == nil {
-		return hlc.Timestamp(req.Timestamp)
-	}
-	return c.ts
-}
-
 // checkFunction refuses to resume a run with other code than it began with.
 func (c *continuation) checkFunction(f Reducer) error {
 	if c == nil || f.Version() == c.state.Version && f.Hash() == c.state.Hash {

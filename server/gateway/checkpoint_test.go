@@ -374,7 +374,7 @@ func FuzzContinuation(f *testing.F) {
 		if c == nil {
 			require.Empty(t, in.Continuation)
 		}
-		for _, s := range newRun(g, in, c.timestamp(in), &joinAll{}, c.segments(), nil).segments {
+		for _, s := range newRun(g, in, 42, &joinAll{}, c.segments(), nil).segments {
 			spans = append(spans, s.span)
 		}
 		requireTiles(t, kspan("", ""), spans)

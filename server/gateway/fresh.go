@@ -1,8 +1,10 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/internal/peers/leaseholder"
 )
 
 // Fresh returns a timestamp that is not below any write that was acknowledged before the call: the highest of the
@@ -24,78 +27,63 @@ func (g *Gateway) Fresh(ctx context.Context, span keys.Span, token hlc.Timestamp
 		return 0, err
 	}
 	highest := max(token, g.o.Clock.Now())
-	open := []keys.Span{span}
-	backoff := newBackoff(g.o.RetryTimeout)
-	for attempt := 0; ; attempt++ {
-		var failed []keys.Span
-		var cause error
-		for _, s := range open {
-			clock, bad, err := g.clocks(ctx, attempt, g.o.Cluster.Tile(s))
-			if err != nil && !message.Retryable(err) {
-				return 0, err
+	open := []keys.Span{span} // the parts for which no clock has been returned
+	search := leaseholder.Search{Deadline: time.Now().Add(g.o.RetryTimeout), Refresh: g.o.Cluster.Refresh}
+	err := search.Run(ctx, func() (cause error) {
+		answers := g.clocks(ctx, &search, open)
+		open = nil
+		for _, a := range answers {
+			highest = max(highest, a.clock)
+			if a.err != nil {
+				open, cause = append(open, a.Span), cmp.Or(cause, a.err)
+				if !message.Retryable(a.err) {
+					return a.err
+				}
 			}
-			if err != nil {
-				cause = err
-			}
-			highest = max(highest, clock)
-			failed = append(failed, bad...)
 		}
-		if len(failed) == 0 {
-			// This node's clock advances too, so that its later timestamps are above this one.
-			return highest, g.o.Clock.Update(highest)
-		}
-		open = failed
-		g.o.Cluster.Refresh()
-		if !backoff.wait(ctx) {
-			return 0, unavailable(ctx, open[0], cause)
-		}
+		return cause
+	})
+	if err != nil {
+		return 0, searchError(ctx, open[0], err)
 	}
+	// This node's clock advances too, so that its later timestamps are above this one.
+	return highest, g.o.Clock.Update(highest)
 }
 
-// clocks asks the leaseholders of all pieces in one round, with one message for each store. It returns the highest
-// clock, the spans for which no clock was returned, and the last error.
-func (g *Gateway) clocks(ctx context.Context, attempt int, pieces []clustermap.Piece) (highest hlc.Timestamp, failed []keys.Span, err error) {
-	byStore := make(map[ids.StoreID][]clustermap.Piece)
-	for _, p := range pieces {
-		if p.Hole() {
-			failed, err = append(failed, p.Span), errNoRange
-			continue
+// pieceClock is the clock of a piece's leaseholder, or the reason why it is unknown.
+type pieceClock struct {
+	clustermap.Piece
+	clock hlc.Timestamp
+	err   error
+}
+
+// clocks asks the leaseholders of all pieces of the spans in one round, with one message for each store.
+func (g *Gateway) clocks(ctx context.Context, search *leaseholder.Search, spans []keys.Span) (all []*pieceClock) {
+	byStore := make(map[ids.StoreID][]*pieceClock)
+	for _, span := range spans {
+		for _, p := range g.o.Cluster.Tile(span) {
+			one := &pieceClock{Piece: p, err: errNoRange}
+			all = append(all, one)
+			if !p.Hole() {
+				to := search.Target(p.Route)
+				byStore[to] = append(byStore[to], one)
+			}
 		}
-		to := target(p.Route, attempt)
-		byStore[to] = append(byStore[to], p)
 	}
-	type answer struct {
-		highest hlc.Timestamp
-		failed  []keys.Span
-		err     error
-	}
-	answers := make(chan answer, len(byStore))
 	var group errgroup.Group
 	group.SetLimit(g.o.Parallel)
-	for store, list := range byStore {
-		group.Go(func() error {
-			var a answer
-			a.highest, a.failed, a.err = g.clocksOf(ctx, store, list)
-			answers <- a
-			return nil
-		})
+	for store, pieces := range byStore {
+		group.Go(func() error { g.clocksOf(ctx, store, pieces); return nil })
 	}
 	_ = group.Wait()
-	close(answers)
-	for a := range answers {
-		highest = max(highest, a.highest)
-		failed = append(failed, a.failed...)
-		if a.err != nil && (err == nil || !message.Retryable(a.err)) {
-			err = a.err
-		}
-	}
-	return highest, failed, err
+	return all
 }
 
 // errNoRange is the cause of a span that no known descriptor covers.
 var errNoRange error = &api.UnavailableError{Reason: "no range is known there"}
 
-func (g *Gateway) clocksOf(ctx context.Context, store ids.StoreID, pieces []clustermap.Piece) (highest hlc.Timestamp, failed []keys.Span, err error) {
+// clocksOf asks one store, and sets the clock or the error of each piece.
+func (g *Gateway) clocksOf(ctx context.Context, store ids.StoreID, pieces []*pieceClock) {
 	reqs := make([]*locuspb.Request, len(pieces))
 	for i, p := range pieces {
 		reqs[i] = &locuspb.Request{
@@ -105,46 +93,24 @@ func (g *Gateway) clocksOf(ctx context.Context, store ids.StoreID, pieces []clus
 		}
 	}
 	responses, err := g.o.Cluster.Do(ctx, store, reqs)
-	if err != nil {
-		for _, p := range pieces {
-			failed = append(failed, p.Span)
-		}
-		return 0, failed, err
-	}
-	for i, r := range responses {
-		if r.Error != nil {
-			failed, err = append(failed, pieces[i].Span), api.FromProto(r.Error)
-			g.o.Cluster.Learn(clustermap.ErrorRoutes(err))
+	for i, p := range pieces {
+		if p.err = err; err != nil {
 			continue
 		}
-		highest = max(highest, hlc.Timestamp(r.GetClockAt().GetClock()))
+		p.clock, p.err = hlc.Timestamp(responses[i].GetClockAt().GetClock()), api.FromProto(responses[i].Error)
+		if p.err != nil {
+			g.o.Cluster.Learn(clustermap.ErrorRoutes(p.err))
+		}
 	}
-	return highest, failed, err
 }
 
-// target returns the store to ask for a range: the leaseholder, if one is known. If none is known, or if the
-// leaseholder has failed, the voters are asked in turn.
-func target(r api.Route, attempt int) ids.StoreID {
-	voters := r.Descriptor.Voters()
-	if r.Leaseholder != 0 && (attempt%2 == 0 || len(voters) == 0) {
-		return r.Leaseholder
+// searchError returns the error for a search that has ended with cause.
+func searchError(ctx context.Context, span keys.Span, cause error) error {
+	if !message.Retryable(cause) {
+		return cause
 	}
-	if len(voters) == 0 {
-		return 0
-	}
-	return voters[attempt/2%len(voters)].Store
-}
-
-func unavailable(ctx context.Context, span keys.Span, cause error) error {
 	if ctx.Err() != nil {
-		cause = fmt.Errorf("%w (last: %w)", ctx.Err(), orUnknown(cause))
+		cause = fmt.Errorf("%w (last: %w)", ctx.Err(), cause)
 	}
 	return &api.SpanUnavailableError{Span: span, Cause: cause}
-}
-
-func orUnknown(err error) error {
-	if err == nil {
-		return &api.UnavailableError{Reason: "no answer"}
-	}
-	return err
 }

@@ -77,17 +77,12 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	set := func(p *int, v int) {
-		if *p == 0 {
-			*p = v
-		}
-	}
-	set(&o.Parallel, 16)
-	set(&o.PerStore, 4)
-	set(&o.PageBytes, 256<<10)
-	set(&o.WorkBytes, 32<<20)
-	set(&o.PendingBytes, 64<<20)
-	set(&o.TokenBytes, 8<<20)
+	o.Parallel = cmp.Or(o.Parallel, 16)
+	o.PerStore = cmp.Or(o.PerStore, 4)
+	o.PageBytes = cmp.Or(o.PageBytes, 256<<10)
+	o.WorkBytes = cmp.Or(o.WorkBytes, 32<<20)
+	o.PendingBytes = cmp.Or(o.PendingBytes, 64<<20)
+	o.TokenBytes = cmp.Or(o.TokenBytes, 8<<20)
 	o.RetryTimeout = cmp.Or(o.RetryTimeout, 20*time.Second)
 	o.ProgressEvery = cmp.Or(o.ProgressEvery, 100*time.Millisecond)
 	o.TokenLife = cmp.Or(o.TokenLife, time.Hour)
@@ -141,7 +136,11 @@ func (g *Gateway) RunSelected(ctx context.Context, req *locuspb.RunRequest, sele
 	if err != nil {
 		return err
 	}
-	reducer, err := resolve(ctx, from.version(req))
+	ts, version := hlc.Timestamp(req.Timestamp), req.Version
+	if from != nil {
+		ts, version = from.ts, from.state.Version
+	}
+	reducer, err := resolve(ctx, version)
 	if err != nil {
 		return err
 	}
@@ -149,7 +148,6 @@ func (g *Gateway) RunSelected(ctx context.Context, req *locuspb.RunRequest, sele
 		return err
 	}
 	timeline.From(ctx).Enter(timeline.Ranges)
-	ts := from.timestamp(req)
 	switch {
 	case ts != 0:
 	case selector == nil && g.newest(req, span):

@@ -30,10 +30,7 @@ func (r *run) plan(ctx context.Context) (*locuspb.Plan, error) {
 	}
 	var left []*segment
 	for _, s := range r.segments {
-		if s.status != open {
-			continue
-		}
-		if r.selection.skips(s.span) {
+		if s.status != open || r.selection.skips(s.span) {
 			continue
 		}
 		left = append(left, s)
@@ -71,7 +68,7 @@ func (r *run) sample(ctx context.Context, s *segment, into *locuspb.Plan) error 
 	if r.req.Stream {
 		req.PageBytes = sampleBytes
 	}
-	answer, err := r.g.runRange(ctx, target(piece.Route, 0), req)
+	answer, err := r.g.runRange(ctx, s.search.Target(piece.Route), req)
 	if err != nil {
 		if message.Retryable(err) {
 			return nil

@@ -13,9 +13,9 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/protocol/warning"
 	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/internal/peers/leaseholder"
 )
 
 // While ranges turn out to be small, a run has widening times as many requests in flight as Options.Parallel and
@@ -226,13 +226,13 @@ func (r *run) start(ctx context.Context, i int) error {
 	if p.Hole() {
 		return r.postpone(ctx, s, errNoRange)
 	}
-	store := target(p.Route, s.attempt)
+	store := s.search.Target(p.Route)
 	if s.refusals.Any() {
 		left := s.refusals.Left(p.Route.Descriptor)
 		if len(left) == 0 {
 			return s.refusals.Err()
 		}
-		store = left[s.attempt/2%len(left)]
+		store = left[s.search.Attempt/2%len(left)]
 	}
 	extra := r.running[store] >= r.g.o.PerStore || r.widened && r.inFlight+len(r.pages) >= r.g.o.Parallel && s != r.frontier()
 	if extra && (!r.widened || s.begun || r.running[store] >= widening*r.g.o.PerStore) {
@@ -350,30 +350,14 @@ func (r *run) postpone(ctx context.Context, s *segment, cause error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if !message.Retryable(cause) {
-		return cause
+	if s.search.Attempt == 0 {
+		s.search = leaseholder.Search{Deadline: time.Now().Add(r.g.o.RetryTimeout), Refresh: r.g.o.Cluster.Refresh, Eager: true}
 	}
-	hasRoutes := len(clustermap.ErrorRoutes(cause)) > 0
-	s.attempt++
-	if hasRoutes { // an even attempt asks the leaseholder, which the error has just named
-		s.attempt = (s.attempt + 1) &^ 1
-	}
-	if s.backoff == nil {
-		p := newBackoff(r.g.o.RetryTimeout)
-		s.backoff = &p
-		if hasRoutes {
-			return nil
-		}
-	} else {
-		own := *s.backoff // parts of a cut segment share the deadline, not the pace
-		s.backoff = &own
-	}
-	pause, ok := s.backoff.next()
+	pause, ok := s.search.Next(cause)
 	if !ok {
-		return unavailable(ctx, s.span, cause)
+		return searchError(ctx, s.span, cause)
 	}
 	s.resume = time.Now().Add(pause)
-	r.g.o.Cluster.Refresh()
 	return nil
 }
 

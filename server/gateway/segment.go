@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/internal/peers/leaseholder"
 )
 
 // Neighbours that are done are merged when there are mergeBatch of them, or when they hold more than mergeBytes.
@@ -37,9 +38,8 @@ type segment struct {
 	status status
 
 	// Of an open segment:
-	attempt  int
-	backoff  *backoff  // nil until it failed once
-	resume   time.Time // no attempt before this time
+	search   leaseholder.Search // zero until it failed once
+	resume   time.Time          // no attempt before this time
 	running  bool
 	begun    bool        // an answer has covered only a part of it
 	store    ids.StoreID // the store and the range that are asked, while running is set
@@ -73,7 +73,7 @@ func (r *run) split(s *segment, answer *locuspb.RunRangeResponse) (*segment, err
 		part = &segment{span: keys.Span{Start: s.span.Start, End: at}}
 		r.segments = slices.Insert(r.segments, slices.Index(r.segments, s), part)
 		s.span.Start = at
-		s.attempt, s.backoff = 0, nil
+		s.search = leaseholder.Search{}
 	} else {
 		part.usage.ranges = 1
 	}
@@ -82,7 +82,7 @@ func (r *run) split(s *segment, answer *locuspb.RunRangeResponse) (*segment, err
 	return part, nil
 }
 
-// cut divides segment i along the pieces. The new segments inherit its backoff, and the refusals of replicas, because
+// cut divides segment i along the pieces. The new segments inherit its search, and the refusals of replicas, because
 // both sides of a split have the history of the range. The segment itself becomes the first of them, because buffered
 // pages may refer to it.
 func (r *run) cut(i int, pieces []clustermap.Piece) {
@@ -90,7 +90,7 @@ func (r *run) cut(i int, pieces []clustermap.Piece) {
 	old.span = pieces[0].Span
 	parts := make([]*segment, len(pieces)-1)
 	for j, p := range pieces[1:] {
-		parts[j] = &segment{span: p.Span, attempt: old.attempt, backoff: old.backoff, refusals: old.refusals}
+		parts[j] = &segment{span: p.Span, search: old.search, refusals: old.refusals}
 	}
 	r.segments = slices.Insert(r.segments, i+1, parts...)
 	r.total += uint64(len(parts))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/server/internal/peers/leaseholder"
 )
 
 // A stream is a run of a map function. Each answer of a range is a page of outputs. A page is used only if the whole
@@ -85,14 +86,12 @@ func (r *run) emitPage(ctx context.Context, page *segment) error {
 // extendDeadlines moves the retry deadlines of failed segments by the time that the client took to read a page,
 // because no attempt was made meanwhile.
 func (r *run) extendDeadlines(d time.Duration) {
-	if d < firstPause {
+	if d < leaseholder.NewBackoff().First {
 		return
 	}
 	for _, s := range r.segments {
-		if s.backoff != nil {
-			own := *s.backoff
-			own.until = own.until.Add(d)
-			s.backoff = &own
+		if s.search.Attempt > 0 {
+			s.search.Deadline = s.search.Deadline.Add(d)
 		}
 	}
 }

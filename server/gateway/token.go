@@ -58,9 +58,7 @@ func seal(k Key, ts hlc.Timestamp, plain []byte) ([]byte, error) {
 	token = binary.BigEndian.AppendUint64(token, k.ID)
 	token = binary.BigEndian.AppendUint64(token, uint64(ts))
 	token = token[:tokenHeader+tokenSalt]
-	if _, err := rand.Read(token[tokenHeader:]); err != nil {
-		return nil, err
-	}
+	_, _ = rand.Read(token[tokenHeader:]) // never fails (crypto/rand)
 	aead, err := tokenCipher(k, token[tokenHeader:])
 	if err != nil {
 		return nil, err

@@ -12,7 +12,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/accesspb"
@@ -31,6 +34,7 @@ type testMember struct {
 	server      *grpc.Server
 	relay       *relay.Relay
 	asked, open atomic.Int32 // tunnels
+	pings       atomic.Int32
 }
 
 func (m *testMember) Tunnel(stream accesspb.Access_TunnelServer) error {
@@ -38,6 +42,18 @@ func (m *testMember) Tunnel(stream accesspb.Access_TunnelServer) error {
 	m.open.Add(1)
 	defer m.open.Add(-1)
 	return m.relay.Tunnel(stream, share.Cluster)
+}
+
+// slowMethod is refused after ten seconds.
+const slowMethod = "/test/Slow"
+
+func (m *testMember) unknown(_ any, stream grpc.ServerStream) error {
+	if method, _ := grpc.MethodFromServerStream(stream); method == slowMethod {
+		_ = retry.Sleep(stream.Context(), 10*time.Second)
+	} else {
+		m.pings.Add(1)
+	}
+	return status.Error(codes.Unimplemented, "unknown method")
 }
 
 // detourWorld has a pool on its own host, the peer that it calls, two relays and a member that can't forward. The peer
@@ -66,7 +82,8 @@ func newDetourWorld(t *testing.T) *detourWorld {
 	w := &detourWorld{t: t, net: simnet.Of(t), self: simnet.Of(t).Host("self")}
 	var members []*testMember
 	for i := range 4 {
-		m := &testMember{host: w.net.Host(fmt.Sprint(i)), server: grpc.NewServer(ServerOptions(insecure.NewCredentials())...)}
+		m := &testMember{host: w.net.Host(fmt.Sprint(i))}
+		m.server = grpc.NewServer(append(ServerOptions(insecure.NewCredentials()), grpc.UnknownServiceHandler(m.unknown))...)
 		listener, err := m.host.Listen("127.0.0.1:0")
 		require.NoError(t, err)
 		m.address = listener.Addr().String()
@@ -110,6 +127,15 @@ func (w *detourWorld) call(class Class) error {
 	defer cancel()
 	_, err = locuspb.NewNodeClient(cc).AllocateIDs(ctx, &locuspb.AllocateIDsRequest{})
 	return err
+}
+
+// slowCall calls slowMethod under the watchdog.
+func (w *detourWorld) slowCall(timeout time.Duration) codes.Code {
+	cc, err := w.pool.Get(w.peer.address, Control)
+	require.NoError(w.t, err)
+	ctx, cancel := context.WithTimeout(w.t.Context(), timeout)
+	defer cancel()
+	return status.Code(w.pool.Watchdog().Conn(w.peer.address, cc).Invoke(ctx, slowMethod, &emptypb.Empty{}, &emptypb.Empty{}))
 }
 
 func (w *detourWorld) reachesPeerWithin(limit time.Duration) {
@@ -167,6 +193,25 @@ func TestDetours(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			require.Zero(t, w.relays[0].open.Load()+w.relays[1].open.Load())
 		},
+		"a slow call and its connection share one ping": func(t *testing.T, w *detourWorld) {
+			require.NoError(t, w.call(Control))
+			require.Equal(t, codes.DeadlineExceeded, w.slowCall(900*time.Millisecond))
+			require.EqualValues(t, 1, w.peer.pings.Load())
+			time.Sleep(3 * time.Second)
+			pings := w.peer.pings.Load()
+			time.Sleep(5 * time.Second)
+			require.Equal(t, pings, w.peer.pings.Load(), "pings cause no further pings")
+		},
+		"a missed ping ends a call and begins a detour": func(t *testing.T, w *detourWorld) {
+			require.NoError(t, w.call(Control))
+			w.cut(w.peer)
+			began := time.Now()
+			require.Equal(t, codes.Unavailable, w.slowCall(time.Minute))
+			require.Equal(t, 2*time.Second, time.Since(began))
+			time.Sleep(time.Second)
+			require.Equal(t, codes.Unimplemented, w.slowCall(time.Minute))
+			require.True(t, w.pool.Unreachable(w.peer.address, Raft), "the alert about a cut link relies on this")
+		},
 		"the peer is dead": func(t *testing.T, w *detourWorld) {
 			require.NoError(t, w.call(Control))
 			w.peer.server.Stop()
@@ -176,6 +221,7 @@ func TestDetours(t *testing.T) {
 					began := time.Now()
 					require.Error(t, w.call(Control))
 					require.Less(t, time.Since(began), 50*time.Millisecond)
+					require.NoError(t, w.pool.Watchdog().Check(w.peer.address), "it does not hang")
 				}
 			}
 			failAtOnce()

@@ -3,17 +3,20 @@ package rpc
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/server/internal/peers/watchdog"
 )
 
 // reconnect paces the attempts to reach a node again. They are quick at first, because most nodes that vanish are
@@ -41,12 +44,14 @@ const MaxCalls = maxStreams
 
 // Pool keeps one connection per address and class. Make it with NewPool, end it with Close.
 type Pool struct {
-	options []grpc.DialOption
-	detours *detours // nil: all connections are direct
+	options  []grpc.DialOption
+	detours  DetourOptions // zero: all connections are direct
+	watchdog *watchdog.Watchdog
 
 	mu struct {
 		sync.Mutex
 		conns  map[poolKey]*grpc.ClientConn
+		paths  map[string]*path // by address
 		closed bool
 	}
 }
@@ -63,8 +68,13 @@ var ErrPoolClosed = errors.New("rpc: connection pool is closed")
 func NewPool(options ...grpc.DialOption) *Pool {
 	p := &Pool{options: options}
 	p.mu.conns = make(map[poolKey]*grpc.ClientConn)
+	p.mu.paths = make(map[string]*path)
+	p.watchdog = watchdog.New(p.pingPeer)
 	return p
 }
+
+// Watchdog returns the watchdog that pings the pool's peers. It ends with the pool.
+func (p *Pool) Watchdog() *watchdog.Watchdog { return p.watchdog }
 
 // Get returns the connection to an address. It does not wait for it to be up.
 func (p *Pool) Get(address string, class Class) (*grpc.ClientConn, error) {
@@ -78,7 +88,7 @@ func (p *Pool) Get(address string, class Class) (*grpc.ClientConn, error) {
 		return c, nil
 	}
 	options := p.options
-	if p.detours != nil && class != Raft && class != tunnels {
+	if p.detours.Dial != nil && class != Raft && class != tunnels {
 		options = append(slices.Clip(options), grpc.WithContextDialer(p.Dial))
 	}
 	c, err := grpc.NewClient("passthrough:///"+address, options...)
@@ -87,18 +97,6 @@ func (p *Pool) Get(address string, class Class) (*grpc.ClientConn, error) {
 	}
 	p.mu.conns[k] = c
 	return c, nil
-}
-
-// redial ends the pauses between the attempts to connect to an address. It touches only connections that have failed,
-// because ResetConnectBackoff reads a map without a lock, and the first call on a connection writes that map.
-func (p *Pool) redial(address string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for k, c := range p.mu.conns {
-		if k.address == address && c.GetState() == connectivity.TransientFailure {
-			c.ResetConnectBackoff()
-		}
-	}
 }
 
 // Unreachable reports whether the last attempt to connect to an address failed or is still under way. An address that
@@ -125,12 +123,11 @@ func (p *Pool) Retain(addresses map[string]bool) {
 			delete(p.mu.conns, k)
 		}
 	}
+	// A tunnel to another address ends with its next check.
+	maps.DeleteFunc(p.mu.paths, func(address string, way *path) bool { return !addresses[address] && !way.checking.Load() })
 	p.mu.Unlock()
 	for _, c := range drop {
 		_ = c.Close()
-	}
-	if p.detours != nil {
-		p.detours.retain(addresses)
 	}
 }
 
@@ -140,9 +137,7 @@ func (p *Pool) Close() {
 	p.mu.closed = true
 	p.mu.Unlock()
 	p.Retain(nil)
-	if p.detours != nil {
-		p.detours.close()
-	}
+	p.watchdog.Close()
 }
 
 // Connected waits until a connection is established. If it fails, the caller knows that no request was sent.
@@ -157,12 +152,22 @@ func Connected(ctx context.Context, cc *grpc.ClientConn, timeout time.Duration) 
 		case connectivity.Idle:
 			cc.Connect()
 		case connectivity.TransientFailure, connectivity.Shutdown:
-			// gRPC gives the reason for the failure only to a call, so this calls a method that does not exist.
-			why := status.Convert(cc.Invoke(ctx, "/locus.v1.Locus/Nothing", &emptypb.Empty{}, &emptypb.Empty{}))
+			// gRPC gives the reason for the failure only to a call.
+			why := status.Convert(ping(ctx, cc))
 			return &api.UnavailableError{Reason: "no connection to " + cc.Target() + ": " + why.Message()}
 		}
 		if !cc.WaitForStateChange(ctx, s) {
 			return &api.UnavailableError{Reason: "no connection to " + cc.Target() + " in time"}
 		}
 	}
+}
+
+// ping calls a method that does not exist, which gRPC refuses at once on a node of any release, however busy its store is.
+// It returns nil if that refusal arrives.
+func ping(ctx context.Context, cc *grpc.ClientConn, options ...grpc.CallOption) error {
+	err := cc.Invoke(ctx, "/locus.v1.Locus/Nothing", &emptypb.Empty{}, &emptypb.Empty{}, options...)
+	if status.Code(err) == codes.Unimplemented {
+		return nil
+	}
+	return err
 }

@@ -5,9 +5,11 @@ import (
 	"net"
 	"sync/atomic"
 	"time"
+
+	"github.com/locuskv/locus/server/internal/peers/watchdog"
 )
 
-// watchedConn reports a write after which nothing is read for doubtAfter. A slow call looks the same.
+// watchedConn reports a write after which nothing is read for watchdog.PingAfter. A slow call looks the same.
 type watchedConn struct {
 	net.Conn
 	unanswered atomic.Bool
@@ -21,7 +23,7 @@ func watch(inUse context.Context, conn net.Conn, doubt func()) net.Conn {
 		limitUnacknowledged(tcp)
 	}
 	c := &watchedConn{Conn: conn, release: context.AfterFunc(inUse, func() { _ = conn.Close() })}
-	c.silence = time.AfterFunc(doubtAfter, func() {
+	c.silence = time.AfterFunc(watchdog.PingAfter, func() {
 		if c.unanswered.Swap(false) {
 			doubt()
 		}
@@ -31,7 +33,7 @@ func watch(inUse context.Context, conn net.Conn, doubt func()) net.Conn {
 
 func (c *watchedConn) Write(b []byte) (int, error) {
 	if !c.unanswered.Swap(true) {
-		c.silence.Reset(doubtAfter)
+		c.silence.Reset(watchdog.PingAfter)
 	}
 	return c.Conn.Write(b)
 }

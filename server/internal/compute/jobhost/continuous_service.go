@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/server/internal/compute/rangerun"
 	"github.com/locuskv/locus/server/internal/cron"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
+	"github.com/locuskv/locus/server/internal/peers/leaseholder"
 	"github.com/locuskv/locus/server/jobs"
 )
 
@@ -167,7 +168,7 @@ func (h *Host) awaitBeginning(ctx context.Context, j *locuspb.Job) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, JobAnswer)
 	defer cancel()
-	for backoff := kvclient.NewBackoff(); ; {
+	for backoff := leaseholder.NewBackoff(); ; {
 		sum, waitsFor, _ := h.CountJob(ctx, j, h.Clock.Now())
 		if sum.Begun {
 			return nil

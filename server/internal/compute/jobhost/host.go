@@ -73,14 +73,10 @@ func (c jobCluster) Order(ctx context.Context, to ids.StoreID, o *locuspb.JobOrd
 	if to == c.host.Self {
 		return c.host.worker.order(ctx, o)
 	}
-	conn, err := c.host.Peers.ConnectOn(to, class)
+	o.Clock = uint64(c.host.Clock.Hint())
+	resp, err := kvclient.CallNode(ctx, c.host.Peers, to, class, o, locuspb.NodeClient.Job)
 	if err != nil {
 		return nil, err
-	}
-	o.Clock = uint64(c.host.Clock.Hint())
-	resp, err := locuspb.NewNodeClient(conn).Job(ctx, o)
-	if err != nil {
-		return nil, kvclient.AsRetryable(ctx, err)
 	}
 	return resp, c.host.Clock.Update(hlc.Timestamp(resp.Clock))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/server/internal/compute/fuel"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
+	"github.com/locuskv/locus/server/internal/peers/leaseholder"
 	"github.com/locuskv/locus/server/pipeline"
 	"github.com/locuskv/locus/server/rpc"
 	"github.com/locuskv/locus/server/shuffle"
@@ -93,7 +94,7 @@ func (p *Pipelines) ReadOutput(ctx context.Context, store ids.StoreID, req *locu
 	}
 	ctx, cancel := context.WithTimeout(ctx, fetchTime)
 	defer cancel()
-	for began, backoff := time.Now(), kvclient.NewBackoff(); ; {
+	for began, backoff := time.Now(), leaseholder.NewBackoff(); ; {
 		resp, err := kvclient.CallNode(ctx, p.host.Peers, store, rpc.Bulk, req, locuspb.NodeClient.ReadOutput)
 		if err != nil && p.host.Peers.Hangs(store) {
 			began = time.Now()

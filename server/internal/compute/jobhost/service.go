@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/server/internal/compute/jobcatalog"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
+	"github.com/locuskv/locus/server/internal/peers/leaseholder"
 	"github.com/locuskv/locus/server/jobs"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/operators"
@@ -360,7 +361,7 @@ func (h *Host) CountJob(ctx context.Context, j *locuspb.Job, ts hlc.Timestamp) (
 func countJob(ctx context.Context, cluster jobs.Cluster, j *locuspb.Job, ts hlc.Timestamp) (_ jobs.Total, waitsFor []string, _ error) {
 	j = proto.CloneOf(j) // orders to slow nodes outlive this call, and the caller may change its record
 	order := &locuspb.JobOrder{Kind: locuspb.JobOrder_COUNT, Job: j, Span: j.Work.Span, Timestamp: uint64(ts)}
-	backoff := kvclient.NewBackoff()
+	backoff := leaseholder.NewBackoff()
 	var parts []*locuspb.JobPart
 	for {
 		var last error

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
+	"github.com/locuskv/locus/server/internal/peers/leaseholder"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -37,10 +38,7 @@ type Finder struct {
 	Pool   *rpc.Pool
 	Gossip func() (address string, ok bool)
 
-	mu struct {
-		sync.Mutex
-		last string // address of the node that answered last
-	}
+	last atomic.Value // address of the node that answered last, as a string
 }
 
 // Candidates returns the addresses to ask, the most likely first. The empty address is this node.
@@ -65,10 +63,7 @@ func (f *Finder) Candidates() []string {
 	if info, ok := f.Store.Range(ids.SystemRange); ok {
 		addStore(info.Leader)
 	}
-	f.mu.Lock()
-	last := f.mu.last
-	f.mu.Unlock()
-	if last != "" {
+	if last, _ := f.last.Load().(string); last != "" {
 		add(last)
 	}
 	if a, ok := f.Gossip(); ok {
@@ -100,10 +95,7 @@ func (f *Finder) hint() string {
 // takeLast returns the address of the other node whose driver answered last, if the driver has not run here since. The
 // next call returns "" unless another node's driver has answered in between.
 func (f *Finder) takeLast() string {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	last := f.mu.last
-	f.mu.last = ""
+	last, _ := f.last.Swap("").(string)
 	return last
 }
 
@@ -123,9 +115,7 @@ func AskDriver[T any](ctx context.Context, f *Finder, class rpc.Class, local fun
 		asked[address] = true
 		v, err := AskOne(ctx, f, class, address, local, remote)
 		if err == nil {
-			f.mu.Lock()
-			f.mu.last = address
-			f.mu.Unlock()
+			f.last.Store(address)
 			return v, nil
 		}
 		var other *api.NotDriverError
@@ -188,17 +178,13 @@ func unknownOutcome(err error) bool { return api.CodeOf(err) == api.CodeRetry }
 // UntilDriver repeats a call of AskDriver while no driver answers, for driverSearch. If the call may have been
 // executed, it goes on until ctx ends, because its caller could not tell the outcome. Only for calls that may be
 // repeated.
-func UntilDriver[T any](ctx context.Context, call func(ctx context.Context) (T, error)) (T, error) {
-	backoff, began, known := kvclient.NewBackoff(), time.Now(), true
-	for {
-		v, err := call(ctx)
-		known = known && !unknownOutcome(err)
-		if err == nil || !message.Retryable(err) || known && time.Since(began) >= driverSearch {
-			return v, err
+func UntilDriver[T any](ctx context.Context, call func(ctx context.Context) (T, error)) (v T, err error) {
+	search := leaseholder.Search{Deadline: time.Now().Add(driverSearch)}
+	err = search.Run(ctx, func() (err error) {
+		if v, err = call(ctx); unknownOutcome(err) {
+			search.Deadline = time.Time{}
 		}
-		if backoff.Wait(ctx) != nil {
-			var zero T
-			return zero, err
-		}
-	}
+		return err
+	})
+	return v, err
 }

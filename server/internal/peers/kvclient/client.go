@@ -11,7 +11,6 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
@@ -19,12 +18,8 @@ import (
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/internal/peers/leaseholder"
 )
-
-// NewBackoff returns the pauses between attempts to reach a range or the driver.
-func NewBackoff() retry.Backoff {
-	return retry.Backoff{First: 10 * time.Millisecond, Longest: 500 * time.Millisecond}
-}
 
 // Store is the part of *raftstore.Store that finds the local replica of a key.
 type Store interface {
@@ -44,28 +39,24 @@ type Client struct {
 
 // New returns a client whose streams end with life. It calls refresh when the cluster map may be out of date.
 func New(life context.Context, p *Peers, store Store, refresh func()) *Client {
-	batcher := &txnBatcher{peers: p, life: life, streams: make(map[streamID]*txnStream)}
+	batcher := &txnBatcher{peers: p, life: life, streams: make(map[streamID]*stream)}
 	return &Client{peers: p, batcher: batcher, cmap: p.Map, store: store, session: NewSession(p.Clock), refresh: refresh}
 }
-
-// Wait returns once the client's context has ended and its streams are closed.
-func (s *Client) Wait() { s.batcher.wait() }
 
 // Do sends a request to the leaseholder of the range that holds key. It repeats the request after routing errors and
 // others that a retry may fix, until ctx ends. It sets the range and its epoch in the request.
 func (s *Client) Do(ctx context.Context, key []byte, req *locuspb.Request) (*locuspb.Response, error) {
-	resp, err := s.attempt(ctx, key, 0, req)
-	return s.repeat(ctx, key, req, resp, err)
+	return s.do(ctx, key, req, nil)
 }
 
 // Carry is Do for a caller that must not wait. It calls done once, with the response or an error, and retries for
 // WriteTimeout. A request about a lock needs no goroutine unless its first attempt fails.
 func (s *Client) Carry(req *locuspb.Request, done func(*locuspb.Response)) {
 	key := message.RoutingKey(req)
-	await := func(do func(context.Context) (*locuspb.Response, error)) {
+	await := func(first *locuspb.Response) {
 		ctx, cancel := context.WithTimeout(s.batcher.life, WriteTimeout)
 		defer cancel()
-		resp, err := do(ctx)
+		resp, err := s.do(ctx, key, req, first)
 		if err != nil {
 			resp = ErrorResponse(err)
 		}
@@ -73,7 +64,7 @@ func (s *Client) Carry(req *locuspb.Request, done func(*locuspb.Response)) {
 	}
 	p, ok := s.cmap.Locate(key)
 	if !ok || p.Route.Leaseholder == 0 || !aboutLock(req) {
-		go await(func(ctx context.Context) (*locuspb.Response, error) { return s.Do(ctx, key, req) })
+		go await(nil)
 		return
 	}
 	s.batcher.send(p.Route.Leaseholder, addressed(req, p.Route), func(resp *locuspb.Response) {
@@ -81,7 +72,7 @@ func (s *Client) Carry(req *locuspb.Request, done func(*locuspb.Response)) {
 			done(resp)
 			return
 		}
-		go await(func(ctx context.Context) (*locuspb.Response, error) { return s.repeat(ctx, key, req, resp, nil) })
+		go await(resp)
 	})
 }
 
@@ -96,38 +87,39 @@ func addressed(req *locuspb.Request, to api.Route) *locuspb.Request {
 	return &locuspb.Request{RangeId: uint64(d.ID), BoundsEpoch: d.Epoch.Bounds, Traceparent: req.Traceparent, Op: req.Op}
 }
 
-// repeat continues Do after the first attempt, whose outcome is resp or err.
-func (s *Client) repeat(ctx context.Context, key []byte, req *locuspb.Request, resp *locuspb.Response, err error) (*locuspb.Response, error) {
-	backoff := NewBackoff()
-	for attempt := 1; ; attempt++ {
+// do implements Do. If resp is not nil, the first attempt has been made, and that is its response.
+func (s *Client) do(ctx context.Context, key []byte, req *locuspb.Request, resp *locuspb.Response) (*locuspb.Response, error) {
+	search := leaseholder.Search{Refresh: s.refresh}
+	err := search.Run(ctx, func() (err error) {
+		if resp == nil || search.Attempt > 0 {
+			resp, err = s.attempt(ctx, key, &search, req)
+		}
 		if err == nil && resp.Error != nil {
 			err = api.FromProto(resp.Error)
 			s.cmap.Learn(clustermap.ErrorRoutes(err))
 		}
-		if err == nil {
-			return resp, nil
-		}
-		if !message.Retryable(err) {
-			return nil, err
-		}
-		s.refresh()
-		if ended := backoff.Wait(ctx); ended != nil {
-			if req.GetGet() != nil || req.GetScan() != nil || req.GetChanges() != nil { // it had no effect, so a client may ask another node
-				return nil, &api.UnavailableError{Reason: "timeout reading cluster metadata: " + strings.TrimPrefix(err.Error(), "locus: ")}
-			}
-			// Commands carry a session, but it is unknown here whether this one took effect.
-			return nil, &api.AmbiguousError{Cause: errors.Join(ended, err)}
-		}
-		resp, err = s.attempt(ctx, key, attempt, req)
+		return err
+	})
+	switch {
+	case err == nil:
+		return resp, nil
+	case !message.Retryable(err):
+		return nil, err
+	case req.GetGet() != nil || req.GetScan() != nil || req.GetChanges() != nil: // it had no effect, so a client may ask another node
+		return nil, &api.UnavailableError{Reason: "timeout reading cluster metadata: " + strings.TrimPrefix(err.Error(), "locus: ")}
 	}
+	// Commands carry a session, but it is unknown here whether this one took effect.
+	return nil, &api.AmbiguousError{Cause: errors.Join(ctx.Err(), err)}
 }
 
 // attempt sends the request once.
-func (s *Client) attempt(ctx context.Context, key []byte, attempt int, req *locuspb.Request) (*locuspb.Response, error) {
+func (s *Client) attempt(ctx context.Context, key []byte, search *leaseholder.Search, req *locuspb.Request) (*locuspb.Response, error) {
 	p, ok := s.cmap.Locate(key) // usually right, and quicker than a search of the replicas
 	route := p.Route
-	if !aboutLock(req) || attempt > 0 || !ok {
-		route, ok = s.route(key)
+	if !aboutLock(req) || search.Attempt > 0 || !ok {
+		if info, here := s.store.Lookup(key); here && info.Leader != 0 { // the local replica knows more than the map
+			route, ok = api.Route{Descriptor: info.Descriptor, Leaseholder: info.Leader, Term: info.Term}, true
+		}
 	}
 	if !ok {
 		return nil, &api.UnavailableError{Reason: "no range is known for the key of an internal request"}
@@ -136,13 +128,7 @@ func (s *Client) attempt(ctx context.Context, key []byte, attempt int, req *locu
 	if w, d := req.GetWrite(), route.Descriptor; w.GetDeleteSpan() && !d.Span.ContainsSpan(api.SpanFromProto(w.Span)) {
 		return nil, &api.InvalidArgumentError{Reason: "the span to delete reaches beyond range " + d.ID.String()}
 	}
-	to := route.Leaseholder
-	if voters := route.Descriptor.Voters(); to == 0 || attempt%2 == 1 {
-		if len(voters) == 0 {
-			return nil, &api.UnavailableError{Reason: "range " + route.Descriptor.ID.String() + " has no voters"}
-		}
-		to = voters[attempt/2%len(voters)].Store
-	}
+	to := search.Target(route)
 	if aboutLock(req) {
 		return s.batcher.do(ctx, to, addressed(req, route))
 	}
@@ -156,15 +142,6 @@ func (s *Client) attempt(ctx context.Context, key []byte, attempt int, req *locu
 		return nil, err
 	}
 	return responses[0], nil
-}
-
-// route returns the route to a key. The local replica comes first, because it knows more than the map.
-func (s *Client) route(key []byte) (api.Route, bool) {
-	if info, ok := s.store.Lookup(key); ok && info.Leader != 0 {
-		return api.Route{Descriptor: info.Descriptor, Leaseholder: info.Leader, Term: info.Term}, true
-	}
-	p, ok := s.cmap.Locate(key)
-	return p.Route, ok
 }
 
 // Scan reads all records of a span of the system keyspace, linearizably.
@@ -185,30 +162,20 @@ func (s *Client) scanAll(ctx context.Context, span keys.Span, keysOnly bool) ([]
 		if err != nil {
 			return nil, err
 		}
-		if out, err = appendRecords(out, resp.GetScan()); err != nil {
-			return nil, err
+		for _, batch := range resp.GetScan().GetBatches() { // they hold global keys
+			r := packed.NewReader(batch)
+			for r.Next() {
+				out = append(out, placement.Record{Key: bytes.Clone(r.Key()), Value: bytes.Clone(r.Value())})
+			}
+			if err := r.Err(); err != nil {
+				return nil, err
+			}
 		}
 		resume := resp.GetScan().GetResume()
 		if len(resume) == 0 {
 			return out, nil
 		}
 		span.Start = resume
-	}
-	return out, nil
-}
-
-// appendRecords unpacks a scan's answer, whose batches hold global keys.
-func appendRecords(out []placement.Record, scan *locuspb.ScanResponse) ([]placement.Record, error) {
-	for _, batch := range scan.GetBatches() {
-		r := packed.NewReader(batch)
-		for r.Next() {
-			out = append(out, placement.Record{
-				Key: bytes.Clone(r.Key()), Value: bytes.Clone(r.Value()),
-			})
-		}
-		if err := r.Err(); err != nil {
-			return nil, err
-		}
 	}
 	return out, nil
 }

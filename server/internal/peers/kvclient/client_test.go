@@ -35,7 +35,6 @@ func TestOwnReadsAreNeverAmbiguous(t *testing.T) {
 
 // scriptedNode answers each request with the next of its responses, or not at all if that is nil.
 type scriptedNode struct {
-	LocalNode
 	responses chan *locuspb.Response
 }
 
@@ -61,7 +60,7 @@ func TestCarry(t *testing.T) {
 				for _, resp := range script {
 					node.responses <- resp
 				}
-				p := &Peers{Self: 1, Clock: hlc.NewClock(time.Now, 0), Map: &clustermap.Map{}, Local: node}
+				p := &Peers{Self: 1, Clock: hlc.NewClock(time.Now, 0), Map: &clustermap.Map{}, Local: node.Do}
 				replicas := []topology.Replica{{ID: 1, Store: 1, Role: topology.Voter}}
 				p.Map.Learn([]api.Route{{Leaseholder: 1, Descriptor: &topology.Descriptor{ID: 1, Replicas: replicas}}})
 				answers := make(chan *locuspb.Response, 2)
@@ -83,7 +82,7 @@ func TestCarry(t *testing.T) {
 func TestL37ASpanBeyondItsRangeIsNotReportedEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := scriptedNode{responses: make(chan *locuspb.Response, 2)}
-		p := &Peers{Self: 1, Clock: hlc.NewClock(time.Now, 0), Map: &clustermap.Map{}, Local: node}
+		p := &Peers{Self: 1, Clock: hlc.NewClock(time.Now, 0), Map: &clustermap.Map{}, Local: node.Do}
 		whole := &topology.Descriptor{
 			ID: 1, Span: keys.Span{Start: []byte("a"), End: []byte("z")}, Replicas: []topology.Replica{{ID: 1, Store: 1, Role: topology.Voter}},
 		}
@@ -99,5 +98,26 @@ func TestL37ASpanBeyondItsRangeIsNotReportedEmpty(t *testing.T) {
 		}
 		require.ErrorContains(t, erase(whole.Span), "reaches beyond")
 		require.NoError(t, erase(left.Span))
+	})
+}
+
+// All attempts of a write have the same number in the node's session, so a lost answer can't make it take effect twice.
+func TestARepeatedWriteKeepsItsNumber(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		script := []error{&api.RetryError{}, &api.NotLeaseholderError{}, nil, &api.AmbiguousError{Cause: &api.RetryError{}}}
+		var numbers []uint64
+		p := &Peers{Self: 1, Clock: hlc.NewClock(time.Now, 0), Map: &clustermap.Map{}}
+		p.Local = func(_ context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
+			numbers = append(numbers, req.Session.Number)
+			done(ErrorResponse(script[len(numbers)-1]))
+		}
+		replicas := []topology.Replica{{ID: 1, Store: 1, Role: topology.Voter}}
+		p.Map.Learn([]api.Route{{Leaseholder: 1, Descriptor: &topology.Descriptor{ID: 1, Replicas: replicas}}})
+		s := New(t.Context(), p, noRanges{}, func() {})
+		_, err := s.Write(t.Context(), []byte("k"), &locuspb.WriteRequest{})
+		require.NoError(t, err)
+		_, err = s.Write(t.Context(), []byte("k"), &locuspb.WriteRequest{})
+		require.Equal(t, api.CodeAmbiguous, api.CodeOf(err))
+		require.Equal(t, []uint64{1, 1, 1, 2}, numbers)
 	})
 }

@@ -27,15 +27,9 @@ type Peers struct {
 	// Watchdog ends the calls to a node that hangs (rule L32).
 	Watchdog *watchdog.Watchdog
 	// Local serves requests to this node; set before the node serves.
-	Local LocalNode
+	Local func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response))
 	// Hint returns the address that a store's node announces in gossip; may be nil.
 	Hint func(ids.StoreID) (string, bool)
-}
-
-// LocalNode is this node, as a destination of its own requests.
-type LocalNode interface {
-	Do(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response))
-	RunRange(ctx context.Context, req *locuspb.RunRangeRequest) *locuspb.RunRangeResponse
 }
 
 // Address returns the gRPC address of a store's node.
@@ -93,16 +87,13 @@ func (p *Peers) Do(ctx context.Context, store ids.StoreID, reqs []*locuspb.Reque
 	if err != nil {
 		return nil, err
 	}
-	conn, err := p.Pool.Get(address, rpc.Control)
-	if err != nil {
-		return nil, err
+	responses := make([]*locuspb.Response, len(reqs))
+	s := &stream{peers: p, to: store} // not shared, so that the store's work ends with ctx
+	for i, r := range reqs {
+		r.Id = uint64(i + 1)
+		s.add(r, func(resp *locuspb.Response) { responses[i] = resp })
 	}
-	var responses []*locuspb.Response
-	err = p.Watchdog.Call(ctx, address, func(ctx context.Context) (err error) {
-		responses, err = p.doRemote(ctx, conn, reqs)
-		return err
-	})
-	if err != nil {
+	if err := p.Watchdog.Call(ctx, address, s.run); err != nil {
 		return nil, AsRetryable(ctx, err)
 	}
 	return responses, nil
@@ -111,19 +102,13 @@ func (p *Peers) Do(ctx context.Context, store ids.StoreID, reqs []*locuspb.Reque
 // doLocal executes requests on this node. A store that is stopping may leave some unanswered, so it also waits for
 // ctx.
 func (p *Peers) doLocal(ctx context.Context, reqs []*locuspb.Request) ([]*locuspb.Response, error) {
-	type answer struct {
-		place    int
-		response *locuspb.Response
-	}
-	answers := make(chan answer, len(reqs))
+	responses, answered := make([]*locuspb.Response, len(reqs)), make(chan struct{}, len(reqs))
 	for i, r := range reqs {
-		p.Local.Do(ctx, r, func(resp *locuspb.Response) { answers <- answer{i, resp} })
+		p.Local(ctx, r, func(resp *locuspb.Response) { responses[i] = resp; answered <- struct{}{} })
 	}
-	responses := make([]*locuspb.Response, len(reqs))
 	for range reqs {
 		select {
-		case a := <-answers:
-			responses[a.place] = a.response
+		case <-answered:
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -131,54 +116,11 @@ func (p *Peers) doLocal(ctx context.Context, reqs []*locuspb.Request) ([]*locusp
 	return responses, nil
 }
 
-// doRemote uses a stream of its own, which ends with ctx.
-func (p *Peers) doRemote(ctx context.Context, conn grpc.ClientConnInterface, reqs []*locuspb.Request) ([]*locuspb.Response, error) {
-	stream, err := locuspb.NewLocusClient(conn).Batch(ctx)
-	if err != nil {
-		return nil, err
-	}
-	place := make(map[uint64]int, len(reqs))
-	for i, r := range reqs {
-		r.Id = uint64(i + 1)
-		place[r.Id] = i
-	}
-	if err := stream.Send(&locuspb.BatchRequest{Clock: uint64(p.Clock.Hint()), Requests: reqs}); err != nil {
-		if _, rerr := stream.Recv(); rerr != nil {
-			err = rerr // has the reason; Send returns io.EOF only
-		}
-		return nil, err
-	}
-	responses := make([]*locuspb.Response, len(reqs))
-	for len(place) > 0 {
-		frame, err := stream.Recv()
-		if err != nil {
-			return nil, err
-		}
-		if err := p.Clock.Update(hlc.Timestamp(frame.Clock)); err != nil {
-			return nil, err
-		}
-		for _, r := range frame.Responses {
-			if i, ok := place[r.Id]; ok {
-				responses[i] = r
-				delete(place, r.Id)
-			}
-		}
-	}
-	return responses, nil
-}
-
-// RunRange executes a range function on one range of a store.
+// RunRange executes a range function on one range of another store.
 func (p *Peers) RunRange(ctx context.Context, store ids.StoreID, req *locuspb.RunRangeRequest) (*locuspb.RunRangeResponse, error) {
-	if store == p.Self {
-		return p.Local.RunRange(ctx, req), nil
-	}
-	conn, err := p.ConnectOn(store, rpc.Functions)
+	resp, err := CallNode(ctx, p, store, rpc.Functions, req, locuspb.NodeClient.RunRange)
 	if err != nil {
 		return nil, err
-	}
-	resp, err := locuspb.NewNodeClient(conn).RunRange(ctx, req)
-	if err != nil {
-		return nil, AsRetryable(ctx, err)
 	}
 	return resp, p.Clock.Update(hlc.Timestamp(resp.Clock))
 }

@@ -2,14 +2,16 @@
 // connection, and gRPC's keepalive takes 15 s to notice, while the peer's ranges have new leaseholders after 2 s.
 //
 // It judges the peer and not the call: a call may take any time while the peer answers pings. It sends nothing unless a
-// call is slow, and it never repeats a call. Raft messages and gossip can't replace the pings, because two nodes may
-// share no range, and gossip takes longer to give up on a member than the placement driver does.
+// call or a connection is slow, and it never repeats a call. The same pings tell rpc.Pool when to look for a detour. Raft
+// messages and gossip can't replace them, because two nodes may share no range, and gossip takes longer to give up on a
+// member than the placement driver does.
 package watchdog
 
 import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -21,9 +23,9 @@ import (
 )
 
 const (
-	// pingAfter is how long a call waits before its peer is pinged, and the pause between two pings of a peer.
-	pingAfter = 500 * time.Millisecond
-	// silentAfter is how long a peer may take to answer a ping. With pingAfter, it is about the time of an election.
+	// PingAfter is how long a call, a dial or a write waits before its peer is pinged, and the pause between two pings.
+	PingAfter = 500 * time.Millisecond
+	// silentAfter is how long a peer may take to answer a ping. With PingAfter, it is about the time of an election.
 	silentAfter = 1500 * time.Millisecond
 	// attemptTimeout bounds one ping, so that the next one can use a new connection.
 	attemptTimeout = 3 * time.Second
@@ -47,10 +49,11 @@ const (
 
 // Watchdog watches the calls of one node. Make it with New, end it with Close.
 type Watchdog struct {
-	ping    func(ctx context.Context, address string) error
-	life    context.Context
-	stop    context.CancelFunc
-	probing sync.WaitGroup
+	ping     func(ctx context.Context, address string) bool
+	life     context.Context
+	stop     context.CancelFunc
+	tasks    sync.WaitGroup
+	starting sync.Mutex // orders the start of a task before the end of life; is locked after mu
 
 	mu struct {
 		sync.RWMutex
@@ -60,44 +63,55 @@ type Watchdog struct {
 
 // probe pings a peer for as long as calls wait for it, or until a silent peer answers. All those calls share it.
 type probe struct {
-	silent chan struct{} // closed if the answer is overdue
-	calls  int           // that wait; guarded by Watchdog.mu
+	overdue   context.Context // ends if the answer is overdue
+	calls     int             // that wait; guarded by Watchdog.mu
+	suspected atomic.Bool     // a call has been slow; otherwise the probe pings once, and gives no verdict
 }
 
-// New returns a watchdog that uses ping to ask a peer for a sign of life. A ping returns nil if the peer has answered.
-func New(ping func(ctx context.Context, address string) error) *Watchdog {
+// New returns a watchdog that uses ping to ask a peer for a sign of life. A ping reports whether the peer has answered.
+func New(ping func(ctx context.Context, address string) bool) *Watchdog {
 	w := &Watchdog{ping: ping}
 	w.life, w.stop = context.WithCancel(context.Background())
 	w.mu.probes = make(map[string]*probe)
 	return w
 }
 
-// Close ends the pings and waits for them.
+// Go starts a task on the connections to peers, unless the watchdog is closed, and reports whether it did. The task must
+// end with its context or its connection.
+func (w *Watchdog) Go(task func(context.Context)) bool {
+	w.starting.Lock()
+	defer w.starting.Unlock()
+	if w.life.Err() != nil {
+		return false
+	}
+	w.tasks.Go(func() { task(w.life) })
+	return true
+}
+
+// Close ends the pings and the other tasks, and waits for them.
 func (w *Watchdog) Close() {
-	w.mu.Lock()
+	w.starting.Lock()
 	w.stop()
-	w.mu.Unlock()
-	w.probing.Wait()
+	w.starting.Unlock()
+	w.tasks.Wait()
 }
 
 // Check returns an *api.UnavailableError if the peer at an address is silent.
 func (w *Watchdog) Check(address string) error {
 	w.mu.RLock()
-	p := w.mu.probes[address]
-	w.mu.RUnlock()
-	if p == nil {
-		return nil
-	}
-	select {
-	case <-p.silent:
+	defer w.mu.RUnlock()
+	if p := w.mu.probes[address]; p != nil && p.suspected.Load() && p.overdue.Err() != nil {
 		return &api.UnavailableError{Reason: unresponsive(address)}
-	default:
-		return nil
 	}
+	return nil
 }
 
 // Suspect pings the peer at an address. It is for callers that have a timeout of their own, and use Check.
-func (w *Watchdog) Suspect(address string) { w.probeOf(address, 0) }
+func (w *Watchdog) Suspect(address string) { w.probeOf(address, 0).suspected.Store(true) }
+
+// Doubt pings the peer at an address once, unless it is being pinged. That alone does not make it silent, because callers
+// treat a peer that refuses connections differently from one that hangs.
+func (w *Watchdog) Doubt(address string) { w.probeOf(address, 0) }
 
 // errSilent is the cause with which the context of a call is canceled.
 var errSilent = errors.New("watchdog: the peer is silent")
@@ -108,7 +122,7 @@ func (w *Watchdog) Call(ctx context.Context, address string, call func(context.C
 	if w.Check(address) == nil {
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
-		defer time.AfterFunc(pingAfter, func() { w.watch(ctx, address, cancel) }).Stop()
+		defer time.AfterFunc(PingAfter, func() { w.watch(ctx, address, cancel) }).Stop()
 		if err := call(ctx); err == nil || !errors.Is(context.Cause(ctx), errSilent) {
 			return err
 		}
@@ -140,11 +154,9 @@ func unresponsive(address string) string { return "the node at " + address + " i
 // while the peer answers, because a node may have thousands of calls that wait for minutes.
 func (w *Watchdog) watch(ctx context.Context, address string, cancel context.CancelCauseFunc) {
 	p := w.probeOf(address, 1)
-	if p == nil {
-		return
-	}
+	p.suspected.Store(true)
 	select {
-	case <-p.silent:
+	case <-p.overdue.Done():
 		cancel(errSilent)
 	case <-ctx.Done():
 	}
@@ -153,20 +165,17 @@ func (w *Watchdog) watch(ctx context.Context, address string, cancel context.Can
 	w.mu.Unlock()
 }
 
-// probeOf returns the probe of an address, which it starts if necessary, and adds to its calls. It returns nil once the
-// watchdog is closed.
+// probeOf returns the probe of an address, which it starts if necessary, and adds to its calls.
 func (w *Watchdog) probeOf(address string, calls int) *probe {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.life.Err() != nil {
-		return nil
-	}
 	p := w.mu.probes[address]
 	if p == nil {
-		p = &probe{silent: make(chan struct{})}
+		overdue, expire := context.WithCancel(context.Background())
+		p = &probe{overdue: overdue}
 		w.mu.probes[address] = p
-		w.probing.Go(func() {
-			for w.round(address, p) {
+		w.Go(func(ctx context.Context) {
+			for w.round(ctx, address, p, expire) {
 			}
 		})
 	}
@@ -176,14 +185,14 @@ func (w *Watchdog) probeOf(address string, calls int) *probe {
 
 // round pings a peer until it answers, and reports whether the probe goes on. It outlives the call that started it, so that
 // calls with short timeouts lead to a verdict too.
-func (w *Watchdog) round(address string, p *probe) (again bool) {
-	ctx, cancel := context.WithTimeout(w.life, probeLife)
+func (w *Watchdog) round(ctx context.Context, address string, p *probe, expire func()) (again bool) {
+	ctx, cancel := context.WithTimeout(ctx, probeLife)
 	defer cancel()
-	overdue := time.AfterFunc(silentAfter, func() { close(p.silent) })
-	for !w.answers(ctx, address) && ctx.Err() == nil {
-		_ = retry.Sleep(ctx, pingAfter/5)
+	overdue := time.AfterFunc(silentAfter, expire)
+	for !w.answers(ctx, address) && ctx.Err() == nil && p.suspected.Load() {
+		_ = retry.Sleep(ctx, PingAfter/5)
 	}
-	again = overdue.Stop() && retry.Sleep(ctx, pingAfter) == nil // the answer stands for all calls until then
+	again = overdue.Stop() && retry.Sleep(ctx, PingAfter) == nil // the answer stands for all calls until then
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if again = again && p.calls > 0; !again {
@@ -195,5 +204,5 @@ func (w *Watchdog) round(address string, p *probe) (again bool) {
 func (w *Watchdog) answers(ctx context.Context, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	return w.ping(ctx, address) == nil
+	return w.ping(ctx, address)
 }

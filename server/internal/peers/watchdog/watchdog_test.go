@@ -23,12 +23,12 @@ type peer struct {
 }
 
 func (p *peer) watchdog(t *testing.T) *Watchdog {
-	w := New(func(ctx context.Context, _ string) error {
+	w := New(func(ctx context.Context, _ string) bool {
 		p.pings.Add(1)
 		if p.hangs.Load() {
-			return retry.Sleep(ctx, time.Hour)
+			return retry.Sleep(ctx, time.Hour) == nil
 		}
-		return retry.Sleep(ctx, p.delay)
+		return retry.Sleep(ctx, p.delay) == nil
 	})
 	t.Cleanup(w.Close)
 	return w
@@ -42,7 +42,7 @@ func TestSlowCallToALivePeerGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &peer{delay: time.Second}
 		w := p.watchdog(t)
-		require.NoError(t, w.Call(t.Context(), "a", taking(pingAfter/2)))
+		require.NoError(t, w.Call(t.Context(), "a", taking(PingAfter/2)))
 		time.Sleep(time.Minute)
 		require.Zero(t, p.pings.Load(), "a quick call costs no ping")
 
@@ -56,7 +56,7 @@ func TestSlowCallToALivePeerGoesOn(t *testing.T) {
 		}
 		calls.Wait()
 		time.Sleep(time.Minute)
-		require.EqualValues(t, 5*time.Minute/(p.delay+pingAfter), p.pings.Load(), "the calls share the pings")
+		require.EqualValues(t, 5*time.Minute/(p.delay+PingAfter), p.pings.Load(), "the calls share the pings")
 	})
 }
 
@@ -68,7 +68,7 @@ func TestCallsToASilentPeerFail(t *testing.T) {
 		time.AfterFunc(hangsAfter, func() { p.hangs.Store(true) })
 		began := time.Now()
 		require.Equal(t, codes.Unavailable, status.Code(w.Call(t.Context(), "a", taking(time.Hour))))
-		require.WithinRange(t, time.Now(), began.Add(hangsAfter+silentAfter), began.Add(hangsAfter+silentAfter+pingAfter))
+		require.WithinRange(t, time.Now(), began.Add(hangsAfter+silentAfter), began.Add(hangsAfter+silentAfter+PingAfter))
 
 		time.Sleep(20 * time.Second)
 		err := w.Call(t.Context(), "a", func(context.Context) error { panic("a call to a silent peer is sent") })
@@ -76,7 +76,7 @@ func TestCallsToASilentPeerFail(t *testing.T) {
 		require.NoError(t, w.Check("b"))
 
 		p.hangs.Store(false)
-		time.Sleep(attemptTimeout + pingAfter)
+		time.Sleep(attemptTimeout + PingAfter)
 		require.NoError(t, w.Call(t.Context(), "a", taking(time.Second)))
 	})
 }
@@ -113,5 +113,26 @@ func TestWaitingCallsKeepOneProbe(t *testing.T) {
 		}))
 		require.Len(t, probes, 1)
 		require.False(t, probes[nil])
+	})
+}
+
+// A failed dial must not make a peer silent: a reader of a pipeline's rows would wait 15 s for a node that is dead.
+func TestADoubtGivesAVerdictOnlyToASlowCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &peer{}
+		p.hangs.Store(true)
+		w := p.watchdog(t)
+		w.Doubt("a")
+		for range 20 {
+			time.Sleep(PingAfter)
+			require.NoError(t, w.Check("a"))
+		}
+		require.EqualValues(t, 1, p.pings.Load())
+
+		began := time.Now()
+		w.Doubt("a")
+		require.Equal(t, codes.Unavailable, status.Code(w.Call(t.Context(), "a", taking(time.Hour))))
+		require.Equal(t, silentAfter, time.Since(began))
+		require.EqualValues(t, 2, p.pings.Load(), "the call shares the ping")
 	})
 }

@@ -25,7 +25,7 @@ import (
 	"github.com/locuskv/locus/server/checker"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/internal/member/heartbeat"
-	"github.com/locuskv/locus/server/internal/peers/kvclient"
+	"github.com/locuskv/locus/server/internal/peers/leaseholder"
 	"github.com/locuskv/locus/server/internal/ranges/replicas"
 )
 
@@ -168,27 +168,31 @@ func (h *Host) DigestRange(ctx context.Context, req *locuspb.DigestRangeRequest)
 
 // CheckRange compares the replicas of a range on the node of its leaseholder. If none answers, the range is unchecked.
 func (h *Host) CheckRange(ctx context.Context, req *locuspb.CheckRangeRequest) (*locuspb.CheckRangeResponse, error) {
+	if heartbeat.Forwarded(ctx) {
+		return h.checkOnLeaseholder(ctx, req)
+	}
 	id := ids.RangeID(req.RangeId)
-	if _, known := h.leaderOf(id); !known && !heartbeat.Forwarded(ctx) {
+	if _, known := h.leaderOf(id); !known {
 		h.Reporter.AwaitReport(ctx, mapWait) // it may have been split off a moment ago
 		if _, known = h.leaderOf(id); !known {
 			return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the cluster has no range %d", id)}
 		}
 	}
-	for backoff, began := kvclient.NewBackoff(), time.Now(); ; {
-		resp, err := h.checkOnLeaseholder(ctx, req)
-		switch {
-		case errors.Is(err, errChecksUnknown):
-			return &locuspb.CheckRangeResponse{Reason: "the leaseholder can't check it: " + err.Error()}, nil
-		case err == nil || heartbeat.Forwarded(ctx) || !message.Retryable(err):
-			return resp, err
-		case time.Since(began) >= leaseholderSearch:
-			return &locuspb.CheckRangeResponse{Reason: fmt.Sprintf("no leaseholder answers (%v)", err)}, nil
-		}
-		if err := backoff.Wait(ctx); err != nil {
-			return nil, err
-		}
+	search := leaseholder.Search{Deadline: time.Now().Add(leaseholderSearch)}
+	var resp *locuspb.CheckRangeResponse
+	err := search.Run(ctx, func() (err error) {
+		resp, err = h.checkOnLeaseholder(ctx, req)
+		return err
+	})
+	switch {
+	case errors.Is(err, errChecksUnknown):
+		return &locuspb.CheckRangeResponse{Reason: "the leaseholder can't check it: " + err.Error()}, nil
+	case !message.Retryable(err):
+		return resp, err
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
 	}
+	return &locuspb.CheckRangeResponse{Reason: fmt.Sprintf("no leaseholder answers (%v)", err)}, nil
 }
 
 // leaderOf returns the store that probably leads a range, or 0, and whether this node knows of the range.

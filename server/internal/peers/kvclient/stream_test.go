@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,7 +18,6 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/server/clustermap"
-	"github.com/locuskv/locus/server/internal/peers/watchdog"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -30,6 +30,7 @@ type courierPeer struct {
 type courierArrival struct {
 	*locuspb.Request
 	stream grpc.BidiStreamingServer[locuspb.BatchRequest, locuspb.BatchResponse]
+	clock  uint64             // of its frame
 	end    context.CancelFunc // breaks the stream
 }
 
@@ -39,7 +40,7 @@ func (p *courierPeer) Batch(stream grpc.BidiStreamingServer[locuspb.BatchRequest
 	go func() {
 		for frame, err := stream.Recv(); err == nil; frame, err = stream.Recv() {
 			for _, req := range frame.Requests {
-				p.arrivals <- courierArrival{req, stream, end}
+				p.arrivals <- courierArrival{req, stream, frame.Clock, end}
 			}
 		}
 	}()
@@ -72,10 +73,9 @@ func startCourier(t *testing.T) *courierTest {
 		Hint: func(id ids.StoreID) (string, bool) { return l.Addr().String(), id == 2 },
 	}
 	t.Cleanup(p.Pool.Close)
-	p.Watchdog = watchdog.New(watchdog.PingOver(p.Pool))
-	t.Cleanup(p.Watchdog.Close)
+	p.Watchdog = p.Pool.Watchdog()
 	life, stop := context.WithCancel(t.Context())
-	return &courierTest{&txnBatcher{peers: p, life: life, streams: make(map[streamID]*txnStream)}, t, peer, stop}
+	return &courierTest{&txnBatcher{peers: p, life: life, streams: make(map[streamID]*stream)}, t, peer, stop}
 }
 
 // send sends a request for a range to store 2, and returns it as it has arrived there. result waits for the outcome.
@@ -106,6 +106,7 @@ func TestCourierSharesStreams(t *testing.T) {
 	lock, lockResult := c.send(&locuspb.Request{RangeId: 3, Op: &locuspb.Request_Lock{Lock: &locuspb.LockRequest{}}})
 	require.Same(t, first.stream, second.stream)
 	require.NotSame(t, first.stream, lock.stream, "requests for locks have their own")
+	require.Zero(t, first.clock)
 
 	second.answer(t, hlc.FromTime(time.Now().Add(time.Hour)))
 	require.NoError(t, secondResult(), "an answer counts even if its clock is too far ahead")
@@ -113,6 +114,32 @@ func TestCourierSharesStreams(t *testing.T) {
 	lock.answer(t, 0)
 	first.answer(t, 0)
 	require.NoError(t, errors.Join(firstResult(), lockResult()))
+}
+
+// Unlike the requests of transactions, those of Do carry a clock, and their stream ends with the call.
+func TestDoHasAStreamOfItsOwn(t *testing.T) {
+	c := startCourier(t)
+	now := c.peers.Clock.Now()
+	do := func(serve func(first, second courierArrival)) (responses []*locuspb.Response, err error) {
+		var call sync.WaitGroup
+		call.Go(func() { responses, err = c.peers.Do(t.Context(), 2, []*locuspb.Request{{RangeId: 7}, {RangeId: 8}}) })
+		first, second := <-c.peer.arrivals, <-c.peer.arrivals
+		require.GreaterOrEqual(t, first.clock, uint64(now))
+		serve(first, second)
+		call.Wait()
+		<-first.stream.Context().Done()
+		return responses, err
+	}
+	responses, err := do(func(first, second courierArrival) {
+		second.answer(t, 0)
+		first.answer(t, 0)
+	})
+	require.NoError(t, err)
+	require.Equal(t, []uint64{7, 8}, []uint64{responses[0].Timestamp, responses[1].Timestamp})
+	_, err = do(func(first, _ courierArrival) { first.answer(t, now.Add(time.Hour)) })
+	require.Equal(t, api.CodeClockOffset, api.CodeOf(err))
+	_, err = do(func(first, _ courierArrival) { first.end() })
+	require.ErrorContains(t, err, "broken by the test")
 }
 
 func TestCourierAfterBrokenStream(t *testing.T) {
@@ -158,20 +185,20 @@ func TestCourierWithSilentStore(t *testing.T) {
 
 // A stream that takes no more frames has a bounded queue, and what its senders have given up is never sent.
 func TestCourierQueueIsBounded(t *testing.T) {
-	id, l := streamID{store: 2}, &txnStream{waiting: make(map[uint64]*call)}
-	c := &txnBatcher{streams: map[streamID]*txnStream{id: l}}
+	id, l := streamID{store: 2}, &stream{shared: true}
+	c := &txnBatcher{streams: map[streamID]*stream{id: l}}
 	large := &locuspb.Request_Lock{Lock: &locuspb.LockRequest{Key: make([]byte, maxFrameBytes)}}
 	for i := range maxUnsent {
-		req, k := &locuspb.Request{Op: large}, &call{}
-		require.NoError(t, c.queue(id, req, k))
+		req := &locuspb.Request{Id: uint64(i), Op: large}
+		require.NoError(t, c.queue(id, req, func(*locuspb.Response) {}))
 		if i != 5 && i != 7 {
-			c.forget(id, req, k)
+			c.forget(id, req)
 		}
 	}
 	require.ErrorAs(t, c.queue(id, &locuspb.Request{}, nil), new(*api.OverloadedError))
-	require.Len(t, c.take(l), 1)
-	require.Len(t, c.take(l), 1)
-	require.Empty(t, c.take(l))
+	require.Len(t, l.take(), 1)
+	require.Len(t, l.take(), 1)
+	require.Empty(t, l.take())
 	require.Empty(t, l.unsent)
 }
 
@@ -185,11 +212,10 @@ func TestRequestsToAHungStoreFailAtOnce(t *testing.T) {
 		pool := rpc.NewPool(hang, grpc.WithTransportCredentials(insecure.NewCredentials()))
 		defer pool.Close()
 		p := &Peers{
-			Self: 1, Pool: pool, Watchdog: watchdog.New(watchdog.PingOver(pool)),
+			Self: 1, Pool: pool, Watchdog: pool.Watchdog(),
 			Hint: func(ids.StoreID) (string, bool) { return "hung", true },
 		}
-		defer p.Watchdog.Close()
-		c := &txnBatcher{peers: p, life: t.Context(), streams: make(map[streamID]*txnStream)}
+		c := &txnBatcher{peers: p, life: t.Context(), streams: make(map[streamID]*stream)}
 		wait := func() time.Duration {
 			began := time.Now()
 			resp, err := c.do(t.Context(), 2, &locuspb.Request{})
