@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/examples/flights"
 )
 
 // isKept reports whether the next run of a module finds its machine code.
@@ -39,19 +40,20 @@ func TestKeptModules(t *testing.T) {
 // TestNothingIsCompiledInVain: options that don't fit the function, and a module that can't be registered, are refused
 // before the module is compiled.
 func TestNothingIsCompiledInVain(t *testing.T) {
-	for path, c := range map[string]struct {
-		o    Options
-		want string
+	for _, c := range []struct {
+		module []byte
+		o      Options
+		want   string
 	}{
-		"c/transfer":  {Options{Function: "transfer"}, "the function is read-write: it is called on a key or on a group, and needs one of them"},
-		"rust/square": {Options{Key: []byte("a")}, "the function is pure: it must be called without a key"},
-		"c/square":    {Options{Argument: []byte("{")}, `argument "{" is not JSON; a string needs quotes, as in '"text"'`},
-		"go/fixedsum": {Options{Group: []byte("a")}, "the function is range: it must be called without a key"},
+		{module(t, "c/transfer"), Options{Function: "transfer"}, "the function is read-write: it is called on a key or on a group, and needs one of them"},
+		{module(t, "rust/square"), Options{Key: []byte("a")}, "the function is pure: it must be called without a key"},
+		{module(t, "c/square"), Options{Argument: []byte("{")}, `argument "{" is not JSON; a string needs quotes, as in '"text"'`},
+		{flights.Module, Options{Group: []byte("a")}, "the function is range: it must be called without a key"},
 	} {
 		compiledModules = modules{}
-		report, err := Run(ctx, module(t, path), c.o)
+		report, err := Run(ctx, c.module, c.o)
 		require.Equal(t, &api.InvalidArgumentError{Reason: c.want}, err)
 		require.NotEmpty(t, report.Function)
-		require.False(t, isKept(t, module(t, path)), path)
+		require.False(t, isKept(t, c.module), c.want)
 	}
 }

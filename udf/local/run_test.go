@@ -7,15 +7,12 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/testutil/goguest"
 	"github.com/locuskv/locus/udf"
-	"github.com/locuskv/locus/udf/guestcache"
 	"github.com/locuskv/locus/udf/host"
 )
 
@@ -23,9 +20,6 @@ var ctx = context.Background()
 
 func module(t *testing.T, path string) []byte {
 	t.Helper()
-	if strings.HasPrefix(path, "go/") {
-		return goguest.Module(t, "examples/guests/"+path)
-	}
 	b, err := os.ReadFile("../../examples/guests/" + path + ".wasm")
 	require.NoError(t, err)
 	return b
@@ -102,27 +96,6 @@ func TestReadWrite(t *testing.T) {
 	o.Key, o.Group = nil, []byte("savings/")
 	_, err = Run(ctx, module(t, "c/transfer"), o)
 	require.Equal(t, &api.PermissionError{Function: "transfer", Action: "read", Key: []byte("savings/a"), Prefixes: [][]byte{[]byte("accounts/")}}, err)
-}
-
-// TestExpiry: records live as long as on a node, and counter keeps the expiry of the record that it changes.
-func TestExpiry(t *testing.T) {
-	now := time.Now()
-	o := Options{Function: "counter", Key: []byte("n"), Argument: []byte("1"), Now: now, CompiledDir: guestcache.Dir()}
-	for _, c := range []struct {
-		left   time.Duration
-		result string
-		ttl    time.Duration
-	}{
-		{time.Hour, "42", time.Hour},
-		{0, "1", 0},
-		{-time.Second, "1", 0},
-	} {
-		o.Records, o.Expires = records("n", "41"), map[string]time.Time{"n": now.Add(c.left)}
-		report, err := Run(ctx, module(t, "go/counter"), o)
-		require.NoError(t, err)
-		require.Equal(t, c.result, string(report.Result))
-		require.Equal(t, []Write{{Key: []byte("n"), Value: []byte(c.result), TTL: c.ttl}}, report.Writes)
-	}
 }
 
 func TestRange(t *testing.T) {

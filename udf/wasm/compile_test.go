@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
-	"github.com/locuskv/locus/internal/testutil/goguest"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -35,9 +34,6 @@ func newRuntime(t testing.TB, o Options) *Runtime {
 
 func moduleFile(t testing.TB, path string) []byte {
 	t.Helper()
-	if name, ok := strings.CutPrefix(path, guests+"go/"); ok {
-		return goguest.Module(t, "examples/guests/go/"+strings.TrimSuffix(name, ".wasm"))
-	}
 	b, err := os.ReadFile(path)
 	require.NoError(t, err)
 	return b

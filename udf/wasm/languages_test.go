@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -14,22 +13,50 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/testutil/goguest"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/memstore"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
 
-// languages are the languages with an SDK. Each has the same five examples.
-var languages = []string{"go", "c", "rust"}
+// languages names languages with an SDK. Each has the same five examples.
+type languages []string
 
-// inEveryLanguage runs a test on the three guests of an example.
-func inEveryLanguage(t *testing.T, name string, test func(t *testing.T, f *Function)) {
-	for _, language := range languages {
+var everyLanguage = languages{"go", "c", "rust"}
+
+// exampleModule returns the module of an example. Those in Go are built, which the default tests must not do.
+func exampleModule(t testing.TB, language, name string) []byte {
+	t.Helper()
+	if language == "go" {
+		return goguest.Module(t, "examples/guests/go/"+name)
+	}
+	return moduleFile(t, guests+language+"/"+name+".wasm")
+}
+
+// TestExamplesInCAndRust tests the committed examples. The integration tests in go_test.go add those in Go.
+func TestExamplesInCAndRust(t *testing.T) {
+	for name, test := range map[string]func(*testing.T, languages){
+		"Square":                          testSquare,
+		"Transfer":                        testTransfer,
+		"CallOnKeys":                      testCallOnKeys,
+		"Order":                           testOrder,
+		"FixedSum":                        testFixedSum,
+		"LargestBatch":                    testLargestBatch,
+		"Checkout":                        testCheckout,
+		"OtherGuestsLackProcedureImports": testOtherGuestsLackProcedureImports,
+	} {
+		t.Run(name, func(t *testing.T) { test(t, languages{"c", "rust"}) })
+	}
+}
+
+// each runs a test on the guests of an example.
+func (in languages) each(t *testing.T, name string, test func(t *testing.T, f *Function)) {
+	for _, language := range in {
 		t.Run(language, func(t *testing.T) {
 			if language == "go" && testing.Short() {
 				t.Skip("compiling a guest in Go takes long under the race detector; without -short it is run")
 			}
-			test(t, example(t, name, moduleFile(t, guests+language+"/"+name+".wasm")))
+			test(t, example(t, name, exampleModule(t, language, name)))
 		})
 	}
 }
@@ -42,8 +69,8 @@ func isBadArgument(t *testing.T, err error, what any) {
 	require.Regexp(t, `^function "?[a-z-]+"? `, invalid.Reason, "it names the function")
 }
 
-func TestSquareInEveryLanguage(t *testing.T) {
-	inEveryLanguage(t, "square", func(t *testing.T, f *Function) {
+func testSquare(t *testing.T, in languages) {
+	in.each(t, "square", func(t *testing.T, f *Function) {
 		require.Equal(t, udf.KindPure, f.Kind())
 		for arg, want := range map[string]string{
 			"5": "25", "-3": "9", "0": "0", "-0": "0", " 7\n": "49", "null": "0", "": "0",
@@ -64,13 +91,13 @@ func TestSquareInEveryLanguage(t *testing.T) {
 	})
 }
 
-func TestTransferInEveryLanguage(t *testing.T) {
+func testTransfer(t *testing.T, in languages) {
 	accounts := map[string]string{
 		"accounts/alice": "100", "accounts/bob": "5", "accounts/text": "much", "accounts/rich": fmt.Sprint(int64(math.MaxInt64 - 10)),
 		"accounts/debt": "-7", "accounts/long": strings.Repeat("9", 500), "accounts/empty": "",
 	}
 	info := udf.Info{Key: []byte("accounts/")}
-	inEveryLanguage(t, "transfer", func(t *testing.T, f *Function) {
+	in.each(t, "transfer", func(t *testing.T, f *Function) {
 		require.Equal(t, udf.KindReadWrite, f.Kind())
 		require.Equal(t, []string{"accounts/"}, f.Capabilities().Reads.Prefixes)
 		require.Equal(t, []string{"accounts/"}, f.Capabilities().Writes.Prefixes)
@@ -114,7 +141,7 @@ func TestTransferInEveryLanguage(t *testing.T) {
 	})
 }
 
-func TestCallOnKeysInEveryLanguage(t *testing.T) {
+func testCallOnKeys(t *testing.T, in languages) {
 	a, long := "accounts/a", "accounts/"+strings.Repeat("z", 4087)
 	on := func(keys ...string) (info udf.Info) {
 		for _, key := range keys {
@@ -122,7 +149,7 @@ func TestCallOnKeysInEveryLanguage(t *testing.T) {
 		}
 		return info
 	}
-	inEveryLanguage(t, "transfer", func(t *testing.T, f *Function) {
+	in.each(t, "transfer", func(t *testing.T, f *Function) {
 		s := memstore.New(map[string]string{a: "100", long: "5", "accounts/b": "0"})
 		for _, c := range []struct {
 			info      udf.Info
@@ -154,9 +181,9 @@ func TestCallOnKeysInEveryLanguage(t *testing.T) {
 	})
 }
 
-func TestOrderInEveryLanguage(t *testing.T) {
+func testOrder(t *testing.T, in languages) {
 	info := udf.Info{Key: []byte("order 1")}
-	inEveryLanguage(t, "order", func(t *testing.T, f *Function) {
+	in.each(t, "order", func(t *testing.T, f *Function) {
 		require.Equal(t, []string{"counter"}, f.Capabilities().Sends.Functions)
 		require.True(t, f.Sends())
 		s := memstore.New(nil)
@@ -188,10 +215,10 @@ func fixedRecords(n, size, offset int) (s *memstore.Store, sum uint64) {
 	return s, sum
 }
 
-func TestFixedSumInEveryLanguage(t *testing.T) {
+func testFixedSum(t *testing.T, in languages) {
 	s, sum := fixedRecords(3000, 100, 40) // 340 KB: several batches
 	want := fmt.Sprintf(`{"count":3000,"sum":%d}`, int64(sum))
-	inEveryLanguage(t, "fixedsum", func(t *testing.T, f *Function) {
+	in.each(t, "fixedsum", func(t *testing.T, f *Function) {
 		require.Equal(t, udf.KindRange, f.Kind())
 		var accs [][]byte
 		for _, span := range []udf.Span{{End: []byte("r001")}, {Start: []byte("r001"), End: []byte("r002")}, {Start: []byte("r002")}, {Start: []byte("z")}} {
@@ -228,14 +255,14 @@ func TestFixedSumInEveryLanguage(t *testing.T) {
 	})
 }
 
-// TestLargestBatch: a batch can have 64 KiB plus the longest record. The buffers of all guests must take it.
-func TestLargestBatch(t *testing.T) {
+// testLargestBatch: a batch can have 64 KiB plus the longest record. The buffers of all guests must take it.
+func testLargestBatch(t *testing.T, in languages) {
 	s, _ := fixedRecords(600, 100, 0)
 	s.Data["r9"] = strings.Repeat("\x01", 512<<10)
 	batches := s.Batches(udf.Span{})
 	require.Len(t, batches, 2)
 	batches = [][]byte{append(batches[0], batches[1]...), batches[0]}
-	inEveryLanguage(t, "fixedsum", func(t *testing.T, f *Function) {
+	in.each(t, "fixedsum", func(t *testing.T, f *Function) {
 		a, err := f.NewAccumulator(ctx, udf.CodecJSON, nil)
 		require.NoError(t, err)
 		defer a.Close()
@@ -315,25 +342,13 @@ func TestRustSDK(t *testing.T) {
 	}
 }
 
-// TestEveryGuestIsBuilt: the examples in Go compile, those in C and Rust are committed, and the versions of the
-// toolchains are recorded.
-func TestEveryGuestIsBuilt(t *testing.T) {
-	versions := string(moduleFile(t, "../../examples/toolchain.txt"))
-	require.Regexp(t, regexp.MustCompile(`^go go\S+\nclang \S+\nrustc \S+\n$`), versions)
-	for _, language := range languages {
-		for _, name := range []string{"square", "transfer", "order", "fixedsum"} {
-			require.NotEmpty(t, moduleFile(t, guests+language+"/"+name+".wasm"))
-		}
-	}
-}
-
 // BenchmarkFixedSum compares the three languages over batches of the size that the scan cache returns.
 func BenchmarkFixedSum(b *testing.B) {
 	s, _ := fixedRecords(100_000, 100, 40)
 	batches := s.Batches(udf.Span{})
-	for _, language := range languages {
+	for _, language := range everyLanguage {
 		b.Run(language, func(b *testing.B) {
-			a, err := example(b, "fixedsum", moduleFile(b, guests+language+"/fixedsum.wasm")).NewAccumulator(ctx, udf.CodecJSON, []byte("40"))
+			a, err := example(b, "fixedsum", exampleModule(b, language, "fixedsum")).NewAccumulator(ctx, udf.CodecJSON, []byte("40"))
 			require.NoError(b, err)
 			defer a.Close()
 			b.ReportAllocs()

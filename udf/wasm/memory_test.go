@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/examples/flights"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/guestcache"
 )
@@ -99,7 +100,7 @@ func TestInstanceMemory(t *testing.T) {
 	}{
 		{"f", plainGuest().bytes(), 100 << 10},
 		{"fieldsum", moduleFile(t, guests+"c/fieldsum.wasm"), 150 << 10},
-		{"square", moduleFile(t, guests+"go/square.wasm"), 2 << 20},
+		{flights.FunctionName, flights.Module, 2 << 20},
 	} {
 		f := compile(t, r, c.name, c.module)
 		held := make([]*instance, 20)

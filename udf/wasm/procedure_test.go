@@ -58,8 +58,8 @@ func checkout(ctx context.Context, f *Function, tx txn.Tx, customer string) (udf
 	return f.CallProcedure(ctx, tx, udf.Info{Key: []byte(customer)}, udf.CodecRaw, nil)
 }
 
-func TestCheckoutInEveryLanguage(t *testing.T) {
-	inEveryLanguage(t, "checkout", func(t *testing.T, f *Function) {
+func testCheckout(t *testing.T, in languages) {
+	in.each(t, "checkout", func(t *testing.T, f *Function) {
 		require.True(t, f.HasProcedures())
 		require.False(t, f.NeedsApplications(), "the SDK must not add new imports to a module that does not use them")
 		var reserved []string
@@ -89,9 +89,9 @@ func TestCheckoutInEveryLanguage(t *testing.T) {
 	})
 }
 
-// TestOtherGuestsLackProcedureImports: older nodes would refuse them.
-func TestOtherGuestsLackProcedureImports(t *testing.T) {
-	inEveryLanguage(t, "transfer", func(t *testing.T, f *Function) { require.False(t, f.HasProcedures()) })
+// testOtherGuestsLackProcedureImports: older nodes would refuse them.
+func testOtherGuestsLackProcedureImports(t *testing.T, in languages) {
+	in.each(t, "transfer", func(t *testing.T, f *Function) { require.False(t, f.HasProcedures()) })
 }
 
 func TestNewImportsAndLinesNeedApplications(t *testing.T) {
@@ -211,9 +211,9 @@ func TestProcedureImportsAreChecked(t *testing.T) {
 }
 
 func BenchmarkCheckout(b *testing.B) {
-	for _, language := range languages {
+	for _, language := range everyLanguage {
 		b.Run(language, func(b *testing.B) {
-			f, data := example(b, "checkout", moduleFile(b, guests+language+"/checkout.wasm")), shopData()
+			f, data := example(b, "checkout", exampleModule(b, language, "checkout")), shopData()
 			b.ReportAllocs()
 			for b.Loop() {
 				if _, err := checkout(ctx, f, data.Begin(), "ann"); err != nil {

@@ -4,10 +4,8 @@
 package goguest
 
 import (
-	"bytes"
 	"os"
 	"os/exec"
-	"path"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -21,7 +19,7 @@ var (
 	modules = map[string][]byte{}
 )
 
-// Module returns the module of the main package in dir, which is relative to the root of the repository.
+// Module returns the module of the main package in dir, relative to the repository's root. Callers must not modify it.
 func Module(t testing.TB, dir string) []byte {
 	t.Helper()
 	mu.Lock()
@@ -37,13 +35,13 @@ func Module(t testing.TB, dir string) []byte {
 		require.NoError(t, err)
 		modules[dir] = module
 	}
-	return bytes.Clone(modules[dir])
+	return modules[dir]
 }
 
 // File writes the [Module] of dir to a temporary file that is named after dir, and returns its path.
 func File(t testing.TB, dir string) string {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), path.Base(dir)+".wasm")
+	file := filepath.Join(t.TempDir(), filepath.Base(dir)+".wasm")
 	require.NoError(t, os.WriteFile(file, Module(t, dir), 0o600))
 	return file
 }

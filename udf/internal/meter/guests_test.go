@@ -2,6 +2,7 @@ package meter
 
 import (
 	"crypto/sha256"
+	"path"
 	"strings"
 	"testing"
 
@@ -42,9 +43,6 @@ func guests() []guest {
 			call{"locus_call", []uint64{0}, "=an echo"}, call{"locus_call", []uint64{0}, "gkey"}, call{"locus_call", []uint64{0}, "m"},
 			call{"locus_call", []uint64{0}, "l"}, call{"locus_call", []uint64{0}, "d"})},
 		{"../../wasm/testdata/released/flights.wasm", aggregate("null")},
-		{examples + "guests/go/square.wasm", []call{{"locus_call", []uint64{0}, "12"}, {"locus_call", []uint64{0}, "no number"}}},
-		{examples + "guests/go/counter.wasm", []call{{"locus_call", []uint64{0}, "3"}}},
-		{examples + "guests/go/find.wasm", []call{{"locus_range_init", []uint64{0}, `"PHX"`}, {"locus_map", nil, batch}}},
 	}
 }
 
@@ -97,6 +95,22 @@ func (g guest) play(t *testing.T, config wazero.RuntimeConfig, module []byte, pr
 // TestGuests: the guests of this repository behave exactly the same with metering as without, on wazero's compiler
 // and its interpreter.
 func TestGuests(t *testing.T) {
+	for _, g := range guests() {
+		t.Run(path.Base(g.path), func(t *testing.T) {
+			module := guestFile(t, g.path)
+			if len(module) > 1<<20 {
+				testflag.SoakOnly(t, "compiles Go's runtime three times, which TestGoGuests covers")
+			}
+			g.compare(t, module)
+		})
+	}
+}
+
+// compare makes the calls with and without metering.
+func (g guest) compare(t *testing.T, module []byte) {
+	if testing.Short() && len(module) > 1<<20 {
+		t.Skip("short, and a guest in Go takes long to compile")
+	}
 	compiler := compiler()
 	if dir := guestcache.Dir(); dir != "" {
 		cache, err := wazero.NewCompilationCacheWithDir(dir)
@@ -104,29 +118,18 @@ func TestGuests(t *testing.T) {
 		t.Cleanup(func() { require.NoError(t, cache.Close(ctx)) })
 		compiler = compiler.WithCompilationCache(cache)
 	}
-	for _, g := range guests() {
-		t.Run(g.path[strings.LastIndexByte(g.path, '/')+1:], func(t *testing.T) {
-			module := guestFile(t, g.path)
-			if testing.Short() && len(module) > 1<<20 {
-				t.Skip("short, and a guest in Go takes long to compile")
-			}
-			if len(module) > 1<<20 && !strings.HasSuffix(g.path, "counter.wasm") {
-				testflag.SoakOnly(t, "compiles Go's runtime three times, which counter.wasm covers")
-			}
-			metered, err := Rewrite(module)
-			require.NoError(t, err)
-			require.Less(t, len(metered), len(module)*7/4)
-			want, _ := g.play(t, compiler, module, func(api.Module) {})
-			got, i := g.play(t, compiler, metered, func(i api.Module) { setFuel(i, ample) })
-			require.Equal(t, want, got)
-			used := ample - remaining(i)
-			require.Greater(t, used, int64(100))
-			if testing.Short() {
-				return
-			}
-			slow, i := g.play(t, interpreter(), metered, func(i api.Module) { setFuel(i, ample) })
-			require.Equal(t, want, slow, "the interpreter")
-			require.Equal(t, used, ample-remaining(i), "the interpreter")
-		})
+	metered, err := Rewrite(module)
+	require.NoError(t, err)
+	require.Less(t, len(metered), len(module)*7/4)
+	want, _ := g.play(t, compiler, module, func(api.Module) {})
+	got, i := g.play(t, compiler, metered, func(i api.Module) { setFuel(i, ample) })
+	require.Equal(t, want, got)
+	used := ample - remaining(i)
+	require.Greater(t, used, int64(100))
+	if testing.Short() {
+		return
 	}
+	slow, i := g.play(t, interpreter(), metered, func(i api.Module) { setFuel(i, ample) })
+	require.Equal(t, want, slow, "the interpreter")
+	require.Equal(t, used, ample-remaining(i), "the interpreter")
 }

@@ -3,15 +3,12 @@ package meter
 import (
 	"context"
 	"os"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"github.com/tetratelabs/wazero"
 	"github.com/tetratelabs/wazero/api"
 	"github.com/tetratelabs/wazero/imports/wasi_snapshot_preview1"
-
-	"github.com/locuskv/locus/internal/testutil/goguest"
 )
 
 var ctx = context.Background()
@@ -54,9 +51,6 @@ func serve(t testing.TB, r wazero.Runtime, m wazero.CompiledModule) {
 
 func guestFile(t testing.TB, path string) []byte {
 	t.Helper()
-	if name, ok := strings.CutPrefix(path, examples+"guests/go/"); ok {
-		return goguest.Module(t, "examples/guests/go/"+strings.TrimSuffix(name, ".wasm"))
-	}
 	b, err := os.ReadFile(path)
 	require.NoError(t, err)
 	return b
