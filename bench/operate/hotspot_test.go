@@ -29,14 +29,17 @@ var (
 )
 
 const (
-	// recovered is the part of the uniform throughput that has to come back.
+	// mostLed is the largest share of a hot spot that one node may keep. A single split and transfer leave it about half.
+	mostLed = 2.0 / 3
+	// recovered is the part of the uniform throughput whose return is logged.
 	recovered = 0.8
 	// lookEvery is the length of one measurement of TestHotSpot.
 	lookEvery = 2 * time.Second
 )
 
 // TestHotSpot sends requests to all of ten ranges, then to the keys of one, then to those of another. One in twenty is a
-// put, the others are gets.
+// put, the others are gets. The cluster must split the hot range, and give the leases of its parts to several nodes.
+// Throughput is only logged.
 //
 // Nodes on one machine share its cores, so a node with all the work is hardly slower than five with a fifth each. The
 // measured throughput therefore shows what splits and moves cost, and not what they gain. The gain is modelled: with a
@@ -55,13 +58,17 @@ func TestHotSpot(t *testing.T) {
 	t.Logf("uniform: %s", uniform)
 	for _, at := range []spot{{2 * places / 10, 3 * places / 10}, {7 * places / 10, 8 * places / 10}} {
 		h.spot.Store(&at)
+		_, ranges, _ := h.ledShares()
 		began := time.Now()
 		looks := h.watch(*hotTime)
+		end := meanOf(looks[len(looks)*5/6:])
 		h.logPlacement(began)
 		t.Logf("hot spot at %d: %.0f%% of the uniform throughput %s as measured, and %s by the model; at the end: %s", at.from, 100*recovered,
 			backAfter(looks, func(l look) bool { return l.rate >= recovered*uniform.rate }),
 			backAfter(looks, func(l look) bool { return slices.Max(uniform.led[:]) >= recovered*slices.Max(l.led[:]) }),
-			meanOf(looks[len(looks)*5/6:]))
+			end)
+		assert.Greater(t, end.ranges, ranges, "the hot spot at %d was not split", at.from)
+		assert.LessOrEqual(t, slices.Max(end.led[:]), mostLed, "one node leads most of the hot spot at %d", at.from)
 	}
 }
 

@@ -22,5 +22,5 @@
 //
 // It is a separate module, so that building Locus requires no FUSE library. Package bench/cluster/clustertest starts it
 // for whole nodes (bench/kill, TestPowerLoss), and the engine's model test starts it for Badger alone
-// (raftstore/engine, -engine.power).
+// (raftstore/engine, TestBadgerPowerLoss).
 package main

@@ -1,3 +1,5 @@
+//go:build integration
+
 package engine_test
 
 import (
@@ -15,14 +17,12 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/engine/enginetest"
 )
 
-var (
-	powerCommand = flag.String("engine.power", "", "the built command of bench/power, for TestBadgerPowerLoss")
-	powerNames   = flag.Bool("engine.names-by-directory", false, "TestBadgerPowerLoss: the sync of a file does not make its name durable")
-)
+var powerNames = flag.Bool("engine.names-by-directory", false, "TestBadgerPowerLoss: the sync of a file does not make its name durable")
 
 // mountedDisk is a disk of bench/power. Unlike cutPower it relies on no assumption about Badger: it observes what
 // Badger synced, and when.
@@ -35,14 +35,34 @@ type mountedDisk struct {
 	lines *bufio.Reader
 }
 
-func mountDisk(t *testing.T, seed int64) *mountedDisk {
+// buildPower returns the executable of bench/power. It skips the test if this process can't use FUSE.
+func buildPower(t *testing.T) string {
+	fuse, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
+	if err != nil {
+		t.Skipf("power loss needs FUSE: %v", err)
+	}
+	require.NoError(t, fuse.Close())
+	if os.Geteuid() != 0 {
+		t.Skip("power loss needs root: it mounts a file system")
+	}
+	const source = "../../bench/power"
+	if out, err := exec.Command("go", "-C", source, "mod", "download").CombinedOutput(); err != nil {
+		testflag.Missing(t, fmt.Sprintf("the disk's FUSE library (%v: %s)", err, out))
+	}
+	power := filepath.Join(t.TempDir(), "power")
+	out, err := exec.Command("go", "-C", source, "build", "-ldflags=-w", "-o", power).CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	return power
+}
+
+func mountDisk(t *testing.T, power string, seed int64) *mountedDisk {
 	t.Helper()
 	d := &mountedDisk{t: t, rng: rand.New(rand.NewSource(seed)), dir: t.TempDir()}
 	var args []string
 	if *powerNames {
 		args = append(args, "-names-by-directory")
 	}
-	cmd := exec.Command(*powerCommand, append(args, d.dir)...)
+	cmd := exec.Command(power, append(args, d.dir)...)
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	require.NoError(t, err)
@@ -52,10 +72,15 @@ func mountDisk(t *testing.T, seed int64) *mountedDisk {
 	d.in, d.lines = in, bufio.NewReader(out)
 	t.Cleanup(func() {
 		require.NoError(t, in.Close())
-		require.NoError(t, cmd.Wait())
+		if err := cmd.Wait(); !t.Skipped() {
+			require.NoError(t, err)
+		}
 	})
 	line, err := d.lines.ReadString('\n')
 	require.NoError(t, err)
+	if strings.Contains(line, unix.EPERM.Error()) {
+		t.Skipf("power loss needs the right to mount: %s", line)
+	}
 	require.Equal(t, "ok\n", line)
 	return d
 }
@@ -112,14 +137,13 @@ func (d *mountedDisk) writeBack() {
 
 // TestBadgerPowerLoss is TestBadgerCrashModel on a disk that observes each write and each sync.
 func TestBadgerPowerLoss(t *testing.T) {
-	if *powerCommand == "" {
-		t.Skip("needs -engine.power")
-	}
-	withAndWithoutBuffer(t, testPowerLoss)
+	power := buildPower(t)
+	withAndWithoutBuffer(t, func(t *testing.T, open opener, buffered bool) {
+		testPowerLoss(t, mountDisk(t, power, 3), open, buffered)
+	})
 }
 
-func testPowerLoss(t *testing.T, open opener, buffered bool) {
-	d := mountDisk(t, 3)
+func testPowerLoss(t *testing.T, d *mountedDisk, open opener, buffered bool) {
 	d.open = open
 	dir := filepath.Join(d.dir, "engine")
 	require.NoError(t, os.Mkdir(dir, 0o700))
@@ -132,6 +156,6 @@ func testPowerLoss(t *testing.T, open opener, buffered bool) {
 	last := enginetest.Model(t, e, func(t *testing.T, e engine.Engine) engine.Engine {
 		require.NoError(t, e.Close())
 		return open(t, dir)
-	}, enginetest.ModelOptions{Steps: 2000, LargeValues: true, Crasher: d, TornBatches: buffered})
+	}, enginetest.ModelOptions{Steps: testflag.Size(500, 2000), LargeValues: true, Crasher: d, TornBatches: buffered})
 	require.NoError(t, last.Close())
 }

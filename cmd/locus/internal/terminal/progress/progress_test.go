@@ -3,9 +3,13 @@ package progress
 import (
 	"bytes"
 	"io"
+	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -95,21 +99,48 @@ func TestLinesSayWhatIsLeft(t *testing.T) {
 	require.Equal(t, "400 of 400 (100%), 8.00 s", s.line(8*time.Second))
 }
 
+// eraseLines matches the escape sequences that move the cursor up some lines and erase everything below it.
+var eraseLines = regexp.MustCompile(`\x1b\[(\d+)A\x1b\[J`)
+
+// screen returns what a terminal shows after the output.
+func screen(t *testing.T, output string) string {
+	parts := eraseLines.Split(output, -1)
+	shown := parts[0]
+	for i, match := range eraseLines.FindAllStringSubmatch(output, -1) {
+		up, err := strconv.Atoi(match[1])
+		require.NoError(t, err)
+		lines := slices.Collect(strings.Lines(shown))
+		require.LessOrEqual(t, up, len(lines), "it erases lines that it did not write")
+		shown = strings.Join(lines[:len(lines)-up], "") + parts[i+1]
+	}
+	return shown
+}
+
 func TestBarsVanish(t *testing.T) {
-	for _, total := range []int64{0, 100} {
-		var b bytes.Buffer
-		r := &Reporter{w: &shared{w: &b}, bars: true}
-		s := r.Step("loading", total, Things)
-		var wg sync.WaitGroup
-		for range 4 {
-			wg.Go(func() {
-				for range 30 {
-					s.Add(1)
+	for name, total := range map[string]int64{"spinner": 0, "complete": 100, "incomplete": 200} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := new(watched)
+				r := &Reporter{w: &shared{w: w}, bars: true}
+				s := r.Step("loading", total, Things)
+				defer s.Done() // a second call does nothing
+				s.Add(17)
+				r.Note("a note")
+				time.Sleep(time.Second)
+				require.Regexp(t, `^a note\n  loading .*17 .*\n$`, screen(t, w.String()))
+
+				var wg sync.WaitGroup
+				for range 4 {
+					wg.Go(func() {
+						for range 30 {
+							s.Add(1)
+						}
+					})
 				}
+				wg.Wait()
+				s.Done()
+				require.Equal(t, "a note\n", screen(t, w.String()))
 			})
-		}
-		wg.Wait()
-		s.Done()
-		s.Done()
+		})
 	}
 }
