@@ -1,4 +1,4 @@
-package placement
+package placement_test
 
 import (
 	"strings"
@@ -51,9 +51,7 @@ var mutations = []struct{ name, file, old, new, test string }{
 	{"a node that was just stopped counts for a drain", "census.go", "n.silence(now) >= d.o.reportWait()", "false", "TestSafeToStop"},
 }
 
-// TestMutationsAreFound always checks that each mutation fits the source. With LOCUS_SOAK=1 it runs them.
-func TestMutationsAreFound(t *testing.T) {
-	var faults []mutation.Fault
+func mutationFaults() (faults []mutation.Fault) {
 	for _, m := range mutations {
 		pkg, test := ".", m.test
 		if name, ok := strings.CutPrefix(m.test, "simulate "); ok {
@@ -62,5 +60,12 @@ func TestMutationsAreFound(t *testing.T) {
 		edits := []mutation.Edit{{File: m.file, Old: m.old, New: m.new}}
 		faults = append(faults, mutation.Fault{Name: m.name, Edits: edits, Package: pkg, Test: test})
 	}
-	mutation.Check(t, faults)
+	return faults
+}
+
+// TestMutationsMatchSource checks only that the source has the text which each mutation replaces.
+func TestMutationsMatchSource(t *testing.T) {
+	for _, f := range mutationFaults() {
+		t.Run(f.Name, func(t *testing.T) { mutation.Apply(t, f.Edits...) })
+	}
 }

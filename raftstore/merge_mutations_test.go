@@ -4,11 +4,16 @@ import (
 	"testing"
 
 	"github.com/locuskv/locus/internal/testutil/mutation"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
-// TestMergeMutations checks that the tests of rules M1 to M11 detect violations. Only a soak run builds the mutants.
+// TestMergeMutations checks that the tests of rules M1 to M11 detect violations.
 func TestMergeMutations(t *testing.T) {
-	var faults []mutation.Fault
+	testflag.SoakOnly(t, "compiles the package with mutations")
+	mutation.Check(t, mergeFaults())
+}
+
+func mergeFaults() (faults []mutation.Fault) {
 	for _, m := range []struct{ name, file, old, new, test string }{
 		{"an unsettled replica change", "merge_eval.go", "!s.change.settled", "false", "TestM1Only"},
 		{"a split during an attempt", "eval_batch.go", "b.q.r.snapshot().applied.Merge != ch.mergeFrom", "false", "TestM2ALate"},
@@ -33,5 +38,12 @@ func TestMergeMutations(t *testing.T) {
 		edits := []mutation.Edit{{File: m.file, Old: m.old, New: m.new}}
 		faults = append(faults, mutation.Fault{Name: m.name, Edits: edits, Package: ".", Test: m.test})
 	}
-	mutation.Check(t, faults)
+	return faults
+}
+
+// TestMutationsMatchSource checks only that the source has the text which each mutation replaces.
+func TestMutationsMatchSource(t *testing.T) {
+	for _, f := range append(mergeFaults(), idleRangeFaults()...) {
+		t.Run(f.Name, func(t *testing.T) { mutation.Apply(t, f.Edits...) })
+	}
 }

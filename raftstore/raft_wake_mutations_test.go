@@ -4,12 +4,16 @@ import (
 	"testing"
 
 	"github.com/locuskv/locus/internal/testutil/mutation"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
-// TestIdleRangeMutations checks that the tests of rules D9, D10, E13 and M13 detect violations. Only a soak run builds
-// the mutants.
+// TestIdleRangeMutations checks that the tests of rules D9, D10, E13 and M13 detect violations.
 func TestIdleRangeMutations(t *testing.T) {
-	var faults []mutation.Fault
+	testflag.SoakOnly(t, "compiles the package with mutations")
+	mutation.Check(t, idleRangeFaults())
+}
+
+func idleRangeFaults() (faults []mutation.Fault) {
 	for _, m := range []struct{ name, file, old, new, test string }{
 		{"a returning store wakes no leader", "raft_wake.go", "return !s.absent(g.store)", "return false", "TestD9AnAbsent"},
 		{"a lagging follower gets the last heartbeat", "raft_quiesce.go", "p.Replica == to && r.upToDate(p)", "true", "TestD9AFollower"},
@@ -26,5 +30,5 @@ func TestIdleRangeMutations(t *testing.T) {
 		edits := []mutation.Edit{{File: m.file, Old: m.old, New: m.new}}
 		faults = append(faults, mutation.Fault{Name: m.name, Edits: edits, Package: ".", Test: m.test})
 	}
-	mutation.Check(t, faults)
+	return faults
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/protocol/recovery"
 	"github.com/locuskv/locus/internal/testutil/mutation"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/raftstore/storesim/internal/sim"
 )
 
@@ -41,7 +42,11 @@ func TestMajorityLoss(t *testing.T) {
 }
 
 func TestMajorityLossFindsMutations(t *testing.T) {
-	var faults []mutation.Fault
+	testflag.SoakOnly(t, "compiles the package with mutations")
+	mutation.Check(t, recoveryFaults())
+}
+
+func recoveryFaults() (faults []mutation.Fault) {
 	for name, e := range map[string]mutation.Edit{
 		"survivor with the shorter log": {File: "recovery.go", Old: "cmp.Or(compareLogs(x, y),", New: "cmp.Or(compareLogs(y, x),"},
 		"no jump of ids":                {File: "steps.go", Old: "d.NextReplica += Jump", New: ""},
@@ -52,7 +57,7 @@ func TestMajorityLossFindsMutations(t *testing.T) {
 			Args: []string{"-test.skip=Mutations", "-majority.seeds=300"},
 		})
 	}
-	mutation.Check(t, faults)
+	return faults
 }
 
 type majorityLoss struct {

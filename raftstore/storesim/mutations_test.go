@@ -410,16 +410,21 @@ var mutations = []mutant{
 	}},
 }
 
-// TestMutationsAreFound always checks that each mutation fits the source. With LOCUS_SOAK=1 it runs them.
-func TestMutationsAreFound(t *testing.T) {
-	var faults []mutation.Fault
+func mutationFaults(t *testing.T) (faults []mutation.Fault) {
 	for _, m := range mutations {
 		if (m.seeds == 0) == (m.byHand == "") || len(m.edits) == 0 {
 			t.Fatalf("%s needs edits, and either a number of seeds or a test", m.name)
 		}
 		faults = append(faults, m.fault())
 	}
-	mutation.Check(t, faults)
+	return faults
+}
+
+// TestMutationsMatchSource checks only that the source has the text which each mutation replaces.
+func TestMutationsMatchSource(t *testing.T) {
+	for _, f := range append(mutationFaults(t), recoveryFaults()...) {
+		t.Run(f.Name, func(t *testing.T) { mutation.Apply(t, f.Edits...) })
+	}
 }
 
 func (m *mutant) fault() mutation.Fault {

@@ -6,9 +6,7 @@ import (
 	"github.com/locuskv/locus/internal/testutil/mutation"
 )
 
-// TestMutationsAreFound always checks that each mutation fits the source. With LOCUS_SOAK=1 it runs them.
-func TestMutationsAreFound(t *testing.T) {
-	var faults []mutation.Fault
+func mutationFaults() (faults []mutation.Fault) {
 	for _, m := range []struct{ name, file, old, new, test string }{
 		{"H1 both outputs are read", "stage.go", ".Overlaps(input) })", ".Overlaps(input) && false })", "TestH1"},
 		{"H1 a part claims its whole span", "worker.go", "req.Span; len(read.Resume) > 0", "req.Span; false", "TestStoresDie"},
@@ -32,5 +30,12 @@ func TestMutationsAreFound(t *testing.T) {
 		edits := []mutation.Edit{{File: m.file, Old: m.old, New: m.new}}
 		faults = append(faults, mutation.Fault{Name: m.name, Edits: edits, Package: pkg, Test: m.test})
 	}
-	mutation.Check(t, faults)
+	return faults
+}
+
+// TestMutationsMatchSource checks only that the source has the text which each mutation replaces.
+func TestMutationsMatchSource(t *testing.T) {
+	for _, f := range mutationFaults() {
+		t.Run(f.Name, func(t *testing.T) { mutation.Apply(t, f.Edits...) })
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -25,15 +26,15 @@ type Fault struct {
 	Report string
 }
 
-// Check fails unless each fault matches the source. If the long tests are enabled, it also runs a parallel subtest for each
-// fault, which fails unless the fault is detected.
-func Check(t *testing.T, faults []Fault) {
+// Check runs a parallel subtest for each fault, which fails unless the fault is detected. Unless the long tests are
+// enabled, it runs only the faults that sample names, whose detection must be deterministic.
+func Check(t *testing.T, faults []Fault, sample ...string) {
 	t.Helper()
 	if !testflag.Soak() {
-		for _, f := range faults {
-			t.Run(f.Name, func(t *testing.T) { apply(t, f.Edits...) })
+		faults = slices.DeleteFunc(slices.Clone(faults), func(f Fault) bool { return !slices.Contains(sample, f.Name) })
+		if len(faults) == 0 || len(faults) != len(sample) {
+			t.Fatalf("the sample %q selects %d faults", sample, len(faults))
 		}
-		return
 	}
 	for _, m := range prepare(t, faults) {
 		t.Run(m.Name, func(t *testing.T) {
@@ -65,7 +66,7 @@ func prepare(t testing.TB, faults []Fault) []*mutant {
 		all := combined{}
 		var sharing []*mutant
 		for _, m := range group {
-			if edited := apply(t, m.Edits...); all.add(t, m.id, edited) {
+			if edited := Apply(t, m.Edits...); all.add(t, m.id, edited) {
 				sharing = append(sharing, m)
 			} else {
 				m.binary = lazyBinary(t, pkg, edited)

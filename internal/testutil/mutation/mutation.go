@@ -13,9 +13,9 @@ import (
 // Edit replaces Old, which must occur exactly once in File, with New. If Old is empty, New is appended to the file.
 type Edit struct{ File, Old, New string }
 
-// apply returns the edited source of each file by its absolute path. It fails the test if an edit does not match. It
+// Apply returns the edited source of each file by its absolute path. It fails the test if an edit does not match. It
 // compiles nothing, so every test run can afford to check that its mutations still match the source.
-func apply(t testing.TB, edits ...Edit) map[string]string {
+func Apply(t testing.TB, edits ...Edit) map[string]string {
 	t.Helper()
 	sources := map[string]string{}
 	for _, e := range edits {
@@ -39,7 +39,7 @@ func apply(t testing.TB, edits ...Edit) map[string]string {
 // Overlay returns a file for the -overlay flag of the go tool that applies the edits.
 func Overlay(t testing.TB, edits ...Edit) string {
 	t.Helper()
-	return writeOverlay(t, apply(t, edits...))
+	return writeOverlay(t, Apply(t, edits...))
 }
 
 func writeOverlay(t testing.TB, sources map[string]string) string {
