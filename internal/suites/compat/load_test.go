@@ -56,7 +56,8 @@ type platform struct{ os, arch string }
 // listed is a package as "go list -json" describes it.
 type listed struct {
 	ImportPath, Name, Dir string
-	GoFiles               []string
+	GoFiles, XTestGoFiles []string
+	Imports, XTestImports []string
 	ImportMap             map[string]string
 }
 
@@ -91,7 +92,8 @@ func must(t *testing.T, err error, details ...any) {
 
 // list runs "go list" in a directory.
 func (r *tree) list(dir string, args ...string) (all []listed) {
-	cmd := exec.Command("go", append([]string{"list", "-C", dir, "-buildvcs=false", "-json=ImportPath,Name,Dir,GoFiles,ImportMap"}, args...)...)
+	const fields = "-json=ImportPath,Name,Dir,GoFiles,XTestGoFiles,Imports,XTestImports,ImportMap"
+	cmd := exec.Command("go", append([]string{"list", "-C", dir, "-buildvcs=false", fields}, args...)...)
 	cmd.Env = append(os.Environ(), "GOOS="+r.platform.os, "GOARCH="+r.platform.arch, "CGO_ENABLED=0")
 	for d := json.NewDecoder(bytes.NewReader(output(r.t, cmd))); d.More(); {
 		var p listed
@@ -150,16 +152,6 @@ func (r *tree) check(path string) *types.Package {
 		return done
 	}
 	p := r.listed[path]
-	var files []*ast.File
-	for _, name := range p.GoFiles {
-		name = filepath.Join(p.Dir, name)
-		if parsed[name] == nil {
-			f, err := parser.ParseFile(positions, name, nil, parser.SkipObjectResolution)
-			must(r.t, err)
-			parsed[name] = f
-		}
-		files = append(files, parsed[name])
-	}
 	config := types.Config{
 		IgnoreFuncBodies: !r.bodies,
 		Sizes:            types.SizesFor("gc", r.platform.arch),
@@ -174,8 +166,21 @@ func (r *tree) check(path string) *types.Package {
 	if old, ok := moved[strings.TrimPrefix(path, module+"/")]; ok {
 		releasedPath = module + "/" + old
 	}
-	checked, err := config.Check(releasedPath, positions, files, nil)
+	checked, err := config.Check(releasedPath, positions, r.parse(p), nil)
 	must(r.t, err)
 	r.checked[path] = checked
 	return checked
+}
+
+func (r *tree) parse(p listed) (files []*ast.File) {
+	for _, name := range p.GoFiles {
+		name = filepath.Join(p.Dir, name)
+		if parsed[name] == nil {
+			f, err := parser.ParseFile(positions, name, nil, parser.SkipObjectResolution)
+			must(r.t, err)
+			parsed[name] = f
+		}
+		files = append(files, parsed[name])
+	}
+	return files
 }
