@@ -36,15 +36,26 @@ func run(t *testing.T, dir string, command ...string) string {
 	return string(out)
 }
 
-// compile builds test files of a release against the packages of this tree, as if they were in a directory of it.
-func compile(t *testing.T, into, from string, files ...string) (executable string) {
+// compile builds files of a release's suite against the packages of this tree, as if they were in a directory of it. The
+// internal packages that support the suites come from the release too, because their paths are not stable.
+func compile(t *testing.T, into, sources, suite string, patterns ...string) (executable string) {
 	added := map[string]string{}
-	for _, file := range files {
-		added[filepath.Join(into, file)] = filepath.Join(from, file)
+	add := func(into, pattern string) {
+		files, err := filepath.Glob(pattern)
+		require.NoError(t, err)
+		for _, file := range files {
+			added[filepath.Join(into, filepath.Base(file))] = file
+		}
+	}
+	for _, pattern := range patterns {
+		add(into, filepath.Join(suite, pattern))
+	}
+	for _, support := range []string{"internal/httprecord", "internal/testflag"} {
+		add("../../"+support, filepath.Join(sources, support, "*.go"))
 	}
 	text, err := json.Marshal(map[string]any{"Replace": added})
 	require.NoError(t, err)
-	overlay, executable := filepath.Join(from, "overlay.json"), filepath.Join(from, "released.test")
+	overlay, executable := filepath.Join(suite, "overlay.json"), filepath.Join(suite, "released.test")
 	require.NoError(t, os.WriteFile(overlay, text, 0o600))
 	run(t, ".", "go", "test", "-c", "-tags=integration", "-vet=off", "-ldflags=-w", "-overlay", overlay, "-o", executable, into)
 	return executable
@@ -55,7 +66,13 @@ func TestReleasedClients(t *testing.T) {
 	testflag.Program(t, "micromamba")
 	eachRelease(t, func(t *testing.T, _ clustertest.Release, sources string) {
 		run(t, sources, "git", "init") // the script asks Git for the clients' files
-		run(t, sources, "env", "LOCUS_BINARY="+clustertest.Binary(t), ".ci/clients")
+		clients, suite := filepath.Join(t.TempDir(), "clients"), filepath.Join(sources, "client/internal/conformance")
+		run(t, sources, ".ci/clients", clients)
+		tests := compile(t, "./testdata/clients", sources, suite, "*.go")
+		out := run(t, suite, "env", "LOCUS_BINARY="+clustertest.Binary(t), "LOCUS_CLIENTS="+clients, tests, "-test.v", "-test.timeout=30m")
+		for _, language := range []string{"typescript", "python-sync", "python-async"} {
+			require.Contains(t, out, "--- PASS: TestConformance/"+language+" ")
+		}
 	})
 }
 
@@ -63,7 +80,7 @@ func TestReleasedClients(t *testing.T) {
 func TestReleasedGoRustAndC(t *testing.T) {
 	eachRelease(t, func(t *testing.T, _ clustertest.Release, sources string) {
 		suite := filepath.Join(sources, "udf/conformance")
-		out := run(t, suite, compile(t, "./testdata/guests", suite, "conformance_test.go", "go_test.go"), "-test.v")
+		out := run(t, suite, compile(t, "./testdata/guests", sources, suite, "conformance_test.go", "go_test.go"), "-test.v")
 		for _, language := range []string{"Go", "Rust", "C"} {
 			require.Contains(t, out, "--- PASS: Test"+language+" ")
 		}
@@ -74,7 +91,7 @@ func TestReleasedTypeScript(t *testing.T) {
 	testflag.Program(t, "npm")
 	eachRelease(t, func(t *testing.T, r clustertest.Release, sources string) {
 		suite := filepath.Join(sources, "cmd/locus/internal/jsbuild")
-		tests := compile(t, "./testdata/typescript", suite, "engine.go", "adapter.wasm", "main_test.go", "sdk_test.go")
+		tests := compile(t, "./testdata/typescript", sources, suite, "engine.go", "adapter.wasm", "main_test.go", "sdk_test.go")
 		require.Contains(t, run(t, suite, tests, "-test.v", "-builder", r.Binary(t)), "--- PASS: TestProcedures ")
 	})
 }
