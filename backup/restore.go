@@ -225,7 +225,7 @@ func noSize(*target) int64 { return 0 }
 // Without it: clients see half of their orders and recreate the rest, which the restore then overwrites. Or "orders" is
 // renamed to "orders-old", and running programs keep writing to it because they have cached its ID.
 //
-// Tests: TestFailedRestore, TestReadBack, TestHalfRestoredKeepsItsName; in cmd/locus, TestKilledRestore.
+// Tests: TestFailedRestore, TestReadBack, TestHalfRestoredKeepsItsName; in cmd/locus/internal/e2e, TestKilledRestore.
 func (s *restorer) rename(ctx context.Context) (failed error) {
 	fail := func(t *target, err error) {
 		if s.o.Replace && errors.As(err, new(*client.KeyspaceExistsError)) {

@@ -37,7 +37,7 @@ func askRoutes(ctx context.Context, c service) (*locuspb.RoutesResponse, error) 
 // Without it: one of three addresses belongs to a cluster that was started by mistake, by a node that had lost its
 // data, and it responds first.
 //
-// Tests: in server, TestClientBelievesTheLargerCluster; in cmd/locus, TestNewCluster.
+// Tests: in server, TestClientBelievesTheLargerCluster; in cmd/locus/internal/e2e, TestNewCluster.
 func (db *DB) findCluster(ctx context.Context) (*locuspb.RoutesResponse, error) {
 	if db.o.ClusterID != "" {
 		return db.findNamed(ctx)

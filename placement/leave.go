@@ -156,7 +156,7 @@ func (d *core) setLeave(id ids.StoreID, record *locuspb.Leave) {
 // few ranges releases a full store. Or every new placement driver suspends rebalancing for five minutes to wait for the
 // store.
 //
-// Tests: TestL5StoreWaitsForUnknownRanges, TestL3DecommissionOutlivesDrivers; in cmd/locus, TestLifeOfNodes.
+// Tests: TestL5StoreWaitsForUnknownRanges, TestL3DecommissionOutlivesDrivers; in cmd/locus/internal/e2e, TestLifeOfNodes.
 func (d *core) finishLeaves(now time.Duration) {
 	for _, id := range slices.Sorted(maps.Keys(d.cat.leaves)) {
 		n := d.cl.nodes[id]

@@ -123,7 +123,7 @@ func (d *Driver) FinishRecovery(lost []uint64, done func(error)) {
 // Without it: a single survivor lists two dead nodes for ever, or a replica without a leader keeps its node from
 // leaving.
 //
-// Tests: in cmd/locus, TestRecoverFromADeletedSecondNode, TestRecoverRangesWithoutAReplica.
+// Tests: in cmd/locus/internal/e2e, TestRecoverFromADeletedSecondNode, TestRecoverRangesWithoutAReplica.
 func (d *core) finishRecovery(lost []uint64, done func(error)) {
 	err := d.ready()
 	leads := func(store uint64) bool { return d.cl.listOf(listLeases, ids.StoreID(store)).len() > 0 }

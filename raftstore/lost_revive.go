@@ -113,7 +113,7 @@ func (r *Replica) commitLog(at *locuspb.SurveyedReplica) {
 // Without it: a snapshot gives two answers for one timestamp, or a watcher that has seen a lost write continues as if
 // its copy were right.
 //
-// Tests: TestN7HistoryBeginsAnew; in cmd/locus, TestRecoverTwoOfThree.
+// Tests: TestN7HistoryBeginsAnew; in cmd/locus/internal/e2e, TestRecoverTwoOfThree.
 func (r *Replica) revive(step *recovery.Step, writes []*locuspb.Mutation) error {
 	desc, err := api.DescriptorFromProto(step.Descriptor_)
 	if err != nil {

@@ -27,7 +27,7 @@ import (
 //
 // Without it: the lost stores return, form a majority of the old configuration, and overwrite the survivor's log.
 //
-// Tests: TestN1LostStoresStayOut; in cmd/locus, TestRecoverTwoOfThree, TestRecoverLeavesAServingClusterAlone.
+// Tests: TestN1LostStoresStayOut; in cmd/locus/internal/e2e, TestRecoverTwoOfThree, TestRecoverLeavesAServingClusterAlone.
 type exclusions struct{ atomic.Pointer[excludedStores] }
 
 type excludedStores struct {

@@ -37,7 +37,7 @@ const bootstrapListenTime = 3 * time.Second
 // Without it: the first node restarts with an empty disk, and applications that know its address write to a new,
 // separate cluster.
 //
-// Tests: TestListenForOldCluster; in cmd/locus, TestLostDirectoryBeginsNoCluster.
+// Tests: TestListenForOldCluster; in cmd/locus/internal/e2e, TestLostDirectoryBeginsNoCluster.
 func (n *node) listenForOldCluster(ctx context.Context) error {
 	if !n.dir.Fresh || len(n.o.Join) > 0 || n.o.NewCluster {
 		return nil

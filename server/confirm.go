@@ -123,7 +123,7 @@ func (n *node) askToJoin(ctx context.Context, addresses []string, req *locuspb.J
 // Without it: after "cp -r n2 n3", two nodes with the same identity vote in the same term, and each lacks what the
 // other has written.
 //
-// Tests: TestCopyOfALoneNode; in cmd/locus, TestCopiedDirectory.
+// Tests: TestCopyOfALoneNode; in cmd/locus/internal/e2e, TestCopiedDirectory.
 func (n *node) refuseCopy(ctx context.Context, formerAddress string) error {
 	ctx, cancel := context.WithTimeout(ctx, copyCheckTimeout)
 	defer cancel()

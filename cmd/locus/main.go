@@ -1,12 +1,8 @@
 package main
 
-import (
-	"context"
-	"os"
+import "github.com/locuskv/locus/cmd/locus/internal/commands"
 
-	"github.com/locuskv/locus/cmd/locus/internal/cli"
-)
+// release is the version of a released binary; the build sets it with -ldflags "-X main.release=1.2.3".
+var release = ""
 
-func main() {
-	cli.Exit(run(context.Background(), os.Args[1:], cli.Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Getenv: os.Getenv}))
-}
+func main() { commands.Main(release) }

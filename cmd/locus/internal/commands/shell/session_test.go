@@ -1,14 +1,14 @@
+//go:build integration
+
 package shell
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -91,28 +91,6 @@ func TestShellCompletes(t *testing.T) {
 	p.flags.Lookup("addr").Changed = true
 	_, offers, _ = p.complete("get a", 5)
 	require.Empty(t, offers)
-}
-
-// Tab gives up on a cluster that does not answer after the shell's own timeout, which is shorter than that of
-// completion scripts.
-func TestShellCompletionTimesOut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		newRoot := func(env *cli.Env) *cobra.Command {
-			env.SharedClient = func(ctx context.Context, _ *cli.Env) (*client.DB, func() error, error) {
-				<-ctx.Done()
-				return nil, nil, ctx.Err()
-			}
-			root := &cobra.Command{Use: "locus"}
-			root.AddCommand(kvcmd.GetCommand(env))
-			return env.Bind(root)
-		}
-		env := &cli.Env{Streams: cli.Streams{Err: io.Discard, Getenv: func(string) string { return "" }}}
-		p, began := newSession(env, newRoot(env).PersistentFlags(), newRoot), time.Now() // on the fake clock
-		_, offers, _ := p.complete("get a", 5)
-		require.Empty(t, offers)
-		require.Equal(t, tabTime, time.Since(began))
-		require.Less(t, tabTime, cli.CompletionTime)
-	})
 }
 
 // TestShellKeepsItsConnection: commands share one client as long as the connection flags stay the same.

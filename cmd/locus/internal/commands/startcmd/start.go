@@ -124,11 +124,12 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 		if err != nil {
 			return cli.Usage(err)
 		}
-		stopExport, err := otlp.Configure(ctx, &o, collector, env.Getenv)
+		provider, stopExport, err := otlp.Configure(ctx, collector, o.Version, o.Logger, env.Getenv)
 		if err != nil {
 			return cli.Usage(err)
 		}
 		defer stopExport()
+		o.TracerProvider = provider
 		if env.Getenv("GOGC") == "" {
 			debug.SetGCPercent(nodeGCPercent)
 		}

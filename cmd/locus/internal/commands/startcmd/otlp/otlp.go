@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/url"
 	"strings"
 	"time"
@@ -16,9 +17,8 @@ import (
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	"go.opentelemetry.io/otel/sdk/resource"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/time/rate"
-
-	"github.com/locuskv/locus/server"
 )
 
 const (
@@ -29,46 +29,48 @@ const (
 	protocol     = "http/protobuf"
 )
 
-// Configure sets o.TracerProvider if endpoint or the standard environment variables name a collector. getenv decides
-// only that and the credentials: the SDK reads its settings from the environment of the process. The caller must call stop
-// after the node has stopped. Failures are logged to o.Logger, through OpenTelemetry's global error handler and logger.
-func Configure(ctx context.Context, o *server.Options, endpoint string, getenv func(string) string) (stop func(), err error) {
+// Configure returns the tracer provider for a node of the given version, or nil if neither endpoint nor the standard
+// environment variables name a collector. getenv decides only that and the credentials: the SDK reads its settings from the
+// environment of the process. The caller must call stop after the node has stopped. Failures are logged through
+// OpenTelemetry's global error handler and logger.
+func Configure(
+	ctx context.Context, endpoint, version string, log *slog.Logger, getenv func(string) string,
+) (_ trace.TracerProvider, stop func(), err error) {
 	var options []otlptracehttp.Option
 	var collector *url.URL
 	if endpoint != "" {
 		if collector, err = tracesURL(endpoint); err != nil {
-			return nil, fmt.Errorf("--otlp-endpoint %w", err)
+			return nil, nil, fmt.Errorf("--otlp-endpoint %w", err)
 		}
 		options = append(options, otlptracehttp.WithEndpointURL(collector.String()))
 	} else if collector, err = collectorOf(getenv); collector == nil {
 		if err != nil { // the variables may be meant for other programs, so the node still starts
-			o.Logger.Warn("traces are not exported", "error", err)
+			log.Warn("traces are not exported", "error", err)
 		}
-		return func() {}, nil
+		return nil, func() {}, nil
 	}
 	_, headers := setting(getenv, "HEADERS")
 	options = append(options, basicAuth(collector.User, headers)...)
 	if collector.RawQuery != "" {
-		o.Logger.Warn("the query of the collector's URL is not sent: put credentials into OTEL_EXPORTER_OTLP_HEADERS")
+		log.Warn("the query of the collector's URL is not sent: put credentials into OTEL_EXPORTER_OTLP_HEADERS")
 	}
-	otel.SetLogger(logr.FromSlogHandler(withoutValues{o.Logger}))
-	log, sometimes := o.Logger, &rate.Sometimes{Interval: warnInterval}
+	otel.SetLogger(logr.FromSlogHandler(withoutValues{log}))
+	sometimes := &rate.Sometimes{Interval: warnInterval}
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
 		sometimes.Do(func() { log.Warn("exporting traces failed", "error", err) })
 	}))
 	exporter, err := otlptracehttp.New(ctx, options...)
 	if err != nil {
-		return nil, fmt.Errorf("configuring the export of traces: %w", err)
+		return nil, nil, fmt.Errorf("configuring the export of traces: %w", err)
 	}
 	res, err := resource.New(ctx, resource.WithHost(), resource.WithTelemetrySDK(),
-		resource.WithAttributes(attribute.String("service.name", "locus"), attribute.String("service.version", o.Version)),
+		resource.WithAttributes(attribute.String("service.name", "locus"), attribute.String("service.version", version)),
 		resource.WithFromEnv())
 	if err != nil { // res has the other attributes
 		log.Warn("some resource attributes of traces are missing", "error", err)
 	}
 	provider := sdktrace.NewTracerProvider(sdktrace.WithBatcher(exporter), sdktrace.WithResource(res))
-	o.TracerProvider = provider
-	return func() {
+	return provider, func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), flushTime)
 		defer cancel()
 		if err := provider.Shutdown(ctx); err != nil {

@@ -1,0 +1,81 @@
+// Package commands assembles the command tree of locus. Each package below it has one family of commands, with their
+// flags, help and output, and keeps below itself the packages that only this family needs. Code that several families
+// share belongs in cli, files, build or terminal.
+package commands
+
+import (
+	"context"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/activitycmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/admincmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/authcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/backupcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/benchcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/fncmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/importcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/jobcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/kvcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/lockcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/querycmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/queuecmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/shell"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/startcmd"
+	"github.com/locuskv/locus/cmd/locus/internal/commands/tablecmd"
+)
+
+// Main executes the command line of this process and exits. releaseVersion is empty unless the binary is a release.
+func Main(releaseVersion string) {
+	release = releaseVersion
+	cli.Exit(Run(context.Background(), os.Args[1:], cli.Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Getenv: os.Getenv}))
+}
+
+// Run executes one command line and returns its exit status. A failure prints one line on the error stream.
+func Run(ctx context.Context, args []string, streams cli.Streams) int {
+	env := &cli.Env{Streams: streams}
+	return env.Execute(ctx, NewRoot(env), args)
+}
+
+// NewRoot returns the command tree, in the groups that "locus --help" shows.
+func NewRoot(env *cli.Env) *cobra.Command {
+	root := &cobra.Command{
+		Use:   "locus",
+		Short: "A distributed ordered key-value store that runs functions where the data lives",
+		Long: "Locus is a distributed ordered key-value store that runs functions where the data lives.\n" +
+			"Begin with \"locus demo\", or with \"locus start --insecure\" and \"locus put hello world\".\n\n" +
+			"Results go to standard output, everything else to standard error. For tab completion of names and flags, run\n" +
+			"  source <(locus completion bash)      or see locus completion --help for zsh, fish and PowerShell\n\n" + cli.ExitHelp,
+		Example: "  locus demo\n  locus start --insecure\n  locus put greeting hello && locus get greeting",
+		Version: version().line(),
+	}
+	root.SetVersionTemplate("locus {{.Version}}\n")
+	env.Version = version().Version
+	group := func(title string, commands ...*cobra.Command) {
+		root.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
+		for _, c := range commands {
+			c.GroupID = title
+		}
+		root.AddCommand(commands...)
+	}
+	group("Getting started", startcmd.DemoCommand(env), startcmd.StartCommand(env), shell.Command(env, NewRoot))
+	group("Reading and writing", kvcmd.GetCommand(env), kvcmd.PutCommand(env), kvcmd.DeleteCommand(env), kvcmd.ScanCommand(env),
+		kvcmd.TxnCommand(env), jobcmd.ExpireCommand(env), admincmd.KeyspaceCommand(env))
+	group("Tables, queues and locks", tablecmd.Command(env, importcmd.TableCommand(env)), queuecmd.Command(env), lockcmd.Command(env), lockcmd.LocksCommand(env))
+	group("Queries, functions and jobs", querycmd.QueryCommand(env), fncmd.FunctionCommand(env), jobcmd.JobCommand(env))
+	group("Change feeds and events", jobcmd.WatchCommand(env), jobcmd.SinkCommand(env), jobcmd.TriggerCommand(env),
+		jobcmd.ScheduleCommand(env), jobcmd.WindowCommand(env), jobcmd.TaskCommand(env))
+	group("Import, export and backup", importcmd.ImportCommand(env), importcmd.ExportCommand(env),
+		backupcmd.BackupCommand(env), backupcmd.RestoreCommand(env), backupcmd.RewindCommand(env))
+	group("Cluster administration", startcmd.InitCommand(env), admincmd.StatusCommand(env), activitycmd.Command(env),
+		admincmd.NodeCommand(env), admincmd.RangeCommand(env),
+		admincmd.PlacementCommand(env), admincmd.RetentionCommand(env),
+		admincmd.UpgradeCommand(env), admincmd.RecoverCommand(env), startcmd.CertCommand(env))
+	group("Users and permissions", authcmd.AuthCommand(env), authcmd.UserCommand(env), authcmd.TokenCommand(env),
+		authcmd.GrantCommand(env), authcmd.RevokeCommand(env))
+	group("Benchmarks and fault testing", benchcmd.BenchCommand(env), benchcmd.CheckCommand(env), benchcmd.SimCommand(env))
+	root.AddCommand(versionCommand(env))
+	return env.Bind(root)
+}

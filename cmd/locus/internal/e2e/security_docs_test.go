@@ -1,0 +1,81 @@
+//go:build integration
+
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/bench/cluster/clustertest"
+	"github.com/locuskv/locus/internal/testutil/testflag"
+)
+
+// TestSecurityPage runs the commands of docs/operations/security.md as they are printed, in one shell. They have a network of
+// their own, so the ports are those of the page.
+func TestSecurityPage(t *testing.T) {
+	t.Parallel()
+	testflag.Program(t, "curl")
+	out := runPage(t, "security.md", "until locus status | grep '3 live, 0 suspect, 0 dead'; do sleep 0.1; done\ncat t0.audit\n")
+	require.Equal(t, 2, strings.Count(out, "\nhello"), "from the command line and by HTTP: %s", out)
+	require.Contains(t, out, "\npaid\nrefused with status 7\n")
+	require.Regexp(t, `user +rescue\n(.*\n)+grant +admin on the cluster\n`, out)
+	require.Contains(t, out, `"object":"create user \"shop\"","outcome":"succeeded"`)
+}
+
+// runPage runs the shell blocks of a page in docs/operations and then some more commands, and returns their output.
+func runPage(t *testing.T, name, more string) string {
+	page, err := os.ReadFile("../../../../docs/operations/" + name)
+	require.NoError(t, err)
+	return runScript(t, "sh", t.TempDir(), shellBlocks(string(page))+more)
+}
+
+// runScript runs commands that start nodes in a network of their own, and returns their output.
+func runScript(t *testing.T, shellName, dir, script string) string {
+	network := clustertest.NewNetwork(t)
+	require.Contains(t, script, "locus start ")
+	c := exec.Command(shellName, "-c", "set -e\n"+flags+script)
+	c.Dir, c.Env = dir, append(os.Environ(), newTour(t).env...)
+	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the nodes go on when the shell ends
+	var out, notes strings.Builder
+	c.Stdout, c.Stderr = &out, &notes
+	require.NoError(t, network.Start(c))
+	end := func() { _ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL) }
+	t.Cleanup(end)
+	shell, err := c.Process.Wait()
+	end()
+	_ = c.Wait() // the output is complete after this
+	require.NoError(t, err)
+	require.True(t, shell.Success(), "%s%s", out.String(), notes.String())
+	return out.String()
+}
+
+// flags are added to the commands of the page: the free space of the machine does not matter, and the first node has the
+// --http-listen that the page speaks of.
+const flags = `locus() {
+	case "$*" in
+	"start --data t0 "*) command locus "$@" --min-free-bytes 1 --http-listen 0.0.0.0:27400 ;;
+	start*) command locus "$@" --min-free-bytes 1 ;;
+	*) command locus "$@" ;;
+	esac
+}
+`
+
+// shellBlocks returns what is in the blocks of a page that are marked sh.
+func shellBlocks(page string) string {
+	var out strings.Builder
+	inside := false
+	for line := range strings.Lines(page) {
+		switch {
+		case strings.HasPrefix(strings.TrimSpace(line), "```"):
+			inside = strings.TrimSpace(line) == "```sh"
+		case inside:
+			out.WriteString(line)
+		}
+	}
+	return out.String()
+}
