@@ -1,3 +1,5 @@
+//go:build integration
+
 package e2e
 
 import (
@@ -24,30 +26,6 @@ import (
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/udf"
 )
-
-// secured is a cluster with permissions.
-type secured struct {
-	*locustest.Cluster
-	root map[string]string // the environment of its administrator
-}
-
-func (s secured) withCertificate(t *testing.T, user string) map[string]string {
-	files, err := s.Certificate(user, 24*365*time.Hour)
-	require.NoError(t, err)
-	return map[string]string{"LOCUS_ADDR": s.Addrs()[0], "LOCUS_TLS_CA": files.CA, "LOCUS_TLS_CERT": files.Cert, "LOCUS_TLS_KEY": files.Key}
-}
-
-func (s secured) withToken(token string) map[string]string {
-	return map[string]string{"LOCUS_ADDR": s.Addrs()[0], "LOCUS_TLS_CA": s.CA(), "LOCUS_TOKEN": token}
-}
-
-// succeeds runs a command line whose words have no spaces.
-func succeeds(t *testing.T, env map[string]string, line string) answer {
-	t.Helper()
-	a := locus(t, env, strings.Fields(line)...)
-	require.Zero(t, a.code, "%s: %s", line, a.err)
-	return a
-}
 
 func TestPermissions(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {

@@ -25,6 +25,7 @@ var written = regexp.MustCompile(`^(1|auth 1|backup, format 1|continuation token
 
 // TestDocumentedCommandsExist: every command and flag in the documentation exists.
 func TestDocumentedCommandsExist(t *testing.T) {
+	root := documentedRoot()
 	names, err := filepath.Glob("../../../../docs/*/*.md")
 	require.NoError(t, err)
 	found := 0
@@ -36,7 +37,7 @@ func TestDocumentedCommandsExist(t *testing.T) {
 				continue
 			}
 			found++
-			if wrong := unknownIn(strings.Fields(m[1] + m[2])); wrong != "" {
+			if wrong := unknownIn(root, strings.Fields(m[1]+m[2])); wrong != "" {
 				t.Errorf("%s: locus %s%s: there is no %s", filepath.Base(name), m[1], m[2], wrong)
 			}
 		}
@@ -44,11 +45,15 @@ func TestDocumentedCommandsExist(t *testing.T) {
 	require.Greater(t, found, 100)
 }
 
-// unknownIn returns the first word of a command line that should be a command or flag and does not exist.
-func unknownIn(words []string) string {
+// documentedRoot returns the command tree, including the completion command that cobra adds at run time.
+func documentedRoot() *cobra.Command {
 	root := commands.NewRoot(&cli.Env{Streams: cli.Streams{In: strings.NewReader(""), Out: io.Discard, Err: io.Discard, Getenv: func(string) string { return "" }}})
 	root.InitDefaultCompletionCmd()
-	c := root
+	return root
+}
+
+// unknownIn returns the first word of a command line that should be a command or flag and does not exist.
+func unknownIn(c *cobra.Command, words []string) string {
 	for len(words) > 0 && c.HasSubCommands() {
 		next := slices.IndexFunc(c.Commands(), func(sub *cobra.Command) bool { return sub.Name() == words[0] || sub.HasAlias(words[0]) })
 		if next < 0 {
@@ -78,6 +83,7 @@ var (
 
 // TestDeployedFlagsExist: the files in deploy/ start nodes with flags that exist.
 func TestDeployedFlagsExist(t *testing.T) {
+	root := documentedRoot()
 	for name, least := range map[string]int{"systemd/locus.service": 1, "docker/compose.yaml": 11, "kubernetes/locus.yaml": 5, "README.md": 3} {
 		text, err := os.ReadFile("../../../../deploy/" + name)
 		require.NoError(t, err)
@@ -85,7 +91,7 @@ func TestDeployedFlagsExist(t *testing.T) {
 		for _, line := range started.FindAllString(string(text), -1) {
 			for _, flag := range dashed.FindAllString(line, -1) {
 				found++
-				require.Empty(t, unknownIn([]string{"start", flag}), "%s: %s", name, line)
+				require.Empty(t, unknownIn(root, []string{"start", flag}), "%s: %s", name, line)
 			}
 		}
 		require.GreaterOrEqual(t, found, least, name)

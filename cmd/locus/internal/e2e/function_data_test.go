@@ -1,6 +1,9 @@
+//go:build integration
+
 package e2e
 
 import (
+	"encoding/json"
 	"maps"
 	"strings"
 	"testing"
@@ -79,4 +82,41 @@ func TestFnTestTakesScans(t *testing.T) {
 		require.Equal(t, want, got)
 		require.Empty(t, errs)
 	})
+}
+
+func TestFnTest(t *testing.T) {
+	t.Parallel()
+	transfer := guestModules + "c/transfer.wasm"
+	accounts := dataFile(t, `{"key":"accounts/a","value":"100"}`, `{"key_hex":"6163636f756e74732f62","value":5}`, `{"key":"other","value":{"x": [1, 2]}}`)
+	csv := dataFile(t, "city,delay", "LAS,7", "SFO,1")
+	for _, c := range []struct {
+		args []string
+		want string
+	}{
+		{[]string{goguest.File(t, "examples/guests/go/square"), "5"}, "result   25\n"},
+		{[]string{guestModules + "rust/square.wasm"}, "result   0\n"},
+		{[]string{transfer, "a b 30", "--group", "accounts/", "--data", accounts}, "result   70 35\nwrote    accounts/a = 70\nwrote    accounts/b = 35\n"},
+		{[]string{goguest.File(t, "examples/guests/go/counter"), "2", "--key", "n", "--data", dataFile(t, "key,value", "n,40")}, "result   42\nwrote    n = 42\n"},
+		{[]string{goguest.File(t, "examples/guests/go/find"), `"[1,2]"`, "--data", accounts}, "output   \"other\"\nrecords  3 (88 B)\n"},
+		{[]string{guestModules + "c/fieldsum.wasm", `"delay"`, "--data", csv, "--data-key", "city"}, "result   {\"count\":2,\"sum\":8}\nrecords  2 (86 B)\n"},
+		{[]string{guestModules + "c/fixedsum.wasm", "1", "--data", dataFile(t, `{"key":"a","value_hex":"ff0500000000000000"}`)}, "result   {\"count\":1,\"sum\":5}\nrecords  1 (26 B)\n"},
+		{[]string{goguest.File(t, "examples/guests/go/counter"), "2", "--key", "n", "--data", dataFile(t, "[", `{"key":"n","value":40}`, "]")}, "result   42\nwrote    n = 42\n"},
+		{[]string{goguest.File(t, "examples/guests/go/find"), `"Müller"`, "--encoding", "ansi", "--data", dataFile(t, "key,value", "n,M\xfcller")}, "output   \"n\"\nrecords  1 (24 B)\n"},
+	} {
+		a := locus(t, nil, append([]string{"fn", "test"}, c.args...)...)
+		require.Zero(t, a.code, "%v: %s", c.args, a.err)
+		require.Equal(t, c.want, withoutFuel(t, a.out), c.args)
+		require.Empty(t, a.err)
+	}
+
+	a := locus(t, nil, "fn", "test", transfer, "a b 30", "--group", "accounts/", "--data", accounts, "--output", "json")
+	require.Zero(t, a.code, a.err)
+	var got map[string]any
+	require.NoError(t, json.Unmarshal([]byte(a.out), &got))
+	require.NotZero(t, got["fuel"])
+	delete(got, "fuel")
+	require.Equal(t, map[string]any{
+		"function": "transfer", "kind": "read-write", "codec": "raw", "result": "70 35", "logs": []any{}, "records": 0.0,
+		"writes": []any{map[string]any{"key": "accounts/a", "value": "70"}, map[string]any{"key": "accounts/b", "value": "35"}},
+	}, got)
 }

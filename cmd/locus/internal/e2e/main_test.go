@@ -1,3 +1,9 @@
+// Package e2e tests locus through its command line. A test runs commands in its own process, usually in fake time, or
+// runs the test binary as locus if it needs signals, a terminal or a node to kill.
+//
+// The default run has the tests that need no node, short tests of the main families of commands, the demo and a kill of
+// real processes. All other tests have the build tag "integration". They share one package, because each test binary
+// takes seconds to link.
 package e2e
 
 import (
@@ -25,6 +31,9 @@ import (
 // process: a node to be killed, a demo to be interrupted. Child processes inherit it.
 const asLocus = "LOCUS_TEST_AS_LOCUS"
 
+// parallelTests is low in the default run, because each node allocates several hundred megabytes of disk space.
+var parallelTests = 2
+
 func TestMain(m *testing.M) {
 	if os.Getenv(asLocus) != "" {
 		commands.Main("")
@@ -35,7 +44,7 @@ func TestMain(m *testing.M) {
 	signal.Notify(signals, os.Interrupt)
 	signal.Stop(signals)
 	guestcache.Share()
-	testflag.Parallel(8)
+	testflag.Parallel(parallelTests)
 	os.Exit(m.Run())
 }
 
@@ -107,3 +116,6 @@ func (a answer) is(t *testing.T, want string) {
 	require.Zero(t, a.code, "exit status")
 	require.Equal(t, want, a.out)
 }
+
+// cobraComplete is cobra's hidden command that the completion scripts call. "__complete" would add descriptions.
+const cobraComplete = "__completeNoDesc"

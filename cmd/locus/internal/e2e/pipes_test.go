@@ -1,3 +1,5 @@
+//go:build integration
+
 package e2e
 
 import (
@@ -342,6 +344,3 @@ func TestCompletion(t *testing.T) {
 		require.Contains(t, locus(t, nil, "--help").out, "source <(locus completion bash)")
 	})
 }
-
-// cobraComplete is cobra's hidden command that the scripts call. "__complete" would add descriptions.
-const cobraComplete = "__completeNoDesc"

@@ -13,54 +13,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/testutil/testflag"
 )
-
-// disaster is a cluster of processes, of which the commands know only the first.
-type disaster struct {
-	operator
-	nodes []*process
-	args  [][]string
-}
-
-func newDisaster(t *testing.T, nodes int) *disaster {
-	t.Parallel()
-	d := &disaster{operator: operator{t: t}}
-	d.grow(nodes)
-	return d
-}
-
-func (d *disaster) grow(nodes int) {
-	for range nodes {
-		address := testflag.ReservePort(d.t)
-		args := []string{"start", "--insecure", "--output", "json", "--listen", address, "--http-listen", "127.0.0.1:0",
-			"--gossip-listen", "127.0.0.1:0", "--data", d.t.TempDir()}
-		if d.env == nil {
-			d.env = map[string]string{"LOCUS_ADDR": address}
-		} else {
-			args = append(args, "--join", d.env["LOCUS_ADDR"])
-		}
-		d.args, d.nodes = append(d.args, args), append(d.nodes, nil)
-		d.start(len(d.nodes))
-	}
-	d.ok("status", "--wait")
-}
-
-func (d *disaster) start(node int) {
-	d.nodes[node-1] = spawnIn(d.t, nil, "", nil, d.args[node-1]...)
-	d.nodes[node-1].serves(d.t)
-}
-
-func (d *disaster) kill(nodes ...int) {
-	for _, n := range nodes {
-		require.NoError(d.t, d.nodes[n-1].Process.Kill())
-		d.nodes[n-1].ends(d.t)
-	}
-}
 
 // TestRecoverTwoOfThree follows the runbook. The third node dies first, so the survivor has every write that was
 // acknowledged afterwards.
 func TestRecoverTwoOfThree(t *testing.T) {
+	t.Parallel()
 	d := newDisaster(t, 3)
 	d.ok("keyspace", "create", "o", "--split-at", "m")
 	d.ok("put", "-k", "o", "first", "1")

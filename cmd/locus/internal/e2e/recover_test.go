@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -14,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
 )
@@ -62,20 +60,6 @@ func (d operator) recover(lost string) client.RecoveryPlan {
 	return plan
 }
 
-// A node that is only restarting would be excluded for ever.
-func TestRecoverLeavesAServingClusterAlone(t *testing.T) {
-	inFakeTime(t, func(t *testing.T) {
-		d, nodes := operate(t, locustest.Nodes(3))
-		d.shows("survives   the failure of any 1 node\n", "status")
-		nodes[2].Crash()
-		plan, file := d.plan("3")
-		require.Empty(t, plan.Ranges)
-		locus(t, d.env, "recover", "apply", file, "--confirm", plan.ClusterID).fails(t, "nothing was changed")
-		require.NoError(t, nodes[2].Restart(t.Context()))
-		d.shows("3 live, 0 suspect, 0 dead", "status")
-	})
-}
-
 func TestRecoverFromADeletedSecondNode(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		var logs [2]strings.Builder
@@ -95,37 +79,5 @@ func TestRecoverFromADeletedSecondNode(t *testing.T) {
 		d.shows("healthy\nnodes      1 live, 0 suspect, 0 dead", "status")
 		require.Contains(t, d.ok("status", "--wait"), "add two nodes")
 		d.shows("not healthy in time: it survives no failure", "status", "--survive", "1", "--timeout", "2s")
-	})
-}
-
-// The system range keeps its majority. A keyspace with one replica, and a dropped one, lose all of theirs.
-func TestRecoverRangesWithoutAReplica(t *testing.T) {
-	inFakeTime(t, func(t *testing.T) {
-		d, nodes := operate(t, locustest.Nodes(3))
-		db, err := client.Open(simnet.Context(t), client.Options{Addrs: []string{d.env["LOCUS_ADDR"]}})
-		require.NoError(t, err)
-		defer db.Close()
-		for _, name := range []string{"single", "dropped"} {
-			d.ok("keyspace", "create", name, "--replicas", "1", "--split-at", "c,f,i,l,o")
-		}
-		var victim client.StoreID
-		require.Eventually(t, func() bool {
-			ranges, err := db.Ranges(t.Context())
-			for _, r := range ranges {
-				if r.Keyspace == "single" && len(r.Replicas) == 1 && r.Replicas[0].Store != 1 {
-					victim = r.Replicas[0].Store
-				}
-			}
-			return err == nil && victim != 0
-		}, 2*time.Minute, 100*time.Millisecond)
-		d.shows("no failure of a node, limited by keyspace single", "status")
-		nodes[victim-1].Crash()
-		d.ok("keyspace", "drop", "dropped")
-		require.NotEmpty(t, d.recover(strconv.Itoa(int(victim))).Ranges)
-		d.ok("put", "-k", "single", "a", "1")
-		require.Equal(t, "a\t1\n", d.ok("scan", "-k", "single"))
-		startWaiting(t, server.Options{Listen: freeAddress(t), Join: []string{nodes[0].Addr()}})()
-		d.ok("status", "--wait")
-		d.shows("3 live, 0 suspect, 0 dead", "status")
 	})
 }

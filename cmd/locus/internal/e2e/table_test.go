@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -44,30 +43,5 @@ func TestTableCommands(t *testing.T) {
 
 		run("drop people").is(t, "")
 		require.Regexp(t, `^table .*\ncopy +id:integer +1 +protected\n$`, run("list").out)
-	})
-}
-
-func TestTableImport(t *testing.T) {
-	inFakeTime(t, func(t *testing.T) {
-		env := node(t)
-		run := func(line string) answer { return locus(t, env, strings.Fields("table "+line)...) }
-		require.Equal(t, 0, run("create box:seats --key hall:integer,n:integer --index by-code=hall,code:string,unique").code)
-		csv := "hall,n,code,price\n"
-		for i := range 3000 {
-			csv += fmt.Sprintf("%d,%d,c%d,%d\n", i%100, i%1500, i%1500, i)
-		}
-		imported := locusWith(t, csv+"7,,x,1\n", env, "table", "import", "box:seats", "-")
-		require.Equal(t, 1, imported.code)
-		require.Contains(t, imported.out, "imported 3,000 records")
-		require.Contains(t, imported.err, `record 3001 is left out: invalid argument: box:seats: the record lacks the key field "n"`)
-		require.Contains(t, imported.err, "1,500 records replaced others with the same key, first record 1501")
-		require.Equal(t, 1500, strings.Count(run("scan box:seats").out, "\n"))
-		require.NotRegexp(t, `"price":(\d{1,3}|1[0-4]\d\d)}`, run("scan box:seats").out, "later records replace earlier ones")
-
-		again := locusWith(t, "hall,n,code\n7,7,new\n7,9000,c107\n7,9001,new\n", env, "table", "import", "box:seats", "-", "--no-replace", "-o", "json")
-		require.JSONEq(t, `{"records":1,"replaced":0,"refused":2}`, again.out)
-		run("delete box:seats 7 --all --after 7").is(t, "deleted 15 records\n")
-		run("delete box:seats --all").is(t, "deleted 1,486 records\n")
-		require.Equal(t, 0, run("check box:seats").code)
 	})
 }

@@ -106,7 +106,7 @@ func TestWrongUse(t *testing.T) {
 		"fn new --lang go a/b":                               `the name "a/b" may contain only letters, digits, '-' and '_'`,
 		"fn test --key a":                                    "--key needs FILE.wasm; to call a function of a project: locus fn test DIR FUNCTION",
 		"fn build a b":                                       "locus fn build takes at most 1 argument, not 2",
-		"fn dev doc.go":                                      "doc.go is not a TypeScript or JavaScript file",
+		"fn dev main_test.go":                                "main_test.go is not a TypeScript or JavaScript file",
 		"fn test x.wasm 1 2":                                 "locus fn test passes at most one argument to the function",
 		"fn test /nonexistent.wasm":                          "/nonexistent.wasm: no such file or directory",
 		"fn test x.wasm --ranges 0":                          "--ranges 0 is less than 1",
