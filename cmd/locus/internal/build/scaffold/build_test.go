@@ -20,7 +20,8 @@ import (
 	"github.com/locuskv/locus/udf/local"
 )
 
-// build runs a project's build script.
+// build runs a project's build script. The tests that build Go do not run beside each other, because with an empty
+// build cache each of them would compile and vet the same standard library.
 func build(t *testing.T, dir, language string) {
 	t.Helper()
 	testflag.Program(t, "sh")
@@ -126,7 +127,6 @@ func TestProjects(t *testing.T) {
 // TestRangeFunctionInGo builds the range function of a new project, and runs it with so many groups that encoding the
 // accumulators as JSON would take more fuel than a function has.
 func TestRangeFunctionInGo(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	_, err := Write(dir, "go", "adder")
 	require.NoError(t, err)
@@ -156,7 +156,6 @@ func TestRangeFunctionInGo(t *testing.T) {
 
 // TestProcedureInGo: a new project has all that a procedure with tables, queues and locks needs, and so does its test.
 func TestProcedureInGo(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	_, err := Write(dir, "go", "tickets")
 	require.NoError(t, err)
