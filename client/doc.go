@@ -48,7 +48,7 @@
 //	the cluster itself           DB.Status, Nodes, Ranges, Keyspaces, Functions
 //	a work queue                 package queue
 //	a lock, a leader election    package lock
-//	an update                    the package's examples, in example_patterns_test.go
+//	an update                    the package's examples, in example_test.go
 //
 // # Guarantees
 //
