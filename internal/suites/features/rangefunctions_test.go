@@ -1,0 +1,26 @@
+package features
+
+import (
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/client"
+)
+
+func TestAWebAssemblyRangeFunctionSeesEachRecordOnce(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		module, err := os.ReadFile("../../../examples/guests/c/fieldsum.wasm")
+		require.NoError(t, err)
+		_, err = w.DB.RegisterFunction(w.ctx, "fieldsum", module)
+		require.NoError(t, err)
+		w.put(`{"delay":21}`)
+		w.crashLeaseholder()
+
+		type total struct{ Count, Sum int }
+		got, err := client.NewRangeFunc[string, total]("fieldsum").Run(w.ctx, w.ks.All(), "delay")
+		require.NoError(t, err)
+		require.Equal(t, total{Count: 2, Sum: 42}, got)
+	})
+}
