@@ -1,10 +1,11 @@
+//go:build integration
+
 package backup
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -14,15 +15,9 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/record/packed"
-	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
 )
-
-func TestMain(m *testing.M) {
-	testflag.Parallel(8)
-	m.Run()
-}
 
 // startCluster runs nodes in this process until the test ends.
 func startCluster(t testing.TB, nodes int, change ...func(*server.Options)) *client.DB {
@@ -46,14 +41,6 @@ func fill(t testing.TB, ks *client.Keyspace, records int) {
 		require.NoError(t, w.Put(fmt.Appendf(nil, "k%05d", i), fmt.Appendf(nil, "value %d", i), o...))
 	}
 	require.NoError(t, w.Close())
-}
-
-// openDir returns a repository in a new directory.
-func openDir(t testing.TB) *Repository {
-	r, err := Open(filepath.Join(t.TempDir(), "my backups"), Options{})
-	require.NoError(t, err)
-	require.NoError(t, r.init(t.Context()))
-	return r
 }
 
 // hooked is a storage that calls a function before each file is stored, one at a time. If that fails, so do the storage's

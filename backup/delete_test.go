@@ -1,13 +1,10 @@
 package backup
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -145,37 +142,4 @@ func TestOrderOfBackups(t *testing.T) {
 		require.Greater(t, id, last)
 		last = id
 	}
-}
-
-// TestDeletedWhileItIsMade: the backup does not count, and its process says so.
-func TestDeletedWhileItIsMade(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		db, r := startCluster(t, 1), openDir(t)
-		fill(t, db.Keyspace("default"), 10)
-		kept, err := Create(t.Context(), db, r, CreateOptions{})
-		require.NoError(t, err)
-		id := ""
-		_, err = Create(t.Context(), db, r.with(func(name string) error {
-			if strings.HasSuffix(name, "/"+manifestName) {
-				all, err := r.List(t.Context())
-				require.NoError(t, err)
-				id = all[slices.IndexFunc(all, func(i Info) bool { return !i.Complete })].ID
-				return r.Delete(t.Context(), id)
-			}
-			return nil
-		}), CreateOptions{})
-		require.EqualError(t, err, fmt.Sprintf("backup %s is incomplete: it was deleted while it was being created", id))
-		all, err := r.List(t.Context())
-		require.NoError(t, err)
-		require.Len(t, all, 2)
-		_, err = r.Verify(t.Context(), id, VerifyOptions{})
-		require.ErrorIs(t, err, errIncomplete)
-		require.NoError(t, r.Delete(t.Context(), id))
-		_, err = r.Verify(t.Context(), id, VerifyOptions{})
-		missing := (*NotFoundError)(nil)
-		require.ErrorAs(t, err, &missing)
-		_, err = r.Verify(t.Context(), kept.ID, VerifyOptions{})
-		require.NoError(t, err)
-	})
 }

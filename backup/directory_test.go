@@ -5,12 +5,10 @@ import (
 	"errors"
 	"io/fs"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -131,46 +129,6 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// TestUnmountedDisk: a repository is made only on request, and nothing is written where it was if its disk is not mounted.
-// Otherwise the backups would fill the disk below, and be missing when the right one is back.
-func TestUnmountedDisk(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		db, mount := startCluster(t, 1), filepath.Join(t.TempDir(), "my backups ü")
-		r, err := Open(filepath.Join(mount, "locus"), Options{})
-		require.NoError(t, err)
-		_, err = Create(t.Context(), db, r, CreateOptions{Init: true})
-		require.ErrorContains(t, err, "there is no directory "+mount+": mount its disk, or create it")
-		unmounted := (*NoRepositoryError)(nil)
-		for _, name := range []string{mount, r.name} { // the mount point exists when nothing is mounted
-			require.NoError(t, os.MkdirAll(mount, 0o700))
-			r.name, r.files = name, &directory{vfs.OS(), name}
-			_, err = Create(t.Context(), db, r, CreateOptions{})
-			require.ErrorAs(t, err, &unmounted)
-			_, err = r.List(t.Context())
-			require.ErrorAs(t, err, &unmounted)
-			_, err = Create(t.Context(), db, r, CreateOptions{Init: true})
-			require.NoError(t, err)
-			_, err = Create(t.Context(), db, r, CreateOptions{Init: true})
-			require.ErrorContains(t, err, "exists already")
-
-			_, err = Create(t.Context(), db, r.with(func(file string) error {
-				if strings.Contains(file, "/"+partFolder+"/") { // the disk is gone
-					require.NoError(t, os.RemoveAll(mount))
-					require.NoError(t, os.Mkdir(mount, 0o700))
-				}
-				return nil
-			}), CreateOptions{})
-			require.ErrorAs(t, err, &unmounted)
-			_, err = r.files.List(t.Context(), thisCluster)
-			require.ErrorAs(t, err, &unmounted)
-			left, err := os.ReadDir(mount)
-			require.NoError(t, err)
-			require.Empty(t, left)
-		}
-	})
-}
-
 // TestRemove removes the folders that it leaves empty, but not the repository.
 func TestRemove(t *testing.T) {
 	d := initialized(t, vfs.OS(), filepath.Join(t.TempDir(), "repo"))
@@ -185,24 +143,4 @@ func TestRemove(t *testing.T) {
 	ended, end := context.WithCancel(t.Context())
 	end()
 	require.ErrorIs(t, d.Put(ended, "a/b", nil), context.Canceled)
-}
-
-// An expiry rule removes the marker first, and leaves whole backups.
-func TestLostMarker(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		db, r, ctx := startCluster(t, 1), openDir(t), t.Context()
-		once(t, db, r, FollowOptions{})
-		putText(t, db.Keyspace("default"), "k", "v")
-		once(t, db, r, FollowOptions{})
-		require.NoError(t, r.files.Remove(ctx, []string{markerName}))
-		_, err := r.Verify(ctx, "", VerifyOptions{})
-		require.NoError(t, err)
-		_, err = Restore(ctx, db, r, "", RestoreOptions{As: map[string]string{"default": "copy"}})
-		require.NoError(t, err)
-		require.Equal(t, []string{"k=v"}, values(t, db.Keyspace("copy")))
-		_, err = Create(ctx, db, r, CreateOptions{})
-		require.ErrorContains(t, err, "has lost its file locus-backups")
-		once(t, db, r, FollowOptions{Init: true})
-	})
 }

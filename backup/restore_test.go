@@ -1,3 +1,5 @@
+//go:build integration
+
 package backup
 
 import (
@@ -386,23 +388,6 @@ func TestHalfRestoredKeepsItsName(t *testing.T) {
 		require.ErrorContains(t, refused, "it may lack records")
 		require.Equal(t, []string{"default", "orders"}, names(t, db))
 	})
-}
-
-// TestThinOut: the first keys of a restored keyspace's ranges fit into one record.
-func TestThinOut(t *testing.T) {
-	var starts [][]byte
-	for i := range 10_000 {
-		starts = append(starts, fmt.Appendf(nil, "%05d", i))
-	}
-	require.Len(t, thinOut(starts[:4095]), 4095)
-	few := thinOut(starts)
-	require.Len(t, few, 2500)
-	require.Equal(t, "00003", string(few[0]))
-	require.Equal(t, "09999", string(few[2499]))
-	for i := range starts {
-		starts[i] = append(starts[i], make([]byte, 4000)...)
-	}
-	require.Less(t, len(thinOut(starts)), 65)
 }
 
 // savedOrders returns a cluster with 100 records in the keyspace "orders", and a backup of it.

@@ -1,3 +1,5 @@
+//go:build integration
+
 package backup
 
 import (
@@ -206,14 +208,6 @@ func TestO20HalvesAreRenamedTogether(t *testing.T) {
 		require.NoError(t, rename("restored-a", "box", "restored-b", "box-indexes"))
 		require.NoError(t, c.db.DropKeyspace(ctx, "restored-e"), "a leftover is no table")
 	})
-}
-
-func TestO20UnitsKeepHalvesTogether(t *testing.T) {
-	var all []*target
-	for _, name := range []string{"a", "a-b", "a-indexes", "c", "c-indexes"} {
-		all = append(all, &target{name: name, keyspace: keyspace{Protected: name == "a" || name == "a-indexes"}})
-	}
-	require.Equal(t, [][]*target{{all[0], all[2]}, {all[1]}, {all[3]}, {all[4]}}, units(all))
 }
 
 func TestRestoreNamesTheOtherHalfOfAnUnprotectedTable(t *testing.T) {

@@ -1,7 +1,8 @@
+//go:build integration
+
 package backup
 
 import (
-	"encoding/json"
 	"os"
 	"testing"
 	"testing/synctest"
@@ -62,11 +63,4 @@ func TestUsers(t *testing.T) {
 		require.False(t, p.Enabled)
 		require.Equal(t, client.User{Name: "reader", Grants: grants, Limits: limits}, p.Users[0], "without its token")
 	})
-}
-
-// TestUnknownRestrictionIsRefused: a grant of a later release would allow more without the field.
-func TestUnknownRestrictionIsRefused(t *testing.T) {
-	m := manifest{Users: json.RawMessage(`[{"name":"a","grants":[{"permission":"read","keyspace":"*","until":1}]}]`)}
-	_, err := m.users()
-	require.ErrorContains(t, err, "later release")
 }

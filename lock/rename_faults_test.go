@@ -1,3 +1,5 @@
+//go:build integration
+
 package lock_test
 
 import (

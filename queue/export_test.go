@@ -1,3 +1,5 @@
+//go:build integration
+
 package queue
 
 import (
@@ -8,7 +10,8 @@ import (
 	"github.com/locuskv/locus/internal/structures/queuefmt"
 )
 
-// The tests are in another package, because they start nodes, whose HTTP API imports this one.
+// The tests are in another package, because they start nodes, whose HTTP API imports this one. This file makes Go
+// compile the server again, so only the integration tests use it.
 
 var Clock, Function = &clock, &function
 

@@ -1,7 +1,9 @@
 package table_test
 
 import (
+	"context"
 	"fmt"
+	"log"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/locustest"
@@ -9,6 +11,19 @@ import (
 	"github.com/locuskv/locus/table/tabledb"
 	"github.com/locuskv/locus/tuple"
 )
+
+var ctx = context.Background()
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func must[T any](v T, err error) T {
+	check(err)
+	return v
+}
 
 type Order struct {
 	ID       int    `json:"id"`

@@ -1,3 +1,5 @@
+//go:build integration
+
 package pending
 
 // JoinBytes lets tests use batches of a few messages.

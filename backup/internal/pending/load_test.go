@@ -1,3 +1,5 @@
+//go:build integration
+
 package pending_test
 
 import (
@@ -78,13 +80,6 @@ func newShop(t *testing.T, options ...locustest.Option) *shop {
 func emptyShop(t *testing.T, options ...locustest.Option) *shop {
 	c := locustest.New(t, append(options, functions)...)
 	return &shop{T: t, Cluster: c, ctx: t.Context(), orders: c.DB.Keyspace("orders"), totals: c.DB.Keyspace("totals")}
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }
 
 // logs returns the values of a keyspace by key.

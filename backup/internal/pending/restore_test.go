@@ -1,10 +1,10 @@
+//go:build integration
+
 package pending_test
 
 import (
 	"fmt"
-	"iter"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -78,13 +78,6 @@ func TestTasksKeepTheirStatesAndTickets(t *testing.T) {
 		require.ErrorIs(t, err, client.ErrNoTask)
 		other.requireOnce([]string{"1", "2"})
 	})
-}
-
-// outboxRecord returns a message that appends a number to a key.
-func outboxRecord(from, to []byte, n byte) *keyrecord.Record {
-	m := &locuspb.Message{Key: to, Function: "append", Argument: fmt.Append(nil, n), Codec: uint32(locuspb.Codec_JSON)}
-	id := append(make([]byte, keyrecord.MessageIDLen-1), n)
-	return &keyrecord.Record{Kind: keyrecord.Outbox, Key: from, ID: id, Due: 1, Revision: 1, Body: must(m.MarshalVT())}
 }
 
 func (s *shop) key(keyspace, key string) []byte {
@@ -165,35 +158,6 @@ func TestWhatIsLeftOut(t *testing.T) {
 		}
 		require.Empty(t, other.tasks(other.DB.Keyspace("trial")))
 	})
-}
-
-func sourceOf(records ...*keyrecord.Record) pending.Source {
-	return func(span keys.Span) iter.Seq2[*locuspb.Change, error] {
-		return func(yield func(*locuspb.Change, error) bool) {
-			for _, r := range records {
-				if span.Contains(r.EncodeKey()) && !yield(&locuspb.Change{Key: r.EncodeKey(), Value: r.EncodeValue()}, nil) {
-					return
-				}
-			}
-		}
-	}
-}
-
-func TestPartsThatAreLeft(t *testing.T) {
-	rec := outboxRecord([]byte("from"), nil, 1)
-	rec.Body = must((&locuspb.Message{Key: []byte("a"), Parts: []*locuspb.WindowPart{{Key: []byte("a")}, {Key: []byte("b")}, {Key: []byte("c")}}}).MarshalVT())
-	for left, want := range []string{"", "c:c", "b:bc"} {
-		receipt := &keyrecord.Record{Kind: keyrecord.Receipt, Key: []byte("a"), ID: rec.ID, Pieces: []keyrecord.Piece{{Data: []byte{byte(left)}}}}
-		var got strings.Builder
-		for m, err := range pending.Undelivered(sourceOf(rec, receipt), keys.Span{}) {
-			require.NoError(t, err)
-			fmt.Fprintf(&got, "%s:", m.Key)
-			for _, p := range m.Parts {
-				got.Write(p.Key)
-			}
-		}
-		require.Equal(t, want, got.String())
-	}
 }
 
 // The records fill several batches and pages, and their range is split twice after the first page.

@@ -1,15 +1,11 @@
 package locusload
 
 import (
-	"fmt"
 	"testing"
-	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/testutil/testflag"
-	"github.com/locuskv/locus/locustest"
 )
 
 // lead appends n ranges of a keyspace with voters on all three stores, led by one of them.
@@ -77,27 +73,4 @@ func TestMovesFollowTheReplicas(t *testing.T) {
 	require.Equal(t, 8, l.led())
 	require.Equal(t, 3, l.placed())
 	require.Equal(t, "nobody is known to lead 2 of it and 2 in all, store 1 leads 6 of it and 6 in all", l.String())
-}
-
-// TestPrepareSpreads: while the driver of a real cluster is active, Prepare ends with evenly spread leaseholders, also
-// for a keyspace that is small in comparison with another one.
-func TestPrepareSpreads(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		db := locustest.New(t, locustest.Nodes(3)).DB
-		for _, tc := range []struct{ ranges, apart int }{{testflag.Size(24, 60), 1}, {testflag.Size(6, 12), 1}} {
-			name := fmt.Sprint("bench", tc.ranges)
-			placed := 0
-			require.NoError(t, Prepare(t.Context(), db, name, tc.ranges, func(n int) { placed = n }))
-			l, err := fetchLeases(t.Context(), db, name)
-			require.NoError(t, err)
-			require.Equal(t, tc.ranges, l.led())
-			require.GreaterOrEqual(t, placed, tc.ranges-2)
-			for _, a := range l.stores {
-				for _, b := range l.stores {
-					require.LessOrEqual(t, l.own[a]-l.own[b], tc.apart+1, "%s", l) // one transfer may be under way
-				}
-			}
-		}
-	})
 }

@@ -1,8 +1,8 @@
 // Package roundtrips has only a test. It counts the network round trips that each kind of operation takes, so that none
 // is added unnoticed.
 //
-//	go test ./internal/suites/roundtrips -v              # the whole table
-//	go test ./internal/suites/roundtrips -v -rows ^scan  # the rows whose names match
+//	go test -tags integration ./internal/suites/roundtrips -v              # the whole table
+//	go test -tags integration ./internal/suites/roundtrips -v -rows ^scan  # the rows whose names match
 //
 // Three nodes and a client run in fake time, all the same distance apart. Computing and disks take no fake time, so the
 // duration of an operation, divided by that of a round trip, is the number of round trips that it waits for in sequence.

@@ -4,8 +4,8 @@
 // things that happen to them, such as a restore or a full disk. In each cell the feature keeps its promise and goes on,
 // or ends with an error that names the true cause. It never goes on wrongly, stops silently or hangs.
 //
-//	go test ./internal/suites/seams                                  # the whole table
-//	go test ./internal/suites/seams -run Table/restore -rows sink -v # one cell; -log adds the logs of the nodes
+//	go test -tags integration ./internal/suites/seams                                  # the whole table
+//	go test -tags integration ./internal/suites/seams -run Table/restore -rows sink -v # one cell; -log adds the logs of the nodes
 //
 // Each column has one cluster in fake time. All rows live in it at once, each with its own goroutine, keyspace, user and
 // client:
