@@ -15,7 +15,7 @@ import (
 func (f *follower) pollDropped(ctx context.Context) (dropped []loggedKeyspace, err error) {
 	after := f.last.name.end.at
 	err = rawclient.Of(f.db).EachDropped(ctx, func(info client.KeyspaceInfo, namedAt, droppedAt uint64) {
-		found := newKeyspace(info)
+		found := newKeyspace(f.db, info)
 		k, known := f.definitions.keyspace(found.ID) // with the protection that a table loses just before its drop
 		if !known {
 			k = loggedKeyspace{keyspace: found, Since: max(after, client.Timestamp(namedAt))}

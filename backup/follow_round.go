@@ -202,7 +202,7 @@ func (f *follower) poll(ctx context.Context) (_ *definitions, err error) {
 	if err != nil {
 		return nil, err
 	}
-	found, err := f.choose(all)
+	found, err := f.choose(f.db, all)
 	if err != nil {
 		return nil, err
 	}

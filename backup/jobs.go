@@ -85,7 +85,7 @@ func (c *catalog) readRest(ctx context.Context, db *client.DB) (all []client.Key
 	}
 	c.keyspaces = make(map[uint32]keyspace)
 	for _, k := range all {
-		c.keyspaces[k.ID] = newKeyspace(k)
+		c.keyspaces[k.ID] = newKeyspace(db, k)
 	}
 	c.functions, err = db.Functions(ctx)
 	return all, err

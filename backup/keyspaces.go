@@ -114,11 +114,11 @@ func (s selection) chooseNow(ctx context.Context, db *client.DB, strict bool) (f
 			return found, &client.KeyspaceNotFoundError{Name: name}
 		}
 	}
-	return s.choose(all)
+	return s.choose(db, all)
 }
 
 // choose returns the keyspaces of the selection among all.
-func (s selection) choose(all []client.KeyspaceInfo) (found choice, err error) {
+func (s selection) choose(db *client.DB, all []client.KeyspaceInfo) (found choice, err error) {
 	selected, err := s.withPartners(all)
 	if err != nil {
 		return found, err
@@ -131,7 +131,7 @@ func (s selection) choose(all []client.KeyspaceInfo) (found choice, err error) {
 		case unfinished:
 			found.unfinished = append(found.unfinished, k.ID)
 		case wanted || len(s.Selected) == 0 && !slices.Contains(s.Excluded, k.Name):
-			found.chosen = append(found.chosen, newKeyspace(k))
+			found.chosen = append(found.chosen, newKeyspace(db, k))
 		}
 	}
 	return found, nil

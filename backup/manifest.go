@@ -136,11 +136,11 @@ type function struct {
 	folder string // that File is relative to; empty: that of the backup
 }
 
-func newKeyspace(k client.KeyspaceInfo) keyspace {
+func newKeyspace(db *client.DB, k client.KeyspaceInfo) keyspace {
 	return keyspace{
 		Name: k.Name, ID: k.ID, Hashed: k.Partition == client.PartitionHash, Replicas: k.Replicas, Merge: uint32(k.Merge),
 		Delimiter: k.Group.Delimiter, Depth: k.Group.Depth, Length: k.Group.Length, Elements: k.Group.Elements, Quota: k.Quota, Protected: k.Protected,
-		Former: *rawclient.Of(&k),
+		Former: rawclient.Of(db).FormerIDs(k),
 	}
 }
 

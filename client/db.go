@@ -24,7 +24,8 @@ import (
 //
 // A DB is also a Target, for function calls that touch no key.
 type DB struct {
-	hiddenEntries
+	hiddenEntries `yaml:"-"` // YAML encoders panic on a private embedded field
+
 	o      Options
 	driver *transport.Driver
 	conns  *transport.Conns
@@ -93,7 +94,7 @@ func Open(ctx context.Context, o Options) (*DB, error) {
 		Entries: o.Addrs, Credentials: o.credentials(), Dial: o.dialer(ctx), Token: o.Token, Spawn: db.spawn,
 	})
 	db.driver = transport.NewDriver(transport.DriverOptions{
-		Core: core, Conns: db.conns, Local: *rawclient.Of(&o), FetchRoutes: db.fetchRoutes, OnRetry: traceRetry,
+		Core: core, Conns: db.conns, Local: o.local, FetchRoutes: db.fetchRoutes, OnRetry: traceRetry,
 	})
 
 	ctx, cancel := context.WithTimeout(ctx, budget(ctx, o.Timeout))

@@ -82,7 +82,7 @@ type KeyspaceInfo struct {
 	Quota     uint64 // in bytes; 0: none
 	OverQuota bool   // writes that add data fail with *DiskFullError
 	Protected bool   // only tables write to it
-	hiddenFormerIDs
+	former    rawclient.FormerIDs
 }
 
 // Zones returns the zones in which the keyspace's replicas should be; nil: all. DB.AlterKeyspace sets them.
@@ -202,13 +202,13 @@ func (db *DB) askKeyspaces(ctx context.Context, req *locuspb.ListKeyspacesReques
 }
 
 func keyspaceInfo(k *locuspb.Keyspace) KeyspaceInfo {
-	var former hiddenFormerIDs
-	copy(rawclient.Of(&former)[:], k.GetFormerIds())
+	var former rawclient.FormerIDs
+	copy(former[:], k.GetFormerIds())
 	return KeyspaceInfo{
 		Name: k.GetName(), ID: k.GetId(), Partition: Partition(k.GetPartition()), Replicas: int(max(k.GetReplicas(), 0)),
 		Quota: k.GetQuotaBytes(), OverQuota: k.GetOverQuota(),
 		zones: strings.Join(k.GetZones(), ","), LeaseZone: k.GetLeaseZone(), Merge: cmp.Or(MergePolicy(k.GetMerge()), MergeOff),
-		Group: GroupRule(message.Layout(k).Group), Protected: k.GetProtected(), hiddenFormerIDs: former,
+		Group: GroupRule(message.Layout(k).Group), Protected: k.GetProtected(), former: former,
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/base/tlsfiles"
 	"github.com/locuskv/locus/internal/protocol/clientcore"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
 // Options configure Open. Every field but Addrs may be left at its zero value, which stands for the default.
@@ -69,7 +70,7 @@ type Options struct {
 	DirectOnly bool
 	// Tracer follows the operations of the DB. For OpenTelemetry, use otellocus.Tracer. Default: none.
 	Tracer Tracer
-	hiddenLocal
+	local  *rawclient.Local
 }
 
 // RetryOptions set how the client repeats requests that failed. Repeating a write or a call is always safe: each has

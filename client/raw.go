@@ -8,12 +8,8 @@ import (
 	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
-// Public types embed these aliases for rawclient.Of.
-type (
-	hiddenEntries   = rawclient.Hidden[raw]
-	hiddenLocal     = rawclient.Hidden[*rawclient.Local]
-	hiddenFormerIDs = rawclient.Hidden[rawclient.FormerIDs]
-)
+// hiddenEntries is embedded in DB for rawclient.Of.
+type hiddenEntries = rawclient.Hidden[raw]
 
 // raw has the entries to a DB that only Locus's own packages can use.
 type raw struct{ db *DB }
@@ -25,6 +21,12 @@ func (r raw) Do(ctx context.Context, op clientcore.Op) clientcore.Done {
 	done.Err = public(done.Err, nil)
 	return done
 }
+
+// SetLocal makes o the options of a client that runs in a node. It precedes Open, so it works with a zero DB.
+func (raw) SetLocal(o *Options, l *rawclient.Local) { o.local = l }
+
+// FormerIDs returns the ids that a keyspace had before restores.
+func (raw) FormerIDs(k KeyspaceInfo) rawclient.FormerIDs { return k.former }
 
 // Pending returns the request of a run, which collects its writes and messages.
 func (raw) Pending(tx *Tx) *locuspb.TransactRequest { return &tx.request }

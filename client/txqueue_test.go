@@ -295,7 +295,7 @@ func TestTransactOnANodeBypassesTheNetwork(t *testing.T) {
 			done(resp)
 		}
 		o := s.db.o
-		*rawclient.Of(&o) = local
+		rawclient.Of(new(DB)).SetLocal(&o, local)
 		db, err := Open(simnet.Context(t), o)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, db.Close()) }()

@@ -20,12 +20,12 @@ import (
 func (n *node) newProcedureRunner(s *raftstore.Store) *procedure.Runner {
 	clock := func() uint64 { return uint64(n.clock.Now()) }
 	o := client.Options{Addrs: []string{n.address}, ClusterID: n.ident.ClusterID, Dial: n.dialFromDoor, DirectOnly: true}
-	*rawclient.Of(&o) = &rawclient.Local{
+	rawclient.Of(new(client.DB)).SetLocal(&o, &rawclient.Local{
 		Store: n.ident.StoreID, Clock: clock,
 		Do: func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {
 			n.dispatcher.Do(ctx, req, dispatch.FromClient, done)
 		},
-	}
+	})
 	return procedure.New(procedure.Config{
 		Client: doors.NewUndelegatedClient(o), Clock: clock,
 		Commit: func(ctx context.Context, req *locuspb.Request, rider *raftstore.Rider, done func(*locuspb.Response)) {

@@ -10,12 +10,12 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// Hidden holds a value that only Of can reach. A public struct embeds it under a private alias, which exports nothing.
+// Hidden holds a value that only Of can reach. client.DB embeds it under a private alias, which exports nothing.
 type Hidden[T any] struct{ value T }
 
 func (h *Hidden[T]) hidden() *T { return &h.value }
 
-// Of returns the entries of a client.DB, the *Local of client.Options, or the FormerIDs of a client.KeyspaceInfo.
+// Of returns the entries of a client.DB.
 func Of[T any](owner interface{ hidden() *T }) *T { return owner.hidden() }
 
 // TxOptions adapts the client's transaction loop. The zero value gives client.DB.Transact.
