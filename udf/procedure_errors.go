@@ -18,7 +18,7 @@ func (e *accessError) Unwrap() []error { return []error{e.located, e.original} }
 
 // locate adds the procedure and the keyspaces of an access to an invalid argument or an exceeded limit, which the caller
 // would otherwise attribute to the call itself. It returns other errors unchanged.
-func (g *ProcedureGuard) locate(err error, a fulltx.Access) error {
+func (g *ProcedureGuard) locate(err error, a *fulltx.Access) error {
 	place := fmt.Sprintf(` (procedure %q, keyspace "%s")`, g.rules.function, strings.Join(keyspacesOf(a), `" or "`))
 	m := api.ToProto(err)
 	switch api.Code(m.Code) {
@@ -32,8 +32,8 @@ func (g *ProcedureGuard) locate(err error, a fulltx.Access) error {
 	return &accessError{api.FromProto(m), err}
 }
 
-func keyspacesOf(a fulltx.Access) (names []string) {
-	_ = a.Each(func(a fulltx.Access) error {
+func keyspacesOf(a *fulltx.Access) (names []string) {
+	_ = a.Each(func(a *fulltx.Access) error {
 		names = append(names, a.Keyspace)
 		return nil
 	})

@@ -13,14 +13,16 @@ import (
 // ProcedureGuard is the Guard of one run of a procedure. It enforces the procedure's keyspaces, prefixes and limits, and
 // fails all accesses after the first error or after End. It is safe for concurrent use.
 //
-// It implements txn.Tx, txn.Writer and txn.Sender. A scan must lie within one of the prefixes. GetForUpdate also requires
-// permission to write the key, because it delays other writers. A message counts as written in its keyspace.
+// It has the methods of [txn.Tx], [txn.Writer] and [txn.Sender]: Get, GetForUpdate, GetMany, Scan, Expiry, Put, Add,
+// Delete, Write and Send. A scan must lie within one of the prefixes. GetForUpdate also requires permission to write the
+// key, because it delays other writers. A message counts as written in its keyspace.
 //
 // Invariant: I13. A denied access never reaches the transaction.
 type ProcedureGuard struct {
-	wrapper
+	*wrapper `yaml:"-"` // YAML encoders panic on a private embedded field
+
 	rules Guard        // checks prefixes and limits; it has no store
-	undo  *undolog.Log // a pointer, so that the type stays comparable
+	undo  *undolog.Log // a pointer like wrapper, so that the type stays comparable
 
 	failed error // the wrapper's mutex guards this field and those below
 	// waited is the time spent in the transaction, and entered is when the current access began.
@@ -32,9 +34,10 @@ type wrapper = fulltx.Wrapper // keeps the embedded field private
 
 // NewProcedureGuard returns a guard for a transaction. The limits are those of NewGuard.
 func NewProcedureGuard(function string, can *Capabilities, tx txn.Tx, maxReads, maxWrites uint64) *ProcedureGuard {
-	g := &ProcedureGuard{rules: NewGuard(function, can, nil, nil, maxReads, maxWrites), undo: new(undolog.Log)}
-	g.wrapper = fulltx.Wrap(tx, guardHooks{g})
-	return g
+	g := new(guardHooks)
+	g.tx = fulltx.Wrap(tx, g)
+	g.ProcedureGuard = ProcedureGuard{wrapper: &g.tx, rules: NewGuard(function, can, nil, nil, maxReads, maxWrites), undo: new(undolog.Log)}
+	return &g.ProcedureGuard
 }
 
 // UndoLog lets the scans of tables ignore the writes of their loops. Only package table needs it.
@@ -42,26 +45,29 @@ func (g *ProcedureGuard) UndoLog() *undolog.Log { return g.undo }
 
 // End waits for an access in progress, makes later ones fail, and returns the first error of the run.
 func (g *ProcedureGuard) End() error {
-	fulltx.Mutex(&g.wrapper).Lock()
-	defer fulltx.Mutex(&g.wrapper).Unlock()
+	fulltx.Mutex(g.wrapper).Lock()
+	defer fulltx.Mutex(g.wrapper).Unlock()
 	failed := g.failed
 	g.failed = errCallEnded
 	return failed
 }
 
 // guardHooks keeps the hooks out of the guard's public methods.
-type guardHooks struct{ *ProcedureGuard }
+type guardHooks struct {
+	ProcedureGuard
+	tx fulltx.Wrapper // is here to save an allocation
+}
 
-func (g guardHooks) Before(a fulltx.Access) (fulltx.Access, error) {
+func (g *guardHooks) Before(a *fulltx.Access) error {
 	if g.failed == nil {
 		g.failed = a.Each(g.admit)
 		g.entered = time.Now()
 	}
-	return a, g.failed
+	return g.failed
 }
 
 // After is never called after End, so waited can then be read without the lock.
-func (g guardHooks) After(a fulltx.Access, err error) error {
+func (g *guardHooks) After(a *fulltx.Access, err error) error {
 	if err != nil {
 		g.failed = g.locate(err, a)
 	} else if a.Kind == fulltx.Read || a.Kind == fulltx.ReadNext {
@@ -72,7 +78,7 @@ func (g guardHooks) After(a fulltx.Access, err error) error {
 }
 
 // admit checks an access to one key or span, and counts what it writes. A denied keyspace takes precedence.
-func (g *ProcedureGuard) admit(a fulltx.Access) error {
+func (g *ProcedureGuard) admit(a *fulltx.Access) error {
 	switch a.Kind {
 	case fulltx.Read:
 		if err := g.mayAccess("read", a.Keyspace, a.Key, g.rules.can.Reads); err != nil || !a.Reserve {

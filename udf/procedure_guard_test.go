@@ -8,9 +8,12 @@ import (
 	"github.com/locuskv/locus/internal/structures/fulltx"
 )
 
+var _ map[ProcedureGuard]bool // the type must stay comparable
+
 func TestProcedureGuardRefusesAnUnknownKindOfAccess(t *testing.T) {
-	g := NewProcedureGuard("p", new(Capabilities), nil, 0, 0)
-	_, err := guardHooks{g}.Before(fulltx.Access{})
+	g := new(guardHooks)
+	g.wrapper = &g.tx
+	err := g.Before(new(fulltx.Access))
 	require.ErrorIs(t, err, fulltx.ErrUnknownKind)
 	require.ErrorIs(t, g.End(), fulltx.ErrUnknownKind)
 }

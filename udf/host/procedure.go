@@ -60,11 +60,11 @@ func (p *Procedure) Run(ctx context.Context, tx txn.Tx) (udf.Outcome, error) {
 // usageHooks records the usage of a transaction. A write counts even if it fails.
 type usageHooks Usage
 
-func (u *usageHooks) Before(a fulltx.Access) (fulltx.Access, error) { return a, nil }
+func (u *usageHooks) Before(*fulltx.Access) error { return nil }
 
-func (u *usageHooks) After(a fulltx.Access, err error) error { return cmp.Or(err, a.Each(u.count)) }
+func (u *usageHooks) After(a *fulltx.Access, err error) error { return cmp.Or(err, a.Each(u.count)) }
 
-func (u *usageHooks) count(a fulltx.Access) error {
+func (u *usageHooks) count(a *fulltx.Access) error {
 	switch a.Kind {
 	case fulltx.Send: // a message is not a record
 	case fulltx.Read, fulltx.ReadNext:

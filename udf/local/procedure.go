@@ -116,16 +116,16 @@ type limitHooks struct {
 	writes           keys.WriteSet
 }
 
-func (t *limitHooks) Before(a fulltx.Access) (fulltx.Access, error) { return a, a.Each(t.admit) }
+func (t *limitHooks) Before(a *fulltx.Access) error { return a.Each(t.admit) }
 
-func (t *limitHooks) After(a fulltx.Access, err error) error {
+func (t *limitHooks) After(a *fulltx.Access, err error) error {
 	if a.Kind == fulltx.ReadNext && a.Found {
 		return t.admitRead(a.Key)
 	}
 	return invalid(err)
 }
 
-func (t *limitHooks) admit(a fulltx.Access) error {
+func (t *limitHooks) admit(a *fulltx.Access) error {
 	switch a.Kind {
 	case fulltx.Read:
 		if id := [2]string{a.Keyspace, string(a.Key)}; !t.got[id] {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/structures/fulltx"
 )
 
 func TestProcedure(t *testing.T) {
@@ -39,4 +40,8 @@ func TestProcedure(t *testing.T) {
 		require.ErrorContains(t, err, want)
 		require.Empty(t, report.Writes)
 	}
+}
+
+func TestLimitsRefuseAnUnknownKindOfAccess(t *testing.T) {
+	require.ErrorIs(t, new(limitHooks).Before(new(fulltx.Access)), fulltx.ErrUnknownKind)
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/internal/structures/txops"
+	"github.com/locuskv/locus/internal/structures/undolog"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -28,10 +29,10 @@ func hostTxDo(e *env, m memory, stack []uint64) {
 	if len(op) > 0 {
 		m.meter.charge(operationFuel + jsonFuel*uint64(len(op)))
 		hooks := &fuelHooks{env: e}
-		hooks.tx = fulltx.Wrap(p.tx, hooks)
+		hooks.Wrapper = fulltx.Wrap(p.tx, hooks)
 		defer p.resume() // in case the transaction panics
 		var err error
-		if p.answer, err = txops.Do(&hooks.tx, op); hooks.err == (exhausted{}) {
+		if p.answer, err = txops.Do(hooks, op); hooks.err == (exhausted{}) {
 			panic(exhausted{})
 		}
 		if refusal, ok := err.(*txops.Refusal); ok && e.failed == nil {
@@ -62,23 +63,26 @@ func (p *procedureRun) refuse(r *txops.Refusal) int64 {
 // fuelHooks charges for one operation. The host's work on the operation counts as the guest's: it occupies the guest's
 // worker, and uses its fuel and time. Only the accesses wait without them, as in the other imports.
 type fuelHooks struct {
-	tx    fulltx.Wrapper // is here to save an allocation
+	fulltx.Wrapper
 	env   *env
 	bytes int
 	err   error // the first one; exhausted becomes a panic only after the operation, so that its scans can finish
 }
 
-func (t *fuelHooks) Before(a fulltx.Access) (fulltx.Access, error) {
+// UndoLog returns the guard's log, which all operations of the run share.
+func (t *fuelHooks) UndoLog() *undolog.Log { return t.env.procedure.tx.UndoLog() }
+
+func (t *fuelHooks) Before(a *fulltx.Access) error {
 	if t.err == nil && !t.env.procedure.instance.spend(accessFuel*uint64(len(a.Keys))) {
 		t.err = exhausted{}
 	}
 	if t.err == nil {
 		t.env.procedure.pause()
 	}
-	return a, t.err
+	return t.err
 }
 
-func (t *fuelHooks) After(a fulltx.Access, err error) error {
+func (t *fuelHooks) After(a *fulltx.Access, err error) error {
 	e, i, n := t.env, t.env.procedure.instance, len(a.Key)+len(a.Value)
 	for _, value := range a.Values { // Before has charged for their keys
 		n += len(value)

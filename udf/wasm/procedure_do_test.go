@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/internal/structures/txops"
+	"github.com/locuskv/locus/internal/structures/undolog"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/memstore"
@@ -100,4 +101,9 @@ func TestDoWaitsWithoutWorkerOrTime(t *testing.T) {
 		}
 		require.Equal(t, 3, waits)
 	})
+}
+
+func TestDoUsesTheUndoLogOfTheGuard(t *testing.T) {
+	guard := udf.NewProcedureGuard("do", new(udf.Capabilities), nil, 0, 0)
+	require.Same(t, guard.UndoLog(), undolog.Of(&fuelHooks{env: &env{procedure: &procedureRun{tx: guard}}}))
 }

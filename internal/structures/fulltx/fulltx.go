@@ -16,14 +16,14 @@ type Tx interface {
 	txn.Sender
 }
 
-// Hooks surround each access to a transaction. They must not retain the slices of an Access.
+// Hooks surround each access to a transaction. They must not retain an Access or its slices.
 type Hooks interface {
-	// Before returns the access to make, in which it may have cleared Reserve or replaced the argument of a message.
+	// Before admits an access, and may clear its Reserve or replace the argument of a message.
 	// If it returns an error, the access reaches neither the transaction nor After.
-	Before(Access) (Access, error)
+	Before(*Access) error
 	// After gets what the access has read, and the transaction's error, which it may replace but must not drop. If it
 	// returns an error, the caller gets no records.
-	After(Access, error) error
+	After(*Access, error) error
 }
 
 // Kind says what an access does. Hooks that tell kinds apart must refuse all others with ErrUnknownKind.
@@ -42,8 +42,7 @@ const (
 // ErrUnknownKind refuses an access that a hook cannot check.
 var ErrUnknownKind = errors.New("locus: unknown kind of access to a transaction")
 
-// Access describes what one operation, or one step of a scan, reads or writes. It is passed by value so that it needs
-// no allocation.
+// Access describes what one operation, or one step of a scan, reads or writes.
 type Access struct {
 	Kind               Kind
 	Reserve            bool // the read makes other writers of the key wait
@@ -57,20 +56,24 @@ type Access struct {
 }
 
 // Each calls f for each key of a batch, or else for the access itself, and stops at the first error.
-func (a *Access) Each(f func(Access) error) error {
+// To save an allocation, a stands for each key in turn. Of f's changes to a batch, only that of Reserve remains.
+func (a *Access) Each(f func(*Access) error) (err error) {
 	if !a.Batch {
-		return f(*a)
+		return f(a)
 	}
-	for i, k := range a.Keys {
-		one := Access{Kind: a.Kind, Reserve: a.Reserve, Keyspace: k.Keyspace, Key: k.Key}
-		if i < len(a.Values) {
-			one.Value, one.Found = a.Values[i], a.Values[i] != nil
+	whole := *a
+	for i, k := range whole.Keys {
+		*a = Access{Kind: whole.Kind, Reserve: whole.Reserve, Keyspace: k.Keyspace, Key: k.Key}
+		if i < len(whole.Values) {
+			a.Value, a.Found = whole.Values[i], whole.Values[i] != nil
 		}
-		if err := f(one); err != nil {
-			return err
+		if err = f(a); err != nil {
+			break
 		}
+		whole.Reserve = a.Reserve
 	}
-	return nil
+	*a = whole
+	return err
 }
 
 // Size returns the number of bytes in the keys and values that have been read or are to be written.

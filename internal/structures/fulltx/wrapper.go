@@ -6,19 +6,19 @@ import (
 	"sync"
 	"time"
 
-	"github.com/locuskv/locus/internal/structures/undolog"
 	"github.com/locuskv/locus/txn"
 )
 
 // Wrapper is a Tx that calls hooks around each access to another transaction. It does not embed that transaction, so no
 // operation can bypass the hooks. An optional operation that the transaction lacks fails with errors.ErrUnsupported.
 //
-// NB: Get and GetMany call the hooks directly, because the client tells the reads of a procedure apart by the top
-// twelve frames of their stacks, and up to four wrappers lie in between.
+// NB: the reads call the hooks without do, because the client tells the reads of a procedure apart by the top twelve
+// frames of their stacks, and up to four wrappers lie in between.
 type Wrapper struct {
-	tx    txn.Tx
-	hooks Hooks
-	mu    sync.Mutex // is held while tx or hooks run, but not during the body of a scan's loop
+	tx     txn.Tx
+	hooks  Hooks
+	mu     sync.Mutex // is held while tx or hooks run, but not during the body of a scan's loop
+	access Access     // the current one, which is here to save an allocation
 }
 
 // Wrap returns a transaction that is safe for concurrent use, even if tx and hooks are not.
@@ -27,14 +27,12 @@ func Wrap(tx txn.Tx, hooks Hooks) Wrapper { return Wrapper{tx: tx, hooks: hooks}
 // Mutex returns the lock under which w calls its hooks. It is not a method, because public types embed a Wrapper.
 func Mutex(w *Wrapper) *sync.Mutex { return &w.mu }
 
-// UndoLog returns the log of the wrapped transaction, or nil.
-func (w *Wrapper) UndoLog() *undolog.Log { return undolog.Of(w.tx) }
-
 // Get implements txn.Tx.
 func (w *Wrapper) Get(keyspace string, key []byte) ([]byte, bool, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	a, err := w.hooks.Before(Access{Kind: Read, Keyspace: keyspace, Key: key})
+	a := w.set(Access{Kind: Read, Keyspace: keyspace, Key: key})
+	err := w.hooks.Before(a)
 	if err == nil {
 		a.Value, a.Found, err = w.tx.Get(keyspace, key)
 		err = w.hooks.After(a, err)
@@ -46,7 +44,8 @@ func (w *Wrapper) Get(keyspace string, key []byte) ([]byte, bool, error) {
 func (w *Wrapper) GetMany(keys ...txn.Key) ([][]byte, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	a, err := w.hooks.Before(Access{Kind: Read, Batch: true, Keys: keys})
+	a := w.set(Access{Kind: Read, Batch: true, Keys: keys})
+	err := w.hooks.Before(a)
 	if err == nil {
 		a.Values, err = w.tx.GetMany(keys...)
 		err = w.hooks.After(a, err)
@@ -56,27 +55,33 @@ func (w *Wrapper) GetMany(keys ...txn.Key) ([][]byte, error) {
 
 // GetForUpdate implements txn.Tx.
 func (w *Wrapper) GetForUpdate(keyspace string, key []byte) ([]byte, bool, error) {
-	a := Access{Kind: Read, Reserve: true, Keyspace: keyspace, Key: key}
-	err := w.do(&a, func() (err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	a := w.set(Access{Kind: Read, Reserve: true, Keyspace: keyspace, Key: key})
+	err := w.hooks.Before(a)
+	if err == nil {
 		if a.Reserve {
 			a.Value, a.Found, err = w.tx.GetForUpdate(keyspace, key)
 		} else {
 			a.Value, a.Found, err = w.tx.Get(keyspace, key)
 		}
-		return err
-	})
+		err = w.hooks.After(a, err)
+	}
 	return unless(err, a.Value), unless(err, a.Found), err
 }
 
 // Expiry implements txn.Writer.
 func (w *Wrapper) Expiry(keyspace string, key []byte) (at time.Time, err error) {
-	err = w.do(&Access{Kind: Read, Metadata: true, Keyspace: keyspace, Key: key}, func() (err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	a := w.set(Access{Kind: Read, Metadata: true, Keyspace: keyspace, Key: key})
+	if err = w.hooks.Before(a); err == nil {
+		err = errors.ErrUnsupported
 		if tx, ok := w.tx.(txn.Writer); ok {
 			at, err = tx.Expiry(keyspace, key)
-			return err
 		}
-		return errors.ErrUnsupported
-	})
+		err = w.hooks.After(a, err)
+	}
 	return unless(err, at), err
 }
 
@@ -85,21 +90,21 @@ func (w *Wrapper) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, err
 	return func(yield func(txn.Record, error) bool) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if _, err := w.hooks.Before(Access{Kind: ReadSpan, Keyspace: keyspace, Key: span.Start, End: span.End}); err != nil {
+		if err := w.hooks.Before(w.set(Access{Kind: ReadSpan, Keyspace: keyspace, Key: span.Start, End: span.End})); err != nil {
 			w.pass(yield, txn.Record{}, err)
 			return
 		}
 		for r, err := range w.tx.Scan(keyspace, span) {
-			err = w.hooks.After(Access{Kind: ReadNext, Keyspace: keyspace, Key: r.Key, Value: r.Value, Found: err == nil}, err)
+			err = w.hooks.After(w.set(Access{Kind: ReadNext, Keyspace: keyspace, Key: r.Key, Value: r.Value, Found: err == nil}), err)
 			if !w.pass(yield, unless(err, r), err) {
 				return
 			}
-			if _, err := w.hooks.Before(Access{Kind: ReadNext, Keyspace: keyspace}); err != nil {
+			if err := w.hooks.Before(w.set(Access{Kind: ReadNext, Keyspace: keyspace})); err != nil {
 				w.pass(yield, txn.Record{}, err)
 				return
 			}
 		}
-		if err := w.hooks.After(Access{Kind: ReadNext, Keyspace: keyspace}, nil); err != nil {
+		if err := w.hooks.After(w.set(Access{Kind: ReadNext, Keyspace: keyspace}), nil); err != nil {
 			w.pass(yield, txn.Record{}, err)
 		}
 	}
@@ -141,20 +146,26 @@ func (w *Wrapper) Write(write txn.Write) error {
 func (w *Wrapper) Send(m txn.Message) error {
 	a := Access{Kind: Send, Keyspace: m.Keyspace, Key: m.Key, Function: m.Function, Value: m.Argument}
 	return w.do(&a, func() error {
-		m.Argument = a.Value
+		m.Argument = w.access.Value
 		return txn.Send(w.tx, m)
 	})
 }
 
-// do calls f between the hooks. f makes the access, and stores in a what it has read.
-func (w *Wrapper) do(a *Access, f func() error) (err error) {
+// do calls f, which makes the access, between the hooks.
+func (w *Wrapper) do(a *Access, f func() error) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if *a, err = w.hooks.Before(*a); err != nil {
+	w.access = *a
+	if err := w.hooks.Before(&w.access); err != nil {
 		return err
 	}
-	err = f()
-	return w.hooks.After(*a, err)
+	return w.hooks.After(&w.access, f())
+}
+
+// set makes a the current access. The result is valid until the mutex is released.
+func (w *Wrapper) set(a Access) *Access {
+	w.access = a
+	return &w.access
 }
 
 // unless returns v, or the zero value if there is an error.

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"path/filepath"
 	"reflect"
+	"runtime"
 	"testing"
 	"time"
 
@@ -33,13 +34,13 @@ func (r *recorder) note(event string) error {
 	return nil
 }
 
-func (r *recorder) Before(a Access) (Access, error) {
-	r.requested = append(r.requested, a)
-	return a, r.note("before")
+func (r *recorder) Before(a *Access) error {
+	r.requested = append(r.requested, *a)
+	return r.note("before")
 }
 
-func (r *recorder) After(a Access, err error) error {
-	return errors.Join(err, r.note("after"), a.Each(func(a Access) error {
+func (r *recorder) After(a *Access, err error) error {
+	return errors.Join(err, r.note("after"), a.Each(func(a *Access) error {
 		if a.Found {
 			r.bytesRead += len(a.Value)
 		}
@@ -123,9 +124,6 @@ func TestEveryOperationPassesThroughTheHooks(t *testing.T) {
 	}
 	for method := range reflect.TypeFor[*Wrapper]().Methods() {
 		name := method.Name
-		if name == "UndoLog" { // it accesses no data
-			continue
-		}
 		t.Run(name, func(t *testing.T) {
 			r := new(recorder)
 			w := Wrap(r, r)
@@ -195,9 +193,9 @@ type amending struct {
 	sent txn.Message
 }
 
-func (*amending) Before(a Access) (Access, error) {
+func (*amending) Before(a *Access) error {
 	a.Reserve, a.Value = false, []byte("granted")
-	return a, nil
+	return nil
 }
 
 func (r *amending) Send(m txn.Message) error {
@@ -213,4 +211,42 @@ func TestBeforeAmendsAnAccess(t *testing.T) {
 	require.Equal(t, []string{"Get", "after"}, r.events)
 	require.NoError(t, w.Send(txn.Message{Argument: x}))
 	require.Equal(t, "granted", string(r.sent.Argument))
+}
+
+func TestEachRestoresABatch(t *testing.T) {
+	for _, outcome := range []error{nil, errRefused} {
+		want := Access{Kind: Read, Batch: true, Keys: []txn.Key{{Keyspace: "a"}, {Keyspace: "b"}}, Values: [][]byte{x, nil}}
+		a := want
+		require.Equal(t, outcome, a.Each(func(*Access) error { return outcome }))
+		require.Equal(t, want, a)
+	}
+}
+
+func TestScansReleaseTheLocks(t *testing.T) {
+	for name, body := range map[string]func(Tx){
+		"break":       func(Tx) {},
+		"nested scan": func(tx Tx) { _, _ = call(tx, "Scan") },
+		"panic":       func(Tx) { panic(errRefused) },
+		"Goexit":      func(Tx) { runtime.Goexit() },
+		"pulled scan": func(tx Tx) {
+			next, stop := iter.Pull2(tx.Scan("x", txn.Span{}))
+			defer stop()
+			_, _, _ = next()
+			_ = tx.Put("x", x, x)
+		},
+	} {
+		r := new(recorder)
+		inner := Wrap(r, r)
+		outer := Wrap(&inner, r)
+		done := make(chan any)
+		go func() {
+			defer func() { done <- recover() }()
+			for range outer.Scan("x", txn.Span{}) {
+				body(&outer)
+				break
+			}
+		}()
+		require.Equal(t, name == "panic", <-done != nil, name)
+		require.True(t, outer.mu.TryLock() && inner.mu.TryLock(), name)
+	}
 }

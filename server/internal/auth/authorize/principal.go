@@ -85,26 +85,21 @@ func (t *grantHooks) in(keyspace string) bool {
 	return t.s.err == nil
 }
 
-func (t *grantHooks) Before(a fulltx.Access) (fulltx.Access, error) {
-	err := a.Each(func(one fulltx.Access) error {
-		if one.Kind != fulltx.ReadNext && t.in(one.Keyspace) {
-			t.check(one, &a)
-		}
+func (t *grantHooks) Before(a *fulltx.Access) error { return a.Each(t.check) }
+
+func (t *grantHooks) After(_ *fulltx.Access, err error) error { return err }
+
+// check checks and amends an access to one key or span.
+func (t *grantHooks) check(a *fulltx.Access) error {
+	if a.Kind == fulltx.ReadNext || !t.in(a.Keyspace) {
 		return t.s.err
-	})
-	return a, err
-}
-
-func (t *grantHooks) After(_ fulltx.Access, err error) error { return err }
-
-// check checks an access to one key or span of the last keyspace, and amends the whole access that it is a part of.
-func (t *grantHooks) check(a fulltx.Access, whole *fulltx.Access) {
+	}
 	switch a.Kind {
 	case fulltx.Read:
 		key := t.last.Encode(a.Key)
 		t.s.key(api.PermissionRead, key, "")
 		// Only a key that the user may write is reserved, so that a reader cannot hold up the writers.
-		whole.Reserve = whole.Reserve && t.s.allowsKey(api.PermissionWrite, key)
+		a.Reserve = a.Reserve && t.s.allowsKey(api.PermissionWrite, key)
 	case fulltx.ReadSpan:
 		if global, ok := t.last.OrderedSpan(a.Key, a.End); !ok {
 			t.s.span(api.PermissionRead, t.last.All(), "")
@@ -116,10 +111,9 @@ func (t *grantHooks) check(a fulltx.Access, whole *fulltx.Access) {
 	case fulltx.Add:
 		t.s.add(t.last.Encode(a.Key))
 	case fulltx.Send:
-		argument := a.Value // a grant may replace it
-		t.s.execute(invocation{function: a.Function, argument: &argument}, t.last.GroupSpan(a.Key))
-		whole.Value = argument
+		t.s.execute(invocation{function: a.Function, argument: &a.Value}, t.last.GroupSpan(a.Key)) // a grant may replace the argument
 	default:
 		t.s.fail(fulltx.ErrUnknownKind)
 	}
+	return t.s.err
 }

@@ -64,13 +64,13 @@ func (a *account) release() {
 // meter returns a transaction that charges the account for the data that it reads and writes.
 func (a *account) meter(tx txn.Tx) fulltx.Tx { return &splitReads{fulltx.Wrap(tx, a)} }
 
-func (a *account) Before(access fulltx.Access) (fulltx.Access, error) { return access, nil }
+func (a *account) Before(*fulltx.Access) error { return nil }
 
-func (a *account) After(access fulltx.Access, err error) error {
+func (a *account) After(access *fulltx.Access, err error) error {
 	if err != nil || access.Kind == fulltx.ReadNext && !access.Found || access.Metadata {
 		return err
 	}
-	return access.Each(func(one fulltx.Access) error { return a.charge(one.Key, one.Value) })
+	return access.Each(func(one *fulltx.Access) error { return a.charge(one.Key, one.Value) })
 }
 
 // splitReads divides reads into several accesses, so that the hooks see each value soon after it has arrived.
