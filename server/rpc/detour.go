@@ -41,7 +41,7 @@ const (
 // Without it: while one link is cut, all ranges keep their leaders, but a transaction over a range of each of the two
 // nodes cannot commit or release its locks.
 //
-// Tests: TestDetours; in locustest, TestOneLinkIsCut.
+// Tests: TestDetours; in internal/suites/serving, TestOneLinkIsCut.
 
 // DetourOptions configure the second path of a Pool.
 type DetourOptions struct {
@@ -73,6 +73,12 @@ func NewDetouringPool(o DetourOptions, options ...grpc.DialOption) *Pool {
 // Dial connects to a node on the current path, for a caller with a gRPC client of its own.
 // REQUIRES: NewDetouringPool made the pool.
 func (p *Pool) Dial(ctx context.Context, address string) (net.Conn, error) {
+	return p.dialClass(ctx, address, Control)
+}
+
+// dialClass is Dial for a connection of the pool. Writes on that of heartbeats raise no doubt, because the watchdog sees
+// all its calls, and its keepalives would cause pings that keep it open for ever.
+func (p *Pool) dialClass(ctx context.Context, address string, class Class) (net.Conn, error) {
 	doubt := func() {
 		if store, relays := p.members(address); store != 0 && len(relays) > 0 {
 			p.watchdog.Doubt(address)
@@ -84,6 +90,9 @@ func (p *Pool) Dial(ctx context.Context, address string) (net.Conn, error) {
 		way := p.current(address)
 		conn, err := p.dial(ctx, address, way)
 		if err == nil {
+			if class == Heartbeats {
+				doubt = func() {}
+			}
 			return watch(way.inUse, conn, doubt), nil
 		}
 		if way.inUse.Err() == nil || ctx.Err() != nil {

@@ -212,6 +212,20 @@ func TestDetours(t *testing.T) {
 			require.Equal(t, codes.Unimplemented, w.slowCall(time.Minute))
 			require.True(t, w.pool.Unreachable(w.peer.address, Raft), "the alert about a cut link relies on this")
 		},
+		// Nothing answers the acknowledgment of a server's keepalive. If that caused a ping here, gRPC would never close the
+		// connection as idle.
+		"the connection of pings causes no pings": func(t *testing.T, w *detourWorld) {
+			require.NoError(t, w.call(Heartbeats))
+			time.Sleep(10 * time.Minute)
+			require.Zero(t, w.peer.pings.Load())
+		},
+		"an earlier ping does not shorten the time that a call waits": func(t *testing.T, w *detourWorld) {
+			require.NoError(t, w.call(Control))
+			w.cut(w.peer)
+			time.AfterFunc(2200*time.Millisecond, func() { w.net.Heal(w.self, w.peer.host) })
+			require.Error(t, w.call(Control)) // takes a second, and is not under the watchdog
+			require.Equal(t, codes.Unimplemented, w.slowCall(time.Minute))
+		},
 		"the peer is dead": func(t *testing.T, w *detourWorld) {
 			require.NoError(t, w.call(Control))
 			w.peer.server.Stop()

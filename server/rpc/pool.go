@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -89,7 +90,8 @@ func (p *Pool) Get(address string, class Class) (*grpc.ClientConn, error) {
 	}
 	options := p.options
 	if p.detours.Dial != nil && class != Raft && class != tunnels {
-		options = append(slices.Clip(options), grpc.WithContextDialer(p.Dial))
+		dial := func(ctx context.Context, address string) (net.Conn, error) { return p.dialClass(ctx, address, class) }
+		options = append(slices.Clip(options), grpc.WithContextDialer(dial))
 	}
 	c, err := grpc.NewClient("passthrough:///"+address, options...)
 	if err != nil {

@@ -11,7 +11,6 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -44,7 +43,7 @@ const (
 // 15 s. The new driver takes that node for unresponsive too, and reports ranges without a majority. A query waits for
 // as long for the old leaseholder of a range.
 //
-// Tests: TestSlowCallToALivePeerGoesOn, TestCallsToASilentPeerFail; in locustest, TestHungDriverIsTheOnlySuspect,
+// Tests: TestSlowCallToALivePeerGoesOn, TestCallsToASilentPeerFail; in internal/suites/serving, TestHungDriverIsTheOnlySuspect,
 // TestRequestsLeaveAHungNode, TestRowsOutlastAPausedNode; in kvclient, TestRequestsToAHungStoreFailAtOnce.
 
 // Watchdog watches the calls of one node. Make it with New, end it with Close.
@@ -65,7 +64,8 @@ type Watchdog struct {
 type probe struct {
 	overdue   context.Context // ends if the answer is overdue
 	calls     int             // that wait; guarded by Watchdog.mu
-	suspected atomic.Bool     // a call has been slow; otherwise the probe pings once, and gives no verdict
+	suspected context.Context // ends when a call is slow; otherwise the probe pings once, and gives no verdict
+	suspect   func()          // ends suspected
 }
 
 // New returns a watchdog that uses ping to ask a peer for a sign of life. A ping reports whether the peer has answered.
@@ -100,14 +100,14 @@ func (w *Watchdog) Close() {
 func (w *Watchdog) Check(address string) error {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
-	if p := w.mu.probes[address]; p != nil && p.suspected.Load() && p.overdue.Err() != nil {
+	if p := w.mu.probes[address]; p != nil && p.overdue.Err() != nil {
 		return &api.UnavailableError{Reason: unresponsive(address)}
 	}
 	return nil
 }
 
 // Suspect pings the peer at an address. It is for callers that have a timeout of their own, and use Check.
-func (w *Watchdog) Suspect(address string) { w.probeOf(address, 0).suspected.Store(true) }
+func (w *Watchdog) Suspect(address string) { w.probeOf(address, 0).suspect() }
 
 // Doubt pings the peer at an address once, unless it is being pinged. That alone does not make it silent, because callers
 // treat a peer that refuses connections differently from one that hangs.
@@ -154,7 +154,7 @@ func unresponsive(address string) string { return "the node at " + address + " i
 // while the peer answers, because a node may have thousands of calls that wait for minutes.
 func (w *Watchdog) watch(ctx context.Context, address string, cancel context.CancelCauseFunc) {
 	p := w.probeOf(address, 1)
-	p.suspected.Store(true)
+	p.suspect()
 	select {
 	case <-p.overdue.Done():
 		cancel(errSilent)
@@ -173,6 +173,7 @@ func (w *Watchdog) probeOf(address string, calls int) *probe {
 	if p == nil {
 		overdue, expire := context.WithCancel(context.Background())
 		p = &probe{overdue: overdue}
+		p.suspected, p.suspect = context.WithCancel(context.Background())
 		w.mu.probes[address] = p
 		w.Go(func(ctx context.Context) {
 			for w.round(ctx, address, p, expire) {
@@ -186,16 +187,29 @@ func (w *Watchdog) probeOf(address string, calls int) *probe {
 // round pings a peer until it answers, and reports whether the probe goes on. It outlives the call that started it, so that
 // calls with short timeouts lead to a verdict too.
 func (w *Watchdog) round(ctx context.Context, address string, p *probe, expire func()) (again bool) {
-	ctx, cancel := context.WithTimeout(ctx, probeLife)
-	defer cancel()
-	overdue := time.AfterFunc(silentAfter, expire)
-	for !w.answers(ctx, address) && ctx.Err() == nil && p.suspected.Load() {
-		_ = retry.Sleep(ctx, PingAfter/5)
+	pinging, stop := context.WithTimeout(ctx, probeLife)
+	var verdict sync.WaitGroup
+	verdict.Go(func() {
+		select {
+		case <-pinging.Done():
+		case <-p.suspected.Done(): // a slow call gets all of silentAfter, even if a doubt has sent the ping earlier
+			if retry.Sleep(pinging, silentAfter) == nil {
+				expire()
+			}
+		}
+	})
+	answered := w.answers(pinging, address)
+	for !answered && p.suspected.Err() != nil && retry.Sleep(pinging, PingAfter/5) == nil {
+		answered = w.answers(pinging, address)
 	}
-	again = overdue.Stop() && retry.Sleep(ctx, PingAfter) == nil // the answer stands for all calls until then
+	stop()
+	verdict.Wait()
+	if answered && p.overdue.Err() == nil {
+		_ = retry.Sleep(ctx, PingAfter) // the answer stands for all calls until then
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if again = again && p.calls > 0; !again {
+	if again = p.calls > 0 && p.overdue.Err() == nil && ctx.Err() == nil; !again {
 		delete(w.mu.probes, address)
 	}
 	return again

@@ -132,7 +132,21 @@ func TestADoubtGivesAVerdictOnlyToASlowCall(t *testing.T) {
 		began := time.Now()
 		w.Doubt("a")
 		require.Equal(t, codes.Unavailable, status.Code(w.Call(t.Context(), "a", taking(time.Hour))))
-		require.Equal(t, silentAfter, time.Since(began))
+		require.Equal(t, PingAfter+silentAfter, time.Since(began))
 		require.EqualValues(t, 2, p.pings.Load(), "the call shares the ping")
+	})
+}
+
+// Only an answer stands for the calls that follow it. A suspicion must not be lost in a pause after a ping that failed.
+func TestASuspicionAfterAFailedPingGetsAVerdict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := New(func(context.Context, string) bool { return false })
+		defer w.Close()
+		w.Doubt("a")
+		time.Sleep(PingAfter / 2)
+		w.Suspect("a")
+		time.Sleep(silentAfter)
+		synctest.Wait()
+		require.Error(t, w.Check("a"))
 	})
 }
