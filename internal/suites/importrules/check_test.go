@@ -87,47 +87,40 @@ func forbidden(name, imported string) string {
 		return "the folder belongs to no component; give it a rule in internal/suites/importrules/rules.go"
 	}
 	if target, ok := strings.CutPrefix(imported+"/", module); ok {
-		return r.forbidden(dir, path.Clean(target), test)
+		return r.forbidden(path.Clean(target), test)
 	}
 	for _, o := range owners {
 		if below(imported, o.imports) && !below(dir, o.components) && !(o.tests && test) {
 			return fmt.Sprintf("only %s may", strings.Join(o.components, ", "))
 		}
 	}
-	if !test && below(imported, r.never) {
-		return r.because
+	for _, b := range bans {
+		if !test && below(imported, b.imports) && below(dir, b.in) && !below(dir, b.except) {
+			return b.because
+		}
 	}
 	return ""
 }
 
-// forbidden returns why a file in dir, which belongs to the component, may not import another folder of the module.
-func (r *component) forbidden(dir, target string, test bool) string {
+// forbidden returns why a file of the component may not import another folder of the module.
+func (r *component) forbidden(target string, test bool) string {
 	to := componentOf(target)
 	switch {
 	case to == nil:
 		return "the imported folder belongs to no component; give it a rule in internal/suites/importrules/rules.go"
-	case to == r || target == dir: // an external test imports its own package
-		return ""
-	case r.path != leaf && below(to.path, []string{r.path}): // a part of the room with a rule of its own
-		return ""
-	case known(r.knows, to, target), test && known(r.tests, to, target):
+	case below(target, []string{r.path}), below(target, r.knows), test && below(target, outside()):
 		return ""
 	}
 	return fmt.Sprintf("%s must not know %s: %s", r.path, to.path, r.because)
 }
 
-// known says whether a list of importable folders has the folder target, which belongs to the component to.
-func known(list []string, to *component, target string) bool {
-	return slices.ContainsFunc(list, func(path string) bool {
-		if path == leaf {
-			return to.path == leaf
-		}
-		return below(target, []string{path})
-	})
-}
-
-// componentOf is the component of a folder, by the longest path that matches, or nil.
+// componentOf is the layer or component of a folder, by the longest path that matches, or nil.
 func componentOf(dir string) *component {
+	for _, layer := range layers {
+		if below(dir, []string{layer}) {
+			return &component{layer, upTo(layer), "a layer imports only those below it"}
+		}
+	}
 	var best *component
 	for i := range components {
 		if r := &components[i]; below(dir, []string{r.path}) && (best == nil || len(r.path) > len(best.path)) {

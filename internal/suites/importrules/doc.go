@@ -5,11 +5,14 @@
 // network and time through small interfaces. Only server connects them. Single imports that seem convenient would undo
 // this step by step, so an import against the rules fails a test.
 //
-// The rules are a table (rules.go). The checker reads the imports of every Go file of the module, whatever its build
+// The rules are in rules.go. The checker reads the imports of every Go file of the module, whatever its build
 // constraints, so it covers WebAssembly guests and all platforms:
 //
 //	go test -run TestImportRules ./internal/suites/importrules
 //
 // It checks direct imports only. Indirect ones follow from them: a component that imports no other component but api
 // can reach through it only what api may import.
+//
+// Other tests of the repository's structure are here too. They limit the methods of the central types and the test binaries
+// that link a node, and check the comments of aliases.
 package importrules

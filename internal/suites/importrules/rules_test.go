@@ -34,11 +34,11 @@ func TestCheckerFindsBadImports(t *testing.T) {
 	}{
 		// Imports that break a rule.
 		{"api/x.go", locus + "raftstore", "api must not know raftstore"},
-		{"api/x.go", locus + "internal/protocol/clientcore", "api must not know internal/protocol/clientcore"},
-		{"internal/keys/x.go", locus + "api", "internal must not know api"},
-		{"internal/keys/x.go", locus + "internal/protocol/clientcore", "internal must not know internal/protocol/clientcore"},
-		{"internal/fresh/x.go", locus + "server", "internal must not know server"},
-		{"internal/protocol/clientcore/x.go", locus + "client", "internal/protocol/clientcore must not know client"},
+		{"api/x.go", locus + "internal/protocol/clientcore", "api must not know internal/protocol"},
+		{"internal/keys/x.go", locus + "api", "internal/keys must not know api"},
+		{"internal/keys/x.go", locus + "internal/protocol/clientcore", "internal/keys must not know internal/protocol"},
+		{"internal/base/fresh/x.go", locus + "server", "internal/base must not know server"},
+		{"internal/protocol/clientcore/x.go", locus + "client", "internal/protocol must not know client"},
 		{"internal/protocol/clientcore/x.go", "google.golang.org/grpc", "only api, client, server"},
 		{"internal/protocol/clientcore/x.go", "net", "does no I/O"},
 		{"raftstore/x.go", locus + "udf", "raftstore must not know udf"},
@@ -75,9 +75,13 @@ func TestCheckerFindsBadImports(t *testing.T) {
 		{"examples/square/x.go", locus + "internal/keys", "examples must not know internal"},
 		{"server/x.go", "github.com/spf13/cobra", "only cmd may"},
 		{"raftstore/x.go", "github.com/stretchr/testify/require", "only raftstore/engine/enginetest may"},
-		{"server/doors/http/x.go", locus + "server/rpc", "a door is a client"},
+		{"server/doors/http/x.go", locus + "server/rpc", "it is a client"},
 		{"server/doors/http/x.go", locus + "raftstore", "server/doors must not know raftstore"},
-		{"server/doors/http/x.go", "google.golang.org/grpc/metadata", "a door is a client"},
+		{"server/doors/http/x.go", "google.golang.org/grpc/metadata", "it is a client"},
+		{"internal/fresh/x.go", "fmt", "belongs to no component"},
+		{"internal/text/units/x.go", locus + "internal/record/packed", "internal/text must not know internal/record"},
+		{"client/x.go", locus + "internal/admin/health", "client must not know internal/admin"},
+		{"server/x.go", locus + "internal/testutil/simnet", "server must not know internal/testutil"},
 		{"util/x.go", "fmt", "belongs to no component"},
 		{"server/x.go", locus + "util", "belongs to no component"},
 		{"raftstorex/x.go", "fmt", "belongs to no component"},
@@ -91,7 +95,7 @@ func TestCheckerFindsBadImports(t *testing.T) {
 		{"internal/protocol/clientcore/x_test.go", "os", ""},
 		{"raftstore/x.go", locus + "api", ""},
 		{"raftstore/x.go", locus + "raftstore/engine", ""},
-		{"raftstore/x.go", locus + "internal/fresh", ""},
+		{"raftstore/x.go", locus + "internal/base/fresh", ""},
 		{"raftstore/x.go", "go.etcd.io/raft/v3", ""},
 		{"raftstore/sim/x_test.go", locus + "internal/protocol/clientcore", ""},
 		{"raftstore/x_test.go", "github.com/anishathalye/porcupine", ""},
@@ -154,8 +158,18 @@ func TestRulesAreWellFormed(t *testing.T) {
 		require.False(t, seen[r.path], "%s has two rules", r.path)
 		seen[r.path] = true
 		require.NotEmpty(t, r.because, r.path)
-		for _, other := range slices.Concat(r.knows, r.tests) {
+		for _, other := range r.knows {
 			require.NotNil(t, componentOf(other), "%s knows %s, which is no component", r.path, other)
 		}
+	}
+	folders := slices.Clone(layers)
+	for _, r := range components {
+		folders = append(folders, r.path)
+	}
+	for _, b := range bans {
+		folders = slices.Concat(folders, b.in, b.except)
+	}
+	for _, folder := range folders {
+		require.DirExists(t, "../../../"+folder)
 	}
 }

@@ -16,5 +16,7 @@
 // U5 to U15, U21 and U22 stand in this package and in those below it. Rule U1 (package rpc) tells nodes from clients, and
 // rules U2 to U4 (package doors) are about the frontends. docs/operations/security.md describes the behaviour for users.
 //
+// Whatever else depends on who the caller is also belongs below this package, such as certificates and shares of calls.
+//
 // Lock order: Keeper.lock, then Authority.applying, then Authority.mu.
 package auth

@@ -1,5 +1,4 @@
-// Package godoc tests the output of "go doc" for the public packages.
-package godoc
+package importrules
 
 import (
 	"bytes"
@@ -15,8 +14,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 )
-
-const module = "github.com/locuskv/locus/"
 
 // TestAliasesDocumentTheirMembers checks the comments of type aliases. For an alias of another package's type, "go doc"
 // shows nothing but the name. So its comment must list the fields of the struct, or the methods of the interface, as

@@ -1,0 +1,2 @@
+// Package files groups the packages that read and write the file formats of imports and exports.
+package files

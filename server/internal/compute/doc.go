@@ -1,0 +1,3 @@
+// Package compute groups the packages that register functions and run them on a node, as calls, procedures, queries and
+// jobs.
+package compute

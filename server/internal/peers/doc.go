@@ -1,0 +1,2 @@
+// Package peers groups the packages by which a node sends requests to other nodes, and notices that they are silent.
+package peers
