@@ -122,7 +122,7 @@ func (c *Cluster) start(ctx context.Context, cfg config) error {
 // newNode chooses the options and the host of a node that is to join the cluster.
 func (c *Cluster) newNode(data string) (*Node, error) {
 	n := &Node{Options: server.Options{
-		Data: data, CompiledDir: os.Getenv(guestcache.Variable), MinFreeBytes: 1, Join: c.Addrs(), Insecure: true,
+		Data: data, CompiledDir: os.Getenv(guestcache.Variable), MinFreeBytes: 1, SmallFiles: true, Join: c.Addrs(), Insecure: true,
 		Logger: slog.New(slog.DiscardHandler),
 	}}
 	o := &n.Options

@@ -5,7 +5,7 @@
 //
 // The nodes are real: they replicate with Raft, store their data in a temporary directory, and listen on loopback ports
 // without TLS, unless the option [Permissions] is given. They differ from the defaults of package server only in that
-// they tick and send heartbeats more often, discard their log, and do not insist on free disk space.
+// they tick and send heartbeats more often, discard their log, use small files, and do not insist on free disk space.
 //
 // Tests that do not stop nodes can share a cluster: call [Start] in TestMain, and give each test its own keyspace with
 // [Cluster.Keyspace]. To kill real processes, use package bench/cluster instead.

@@ -132,6 +132,9 @@ type Options struct {
 	// puts. Default: 5% of the capacity, at least 1 GiB and at most 4 GiB; on small disks 20%, or up to
 	// half if a compaction needs it.
 	MinFreeBytes uint64
+	// SmallFiles makes an empty node take about 60 MB of disk instead of 350 MB, for tests and trials. The node is slower
+	// with much data, and its reserve may not suffice to delete data once the disk is full.
+	SmallFiles bool
 	// fileSystem stands in for statfs in tests.
 	fileSystem func() (capacity, available uint64, err error)
 	// machine is that of the context of Start.

@@ -100,7 +100,7 @@ func runProcess(text string) error {
 		return err
 	}
 	n, err := start(context.Background(), Options{
-		Data: p.Data, Listen: p.Listen, GossipListen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", Join: p.Join, Insecure: true, MinFreeBytes: 1, Functions: functions,
+		Data: p.Data, Listen: p.Listen, GossipListen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", Join: p.Join, Insecure: true, MinFreeBytes: 1, SmallFiles: true, Functions: functions,
 		TickInterval: 30 * time.Millisecond, HeartbeatInterval: 200 * time.Millisecond, supports: p.Supports,
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 		watchVersion: func(step string) {

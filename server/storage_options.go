@@ -89,8 +89,11 @@ func engineTuning(capacity uint64, largestTable int64, stagger int) engine.Tunin
 	return t
 }
 
-// capacity is Options.CapacityBytes, or the size of the disk; 0 if it is not known.
+// capacity is the size of the disk for which the files are sized; 0 if it is not known.
 func (n *node) capacity() uint64 {
+	if n.o.SmallFiles && n.o.CapacityBytes == 0 {
+		return 512 << 20
+	}
 	var fs syscall.Statfs_t
 	if n.o.CapacityBytes == 0 && syscall.Statfs(n.dir.Path, &fs) == nil {
 		return fs.Blocks * uint64(fs.Bsize)

@@ -55,13 +55,17 @@ func spawn(t *testing.T, env []string, args ...string) *process {
 // spawnIn is spawn with an optional network namespace and an optional other binary.
 func spawnIn(t *testing.T, network *clustertest.Network, bin string, env []string, args ...string) *process {
 	t.Helper()
+	if len(args) > 0 && args[0] == "start" { // so that the free space of the machine does not matter
+		start := []string{"start", "--min-free-bytes", "1"}
+		if bin == "" { // released binaries lack the flag
+			start = append(start, "--small-files")
+		}
+		args = append(start, args[1:]...)
+	}
 	var err error
 	if bin == "" {
 		bin, err = os.Executable()
 		require.NoError(t, err)
-	}
-	if len(args) > 0 && args[0] == "start" { // so that the free space of the machine does not matter
-		args = append([]string{"start", "--min-free-bytes", "1"}, args[1:]...)
 	}
 	p := &process{Cmd: exec.Command(bin, args...)}
 	p.Env = append(append(os.Environ(), asLocus+"=1"), env...)

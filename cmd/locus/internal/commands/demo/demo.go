@@ -73,7 +73,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	}
 	c.SetArgs(
 		"--compiled-dir", cmp.Or(o.CompiledDir, filepath.Join(c.Dir(), "compiled")), // each function is compiled once
-		"--min-free-bytes", "268435456", // the demo is short, so it may use a disk that is too full for a server
+		"--min-free-bytes", "268435456", "--small-files", // the demo is short, so it may use a disk that is too full for a server
 		"--"+FunctionsFlag,
 	)
 	d := &demo{

@@ -83,6 +83,7 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	f.DurationVar(&o.MergeAfter, "merge-after", server.DefaultMergeAfter, "time without writes after which small ranges merge; they always wait for at least 10 minutes")
 	f.DurationVar(&o.Retention, "retention", 0, "how long overwritten versions stay readable")
 	_ = f.MarkHidden("retention") // for tests that can't wait ten minutes for a merge
+	f.BoolVar(&o.SmallFiles, "small-files", false, "preallocate little disk space, for tests and trials; the node may not recover from a full disk")
 	f.Uint64Var(&o.MinFreeBytes, "min-free-bytes", 0, "free disk space in bytes below which ranges with a replica here reject puts (default: 5%, at least 1 GiB and at most 4 GiB; on small disks 20%, or up to half if a compaction needs it)")
 	f.Var((*cli.SizeFlag)(&o.Memory), "memory", "memory budget that sizes all caches and queues, such as 4GiB; the page cache comes on top (default: half of the container's limit, or a quarter of the machine; at least 768MiB)")
 	f.Int64Var(&o.ShuffleMemory, "shuffle-memory", 0, "bytes of memory for query sorts and joins; the rest spills to disk (default: a share of --memory, at least 128 MiB)")
