@@ -8,7 +8,7 @@ help: ## print this
 test: ## the default tests
 	go test ./...
 
-integration: ## the tests that need old releases, many processes, a browser or other programs
+integration: ## the long cluster suites, and the tests that need old releases, many processes, a browser or other programs
 	.ci/integration
 
 soak: ## also the long tests: full sizes, benchmarks and mutations; takes hours, and needs an idle machine
@@ -27,7 +27,7 @@ fuzz: ## each fuzz target for FUZZTIME (10s)
 	@grep -rlE '^func Fuzz' --include='*_test.go' . | while read -r file; do \
 		for target in $$(sed -nE 's/^func (Fuzz[A-Za-z0-9_]*)\(.*/\1/p' "$$file"); do \
 			echo "==> $$(dirname $$file) $$target"; \
-			go test "./$$(dirname $$file)" -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) || exit 1; \
+			go test -tags integration "./$$(dirname $$file)" -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) || exit 1; \
 		done; \
 	done
 

@@ -130,10 +130,10 @@ var owners = []owner{
 	},
 	{imports: []string{"github.com/tidwall/gjson"}, components: []string{"udf/operators", "cmd/locus/internal/files/parquetfile"}},
 	{imports: []string{"github.com/parquet-go", "github.com/pierrec/lz4"}, components: []string{"cmd/locus/internal/files/parquetfile"}},
-	{imports: []string{grpc}, components: []string{"api", "client", "server", "cmd", "bench", "internal/base/tlsfiles", "internal/protocol/tunnel"}},
+	{imports: []string{grpc}, components: []string{"api", "client", "server", "cmd", "bench", "internal/base/tlsfiles", "internal/protocol/tunnel"}, tests: true},
 	{
 		imports:    []string{"go.opentelemetry.io"},
-		components: []string{"client/otellocus", "server", "cmd/locus/internal/commands/startcmd/otlp", "examples/tracing"},
+		components: []string{"client/otellocus", "server", "cmd/locus/internal/commands/startcmd/otlp", "examples/tracing"}, tests: true,
 	},
 	{imports: []string{"github.com/evanw/esbuild"}, components: []string{"cmd/locus/internal/build/jsbuild"}},
 	{imports: []string{"go.mongodb.org"}, components: []string{"cmd/locus/internal/files/dump"}},
@@ -143,5 +143,5 @@ var owners = []owner{
 	{imports: []string{"github.com/prometheus"}, components: []string{"server", "bench"}},
 	{imports: []string{"github.com/spf13", "github.com/vbauerster"}, components: []string{"cmd"}},
 	{imports: []string{"github.com/anishathalye/porcupine"}, components: []string{"bench/history", "internal/testutil/ophistory"}, tests: true},
-	{imports: []string{"github.com/stretchr/testify", "github.com/cockroachdb/datadriven"}, components: []string{"raftstore/engine/enginetest"}, tests: true},
+	{imports: []string{"github.com/stretchr/testify", "github.com/cockroachdb/datadriven"}, components: []string{"raftstore/engine/enginetest", "internal/testutil"}, tests: true},
 }

@@ -74,7 +74,7 @@ func TestCheckerFindsBadImports(t *testing.T) {
 		{"cmd/locus/x.go", locus + "placement", "cmd must not know placement"},
 		{"examples/square/x.go", locus + "internal/keys", "examples must not know internal"},
 		{"server/x.go", "github.com/spf13/cobra", "only cmd may"},
-		{"raftstore/x.go", "github.com/stretchr/testify/require", "only raftstore/engine/enginetest may"},
+		{"raftstore/x.go", "github.com/stretchr/testify/require", "only raftstore/engine/enginetest, internal/testutil may"},
 		{"server/doors/http/x.go", locus + "server/rpc", "it is a client"},
 		{"server/doors/http/x.go", locus + "raftstore", "server/doors must not know raftstore"},
 		{"server/doors/http/x.go", "google.golang.org/grpc/metadata", "it is a client"},
