@@ -142,7 +142,7 @@ func (db *DB) largest(ctx context.Context, first *locuspb.RoutesResponse) (*locu
 // Without it: a cluster is rebuilt at the same addresses and restored. Its watchers and workers take that for an outage,
 // and wait for ever.
 //
-// Tests: TestRebuiltCluster, TestOneForeignNodeIsAnOutage, TestOneConfiguredAddress, TestRebuiltClusterRefusesTokens.
+// Tests: in goclient, TestRebuiltCluster, TestOneForeignNodeIsAnOutage, TestOneConfiguredAddress, TestRebuiltClusterRefusesTokens.
 type census struct {
 	hasToken bool
 	foreign  map[string]*api.ClusterMismatchError // by address

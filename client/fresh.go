@@ -177,7 +177,7 @@ func (db *DB) freshOfAll(ctx context.Context) (Timestamp, error) {
 // Without it: a transaction locks b at 990 and commits at 1000 in a range that then loses its majority. The view takes
 // 995, waits for the lock of b until that range returns, and misses the acknowledged write.
 //
-// Tests: TestC14….
+// Tests: in internal/suites/goclient, TestC14….
 func (db *DB) freshOfAvailable(ctx context.Context) (_ Timestamp, unavailable []keys.Span, _ error) {
 	at, gaps := db.askStores(ctx)
 	if len(gaps) == 0 {

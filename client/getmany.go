@@ -127,7 +127,7 @@ func (db *DB) getLatest(ctx context.Context, global [][]byte) ([]*locuspb.Respon
 //
 // Also enforced in raftstore/read_ceiling.go (readWithValidity).
 //
-// Tests: TestC15…; the simulation (ledger.go: checkRead).
+// Tests: TestC15…, in raftstore and internal/suites/goclient; the simulation (ledger.go: checkRead).
 func validTogether(answers []*locuspb.Response) bool {
 	from, until := hlc.Timestamp(0), hlc.Max
 	for _, resp := range answers {

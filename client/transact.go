@@ -396,7 +396,7 @@ func (tx *Tx) send() (*locuspb.Response, error) {
 // missing.
 //
 // Tests: TestTransactIgnoresReadsThatWereNeverTrueTogether, TestTransactChecksAScanOfSeveralRanges,
-// TestTransactRepeatsAMistakeOfATornRun in client.
+// TestTransactRepeatsAMistakeOfATornRun in internal/suites/goclient.
 func (tx *Tx) check(refused bool) (at Timestamp, changed []byte, err error) {
 	if changed, err = tx.confirm(); changed != nil || err != nil { // afterwards all reads are of committed records
 		return 0, changed, err

@@ -259,8 +259,8 @@ func (tx *Tx) reserveSpan(span keys.Span) error {
 //
 // Also enforced in server/internal/compute/procedure/runner.go (isReadOnly).
 //
-// Tests: TestT27AReaderFinishesBesideWritersOfManyKeys in client; TestT27AReadOnlyProcedureReservesInItsFirstRun in
-// internal/suites/cluster.
+// Tests: TestT27AReaderFinishesBesideWritersOfManyKeys in internal/suites/goclient;
+// TestT27AReadOnlyProcedureReservesInItsFirstRun in internal/suites/cluster.
 func (tx *Tx) noteConflict(key []byte) {
 	t, written := tx.t, tx.written[string(key)] != nil
 	if t.busy == nil {

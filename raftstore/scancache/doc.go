@@ -53,7 +53,7 @@
 // Also enforced in server/internal/compute/rangerun/accumulate.go (resultName).
 //
 // Tests: TestModel; TestRememberedResults in server; TestResultName in server/internal/compute/rangerun;
-// TestColumnsAgreeWithAPlainLoop in locustest; the simulation (views.go: foldView).
+// TestColumnsAgreeWithAPlainLoop in internal/suites/serving; the simulation (views.go: foldView).
 //
 // # Memory
 //

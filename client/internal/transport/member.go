@@ -172,7 +172,7 @@ func (m *member) maintain(ctx context.Context, p *path) {
 // Without it: after a cut between a client and a leaseholder, the client waits 15 s for gRPC's pings. A node that is
 // cut off from the other nodes fails its share of all queries.
 //
-// Tests: in locustest, TestAClientLeavesASilentConnection, TestQueriesLeaveAnIsolatedGateway.
+// Tests: in internal/suites/serving, TestAClientLeavesASilentConnection, TestQueriesLeaveAnIsolatedGateway.
 
 // doubt reports that the member at an address does not answer. It does not wait.
 func (c *Conns) doubt(addr string) {

@@ -31,7 +31,7 @@ type locator func(Spec) []byte
 //
 // Without it: a tenant's writer does not know the new index, and changes a record that the backfill has passed.
 //
-// Tests: TestT45….
+// Tests: in internal/suites/tables, TestT45….
 func (t *Table) loadNear(r txn.Reader, locate locator) (d *definition, missingCopy []byte, err error) {
 	if guess, known := t.Guess(); known && t.Partitioned() {
 		if partition := locate(guess); partition != nil {

@@ -58,7 +58,7 @@ type Config struct {
 //
 // Without it: the system range loses its quorum, and all data is refused.
 //
-// Tests: TestU8NodeThatStartsWaitsForTheDriver, TestU8NodesDecideWithoutTheDriver.
+// Tests: TestU8NodeThatStartsWaitsForTheDriver; in internal/suites/permissions, TestU8NodesDecideWithoutTheDriver.
 type Authority struct {
 	Config
 	current atomic.Pointer[policy.Policy] // nil while the file is damaged

@@ -63,7 +63,7 @@ func (k *Keeper) awaitNodes(ctx context.Context, d Driver, p *policy.Policy) (pe
 //
 // Without it: an older release ignores the grants, or a user whose certificate names a host passes as a node.
 //
-// Tests: TestU6EveryNodeNeedsTheNodeName, TestU6NodeWithoutNodeNameStops.
+// Tests: TestU6NodeWithoutNodeNameStops; in internal/suites/permissions, TestU6EveryNodeNeedsTheNodeName.
 func (k *Keeper) checkMembers(ctx context.Context, d Driver) error {
 	name, began := k.Local.NodeName, time.Now()
 	late, err := k.await(ctx, d, func(r report) bool { return name != "" && r.GetTlsNodeName() == name && r.at.After(began) })
