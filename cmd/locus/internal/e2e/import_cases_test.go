@@ -3,8 +3,6 @@
 package e2e
 
 import (
-	"bytes"
-	"compress/gzip"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -27,8 +25,6 @@ type importCase struct {
 	then []then
 }
 
-type then struct{ command, want string }
-
 // utf16le encodes a text as spreadsheets save it under "Unicode text".
 func utf16le(text string) string {
 	out := []byte{0xff, 0xfe}
@@ -36,16 +32,6 @@ func utf16le(text string) string {
 		out = append(out, byte(u), byte(u>>8))
 	}
 	return string(out)
-}
-
-func zip(t *testing.T, text string) string {
-	t.Helper()
-	var b bytes.Buffer
-	z := gzip.NewWriter(&b)
-	_, err := z.Write([]byte(text))
-	require.NoError(t, err)
-	require.NoError(t, z.Close())
-	return b.String()
 }
 
 func importCases(t *testing.T) []importCase {

@@ -1,8 +1,8 @@
-//go:build integration
-
 package e2e
 
 import (
+	"bytes"
+	"compress/gzip"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -25,6 +25,19 @@ func dumpText(t *testing.T, name string) string {
 	require.NoError(t, err)
 	return string(b)
 }
+
+func zip(t *testing.T, text string) string {
+	t.Helper()
+	var b bytes.Buffer
+	z := gzip.NewWriter(&b)
+	_, err := z.Write([]byte(text))
+	require.NoError(t, err)
+	require.NoError(t, z.Close())
+	return b.String()
+}
+
+// then is a command that follows an import, with its expected output.
+type then struct{ command, want string }
 
 // TestImportDumps imports each dump from a file, and compressed from standard input.
 func TestImportDumps(t *testing.T) {

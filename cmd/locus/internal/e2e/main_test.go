@@ -31,7 +31,8 @@ import (
 // process: a node to be killed, a demo to be interrupted. Child processes inherit it.
 const asLocus = "LOCUS_TEST_AS_LOCUS"
 
-// parallelTests is low in the default run, because each node allocates several hundred megabytes of disk space.
+// parallelTests is low in the default run, whose tests mostly compute in fake time, beside those of other packages.
+// Each of their nodes has small files, and takes about 60 MB of disk space.
 var parallelTests = 2
 
 func TestMain(m *testing.M) {
