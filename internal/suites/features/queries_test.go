@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/table"
 	"github.com/locuskv/locus/table/tabledb"
 	"github.com/locuskv/locus/txn"
@@ -33,5 +35,36 @@ func TestAQueryUsesAnIndex(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "[[2 64]]", fmt.Sprint(result.Rows))
 		require.EqualValues(t, 2, result.Records, "the query reads only the records that the index finds")
+	})
+}
+
+// The cluster has one node, because a lease that moves leaves its caches behind.
+func TestQueriesUseCachedResultsAndColumnsUntilAWrite(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const records = 100
+		c := locustest.New(t)
+		ks := c.Keyspace(t)
+		put := func(key, n int) {
+			_, err := ks.Put(t.Context(), fmt.Append(nil, key), fmt.Appendf(nil, `{"n":%d,"padding":"%4000s"}`, n, ""))
+			require.NoError(t, err)
+		}
+		query := func(aggregate string, want int64) client.RangeAccount {
+			var ranges []client.RangeAccount
+			explain := client.Explain(nil, func(a []client.RangeAccount) { ranges = a })
+			result, err := c.DB.Query(t.Context(), ks.All(), client.Query{Aggregates: []string{aggregate}}, explain)
+			require.NoError(t, err)
+			require.Equal(t, [][]any{{want}}, result.Rows)
+			require.Len(t, ranges, 1)
+			return ranges[0]
+		}
+		for key := range records {
+			put(key, 1)
+		}
+		require.EqualValues(t, records, query("sum(n)", records).Decoded)
+		require.EqualValues(t, records, query("sum(n)", records).Remembered)
+		require.EqualValues(t, records, query("max(n)", 1).FromColumns)
+		put(0, 2)
+		require.Positive(t, query("sum(n)", records+1).Decoded)
 	})
 }

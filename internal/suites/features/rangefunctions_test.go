@@ -1,7 +1,6 @@
 package features
 
 import (
-	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -11,10 +10,7 @@ import (
 
 func TestAWebAssemblyRangeFunctionSeesEachRecordOnce(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		module, err := os.ReadFile("../../../examples/guests/c/fieldsum.wasm")
-		require.NoError(t, err)
-		_, err = w.DB.RegisterFunction(w.ctx, "fieldsum", module)
-		require.NoError(t, err)
+		w.register("fieldsum", "examples/guests/c/fieldsum.wasm")
 		w.put(`{"delay":21}`)
 		w.crashLeaseholder()
 

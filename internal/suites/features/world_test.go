@@ -9,6 +9,7 @@ package features
 import (
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -55,6 +56,15 @@ func (w *world) put(value string, options ...client.WriteOption) {
 		_, err := w.ks.Put(w.ctx, []byte(key), []byte(value), options...)
 		require.NoError(w.t, err)
 	}
+}
+
+// register registers a function of a WebAssembly module, whose path is relative to the root of the repository.
+func (w *world) register(name, path string) {
+	w.t.Helper()
+	module, err := os.ReadFile("../../../" + path)
+	require.NoError(w.t, err)
+	_, err = w.DB.RegisterFunction(w.ctx, name, module)
+	require.NoError(w.t, err)
 }
 
 // records returns the records of a keyspace, each as key=value.
