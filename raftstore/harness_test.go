@@ -216,8 +216,8 @@ func newTestCluster(t testing.TB, n int, tune ...func(*Options)) *testCluster {
 }
 
 func (c *testCluster) must(err error) {
-	c.t.Helper()
 	if err != nil {
+		c.t.Helper()
 		c.t.Fatal(err)
 	}
 }
@@ -373,9 +373,9 @@ func streamSnapshot(s *Store, h *locuspb.SnapshotHeader, r SnapshotReader) error
 
 // settle runs steps and delivers messages until there are none left.
 func (c *testCluster) settle() {
-	c.t.Helper()
 	for round := 0; ; round++ {
 		if round == 100_000 {
+			c.t.Helper()
 			c.t.Fatal("the cluster does not come to rest")
 		}
 		moved := false

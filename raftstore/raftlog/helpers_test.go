@@ -68,10 +68,10 @@ func dump(t testing.TB, l Log) string {
 		require.NoError(t, err)
 		require.Len(t, es, int(g.Last-g.Before.Index))
 		for i, e := range es {
-			require.Equal(t, uint64(g.Before.Index)+uint64(i)+1, e.GetIndex())
-			term, err := l.Term(id, ids.Index(e.GetIndex()))
-			require.NoError(t, err)
-			require.Equal(t, uint64(term), e.GetTerm())
+			index := g.Before.Index + ids.Index(i) + 1
+			if term, err := l.Term(id, index); err != nil || e.GetIndex() != uint64(index) || e.GetTerm() != uint64(term) {
+				t.Fatalf("entry %d has index %d and term %d, and Term returns %d, %v", index, e.GetIndex(), e.GetTerm(), term, err)
+			}
 			fmt.Fprintf(&b, "  %d/%d %v %q\n", e.GetIndex(), e.GetTerm(), e.GetType(), e.GetData())
 		}
 	}

@@ -173,28 +173,33 @@ func TestModel(t *testing.T) {
 
 // consistent checks that the cache's data structures agree with each other.
 func (s *store) consistent() {
+	must := func(ok bool, failure string) { // package require is too slow to call for each block
+		if !ok {
+			s.t.Fatalf("at sequence %d, %s", s.seq, failure)
+		}
+	}
 	c := s.c
 	size, past := int64(0), int64(0)
 	var last []byte
 	ordered.AsSet(c.mu.open).Scan(func(b *block) bool {
-		require.Zero(s.t, b.To)
-		require.GreaterOrEqual(s.t, bytes.Compare(b.span.Start, last), 0, "blocks without an end overlap")
+		must(b.To == 0, "an open block has an end")
+		must(bytes.Compare(b.span.Start, last) >= 0, "blocks without an end overlap")
 		last = b.span.End
 		size += b.size()
-		require.Same(s.t, b, c.mu.live[b.at])
+		must(b == c.mu.live[b.at], "an open block is not at its index")
 		return true
 	})
 	ordered.AsSet(c.mu.past).Scan(func(b *block) bool {
-		require.Greater(s.t, b.To, b.From)
+		must(b.To > b.From, "a block does not end after it begins")
 		past += b.size()
-		require.Same(s.t, b, c.mu.ended[b.at])
+		must(b == c.mu.ended[b.at], "an ended block is not at its index")
 		return true
 	})
 	memory := int64(0)
 	last = nil
 	ordered.AsSet(c.mu.cells).Scan(func(l *cell) bool {
-		require.GreaterOrEqual(s.t, bytes.Compare(l.span.Start, last), 0, "cells overlap")
-		require.False(s.t, l.span.Empty())
+		must(bytes.Compare(l.span.Start, last) >= 0, "cells overlap")
+		must(!l.span.Empty(), "a cell is empty")
 		last = l.span.End
 		memory += l.size()
 		return true

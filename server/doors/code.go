@@ -93,8 +93,8 @@ func is(target error) func(error) bool {
 // Without it: the first INCR of a pipeline gets TRYAGAIN and the others run, so go-redis sends all of them again. Or
 // curl --retry repeats a call after 504. Or an EventSource takes the empty id of a failure, and reconnects at the present.
 //
-// Tests: TestEveryErrorIsClassified, TestHTTPRefusals, TestRedisRefusals; in server/doors/redis, TestRateLimitDelays,
-// TestRateLimitRefusesQuickly, TestPipelineOnOneKey, TestCloseEndsBetweenPipelines, TestStopAnswersStuckWrite.
+// Tests: in server/doors/refusaltest, TestEveryErrorIsClassified, TestHTTPRefusals, TestRedisRefusals; in server/doors/redis,
+// TestRateLimitDelays, TestRateLimitRefusesQuickly, TestPipelineOnOneKey, TestCloseEndsBetweenPipelines, TestStopAnswersStuckWrite.
 func Code(err error) string {
 	for _, k := range kinds {
 		if k.is(err) {

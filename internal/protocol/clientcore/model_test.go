@@ -133,7 +133,9 @@ func (m *model) run(until Instant) {
 		at := until
 		wake, timer := m.core.Wake()
 		if timer {
-			require.Greater(m.t, wake, m.now, "an event left something undone")
+			if wake <= m.now {
+				m.t.Fatalf("an event at %v left something undone that was due at %v", m.now, wake)
+			}
 			at = min(at, wake)
 		}
 		if len(m.events) > 0 && m.events[0].at < at {

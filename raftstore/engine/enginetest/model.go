@@ -3,7 +3,6 @@ package enginetest
 import (
 	"bytes"
 	"flag"
-	"fmt"
 	"math/rand"
 	"slices"
 	"sort"
@@ -287,11 +286,11 @@ func (m *model) follow(it engine.Iterator, o engine.IterOptions, want []record) 
 func (m *model) followSome(it engine.Iterator, want []record) {
 	for _, w := range want {
 		m.skipOldTombstones(it)
-		require.True(m.t, it.Valid(), "%q is missing: %v", w.key, it.Err())
-		got := fmt.Sprintf("%q@%d %v", it.Key(), it.Version(), it.Deleted())
-		require.Equal(m.t, fmt.Sprintf("%q@%d %v", w.key, w.seq, w.deleted), got)
-		if !w.deleted {
-			require.True(m.t, bytes.Equal(w.value, it.Value()), "value of %q@%d", w.key, w.seq)
+		switch {
+		case !it.Valid():
+			m.t.Fatalf("%q is missing: %v", w.key, it.Err())
+		case string(it.Key()) != w.key, it.Version() != w.seq, it.Deleted() != w.deleted, !w.deleted && !bytes.Equal(w.value, it.Value()):
+			m.t.Fatalf("%q@%d (deleted: %v) is not %q@%d (%v) with its value", it.Key(), it.Version(), it.Deleted(), w.key, w.seq, w.deleted)
 		}
 		it.Next()
 	}

@@ -1,4 +1,6 @@
-package doors_test
+// Package refusaltest checks how each door reports the errors of package client. In package doors, these tests would make
+// Go compile both doors again.
+package refusaltest
 
 import (
 	"bufio"
@@ -98,7 +100,7 @@ var (
 
 // TestEveryErrorIsClassified: a new error of package client needs a row in refusals (rule U16).
 func TestEveryErrorIsClassified(t *testing.T) {
-	files, err := filepath.Glob("../../client/*.go")
+	files, err := filepath.Glob("../../../client/*.go")
 	require.NoError(t, err)
 	isError := regexp.MustCompile(`^(Err[A-Z]\w*|[A-Z]\w*Error)$`)
 	var declared []string
