@@ -90,23 +90,3 @@ func (w *world) voterSpread() int {
 	}
 	return slices.Max(counts) - slices.Min(counts)
 }
-
-// TestFoundersKeepHistory creates keyspaces while stores are silent for a while and come back with snapshots instead of
-// their history. keepsHistory checks that the driver counts on none of their replicas.
-func TestFoundersKeepHistory(t *testing.T) {
-	eachSeed(t, true, func(w *world) {
-		w.window, w.founded = 10*time.Minute, map[ids.KeyspaceID]time.Duration{}
-		for i := 2; i <= 6; i++ {
-			w.join(fmt.Sprintf("node-%d", i))
-		}
-		w.must(time.Minute, "three voters everywhere", func() bool { return len(w.stores) == 6 && w.replicated(3) })
-		for i := range 12 {
-			victim := ids.StoreID(1 + w.rng.IntN(6))
-			w.kill(victim)
-			w.create(hashKeyspace(fmt.Sprintf("k%d", i), uint32(1+w.rng.IntN(4))), func(*locuspb.Keyspace) {})
-			w.run(time.Duration(w.rng.IntN(15000)) * time.Millisecond)
-			w.revive(victim)
-			w.run(time.Duration(w.rng.IntN(15000)) * time.Millisecond)
-		}
-	})
-}

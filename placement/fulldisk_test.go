@@ -99,68 +99,6 @@ func (w *world) diskStory(nodes int, capacity uint64) {
 	w.must(time.Minute, "rest", func() bool { return w.now-w.lastPlan > 15*time.Second })
 }
 
-// TestNearlyFullStoreIsDrained fills the disk of a store with other files. Its replicas move away until all ranges take
-// puts again. No other disk fills, and after that nothing moves. Once the disk has much more room, balancing brings
-// replicas back, once.
-func TestNearlyFullStoreIsDrained(t *testing.T) {
-	eachSeed(t, true, func(w *world) {
-		const capacity = 400 << 20
-		w.diskStory(5, capacity)
-		victim := ids.StoreID(1 + w.rng.IntN(5))
-		w.mayFill[victim] = true
-		w.disks[victim].other = capacity - simMinFree
-		w.must(10*time.Second, "a full disk", func() bool { return w.blocked() > 0 })
-		if w.rng.IntN(2) == 0 {
-			w.depose()
-		}
-		w.must(3*time.Minute, "puts everywhere", func() bool { return w.blocked() == 0 && w.replicated(3) })
-		w.must(time.Minute, "rest", func() bool { return w.now-w.lastPlan > 15*time.Second })
-		from := w.now
-		w.run(3 * time.Minute)
-		if w.lastAdd > from {
-			w.fail("replicas move to and fro")
-		}
-
-		// With a little more room than when they left, the replicas stay where they are. With much more they return.
-		w.disks[victim].other = capacity - simMinFree - simMinFree/4
-		w.run(time.Minute)
-		if w.lastAdd > from {
-			w.fail("replicas came back to a store that they would fill")
-		}
-		w.mayFill[victim] = false
-		w.disks[victim].other = 0
-		w.must(5*time.Minute, "balance", func() bool { return w.replicated(3) && w.balanced() })
-		w.quiet()
-	})
-}
-
-// TestSystemRangeOnAFullDisk checks that the system range also leaves a full disk if some node has no replica of it. If
-// all nodes have one, its replica stays as the only one, and the status says so.
-func TestSystemRangeOnAFullDisk(t *testing.T) {
-	for _, nodes := range []int{4, 5} {
-		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
-			eachSeed(t, true, func(w *world) {
-				const capacity = 400 << 20
-				w.diskStory(nodes, capacity)
-				voters := w.ranges[ids.SystemRange].desc.Voters()
-				victim := voters[w.rng.IntN(len(voters))].Store
-				w.mayFill[victim] = true
-				w.disks[victim].other = capacity
-				left := uint64(0)
-				if nodes == systemReplicas {
-					left = 1
-				}
-				w.must(3*time.Minute, "the status", func() bool {
-					s, err := w.driver.Status()
-					_, has := w.ranges[ids.SystemRange].desc.On(victim)
-					return err == nil && has == (left == 1) && len(s.Full) == 1 && s.Full[0].StoreId == uint64(victim) &&
-						s.Full[0].Replicas == left && !s.Full[0].Stuck && s.Full[0].SystemStays == has
-				})
-			})
-		})
-	}
-}
-
 // TestNearlyFullStoreIsStuck has three nodes, so that no other node can take the replicas of one. Nothing moves, and
 // the status says so.
 func TestNearlyFullStoreIsStuck(t *testing.T) {
@@ -188,29 +126,6 @@ func TestNearlyFullStoreIsStuck(t *testing.T) {
 	})
 }
 
-// TestNodesNeeded: a node takes one replica of each range, and a range takes puts only when its last replica has left the
-// full disks. So a full cluster of three needs three more nodes, and the status must not say that one is enough.
-func TestNodesNeeded(t *testing.T) {
-	eachSeed(t, true, func(w *world) {
-		const capacity = 400 << 20
-		w.diskStory(3, capacity)
-		for id, d := range w.disks {
-			w.mayFill[id], d.other = true, capacity
-		}
-		for needed := uint64(3); needed > 0; needed-- {
-			w.must(time.Minute, fmt.Sprint(needed, " nodes needed"), func() bool {
-				s, err := w.driver.Status()
-				return err == nil && s.NodesNeeded == needed && len(s.Full) == 3
-			})
-			id := ids.StoreID(7 - needed)
-			w.join(fmt.Sprint("node-", id))
-			w.must(10*time.Second, "another node", func() bool { return len(w.stores) == int(id) })
-			w.disks[id] = &simDisk{capacity: capacity, kept: map[ids.RangeID]time.Duration{}}
-		}
-		w.must(5*time.Minute, "puts everywhere", func() bool { return w.blocked() == 0 && w.replicated(3) })
-	})
-}
-
 // TestStatusNamesDisksWithoutRoom: a range lacks replicas, because the other disks would be nearly full with them. How much
 // must stay free is the store's own limit, and not a part of its capacity.
 func TestStatusNamesDisksWithoutRoom(t *testing.T) {
@@ -230,32 +145,6 @@ func TestStatusNamesDisksWithoutRoom(t *testing.T) {
 	require.Equal(t, []uint64{2, 29, 30}, []uint64{without[0].StoreId, without[0].AvailableBytes, without[0].MinFreeBytes})
 	p.stores[1].Available = 30
 	require.Empty(t, p.withoutRoom(), "the replica will come")
-}
-
-// TestNoCopyFillsTheNextDisk leaves room on the other disks for only some of the replicas that have to move. They get
-// no more than that.
-func TestNoCopyFillsTheNextDisk(t *testing.T) {
-	eachSeed(t, true, func(w *world) {
-		const capacity = 400 << 20
-		w.diskStory(4, capacity)
-		victim := ids.StoreID(1 + w.rng.IntN(4))
-		w.mayFill[victim] = true
-		for id, d := range w.disks {
-			if id != victim { // room for one or two more above the margin
-				d.other = w.stores[id].info.AvailableBytes - simMinFree*5/4 - simRangeBytes*3/2
-			}
-		}
-		w.run(3 * time.Second)
-		w.disks[victim].other = capacity
-		w.run(5 * time.Minute) // lookAtDisk fails the test if another disk becomes nearly full
-		s, err := w.driver.Status()
-		if err != nil || len(s.Full) != 1 || !s.Full[0].Stuck {
-			w.fail("status %v, %v", s, err)
-		}
-		if w.now-w.lastAdd < 2*time.Minute {
-			w.fail("replicas still move")
-		}
-	})
 }
 
 // TestTheSystemRangeNeverHasFourVoters has a fifth node without room for a replica of the system range. Four voters

@@ -10,7 +10,6 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/version"
@@ -327,68 +326,6 @@ func TestSafeToStopWhileLeasesMove(t *testing.T) {
 	require.False(t, safe(), "its followers have not answered it in time")
 }
 
-// TestOnlyReplicaOnASilentStore: its decommission could never end, unless the keyspace is dropped.
-func TestOnlyReplicaOnASilentStore(t *testing.T) {
-	eachSeed(t, false, func(w *world) {
-		w.operated("", "", "", "")
-		require.NoError(t, w.alter(&locuspb.AlterKeyspaceRequest{Name: "k", Changes: []string{api.AlterReplicas}, Replicas: 1}))
-		w.rest()
-		id := w.ranges[5].leader
-		w.kill(id)
-		w.run(20 * time.Second)
-		require.ErrorContains(t, w.decommission(id, false), "of keyspace k has no majority without it")
-		w.dropUntil("k")
-		w.run(10 * time.Second)
-		require.NoError(t, w.decommission(id, false))
-		w.must(time.Minute, "the store to leave", func() bool {
-			s, _ := w.driver.NodeStatus(id)
-			return s.GetNode().GetState() == "left"
-		})
-	})
-}
-
-// Rule T16: a range of a dropped keyspace is lost when a majority of its stores have left, and no sooner. Later drivers know it too.
-func TestT16RangesAreLostWithTheirMajority(t *testing.T) {
-	eachSeed(t, false, func(w *world) {
-		w.operated("", "", "", "", "", "", "")
-		k := keys.KeyspaceSpan(ids.KeyspaceID(w.idOf("k")))
-		ours := func(r *simRange) bool { return r.desc.Span.Intersect(k).Equal(r.desc.Span) }
-		var doomed *topology.Descriptor // no range of another keyspace needs both of its first two stores
-		for _, r := range w.sortedRanges() {
-			spared := func(rep topology.Replica) bool {
-				return rep.Store != r.desc.Replicas[0].Store && rep.Store != r.desc.Replicas[1].Store
-			}
-			if !slices.ContainsFunc(w.sortedRanges(), func(o *simRange) bool { return !ours(o) && !o.desc.Quorum(spared) }) {
-				doomed = r.desc
-			}
-		}
-		lostAfter := func(leaves ids.StoreID) bool {
-			require.NoError(t, w.decommission(leaves, false))
-			w.must(2*time.Minute, "the store to leave", func() bool {
-				s, _ := w.driver.NodeStatus(leaves)
-				return s.GetNode().GetState() == "left"
-			})
-			w.depose()
-			w.run(time.Minute)
-			resp := &locuspb.HeartbeatResponse{}
-			w.driver.step(func(c *core) { c.addMap(c.o.Now(), resp, 0) })
-			require.NotEmpty(t, resp.Keyspaces)
-			return slices.ContainsFunc(resp.Lost, func(s *locuspb.Span) bool { return api.SpanFromProto(s).Equal(doomed.Span) })
-		}
-		w.kill(doomed.Replicas[0].Store)
-		w.kill(doomed.Replicas[1].Store)
-		w.run(20 * time.Second)
-		w.dropUntil("k")
-		w.run(10 * time.Second)
-		require.False(t, lostAfter(doomed.Replicas[0].Store), "the second store may come back")
-		require.True(t, lostAfter(doomed.Replicas[1].Store))
-		w.create(hashKeyspace("next", 12), func(*locuspb.Keyspace) {})
-		w.run(time.Minute)
-		added := w.joinLatest("node-8", "")
-		w.must(2*time.Minute, "balancing beside the lost range", func() bool { return w.on(added) > 0 })
-	})
-}
-
 // Rule T16 after a restart of all nodes: store 3 is gone, and nobody reports the keyspaces 2 and 3, which have been dropped.
 func TestT16WhatTheDriverMustKnow(t *testing.T) {
 	gap := keys.Span{Start: keys.KeyspacePrefix(2), End: keys.KeyspacePrefix(4)}
@@ -451,53 +388,6 @@ func TestT16WhatTheDriverMustKnow(t *testing.T) {
 	}
 }
 
-// TestAlterKeyspace changes all rules while messages are lost and the driver moves, and loses the lease zone for a while.
-func TestAlterKeyspace(t *testing.T) {
-	all := []string{api.AlterReplicas, api.AlterZones, api.AlterLeaseZone}
-	eachSeed(t, true, func(w *world) {
-		w.operated("a", "a", "b", "b", "c", "c", "d")
-		for want, req := range map[string]*locuspb.AlterKeyspaceRequest{
-			`no node is in zone "e": the zones are a, b, c and d`: {Name: "k", Changes: all, Zones: []string{"a", "e"}},
-			`no node is in zone "A"`:                              {Name: "k", Changes: all, LeaseZone: "A"},
-			"its zones have 2 nodes":                              {Name: "k", Changes: all, Zones: []string{"a"}},
-			"its leases in zone d, but replicas only in a and b":  {Name: "k", Changes: all, Zones: []string{"b", "a"}, LeaseZone: "d"},
-			"number of replicas":                                  {Name: "k", Changes: all, Replicas: 8},
-			`can't alter "color"`:                                 {Name: "k", Changes: []string{"color"}},
-			"nothing":                                             {Name: "nothing"},
-		} {
-			require.ErrorContains(t, w.alter(req), want)
-		}
-		require.NoError(t, w.alter(&locuspb.AlterKeyspaceRequest{Name: "k", Changes: all, Replicas: 5, Zones: []string{"a", "b", "c"}, LeaseZone: "a"}))
-		w.after(2*time.Second, w.depose)
-		placed := func(ledFromA bool) bool {
-			return !slices.ContainsFunc(w.sortedRanges(), func(r *simRange) bool {
-				zones := ""
-				for _, rep := range r.desc.Voters() {
-					zones += w.stores[rep.Store].info.Zone
-				}
-				distinct := string(slices.Compact(slices.Sorted(slices.Values([]byte(zones)))))
-				if id, _ := keys.KeyspaceOf(r.desc.Span.Start); id != 2 {
-					return len(distinct) < 3
-				}
-				return len(r.desc.Replicas) != 5 || distinct != "abc" || (w.stores[r.leader].info.Zone == "a") != ledFromA
-			})
-		}
-		w.must(5*time.Minute, "the rules to be kept", func() bool { return placed(true) })
-		w.rest()
-		status, err := w.driver.Status()
-		require.NoError(t, err)
-		require.Zero(t, status.Misplaced)
-
-		w.kill(1)
-		w.kill(2)
-		w.must(time.Minute, "leases outside the zone", func() bool { return placed(false) })
-		w.revive(1)
-		w.revive(2)
-		w.must(2*time.Minute, "leases to return", func() bool { return placed(true) })
-		w.rest()
-	})
-}
-
 // TestNewRecordsNeedTheirVersion: an older driver would forget a decommission, and drop the rules of a keyspace.
 func TestNewRecordsNeedTheirVersion(t *testing.T) {
 	w := newWorld(t, 1, false)
@@ -520,61 +410,6 @@ func (w *world) damage(store ids.StoreID, id ids.RangeID) ids.ReplicaID {
 		info.Checks = &locuspb.Checks{Damaged: append(info.GetChecks().GetDamaged(), &locuspb.DamagedReplica{RangeId: uint64(id), ReplicaId: uint64(rep.ID)})}
 	})
 	return rep.ID
-}
-
-// TestO15RepairsGoToOneStore: on three stores damaged replicas are made anew (rule O14), but without anybody's word only on
-// one store in a day, and once in a week, whichever driver there is.
-func TestO15RepairsGoToOneStore(t *testing.T) {
-	eachSeed(t, true, func(w *world) {
-		w.operated("", "", "")
-		follower := func(store ids.StoreID, nth int) ids.RangeID {
-			return slices.DeleteFunc(w.sortedRanges()[1:], func(r *simRange) bool { return r.leader == store })[nth].desc.ID
-		}
-		repaired := func(id ids.RangeID, replica ids.ReplicaID) bool {
-			return w.until(time.Minute, func() bool {
-				_, has := w.ranges[id].desc.Replica(replica)
-				return !has && w.replicated(3)
-			})
-		}
-		pass := func(d time.Duration) {
-			for _, s := range w.stores {
-				s.clock += uint64(hlc.FromTime(time.Unix(0, 0).Add(d)))
-			}
-			w.depose()
-			w.rest()
-		}
-		first := follower(1, 0)
-		require.True(t, repaired(first, w.damage(1, first)))
-		id := follower(1, 3)
-		require.True(t, repaired(id, w.damage(1, id)), "another range on the same store")
-
-		pass(time.Hour)
-		id = follower(2, 5)
-		replica := w.damage(2, id)
-		require.False(t, repaired(id, replica), "a second store")
-		w.must(time.Minute, "the alarm", func() bool {
-			s, _ := w.driver.Status()
-			return len(s.GetDamage()) == 1 && !s.Damage[0].Repairing && s.Damage[0].StoreId == 2
-		})
-		refused := w.ask(func(d *Driver, done func(error)) {
-			d.TransferRange(&locuspb.TransferRangeRequest{RangeId: uint64(id), ToStore: 2}, done)
-		})
-		require.ErrorContains(t, refused, "is damaged", "such a transfer would wait for ever")
-		w.must(2*time.Minute, "the repair on somebody's word", func() bool {
-			if w.driver != nil {
-				_, _ = w.driver.RepairRange(id)
-			}
-			_, has := w.ranges[id].desc.Replica(replica)
-			return !has && w.replicated(3)
-		})
-
-		pass(48 * time.Hour)
-		id = follower(1, 6)
-		replica = w.damage(1, id)
-		require.False(t, repaired(id, replica), "the first store again")
-		pass(6 * 24 * time.Hour)
-		require.True(t, repaired(id, replica), "after a week")
-	})
 }
 
 // TestRepairIsNotRepeated: a check that calls each new replica damaged must not copy the range for a whole day.

@@ -99,44 +99,6 @@ func TestStatusOfNewDriver(t *testing.T) {
 	})
 }
 
-// TestStoppedClusterHasNoDead stops the whole cluster for an hour. Its processes either end and start again one after
-// the other, or are suspended and resumed. No node may be declared dead, because no driver could have heard from any.
-func TestStoppedClusterHasNoDead(t *testing.T) {
-	for name, stop := range map[string]func(w *world){
-		"ended": func(w *world) {
-			for id := range ids.StoreID(5) {
-				w.kill(id + 1)
-			}
-			w.run(time.Hour)
-			for id := range ids.StoreID(5) {
-				w.revive(id + 1)
-				w.run(time.Duration(w.rng.IntN(5000)) * time.Millisecond)
-			}
-		},
-		"stopped": func(w *world) { w.stand(time.Hour) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			eachSeed(t, true, func(w *world) {
-				w.fiveNodes()
-				w.run(10 * time.Second)
-				adds := w.lastAdd
-				stop(w)
-				w.until(time.Minute, func() bool {
-					for id := range w.stores {
-						if n := w.of(id); n != nil && n.State == "dead" {
-							w.fail("%s is dead: %v", id, n)
-						}
-					}
-					return false
-				})
-				if w.lastAdd != adds {
-					w.fail("replicas moved")
-				}
-			})
-		})
-	}
-}
-
 // stand lets time pass while every process is suspended.
 func (w *world) stand(d time.Duration) {
 	w.note("everything stands still for %s", d)

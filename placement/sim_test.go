@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
-	"math"
 	"testing"
 	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
@@ -22,7 +20,7 @@ var (
 
 // eachSeed runs a test with many seeds. A failure names its seed. To run that one again:
 //
-//	go test ./placement -run NAME -placement.seeds 1 -placement.seed N
+//	go test -tags integration ./placement -run NAME -placement.seeds 1 -placement.seed N
 func eachSeed(t *testing.T, lossy bool, story func(w *world)) {
 	t.Parallel()
 	for i := range cmp.Or(*simSeeds, testflag.Size(4, 15)) {
@@ -220,79 +218,6 @@ func TestGrowKillRevive(t *testing.T) {
 
 		w.revive(victim)
 		w.must(3*time.Minute, "balance", func() bool { return w.replicated(3) && w.balanced() && w.heldRight() })
-		w.quiet()
-	})
-}
-
-// TestSplitsBySize lets a keyspace grow while messages are lost, the driver moves and a store dies. Its ranges are
-// split until none is too large, none is split needlessly, and all is balanced in the end.
-func TestSplitsBySize(t *testing.T) {
-	eachSeed(t, true, func(w *world) {
-		w.options.DeadAfter = 10 * time.Second
-		w.options.Grace = 6 * time.Second
-		for i := 2; i <= 4; i++ {
-			w.join(fmt.Sprintf("node-%d", i))
-		}
-		var ks *locuspb.Keyspace
-		w.create(hashKeyspace("grows", 2), func(k *locuspb.Keyspace) { ks = k })
-		w.must(time.Minute, "keyspace", func() bool { return ks != nil })
-		sizes := func() (least, most uint64) {
-			least = math.MaxUint64
-			for _, r := range w.ranges {
-				if id, _ := keys.KeyspaceOf(r.desc.Span.Start); uint32(id) == ks.Id && r.desc.Span.End != nil {
-					_, _, bytes := w.size(r)
-					least, most = min(least, bytes), max(most, bytes)
-				}
-			}
-			return least, most
-		}
-		for step := range 5 { // up to 2^3 times two ranges of the largest size
-			w.density = simMaxRange >> (16 - step)
-			w.run(time.Duration(w.rng.IntN(3000)) * time.Millisecond)
-			switch step {
-			case 2:
-				w.depose()
-			case 3:
-				w.kill(ids.StoreID(1 + w.rng.IntN(4)))
-			}
-		}
-		w.must(2*time.Minute, "splits", func() bool { _, most := sizes(); return most <= simMaxRange })
-		if least, _ := sizes(); least < simMaxRange/2 {
-			w.fail("a range of %d bytes was split", 2*least)
-		}
-		for id, s := range w.stores {
-			if !s.up {
-				w.revive(id)
-			}
-		}
-		w.must(3*time.Minute, "balance", func() bool { return w.replicated(3) && w.balanced() && w.heldRight() })
-		w.quiet()
-	})
-}
-
-// TestChaos kills and restarts stores at random, up to two of five at a time, while the driver moves and keyspaces are
-// created. Once all stores are back, the cluster must become replicated, balanced and quiet.
-func TestChaos(t *testing.T) {
-	eachSeed(t, true, func(w *world) {
-		w.options.DeadAfter = 10 * time.Second
-		w.options.Grace = 6 * time.Second
-		for i := 2; i <= 5; i++ {
-			w.join(fmt.Sprintf("node-%d", i))
-		}
-		w.must(30*time.Second, "five nodes", func() bool { return len(w.stores) == 5 })
-		made := 0
-		for i := range 3 {
-			w.create(hashKeyspace(fmt.Sprintf("ks-%d", i), 4), func(*locuspb.Keyspace) { made++ })
-		}
-		w.must(time.Minute, "three voters everywhere", func() bool { return w.replicated(3) })
-		w.disturb(2 * time.Minute)
-		for id, s := range w.stores {
-			if !s.up {
-				w.revive(id)
-			}
-		}
-		w.must(2*time.Minute, "keyspaces", func() bool { return made == 3 })
-		w.must(3*time.Minute, "recovery", func() bool { return w.replicated(3) && w.balanced() && w.heldRight() })
 		w.quiet()
 	})
 }

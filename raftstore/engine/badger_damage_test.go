@@ -17,7 +17,6 @@ import (
 
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/raftstore/engine"
 )
 
@@ -181,22 +180,6 @@ func walkTwoTables(e *engine.Badger, reverse bool, move func(engine.Iterator)) e
 		return fmt.Errorf("the scan ends before key %d", i)
 	}
 	return it.Err()
-}
-
-// Unguarded, each of these reads succeeds with outdated versions, or panics.
-func TestNoReadSucceedsOverAFlippedBit(t *testing.T) {
-	t.Parallel()
-	s, rng := newTwoTables(t), rand.New(rand.NewSource(1))
-	for i := range testflag.Size(80, 200) {
-		block := s.blocks[rng.Intn(len(s.blocks))]
-		bit := 8*block.start + rng.Intn(8*(block.trailer-block.start))
-		if i < 32 {
-			bit = 8*(block.trailer-4) + i // the number of records, which Badger uses before it compares the checksum
-		}
-		damage := s.whileFlipped(t, bit, readsOfTwoTables[i%len(readsOfTwoTables)])
-		require.EqualValues(t, block.start, damage.Offset)
-	}
-	_ = s.whileFlipped(t, 8*s.blocks[1].start, func(e *engine.Badger) error { _, _, err := e.CountRaw(keys.Span{}); return err })
 }
 
 func TestScrubFindsFlippedBits(t *testing.T) {

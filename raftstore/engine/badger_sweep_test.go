@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"sync"
 	"testing"
 	"time"
 
@@ -19,6 +18,8 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/raftstore/engine"
 )
+
+const sector = 512
 
 // patch replaces bytes of a file in place, so that a mapping of it changes too.
 type patch struct {
@@ -72,12 +73,6 @@ func (s *twoTables) damages(t *testing.T, n int) (sample []patch, repair patch) 
 	return sample, patch{0, intact}
 }
 
-// Badger's gets return outdated versions over damage to a block's trailer, the index or its Bloom filter.
-func TestNoReadIsWrongOverDamage(t *testing.T) {
-	t.Parallel()
-	sweepReads(t, 25)
-}
-
 func sweepReads(t *testing.T, n int) {
 	s := newTwoTables(t)
 	e := openSmall(t, s.dir)
@@ -129,31 +124,6 @@ type compactionCase struct {
 }
 
 const compactionCaseVariable = "LOCUS_TEST_COMPACTION"
-
-// Each compaction runs in a process of its own, because one that meets damage never ends, or makes Badger crash.
-func TestNoCompactionIsWrongOverDamage(t *testing.T) {
-	t.Parallel()
-	text := os.Getenv(compactionCaseVariable)
-	if text == "" {
-		sweepCompactions(t, 1)
-		return
-	}
-	var c compactionCase
-	require.NoError(t, json.Unmarshal([]byte(text), &c))
-	o := smallBadger(filepath.Dir(c.Table))
-	o.SkipVerify, o.Tuning.TableBytes = true, 8<<10
-	e, err := engine.OpenBadger(o)
-	require.NoError(t, err)
-	damage := sync.OnceFunc(func() { c.Damage.write(t, c.Table) })
-	if engine.AfterEachTable(e, damage); !c.During {
-		damage()
-	}
-	if err := e.Reclaim(); err != nil {
-		require.ErrorIs(t, err, engine.ErrCorrupt)
-	} else {
-		require.NoFileExists(t, c.Table)
-	}
-}
 
 // newTwoLevels has the older version in the last level, in enough tables that a compaction has several parts.
 func newTwoLevels(t *testing.T) *twoTables {

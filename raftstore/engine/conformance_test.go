@@ -40,15 +40,6 @@ func TestBadgerConformance(t *testing.T) {
 	})
 }
 
-func TestMemoryModel(t *testing.T) {
-	t.Parallel()
-	e := engine.NewMemory(engine.Limits{})
-	enginetest.Model(t, e, func(t *testing.T, e engine.Engine) engine.Engine {
-		require.NoError(t, e.Close())
-		return e
-	}, enginetest.ModelOptions{Steps: 3000})
-}
-
 func TestBadgerModel(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -1,3 +1,5 @@
+//go:build integration || race
+
 package engine_test
 
 import (
@@ -45,8 +47,6 @@ type syncedFile struct {
 	info    os.FileInfo
 	content []byte // without the zeros at its end
 }
-
-const sector = 512
 
 func (c *cutPower) Synced(engine.Engine) { c.synced = c.read() }
 

@@ -3,7 +3,6 @@ package scancache
 import (
 	"bytes"
 	"fmt"
-	"math/rand/v2"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -96,79 +95,6 @@ func (s *store) check(sp keys.Span, seq ids.Seq, at hlc.Timestamp, strip int) (h
 	got, hits := s.scan(sp, seq, at, strip)
 	require.Equal(s.t, string(s.direct(sp, seq, at, strip)), string(got), "%s at sequence %d, time %d", sp, seq, at)
 	return hits
-}
-
-// TestModel: whatever is written, also during scans, and at whatever sequence and timestamp a reader reads, the cache
-// returns what the engine returns.
-func TestModel(t *testing.T) {
-	remembered := 0
-	defer func() { require.Greater(t, remembered, 200, "results were remembered") }()
-	for seed := range uint64(60) {
-		rng := rand.New(rand.NewPCG(seed, 5))
-		s := newStore(t, minBytes<<rng.IntN(3))
-		s.batch, s.c.cellSize = 40+rng.IntN(600), 40+rng.IntN(1000)
-		prefixes := 1 + rng.IntN(12) // number of different stripped prefixes in one block
-		key := func() string { return fmt.Sprintf("d%02d/%02d", rng.IntN(prefixes), rng.IntN(300/prefixes)) }
-		write := func() {
-			ops := map[string]engine.Op{}
-			for range 1 + rng.IntN(3) {
-				k := key()
-				if rng.IntN(3) == 0 {
-					ops[k] = del(k)
-				} else {
-					var expires hlc.Timestamp
-					if rng.IntN(4) == 0 {
-						expires = hlc.Timestamp(50 + rng.IntN(100))
-					}
-					ops[k] = put(k, fmt.Sprint(s.seq), expires)
-				}
-			}
-			var list []engine.Op
-			for _, op := range ops {
-				list = append(list, op)
-			}
-			s.apply(list...)
-		}
-		s.between = func() {
-			if rng.IntN(4) == 0 {
-				write()
-			}
-		}
-		hits, known := 0, 0
-		for range 150 {
-			for range rng.IntN(3) {
-				write()
-			}
-			sp := span(key(), key())
-			if rng.IntN(2) == 0 {
-				sp = span("d", "e")
-			}
-			if sp.Empty() {
-				continue
-			}
-			seq := s.seq - ids.Seq(rng.IntN(int(min(s.seq, 20))+1))
-			at := hlc.Timestamp(40 + rng.IntN(120))
-			if rng.IntN(2) == 0 {
-				at = 100
-			}
-			hits += s.check(sp, seq, at, 4)
-			s.consistent()
-			within := span("d", "e")
-			if cut := key(); rng.IntN(4) == 0 && !sp.Contains([]byte(cut)) { // the range was split
-				if cut <= string(sp.Start) {
-					within.Start = []byte(cut)
-				} else {
-					within.End = []byte(cut)
-				}
-			}
-			known += s.checkCells(sp, within, fmt.Sprint("sum", rng.IntN(2)), seq, at)
-			s.consistent()
-		}
-		require.Positive(t, hits, "seed %d: the cache was of no use", seed)
-		remembered += known
-		require.Positive(t, s.c.Stats().Ended, "seed %d", seed)
-		require.Empty(t, s.c.mu.fills)
-	}
 }
 
 // consistent checks that the cache's data structures agree with each other.

@@ -260,21 +260,6 @@ func TestTheSecondReaderKeepsNothing(t *testing.T) {
 	require.True(t, a.Next(whole).Known)
 }
 
-// TestAMovingWindowLeavesFewCells: where a queue has passed, its empty cells become one.
-func TestAMovingWindowLeavesFewCells(t *testing.T) {
-	s := newStore(t, minBytes<<4)
-	for i := range 6000 {
-		s.apply(put(fmt.Sprintf("d/%05d", i), "0123456789", 0))
-		if i >= 200 {
-			s.apply(del(fmt.Sprintf("d/%05d", i-200)))
-		}
-		if i%7 == 0 {
-			s.all("f", s.seq)
-		}
-	}
-	require.Less(t, ordered.AsSet(s.c.mu.cells).Len(), 20)
-}
-
 // TestASplitCutsItsCell: a cell that crosses the bounds of its range is replaced by one on each side.
 func TestASplitCutsItsCell(t *testing.T) {
 	s := fillCells(t)

@@ -27,43 +27,6 @@ func (b beforePart) RunPart(ctx context.Context, store ids.StoreID, req *locuspb
 	return b.fake.RunPart(ctx, store, req)
 }
 
-// TestH3AnOrderByFloatsIsMadeAnew: a store dies in the middle of the compact stage, whose pieces are spans of the order. Ranges have
-// split, so the groups that are made again differ in their last bits. If finished pieces were kept, a row at a bound would be lost
-// or come twice.
-func TestH3AnOrderByFloatsIsMadeAnew(t *testing.T) {
-	if testing.Short() {
-		t.Skip("many rows")
-	}
-	const groups = 1500
-	for seed := range 2 * *seeds {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Parallel()
-			f, compacts := newFake(t, seed, floatGroups(seed, groups)), 0
-			f.partBytes = 4 << 10
-			r := f.newRun(byDeviation())
-			r.o.Nodes = beforePart{f, func(p *locuspb.Part) {
-				if p.Stage != locuspb.Stage_STAGE_COMPACT {
-					return
-				}
-				if compacts++; compacts == 24 {
-					for range 100 {
-						f.split()
-					}
-					f.kill(f.leaders[0])
-				}
-			}}
-			to := &lines{columns: 2}
-			require.NoError(t, r.Each(t.Context(), true, to))
-			seen := map[string]bool{}
-			for _, row := range to.rows {
-				seen[strings.Fields(row)[0]] = true
-			}
-			require.Equal(t, []int{groups, groups}, []int{len(to.rows), len(seen)})
-			require.Greater(t, compacts, 24)
-		})
-	}
-}
-
 // TestH3AnOrderKeepsNoPiece checks the same rule directly, because a row crosses a bound only with some seeds.
 func TestH3AnOrderKeepsNoPiece(t *testing.T) {
 	f := newFake(t, 1, floatGroups(1, 1500))

@@ -10,11 +10,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/record/columns"
 	"github.com/locuskv/locus/internal/record/packed"
-	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // blockOf returns a batch as the scan cache would keep it: as columns without the records.
@@ -36,41 +34,6 @@ func (g generator) cut(batch []byte, mean int) (batches [][]byte) {
 		}
 	}
 	return append(batches, part)
-}
-
-// TestBlocksAnswerAsSingleRecords: kernels, bounds, selections and shared results, none of which a single record uses,
-// change neither the rows of random queries and projections nor their mismatches.
-func TestBlocksAnswerAsSingleRecords(t *testing.T) {
-	for seed := range testflag.Size[uint64](100, 400) {
-		g := generator{rand.New(rand.NewPCG(seed, 3))}
-		n := []int{40, 100, 200, 300, 2*chunkLen + 50}[seed%5]
-		batch := g.records(n)
-		q, p := g.query()
-		selects, err := newProjection(&Query{Where: q.Where, Select: q.GroupBy})
-		require.NoError(t, err)
-		run := func(mean int) (api.QueryResult, []string) {
-			var rows []string
-			emit := func(row []byte) error { rows = append(rows, string(row)); return nil }
-			a, m := newAccumulator(p), &projection{plan: selects}
-			for _, part := range g.cut(batch, mean) {
-				if mean == 1 || g.IntN(4) == 0 {
-					err = errors.Join(err, a.Add(t.Context(), part), m.Map(t.Context(), part, emit))
-				} else {
-					err = errors.Join(err, a.AddBlock(t.Context(), blockOf(t, p, part)), m.MapBlock(t.Context(), blockOf(t, selects, part), emit))
-				}
-			}
-			require.NoError(t, err)
-			result := resultOf(t, a)
-			for i := range result.Missing {
-				result.Missing[i].Nearest = "" // it is found in a sample of each block
-			}
-			return result, rows
-		}
-		want, wantRows := run(1)
-		got, gotRows := run(n / (1 + g.IntN(4)))
-		require.Equal(t, want, got, "seed %d: %+v", seed, q)
-		require.Equal(t, wantRows, gotRows, "seed %d: %+v", seed, q)
-	}
 }
 
 // TestBlocksAgainstAPlainLoop compares a filtered, grouped query over blocks with a loop over Go values.

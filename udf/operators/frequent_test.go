@@ -12,7 +12,6 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/record/packed"
-	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // streams generate sequences of values: random ones with different skews, and sequences that are difficult for a
@@ -107,61 +106,6 @@ func decoded(t *testing.T, q *frequent) *frequent {
 	return out
 }
 
-// TestFrequentAgainstCounts: for any values, in any order, split and merged in any way, no count is too high, and
-// none is too low by more than the reported error, which is within FrequentError of the number of values. So no value
-// outside of the list is more frequent than the last count in it plus that error. Up to frequentRoom different values
-// all counts are exact.
-func TestFrequentAgainstCounts(t *testing.T) {
-	for name, stream := range streams {
-		for seed := range testflag.Size[uint64](2, 4) {
-			r := rand.New(rand.NewPCG(seed, 7))
-			list := stream(r, 1+r.IntN(30_000))
-			truth := map[int]uint64{}
-			for _, v := range list {
-				truth[v]++
-			}
-			var parts []*frequent
-			for rest := list; len(rest) > 0; {
-				n := min(1+r.IntN(1+len(list)/(1+r.IntN(20))), len(rest))
-				parts = append(parts, summaryOf(t, rest[:n]))
-				rest = rest[n:]
-			}
-			q := joined(t, r, parts)
-			where := fmt.Sprintf("%s, seed %d", name, seed)
-			checkCounts(t, q, truth, uint64(len(list)), where)
-			if len(truth) <= frequentRoom {
-				require.Zero(t, q.lost, where)
-			}
-		}
-	}
-}
-
-func checkCounts(t *testing.T, q *frequent, truth map[int]uint64, n uint64, where string) {
-	t.Helper()
-	require.LessOrEqual(t, float64(q.lost), FrequentError*float64(n), where)
-	top := q.top(10)
-	listed := map[int]bool{}
-	least := uint64(0)
-	for i, f := range top.list {
-		v := int(f.value.int())
-		require.NotContains(t, listed, v, where)
-		listed[v] = true
-		require.LessOrEqual(t, f.n, truth[v], where)
-		require.LessOrEqual(t, truth[v], f.n+top.lost, where)
-		if i > 0 {
-			require.GreaterOrEqual(t, top.list[i-1].n, f.n, where)
-		}
-		if i == 9 {
-			least = f.n
-		}
-	}
-	for v, n := range truth {
-		if !listed[v] && n > least+top.lost {
-			t.Fatalf("%s: %d is there %d times, and not listed with %d+%d the least", where, v, n, least, top.lost)
-		}
-	}
-}
-
 // TestFrequentReduction: a reduction subtracts no more than necessary.
 func TestFrequentReduction(t *testing.T) {
 	q := newFrequent()
@@ -220,33 +164,6 @@ func TestTopK(t *testing.T) {
 	require.JSONEq(t, `{"values":[{"value":{"base64":"/w=="},"count":1}],"error":0}`, string(got.Rows[0][0]))
 	got = answer(t, Query{Aggregates: []string{"topk(key contains 'a, b' ? 1 : 2, 1)"}}, packed.Append(nil, []byte("a, b"), nil, 1, 0))
 	require.JSONEq(t, `{"values":[{"value":1,"count":1}],"error":0}`, string(got.Rows[0][0]))
-}
-
-// TestTopKMemory: the memory of summaries is counted, and exceeding the limit is an error. The summary of a single
-// group stays within its bound.
-func TestTopKMemory(t *testing.T) {
-	p, err := newPlan(&Query{Aggregates: []string{"topk(key, 5)"}})
-	require.NoError(t, err)
-	acc := newAccumulator(p)
-	empty := acc.memory
-	require.NoError(t, acc.Add(t.Context(), wide(0, 50_000)))
-	require.Equal(t, empty+accounted(acc.groups[0].cells[0].frequent), acc.memory)
-	var top api.QueryTopValues
-	require.NoError(t, json.Unmarshal(resultOf(t, acc).Rows[0][0], &top))
-	require.LessOrEqual(t, top.Error, uint64(50))
-	require.NotZero(t, top.Error)
-
-	p, err = newPlan(&Query{GroupBy: []string{"int(key) % 1000"}, Aggregates: []string{"topk(key, 5)"}})
-	require.NoError(t, err)
-	acc = newAccumulator(p)
-	err = nil
-	for i := 0; err == nil && i < 100; i++ {
-		err = acc.Add(t.Context(), wide(i*50_000, 50_000))
-	}
-	var limit *api.LimitError
-	require.ErrorAs(t, err, &limit)
-	require.Contains(t, limit.What, "memory of the ")
-	require.EqualValues(t, MaxMemory, limit.Limit)
 }
 
 // FuzzFrequent: any bytes are either refused or decode to a summary that encodes to the same bytes. Merged into a

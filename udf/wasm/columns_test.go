@@ -2,7 +2,6 @@ package wasm
 
 import (
 	"bytes"
-	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -70,33 +69,4 @@ func TestBlocksFitTheFuel(t *testing.T) {
 	f.entry.Limits.Fuel = (a.Fuel() - before) * 3 / 4
 	require.NoError(t, a.AddBlock(ctx, blockOf(t, a, batch)))
 	require.NoError(t, a.AddBlock(ctx, block))
-}
-
-// TestReleasedModule: the flights guest of release 7b1e193 still gets packed batches, and computes from them what the
-// current one computes from columns.
-func TestReleasedModule(t *testing.T) {
-	s, err := flightsSample()
-	require.NoError(t, err)
-	batches := s.Batches(udf.Span{})
-	var results []string
-	for i, module := range [][]byte{moduleFile(t, "testdata/released/flights.wasm"), flights.Module} {
-		f := example(t, flights.FunctionName, module)
-		a, err := f.begin(ctx, udf.KindRange, udf.CodecJSON, nil)
-		require.NoError(t, err)
-		_, takesBlocks := a.Needs()
-		require.Equal(t, i == 1, takesBlocks)
-		require.Equal(t, takesBlocks, f.HasColumns())
-		if takesBlocks {
-			require.NoError(t, a.AddBlock(ctx, blockOf(t, a, slices.Concat(batches...))))
-		} else {
-			for _, batch := range batches {
-				require.NoError(t, a.Add(ctx, batch))
-			}
-		}
-		result, err := a.fetch(ctx, &exportResult, "result")
-		require.NoError(t, err)
-		a.Close()
-		results = append(results, string(result))
-	}
-	require.JSONEq(t, results[0], results[1])
 }

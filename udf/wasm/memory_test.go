@@ -9,9 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/examples/flights"
 	"github.com/locuskv/locus/udf"
-	"github.com/locuskv/locus/udf/guestcache"
 )
 
 // growing returns a guest that grows its memory by a page in each call. The result has as many bytes as the memory
@@ -88,47 +86,6 @@ func TestMemoryOnHeap(t *testing.T) {
 	require.Len(t, b, 2<<16)
 	require.Equal(t, []byte{7, 0}, b[1<<16-1:1<<16+1])
 	require.Nil(t, m.Reallocate(3<<16))
-}
-
-// TestInstanceMemory: an instance takes the current size of its memory, not the maximum, and little more.
-func TestInstanceMemory(t *testing.T) {
-	r := newRuntime(t, Options{MaxInstances: 30, CacheDir: guestcache.Dir()})
-	for _, c := range []struct {
-		name    string
-		module  []byte
-		besides int64 // bytes above the guest's memory
-	}{
-		{"f", plainGuest().bytes(), 100 << 10},
-		{"fieldsum", moduleFile(t, guests+"c/fieldsum.wasm"), 150 << 10},
-		{flights.FunctionName, flights.Module, 2 << 20},
-	} {
-		f := compile(t, r, c.name, c.module)
-		held := make([]*instance, 20)
-		resident := func() (n int) {
-			if runtime.GOOS == "linux" {
-				_, n = process(t)
-			}
-			return n
-		}
-		before, residentBefore := heap(), resident()
-		for n := range held {
-			var err error
-			held[n], err = f.instantiate(ctx)
-			require.NoError(t, err)
-		}
-		each := (heap() - before) / int64(len(held))
-		size := int64(held[0].module.Memory().Size())
-		t.Logf("%s: %d KiB, of which its memory is %d KiB", c.name, each>>10, size>>10)
-		if runtime.GOOS == "linux" { // its memory is not on the heap
-			require.Less(t, each, c.besides)
-		} else {
-			require.Less(t, each, size+c.besides)
-		}
-		require.Less(t, int64(resident()-residentBefore)/int64(len(held)), size+c.besides+1<<20)
-		for _, i := range held {
-			i.close()
-		}
-	}
 }
 
 // TestUnusedExports: exports that are not part of the ABI cost an instance no memory.

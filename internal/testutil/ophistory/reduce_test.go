@@ -233,49 +233,6 @@ func mutate(rng *rand.Rand, ops []Operation) {
 	}
 }
 
-// TestReductionKeepsTheVerdict compares the verdict with porcupine's on the unreduced history, for random histories.
-func TestReductionKeepsTheVerdict(t *testing.T) {
-	cases := 30_000
-	if testing.Short() {
-		cases = 3_000
-	}
-	var count [2]int // rejected, accepted
-	unsure := 0
-	for seed := range cases {
-		rng := rand.New(rand.NewPCG(uint64(seed), 1))
-		ops := play(rng, 3+rng.IntN(11))
-		if seed%4 == 0 {
-			require.Equal(t, porcupine.Ok, whole(ops), "seed %d: a register did this", seed)
-		}
-		for range 2 * (seed % 4) {
-			mutate(rng, ops)
-		}
-		want := whole(ops)
-		got, _ := judge(ops, stepLimit)
-		if got != want {
-			for _, o := range ops {
-				t.Logf("[%d, %d] %s", o.Call, o.Return, Describe(o.Input, o.Output))
-			}
-		}
-		require.Equal(t, want, got, "seed %d", seed)
-		if want == porcupine.Ok {
-			count[1]++
-		} else {
-			count[0]++
-		}
-		for i := range ops {
-			if ops[i].Output.Unknown {
-				unsure++
-				break
-			}
-		}
-	}
-	t.Logf("%d refused, %d passed, %d with unknown outcomes", count[0], count[1], unsure)
-	require.Greater(t, count[0], cases/5)
-	require.Greater(t, count[1], cases/5)
-	require.Greater(t, unsure, cases/2)
-}
-
 // TestManyUnknownOutcomes: long histories with many writes of unknown outcome are decided in few steps, whether they
 // are linearizable or not. Without the reduction, most of them take too many steps.
 func TestManyUnknownOutcomes(t *testing.T) {

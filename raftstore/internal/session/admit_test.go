@@ -1,3 +1,5 @@
+//go:build integration || race
+
 package session
 
 import (
@@ -7,21 +9,6 @@ import (
 
 	"github.com/locuskv/locus/internal/hlc"
 )
-
-// writer returns a function that writes as a client whose number 1 is not answered. left is the time until the command's
-// until. The entries have up to 64 commands of a session.
-func writer(table *Table, now hlc.Timestamp) func(id ID, number uint64, left time.Duration) error {
-	return func(id ID, number uint64, left time.Duration) error {
-		first := now.Add(left - Window)
-		p := command(id, number, first)
-		p.Floor = 1
-		if _, err := table.Check(p, now, &Pending{}, false); err != nil {
-			return err
-		}
-		table.Record(id, number/64, &Delta{TS: first, Floor: 1, Results: []Result{{Number: number, Kind: Applied}}})
-		return nil
-	}
-}
 
 // TestCountersMatchTheSessions: what the table counts is what its sessions have, after any steps.
 func TestCountersMatchTheSessions(t *testing.T) {

@@ -304,3 +304,18 @@ func TestLongCommandsHaveTheirHalf(t *testing.T) {
 		t.Errorf("%d bytes are left", table.Used())
 	}
 }
+
+// writer returns a function that writes as a client whose number 1 is not answered. left is the time until the command's
+// until. The entries have up to 64 commands of a session.
+func writer(table *Table, now hlc.Timestamp) func(id ID, number uint64, left time.Duration) error {
+	return func(id ID, number uint64, left time.Duration) error {
+		first := now.Add(left - Window)
+		p := command(id, number, first)
+		p.Floor = 1
+		if _, err := table.Check(p, now, &Pending{}, false); err != nil {
+			return err
+		}
+		table.Record(id, number/64, &Delta{TS: first, Floor: 1, Results: []Result{{Number: number, Kind: Applied}}})
+		return nil
+	}
+}

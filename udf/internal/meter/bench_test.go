@@ -143,7 +143,7 @@ func aggregate(path, arg string) func(testing.TB, contender) (workload, api.Modu
 
 // BenchmarkRewrite measures the time to rewrite a module, which is a part of the time to compile it.
 func BenchmarkRewrite(b *testing.B) {
-	module := guestFile(b, examples+"flights/flights.wasm")
+	module := guestFile(b, "../../../examples/flights/flights.wasm")
 	b.SetBytes(int64(len(module)))
 	b.ReportAllocs()
 	for b.Loop() {
