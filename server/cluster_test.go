@@ -87,7 +87,7 @@ func testOptions(t testing.TB, dir string, join ...string) Options {
 	return Options{
 		Data: dir, Listen: "127.0.0.1:0", Join: join, Insecure: true, Functions: testFunctions(t),
 		MinFreeBytes: 1, SmallFiles: true, // so that the free space of the machine does not matter
-		Logger:       slog.New(slog.NewTextHandler(testWriter{t}, &slog.HandlerOptions{Level: level})),
+		Logger: slog.New(slog.NewTextHandler(testWriter{t}, &slog.HandlerOptions{Level: level})),
 	}
 }
 
