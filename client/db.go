@@ -24,7 +24,7 @@ import (
 //
 // A DB is also a Target, for function calls that touch no key.
 type DB struct {
-	hiddenEntries `yaml:"-"` // YAML encoders panic on a private embedded field
+	hiddenEntries `yaml:"-"` //lint:ignore U1000 rawclient.Of calls its promoted method
 
 	o      Options
 	driver *transport.Driver

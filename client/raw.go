@@ -8,7 +8,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
-// hiddenEntries is embedded in DB for rawclient.Of.
+// hiddenEntries is embedded in DB for rawclient.Of. Without its tag, YAML encoders would panic on a private embedded field.
 type hiddenEntries = rawclient.Hidden[raw]
 
 // raw has the entries to a DB that only Locus's own packages can use.
