@@ -78,6 +78,7 @@ type ReadTx struct {
 	at  Timestamp
 	// unavailable has the spans for which at is not fresh. It is a pointer so that ReadTx stays comparable.
 	unavailable *[]keys.Span
+	observer    *readObserver // may be nil
 
 	mu     sync.Mutex
 	failed error
@@ -107,7 +108,11 @@ func (tx *ReadTx) GetMany(wanted ...Key) ([]Item, error) {
 						return unavailableInView(ks)
 					}
 				}
-				return g.run(tx.ctx, l)
+				if err := g.run(tx.ctx, l); err != nil {
+					return err
+				}
+				tx.observer.got(l, g.keys, g.items)
+				return nil
 			})
 			if tx.fail(err) == nil {
 				for i, item := range g.items {
@@ -151,7 +156,11 @@ func (tx *ReadTx) scan(span Span, opts []ReadOption, yield func(Item, error) boo
 			return err
 		}
 	}
-	for item, err := range span.ks.Scan(tx.ctx, span, append(slices.Clip(opts), AtTimestamp(tx.at))...) {
+	items := span.ks.Scan(tx.ctx, span, append(slices.Clip(opts), AtTimestamp(tx.at))...)
+	if tx.observer != nil {
+		items = tx.observer.scanned(tx.ctx, span, readOptionsOf(opts), items)
+	}
+	for item, err := range items {
 		if err != nil || !yield(item, nil) {
 			return err
 		}

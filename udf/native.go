@@ -45,7 +45,7 @@ type native struct {
 	call    func(ctx context.Context, tx *storeTx, arg []byte) ([]byte, error)
 	begin   beginFold
 	mapping BeginMap
-	// procedure replaces call in a procedure.
+	// procedure replaces call in a procedure or a view.
 	procedure func(ctx context.Context, tx txn.Tx, arg []byte) ([]byte, error)
 	// blockMapping replaces mapping in a function that MapOfBlocks declared.
 	blockMapping func(arg []byte) (BlockMapper, error)
@@ -163,6 +163,9 @@ func CheckCall(r Runnable, as Kind, codec Codec) error {
 	kind := r.Kind()
 	if kind == KindProcedure && as != kind {
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is a procedure: it is called with a home key", r.Name())}
+	}
+	if kind == KindView && as != kind {
+		return &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is a view: it is called directly, with a home key or with no key", r.Name())}
 	}
 	if kind >= KindRange || as >= KindRange || kind > as {
 		if kind != as {

@@ -2,6 +2,7 @@ package udf
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/locuskv/locus/txn"
@@ -16,6 +17,16 @@ func Procedure[In, Out any](name string, f func(context.Context, txn.Tx, In) (Ou
 	n := declare(name, KindProcedure, options)
 	n.refuseNil(f == nil)
 	n.procedure = call(n, f)
+	return n
+}
+
+// View declares a function that reads one snapshot of the keyspaces named by the options Tables and Keyspaces. It sees
+// every write that was acknowledged before the call, never conflicts, and delays no writer. Clients can subscribe to it.
+// It takes the options of a procedure, and needs cluster version 17.
+func View[In, Out any](name string, f func(context.Context, txn.Reader, In) (Out, error), options ...Option) Function {
+	n := declare(name, KindView, append(slices.Clip(options), shape.ReadOnlyKeyspaces))
+	n.refuseNil(f == nil)
+	n.procedure = call(n, func(ctx context.Context, tx txn.Tx, in In) (Out, error) { return f(ctx, shape.ReaderOf(tx), in) })
 	return n
 }
 
@@ -39,7 +50,7 @@ func AsCaller() Option { return shape.AsCaller }
 // Timestamp is a time before the commit. For other contexts it returns the zero Info.
 func CallInfo(ctx context.Context) Info { return shape.InfoOf(ctx) }
 
-// ProcedureCaller is a Runnable that can run procedures. Native and WebAssembly functions implement it.
+// ProcedureCaller is a Runnable that can run procedures and views. Native and WebAssembly functions implement it.
 type ProcedureCaller interface {
 	// CallProcedure runs a procedure once, and neither commits nor retries. If tx returns an error, CallProcedure returns
 	// it unchanged, whatever the procedure does. After any error, the caller must discard the writes of tx.
@@ -48,7 +59,7 @@ type ProcedureCaller interface {
 
 // CallProcedure implements ProcedureCaller.
 func (n *native) CallProcedure(ctx context.Context, tx txn.Tx, info Info, codec Codec, arg []byte) (Outcome, error) {
-	if err := CheckCall(n, KindProcedure, codec); err != nil {
+	if err := CheckCall(n, shape.TransactionKind(n.kind), codec); err != nil {
 		return Outcome{}, err
 	}
 	g := NewProcedureGuard(n.name, &n.can, tx, 0, 0)

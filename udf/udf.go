@@ -99,6 +99,7 @@ const (
 	KindRange     = shape.KindRange
 	KindMap       = shape.KindMap
 	KindProcedure = shape.KindProcedure
+	KindView      = shape.KindView
 )
 
 // The codecs. The numbers are part of the wire format.

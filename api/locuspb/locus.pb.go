@@ -218,7 +218,7 @@ func (x LockRequest_OnFullDisk) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockRequest_OnFullDisk.Descriptor instead.
 func (LockRequest_OnFullDisk) EnumDescriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{29, 0}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{31, 0}
 }
 
 type BatchRequest struct {
@@ -909,12 +909,14 @@ func (*Request_TransactSends) isRequest_Op() {}
 // Idempotency names a command by a key that its caller has chosen. The range of the command's first key keeps the
 // response for an hour, and returns it to all later commands with this ID.
 type Idempotency struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                                    // a hash of the key, 16 bytes; the node replaces it with one that only the user can produce
-	Request       []byte                 `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`                          // a hash of the request, 16 bytes; a command with the same ID and another hash is refused
-	OnlyWrites    bool                   `protobuf:"varint,3,opt,name=only_writes,json=onlyWrites,proto3" json:"only_writes,omitempty"` // the response is not kept if the command writes nothing
-	Result        []byte                 `protobuf:"bytes,4,opt,name=result,proto3" json:"result,omitempty"`                            // of a transaction: later commands get it in a CallResponse
-	UnboundId     []byte                 `protobuf:"bytes,5,opt,name=unbound_id,json=unboundId,proto3" json:"unbound_id,omitempty"`     // set by the node while an outcome may be from before permissions were enabled
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Id         []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                                    // a hash of the key, 16 bytes; the node replaces it with one that only the user can produce
+	Request    []byte                 `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`                          // a hash of the request, 16 bytes; a command with the same ID and another hash is refused
+	OnlyWrites bool                   `protobuf:"varint,3,opt,name=only_writes,json=onlyWrites,proto3" json:"only_writes,omitempty"` // the response is not kept if the command writes nothing
+	Result     []byte                 `protobuf:"bytes,4,opt,name=result,proto3" json:"result,omitempty"`                            // of a transaction: later commands get it in a CallResponse
+	UnboundId  []byte                 `protobuf:"bytes,5,opt,name=unbound_id,json=unboundId,proto3" json:"unbound_id,omitempty"`     // set by the node while an outcome may be from before permissions were enabled
+	// If it is not 0, the command is accepted and its response is kept only until this Unix time in milliseconds (rule B9).
+	UntilMs       int64 `protobuf:"varint,6,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -982,6 +984,13 @@ func (x *Idempotency) GetUnboundId() []byte {
 		return x.UnboundId
 	}
 	return nil
+}
+
+func (x *Idempotency) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
 }
 
 // ReleaseSessionsRequest says that a range need not keep the results of these sessions any longer. A client that
@@ -2325,6 +2334,152 @@ func (x *Effect) GetMessage() *Message {
 	return nil
 }
 
+// SubscribeRequest begins a subscription, or continues one on any node.
+type SubscribeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Clock         uint64                 `protobuf:"varint,1,opt,name=clock,proto3" json:"clock,omitempty"`
+	Call          *CallRequest           `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`     // its key is the view's home, if it has one
+	After         uint64                 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`  // no result is from an earlier timestamp
+	Digest        []byte                 `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"` // that of the client's last result, which is not sent again
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SubscribeRequest) Reset() {
+	*x = SubscribeRequest{}
+	mi := &file_locus_v1_locus_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SubscribeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SubscribeRequest) ProtoMessage() {}
+
+func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SubscribeRequest.ProtoReflect.Descriptor instead.
+func (*SubscribeRequest) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *SubscribeRequest) GetClock() uint64 {
+	if x != nil {
+		return x.Clock
+	}
+	return 0
+}
+
+func (x *SubscribeRequest) GetCall() *CallRequest {
+	if x != nil {
+		return x.Call
+	}
+	return nil
+}
+
+func (x *SubscribeRequest) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *SubscribeRequest) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+// SubscribeResponse is a state of a view. Without a result or an error, it only shows that the node is alive.
+type SubscribeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Clock         uint64                 `protobuf:"varint,1,opt,name=clock,proto3" json:"clock,omitempty"`
+	Result        *CallResponse          `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
+	Error         *Error                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"` // the view has failed on this state, and the subscription continues
+	Timestamp     uint64                 `protobuf:"varint,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	Digest        []byte                 `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SubscribeResponse) Reset() {
+	*x = SubscribeResponse{}
+	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SubscribeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SubscribeResponse) ProtoMessage() {}
+
+func (x *SubscribeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SubscribeResponse.ProtoReflect.Descriptor instead.
+func (*SubscribeResponse) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *SubscribeResponse) GetClock() uint64 {
+	if x != nil {
+		return x.Clock
+	}
+	return 0
+}
+
+func (x *SubscribeResponse) GetResult() *CallResponse {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
+func (x *SubscribeResponse) GetError() *Error {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *SubscribeResponse) GetTimestamp() uint64 {
+	if x != nil {
+		return x.Timestamp
+	}
+	return 0
+}
+
+func (x *SubscribeResponse) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
 // ClockRequest asks a leaseholder for its clock, for a fresh timestamp. The leaseholder checks its leadership before
 // it answers, and waits for the transactions that may have committed a write to the span (rule T11).
 type ClockRequest struct {
@@ -2337,7 +2492,7 @@ type ClockRequest struct {
 
 func (x *ClockRequest) Reset() {
 	*x = ClockRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[20]
+	mi := &file_locus_v1_locus_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2349,7 +2504,7 @@ func (x *ClockRequest) String() string {
 func (*ClockRequest) ProtoMessage() {}
 
 func (x *ClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[20]
+	mi := &file_locus_v1_locus_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2362,7 +2517,7 @@ func (x *ClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockRequest.ProtoReflect.Descriptor instead.
 func (*ClockRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{20}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ClockRequest) GetSpan() *Span {
@@ -2388,7 +2543,7 @@ type ClockResponse struct {
 
 func (x *ClockResponse) Reset() {
 	*x = ClockResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	mi := &file_locus_v1_locus_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2400,7 +2555,7 @@ func (x *ClockResponse) String() string {
 func (*ClockResponse) ProtoMessage() {}
 
 func (x *ClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[21]
+	mi := &file_locus_v1_locus_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2413,7 +2568,7 @@ func (x *ClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockResponse.ProtoReflect.Descriptor instead.
 func (*ClockResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{21}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ClockResponse) GetClock() uint64 {
@@ -2432,7 +2587,7 @@ type StoreClockRequest struct {
 
 func (x *StoreClockRequest) Reset() {
 	*x = StoreClockRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	mi := &file_locus_v1_locus_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2444,7 +2599,7 @@ func (x *StoreClockRequest) String() string {
 func (*StoreClockRequest) ProtoMessage() {}
 
 func (x *StoreClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[22]
+	mi := &file_locus_v1_locus_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2457,7 +2612,7 @@ func (x *StoreClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreClockRequest.ProtoReflect.Descriptor instead.
 func (*StoreClockRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{22}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StoreClockRequest) GetKnown() []byte {
@@ -2480,7 +2635,7 @@ type StoreClockResponse struct {
 
 func (x *StoreClockResponse) Reset() {
 	*x = StoreClockResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[23]
+	mi := &file_locus_v1_locus_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2492,7 +2647,7 @@ func (x *StoreClockResponse) String() string {
 func (*StoreClockResponse) ProtoMessage() {}
 
 func (x *StoreClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[23]
+	mi := &file_locus_v1_locus_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2505,7 +2660,7 @@ func (x *StoreClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreClockResponse.ProtoReflect.Descriptor instead.
 func (*StoreClockResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{23}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StoreClockResponse) GetStoreId() uint64 {
@@ -2547,7 +2702,7 @@ type Coverage struct {
 
 func (x *Coverage) Reset() {
 	*x = Coverage{}
-	mi := &file_locus_v1_locus_proto_msgTypes[24]
+	mi := &file_locus_v1_locus_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2559,7 +2714,7 @@ func (x *Coverage) String() string {
 func (*Coverage) ProtoMessage() {}
 
 func (x *Coverage) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[24]
+	mi := &file_locus_v1_locus_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2572,7 +2727,7 @@ func (x *Coverage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Coverage.ProtoReflect.Descriptor instead.
 func (*Coverage) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{24}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Coverage) GetVoters() []uint64 {
@@ -2609,7 +2764,7 @@ type TransactRequest struct {
 
 func (x *TransactRequest) Reset() {
 	*x = TransactRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[25]
+	mi := &file_locus_v1_locus_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2621,7 +2776,7 @@ func (x *TransactRequest) String() string {
 func (*TransactRequest) ProtoMessage() {}
 
 func (x *TransactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[25]
+	mi := &file_locus_v1_locus_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2634,7 +2789,7 @@ func (x *TransactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
 func (*TransactRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{25}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TransactRequest) GetMutations() []*Mutation {
@@ -2711,7 +2866,7 @@ type Add struct {
 
 func (x *Add) Reset() {
 	*x = Add{}
-	mi := &file_locus_v1_locus_proto_msgTypes[26]
+	mi := &file_locus_v1_locus_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2723,7 +2878,7 @@ func (x *Add) String() string {
 func (*Add) ProtoMessage() {}
 
 func (x *Add) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[26]
+	mi := &file_locus_v1_locus_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2736,7 +2891,7 @@ func (x *Add) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Add.ProtoReflect.Descriptor instead.
 func (*Add) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{26}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Add) GetKey() []byte {
@@ -2764,7 +2919,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_locus_v1_locus_proto_msgTypes[27]
+	mi := &file_locus_v1_locus_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2776,7 +2931,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[27]
+	mi := &file_locus_v1_locus_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2789,7 +2944,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{27}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Outcome) GetResult() *CallResponse {
@@ -2822,7 +2977,7 @@ type Read struct {
 
 func (x *Read) Reset() {
 	*x = Read{}
-	mi := &file_locus_v1_locus_proto_msgTypes[28]
+	mi := &file_locus_v1_locus_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2834,7 +2989,7 @@ func (x *Read) String() string {
 func (*Read) ProtoMessage() {}
 
 func (x *Read) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[28]
+	mi := &file_locus_v1_locus_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2847,7 +3002,7 @@ func (x *Read) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Read.ProtoReflect.Descriptor instead.
 func (*Read) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{28}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Read) GetKey() []byte {
@@ -2901,7 +3056,7 @@ type LockRequest struct {
 
 func (x *LockRequest) Reset() {
 	*x = LockRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[29]
+	mi := &file_locus_v1_locus_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2913,7 +3068,7 @@ func (x *LockRequest) String() string {
 func (*LockRequest) ProtoMessage() {}
 
 func (x *LockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[29]
+	mi := &file_locus_v1_locus_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2926,7 +3081,7 @@ func (x *LockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
 func (*LockRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{29}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LockRequest) GetKey() []byte {
@@ -3044,7 +3199,7 @@ type LockResponse struct {
 
 func (x *LockResponse) Reset() {
 	*x = LockResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[30]
+	mi := &file_locus_v1_locus_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3056,7 +3211,7 @@ func (x *LockResponse) String() string {
 func (*LockResponse) ProtoMessage() {}
 
 func (x *LockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[30]
+	mi := &file_locus_v1_locus_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3069,7 +3224,7 @@ func (x *LockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResponse.ProtoReflect.Descriptor instead.
 func (*LockResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{30}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LockResponse) GetGranted() uint64 {
@@ -3146,7 +3301,7 @@ type AdvanceRequest struct {
 
 func (x *AdvanceRequest) Reset() {
 	*x = AdvanceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[31]
+	mi := &file_locus_v1_locus_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3158,7 +3313,7 @@ func (x *AdvanceRequest) String() string {
 func (*AdvanceRequest) ProtoMessage() {}
 
 func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[31]
+	mi := &file_locus_v1_locus_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3171,7 +3326,7 @@ func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{31}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AdvanceRequest) GetKey() []byte {
@@ -3197,7 +3352,7 @@ type AdvanceResponse struct {
 
 func (x *AdvanceResponse) Reset() {
 	*x = AdvanceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[32]
+	mi := &file_locus_v1_locus_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3209,7 +3364,7 @@ func (x *AdvanceResponse) String() string {
 func (*AdvanceResponse) ProtoMessage() {}
 
 func (x *AdvanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[32]
+	mi := &file_locus_v1_locus_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3222,7 +3377,7 @@ func (x *AdvanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{32}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AdvanceResponse) GetStore() uint64 {
@@ -3259,7 +3414,7 @@ type RunRequest struct {
 
 func (x *RunRequest) Reset() {
 	*x = RunRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[33]
+	mi := &file_locus_v1_locus_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3271,7 +3426,7 @@ func (x *RunRequest) String() string {
 func (*RunRequest) ProtoMessage() {}
 
 func (x *RunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[33]
+	mi := &file_locus_v1_locus_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3284,7 +3439,7 @@ func (x *RunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRequest.ProtoReflect.Descriptor instead.
 func (*RunRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{33}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RunRequest) GetFunction() string {
@@ -3410,7 +3565,7 @@ type RunResponse struct {
 
 func (x *RunResponse) Reset() {
 	*x = RunResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[34]
+	mi := &file_locus_v1_locus_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3422,7 +3577,7 @@ func (x *RunResponse) String() string {
 func (*RunResponse) ProtoMessage() {}
 
 func (x *RunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[34]
+	mi := &file_locus_v1_locus_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3435,7 +3590,7 @@ func (x *RunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunResponse.ProtoReflect.Descriptor instead.
 func (*RunResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{34}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RunResponse) GetClock() uint64 {
@@ -3560,7 +3715,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_locus_v1_locus_proto_msgTypes[35]
+	mi := &file_locus_v1_locus_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3572,7 +3727,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[35]
+	mi := &file_locus_v1_locus_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3585,7 +3740,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{35}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Plan) GetTimestamp() uint64 {
@@ -3651,7 +3806,7 @@ type PlannedRange struct {
 
 func (x *PlannedRange) Reset() {
 	*x = PlannedRange{}
-	mi := &file_locus_v1_locus_proto_msgTypes[36]
+	mi := &file_locus_v1_locus_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3663,7 +3818,7 @@ func (x *PlannedRange) String() string {
 func (*PlannedRange) ProtoMessage() {}
 
 func (x *PlannedRange) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[36]
+	mi := &file_locus_v1_locus_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3676,7 +3831,7 @@ func (x *PlannedRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedRange.ProtoReflect.Descriptor instead.
 func (*PlannedRange) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{36}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PlannedRange) GetRangeId() uint64 {
@@ -3741,7 +3896,7 @@ type RangeAccount struct {
 
 func (x *RangeAccount) Reset() {
 	*x = RangeAccount{}
-	mi := &file_locus_v1_locus_proto_msgTypes[37]
+	mi := &file_locus_v1_locus_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3753,7 +3908,7 @@ func (x *RangeAccount) String() string {
 func (*RangeAccount) ProtoMessage() {}
 
 func (x *RangeAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[37]
+	mi := &file_locus_v1_locus_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3766,7 +3921,7 @@ func (x *RangeAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeAccount.ProtoReflect.Descriptor instead.
 func (*RangeAccount) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{37}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RangeAccount) GetRangeId() uint64 {
@@ -3859,7 +4014,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_locus_v1_locus_proto_msgTypes[38]
+	mi := &file_locus_v1_locus_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3871,7 +4026,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[38]
+	mi := &file_locus_v1_locus_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3884,7 +4039,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{38}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Progress) GetRangesDone() uint64 {
@@ -3936,7 +4091,7 @@ type RoutesRequest struct {
 
 func (x *RoutesRequest) Reset() {
 	*x = RoutesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[39]
+	mi := &file_locus_v1_locus_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3948,7 +4103,7 @@ func (x *RoutesRequest) String() string {
 func (*RoutesRequest) ProtoMessage() {}
 
 func (x *RoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[39]
+	mi := &file_locus_v1_locus_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3961,7 +4116,7 @@ func (x *RoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesRequest.ProtoReflect.Descriptor instead.
 func (*RoutesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{39}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RoutesRequest) GetSpan() *Span {
@@ -4019,7 +4174,7 @@ type RoutesResponse struct {
 
 func (x *RoutesResponse) Reset() {
 	*x = RoutesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[40]
+	mi := &file_locus_v1_locus_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4031,7 +4186,7 @@ func (x *RoutesResponse) String() string {
 func (*RoutesResponse) ProtoMessage() {}
 
 func (x *RoutesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[40]
+	mi := &file_locus_v1_locus_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4044,7 +4199,7 @@ func (x *RoutesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesResponse.ProtoReflect.Descriptor instead.
 func (*RoutesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{40}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RoutesResponse) GetRoutes() []*Route {
@@ -4091,7 +4246,7 @@ type LookupKeyspaceRequest struct {
 
 func (x *LookupKeyspaceRequest) Reset() {
 	*x = LookupKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[41]
+	mi := &file_locus_v1_locus_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4103,7 +4258,7 @@ func (x *LookupKeyspaceRequest) String() string {
 func (*LookupKeyspaceRequest) ProtoMessage() {}
 
 func (x *LookupKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[41]
+	mi := &file_locus_v1_locus_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4116,7 +4271,7 @@ func (x *LookupKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*LookupKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{41}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LookupKeyspaceRequest) GetName() string {
@@ -4136,7 +4291,7 @@ type LookupKeyspaceResponse struct {
 
 func (x *LookupKeyspaceResponse) Reset() {
 	*x = LookupKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[42]
+	mi := &file_locus_v1_locus_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4148,7 +4303,7 @@ func (x *LookupKeyspaceResponse) String() string {
 func (*LookupKeyspaceResponse) ProtoMessage() {}
 
 func (x *LookupKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[42]
+	mi := &file_locus_v1_locus_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4161,7 +4316,7 @@ func (x *LookupKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*LookupKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{42}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LookupKeyspaceResponse) GetKeyspace() *Keyspace {
@@ -4201,7 +4356,7 @@ type CreateKeyspaceRequest struct {
 
 func (x *CreateKeyspaceRequest) Reset() {
 	*x = CreateKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[43]
+	mi := &file_locus_v1_locus_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4213,7 +4368,7 @@ func (x *CreateKeyspaceRequest) String() string {
 func (*CreateKeyspaceRequest) ProtoMessage() {}
 
 func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[43]
+	mi := &file_locus_v1_locus_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4226,7 +4381,7 @@ func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*CreateKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{43}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CreateKeyspaceRequest) GetName() string {
@@ -4322,7 +4477,7 @@ type CreateKeyspaceResponse struct {
 
 func (x *CreateKeyspaceResponse) Reset() {
 	*x = CreateKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[44]
+	mi := &file_locus_v1_locus_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4334,7 +4489,7 @@ func (x *CreateKeyspaceResponse) String() string {
 func (*CreateKeyspaceResponse) ProtoMessage() {}
 
 func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[44]
+	mi := &file_locus_v1_locus_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4347,7 +4502,7 @@ func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*CreateKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{44}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *CreateKeyspaceResponse) GetKeyspace() *Keyspace {
@@ -4374,7 +4529,7 @@ type ListKeyspacesRequest struct {
 
 func (x *ListKeyspacesRequest) Reset() {
 	*x = ListKeyspacesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[45]
+	mi := &file_locus_v1_locus_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4386,7 +4541,7 @@ func (x *ListKeyspacesRequest) String() string {
 func (*ListKeyspacesRequest) ProtoMessage() {}
 
 func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[45]
+	mi := &file_locus_v1_locus_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4399,7 +4554,7 @@ func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesRequest.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{45}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ListKeyspacesRequest) GetSizes() bool {
@@ -4470,7 +4625,7 @@ type ListKeyspacesResponse struct {
 
 func (x *ListKeyspacesResponse) Reset() {
 	*x = ListKeyspacesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[46]
+	mi := &file_locus_v1_locus_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4482,7 +4637,7 @@ func (x *ListKeyspacesResponse) String() string {
 func (*ListKeyspacesResponse) ProtoMessage() {}
 
 func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[46]
+	mi := &file_locus_v1_locus_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4495,7 +4650,7 @@ func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesResponse.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{46}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ListKeyspacesResponse) GetKeyspaces() []*Keyspace {
@@ -4539,7 +4694,7 @@ type DropKeyspaceRequest struct {
 
 func (x *DropKeyspaceRequest) Reset() {
 	*x = DropKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[47]
+	mi := &file_locus_v1_locus_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4551,7 +4706,7 @@ func (x *DropKeyspaceRequest) String() string {
 func (*DropKeyspaceRequest) ProtoMessage() {}
 
 func (x *DropKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[47]
+	mi := &file_locus_v1_locus_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4564,7 +4719,7 @@ func (x *DropKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*DropKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{47}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DropKeyspaceRequest) GetName() string {
@@ -4589,7 +4744,7 @@ type DropKeyspaceResponse struct {
 
 func (x *DropKeyspaceResponse) Reset() {
 	*x = DropKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[48]
+	mi := &file_locus_v1_locus_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4601,7 +4756,7 @@ func (x *DropKeyspaceResponse) String() string {
 func (*DropKeyspaceResponse) ProtoMessage() {}
 
 func (x *DropKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[48]
+	mi := &file_locus_v1_locus_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4614,7 +4769,7 @@ func (x *DropKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*DropKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{48}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{50}
 }
 
 // RenameKeyspace names a restored keyspace, and can drop the one that has the name in the same step. It succeeds if the
@@ -4635,7 +4790,7 @@ type RenameKeyspaceRequest struct {
 
 func (x *RenameKeyspaceRequest) Reset() {
 	*x = RenameKeyspaceRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[49]
+	mi := &file_locus_v1_locus_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4647,7 +4802,7 @@ func (x *RenameKeyspaceRequest) String() string {
 func (*RenameKeyspaceRequest) ProtoMessage() {}
 
 func (x *RenameKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[49]
+	mi := &file_locus_v1_locus_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4660,7 +4815,7 @@ func (x *RenameKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*RenameKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{49}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RenameKeyspaceRequest) GetFrom() string {
@@ -4707,7 +4862,7 @@ type RenameKeyspaceResponse struct {
 
 func (x *RenameKeyspaceResponse) Reset() {
 	*x = RenameKeyspaceResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[50]
+	mi := &file_locus_v1_locus_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4719,7 +4874,7 @@ func (x *RenameKeyspaceResponse) String() string {
 func (*RenameKeyspaceResponse) ProtoMessage() {}
 
 func (x *RenameKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[50]
+	mi := &file_locus_v1_locus_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4732,7 +4887,7 @@ func (x *RenameKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*RenameKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{50}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RenameKeyspaceResponse) GetTogether() bool {
@@ -4761,7 +4916,7 @@ type HoldRequest struct {
 
 func (x *HoldRequest) Reset() {
 	*x = HoldRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	mi := &file_locus_v1_locus_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4773,7 +4928,7 @@ func (x *HoldRequest) String() string {
 func (*HoldRequest) ProtoMessage() {}
 
 func (x *HoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[51]
+	mi := &file_locus_v1_locus_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4786,7 +4941,7 @@ func (x *HoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
 func (*HoldRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{51}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *HoldRequest) GetId() []byte {
@@ -4857,7 +5012,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_locus_v1_locus_proto_msgTypes[52]
+	mi := &file_locus_v1_locus_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4869,7 +5024,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[52]
+	mi := &file_locus_v1_locus_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4882,7 +5037,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{52}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Holder) GetOwner() string {
@@ -4912,7 +5067,7 @@ type HoldResponse struct {
 
 func (x *HoldResponse) Reset() {
 	*x = HoldResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[53]
+	mi := &file_locus_v1_locus_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4924,7 +5079,7 @@ func (x *HoldResponse) String() string {
 func (*HoldResponse) ProtoMessage() {}
 
 func (x *HoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[53]
+	mi := &file_locus_v1_locus_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4937,7 +5092,7 @@ func (x *HoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldResponse.ProtoReflect.Descriptor instead.
 func (*HoldResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{53}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *HoldResponse) GetDeadline() uint64 {
@@ -4972,7 +5127,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[54]
+	mi := &file_locus_v1_locus_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4984,7 +5139,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[54]
+	mi := &file_locus_v1_locus_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4997,7 +5152,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{54}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ReleaseRequest) GetId() []byte {
@@ -5022,7 +5177,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[55]
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5034,7 +5189,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[55]
+	mi := &file_locus_v1_locus_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5047,7 +5202,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{55}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
 }
 
 // Hold keeps a timestamp readable beyond the retention window.
@@ -5069,7 +5224,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_locus_v1_locus_proto_msgTypes[56]
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5081,7 +5236,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[56]
+	mi := &file_locus_v1_locus_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5094,7 +5249,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{56}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Hold) GetId() []byte {
@@ -5181,7 +5336,7 @@ type AdvanceBackupRequest struct {
 
 func (x *AdvanceBackupRequest) Reset() {
 	*x = AdvanceBackupRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5193,7 +5348,7 @@ func (x *AdvanceBackupRequest) String() string {
 func (*AdvanceBackupRequest) ProtoMessage() {}
 
 func (x *AdvanceBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[57]
+	mi := &file_locus_v1_locus_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5206,7 +5361,7 @@ func (x *AdvanceBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceBackupRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceBackupRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{57}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *AdvanceBackupRequest) GetName() string {
@@ -5252,7 +5407,7 @@ type AdvanceBackupResponse struct {
 
 func (x *AdvanceBackupResponse) Reset() {
 	*x = AdvanceBackupResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5264,7 +5419,7 @@ func (x *AdvanceBackupResponse) String() string {
 func (*AdvanceBackupResponse) ProtoMessage() {}
 
 func (x *AdvanceBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[58]
+	mi := &file_locus_v1_locus_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5277,7 +5432,7 @@ func (x *AdvanceBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceBackupResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceBackupResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{58}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
 }
 
 // BackupStatus is the position of a continuous backup.
@@ -5296,7 +5451,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5308,7 +5463,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[59]
+	mi := &file_locus_v1_locus_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5321,7 +5476,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{59}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *BackupStatus) GetId() string {
@@ -5384,7 +5539,7 @@ type SplitRangeRequest struct {
 
 func (x *SplitRangeRequest) Reset() {
 	*x = SplitRangeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5396,7 +5551,7 @@ func (x *SplitRangeRequest) String() string {
 func (*SplitRangeRequest) ProtoMessage() {}
 
 func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[60]
+	mi := &file_locus_v1_locus_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5409,7 +5564,7 @@ func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeRequest.ProtoReflect.Descriptor instead.
 func (*SplitRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{60}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SplitRangeRequest) GetRangeId() uint64 {
@@ -5444,7 +5599,7 @@ type SplitRangeResponse struct {
 
 func (x *SplitRangeResponse) Reset() {
 	*x = SplitRangeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5456,7 +5611,7 @@ func (x *SplitRangeResponse) String() string {
 func (*SplitRangeResponse) ProtoMessage() {}
 
 func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[61]
+	mi := &file_locus_v1_locus_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5469,7 +5624,7 @@ func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeResponse.ProtoReflect.Descriptor instead.
 func (*SplitRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{61}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SplitRangeResponse) GetLeft() uint64 {
@@ -5503,7 +5658,7 @@ type TransferRangeRequest struct {
 
 func (x *TransferRangeRequest) Reset() {
 	*x = TransferRangeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5515,7 +5670,7 @@ func (x *TransferRangeRequest) String() string {
 func (*TransferRangeRequest) ProtoMessage() {}
 
 func (x *TransferRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[62]
+	mi := &file_locus_v1_locus_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5528,7 +5683,7 @@ func (x *TransferRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRangeRequest.ProtoReflect.Descriptor instead.
 func (*TransferRangeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{62}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *TransferRangeRequest) GetRangeId() uint64 {
@@ -5553,7 +5708,7 @@ type TransferRangeResponse struct {
 
 func (x *TransferRangeResponse) Reset() {
 	*x = TransferRangeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5565,7 +5720,7 @@ func (x *TransferRangeResponse) String() string {
 func (*TransferRangeResponse) ProtoMessage() {}
 
 func (x *TransferRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[63]
+	mi := &file_locus_v1_locus_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5578,7 +5733,7 @@ func (x *TransferRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRangeResponse.ProtoReflect.Descriptor instead.
 func (*TransferRangeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{63}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
 }
 
 type ListNodesRequest struct {
@@ -5589,7 +5744,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5601,7 +5756,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[64]
+	mi := &file_locus_v1_locus_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5614,7 +5769,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{64}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
 }
 
 type ListNodesResponse struct {
@@ -5627,7 +5782,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5639,7 +5794,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[65]
+	mi := &file_locus_v1_locus_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5652,7 +5807,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{65}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -5677,7 +5832,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5689,7 +5844,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[66]
+	mi := &file_locus_v1_locus_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5702,7 +5857,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{66}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
 }
 
 type StatusResponse struct {
@@ -5747,7 +5902,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5759,7 +5914,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[67]
+	mi := &file_locus_v1_locus_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5772,7 +5927,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{67}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -6003,7 +6158,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6015,7 +6170,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[68]
+	mi := &file_locus_v1_locus_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6028,7 +6183,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{68}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Damage) GetRangeId() uint64 {
@@ -6061,7 +6216,7 @@ type SetRetentionRequest struct {
 
 func (x *SetRetentionRequest) Reset() {
 	*x = SetRetentionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6073,7 +6228,7 @@ func (x *SetRetentionRequest) String() string {
 func (*SetRetentionRequest) ProtoMessage() {}
 
 func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[69]
+	mi := &file_locus_v1_locus_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6086,7 +6241,7 @@ func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{69}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *SetRetentionRequest) GetMs() int64 {
@@ -6104,7 +6259,7 @@ type SetRetentionResponse struct {
 
 func (x *SetRetentionResponse) Reset() {
 	*x = SetRetentionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6116,7 +6271,7 @@ func (x *SetRetentionResponse) String() string {
 func (*SetRetentionResponse) ProtoMessage() {}
 
 func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[70]
+	mi := &file_locus_v1_locus_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6129,7 +6284,7 @@ func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionResponse.ProtoReflect.Descriptor instead.
 func (*SetRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{70}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
 }
 
 type FinishUpgradeRequest struct {
@@ -6140,7 +6295,7 @@ type FinishUpgradeRequest struct {
 
 func (x *FinishUpgradeRequest) Reset() {
 	*x = FinishUpgradeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6152,7 +6307,7 @@ func (x *FinishUpgradeRequest) String() string {
 func (*FinishUpgradeRequest) ProtoMessage() {}
 
 func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[71]
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6165,7 +6320,7 @@ func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{71}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
 }
 
 type FinishUpgradeResponse struct {
@@ -6177,7 +6332,7 @@ type FinishUpgradeResponse struct {
 
 func (x *FinishUpgradeResponse) Reset() {
 	*x = FinishUpgradeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6189,7 +6344,7 @@ func (x *FinishUpgradeResponse) String() string {
 func (*FinishUpgradeResponse) ProtoMessage() {}
 
 func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[72]
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6202,7 +6357,7 @@ func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *FinishUpgradeResponse) GetClusterVersion() *ClusterVersion {
@@ -6227,7 +6382,7 @@ type FullStore struct {
 
 func (x *FullStore) Reset() {
 	*x = FullStore{}
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6239,7 +6394,7 @@ func (x *FullStore) String() string {
 func (*FullStore) ProtoMessage() {}
 
 func (x *FullStore) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6252,7 +6407,7 @@ func (x *FullStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullStore.ProtoReflect.Descriptor instead.
 func (*FullStore) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *FullStore) GetStoreId() uint64 {
@@ -6310,7 +6465,7 @@ type RegisterFunctionRequest struct {
 
 func (x *RegisterFunctionRequest) Reset() {
 	*x = RegisterFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6322,7 +6477,7 @@ func (x *RegisterFunctionRequest) String() string {
 func (*RegisterFunctionRequest) ProtoMessage() {}
 
 func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6335,7 +6490,7 @@ func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RegisterFunctionRequest) GetName() string {
@@ -6382,7 +6537,7 @@ type RegisterFunctionResponse struct {
 
 func (x *RegisterFunctionResponse) Reset() {
 	*x = RegisterFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6394,7 +6549,7 @@ func (x *RegisterFunctionResponse) String() string {
 func (*RegisterFunctionResponse) ProtoMessage() {}
 
 func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6407,7 +6562,7 @@ func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RegisterFunctionResponse) GetFunction() *FunctionInfo {
@@ -6427,7 +6582,7 @@ type RegisterModuleRequest struct {
 
 func (x *RegisterModuleRequest) Reset() {
 	*x = RegisterModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6439,7 +6594,7 @@ func (x *RegisterModuleRequest) String() string {
 func (*RegisterModuleRequest) ProtoMessage() {}
 
 func (x *RegisterModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6452,7 +6607,7 @@ func (x *RegisterModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterModuleRequest.ProtoReflect.Descriptor instead.
 func (*RegisterModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *RegisterModuleRequest) GetModule() []byte {
@@ -6479,7 +6634,7 @@ type RegisterModuleResponse struct {
 
 func (x *RegisterModuleResponse) Reset() {
 	*x = RegisterModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6491,7 +6646,7 @@ func (x *RegisterModuleResponse) String() string {
 func (*RegisterModuleResponse) ProtoMessage() {}
 
 func (x *RegisterModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6504,7 +6659,7 @@ func (x *RegisterModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterModuleResponse.ProtoReflect.Descriptor instead.
 func (*RegisterModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *RegisterModuleResponse) GetStage() string {
@@ -6541,7 +6696,7 @@ type FunctionInfo struct {
 
 func (x *FunctionInfo) Reset() {
 	*x = FunctionInfo{}
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6553,7 +6708,7 @@ func (x *FunctionInfo) String() string {
 func (*FunctionInfo) ProtoMessage() {}
 
 func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6566,7 +6721,7 @@ func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionInfo.ProtoReflect.Descriptor instead.
 func (*FunctionInfo) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *FunctionInfo) GetName() string {
@@ -6662,7 +6817,7 @@ type ListFunctionsRequest struct {
 
 func (x *ListFunctionsRequest) Reset() {
 	*x = ListFunctionsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6674,7 +6829,7 @@ func (x *ListFunctionsRequest) String() string {
 func (*ListFunctionsRequest) ProtoMessage() {}
 
 func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6687,7 +6842,7 @@ func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsRequest.ProtoReflect.Descriptor instead.
 func (*ListFunctionsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ListFunctionsRequest) GetName() string {
@@ -6706,7 +6861,7 @@ type ListFunctionsResponse struct {
 
 func (x *ListFunctionsResponse) Reset() {
 	*x = ListFunctionsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[80]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6718,7 +6873,7 @@ func (x *ListFunctionsResponse) String() string {
 func (*ListFunctionsResponse) ProtoMessage() {}
 
 func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[80]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6731,7 +6886,7 @@ func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsResponse.ProtoReflect.Descriptor instead.
 func (*ListFunctionsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ListFunctionsResponse) GetFunctions() []*FunctionInfo {
@@ -6750,7 +6905,7 @@ type FetchModuleRequest struct {
 
 func (x *FetchModuleRequest) Reset() {
 	*x = FetchModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[81]
+	mi := &file_locus_v1_locus_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6762,7 +6917,7 @@ func (x *FetchModuleRequest) String() string {
 func (*FetchModuleRequest) ProtoMessage() {}
 
 func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[81]
+	mi := &file_locus_v1_locus_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6775,7 +6930,7 @@ func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleRequest.ProtoReflect.Descriptor instead.
 func (*FetchModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *FetchModuleRequest) GetHash() []byte {
@@ -6794,7 +6949,7 @@ type FetchModuleResponse struct {
 
 func (x *FetchModuleResponse) Reset() {
 	*x = FetchModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[82]
+	mi := &file_locus_v1_locus_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6806,7 +6961,7 @@ func (x *FetchModuleResponse) String() string {
 func (*FetchModuleResponse) ProtoMessage() {}
 
 func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[82]
+	mi := &file_locus_v1_locus_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6819,7 +6974,7 @@ func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleResponse.ProtoReflect.Descriptor instead.
 func (*FetchModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *FetchModuleResponse) GetModule() []byte {
@@ -6840,7 +6995,7 @@ type ActivateFunctionRequest struct {
 
 func (x *ActivateFunctionRequest) Reset() {
 	*x = ActivateFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[83]
+	mi := &file_locus_v1_locus_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6852,7 +7007,7 @@ func (x *ActivateFunctionRequest) String() string {
 func (*ActivateFunctionRequest) ProtoMessage() {}
 
 func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[83]
+	mi := &file_locus_v1_locus_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6865,7 +7020,7 @@ func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionRequest.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{83}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ActivateFunctionRequest) GetName() string {
@@ -6899,7 +7054,7 @@ type ActivateFunctionResponse struct {
 
 func (x *ActivateFunctionResponse) Reset() {
 	*x = ActivateFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[84]
+	mi := &file_locus_v1_locus_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6911,7 +7066,7 @@ func (x *ActivateFunctionResponse) String() string {
 func (*ActivateFunctionResponse) ProtoMessage() {}
 
 func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[84]
+	mi := &file_locus_v1_locus_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6924,7 +7079,7 @@ func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionResponse.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{84}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ActivateFunctionResponse) GetFunction() *FunctionInfo {
@@ -6951,7 +7106,7 @@ type RemoveFunctionRequest struct {
 
 func (x *RemoveFunctionRequest) Reset() {
 	*x = RemoveFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[85]
+	mi := &file_locus_v1_locus_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6963,7 +7118,7 @@ func (x *RemoveFunctionRequest) String() string {
 func (*RemoveFunctionRequest) ProtoMessage() {}
 
 func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[85]
+	mi := &file_locus_v1_locus_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6976,7 +7131,7 @@ func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{85}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RemoveFunctionRequest) GetName() string {
@@ -7002,7 +7157,7 @@ type RemoveFunctionResponse struct {
 
 func (x *RemoveFunctionResponse) Reset() {
 	*x = RemoveFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[86]
+	mi := &file_locus_v1_locus_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7014,7 +7169,7 @@ func (x *RemoveFunctionResponse) String() string {
 func (*RemoveFunctionResponse) ProtoMessage() {}
 
 func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[86]
+	mi := &file_locus_v1_locus_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7027,7 +7182,7 @@ func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{86}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *RemoveFunctionResponse) GetRemoved() []*FunctionInfo {
@@ -7046,7 +7201,7 @@ type DescribeFunctionRequest struct {
 
 func (x *DescribeFunctionRequest) Reset() {
 	*x = DescribeFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[87]
+	mi := &file_locus_v1_locus_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7058,7 +7213,7 @@ func (x *DescribeFunctionRequest) String() string {
 func (*DescribeFunctionRequest) ProtoMessage() {}
 
 func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[87]
+	mi := &file_locus_v1_locus_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7071,7 +7226,7 @@ func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionRequest.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{87}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *DescribeFunctionRequest) GetName() string {
@@ -7091,7 +7246,7 @@ type DescribeFunctionResponse struct {
 
 func (x *DescribeFunctionResponse) Reset() {
 	*x = DescribeFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[88]
+	mi := &file_locus_v1_locus_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7103,7 +7258,7 @@ func (x *DescribeFunctionResponse) String() string {
 func (*DescribeFunctionResponse) ProtoMessage() {}
 
 func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[88]
+	mi := &file_locus_v1_locus_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7116,7 +7271,7 @@ func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionResponse.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{88}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *DescribeFunctionResponse) GetVersions() []*FunctionInfo {
@@ -7146,7 +7301,7 @@ type FunctionOnNode struct {
 
 func (x *FunctionOnNode) Reset() {
 	*x = FunctionOnNode{}
-	mi := &file_locus_v1_locus_proto_msgTypes[89]
+	mi := &file_locus_v1_locus_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7158,7 +7313,7 @@ func (x *FunctionOnNode) String() string {
 func (*FunctionOnNode) ProtoMessage() {}
 
 func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[89]
+	mi := &file_locus_v1_locus_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7171,7 +7326,7 @@ func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionOnNode.ProtoReflect.Descriptor instead.
 func (*FunctionOnNode) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{89}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *FunctionOnNode) GetStoreId() uint64 {
@@ -7212,7 +7367,7 @@ type FunctionStatsRequest struct {
 
 func (x *FunctionStatsRequest) Reset() {
 	*x = FunctionStatsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[90]
+	mi := &file_locus_v1_locus_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7224,7 +7379,7 @@ func (x *FunctionStatsRequest) String() string {
 func (*FunctionStatsRequest) ProtoMessage() {}
 
 func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[90]
+	mi := &file_locus_v1_locus_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7237,7 +7392,7 @@ func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStatsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{90}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *FunctionStatsRequest) GetName() string {
@@ -7264,7 +7419,7 @@ type FunctionStatsResponse struct {
 
 func (x *FunctionStatsResponse) Reset() {
 	*x = FunctionStatsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[91]
+	mi := &file_locus_v1_locus_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7276,7 +7431,7 @@ func (x *FunctionStatsResponse) String() string {
 func (*FunctionStatsResponse) ProtoMessage() {}
 
 func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[91]
+	mi := &file_locus_v1_locus_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7289,7 +7444,7 @@ func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStatsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{91}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *FunctionStatsResponse) GetFunctions() []*FunctionStats {
@@ -7329,7 +7484,7 @@ type FunctionStats struct {
 
 func (x *FunctionStats) Reset() {
 	*x = FunctionStats{}
-	mi := &file_locus_v1_locus_proto_msgTypes[92]
+	mi := &file_locus_v1_locus_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7341,7 +7496,7 @@ func (x *FunctionStats) String() string {
 func (*FunctionStats) ProtoMessage() {}
 
 func (x *FunctionStats) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[92]
+	mi := &file_locus_v1_locus_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7354,7 +7509,7 @@ func (x *FunctionStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStats.ProtoReflect.Descriptor instead.
 func (*FunctionStats) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{92}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *FunctionStats) GetName() string {
@@ -7495,7 +7650,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\tprocedure\x18\x1a \x01(\v2\x15.locus.v1.CallRequestH\x00R\tprocedure\x12)\n" +
 	"\x05keyed\x18\x1c \x01(\v2\x11.locus.v1.RequestH\x00R\x05keyed\x12B\n" +
 	"\x0etransact_sends\x18\x1d \x01(\v2\x19.locus.v1.TransactRequestH\x00R\rtransactSendsB\x04\n" +
-	"\x02op\"\x8f\x01\n" +
+	"\x02op\"\xaa\x01\n" +
 	"\vIdempotency\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x18\n" +
 	"\arequest\x18\x02 \x01(\fR\arequest\x12\x1f\n" +
@@ -7503,7 +7658,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"onlyWrites\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1d\n" +
 	"\n" +
-	"unbound_id\x18\x05 \x01(\fR\tunboundId\"O\n" +
+	"unbound_id\x18\x05 \x01(\fR\tunboundId\x12\x19\n" +
+	"\buntil_ms\x18\x06 \x01(\x03R\auntilMs\"O\n" +
 	"\x16ReleaseSessionsRequest\x125\n" +
 	"\bsessions\x18\x01 \x03(\v2\x19.locus.v1.ReleasedSessionR\bsessions\"M\n" +
 	"\x0fReleasedSession\x12\x0e\n" +
@@ -7622,7 +7778,18 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x06Effect\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12(\n" +
 	"\x05write\x18\x02 \x01(\v2\x12.locus.v1.MutationR\x05write\x12+\n" +
-	"\amessage\x18\x03 \x01(\v2\x11.locus.v1.MessageR\amessage\"O\n" +
+	"\amessage\x18\x03 \x01(\v2\x11.locus.v1.MessageR\amessage\"\x81\x01\n" +
+	"\x10SubscribeRequest\x12\x14\n" +
+	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12)\n" +
+	"\x04call\x18\x02 \x01(\v2\x15.locus.v1.CallRequestR\x04call\x12\x14\n" +
+	"\x05after\x18\x03 \x01(\x04R\x05after\x12\x16\n" +
+	"\x06digest\x18\x04 \x01(\fR\x06digest\"\xb6\x01\n" +
+	"\x11SubscribeResponse\x12\x14\n" +
+	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12.\n" +
+	"\x06result\x18\x02 \x01(\v2\x16.locus.v1.CallResponseR\x06result\x12%\n" +
+	"\x05error\x18\x03 \x01(\v2\x0f.locus.v1.ErrorR\x05error\x12\x1c\n" +
+	"\ttimestamp\x18\x04 \x01(\x04R\ttimestamp\x12\x16\n" +
+	"\x06digest\x18\x05 \x01(\fR\x06digest\"O\n" +
 	"\fClockRequest\x12\"\n" +
 	"\x04span\x18\x01 \x01(\v2\x0e.locus.v1.SpanR\x04span\x12\x1b\n" +
 	"\twill_read\x18\x02 \x01(\bR\bwillRead\"%\n" +
@@ -8067,11 +8234,12 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05Codec\x12\a\n" +
 	"\x03RAW\x10\x00\x12\b\n" +
 	"\x04JSON\x10\x01\x12\t\n" +
-	"\x05PROTO\x10\x022\xc2\x1c\n" +
+	"\x05PROTO\x10\x022\x8a\x1d\n" +
 	"\x05Locus\x12<\n" +
 	"\x05Batch\x12\x16.locus.v1.BatchRequest\x1a\x17.locus.v1.BatchResponse(\x010\x01\x124\n" +
 	"\x03Run\x12\x14.locus.v1.RunRequest\x1a\x15.locus.v1.RunResponse0\x01\x12F\n" +
-	"\tQueryRows\x12\x1a.locus.v1.QueryRowsRequest\x1a\x1b.locus.v1.QueryRowsResponse0\x01\x12;\n" +
+	"\tQueryRows\x12\x1a.locus.v1.QueryRowsRequest\x1a\x1b.locus.v1.QueryRowsResponse0\x01\x12F\n" +
+	"\tSubscribe\x12\x1a.locus.v1.SubscribeRequest\x1a\x1b.locus.v1.SubscribeResponse0\x01\x12;\n" +
 	"\x06Routes\x12\x17.locus.v1.RoutesRequest\x1a\x18.locus.v1.RoutesResponse\x12G\n" +
 	"\n" +
 	"StoreClock\x12\x1b.locus.v1.StoreClockRequest\x1a\x1c.locus.v1.StoreClockResponse\x12S\n" +
@@ -8137,7 +8305,7 @@ func file_locus_v1_locus_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_locus_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
+var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 96)
 var file_locus_v1_locus_proto_goTypes = []any{
 	(ConsistencyLevel)(0),            // 0: locus.v1.ConsistencyLevel
 	(Codec)(0),                       // 1: locus.v1.Codec
@@ -8163,148 +8331,150 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*CallRequest)(nil),              // 21: locus.v1.CallRequest
 	(*CallResponse)(nil),             // 22: locus.v1.CallResponse
 	(*Effect)(nil),                   // 23: locus.v1.Effect
-	(*ClockRequest)(nil),             // 24: locus.v1.ClockRequest
-	(*ClockResponse)(nil),            // 25: locus.v1.ClockResponse
-	(*StoreClockRequest)(nil),        // 26: locus.v1.StoreClockRequest
-	(*StoreClockResponse)(nil),       // 27: locus.v1.StoreClockResponse
-	(*Coverage)(nil),                 // 28: locus.v1.Coverage
-	(*TransactRequest)(nil),          // 29: locus.v1.TransactRequest
-	(*Add)(nil),                      // 30: locus.v1.Add
-	(*Outcome)(nil),                  // 31: locus.v1.Outcome
-	(*Read)(nil),                     // 32: locus.v1.Read
-	(*LockRequest)(nil),              // 33: locus.v1.LockRequest
-	(*LockResponse)(nil),             // 34: locus.v1.LockResponse
-	(*AdvanceRequest)(nil),           // 35: locus.v1.AdvanceRequest
-	(*AdvanceResponse)(nil),          // 36: locus.v1.AdvanceResponse
-	(*RunRequest)(nil),               // 37: locus.v1.RunRequest
-	(*RunResponse)(nil),              // 38: locus.v1.RunResponse
-	(*Plan)(nil),                     // 39: locus.v1.Plan
-	(*PlannedRange)(nil),             // 40: locus.v1.PlannedRange
-	(*RangeAccount)(nil),             // 41: locus.v1.RangeAccount
-	(*Progress)(nil),                 // 42: locus.v1.Progress
-	(*RoutesRequest)(nil),            // 43: locus.v1.RoutesRequest
-	(*RoutesResponse)(nil),           // 44: locus.v1.RoutesResponse
-	(*LookupKeyspaceRequest)(nil),    // 45: locus.v1.LookupKeyspaceRequest
-	(*LookupKeyspaceResponse)(nil),   // 46: locus.v1.LookupKeyspaceResponse
-	(*CreateKeyspaceRequest)(nil),    // 47: locus.v1.CreateKeyspaceRequest
-	(*CreateKeyspaceResponse)(nil),   // 48: locus.v1.CreateKeyspaceResponse
-	(*ListKeyspacesRequest)(nil),     // 49: locus.v1.ListKeyspacesRequest
-	(*ListKeyspacesResponse)(nil),    // 50: locus.v1.ListKeyspacesResponse
-	(*DropKeyspaceRequest)(nil),      // 51: locus.v1.DropKeyspaceRequest
-	(*DropKeyspaceResponse)(nil),     // 52: locus.v1.DropKeyspaceResponse
-	(*RenameKeyspaceRequest)(nil),    // 53: locus.v1.RenameKeyspaceRequest
-	(*RenameKeyspaceResponse)(nil),   // 54: locus.v1.RenameKeyspaceResponse
-	(*HoldRequest)(nil),              // 55: locus.v1.HoldRequest
-	(*Holder)(nil),                   // 56: locus.v1.Holder
-	(*HoldResponse)(nil),             // 57: locus.v1.HoldResponse
-	(*ReleaseRequest)(nil),           // 58: locus.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),          // 59: locus.v1.ReleaseResponse
-	(*Hold)(nil),                     // 60: locus.v1.Hold
-	(*AdvanceBackupRequest)(nil),     // 61: locus.v1.AdvanceBackupRequest
-	(*AdvanceBackupResponse)(nil),    // 62: locus.v1.AdvanceBackupResponse
-	(*BackupStatus)(nil),             // 63: locus.v1.BackupStatus
-	(*SplitRangeRequest)(nil),        // 64: locus.v1.SplitRangeRequest
-	(*SplitRangeResponse)(nil),       // 65: locus.v1.SplitRangeResponse
-	(*TransferRangeRequest)(nil),     // 66: locus.v1.TransferRangeRequest
-	(*TransferRangeResponse)(nil),    // 67: locus.v1.TransferRangeResponse
-	(*ListNodesRequest)(nil),         // 68: locus.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 69: locus.v1.ListNodesResponse
-	(*StatusRequest)(nil),            // 70: locus.v1.StatusRequest
-	(*StatusResponse)(nil),           // 71: locus.v1.StatusResponse
-	(*Damage)(nil),                   // 72: locus.v1.Damage
-	(*SetRetentionRequest)(nil),      // 73: locus.v1.SetRetentionRequest
-	(*SetRetentionResponse)(nil),     // 74: locus.v1.SetRetentionResponse
-	(*FinishUpgradeRequest)(nil),     // 75: locus.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),    // 76: locus.v1.FinishUpgradeResponse
-	(*FullStore)(nil),                // 77: locus.v1.FullStore
-	(*RegisterFunctionRequest)(nil),  // 78: locus.v1.RegisterFunctionRequest
-	(*RegisterFunctionResponse)(nil), // 79: locus.v1.RegisterFunctionResponse
-	(*RegisterModuleRequest)(nil),    // 80: locus.v1.RegisterModuleRequest
-	(*RegisterModuleResponse)(nil),   // 81: locus.v1.RegisterModuleResponse
-	(*FunctionInfo)(nil),             // 82: locus.v1.FunctionInfo
-	(*ListFunctionsRequest)(nil),     // 83: locus.v1.ListFunctionsRequest
-	(*ListFunctionsResponse)(nil),    // 84: locus.v1.ListFunctionsResponse
-	(*FetchModuleRequest)(nil),       // 85: locus.v1.FetchModuleRequest
-	(*FetchModuleResponse)(nil),      // 86: locus.v1.FetchModuleResponse
-	(*ActivateFunctionRequest)(nil),  // 87: locus.v1.ActivateFunctionRequest
-	(*ActivateFunctionResponse)(nil), // 88: locus.v1.ActivateFunctionResponse
-	(*RemoveFunctionRequest)(nil),    // 89: locus.v1.RemoveFunctionRequest
-	(*RemoveFunctionResponse)(nil),   // 90: locus.v1.RemoveFunctionResponse
-	(*DescribeFunctionRequest)(nil),  // 91: locus.v1.DescribeFunctionRequest
-	(*DescribeFunctionResponse)(nil), // 92: locus.v1.DescribeFunctionResponse
-	(*FunctionOnNode)(nil),           // 93: locus.v1.FunctionOnNode
-	(*FunctionStatsRequest)(nil),     // 94: locus.v1.FunctionStatsRequest
-	(*FunctionStatsResponse)(nil),    // 95: locus.v1.FunctionStatsResponse
-	(*FunctionStats)(nil),            // 96: locus.v1.FunctionStats
-	nil,                              // 97: locus.v1.FunctionStats.ErrorsEntry
-	(*TaskRequest)(nil),              // 98: locus.v1.TaskRequest
-	(*DeliverRequest)(nil),           // 99: locus.v1.DeliverRequest
-	(*SettleRequest)(nil),            // 100: locus.v1.SettleRequest
-	(*ChangesRequest)(nil),           // 101: locus.v1.ChangesRequest
-	(*Unlock)(nil),                   // 102: locus.v1.Unlock
-	(*ReservationRequest)(nil),       // 103: locus.v1.ReservationRequest
-	(*Error)(nil),                    // 104: locus.v1.Error
-	(*TaskResponse)(nil),             // 105: locus.v1.TaskResponse
-	(*DeliverResponse)(nil),          // 106: locus.v1.DeliverResponse
-	(*SettleResponse)(nil),           // 107: locus.v1.SettleResponse
-	(*ChangesResponse)(nil),          // 108: locus.v1.ChangesResponse
-	(*UnlockResponse)(nil),           // 109: locus.v1.UnlockResponse
-	(*ReservationResponse)(nil),      // 110: locus.v1.ReservationResponse
-	(*Reserve)(nil),                  // 111: locus.v1.Reserve
-	(*Span)(nil),                     // 112: locus.v1.Span
-	(*Message)(nil),                  // 113: locus.v1.Message
-	(*Txn)(nil),                      // 114: locus.v1.Txn
-	(*Route)(nil),                    // 115: locus.v1.Route
-	(*NodeInfo)(nil),                 // 116: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 117: locus.v1.Keyspace
-	(*GroupRule)(nil),                // 118: locus.v1.GroupRule
-	(*LocalView)(nil),                // 119: locus.v1.LocalView
-	(*ClusterVersion)(nil),           // 120: locus.v1.ClusterVersion
-	(*FaultTolerance)(nil),           // 121: locus.v1.FaultTolerance
-	(*QueryRowsRequest)(nil),         // 122: locus.v1.QueryRowsRequest
-	(*AlterKeyspaceRequest)(nil),     // 123: locus.v1.AlterKeyspaceRequest
-	(*ListActivityRequest)(nil),      // 124: locus.v1.ListActivityRequest
-	(*EndActivityRequest)(nil),       // 125: locus.v1.EndActivityRequest
-	(*MergeRangeRequest)(nil),        // 126: locus.v1.MergeRangeRequest
-	(*DrainNodeRequest)(nil),         // 127: locus.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 128: locus.v1.DecommissionNodeRequest
-	(*NodeStatusRequest)(nil),        // 129: locus.v1.NodeStatusRequest
-	(*ExplainRangeRequest)(nil),      // 130: locus.v1.ExplainRangeRequest
-	(*HotKeysRequest)(nil),           // 131: locus.v1.HotKeysRequest
-	(*PlacementLogRequest)(nil),      // 132: locus.v1.PlacementLogRequest
-	(*CheckRangeRequest)(nil),        // 133: locus.v1.CheckRangeRequest
-	(*RepairRangeRequest)(nil),       // 134: locus.v1.RepairRangeRequest
-	(*FunctionLogRequest)(nil),       // 135: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 136: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 137: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 138: locus.v1.ChangeJobRequest
-	(*DeleteJobRequest)(nil),         // 139: locus.v1.DeleteJobRequest
-	(*ClaimSinkRequest)(nil),         // 140: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 141: locus.v1.ReportSinkRequest
-	(*PlanRecoveryRequest)(nil),      // 142: locus.v1.PlanRecoveryRequest
-	(*ApplyRecoveryRequest)(nil),     // 143: locus.v1.ApplyRecoveryRequest
-	(*QueryRowsResponse)(nil),        // 144: locus.v1.QueryRowsResponse
-	(*AlterKeyspaceResponse)(nil),    // 145: locus.v1.AlterKeyspaceResponse
-	(*ListActivityResponse)(nil),     // 146: locus.v1.ListActivityResponse
-	(*EndActivityResponse)(nil),      // 147: locus.v1.EndActivityResponse
-	(*MergeRangeResponse)(nil),       // 148: locus.v1.MergeRangeResponse
-	(*DrainNodeResponse)(nil),        // 149: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 150: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 151: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 152: locus.v1.ExplainRangeResponse
-	(*HotKeysResponse)(nil),          // 153: locus.v1.HotKeysResponse
-	(*PlacementLogResponse)(nil),     // 154: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 155: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 156: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 157: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 158: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 159: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 160: locus.v1.ChangeJobResponse
-	(*DeleteJobResponse)(nil),        // 161: locus.v1.DeleteJobResponse
-	(*ClaimSinkResponse)(nil),        // 162: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 163: locus.v1.ReportSinkResponse
-	(*PlanRecoveryResponse)(nil),     // 164: locus.v1.PlanRecoveryResponse
-	(*ApplyRecoveryResponse)(nil),    // 165: locus.v1.ApplyRecoveryResponse
+	(*SubscribeRequest)(nil),         // 24: locus.v1.SubscribeRequest
+	(*SubscribeResponse)(nil),        // 25: locus.v1.SubscribeResponse
+	(*ClockRequest)(nil),             // 26: locus.v1.ClockRequest
+	(*ClockResponse)(nil),            // 27: locus.v1.ClockResponse
+	(*StoreClockRequest)(nil),        // 28: locus.v1.StoreClockRequest
+	(*StoreClockResponse)(nil),       // 29: locus.v1.StoreClockResponse
+	(*Coverage)(nil),                 // 30: locus.v1.Coverage
+	(*TransactRequest)(nil),          // 31: locus.v1.TransactRequest
+	(*Add)(nil),                      // 32: locus.v1.Add
+	(*Outcome)(nil),                  // 33: locus.v1.Outcome
+	(*Read)(nil),                     // 34: locus.v1.Read
+	(*LockRequest)(nil),              // 35: locus.v1.LockRequest
+	(*LockResponse)(nil),             // 36: locus.v1.LockResponse
+	(*AdvanceRequest)(nil),           // 37: locus.v1.AdvanceRequest
+	(*AdvanceResponse)(nil),          // 38: locus.v1.AdvanceResponse
+	(*RunRequest)(nil),               // 39: locus.v1.RunRequest
+	(*RunResponse)(nil),              // 40: locus.v1.RunResponse
+	(*Plan)(nil),                     // 41: locus.v1.Plan
+	(*PlannedRange)(nil),             // 42: locus.v1.PlannedRange
+	(*RangeAccount)(nil),             // 43: locus.v1.RangeAccount
+	(*Progress)(nil),                 // 44: locus.v1.Progress
+	(*RoutesRequest)(nil),            // 45: locus.v1.RoutesRequest
+	(*RoutesResponse)(nil),           // 46: locus.v1.RoutesResponse
+	(*LookupKeyspaceRequest)(nil),    // 47: locus.v1.LookupKeyspaceRequest
+	(*LookupKeyspaceResponse)(nil),   // 48: locus.v1.LookupKeyspaceResponse
+	(*CreateKeyspaceRequest)(nil),    // 49: locus.v1.CreateKeyspaceRequest
+	(*CreateKeyspaceResponse)(nil),   // 50: locus.v1.CreateKeyspaceResponse
+	(*ListKeyspacesRequest)(nil),     // 51: locus.v1.ListKeyspacesRequest
+	(*ListKeyspacesResponse)(nil),    // 52: locus.v1.ListKeyspacesResponse
+	(*DropKeyspaceRequest)(nil),      // 53: locus.v1.DropKeyspaceRequest
+	(*DropKeyspaceResponse)(nil),     // 54: locus.v1.DropKeyspaceResponse
+	(*RenameKeyspaceRequest)(nil),    // 55: locus.v1.RenameKeyspaceRequest
+	(*RenameKeyspaceResponse)(nil),   // 56: locus.v1.RenameKeyspaceResponse
+	(*HoldRequest)(nil),              // 57: locus.v1.HoldRequest
+	(*Holder)(nil),                   // 58: locus.v1.Holder
+	(*HoldResponse)(nil),             // 59: locus.v1.HoldResponse
+	(*ReleaseRequest)(nil),           // 60: locus.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),          // 61: locus.v1.ReleaseResponse
+	(*Hold)(nil),                     // 62: locus.v1.Hold
+	(*AdvanceBackupRequest)(nil),     // 63: locus.v1.AdvanceBackupRequest
+	(*AdvanceBackupResponse)(nil),    // 64: locus.v1.AdvanceBackupResponse
+	(*BackupStatus)(nil),             // 65: locus.v1.BackupStatus
+	(*SplitRangeRequest)(nil),        // 66: locus.v1.SplitRangeRequest
+	(*SplitRangeResponse)(nil),       // 67: locus.v1.SplitRangeResponse
+	(*TransferRangeRequest)(nil),     // 68: locus.v1.TransferRangeRequest
+	(*TransferRangeResponse)(nil),    // 69: locus.v1.TransferRangeResponse
+	(*ListNodesRequest)(nil),         // 70: locus.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 71: locus.v1.ListNodesResponse
+	(*StatusRequest)(nil),            // 72: locus.v1.StatusRequest
+	(*StatusResponse)(nil),           // 73: locus.v1.StatusResponse
+	(*Damage)(nil),                   // 74: locus.v1.Damage
+	(*SetRetentionRequest)(nil),      // 75: locus.v1.SetRetentionRequest
+	(*SetRetentionResponse)(nil),     // 76: locus.v1.SetRetentionResponse
+	(*FinishUpgradeRequest)(nil),     // 77: locus.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),    // 78: locus.v1.FinishUpgradeResponse
+	(*FullStore)(nil),                // 79: locus.v1.FullStore
+	(*RegisterFunctionRequest)(nil),  // 80: locus.v1.RegisterFunctionRequest
+	(*RegisterFunctionResponse)(nil), // 81: locus.v1.RegisterFunctionResponse
+	(*RegisterModuleRequest)(nil),    // 82: locus.v1.RegisterModuleRequest
+	(*RegisterModuleResponse)(nil),   // 83: locus.v1.RegisterModuleResponse
+	(*FunctionInfo)(nil),             // 84: locus.v1.FunctionInfo
+	(*ListFunctionsRequest)(nil),     // 85: locus.v1.ListFunctionsRequest
+	(*ListFunctionsResponse)(nil),    // 86: locus.v1.ListFunctionsResponse
+	(*FetchModuleRequest)(nil),       // 87: locus.v1.FetchModuleRequest
+	(*FetchModuleResponse)(nil),      // 88: locus.v1.FetchModuleResponse
+	(*ActivateFunctionRequest)(nil),  // 89: locus.v1.ActivateFunctionRequest
+	(*ActivateFunctionResponse)(nil), // 90: locus.v1.ActivateFunctionResponse
+	(*RemoveFunctionRequest)(nil),    // 91: locus.v1.RemoveFunctionRequest
+	(*RemoveFunctionResponse)(nil),   // 92: locus.v1.RemoveFunctionResponse
+	(*DescribeFunctionRequest)(nil),  // 93: locus.v1.DescribeFunctionRequest
+	(*DescribeFunctionResponse)(nil), // 94: locus.v1.DescribeFunctionResponse
+	(*FunctionOnNode)(nil),           // 95: locus.v1.FunctionOnNode
+	(*FunctionStatsRequest)(nil),     // 96: locus.v1.FunctionStatsRequest
+	(*FunctionStatsResponse)(nil),    // 97: locus.v1.FunctionStatsResponse
+	(*FunctionStats)(nil),            // 98: locus.v1.FunctionStats
+	nil,                              // 99: locus.v1.FunctionStats.ErrorsEntry
+	(*TaskRequest)(nil),              // 100: locus.v1.TaskRequest
+	(*DeliverRequest)(nil),           // 101: locus.v1.DeliverRequest
+	(*SettleRequest)(nil),            // 102: locus.v1.SettleRequest
+	(*ChangesRequest)(nil),           // 103: locus.v1.ChangesRequest
+	(*Unlock)(nil),                   // 104: locus.v1.Unlock
+	(*ReservationRequest)(nil),       // 105: locus.v1.ReservationRequest
+	(*Error)(nil),                    // 106: locus.v1.Error
+	(*TaskResponse)(nil),             // 107: locus.v1.TaskResponse
+	(*DeliverResponse)(nil),          // 108: locus.v1.DeliverResponse
+	(*SettleResponse)(nil),           // 109: locus.v1.SettleResponse
+	(*ChangesResponse)(nil),          // 110: locus.v1.ChangesResponse
+	(*UnlockResponse)(nil),           // 111: locus.v1.UnlockResponse
+	(*ReservationResponse)(nil),      // 112: locus.v1.ReservationResponse
+	(*Reserve)(nil),                  // 113: locus.v1.Reserve
+	(*Span)(nil),                     // 114: locus.v1.Span
+	(*Message)(nil),                  // 115: locus.v1.Message
+	(*Txn)(nil),                      // 116: locus.v1.Txn
+	(*Route)(nil),                    // 117: locus.v1.Route
+	(*NodeInfo)(nil),                 // 118: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 119: locus.v1.Keyspace
+	(*GroupRule)(nil),                // 120: locus.v1.GroupRule
+	(*LocalView)(nil),                // 121: locus.v1.LocalView
+	(*ClusterVersion)(nil),           // 122: locus.v1.ClusterVersion
+	(*FaultTolerance)(nil),           // 123: locus.v1.FaultTolerance
+	(*QueryRowsRequest)(nil),         // 124: locus.v1.QueryRowsRequest
+	(*AlterKeyspaceRequest)(nil),     // 125: locus.v1.AlterKeyspaceRequest
+	(*ListActivityRequest)(nil),      // 126: locus.v1.ListActivityRequest
+	(*EndActivityRequest)(nil),       // 127: locus.v1.EndActivityRequest
+	(*MergeRangeRequest)(nil),        // 128: locus.v1.MergeRangeRequest
+	(*DrainNodeRequest)(nil),         // 129: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 130: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 131: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 132: locus.v1.ExplainRangeRequest
+	(*HotKeysRequest)(nil),           // 133: locus.v1.HotKeysRequest
+	(*PlacementLogRequest)(nil),      // 134: locus.v1.PlacementLogRequest
+	(*CheckRangeRequest)(nil),        // 135: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 136: locus.v1.RepairRangeRequest
+	(*FunctionLogRequest)(nil),       // 137: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 138: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 139: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 140: locus.v1.ChangeJobRequest
+	(*DeleteJobRequest)(nil),         // 141: locus.v1.DeleteJobRequest
+	(*ClaimSinkRequest)(nil),         // 142: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 143: locus.v1.ReportSinkRequest
+	(*PlanRecoveryRequest)(nil),      // 144: locus.v1.PlanRecoveryRequest
+	(*ApplyRecoveryRequest)(nil),     // 145: locus.v1.ApplyRecoveryRequest
+	(*QueryRowsResponse)(nil),        // 146: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 147: locus.v1.AlterKeyspaceResponse
+	(*ListActivityResponse)(nil),     // 148: locus.v1.ListActivityResponse
+	(*EndActivityResponse)(nil),      // 149: locus.v1.EndActivityResponse
+	(*MergeRangeResponse)(nil),       // 150: locus.v1.MergeRangeResponse
+	(*DrainNodeResponse)(nil),        // 151: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 152: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 153: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 154: locus.v1.ExplainRangeResponse
+	(*HotKeysResponse)(nil),          // 155: locus.v1.HotKeysResponse
+	(*PlacementLogResponse)(nil),     // 156: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 157: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 158: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 159: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 160: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 161: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 162: locus.v1.ChangeJobResponse
+	(*DeleteJobResponse)(nil),        // 163: locus.v1.DeleteJobResponse
+	(*ClaimSinkResponse)(nil),        // 164: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 165: locus.v1.ReportSinkResponse
+	(*PlanRecoveryResponse)(nil),     // 166: locus.v1.PlanRecoveryResponse
+	(*ApplyRecoveryResponse)(nil),    // 167: locus.v1.ApplyRecoveryResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	8,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -8317,212 +8487,217 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	15,  // 7: locus.v1.Request.scan:type_name -> locus.v1.ScanRequest
 	19,  // 8: locus.v1.Request.write:type_name -> locus.v1.WriteRequest
 	21,  // 9: locus.v1.Request.call:type_name -> locus.v1.CallRequest
-	24,  // 10: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
+	26,  // 10: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
 	10,  // 11: locus.v1.Request.release_sessions:type_name -> locus.v1.ReleaseSessionsRequest
-	98,  // 12: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
-	99,  // 13: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
-	100, // 14: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
-	101, // 15: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
-	29,  // 16: locus.v1.Request.transact:type_name -> locus.v1.TransactRequest
-	33,  // 17: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
-	35,  // 18: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
-	102, // 19: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
-	103, // 20: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
-	29,  // 21: locus.v1.Request.transact_adds:type_name -> locus.v1.TransactRequest
+	100, // 12: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
+	101, // 13: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
+	102, // 14: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
+	103, // 15: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
+	31,  // 16: locus.v1.Request.transact:type_name -> locus.v1.TransactRequest
+	35,  // 17: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
+	37,  // 18: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
+	104, // 19: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
+	105, // 20: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
+	31,  // 21: locus.v1.Request.transact_adds:type_name -> locus.v1.TransactRequest
 	21,  // 22: locus.v1.Request.procedure:type_name -> locus.v1.CallRequest
 	8,   // 23: locus.v1.Request.keyed:type_name -> locus.v1.Request
-	29,  // 24: locus.v1.Request.transact_sends:type_name -> locus.v1.TransactRequest
+	31,  // 24: locus.v1.Request.transact_sends:type_name -> locus.v1.TransactRequest
 	11,  // 25: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
-	104, // 26: locus.v1.Response.error:type_name -> locus.v1.Error
+	106, // 26: locus.v1.Response.error:type_name -> locus.v1.Error
 	14,  // 27: locus.v1.Response.get:type_name -> locus.v1.GetResponse
 	16,  // 28: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
 	20,  // 29: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
 	22,  // 30: locus.v1.Response.call:type_name -> locus.v1.CallResponse
-	25,  // 31: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
-	105, // 32: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
-	106, // 33: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
-	107, // 34: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
-	108, // 35: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
-	34,  // 36: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
-	36,  // 37: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
-	109, // 38: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
-	110, // 39: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
-	111, // 40: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
-	112, // 41: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
+	27,  // 31: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
+	107, // 32: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
+	108, // 33: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
+	109, // 34: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
+	110, // 35: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
+	36,  // 36: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
+	38,  // 37: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
+	111, // 38: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
+	112, // 39: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
+	113, // 40: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
+	114, // 41: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
 	2,   // 42: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
 	17,  // 43: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
 	18,  // 44: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
-	112, // 45: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
+	114, // 45: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
 	17,  // 46: locus.v1.WriteRequest.extra:type_name -> locus.v1.Mutation
 	1,   // 47: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
 	17,  // 48: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
 	23,  // 49: locus.v1.CallResponse.effects:type_name -> locus.v1.Effect
 	17,  // 50: locus.v1.Effect.write:type_name -> locus.v1.Mutation
-	113, // 51: locus.v1.Effect.message:type_name -> locus.v1.Message
-	112, // 52: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
-	28,  // 53: locus.v1.StoreClockResponse.coverage:type_name -> locus.v1.Coverage
-	112, // 54: locus.v1.Coverage.spans:type_name -> locus.v1.Span
-	17,  // 55: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
-	18,  // 56: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
-	32,  // 57: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
-	21,  // 58: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
-	114, // 59: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
-	30,  // 60: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
-	31,  // 61: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
-	113, // 62: locus.v1.TransactRequest.messages:type_name -> locus.v1.Message
-	22,  // 63: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
-	104, // 64: locus.v1.Outcome.error:type_name -> locus.v1.Error
-	18,  // 65: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
-	32,  // 66: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
-	114, // 67: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
-	3,   // 68: locus.v1.LockRequest.on_full_disk:type_name -> locus.v1.LockRequest.OnFullDisk
-	14,  // 69: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
-	14,  // 70: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
-	104, // 71: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
-	1,   // 72: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
-	112, // 73: locus.v1.RunRequest.span:type_name -> locus.v1.Span
-	42,  // 74: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
-	104, // 75: locus.v1.RunResponse.error:type_name -> locus.v1.Error
-	112, // 76: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
-	112, // 77: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
-	39,  // 78: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
-	41,  // 79: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
-	40,  // 80: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
-	112, // 81: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
-	112, // 82: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
-	115, // 83: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
-	116, // 84: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
-	117, // 85: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	118, // 86: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
-	117, // 87: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	117, // 88: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
-	119, // 89: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
-	53,  // 90: locus.v1.RenameKeyspaceRequest.together:type_name -> locus.v1.RenameKeyspaceRequest
-	56,  // 91: locus.v1.HoldRequest.holder:type_name -> locus.v1.Holder
-	56,  // 92: locus.v1.ReleaseRequest.holder:type_name -> locus.v1.Holder
-	56,  // 93: locus.v1.AdvanceBackupRequest.holder:type_name -> locus.v1.Holder
-	116, // 94: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
-	119, // 95: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
-	77,  // 96: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	117, // 97: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
-	119, // 98: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
-	77,  // 99: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	120, // 100: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	72,  // 101: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
-	121, // 102: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
-	63,  // 103: locus.v1.StatusResponse.backups:type_name -> locus.v1.BackupStatus
-	120, // 104: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	82,  // 105: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
-	82,  // 106: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	82,  // 107: locus.v1.RegisterModuleResponse.functions:type_name -> locus.v1.FunctionInfo
-	82,  // 108: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	82,  // 109: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	82,  // 110: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	82,  // 111: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	93,  // 112: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	96,  // 113: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	97,  // 114: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	4,   // 115: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	37,  // 116: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	122, // 117: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
-	43,  // 118: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	26,  // 119: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
-	45,  // 120: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	47,  // 121: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	49,  // 122: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	51,  // 123: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	53,  // 124: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	123, // 125: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
-	55,  // 126: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	58,  // 127: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	61,  // 128: locus.v1.Locus.AdvanceBackup:input_type -> locus.v1.AdvanceBackupRequest
-	124, // 129: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
-	125, // 130: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
-	64,  // 131: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	126, // 132: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
-	66,  // 133: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	68,  // 134: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	70,  // 135: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	127, // 136: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	128, // 137: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	129, // 138: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	130, // 139: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	131, // 140: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
-	132, // 141: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	133, // 142: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	134, // 143: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	75,  // 144: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	73,  // 145: locus.v1.Locus.SetRetention:input_type -> locus.v1.SetRetentionRequest
-	78,  // 146: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	80,  // 147: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
-	83,  // 148: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	87,  // 149: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	89,  // 150: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	91,  // 151: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	94,  // 152: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	135, // 153: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	85,  // 154: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	136, // 155: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	137, // 156: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	138, // 157: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	139, // 158: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
-	140, // 159: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	141, // 160: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	142, // 161: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
-	143, // 162: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
-	5,   // 163: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	38,  // 164: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	144, // 165: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	44,  // 166: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	27,  // 167: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
-	46,  // 168: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	48,  // 169: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	50,  // 170: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	52,  // 171: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	54,  // 172: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	145, // 173: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	57,  // 174: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	59,  // 175: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	62,  // 176: locus.v1.Locus.AdvanceBackup:output_type -> locus.v1.AdvanceBackupResponse
-	146, // 177: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
-	147, // 178: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
-	65,  // 179: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	148, // 180: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
-	67,  // 181: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	69,  // 182: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	71,  // 183: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	149, // 184: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	150, // 185: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	151, // 186: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	152, // 187: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	153, // 188: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
-	154, // 189: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	155, // 190: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	156, // 191: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	76,  // 192: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	74,  // 193: locus.v1.Locus.SetRetention:output_type -> locus.v1.SetRetentionResponse
-	79,  // 194: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	81,  // 195: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
-	84,  // 196: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	88,  // 197: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	90,  // 198: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	92,  // 199: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	95,  // 200: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	157, // 201: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	86,  // 202: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	158, // 203: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	159, // 204: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	160, // 205: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	161, // 206: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
-	162, // 207: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	163, // 208: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	164, // 209: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
-	165, // 210: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
-	163, // [163:211] is the sub-list for method output_type
-	115, // [115:163] is the sub-list for method input_type
-	115, // [115:115] is the sub-list for extension type_name
-	115, // [115:115] is the sub-list for extension extendee
-	0,   // [0:115] is the sub-list for field type_name
+	115, // 51: locus.v1.Effect.message:type_name -> locus.v1.Message
+	21,  // 52: locus.v1.SubscribeRequest.call:type_name -> locus.v1.CallRequest
+	22,  // 53: locus.v1.SubscribeResponse.result:type_name -> locus.v1.CallResponse
+	106, // 54: locus.v1.SubscribeResponse.error:type_name -> locus.v1.Error
+	114, // 55: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
+	30,  // 56: locus.v1.StoreClockResponse.coverage:type_name -> locus.v1.Coverage
+	114, // 57: locus.v1.Coverage.spans:type_name -> locus.v1.Span
+	17,  // 58: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
+	18,  // 59: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
+	34,  // 60: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
+	21,  // 61: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
+	116, // 62: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
+	32,  // 63: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
+	33,  // 64: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
+	115, // 65: locus.v1.TransactRequest.messages:type_name -> locus.v1.Message
+	22,  // 66: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
+	106, // 67: locus.v1.Outcome.error:type_name -> locus.v1.Error
+	18,  // 68: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
+	34,  // 69: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
+	116, // 70: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
+	3,   // 71: locus.v1.LockRequest.on_full_disk:type_name -> locus.v1.LockRequest.OnFullDisk
+	14,  // 72: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
+	14,  // 73: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
+	106, // 74: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
+	1,   // 75: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
+	114, // 76: locus.v1.RunRequest.span:type_name -> locus.v1.Span
+	44,  // 77: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
+	106, // 78: locus.v1.RunResponse.error:type_name -> locus.v1.Error
+	114, // 79: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
+	114, // 80: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
+	41,  // 81: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
+	43,  // 82: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
+	42,  // 83: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
+	114, // 84: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
+	114, // 85: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
+	117, // 86: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
+	118, // 87: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
+	119, // 88: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	120, // 89: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
+	119, // 90: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	119, // 91: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
+	121, // 92: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
+	55,  // 93: locus.v1.RenameKeyspaceRequest.together:type_name -> locus.v1.RenameKeyspaceRequest
+	58,  // 94: locus.v1.HoldRequest.holder:type_name -> locus.v1.Holder
+	58,  // 95: locus.v1.ReleaseRequest.holder:type_name -> locus.v1.Holder
+	58,  // 96: locus.v1.AdvanceBackupRequest.holder:type_name -> locus.v1.Holder
+	118, // 97: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
+	121, // 98: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
+	79,  // 99: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
+	119, // 100: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
+	121, // 101: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	79,  // 102: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
+	122, // 103: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	74,  // 104: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
+	123, // 105: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
+	65,  // 106: locus.v1.StatusResponse.backups:type_name -> locus.v1.BackupStatus
+	122, // 107: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	84,  // 108: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	84,  // 109: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	84,  // 110: locus.v1.RegisterModuleResponse.functions:type_name -> locus.v1.FunctionInfo
+	84,  // 111: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	84,  // 112: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	84,  // 113: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	84,  // 114: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	95,  // 115: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	98,  // 116: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	99,  // 117: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	4,   // 118: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	39,  // 119: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	124, // 120: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	24,  // 121: locus.v1.Locus.Subscribe:input_type -> locus.v1.SubscribeRequest
+	45,  // 122: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	28,  // 123: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
+	47,  // 124: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	49,  // 125: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	51,  // 126: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	53,  // 127: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	55,  // 128: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	125, // 129: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	57,  // 130: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	60,  // 131: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	63,  // 132: locus.v1.Locus.AdvanceBackup:input_type -> locus.v1.AdvanceBackupRequest
+	126, // 133: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
+	127, // 134: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
+	66,  // 135: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	128, // 136: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
+	68,  // 137: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	70,  // 138: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	72,  // 139: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	129, // 140: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	130, // 141: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	131, // 142: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	132, // 143: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	133, // 144: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
+	134, // 145: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	135, // 146: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	136, // 147: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	77,  // 148: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	75,  // 149: locus.v1.Locus.SetRetention:input_type -> locus.v1.SetRetentionRequest
+	80,  // 150: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	82,  // 151: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
+	85,  // 152: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	89,  // 153: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	91,  // 154: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	93,  // 155: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	96,  // 156: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	137, // 157: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	87,  // 158: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	138, // 159: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	139, // 160: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	140, // 161: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	141, // 162: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
+	142, // 163: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	143, // 164: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	144, // 165: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
+	145, // 166: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
+	5,   // 167: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	40,  // 168: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	146, // 169: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	25,  // 170: locus.v1.Locus.Subscribe:output_type -> locus.v1.SubscribeResponse
+	46,  // 171: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	29,  // 172: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
+	48,  // 173: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	50,  // 174: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	52,  // 175: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	54,  // 176: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	56,  // 177: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	147, // 178: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	59,  // 179: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	61,  // 180: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	64,  // 181: locus.v1.Locus.AdvanceBackup:output_type -> locus.v1.AdvanceBackupResponse
+	148, // 182: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
+	149, // 183: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
+	67,  // 184: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	150, // 185: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
+	69,  // 186: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	71,  // 187: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	73,  // 188: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	151, // 189: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	152, // 190: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	153, // 191: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	154, // 192: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	155, // 193: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
+	156, // 194: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	157, // 195: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	158, // 196: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	78,  // 197: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	76,  // 198: locus.v1.Locus.SetRetention:output_type -> locus.v1.SetRetentionResponse
+	81,  // 199: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	83,  // 200: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
+	86,  // 201: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	90,  // 202: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	92,  // 203: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	94,  // 204: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	97,  // 205: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	159, // 206: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	88,  // 207: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	160, // 208: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	161, // 209: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	162, // 210: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	163, // 211: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
+	164, // 212: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	165, // 213: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	166, // 214: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
+	167, // 215: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
+	167, // [167:216] is the sub-list for method output_type
+	118, // [118:167] is the sub-list for method input_type
+	118, // [118:118] is the sub-list for extension type_name
+	118, // [118:118] is the sub-list for extension extendee
+	0,   // [0:118] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }
@@ -8580,16 +8755,16 @@ func file_locus_v1_locus_proto_init() {
 		(*Response_Reservation)(nil),
 	}
 	file_locus_v1_locus_proto_msgTypes[16].OneofWrappers = []any{}
-	file_locus_v1_locus_proto_msgTypes[47].OneofWrappers = []any{}
-	file_locus_v1_locus_proto_msgTypes[51].OneofWrappers = []any{}
-	file_locus_v1_locus_proto_msgTypes[56].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[49].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[53].OneofWrappers = []any{}
+	file_locus_v1_locus_proto_msgTypes[58].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_locus_proto_rawDesc), len(file_locus_v1_locus_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   94,
+			NumMessages:   96,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

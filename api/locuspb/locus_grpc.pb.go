@@ -22,6 +22,7 @@ const (
 	Locus_Batch_FullMethodName            = "/locus.v1.Locus/Batch"
 	Locus_Run_FullMethodName              = "/locus.v1.Locus/Run"
 	Locus_QueryRows_FullMethodName        = "/locus.v1.Locus/QueryRows"
+	Locus_Subscribe_FullMethodName        = "/locus.v1.Locus/Subscribe"
 	Locus_Routes_FullMethodName           = "/locus.v1.Locus/Routes"
 	Locus_StoreClock_FullMethodName       = "/locus.v1.Locus/StoreClock"
 	Locus_LookupKeyspace_FullMethodName   = "/locus.v1.Locus/LookupKeyspace"
@@ -81,6 +82,8 @@ type LocusClient interface {
 	Run(ctx context.Context, in *RunRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RunResponse], error)
 	// QueryRows runs a pipeline at one timestamp, and sends its rows. This node coordinates it.
 	QueryRows(ctx context.Context, in *QueryRowsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[QueryRowsResponse], error)
+	// Subscribe sends the result of a view, and again whenever it changes. It needs cluster version 17.
+	Subscribe(ctx context.Context, in *SubscribeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SubscribeResponse], error)
 	Routes(ctx context.Context, in *RoutesRequest, opts ...grpc.CallOption) (*RoutesResponse, error)
 	// StoreClock is this store's part of a fresh timestamp of the whole cluster.
 	StoreClock(ctx context.Context, in *StoreClockRequest, opts ...grpc.CallOption) (*StoreClockResponse, error)
@@ -202,6 +205,25 @@ func (c *locusClient) QueryRows(ctx context.Context, in *QueryRowsRequest, opts 
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Locus_QueryRowsClient = grpc.ServerStreamingClient[QueryRowsResponse]
+
+func (c *locusClient) Subscribe(ctx context.Context, in *SubscribeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SubscribeResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Locus_ServiceDesc.Streams[3], Locus_Subscribe_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[SubscribeRequest, SubscribeResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Locus_SubscribeClient = grpc.ServerStreamingClient[SubscribeResponse]
 
 func (c *locusClient) Routes(ctx context.Context, in *RoutesRequest, opts ...grpc.CallOption) (*RoutesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -495,7 +517,7 @@ func (c *locusClient) RegisterFunction(ctx context.Context, in *RegisterFunction
 
 func (c *locusClient) RegisterModule(ctx context.Context, in *RegisterModuleRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RegisterModuleResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Locus_ServiceDesc.Streams[3], Locus_RegisterModule_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Locus_ServiceDesc.Streams[4], Locus_RegisterModule_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -674,6 +696,8 @@ type LocusServer interface {
 	Run(*RunRequest, grpc.ServerStreamingServer[RunResponse]) error
 	// QueryRows runs a pipeline at one timestamp, and sends its rows. This node coordinates it.
 	QueryRows(*QueryRowsRequest, grpc.ServerStreamingServer[QueryRowsResponse]) error
+	// Subscribe sends the result of a view, and again whenever it changes. It needs cluster version 17.
+	Subscribe(*SubscribeRequest, grpc.ServerStreamingServer[SubscribeResponse]) error
 	Routes(context.Context, *RoutesRequest) (*RoutesResponse, error)
 	// StoreClock is this store's part of a fresh timestamp of the whole cluster.
 	StoreClock(context.Context, *StoreClockRequest) (*StoreClockResponse, error)
@@ -753,6 +777,9 @@ func (UnimplementedLocusServer) Run(*RunRequest, grpc.ServerStreamingServer[RunR
 }
 func (UnimplementedLocusServer) QueryRows(*QueryRowsRequest, grpc.ServerStreamingServer[QueryRowsResponse]) error {
 	return status.Error(codes.Unimplemented, "method QueryRows not implemented")
+}
+func (UnimplementedLocusServer) Subscribe(*SubscribeRequest, grpc.ServerStreamingServer[SubscribeResponse]) error {
+	return status.Error(codes.Unimplemented, "method Subscribe not implemented")
 }
 func (UnimplementedLocusServer) Routes(context.Context, *RoutesRequest) (*RoutesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Routes not implemented")
@@ -938,6 +965,17 @@ func _Locus_QueryRows_Handler(srv interface{}, stream grpc.ServerStream) error {
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Locus_QueryRowsServer = grpc.ServerStreamingServer[QueryRowsResponse]
+
+func _Locus_Subscribe_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(SubscribeRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(LocusServer).Subscribe(m, &grpc.GenericServerStream[SubscribeRequest, SubscribeResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Locus_SubscribeServer = grpc.ServerStreamingServer[SubscribeResponse]
 
 func _Locus_Routes_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RoutesRequest)
@@ -1941,6 +1979,11 @@ var Locus_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "QueryRows",
 			Handler:       _Locus_QueryRows_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "Subscribe",
+			Handler:       _Locus_Subscribe_Handler,
 			ServerStreams: true,
 		},
 		{

@@ -17,8 +17,24 @@ import (
 func Procedure[In, Out any](name string, f func(context.Context, txn.Tx, In) (Out, error), options ...Option) {
 	refuseNil(name, f == nil)
 	codec := shape.Collect(options).Codec
+	bare.HandleProcedure(name, codec, withCodec(name, codec, f), options...)
+}
+
+// View registers a function that reads one snapshot of the keyspaces named by the options Tables and Keyspaces. It sees
+// every write that was acknowledged before the call, never conflicts, and delays no writer. Clients can subscribe to it.
+// It takes the options of a procedure, and needs cluster version 17.
+func View[In, Out any](name string, f func(context.Context, txn.Reader, In) (Out, error), options ...Option) {
+	refuseNil(name, f == nil)
+	codec := shape.Collect(options).Codec
+	bare.HandleView(name, codec, withCodec(name, codec, f), options...)
+}
+
+// withCodec returns f as a function of an encoded argument, with an encoded result.
+func withCodec[T, In, Out any](
+	name string, codec shape.Codec, f func(context.Context, T, In) (Out, error),
+) func(context.Context, T, []byte) ([]byte, error) {
 	in, out := argumentOf[In](name, codec), resultOf[Out](name, codec)
-	bare.HandleProcedure(name, codec, func(ctx context.Context, tx txn.Tx, arg []byte) ([]byte, error) {
+	return func(ctx context.Context, tx T, arg []byte) ([]byte, error) {
 		v, err := decodeArgument(name, in, arg)
 		if err != nil {
 			return nil, err
@@ -28,7 +44,7 @@ func Procedure[In, Out any](name string, f func(context.Context, txn.Tx, In) (Ou
 			return nil, err
 		}
 		return out.Encode(r)
-	}, options...)
+	}
 }
 
 // Keyspaces lets a procedure read and write keyspaces. A name such as "shop-*" stands for all names with that prefix.

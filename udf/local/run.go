@@ -178,10 +178,10 @@ func (o Options) checkFor(f *wasm.Function) error {
 	switch named := len(o.Key)+len(o.Group)+len(o.Keys) > 0; {
 	case kind == udf.KindProcedure && (named || len(o.Home) == 0):
 		return &api.InvalidArgumentError{Reason: "the function is a procedure: it needs a home key, and no other key or group"}
-	case kind == udf.KindProcedure && len(o.Records) > 0:
-		return &api.InvalidArgumentError{Reason: "the function is a procedure: its records belong in Options.Keyspaces"}
-	case kind != udf.KindProcedure && len(o.Home)+len(o.Keyspaces)+len(o.Tables)+len(o.Queues)+len(o.Caller) > 0:
-		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the function is %s: only a procedure has a home key, keyspaces, tables, queues and a caller", kind)}
+	case kind.HasKeyspaces() && len(o.Records) > 0:
+		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the function is a %s: its records belong in Options.Keyspaces", kind)}
+	case !kind.HasKeyspaces() && len(o.Home)+len(o.Keyspaces)+len(o.Tables)+len(o.Queues)+len(o.Caller) > 0:
+		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the function is %s: only a procedure or a view has a home key, keyspaces, tables, queues and a caller", kind)}
 	case onKey && !named:
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the function is %s: it is called on a key or on a group, and needs one of them", kind)}
 	case !onKey && named:
@@ -213,7 +213,7 @@ func (r *runner) run(ctx context.Context) error {
 		return r.fold(ctx)
 	case udf.KindMap:
 		return r.mapAll(ctx)
-	case udf.KindProcedure:
+	case udf.KindProcedure, udf.KindView:
 		return r.procedure(ctx)
 	case udf.KindPure:
 		ctx, done := r.log(ctx)

@@ -30,7 +30,7 @@ type Function struct {
 	// allDeclared has the names of all entries of the manifest.
 	allDeclared []string
 	// These say that some entry of the manifest declares columns, is a procedure, or needs version.Applications.
-	hasColumns, hasProcedures, declaresApplications bool
+	hasColumns, hasProcedures, hasViews, declaresApplications bool
 }
 
 // Name returns the name that the function was compiled under.

@@ -90,8 +90,11 @@ func (p *pool) acquireSlot(ctx context.Context) (chan struct{}, error) {
 	default:
 	}
 	var spare chan struct{}
-	if p.f.Kind() == udf.KindProcedure {
+	switch p.f.Kind() {
+	case udf.KindProcedure:
 		spare = p.f.runtime.spareSlots
+	case udf.KindView:
+		spare = p.f.runtime.spareViewSlots
 	}
 	select {
 	case p.slots <- struct{}{}:
@@ -192,7 +195,7 @@ func (b *memoryBudget) recount(i *instance) {
 	size := int64(i.module.Memory().Size())
 	b.mu.bytes += size - i.countedBytes
 	i.countedBytes = size
-	if i.f.Kind() == udf.KindProcedure {
+	if i.f.Kind().HasKeyspaces() {
 		b.mu.procedureBytes += size - i.procedureBytes
 		i.procedureBytes = size
 	}

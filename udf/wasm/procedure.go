@@ -19,6 +19,9 @@ func (f *Function) HasProcedures() bool {
 	return f.hasProcedures || f.imports(func(name string) bool { return strings.HasPrefix(name, "tx_") })
 }
 
+// HasViews reports whether the module declares a view, which nodes before version.Views refuse.
+func (f *Function) HasViews() bool { return f.hasViews }
+
 // NeedsApplications reports whether the module has an import or a manifest line that nodes before version.Applications
 // refuse.
 func (f *Function) NeedsApplications() bool {
@@ -48,7 +51,7 @@ func (f *Function) IsInline() bool { return true }
 // CallProcedure implements udf.ProcedureCaller. The run occupies an instance throughout, but a worker only while the guest
 // computes.
 func (f *Function) CallProcedure(ctx context.Context, tx txn.Tx, info udf.Info, codec udf.Codec, arg []byte) (udf.Outcome, error) {
-	if err := udf.CheckCall(f, udf.KindProcedure, codec); err != nil {
+	if err := udf.CheckCall(f, shape.TransactionKind(f.Kind()), codec); err != nil {
 		return udf.Outcome{}, err
 	}
 	i, err := f.pool.get(ctx)
@@ -59,9 +62,9 @@ func (f *Function) CallProcedure(ctx context.Context, tx txn.Tx, info udf.Info, 
 	o := &f.runtime.options
 	p := &procedureRun{
 		tx:       udf.NewProcedureGuard(f.name, &f.entry.Capabilities, tx, uint64(o.MaxReadBytes), uint64(o.MaxWriteBytes)),
-		instance: i, sequenced: sequenced.Is(ctx),
+		instance: i, sequenced: sequenced.Is(ctx), workers: f.runtime.workersFor(ctx, f.Kind()),
 	}
-	out, err := i.run(ctx, env{procedure: p, info: info}, udf.KindProcedure, arg)
+	out, err := i.run(ctx, env{procedure: p, info: info}, f.Kind(), arg)
 	for handle := range uint32(maxOpenScans) {
 		p.closeScan(handle)
 	}
@@ -75,6 +78,7 @@ func (f *Function) CallProcedure(ctx context.Context, tx txn.Tx, info udf.Info, 
 type procedureRun struct {
 	tx       *udf.ProcedureGuard
 	instance *instance
+	workers  chan struct{}
 	scans    [maxOpenScans]*procedureScan
 	// answer is the JSON of the latest result or refusal of tx_do, and refusals the latest message for each of its results.
 	answer   []byte
@@ -88,7 +92,7 @@ type procedureRun struct {
 func (p *procedureRun) pause() {
 	if !p.sequenced {
 		p.paused = time.Now()
-		<-p.instance.f.runtime.procedureWorkers
+		<-p.workers
 	}
 }
 
@@ -96,7 +100,7 @@ func (p *procedureRun) pause() {
 func (p *procedureRun) resume() {
 	if i := p.instance; !p.paused.IsZero() {
 		// The entry releases a worker however it ends, so this wait cannot be canceled. Fuel bounds it.
-		i.f.runtime.procedureWorkers <- struct{}{}
+		p.workers <- struct{}{}
 		waited := time.Since(p.paused)
 		i.checked, i.deadline, p.paused = i.checked.Add(waited), i.deadline.Add(waited), time.Time{}
 	}

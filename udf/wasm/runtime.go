@@ -30,10 +30,12 @@ type Runtime struct {
 	procedureWorkers chan struct{}
 	// spareSlots holds a token for each instance that a procedure uses beyond Options.MaxInstances.
 	spareSlots chan struct{}
-	budget     *memoryBudget
-	modules    moduleCache[*program]              // by the hash of the whole module
-	code       moduleCache[wazero.CompiledModule] // by the hash of what wazero compiles
-	compiles   bool                               // guests run as compiled code, and not in wazero's interpreter
+	// viewWorkers and spareViewSlots are the same for views.
+	viewWorkers, spareViewSlots chan struct{}
+	budget                      *memoryBudget
+	modules                     moduleCache[*program]              // by the hash of the whole module
+	code                        moduleCache[wazero.CompiledModule] // by the hash of what wazero compiles
+	compiles                    bool                               // guests run as compiled code, and not in wazero's interpreter
 }
 
 // NewRuntime returns a runtime that uses wazero's compiler, or wazero's interpreter on platforms that the compiler
@@ -53,6 +55,8 @@ func NewRuntime(o Options) (*Runtime, error) {
 		workers:  make(chan struct{}, o.Workers), optimisticWorkers: make(chan struct{}, o.Workers),
 		procedureWorkers: make(chan struct{}, o.Workers),
 		spareSlots:       make(chan struct{}, o.PoolBytes/2/(int64(o.MemoryLimitPages)<<16)),
+		viewWorkers:      make(chan struct{}, o.Workers),
+		spareViewSlots:   make(chan struct{}, o.PoolBytes/2/(int64(o.MemoryLimitPages)<<16)),
 	}
 	if o.CacheDir != "" {
 		cache, err := wazero.NewCompilationCacheWithDir(o.CacheDir)
@@ -90,16 +94,24 @@ func (r *Runtime) acquireWorker(ctx context.Context, kind udf.Kind) (release fun
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	workers := r.workers
-	if kind == udf.KindProcedure && !sequenced.Is(ctx) {
-		workers = r.procedureWorkers
-	} else if udf.IsOptimistic(ctx) {
-		workers = r.optimisticWorkers
-	}
+	workers := r.workersFor(ctx, kind)
 	if err := enter(ctx, workers); err != nil {
 		return nil, err
 	}
 	return func() { <-workers }, nil
+}
+
+// workersFor returns the workers of a kind of run. Views have their own, so that no writer waits for one.
+func (r *Runtime) workersFor(ctx context.Context, kind udf.Kind) chan struct{} {
+	switch {
+	case kind == udf.KindView:
+		return r.viewWorkers
+	case kind == udf.KindProcedure && !sequenced.Is(ctx):
+		return r.procedureWorkers
+	case udf.IsOptimistic(ctx):
+		return r.optimisticWorkers
+	}
+	return r.workers
 }
 
 // enter takes a place, and waits for it if there is none. Only then it asks for ctx.Done, which may start a timer.
@@ -216,6 +228,7 @@ func (f *Function) inspect(ctx context.Context) error {
 	f.schema = colbatch.NewSchema(f.entry.Columns, f.entry.Reads)
 	f.hasColumns = slices.ContainsFunc(entries, func(e shape.Entry) bool { return len(e.Columns) > 0 })
 	f.hasProcedures = slices.ContainsFunc(entries, func(e shape.Entry) bool { return e.Kind == udf.KindProcedure })
+	f.hasViews = slices.ContainsFunc(entries, func(e shape.Entry) bool { return e.Kind == udf.KindView })
 	if f.entry.Limits.Memory > 0 {
 		i.broken = true // it was created before the function's own memory limit was known
 		if err := f.checkOwnMemory(ctx, i.module.Memory().Size()); err != nil {

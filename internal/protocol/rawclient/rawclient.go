@@ -6,6 +6,7 @@ import (
 	"context"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 )
@@ -28,6 +29,15 @@ type TxOptions struct {
 	// DryRun receives the writes and messages of a run in place of any commit. The transaction has no adds, because it reads
 	// their keys. Its reads are then validated like those of a run that wrote nothing. An error counts as the run's own.
 	DryRun func(ctx context.Context, t *locuspb.TransactRequest) error
+}
+
+// ViewOptions describes a read-only transaction over some keyspaces.
+type ViewOptions struct {
+	// Keyspaces are all that it may read. They need not exist, and a name may be a prefix followed by "*".
+	Keyspaces []string
+	// Read is optional. It gets each span of global keys that was read, with the earliest expiry of its records, or 0.
+	// A scan that has stopped early ends at its last record. Calls can be concurrent.
+	Read func(span keys.Span, expires hlc.Timestamp)
 }
 
 // Local is the node in whose process a client runs. Requests to its store bypass the network.

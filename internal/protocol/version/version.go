@@ -91,11 +91,13 @@ const (
 	Restores Number = 15
 	// Answers adds the declared types of tables to queries, watches and jobs.
 	Answers Number = 16
+	// Views adds views, subscriptions, indexes on the elements of arrays, and idempotency keys with a deadline.
+	Views Number = 17
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Answers
+const Supported = Views
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.

@@ -43,7 +43,7 @@ func alloc(n int32) unsafe.Pointer {
 
 //go:wasmexport locus_call
 func callEntry(index, ptr, n int32) int64 {
-	if f := entry(index); f != nil && f.Kind == shape.KindProcedure {
+	if f := entry(index); f != nil && f.Kind.HasKeyspaces() {
 		return serve(index, &infoHost{caller: unknownCaller}, take(ptr, n))
 	}
 	return serve(index, wasmHost{}, take(ptr, n))

@@ -18,7 +18,21 @@ type ProcedureHost interface {
 
 // HandleProcedure registers a procedure. It panics as Handle does.
 func HandleProcedure(name string, codec Codec, f ProcedureFunc, options ...Option) {
-	register(function{Entry: entryOf(name, shape.KindProcedure, codec, options), call: func(call *Tx, arg []byte) ([]byte, error) {
+	handleTransaction(entryOf(name, shape.KindProcedure, codec, options), f)
+}
+
+// ViewFunc serves one run of a view. arg and the result are those of a CallFunc.
+type ViewFunc func(ctx context.Context, tx txn.Reader, arg []byte) (result []byte, err error)
+
+// HandleView registers a view. It panics as Handle does.
+func HandleView(name string, codec Codec, f ViewFunc, options ...Option) {
+	handleTransaction(entryOf(name, shape.KindView, codec, options), func(ctx context.Context, tx txn.Tx, arg []byte) ([]byte, error) {
+		return f(ctx, shape.ReaderOf(tx), arg)
+	})
+}
+
+func handleTransaction(e shape.Entry, f ProcedureFunc) {
+	register(function{Entry: e, call: func(call *Tx, arg []byte) ([]byte, error) {
 		tx := importedTx(call)
 		if h, ok := call.host.(ProcedureHost); ok {
 			tx = h.Transaction()

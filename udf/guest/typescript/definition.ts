@@ -4,7 +4,7 @@ import type { Decimal } from "./decimal.js";
 import { checkOptions } from "./errors.js";
 import { bytesOf, type Key } from "./tuple.js";
 
-export type Kind = "pure" | "read-only" | "read-write" | "procedure" | "range" | "map";
+export type Kind = "pure" | "read-only" | "read-write" | "procedure" | "view" | "range" | "map";
 
 /** A function. The TypeScript client takes the types of its calls from `types`, which has no value at run time. */
 export interface Definition<K extends Kind, Argument, Result> {
@@ -42,6 +42,9 @@ export interface ProcedureOptions extends Options {
   /** Each access also needs the grants of the calling user. */
   asCaller?: boolean;
 }
+
+/** A view can read only the tables and keyspaces that it declares. */
+export type ViewOptions = Omit<ProcedureOptions, "writes" | "sends">;
 
 /** Percent-encodes a prefix or a path. */
 export function escape(key: Key): string {

@@ -1,9 +1,9 @@
 // Defines the functions that are called once for each request. They may be async, but nothing in the SDK needs `await`.
 
 import { changeOf, type Change, type EncodedChange } from "./change.js";
-import { Defined, split, type Definition, type Kind, type Options, type ProcedureOptions } from "./definition.js";
+import { Defined, split, type Definition, type Kind, type Options, type ProcedureOptions, type ViewOptions } from "./definition.js";
 import { writeTx, type ReadTx, type WriteTx } from "./keys.js";
-import { procedureTx, type Tx } from "./procedure.js";
+import { procedureTx, type Tx, type ViewTx } from "./procedure.js";
 
 type Body<T, A, R> = (tx: T, argument: A) => R | Promise<R>;
 type AnyBody = Body<never, never, unknown>;
@@ -15,10 +15,11 @@ function orDefault<A>(argument: A, f: { length: number }, position: number): A {
 
 function define<K extends Kind>(kind: K, options: ProcedureOptions, body: AnyBody): Defined<K> {
   if (typeof body !== "function") throw new TypeError("a definition takes its options first, and then a function");
-  const tx = (kind === "procedure" ? procedureTx : writeTx) as never;
+  const hasKeyspaces = kind === "procedure" || kind === "view";
+  const tx = (hasKeyspaces ? procedureTx : writeTx) as never;
   const defined = new Defined(kind, options, (argument) => body(tx, orDefault(argument, body, 1)));
-  if (kind === "procedure" && !defined.lines.some((line) => /^(table|keyspace) /.test(line))) {
-    throw new TypeError("the options of a procedure must have tables, keyspaces or readKeyspaces");
+  if (hasKeyspaces && !defined.lines.some((line) => /^(table|keyspace) /.test(line))) {
+    throw new TypeError(`the options of a ${kind} must have tables, keyspaces or readKeyspaces`);
   }
   return defined;
 }
@@ -46,6 +47,11 @@ export function readWrite(first: object, second?: AnyBody): object {
 /** Defines a transaction over the tables and keyspaces in its options. */
 export function procedure<A = void, R = void>(options: ProcedureOptions, body: Body<Tx, A, R>): Definition<"procedure", A, R> {
   return define("procedure", options, body);
+}
+
+/** Defines a function that reads one snapshot of the tables and keyspaces in its options. Clients can subscribe to it. */
+export function view<A = void, R = void>(options: ViewOptions, body: Body<ViewTx, A, R>): Definition<"view", A, R> {
+  return define("view", options, body);
 }
 
 /** Defines the function of a trigger, which can access the group of the changed key and send messages. */

@@ -3,11 +3,11 @@
 
 export { Decimal } from "./decimal.js";
 export { FunctionError, Refusal } from "./errors.js";
-export { procedure, pure, readOnly, readWrite, trigger } from "./functions.js";
+export { procedure, pure, readOnly, readWrite, trigger, view } from "./functions.js";
 export type { Change } from "./change.js";
-export type { Definition, Options, ProcedureOptions } from "./definition.js";
+export type { Definition, Options, ProcedureOptions, ViewOptions } from "./definition.js";
 export type { Entry, Keys, PutOptions, ReadKeys, ReadTx, Span, WriteTx } from "./keys.js";
-export type { Keyspace, Queue, Tx } from "./procedure.js";
+export type { Keyspace, Queue, ReadKeyspace, Tx, ViewTx } from "./procedure.js";
 export { map, range } from "./span.js";
 export type { Columns, Reducer, Row } from "./span.js";
 export { table } from "./table.js";

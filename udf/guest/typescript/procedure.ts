@@ -1,14 +1,27 @@
-// The transaction of a procedure.
+// The transaction of a procedure or a view.
 
 import { checkOptions, duration, Refusal } from "./errors.js";
 import { Format, host, toBase64 } from "./host.js";
 import { keepTTL, scan, ttlOf, withCall, type Call, type Entry, type Keys, type PutOptions, type Span } from "./keys.js";
 import type { Key } from "./tuple.js";
 
-/** A procedure's transaction. The node runs the procedure again after a conflict. */
-export interface Tx extends Call {
+/** A view's snapshot. Code that takes one also accepts the transaction of a procedure. */
+export interface ViewTx extends Call {
   /** The name of the calling user. It is empty in a cluster without permissions. */
   readonly caller: string;
+  keyspace(name: string): ReadKeyspace;
+  /** Runs an operation of an HTTP transaction on a table, a queue or a lock. */
+  run<T>(operation: { op: string; [field: string]: unknown }): T;
+}
+
+/** A keyspace in a view. */
+export interface ReadKeyspace<V = unknown> extends Pick<Keyspace<V>, "name" | "get" | "getMany" | "scan"> {
+  readonly text: ReadKeyspace<string>;
+  readonly bytes: ReadKeyspace<Uint8Array>;
+}
+
+/** A procedure's transaction. The node runs the procedure again after a conflict. */
+export interface Tx extends ViewTx {
   keyspace(name: string): Keyspace;
   /** The default keyspace is "queues". */
   queue(name: string, keyspace?: string): Queue;
@@ -16,8 +29,6 @@ export interface Tx extends Call {
   requireLock(name: string, token: string | bigint, keyspace?: string): void;
   /** Calls a function on a key exactly once, after the commit. */
   send(keyspace: string, key: Key, name: string, argument?: unknown): void;
-  /** Runs an operation of an HTTP transaction on a table, a queue or a lock. */
-  run<T>(operation: { op: string; [field: string]: unknown }): T;
 }
 
 export interface Queue {

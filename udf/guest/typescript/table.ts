@@ -1,5 +1,5 @@
 import { checkOptions, duration } from "./errors.js";
-import type { Tx } from "./procedure.js";
+import type { Tx, ViewTx } from "./procedure.js";
 
 type Field = string | number | bigint | boolean | Date | null;
 
@@ -24,6 +24,8 @@ export interface ListOptions {
   before?: Field;
   reverse?: boolean;
   limit?: number;
+  /** The number of records to skip before the first page. */
+  offset?: number;
   /** The `next` of the previous page. */
   cursor?: string | undefined;
 }
@@ -49,9 +51,21 @@ export class Table<T> {
   }
 
   /** Returns the record with a primary key or, with `index`, with these values in a unique index. */
-  get(tx: Tx, key: Fields, options: { index?: string } = {}): T | undefined {
+  get(tx: ViewTx, key: Fields, options: { index?: string } = {}): T | undefined {
     checkOptions(options, ["index"]);
     return tx.run<T | null>({ op: "table.get", table: this.name, key: fields(key), index: options.index }) ?? undefined;
+  }
+
+  /** Returns what `get` does for each key, in one round trip. */
+  getMany(tx: ViewTx, keys: readonly Fields[], options: { index?: string } = {}): (T | undefined)[] {
+    checkOptions(options, ["index"]);
+    const records = tx.run<(T | null)[]>({ op: "table.get_many", table: this.name, keys: keys.map(fields), index: options.index });
+    return records.map((record) => record ?? undefined);
+  }
+
+  /** Returns the number of records that `scan` would yield. */
+  count(tx: ViewTx, options: Omit<ListOptions, "reverse" | "offset" | "cursor"> = {}): number {
+    return tx.run({ ...options, op: "table.count", table: this.name, equal: fields(options.equal ?? []) });
   }
 
   /** Adds a record whose primary key is not taken. */
@@ -75,12 +89,12 @@ export class Table<T> {
   }
 
   /** Returns one page. `next` is set if more records may follow. */
-  list(tx: Tx, options: ListOptions = {}): { records: T[]; next?: string } {
+  list(tx: ViewTx, options: ListOptions = {}): { records: T[]; next?: string } {
     return tx.run({ ...options, op: "table.list", table: this.name, equal: fields(options.equal ?? []) });
   }
 
   /** Returns the records of all pages, up to `limit`. */
-  *scan(tx: Tx, options: ListOptions = {}): Generator<T, void> {
+  *scan(tx: ViewTx, options: ListOptions = {}): Generator<T, void> {
     for (let left = options.limit ?? Infinity, cursor = options.cursor; left > 0; ) {
       const page = this.list(tx, { ...options, cursor, limit: Math.min(left, 100) });
       yield* page.records;

@@ -75,8 +75,8 @@ func ParseManifest(text string) ([]Entry, error) {
 		return nil, &ManifestError{Reason: "it declares no function"}
 	}
 	for _, e := range entries {
-		if e.Kind == KindProcedure && len(e.Keyspaces) == 0 {
-			return nil, &ManifestError{Reason: "the procedure " + e.Name + " declares no keyspace"}
+		if e.Kind.HasKeyspaces() && len(e.Keyspaces) == 0 {
+			return nil, &ManifestError{Reason: "the " + e.Kind.String() + " " + e.Name + " declares no keyspace"}
 		}
 		for _, k := range e.Keyspaces {
 			if k.Name == "*" && !e.AsCaller {

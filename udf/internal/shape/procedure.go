@@ -5,9 +5,19 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/locuskv/locus/txn"
 )
 
-// Keyspace is a keyspace that a procedure may access.
+// TransactionKind returns the kind as which a function is run on a transaction.
+func TransactionKind(declared Kind) Kind {
+	if declared == KindView {
+		return KindView
+	}
+	return KindProcedure
+}
+
+// Keyspace is a keyspace that a procedure or a view may access.
 type Keyspace struct {
 	// Name is the name of a keyspace, or a prefix of names followed by "*". Only with AsCaller may the prefix be empty.
 	Name     string
@@ -37,6 +47,13 @@ func TablesOption(names []string) Option {
 		for _, name := range names {
 			o.addTable(name)
 		}
+	}
+}
+
+// ReadOnlyKeyspaces is the option that makes all keyspaces of the options before it read-only.
+func ReadOnlyKeyspaces(o *Options) {
+	for i := range o.Keyspaces {
+		o.Keyspaces[i].ReadOnly = true
 	}
 }
 
@@ -72,8 +89,8 @@ func appendKeyspaces(dst []byte, keyspaces []Keyspace) []byte {
 func (e *Entry) keyspace(words []string) (reason string) {
 	readOnly := len(words) == 3 && words[2] == "read-only"
 	switch {
-	case e.Kind != KindProcedure:
-		return e.Name + " is " + e.Kind.String() + "; only a procedure can declare keyspaces"
+	case !e.Kind.HasKeyspaces():
+		return e.Name + " is " + e.Kind.String() + "; only a procedure or a view can declare keyspaces"
 	case len(words) != 2 && !readOnly:
 		return `a line is not "keyspace NAME" or "keyspace NAME read-only"`
 	case len(e.Keyspaces) == maxKeyspaces:
@@ -82,7 +99,7 @@ func (e *Entry) keyspace(words []string) (reason string) {
 	if name := strings.TrimSuffix(words[1], "*"); words[1] == "" || strings.Trim(name, keyspaceCharacters) != "" {
 		return "the keyspace " + strconv.Quote(words[1]) + " must consist of letters, digits, '-', '_' and '.', optionally followed by '*'"
 	}
-	e.Keyspaces = append(e.Keyspaces, Keyspace{Name: words[1], ReadOnly: readOnly})
+	e.Keyspaces = append(e.Keyspaces, Keyspace{Name: words[1], ReadOnly: readOnly || e.Kind == KindView})
 	return ""
 }
 
@@ -94,6 +111,7 @@ func (e *Entry) table(words []string) (reason string) {
 	var both Capabilities
 	both.addTable(words[1])
 	for _, k := range both.Keyspaces {
+		k.ReadOnly = e.Kind == KindView
 		if reason == "" && !slices.Contains(e.Keyspaces, k) {
 			reason = e.keyspace([]string{"keyspace", k.Name})
 		}
@@ -104,8 +122,8 @@ func (e *Entry) table(words []string) (reason string) {
 // asCaller parses the line "as-caller". reason says what is wrong with it, or is "".
 func (e *Entry) asCaller(words []string) (reason string) {
 	switch {
-	case e.Kind != KindProcedure:
-		return e.Name + " is " + e.Kind.String() + "; only a procedure can run with its caller's grants"
+	case !e.Kind.HasKeyspaces():
+		return e.Name + " is " + e.Kind.String() + "; only a procedure or a view can run with its caller's grants"
 	case len(words) != 1:
 		return "a line that begins with as-caller has more words"
 	}
@@ -115,6 +133,9 @@ func (e *Entry) asCaller(words []string) (reason string) {
 
 // AsCaller is the option that sets Capabilities.AsCaller.
 func AsCaller(o *Options) { o.AsCaller = true }
+
+// ReaderOf hides the writing methods of a view's transaction, so that scans of tables need not prepare for writes.
+func ReaderOf(tx txn.Tx) txn.Reader { return struct{ txn.Reader }{tx} }
 
 type infoKey struct{}
 

@@ -20,12 +20,16 @@ const (
 	KindRange     Kind = 4 // aggregates all records of a span, at one timestamp, into one result
 	KindMap       Kind = 5 // computes a stream of outputs from all records of a span, at one timestamp
 	KindProcedure Kind = 6 // is a transaction over any keys of the keyspaces that it declares
+	KindView      Kind = 7 // reads any keys of the keyspaces that it declares, on one snapshot
 )
 
 var kindNames = [...]string{
 	KindPure: "pure", KindReadOnly: "read-only", KindReadWrite: "read-write", KindRange: "range", KindMap: "map",
-	KindProcedure: "procedure",
+	KindProcedure: "procedure", KindView: "view",
 }
+
+// HasKeyspaces reports whether functions of this kind declare keyspaces, and access them through a transaction.
+func (k Kind) HasKeyspaces() bool { return k == KindProcedure || k == KindView }
 
 // String returns the kind's name in manifests, listings and errors.
 func (k Kind) String() string {

@@ -117,7 +117,8 @@ func assemble(ctx context.Context, runtime *wasm.Runtime, engine []byte, script 
 	}
 	unused := image[pageSize:engineStackTop]
 	manifest, _, _ := bytes.Cut(unused, []byte{0})
-	if !bytes.Contains(manifest, []byte(" procedure json\n")) { // without their imports, it runs in earlier cluster versions
+	// Without the imports of transactions, a module runs in earlier cluster versions.
+	if !bytes.Contains(manifest, []byte(" procedure json\n")) && !bytes.Contains(manifest, []byte(" view json\n")) {
 		if linked, err = link(engine, adapterCode, notOfProcedures); err != nil {
 			return nil, err
 		}
