@@ -14,6 +14,7 @@ var codeNames = map[Code]string{
 	CodeNotDriver: "not_driver", CodeDeadline: "deadline", CodeRetry: "retry", CodeDiskFull: "disk_full",
 	CodeContinuation: "continuation", CodeJobExists: "job_exists", CodeJobNotFound: "job_not_found",
 	CodeConflict: "conflict", CodeUserExists: "user_exists", CodeUserNotFound: "user_not_found", CodeKeyReused: "key_reused",
+	CodeKeyExpired: "key_expired",
 }
 
 // Name returns the name of a code in logs and traces, such as "not_leaseholder", or its number if it is unknown. Unlike the

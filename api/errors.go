@@ -58,6 +58,7 @@ const (
 	CodeUserExists           Code = 33
 	CodeUserNotFound         Code = 34
 	CodeKeyReused            Code = 35
+	CodeKeyExpired           Code = 36
 )
 
 // Sentinel errors, for errors.Is.
@@ -79,6 +80,8 @@ var (
 	ErrResultNotKept = errors.New("locus: the command took effect at an earlier attempt, whose result was too large to keep")
 	// ErrKeyReused: a different request has had the same idempotency key and the same first key. Nothing was done.
 	ErrKeyReused = errors.New("locus: the idempotency key belongs to a different request, and nothing was done: each request needs its own key")
+	// ErrKeyExpired: the automatic idempotency key of an HTTP client is past its deadline. This request did nothing.
+	ErrKeyExpired = errors.New("locus: the automatic idempotency key has expired: it is not known whether an earlier request with it took effect")
 )
 
 // NotOneGroupError says which key is not in the group of the write or call. errors.Is(err, ErrNotOneGroup) holds.

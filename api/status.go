@@ -46,6 +46,7 @@ var grpcCodes = map[Code]codes.Code{
 	CodeJobNotFound:          codes.NotFound,
 	CodeUserExists:           codes.AlreadyExists,
 	CodeUserNotFound:         codes.NotFound,
+	CodeKeyExpired:           codes.FailedPrecondition,
 	CodeKeyReused:            codes.FailedPrecondition,
 }
 

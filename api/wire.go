@@ -30,6 +30,7 @@ var sentinels = []struct {
 	{CodeFuelExhausted, ErrFuelExhausted},
 	{CodeResultNotKept, ErrResultNotKept},
 	{CodeKeyReused, ErrKeyReused},
+	{CodeKeyExpired, ErrKeyExpired},
 }
 
 // ToProto converts an error into a message; nil stays nil. It uses the outermost typed error or sentinel that err is

@@ -111,6 +111,7 @@ var wire = []struct {
 	{33, &UserExistsError{Name: "alice"}, codes.AlreadyExists},
 	{34, &UserNotFoundError{Name: "alice"}, codes.NotFound},
 	{35, ErrKeyReused, codes.FailedPrecondition},
+	{36, ErrKeyExpired, codes.FailedPrecondition},
 }
 
 // cross marshals a message and unmarshals it, as sender and receiver do.

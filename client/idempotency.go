@@ -38,7 +38,7 @@ func addIdempotency(ctx context.Context, req *locuspb.Request, result []byte) er
 	if n := len(k.Name); n == 0 || n > idempotency.MaxLen {
 		return &InvalidArgumentError{Reason: fmt.Sprintf("an idempotency key must have 1 to %d bytes, not %d", idempotency.MaxLen, n)}
 	}
-	req.Idempotency = &locuspb.Idempotency{Id: idempotency.Sum([]byte(k.Name)), OnlyWrites: k.OnlyWrites, Result: result}
+	req.Idempotency = &locuspb.Idempotency{Id: idempotency.Sum([]byte(k.Name)), OnlyWrites: k.OnlyWrites, Result: result, UntilMs: k.UntilMs()}
 	if k.Request != nil {
 		req.Idempotency.Request = k.Request()
 	} else {

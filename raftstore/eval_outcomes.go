@@ -8,8 +8,10 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/protocol/idempotency"
 	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/record/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/fulldisk"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -31,15 +33,39 @@ import (
 // outcomeKept is the time after which the outcome of an idempotency key may be deleted (gc_outcomes.go).
 const outcomeKept = time.Hour
 
-// answerKeyed answers a command whose idempotency key has an outcome, and reports whether the command is finished.
+// timeLeft returns for how long after now the outcome of a key is needed.
+//
+// Rule B9: An outcome with a deadline is kept for as long as its key is accepted.
+// A command that finds no outcome is refused from its key's deadline on. An outcome is deleted only by an entry at or above
+// that deadline, and later entries have higher timestamps. Before cluster version 17, every outcome is kept for an hour,
+// because the next leaseholder might not know deadlines.
+//
+// Without it: a copy of a write waits in a proxy until its outcome has been deleted, and then takes effect again.
+//
+// Tests: TestB9….
+func timeLeft(k *locuspb.Idempotency, now hlc.Timestamp) time.Duration {
+	if k.UntilMs == 0 {
+		return outcomeKept
+	}
+	return min(time.UnixMilli(k.UntilMs).Sub(now.Time()), outcomeKept)
+}
+
+// answerKeyed answers a command whose idempotency key has an outcome or has expired, and reports whether the command is finished.
 func (b *batch) answerKeyed(c *command) bool {
 	k := c.req.Idempotency
 	rec, err := b.view.record(keyrecord.Outcome, message.RoutingKey(c.req), k.Id)
 	if rec == nil && err == nil && k.UnboundId != nil {
 		rec, err = b.view.record(keyrecord.Outcome, message.RoutingKey(c.req), k.UnboundId)
 	}
-	if b.fail(err) != nil || rec == nil {
-		return err != nil
+	if b.fail(err) != nil {
+		return true
+	}
+	if rec == nil {
+		expired := timeLeft(k, b.entry.TS) <= 0
+		if expired {
+			b.addAnswer(c, &locuspb.Response{Error: api.ToProto(api.ErrKeyExpired)})
+		}
+		return expired
 	}
 	resp := &locuspb.Response{}
 	if kept, same := bytes.CutPrefix(rec.Body, k.Request); !same {
@@ -76,8 +102,12 @@ func (b *batch) keepOutcome(req *locuspb.Request, resp *locuspb.Response, wrote 
 	if full != nil && !wrote && !isVerdict(req) && s.takeRoom(fulldisk.Expiring, commandBytes+kept.SizeVT(), full) != nil {
 		return
 	}
+	keep := outcomeKept
+	if s.opts.Gate.Version() >= version.Views {
+		keep = timeLeft(k, b.entry.TS)
+	}
 	b.setRecord(&keyrecord.Record{
-		Kind: keyrecord.Outcome, Key: key, ID: k.Id, Due: b.entry.TS.Add(outcomeKept), Revision: 1,
+		Kind: keyrecord.Outcome, Key: key, ID: k.Id, Due: b.entry.TS.Add(keep), Revision: 1,
 		Body: slices.Concat(k.Request, storefmt.MustMarshal(kept)),
 	})
 }

@@ -18,6 +18,10 @@ import (
 // times, and stays for up to this time after it has expired.
 const outcomeScanEvery = 10 * time.Minute
 
+// outcomeScanSoon replaces it before the first scan, and while a quarter of the outcomes expire within outcomeScanEvery,
+// as those of automatic keys do (rule B9).
+const outcomeScanSoon = time.Minute
+
 // outcomeScan returns the item of a due queue that stands for all outcomes, and outcomeScanKey is its key there.
 func outcomeScan(due hlc.Timestamp) dueRecord {
 	return dueRecord{kind: keyrecord.Outcome, revision: 1, due: due}
@@ -37,7 +41,8 @@ type outcomeScanner struct {
 	r      *Replica
 	bounds uint64
 	rest   keys.Span // the engine keys that it has yet to read
-	left   bool      // it has found an outcome that has not expired
+	left   int       // the outcomes that it has found unexpired
+	soon   int       // those of them that expire within outcomeScanEvery
 	done   func(again hlc.Timestamp)
 }
 
@@ -51,7 +56,9 @@ func (t *outcomeScanner) step() {
 	c := jobCommand(func(e jobEval) (any, error) {
 		e.b.entry.Exact = true // the range's size falls by the values too; a step has an entry of its own
 		for _, d := range expired {
-			if err := e.forget(d); err != nil {
+			if d.due > e.b.entry.TS { // the wall clock was ahead (rule B9)
+				t.left++
+			} else if err := e.forget(d); err != nil {
 				return nil, err
 			}
 		}
@@ -65,7 +72,9 @@ func (t *outcomeScanner) next(err error) {
 	switch s := t.r.store; {
 	case err == nil && !t.rest.Empty():
 		s.exec.Go(QueueRead, t.step)
-	case err != nil || t.left:
+	case t.soon > t.left/4:
+		t.done(s.clock.Now().Add(outcomeScanSoon))
+	case err != nil || t.left > 0:
 		t.done(s.clock.Now().Add(outcomeScanEvery))
 	default:
 		t.done(0)
@@ -95,11 +104,13 @@ func (t *outcomeScanner) read() (expired []dueRecord, _ error) {
 			return nil, s.failRead(err)
 		}
 		if c.read += rec.Stored; rec.Due > now {
-			t.left = true
+			if t.left++; rec.Due < now.Add(outcomeScanEvery) {
+				t.soon++
+			}
 			continue
 		}
 		c.add(rec.Key)
-		expired = append(expired, dueRecord{kind: rec.Kind, key: rec.Key, id: rec.ID, revision: rec.Revision})
+		expired = append(expired, dueRecord{kind: rec.Kind, key: rec.Key, id: rec.ID, revision: rec.Revision, due: rec.Due})
 	}
 	if t.rest.Start = t.rest.End; it.Valid() {
 		t.rest.Start = bytes.Clone(it.Key())

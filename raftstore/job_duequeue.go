@@ -237,7 +237,7 @@ func (a *dueQueue) applied(writes []entry.RecordWrite) {
 		}
 		if keyrecord.Kind(w.Key[0]) == keyrecord.Outcome {
 			if _, planned := a.mu.dueAt[outcomeScanKey]; !planned && w.Value != nil {
-				a.addLocked(outcomeScanKey, outcomeScan(a.r.store.clock.Wall().Add(outcomeScanEvery)))
+				a.addLocked(outcomeScanKey, outcomeScan(a.r.store.clock.Wall().Add(outcomeScanSoon)))
 			}
 			continue
 		}

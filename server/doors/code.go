@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/client"
 )
 
@@ -45,6 +46,7 @@ var kinds = []struct {
 }{
 	{as[*client.AmbiguousError], CodeOutcomeUnknown}, // whatever it wraps
 	{is(client.ErrSessionExpired), CodeRequestIDExpired},
+	{is(api.ErrKeyExpired), CodeRequestIDExpired},
 	{is(client.ErrResultNotKept), CodeResultNotKept},
 	{is(client.ErrKeyReused), CodeKeyReused},
 	{as[*client.ConditionError], CodeConditionFailed},

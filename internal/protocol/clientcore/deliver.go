@@ -329,7 +329,7 @@ func (c *Core) handleError(o *op, m *locuspb.Error, current bool) {
 		c.token = max(c.token, hlc.Timestamp(m.Timestamp))
 		c.finish(o, Done{Err: api.FromProto(m)})
 	case api.CodeInvalidArgument, api.CodeNotFound, api.CodePermission, api.CodeSpanUnavailable, api.CodeLimit,
-		api.CodeFunctionNotFound, api.CodeKeyspaceNotFound, api.CodeClusterMismatch:
+		api.CodeFunctionNotFound, api.CodeKeyspaceNotFound, api.CodeClusterMismatch, api.CodeKeyExpired:
 		c.reject(o, m)
 	default:
 		// After an internal error, or a code of a newer release, the attempt may have taken effect.

@@ -8,6 +8,8 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"strconv"
+	"strings"
 )
 
 const (
@@ -29,6 +31,17 @@ type Key struct {
 	Request func() []byte
 	// OnlyWrites keeps no outcome for a command that writes nothing.
 	OnlyWrites bool
+}
+
+// UntilMs returns the deadline of a key that an HTTP client has made by itself, which has the form
+// "locus-until-UNIXMILLIS-RANDOM", and 0 for any other key. Being part of the name, it is the same in all copies of a request.
+func (k *Key) UntilMs() int64 {
+	rest, automatic := strings.CutPrefix(k.Name, "locus-until-")
+	digits, _, _ := strings.Cut(rest, "-")
+	if ms, err := strconv.ParseInt(digits, 10, 64); automatic && err == nil {
+		return ms
+	}
+	return 0
 }
 
 type contextKey struct{}

@@ -47,7 +47,7 @@ func (c *Caller) BindSessions(req *locuspb.Request) {
 		session.Id = bind(s.user.Name, session.Id)
 	}
 	if k := req.Idempotency; k != nil {
-		bound := &locuspb.Idempotency{Id: bind(s.user.Name, k.Id), Request: k.Request, OnlyWrites: k.OnlyWrites, Result: k.Result}
+		bound := &locuspb.Idempotency{Id: bind(s.user.Name, k.Id), Request: k.Request, OnlyWrites: k.OnlyWrites, Result: k.Result, UntilMs: k.UntilMs}
 		if req.Idempotency = bound; transition {
 			bound.UnboundId = k.Id
 		}

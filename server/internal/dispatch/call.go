@@ -68,6 +68,9 @@ func (d *Dispatcher) admitCall(ctx context.Context, req *locuspb.Request, call *
 		return f, false, errNoSession
 	}
 	call.Version, call.ReadOnly = f.Version, f.Runnable.Kind() == udf.KindReadOnly
+	if req.Idempotency.GetUntilMs() != 0 && (call.ReadOnly || f.Runnable.Kind() == udf.KindPure) {
+		req.Idempotency = nil // the caller has not asked for the key, and the call is safe to repeat
+	}
 	return f, true, nil
 }
 

@@ -36,7 +36,7 @@ func Error(m *locuspb.Error, function string) *locuspb.Error {
 	switch api.Code(m.Code) {
 	case api.CodeRangeNotFound, api.CodeEpochMismatch, api.CodeNotLeaseholder, api.CodeFunctionNotFound, api.CodeKeyspaceNotFound,
 		api.CodeTimestampUnavailable, api.CodeClockOffset, api.CodeDiskFull, api.CodeSessionExpired, api.CodeResultNotKept,
-		api.CodeKeyReused:
+		api.CodeKeyReused, api.CodeKeyExpired:
 		return m // they are about the request and the cluster
 	case api.CodeInvalidArgument:
 		if m.User != "" {

@@ -97,11 +97,25 @@ func (r *Runner) Start(ctx context.Context, req *locuspb.Request, f functions.Fu
 			return err
 		}
 	}
+	if req.Idempotency.GetUntilMs() != 0 && isReadOnly(f.Runnable) { // the caller has not asked for the key
+		req.Idempotency, done = nil, repeatable(done)
+	}
 	if !c.triesHome() {
 		return r.startLoop(ctx, c, done)
 	}
 	c.startAtHome(ctx, done)
 	return nil
+}
+
+// repeatable wraps the callback of a call that is safe to repeat. If its session has not kept the result, the caller is told
+// that the outcome is unknown, and sends the request again as a new command.
+func repeatable(done func(*locuspb.Response)) func(*locuspb.Response) {
+	return func(resp *locuspb.Response) {
+		if api.Code(resp.Error.GetCode()) == api.CodeResultNotKept {
+			resp = kvclient.ErrorResponse(api.ErrSessionExpired)
+		}
+		done(resp)
+	}
 }
 
 // startLoop is Start for a call that runs in the transaction loop.
