@@ -27,8 +27,10 @@ type Query struct {
 	Reverse bool
 	// Limit is the maximum number of records. For List the default is 100 and the maximum 5,000; for Scan there is none.
 	Limit int
-	// Cursor is the Next of an earlier page of the same query. Only Limit may differ.
+	// Cursor is the Next of an earlier page of the same query. Only Limit and Offset may differ.
 	Cursor string
+	// Offset is the number of records to skip, which costs as much as counting them. It is ignored with a Cursor.
+	Offset int
 }
 
 // Page is a part of the result of a query.
@@ -50,6 +52,30 @@ func (t *Table[T]) Get(r txn.Reader, key ...any) (record T, err error) {
 // GetBy returns the record that has the given values in a unique index, or ErrNotFound.
 func (t *Table[T]) GetBy(r txn.Reader, index string, values ...any) (record T, err error) {
 	return recordOf[T](tables.Of(t).GetBy(r, index, values))
+}
+
+// GetMany returns the record for each of up to 5,000 primary keys, or nil where there is none. It reads them in one batch.
+// A key has a value for each of its fields.
+func (t *Table[T]) GetMany(r txn.Reader, keys ...[]any) ([]*T, error) {
+	return t.GetManyBy(r, Primary, keys...)
+}
+
+// GetManyBy is GetMany for values in a unique index. It reads the index once for each key, and then the records in one batch.
+func (t *Table[T]) GetManyBy(r txn.Reader, index string, keys ...[]any) ([]*T, error) {
+	rows, err := tables.Of(t).GetMany(r, index, keys)
+	records := make([]*T, len(rows))
+	for i, row := range rows {
+		if row != nil {
+			records[i] = row.Record.(*T)
+		}
+	}
+	return records, err
+}
+
+// Count returns the number of records that Scan would yield. Its time grows with that number, which Limit bounds. In a
+// protected table it reads only the index, unless records can expire or the query covers several elements of a slice.
+func (t *Table[T]) Count(r txn.Reader, q Query) (int, error) {
+	return tables.Of(t).Count(r, tables.Query(q))
 }
 
 // List returns a page of the records that a query selects. Pages can be read in different transactions. Those of one

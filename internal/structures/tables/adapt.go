@@ -3,7 +3,6 @@ package tables
 import (
 	"encoding/base64"
 	"encoding/json"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -25,8 +24,11 @@ func (t *Table) UniqueValues(s Spec, record []byte) (values []string) {
 		return nil
 	}
 	for _, x := range s.Indexes {
-		if packed, omitted, err := t.pack(r, x.Fields, x.Sparse); x.Unique && !omitted && err == nil {
-			values = append(values, x.Name+string(packed))
+		if x.Unique {
+			all, _ := t.indexValues(r, &x)
+			for _, packed := range all {
+				values = append(values, x.Name+string(packed))
+			}
 		}
 	}
 	return values
@@ -36,22 +38,25 @@ func (t *Table) UniqueValues(s Spec, record []byte) (values []string) {
 // without types can have meant that. It changes no valid value, and leaves those that it cannot convert.
 func (s Spec) Adapt(record []byte) []byte {
 	for _, f := range s.Fields() {
-		at, _ := lookup(record, f.Name)
-		if at.raw == nil {
-			continue
-		}
-		if _, err := f.decode(at.raw); err == nil {
-			continue
-		}
-		text, ok := f.textOf(at.raw)
-		if raw := f.fromText(text); ok && json.Valid(raw) {
-			if _, err := f.decode(raw); err == nil {
-				start := cap(record) - cap(at.raw) // raw is a part of record
-				record = slices.Concat(record[:start], raw, record[start+len(at.raw):])
-			}
+		if at, _ := lookup(record, f.Name); at.raw != nil {
+			record = f.rewrite(record, at.raw, f.adapt)
 		}
 	}
 	return record
+}
+
+// adapt is Spec.Adapt for one value.
+func (f Field) adapt(value []byte) []byte {
+	if _, err := f.decode(value); err == nil {
+		return value
+	}
+	text, ok := f.textOf(value)
+	if raw := f.fromText(text); ok && json.Valid(raw) {
+		if _, err := f.decode(raw); err == nil {
+			return raw
+		}
+	}
+	return value
 }
 
 // textOf returns the text of a JSON value that is a scalar, or that stands for one in MongoDB's extended JSON.

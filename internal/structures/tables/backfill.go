@@ -120,12 +120,14 @@ func (s scope) backfillRecord(tx txn.Tx, x *index, record txn.Record) error {
 	if err != nil {
 		return err
 	}
-	entry, err := s.entry(r, x)
+	entries, err := s.rowEntries(r, x)
 	if err != nil {
 		return &RecordError{s.name, record.Key, err}
 	}
-	if err := s.checkUnique(tx, x, r, entry); err != nil || entry == nil {
-		return err
+	for i := 0; err == nil && i < len(entries); i++ {
+		if err = s.checkUnique(tx, x, r, entries[i]); err == nil {
+			err = s.addEntry(tx, x, r, entries[i])
+		}
 	}
-	return s.addEntry(tx, x, r, entry)
+	return err
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
@@ -166,8 +167,13 @@ func (c *checker) passEntries(tx txn.Reader, a area, start []byte, limit int) (n
 		}
 		return nil
 	}
-	records, err := c.follow(tx, entries, indexOf)
-	if err != nil {
+	records := make([]txn.Record, len(entries))
+	for i, e := range entries {
+		if x := indexOf(e.Key); x != nil {
+			records[i].Key = c.recordKey(x, e.Key)
+		}
+	}
+	if err := c.fetch(tx, records); err != nil {
 		return nil, err
 	}
 	for i, e := range entries {
@@ -175,8 +181,8 @@ func (c *checker) passEntries(tx txn.Reader, a area, start []byte, limit int) (n
 		if x := indexOf(e.Key); x != nil && x.State == Dropping {
 			continue
 		} else if x != nil {
-			if r := c.rowAt(records[i].Key, records[i].Value); bytes.Equal(c.storedEntry(r, x), e.Key) {
-				c.noteEntry(x, r)
+			if r := c.rowAt(records[i].Key, records[i].Value); hasEntry(c.storedEntries(r, x), e.Key) {
+				c.noteEntry(x, r, e.Key)
 				continue
 			}
 			if p.Index = x.Name; records[i].Value != nil {
@@ -192,11 +198,11 @@ func (c *checker) passEntries(tx txn.Reader, a area, start []byte, limit int) (n
 	return next, nil
 }
 
-func (c *checker) noteEntry(x *index, r *Row) {
+func (c *checker) noteEntry(x *index, r *Row, entry []byte) {
 	if !x.Unique || c.repair != nil {
 		return
 	}
-	h := c.hashOfValues(r, x)
+	h := hashOfValues(x, r, entry)
 	if h == c.previous && len(c.repeated) < maxHints {
 		c.repeated[h] = true
 	}
@@ -210,6 +216,9 @@ func (c *checker) passRecords(tx txn.Reader, start []byte, limit int) (next []by
 	}
 	if c.repair != nil {
 		limit = max(1, limit/max(1, 2*len(c.live))) // an entry and perhaps a rival record for each index
+		if slices.ContainsFunc(c.live, func(x *index) bool { return x.ArrayField() >= 0 }) {
+			limit = 1
+		}
 	}
 	records, next, err := c.records().from(tx, start, limit)
 	if err != nil {
@@ -250,9 +259,9 @@ func (c *checker) soundRecords(tx txn.Reader, records []txn.Record) ([]bool, err
 		if sound[i] = err == nil; !sound[i] {
 			continue
 		}
-		for _, x := range c.readyIndexes(r) {
-			entries, owners = append(entries, txn.Key{Keyspace: x.entries.keyspace, Key: c.storedEntry(r, x)}), append(owners, i)
-			sound[i] = sound[i] && !c.repeated[c.hashOfValues(r, x)]
+		for x, entry := range c.eachEntry(r, c.readyIndexes()) {
+			entries, owners = append(entries, txn.Key{Keyspace: x.entries.keyspace, Key: entry}), append(owners, i)
+			sound[i] = sound[i] && !c.repeated[hashOfValues(x, r, entry)]
 		}
 	}
 	values, err := tx.GetMany(entries...)
@@ -262,13 +271,23 @@ func (c *checker) soundRecords(tx txn.Reader, records []txn.Record) ([]bool, err
 	return sound, err
 }
 
-// readyIndexes returns the indexes that must have an entry for the row. An index that is building may lack entries, and
+// readyIndexes returns the indexes that must have all their entries. An index that is building may lack entries, and
 // is no reason to evict a record. AddIndex reports its problems.
-func (c *checker) readyIndexes(r *Row) []*index {
-	return slices.DeleteFunc(slices.Clone(c.live), func(x *index) bool {
-		entry, err := c.entry(r, x)
-		return x.State != Ready || entry == nil && err == nil
-	})
+func (c *checker) readyIndexes() []*index {
+	return slices.DeleteFunc(slices.Clone(c.live), func(x *index) bool { return x.State != Ready })
+}
+
+// eachEntry yields the entries that a stored row should have in some indexes.
+func (t *Table) eachEntry(r *Row, indexes []*index) iter.Seq2[*index, []byte] {
+	return func(yield func(*index, []byte) bool) {
+		for _, x := range indexes {
+			for _, entry := range t.storedEntries(r, x) {
+				if !yield(x, entry) {
+					return
+				}
+			}
+		}
+	}
 }
 
 func (c *checker) record(tx txn.Reader, record txn.Record) error {
@@ -279,7 +298,7 @@ func (c *checker) record(tx txn.Reader, record txn.Record) error {
 	if !bytes.Equal(c.records().place(r.key), record.Key) {
 		return c.relocate(r, record.Key)
 	}
-	ready := c.readyIndexes(r)
+	ready := c.readyIndexes()
 	p, err := c.violation(tx, ready, r)
 	if err != nil {
 		return err
@@ -299,8 +318,8 @@ func (c *checker) violation(tx txn.Reader, indexes []*index, r *Row) (*Problem, 
 	if _, err := c.entriesOf(r, indexes); err != nil {
 		return &Problem{Kind: BadRecord, Key: key, Err: err}, nil
 	}
-	for _, x := range indexes {
-		if err := c.checkDuplicates(tx, x, r); errors.As(err, new(*DuplicateError)) {
+	for x, entry := range c.eachEntry(r, indexes) {
+		if err := c.checkDuplicates(tx, x, r, entry); errors.As(err, new(*DuplicateError)) {
 			return &Problem{Kind: UniqueViolation, Index: x.Name, Key: key, Err: err}, nil
 		} else if err != nil {
 			return nil, err
@@ -310,24 +329,22 @@ func (c *checker) violation(tx txn.Reader, indexes []*index, r *Row) (*Problem, 
 }
 
 // checkDuplicates is checkUnique, but also knows earlier records whose entries are missing.
-func (c *checker) checkDuplicates(tx txn.Reader, x *index, r *Row) error {
-	own := c.storedEntry(r, x)
+func (c *checker) checkDuplicates(tx txn.Reader, x *index, r *Row, own []byte) error {
 	if err := c.checkUnique(tx, x, r, own); err != nil {
 		return err
 	}
-	if rival := c.unindexed[c.hashOfValues(r, x)]; rival != nil && !bytes.Equal(rival, own) {
+	if rival := c.unindexed[hashOfValues(x, r, own)]; rival != nil && !bytes.Equal(rival, own) {
 		return c.checkRival(tx, x, r, rival)
 	}
 	return nil
 }
 
-func (c *checker) hashOfValues(r *Row, x *index) valuesHash {
-	return sha256.Sum256(slices.Concat(tuple.MustPack(x.id), bytes.TrimSuffix(c.storedEntry(r, x), r.key)))
+func hashOfValues(x *index, r *Row, entry []byte) valuesHash {
+	return sha256.Sum256(slices.Concat(tuple.MustPack(x.id), bytes.TrimSuffix(entry, r.key)))
 }
 
 func (c *checker) checkEntries(tx txn.Reader, indexes []*index, r *Row) error {
-	for _, x := range indexes {
-		entry := c.storedEntry(r, x)
+	for x, entry := range c.eachEntry(r, indexes) {
 		_, found, err := tx.Get(x.entries.keyspace, entry)
 		if err != nil {
 			return err
@@ -340,7 +357,7 @@ func (c *checker) checkEntries(tx txn.Reader, indexes []*index, r *Row) error {
 			if err := c.addEntry(c.repair, x, r, entry); err != nil {
 				return err
 			}
-		} else if h := c.hashOfValues(r, x); x.Unique && c.unindexed[h] == nil && len(c.unindexed) < maxHints {
+		} else if h := hashOfValues(x, r, entry); x.Unique && c.unindexed[h] == nil && len(c.unindexed) < maxHints {
 			c.unindexed[h] = entry
 		}
 	}

@@ -24,6 +24,7 @@ type Query struct {
 	Reverse                      bool
 	Limit                        int
 	Cursor                       string
+	Offset                       int
 }
 
 // plan is the span that a query reads.
@@ -32,7 +33,8 @@ type plan struct {
 	by     *index // nil for the primary key
 	equal  []byte // the packed values of Query.Equal
 	span   txn.Span
-	digest []byte // identifies the query in its cursors
+	whole  txn.Span // the span before a cursor or an offset has shortened it
+	digest []byte   // identifies the query in its cursors
 	began  undolog.Mark
 	// bounded is the field that has a bound, and zeros is the logical prefix of the keys in which that field is zero. Records
 	// without the field are among them, but are within no bounds. zeros is nil if the query has no bound.
@@ -40,6 +42,8 @@ type plan struct {
 	zeros   []byte
 	// fixedAtZero has the fields whose value in Query.Equal is zero, which also selects the records without them.
 	fixedAtZero []Field
+	repeats     bool // a record can have several entries in the span
+	keysOnly    bool // a walk only counts, and reads no record unless its key is among zeros
 }
 
 func (p plan) area() area {
@@ -56,28 +60,46 @@ func (p plan) order() *Index {
 	return &p.by.Index
 }
 
-func (t *Table) plan(r txn.Reader, q Query) (p plan, err error) {
+func (t *Table) plan(r txn.Reader, q Query) (plan, error) {
+	p, err := t.open(r, q.Index, q.Equal)
+	if err != nil {
+		return p, err
+	}
+	if err := p.narrow(q); err != nil {
+		return p, t.Errorf(ErrInvalid, "%w", err)
+	}
+	if q.Offset > 0 && q.Cursor == "" { // a cursor is already past the offset
+		_, err = p.skip(r, q.Offset)
+	}
+	return p, err
+}
+
+// open returns a plan without a span, for reading the keys of an index that begin with any of some lists of values.
+func (t *Table) open(r txn.Reader, index string, prefixes ...[]any) (p plan, err error) {
 	p.Table = t
-	p.definition, _, err = t.loadNear(r, func(s Spec) []byte {
+	p.definition, _, err = t.loadNear(r, func(s Spec) (partition []byte) {
 		// A copy may not know yet that an index is ready.
-		if x := findIndex(s.Indexes, q.Index); q.Index != Primary && (x == nil || x.State == Building || !t.isLocal(s.Key, x)) {
+		if x := findIndex(s.Indexes, index); index != Primary && (x == nil || x.State == Building || !t.isLocal(s.Key, x)) {
 			return nil
 		}
-		return t.partitionOfKey(s, q.Equal)
+		for i, values := range prefixes {
+			previous := partition
+			if partition = t.partitionOfKey(s, values); i > 0 && !bytes.Equal(partition, previous) {
+				return nil
+			}
+		}
+		return partition
 	})
 	if err != nil {
 		return p, err
 	}
-	if q.Index != Primary {
-		if p.by, err = p.liveIndex(q.Index); err != nil {
+	if index != Primary {
+		if p.by, err = p.liveIndex(index); err != nil {
 			return p, err
 		}
 		if p.by.State != Ready {
-			return p, t.Errorf(ErrIndexNotReady, "the backfill of the index %q is not complete", q.Index)
+			return p, t.Errorf(ErrIndexNotReady, "the backfill of the index %q is not complete", index)
 		}
-	}
-	if err := p.narrow(q); err != nil {
-		return p, t.Errorf(ErrInvalid, "%w", err)
 	}
 	return p, nil
 }
@@ -108,6 +130,8 @@ func (p *plan) narrow(q Query) error {
 		return err
 	case q.Limit < 0:
 		return errors.New("the limit is negative")
+	case q.Offset < 0:
+		return errors.New("the offset is negative")
 	case given(q.From) && given(q.After) || given(q.Through) && given(q.Before):
 		return errors.New("a query has at most one lower and one upper bound")
 	case (lower || upper) && len(q.Equal) == len(p.order().Fields):
@@ -140,6 +164,7 @@ func (p *plan) narrow(q Query) error {
 			*b.key = at(b.suffix, v)
 		}
 	}
+	p.whole, p.repeats = p.span, p.order().ArrayField() >= len(q.Equal)
 	if err := p.resume(q.Cursor); err != nil {
 		return err
 	}

@@ -19,6 +19,14 @@ const (
 	pageBytes  = 4 << 20
 )
 
+// recordBatch returns the most records that are read at a time. A page reads one more than it returns.
+func (t *Table) recordBatch() int {
+	if t.view == nil {
+		return smallBatch
+	}
+	return MaxPageSize + 1
+}
+
 // Get returns the record with a primary key, or ErrNotFound.
 func (t *Table) Get(r txn.Reader, key []any) (*Row, error) {
 	load := func() (*definition, error) {
@@ -54,8 +62,8 @@ func (t *Table) GetBy(r txn.Reader, index string, values []any) (found *Row, _ e
 	if err != nil {
 		return nil, err
 	}
-	if x := p.order(); !x.Unique || len(values) != len(x.Fields) {
-		return nil, t.Errorf(ErrInvalid, "a lookup needs a unique index and a value for each field; %q is %s", index, x.Shape())
+	if err := p.checkLookup(values); err != nil {
+		return nil, err
 	}
 	err = p.walk(r, 1, func(_ []byte, row *Row) bool {
 		found = row
@@ -135,7 +143,7 @@ func (t *Table) Scan(r txn.Reader, q Query) iter.Seq2[*Row, error] {
 }
 
 // Keys yields the stored keys of the records that a query selects, and ignores its Limit. With an index it reads only
-// the entries, so a key may have no record, or one that does not match.
+// the entries, so a key may have no record, or one that does not match, and is repeated for each element of an array.
 func (t *Table) Keys(r txn.Reader, q Query) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		p, err := t.plan(r, q)
@@ -160,6 +168,7 @@ func (t *Table) Keys(r txn.Reader, q Query) iter.Seq2[[]byte, error] {
 
 // Spans calls visit with spans that contain all keys which the pages of a query can read.
 func (t *Table) Spans(r txn.Reader, q Query, visit func(keyspace string, s txn.Span) error) error {
+	q.Offset = 0
 	p, err := t.plan(r, q)
 	if err != nil {
 		return err
@@ -175,29 +184,25 @@ func (t *Table) Spans(r txn.Reader, q Query, visit func(keyspace string, s txn.S
 	return err
 }
 
-// follow reads the record that each entry refers to. Its value is nil if it is missing, or if indexOf returns nil for
-// the entry.
-func (t *Table) follow(r txn.Reader, entries []txn.Record, indexOf func(entry []byte) *index) ([]txn.Record, error) {
-	records := make([]txn.Record, len(entries))
+// fetch reads the values of those records that have a key, in one batch. A missing record has the value nil.
+func (t *Table) fetch(r txn.Reader, records []txn.Record) error {
 	var keys []txn.Key
-	for i, e := range entries {
-		if x := indexOf(e.Key); x != nil {
-			if records[i].Key = t.recordKey(x, e.Key); records[i].Key != nil {
-				keys = append(keys, txn.Key{Keyspace: t.keyspace, Key: records[i].Key})
-			}
+	for _, record := range records {
+		if record.Key != nil {
+			keys = append(keys, txn.Key{Keyspace: t.keyspace, Key: record.Key})
 		}
 	}
 	if len(keys) == 0 {
-		return records, nil
+		return nil
 	}
 	values, err := r.GetMany(keys...)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	for i := range records {
 		if records[i].Key != nil {
 			records[i].Value, values = values[0], values[1:]
 		}
 	}
-	return records, nil
+	return nil
 }

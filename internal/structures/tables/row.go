@@ -28,7 +28,7 @@ func (r *Row) Key() tuple.Tuple { return unpacked(r.key) }
 // declares the field, and both values have its type.
 func (r *Row) Compare(name string, value []byte) (order int, ok bool) {
 	fields := r.spec.Fields()
-	i := slices.IndexFunc(fields, func(f Field) bool { return f.Name == name })
+	i := slices.IndexFunc(fields, func(f Field) bool { return f.Name == name && !f.Array })
 	at, err := lookup(bytes.TrimSpace(r.JSON), name)
 	if i < 0 || err != nil || at.raw == nil {
 		return 0, false
@@ -69,42 +69,45 @@ func (t *Table) pack(r *Row, fields []Field, sparse bool) (packed []byte, omitte
 	return packed, omitted, nil
 }
 
-// entry returns the key of a row's entry in an index, or nil if the index leaves the row out. Its error says why the
-// row cannot be in the index.
-func (t *Table) entry(r *Row, x *index) ([]byte, error) {
-	values, omitted, err := t.pack(r, x.Fields, x.Sparse)
+// rowEntries returns the keys of a row's entries in an index, in ascending order. There is one, unless the index is sparse or
+// has an array. Its error says why the row cannot be in the index.
+func (t *Table) rowEntries(r *Row, x *index) ([][]byte, error) {
+	entries, err := t.indexValues(r, &x.Index)
 	if err != nil && x.State == Building {
 		return nil, fmt.Errorf("%w (unfinished index %q)", err, x.Name)
 	} else if err != nil {
 		return nil, fmt.Errorf("%w (index %q)", err, x.Name)
 	}
-	if omitted {
-		return nil, nil
+	for i, values := range entries {
+		if entries[i] = x.entries.place(append(values, r.key...)); len(entries[i]) > maxKeyBytes {
+			return nil, fmt.Errorf("the entry of the index %q has %d bytes, and the limit is %d", x.Name, len(entries[i]), maxKeyBytes)
+		}
 	}
-	entry := x.entries.place(append(values, r.key...))
-	if len(entry) > maxKeyBytes {
-		return nil, fmt.Errorf("the entry of the index %q has %d bytes, and the limit is %d", x.Name, len(entry), maxKeyBytes)
-	}
-	return entry, nil
+	return entries, nil
 }
 
-// storedEntry returns the entry that a stored row should have, or nil if the row is nil or cannot have one.
-func (t *Table) storedEntry(r *Row, x *index) []byte {
+// storedEntries returns the entries that a stored row should have, and none if the row is nil or cannot be in the index.
+func (t *Table) storedEntries(r *Row, x *index) [][]byte {
 	if r == nil {
 		return nil
 	}
-	entry, _ := t.entry(r, x)
-	return entry
+	entries, _ := t.rowEntries(r, x)
+	return entries
 }
 
-// entriesOf returns a row's entry in each index, after checking that the row and its entries can be stored.
-func (t *Table) entriesOf(r *Row, indexes []*index) (entries [][]byte, err error) {
+func hasEntry(sorted [][]byte, entry []byte) bool {
+	_, found := slices.BinarySearchFunc(sorted, entry, bytes.Compare)
+	return found
+}
+
+// entriesOf returns a row's entries in each index, after checking that the row and its entries can be stored.
+func (t *Table) entriesOf(r *Row, indexes []*index) (entries [][][]byte, err error) {
 	if err := checkKeyLen(t.records().place(r.key)); err != nil {
 		return nil, err
 	}
-	entries = make([][]byte, len(indexes))
+	entries = make([][][]byte, len(indexes))
 	for i, x := range indexes {
-		if entries[i], err = t.entry(r, x); err != nil {
+		if entries[i], err = t.rowEntries(r, x); err != nil {
 			return nil, err
 		}
 	}
@@ -129,7 +132,7 @@ func (t *Table) recordKey(x *index, entry []byte) []byte {
 // opaqueField returns one of the fields that this handle cannot read, or "".
 func (s scope) opaqueField(fields []Field) string {
 	for _, f := range fields {
-		if slices.Contains(s.Opaque, f.Name) && s.codec(f) == nil {
+		if slices.Contains(s.Opaque, f.Name) && !f.Array && s.codec(f) == nil {
 			return f.Name
 		}
 	}
@@ -185,7 +188,7 @@ func (t *Table) Encode(record any) (*Row, error) {
 	}
 	for _, x := range t.view.Spec.Indexes {
 		for _, f := range x.Fields {
-			if c := t.codec(f); f.empty(c.Of(r.Record)) && !f.empty(c.Of(record)) {
+			if c := t.codec(f); c != nil && f.empty(c.Of(r.Record)) && !f.empty(c.Of(record)) {
 				return nil, t.Errorf(ErrInvalid, "JSON drops the field %q of the index %q", f.Name, x.Name)
 			}
 		}
@@ -216,9 +219,8 @@ func (s scope) checkGiven(r *Row) error {
 			if required && at.raw == nil && f.Missing == Zero {
 				return fmt.Errorf("the record lacks the key field %q", f.Name)
 			}
-			if whole := f.withoutFraction(at.raw); len(whole) < len(at.raw) {
-				start := cap(r.JSON) - cap(at.raw)
-				r.JSON = slices.Concat(r.JSON[:start], whole, r.JSON[start+len(at.raw):])
+			if f.Type == "integer" {
+				r.JSON = f.rewrite(r.JSON, at.raw, f.withoutFraction)
 			}
 			if at.ambiguous {
 				settled := f.settle(r.JSON)

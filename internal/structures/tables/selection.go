@@ -37,8 +37,8 @@ func (f Field) Element(value any) (any, error) { return f.convert(value) }
 // Zero returns the tuple element for the zero value of the field's type.
 func (f Field) Zero() any { return zeros[f.Type] }
 
-// TypesOf returns the types of the fields of a table's key and its ready indexes, by their names. It leaves out opaque
-// fields, and returns nil if there is no such table. get is as in txn.Reader.
+// TypesOf returns the types of the fields of a table's key and its ready indexes, by their names. It leaves out arrays and
+// opaque fields, and returns nil if there is no such table. get is as in txn.Reader.
 func TypesOf(name string, get func(keyspace string, key []byte) ([]byte, bool, error)) (map[string]string, error) {
 	t, err := Open(name)
 	if err != nil {
@@ -55,7 +55,7 @@ func TypesOf(name string, get func(keyspace string, key []byte) ([]byte, bool, e
 	types := map[string]string{}
 	for _, x := range append([]Index{{Fields: d.spec.Key, State: Ready}}, d.spec.Indexes...) {
 		for _, f := range x.Fields {
-			if x.State == Ready && !slices.Contains(d.Opaque, f.Name) {
+			if x.State == Ready && !f.Array && !slices.Contains(d.Opaque, f.Name) {
 				types[f.Name] = f.Type
 			}
 		}

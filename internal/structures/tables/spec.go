@@ -72,6 +72,9 @@ type Field struct {
 	Name    string // the JSON names on the way to it, joined by dots
 	Type    string // one of fieldTypes
 	Missing Missing
+	// Array means that the field is an array of Type, written "name[]:type". An index has an entry for each distinct element
+	// other than null. Missing is Zero.
+	Array bool
 }
 
 // Missing says what a field is if a record lacks it or has null.
@@ -86,7 +89,12 @@ const (
 // fieldTypes are part of the stored definition.
 var fieldTypes = []string{"string", "integer", "float64", "float32", "bool", "time", "uuid", "bytes"}
 
-func (f Field) String() string { return f.Name + ":" + f.Type + "??"[:f.Missing] }
+func (f Field) String() string {
+	if f.Array {
+		return f.Name + "[]:" + f.Type
+	}
+	return f.Name + ":" + f.Type + "??"[:f.Missing]
+}
 
 // MarshalText implements encoding.TextMarshaler.
 func (f Field) MarshalText() ([]byte, error) { return []byte(f.String()), nil }
@@ -101,6 +109,9 @@ func (f *Field) UnmarshalText(text []byte) error {
 	f.Name, f.Type, f.Missing = string(text[:colon]), string(text[colon+1:]), Zero
 	for ; f.Missing < NullByParent && strings.HasSuffix(f.Type, "?"); f.Missing++ {
 		f.Type = f.Type[:len(f.Type)-1]
+	}
+	if f.Name, f.Array = strings.CutSuffix(f.Name, "[]"); f.Array {
+		f.Missing = Zero // every array is optional
 	}
 	switch {
 	case !slices.Contains(fieldTypes, f.Type):
@@ -152,7 +163,8 @@ func (t *Table) ValidateNew(fields []Field) error {
 	for _, f := range fields {
 		_, subscript, _ := strings.Cut(f.Name, "[")
 		if t.view == nil && strings.HasPrefix(strings.TrimLeft(subscript, "0123456789-*"), "]") {
-			return t.Errorf(ErrInvalid, "the field %q is an element of an array, which a key or an index cannot have; copy it to a field of its own", f.Name)
+			return t.Errorf(ErrInvalid, "the field %q is an element of an array, which a key or an index cannot have; "+
+				"copy it to a field of its own, or index all elements of an array of scalars, as in tags[]:string", f.Name)
 		}
 	}
 	return nil
@@ -162,6 +174,8 @@ func (s Spec) validate(partitioned bool) error {
 	switch {
 	case len(s.Key) == 0:
 		return errors.New("primary key: no fields are given")
+	case Index{Fields: s.Key}.ArrayField() >= 0:
+		return errors.New("primary key: an array cannot be part of a key, but only of an index")
 	case len(s.Indexes) > MaxIndexes:
 		return fmt.Errorf("%d indexes are declared, and the limit is %d", len(s.Indexes), MaxIndexes)
 	case partitioned && s.Key[0].Missing != Zero:
@@ -176,6 +190,9 @@ func (s Spec) validate(partitioned bool) error {
 		if len(x.Fields) == 0 {
 			return fmt.Errorf("index %q: no fields are given", x.Name)
 		}
+		if rest := (Index{Fields: x.Fields[x.ArrayField()+1:]}); rest.ArrayField() >= 0 {
+			return fmt.Errorf("index %q: at most one field can be an array", x.Name)
+		}
 	}
 	fields := s.Fields()
 	for i, f := range fields {
@@ -183,7 +200,7 @@ func (s Spec) validate(partitioned bool) error {
 			return fmt.Errorf("the field %q needs a type, as in %q; the types are %s", f.Name, cmp.Or(f.Name, "id")+":string", strings.Join(fieldTypes, ", "))
 		}
 		for _, g := range fields[:i] {
-			if f.Name == g.Name && (f.Type != g.Type || partitioned && g == s.Key[0] && f != g) {
+			if f.Name == g.Name && (f.Type != g.Type || f.Array != g.Array || partitioned && g == s.Key[0] && f != g) {
 				return fmt.Errorf("the field %q is declared both as %s and as %s", f.Name, g, f)
 			}
 		}
@@ -218,10 +235,17 @@ func (x *Index) Shape() string {
 
 var missingShapes = [...]string{Zero: "", Null: " pointer", NullByParent: " nullable"}
 
+// arrayShape follows the type of an array's elements. Releases that cannot maintain such an index take it for an unknown type,
+// and refuse the table. They would take a mark on the name for a part of the name.
+const arrayShape = " array"
+
 func shapeOf(fields []Field) string {
 	parts := make([]string, len(fields))
 	for i, f := range fields {
 		parts[i] = f.Name + " " + f.Type + missingShapes[f.Missing]
+		if f.Array {
+			parts[i] += arrayShape
+		}
 	}
 	return "(" + strings.Join(parts, ", ") + ")"
 }
@@ -233,6 +257,7 @@ func parseShape(shape string) (x Index, ok bool) {
 	rest, x.Unique = strings.CutSuffix(rest, " unique")
 	for part := range strings.SplitSeq(strings.TrimSuffix(strings.TrimPrefix(rest, "("), ")"), ", ") {
 		var f Field
+		part, f.Array = strings.CutSuffix(part, arrayShape)
 		for _, m := range []Missing{Null, NullByParent} {
 			if before, found := strings.CutSuffix(part, missingShapes[m]); found {
 				part, f.Missing = before, m

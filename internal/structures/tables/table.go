@@ -96,7 +96,7 @@ func (t *Table) Declared() Spec {
 }
 
 func (t *Table) codec(f Field) Codec {
-	if t.view == nil {
+	if t.view == nil || f.Array {
 		return nil
 	}
 	return t.view.Codec(f)

@@ -8,11 +8,14 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
+// unread stands for a selected row in a walk that reads only keys.
+var unread = new(Row)
+
 // walk calls visit with each key in the span of a plan and its record, until visit returns false. The row is nil if the
 // query does not select it, or if the key is an index entry that disagrees with its record.
 func (p plan) walk(r txn.Reader, batch int, visit func(position []byte, row *Row) bool) error {
-	if p.span.Limit = batch; p.view == nil {
-		p.span.Limit = min(batch, smallBatch)
+	if p.span.Limit = batch; !p.keysOnly || p.by == nil {
+		p.span.Limit = min(batch, p.recordBatch())
 	}
 	for more := true; more; {
 		var found []txn.Record
@@ -20,24 +23,46 @@ func (p plan) walk(r txn.Reader, batch int, visit func(position []byte, row *Row
 		if found, p.span, more, err = p.page(r); err != nil {
 			return err
 		}
-		records := found
-		if p.by != nil {
-			if records, err = p.follow(r, found, func([]byte) *index { return p.by }); err != nil {
-				return err
+		for positions := range slices.Chunk(found, p.recordBatch()) {
+			records := positions
+			if p.by != nil {
+				if records, err = p.recordsAt(r, positions); err != nil {
+					return err
+				}
 			}
-			p.undo(p.keyspace, records)
-		}
-		for i, record := range records {
-			row, err := p.selected(found[i].Key, record)
-			if err != nil || !visit(found[i].Key, row) {
-				return err
-			}
-			if row == nil && p.span.Limit < smallBatch {
-				p.span.Limit++ // the batches double in a run of such keys
+			for i, record := range records {
+				row, err := p.selected(positions[i].Key, record)
+				if err != nil || !visit(positions[i].Key, row) {
+					return err
+				}
+				if row == nil && p.span.Limit < smallBatch {
+					p.span.Limit++ // the batches double in a run of such keys
+				}
 			}
 		}
 	}
 	return nil
+}
+
+// recordsAt reads the records that keys in the plan's area stand for, as far as the plan needs them.
+func (p plan) recordsAt(r txn.Reader, positions []txn.Record) ([]txn.Record, error) {
+	records := make([]txn.Record, len(positions))
+	for i, at := range positions {
+		switch {
+		case p.keysOnly && !p.amongZeros(at.Key):
+		case p.by == nil:
+			records[i].Key = at.Key
+		default:
+			records[i].Key = p.recordKey(p.by, at.Key)
+		}
+	}
+	err := p.fetch(r, records)
+	p.undo(p.keyspace, records)
+	return records, err
+}
+
+func (p plan) amongZeros(position []byte) bool {
+	return p.zeros != nil && bytes.HasPrefix(p.area().logical(position), p.zeros)
 }
 
 // page is area.page for the span of the plan, without the writes that the transaction has made since the scan began.
@@ -80,6 +105,9 @@ func (p plan) undo(keyspace string, records []txn.Record) {
 
 // selected returns the row of the record that a key in the plan's span stands for, or nil if the query leaves it out.
 func (p plan) selected(position []byte, record txn.Record) (*Row, error) {
+	if p.keysOnly && !p.amongZeros(position) {
+		return unread, nil
+	}
 	if record.Value == nil {
 		return nil, nil
 	}
@@ -87,10 +115,10 @@ func (p plan) selected(position []byte, record txn.Record) (*Row, error) {
 	if err != nil {
 		return nil, err
 	}
-	if p.by != nil && p.opaqueField(p.by.Fields) == "" && !bytes.Equal(p.storedEntry(row, p.by), position) {
+	if p.by != nil && p.opaqueField(p.by.Fields) == "" && !hasEntry(p.storedEntries(row, p.by), position) {
 		return nil, nil
 	}
-	if p.zeros != nil && bytes.HasPrefix(p.area().logical(position), p.zeros) && p.lacks(row, p.bounded) {
+	if p.amongZeros(position) && p.lacks(row, p.bounded) || p.repeats && p.metEarlier(row, position) {
 		return nil, nil
 	}
 	for _, f := range p.fixedAtZero {

@@ -15,9 +15,9 @@ func (t *Table) Warnings(ctx context.Context, run Runner, key []Field, indexes .
 	var unseen []Field
 	for _, x := range indexes {
 		for _, f := range x.WithKeyTypes(key).Fields {
-			if x.Sparse && f.Missing != Null && !(t.Partitioned() && f == key[0]) {
+			if x.Sparse && !f.Array && f.Missing != Null && !(t.Partitioned() && f == key[0]) {
 				warnings = append(warnings, fmt.Sprintf("the sparse index %q also leaves out records whose field %q has the zero value of "+
-					"its type, such as 0, false or \"\"; to leave out only missing values, declare it as %s", x.Name, f.Name, Field{f.Name, f.Type, Null}))
+					"its type, such as 0, false or \"\"; to leave out only missing values, declare it as %s", x.Name, f.Name, Field{Name: f.Name, Type: f.Type, Missing: Null}))
 			}
 			if !slices.Contains(unseen, f) {
 				unseen = append(unseen, f)

@@ -178,22 +178,24 @@ func (s scope) replace(tx txn.Tx, old, r *Row, expiry txn.Write) error {
 	}
 	var writes []txn.Write
 	for i, x := range s.live {
-		before := s.storedEntry(old, x)
-		moves := !bytes.Equal(before, entries[i])
-		if moves {
-			if err := s.checkUnique(tx, x, r, entries[i]); err != nil {
-				return err
+		before := s.storedEntries(old, x)
+		for _, entry := range entries[i] {
+			added := !hasEntry(before, entry)
+			if added {
+				if err := s.checkUnique(tx, x, r, entry); err != nil {
+					return err
+				}
+				undolog.Of(tx).Note(x.entries.keyspace, entry, nil)
+			}
+			if added || s.expiring() { // an entry expires together with its record
+				writes = append(writes, put(expiry, x.entries.keyspace, entry, []byte{}))
 			}
 		}
-		if moves && entries[i] != nil {
-			undolog.Of(tx).Note(x.entries.keyspace, entries[i], nil)
-		}
-		if moves && before != nil {
-			undolog.Of(tx).Note(x.entries.keyspace, before, []byte{})
-			writes = append(writes, txn.Write{Keyspace: x.entries.keyspace, Key: before, Delete: true})
-		}
-		if entries[i] != nil && (moves || s.expiring()) { // an entry expires together with its record
-			writes = append(writes, put(expiry, x.entries.keyspace, entries[i], []byte{}))
+		for _, entry := range before {
+			if !hasEntry(entries[i], entry) {
+				undolog.Of(tx).Note(x.entries.keyspace, entry, []byte{})
+				writes = append(writes, txn.Write{Keyspace: x.entries.keyspace, Key: entry, Delete: true})
+			}
 		}
 	}
 	err = write(tx, put(expiry, s.keyspace, s.records().place(r.key), r.JSON))
@@ -205,7 +207,7 @@ func (s scope) replace(tx txn.Tx, old, r *Row, expiry txn.Write) error {
 
 func (s scope) removeEntries(tx txn.Tx, r *Row) error {
 	for _, x := range s.live {
-		if entry := s.storedEntry(r, x); entry != nil {
+		for _, entry := range s.storedEntries(r, x) {
 			undolog.Of(tx).Note(x.entries.keyspace, entry, []byte{})
 			if err := remove(tx, x.entries.keyspace, entry); err != nil {
 				return err
@@ -215,7 +217,7 @@ func (s scope) removeEntries(tx txn.Tx, r *Row) error {
 	return nil
 }
 
-// addEntry adds the entry of a stored row. The record's expiry is known only to the millisecond, and an entry may
+// addEntry adds an entry of a stored row. The record's expiry is known only to the millisecond, and an entry may
 // outlive its record but not the reverse.
 func (s scope) addEntry(tx txn.Tx, x *index, r *Row, entry []byte) error {
 	expires, err := s.expiryOf(tx, s.records().place(r.key))
@@ -239,7 +241,7 @@ func (s scope) expiryOf(tx txn.Tx, key []byte) (time.Time, error) {
 // checkUnique returns a *DuplicateError if another record has the values of a row's entry in a unique index. Its scan is
 // validated at commit, so of two transactions that add the same values, one runs again.
 func (s scope) checkUnique(tx txn.Reader, x *index, r *Row, own []byte) error {
-	if !x.Unique || own == nil {
+	if !x.Unique {
 		return nil
 	}
 	for e, err := range tx.Scan(x.entries.keyspace, txn.Prefix(own[:len(own)-len(r.key)])) {
@@ -263,7 +265,7 @@ func (s scope) checkRival(tx txn.Reader, x *index, r *Row, entry []byte) error {
 	}
 	if trusted := s.writing && s.Partitioned() && !x.Local; !trusted { // a partitioned table is protected
 		value, _, err := tx.Get(s.keyspace, key)
-		if err != nil || !bytes.Equal(s.storedEntry(s.rowAt(key, value), x), entry) {
+		if err != nil || !hasEntry(s.storedEntries(s.rowAt(key, value), x), entry) {
 			return err
 		}
 	}

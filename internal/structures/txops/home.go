@@ -8,7 +8,7 @@ import (
 )
 
 // Home returns a key that depends only on the operation and on the primary key of its table: that of the record, or one
-// in the group of the queue or lock. The operation must not be a table.list or have an index. Home calls describe only
+// in the group of the queue or lock. The operation must not read several records or have an index. Home calls describe only
 // if this process has not yet seen a definition of the table that fits.
 func (o *Op) Home(describe func(*tables.Table) (tables.Spec, error)) (txn.Key, error) {
 	switch err := o.Check(); {

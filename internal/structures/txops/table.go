@@ -83,6 +83,21 @@ func get(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
 	return row.JSON, nil
 }
 
+func getMany(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
+	keys := make([][]any, len(o.Keys))
+	for i, key := range o.Keys {
+		keys[i] = values(key)
+	}
+	rows, err := t.GetMany(tx, o.Index, keys)
+	records := make([]json.RawMessage, len(rows))
+	for i, row := range rows {
+		if records[i] = json.RawMessage("null"); row != nil {
+			records[i] = row.JSON
+		}
+	}
+	return joined(records), err
+}
+
 // Row returns the record of a table.get that has found one.
 func (o *Op) Row(tx txn.Tx) (*tables.Row, error) {
 	t, err := tables.Open(o.Table)
@@ -110,20 +125,29 @@ func List(r txn.Reader, t *tables.Table, q tables.Query) (Page, error) {
 }
 
 func list(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
+	page, err := List(tx, t, o.query())
+	if err != nil {
+		return nil, err
+	}
+	return Marshal(page)
+}
+
+func count(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
+	n, err := t.Count(tx, o.query())
+	return strconv.AppendInt(nil, int64(n), 10), err
+}
+
+func (o *Op) query() tables.Query {
 	bound := func(raw json.RawMessage) any {
 		if raw == nil || string(raw) == "null" {
 			return nil
 		}
 		return raw
 	}
-	page, err := List(tx, t, tables.Query{
+	return tables.Query{
 		Index: o.Index, Equal: values(o.Equal), From: bound(o.From), After: bound(o.After), Through: bound(o.Through), Before: bound(o.Before),
-		Reverse: o.Reverse, Limit: o.Limit, Cursor: o.Cursor,
-	})
-	if err != nil {
-		return nil, err
+		Reverse: o.Reverse, Limit: o.Limit, Cursor: o.Cursor, Offset: o.Offset,
 	}
-	return Marshal(page)
 }
 
 func values(raw []json.RawMessage) []any {

@@ -7,8 +7,11 @@
 //	table.update   table, key, set (a JSON merge patch), ttl        the record
 //	table.delete   table, key                                       whether there was a record
 //	table.get      table, key; with index, the values in it         the record, or null
+//	table.get_many table, keys, index                               an array with a record or null for each key
 //	table.list     table, index, equal, from, after, through,       {"records": [...], "next": CURSOR}
-//	               before, reverse, limit, cursor
+//	               before, reverse, limit, offset, cursor
+//	table.count    table, index, equal, from, after, through,       the number of records, at most limit
+//	               before, limit
 //	queue.enqueue  keyspace, queue, payload or payload_base64, delay  {"id": ID}
 //	queue.ack      keyspace, queue, receipt                         null
 //	lock.require   keyspace, lock, token                            null
@@ -38,20 +41,22 @@ const MaxOps = 1000
 type Op struct {
 	Op string `json:"op"`
 
-	Table   string            `json:"table,omitempty"`
-	Record  json.RawMessage   `json:"record,omitempty"`
-	Key     []json.RawMessage `json:"key,omitempty"`
-	Set     json.RawMessage   `json:"set,omitempty"`
-	TTL     string            `json:"ttl,omitempty"`
-	Index   string            `json:"index,omitempty"`
-	Equal   []json.RawMessage `json:"equal,omitempty"`
-	From    json.RawMessage   `json:"from,omitempty"`
-	After   json.RawMessage   `json:"after,omitempty"`
-	Through json.RawMessage   `json:"through,omitempty"`
-	Before  json.RawMessage   `json:"before,omitempty"`
-	Reverse bool              `json:"reverse,omitempty"`
-	Limit   int               `json:"limit,omitempty"`
-	Cursor  string            `json:"cursor,omitempty"`
+	Table   string              `json:"table,omitempty"`
+	Record  json.RawMessage     `json:"record,omitempty"`
+	Key     []json.RawMessage   `json:"key,omitempty"`
+	Keys    [][]json.RawMessage `json:"keys,omitempty"`
+	Set     json.RawMessage     `json:"set,omitempty"`
+	TTL     string              `json:"ttl,omitempty"`
+	Index   string              `json:"index,omitempty"`
+	Equal   []json.RawMessage   `json:"equal,omitempty"`
+	From    json.RawMessage     `json:"from,omitempty"`
+	After   json.RawMessage     `json:"after,omitempty"`
+	Through json.RawMessage     `json:"through,omitempty"`
+	Before  json.RawMessage     `json:"before,omitempty"`
+	Reverse bool                `json:"reverse,omitempty"`
+	Limit   int                 `json:"limit,omitempty"`
+	Offset  int                 `json:"offset,omitempty"`
+	Cursor  string              `json:"cursor,omitempty"`
 
 	Keyspace      string          `json:"keyspace,omitempty"`
 	Queue         string          `json:"queue,omitempty"`
@@ -71,15 +76,17 @@ type kind struct {
 }
 
 var kinds = map[string]kind{
-	"table.insert":  {[]string{"table", "record"}, []string{"ttl"}, true, onTable(insert)},
-	"table.put":     {[]string{"table", "record"}, []string{"ttl"}, true, onTable(put)},
-	"table.update":  {[]string{"table", "key", "set"}, []string{"ttl"}, true, onTable(update)},
-	"table.delete":  {[]string{"table", "key"}, nil, true, onTable(remove)},
-	"table.get":     {[]string{"table", "key"}, []string{"index"}, false, onTable(get)},
-	"table.list":    {[]string{"table"}, strings.Fields("index equal from after through before reverse limit cursor"), false, onTable(list)},
-	"queue.enqueue": {[]string{"keyspace", "queue"}, []string{"payload", "payload_base64", "delay"}, true, enqueue},
-	"queue.ack":     {[]string{"keyspace", "queue", "receipt"}, nil, true, acknowledge},
-	"lock.require":  {[]string{"keyspace", "lock", "token"}, nil, false, require},
+	"table.insert":   {[]string{"table", "record"}, []string{"ttl"}, true, onTable(insert)},
+	"table.put":      {[]string{"table", "record"}, []string{"ttl"}, true, onTable(put)},
+	"table.update":   {[]string{"table", "key", "set"}, []string{"ttl"}, true, onTable(update)},
+	"table.delete":   {[]string{"table", "key"}, nil, true, onTable(remove)},
+	"table.get":      {[]string{"table", "key"}, []string{"index"}, false, onTable(get)},
+	"table.list":     {[]string{"table"}, strings.Fields("index equal from after through before reverse limit offset cursor"), false, onTable(list)},
+	"table.get_many": {[]string{"table", "keys"}, []string{"index"}, false, onTable(getMany)},
+	"table.count":    {[]string{"table"}, strings.Fields("index equal from after through before limit"), false, onTable(count)},
+	"queue.enqueue":  {[]string{"keyspace", "queue"}, []string{"payload", "payload_base64", "delay"}, true, enqueue},
+	"queue.ack":      {[]string{"keyspace", "queue", "receipt"}, nil, true, acknowledge},
+	"lock.require":   {[]string{"keyspace", "lock", "token"}, nil, false, require},
 }
 
 // Known reports whether this package has an operation with a name.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"math"
 	"net/http"
+	"strconv"
 	"strings"
 
 	"github.com/locuskv/locus/client"
@@ -245,6 +246,12 @@ func selectionOf(p *parameters) tables.Query {
 	q := tables.Query{
 		Equal: p.all("equal"), From: bound("from"), After: bound("after"), Through: bound("through"), Before: bound("before"),
 		Reverse: p.flag("reverse"), Limit: p.count("limit"),
+	}
+	if text, given := p.text("offset"); given {
+		var err error
+		if q.Offset, err = strconv.Atoi(text); err != nil {
+			p.fail("offset=%q is not an integer", text)
+		}
 	}
 	if text, given := p.text("equal_json"); given {
 		var values []json.RawMessage
