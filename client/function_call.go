@@ -14,7 +14,7 @@ import (
 )
 
 // Target is what a function is called on. A Key, a Group or Keys: the function may read and write it, atomically. A
-// *DB: the function touches no key, and any node may run it. A Home: the function is a procedure.
+// *DB: the function is a view or touches no key, and any node may run it. A Home: the function is a procedure or a view.
 type Target interface {
 	// target returns the client and, for calls on keys, the keyspace and the key.
 	target() (*DB, *Keyspace, []byte)
@@ -136,8 +136,8 @@ func (o RequestIDOption) applyCall(c *callOptions) { c.id = &o.id }
 // Result is the result of a function call or run, with details about it.
 type Result[Out any] struct {
 	Value Out
-	// Timestamp is that of the call and of its writes, or the one that a range function read at. 0 for a call that
-	// touches no key.
+	// Timestamp is that of the call and of its writes, or the one that a range function or a view read at. 0 for a
+	// call that touches no key.
 	//
 	// It is not a version token for IfTimestamp: a later write of the same key can have the same timestamp.
 	Timestamp Timestamp

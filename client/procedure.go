@@ -22,7 +22,7 @@ type Home struct {
 // Home returns a target on which Func.Call runs a procedure: a function that is a whole transaction, over any keys of
 // the keyspaces that it declares. The leaseholder of key runs the procedure, repeats it after conflicts, and commits it
 // exactly once. The key need not exist, and the best choice is the busiest key that the procedure writes. Calls with
-// the same RequestID must have the same home.
+// the same RequestID must have the same home. A view can have a home too, and is fastest if it reads only that range.
 //
 // In addition to the errors of other calls, a procedure can fail with *ConflictError. It needs cluster version 8.
 func (k *Keyspace) Home(key []byte) Home { return Home{k, bytes.Clone(key)} }

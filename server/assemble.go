@@ -33,6 +33,7 @@ import (
 	"github.com/locuskv/locus/server/internal/compute/procedure"
 	"github.com/locuskv/locus/server/internal/compute/queryplan"
 	"github.com/locuskv/locus/server/internal/compute/rangerun"
+	"github.com/locuskv/locus/server/internal/compute/view"
 	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/server/internal/member/datadir"
 	"github.com/locuskv/locus/server/internal/member/drain"
@@ -91,6 +92,7 @@ func (n *node) assemble(context.Context) error {
 		NeedRecords:      func() error { return n.gate.Refuse(version.Records) },
 		NeedProcedures:   func() error { return n.gate.Refuse(version.Procedures) },
 		NeedApplications: func() error { return n.gate.Refuse(version.Applications) },
+		NeedViews:        func() error { return n.gate.Refuse(version.Views) },
 		NeedColumns:      func() error { return n.gate.Refuse(version.Columns) },
 		List:             n.fnService.VersionsOf, Clock: boottime.Now, Refresh: n.refreshMap,
 		Fetch: func(ctx context.Context, hash string) ([]byte, error) { return n.catalog.Module(ctx, hash) },
@@ -203,16 +205,18 @@ func (n *node) connectStore(s *raftstore.Store) {
 	})
 	assembleServices(n) // before dispatching is set, which lets the store call them
 	n.diskAdmission.Store = s
-	n.tracker, n.procedures = n.newTracker(), n.newProcedureRunner(s)
+	n.tracker, n.procedures = n.newTracker(), procedure.New(n.runnerConfig(s))
+	n.viewRunner = view.New(n.runnerConfig(s), s, n.peers)
 	planner := &queryplan.Planner{Map: n.cmap, Gate: &n.gate, Do: n.system.Do, Client: n.clientOfCaller}
 	n.dispatcher = dispatch.New(dispatch.Config{
 		Store: s, Clock: n.clock, Map: n.cmap, Gate: &n.gate, Refetch: n.refetchKeyspaces, Types: planner.UsedTypes,
-		Functions: n.functions, Procedures: n.procedures, Disk: n.diskAdmission, Loads: n.loads, Tracker: n.tracker,
+		Functions: n.functions, Procedures: n.procedures, Views: n.viewRunner.Serve, Disk: n.diskAdmission, Loads: n.loads, Tracker: n.tracker,
 		CommandBytes: n.o.memoryPlan().Commands, WatchBytes: share.Each(n.o.memoryPlan().Waiting),
 	})
 	n.alerts.Watch(func() []share.Usage { return catalogUsage(n) })
 	n.alerts.Watch(n.dispatcher.Usage)
 	n.alerts.Watch(n.procedures.Usage)
+	n.alerts.Watch(n.viewRunner.Usage)
 	n.alerts.Watch(n.pipelines.Usage)
 	n.alerts.Watch(n.driverHost.Usage)
 	n.alerts.Watch(func() []share.Usage { return n.splitter.Usage(n.cmap.Named) })

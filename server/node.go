@@ -46,6 +46,7 @@ import (
 	"github.com/locuskv/locus/server/internal/compute/jobhost"
 	"github.com/locuskv/locus/server/internal/compute/procedure"
 	"github.com/locuskv/locus/server/internal/compute/rangerun"
+	"github.com/locuskv/locus/server/internal/compute/view"
 	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/server/internal/member/alerts"
 	"github.com/locuskv/locus/server/internal/member/datadir"
@@ -104,6 +105,7 @@ type node struct {
 	catalog    *functions.Catalog
 	dispatcher *dispatch.Dispatcher
 	procedures *procedure.Runner
+	viewRunner *view.Runner
 	tracker    *tracing.Tracker
 	alerts     alerts.Board
 	activity   *activity.Registry

@@ -15,9 +15,9 @@ import (
 	"github.com/locuskv/locus/server/internal/ranges/naming"
 )
 
-// newProcedureRunner returns a runner whose reads have the permissions of a client, on this node as on the others.
+// runnerConfig is for a runner of procedures or views. Its reads have the permissions of a client, on all nodes.
 // The runner is created before the dispatcher, which it needs only once a call has been dispatched.
-func (n *node) newProcedureRunner(s *raftstore.Store) *procedure.Runner {
+func (n *node) runnerConfig(s *raftstore.Store) procedure.Config {
 	clock := func() uint64 { return uint64(n.clock.Now()) }
 	o := client.Options{Addrs: []string{n.address}, ClusterID: n.ident.ClusterID, Dial: n.dialFromDoor, DirectOnly: true}
 	rawclient.Of(new(client.DB)).SetLocal(&o, &rawclient.Local{
@@ -26,7 +26,7 @@ func (n *node) newProcedureRunner(s *raftstore.Store) *procedure.Runner {
 			n.dispatcher.Do(ctx, req, dispatch.FromClient, done)
 		},
 	})
-	return procedure.New(procedure.Config{
+	return procedure.Config{
 		Client: doors.NewUndelegatedClient(o), Clock: clock,
 		Commit: func(ctx context.Context, req *locuspb.Request, rider *raftstore.Rider, done func(*locuspb.Response)) {
 			n.dispatcher.Commit(ctx, req, rider, done)
@@ -36,5 +36,5 @@ func (n *node) newProcedureRunner(s *raftstore.Store) *procedure.Runner {
 		Layout:    func(ctx context.Context, key []byte) (keys.Layout, error) { return n.dispatcher.Layout(ctx, key) },
 		CheckHome: s.CheckHome, Functions: n.functions, Bytes: n.o.memoryPlan().Procedures,
 		Store: s, Names: naming.Guard{Map: n.cmap, Clock: n.clock, Ranges: s}, Loads: n.loads,
-	})
+	}
 }

@@ -59,7 +59,9 @@ func (d *Dispatcher) admitCall(ctx context.Context, req *locuspb.Request, call *
 	}
 	kind := udf.KindReadWrite
 	if req.GetProcedure() != nil {
-		kind = udf.KindProcedure
+		if kind = f.Runnable.Kind(); kind != udf.KindView {
+			kind = udf.KindProcedure
+		}
 	}
 	if err := udf.CheckCall(f.Runnable, kind, udf.Codec(call.Codec)); err != nil {
 		return f, false, err
@@ -106,7 +108,7 @@ func (d *Dispatcher) AdmitOwnCall(req *locuspb.Request, done func(release func()
 	})
 }
 
-// callPure runs a function that accesses no data, on this node.
+// callPure runs a function that accesses no data, on this node, or a view without a home.
 func (d *Dispatcher) callPure(ctx context.Context, req *locuspb.Request, call *locuspb.CallRequest, tl *timeline.Timeline, finish func(*locuspb.Response)) {
 	ctx, cancel := context.WithTimeout(ctx, kvclient.TimeoutOf(req.TimeoutMs))
 	defer cancel()
@@ -117,6 +119,11 @@ func (d *Dispatcher) callPure(ctx context.Context, req *locuspb.Request, call *l
 		return
 	}
 	defer f.Release()
+	if f.Runnable.Kind() == udf.KindView {
+		tl.Enter(timeline.Function)
+		finish(d.c.Views(ctx, req, f))
+		return
+	}
 	tl.Enter(timeline.Queue)
 	select {
 	case d.pure <- struct{}{}:

@@ -48,6 +48,8 @@ type Config struct {
 	Map        *clustermap.Map
 	Functions  *functions.Manager
 	Procedures Procedures
+	// Views is view.Runner.Serve.
+	Views func(ctx context.Context, req *locuspb.Request, f functions.Function) *locuspb.Response
 	// Refetch adds the placement driver's keyspaces to Map.
 	Refetch func(ctx context.Context) error
 	// Types is queryplan.Planner.UsedTypes.
@@ -159,6 +161,9 @@ func (d *Dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from Or
 		}, func() { d.c.Store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, finish) })
 	case *locuspb.Request_Call:
 		if len(op.Call.GetKey()) == 0 {
+			if from == FromClient {
+				op.Call.Caller = authorize.ClaimantOf(ctx).Owner
+			}
 			go d.callPure(ctx, req, op.Call, tl, finish)
 			return
 		}

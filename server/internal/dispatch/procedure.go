@@ -9,9 +9,10 @@ import (
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/server/internal/compute/functions"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
+	"github.com/locuskv/locus/udf"
 )
 
-// procedure admits the call of a procedure, and passes it to the runner. Its timeline is in ctx.
+// procedure admits the call of a procedure or a view at its home, and passes it to its runner. Its timeline is in ctx.
 func (d *Dispatcher) procedure(ctx context.Context, req *locuspb.Request, finish func(*locuspb.Response)) {
 	call, tl := req.GetProcedure(), timeline.From(ctx)
 	var held functions.Function
@@ -31,7 +32,10 @@ func (d *Dispatcher) procedure(ctx context.Context, req *locuspb.Request, finish
 		}
 		return ready, err
 	}, func() {
-		if err := d.c.Procedures.Start(ctx, req, held, end); err != nil {
+		if held.Runnable.Kind() == udf.KindView {
+			tl.Enter(timeline.Function)
+			go func() { end(d.c.Views(ctx, req, held)) }() // bounded by the stream's limit of requests
+		} else if err := d.c.Procedures.Start(ctx, req, held, end); err != nil {
 			end(kvclient.ErrorResponse(err))
 		}
 	})

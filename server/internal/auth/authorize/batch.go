@@ -100,7 +100,7 @@ func (b *stream) proceed(ctx context.Context, s *scope, req *locuspb.Request, ar
 		b.refuse(req, s.err, done)
 	case req.GetTask() != nil:
 		b.task(ctx, *s, req, done)
-	case req.GetProcedure() != nil:
+	case req.GetProcedure() != nil, req.GetCall() != nil && len(req.GetCall().Key) == 0:
 		b.procedure(ctx, *s, req, done)
 	case req.GetClockAt() != nil && !s.allowsSpan(api.PermissionRead, api.SpanFromProto(req.GetClockAt().GetSpan())):
 		b.next(ctx, req, arrived, func(resp *locuspb.Response) {
@@ -130,14 +130,21 @@ func (b *stream) restricted(ctx context.Context, req *locuspb.Request, as udf.Ki
 	b.next(ctx, req, 0, func(resp *locuspb.Response) { done(b.redactCall(resp, call, as)) })
 }
 
-// procedure executes the call of a procedure. Its errors and dry runs can describe any keyspace in its manifest, unless
-// it has only the caller's grants.
+// procedure executes the call of a procedure, or one without a key. Either may be for a view. Errors and dry runs can
+// describe any keyspace in the manifest, unless the function has only the caller's grants.
 func (b *stream) procedure(ctx context.Context, s scope, req *locuspb.Request, done func(*locuspb.Response)) {
-	call := req.GetProcedure()
+	call := callOf(req)
 	execute := func(f functions.Function) {
 		defer f.Release()
+		isView := f.Runnable.Kind() == udf.KindView
+		if isView {
+			if s.view(call, f); s.err != nil {
+				b.refuse(req, s.err, done)
+				return
+			}
+		}
 		call.Version = f.Version
-		if functions.AsCaller(f.Runnable) {
+		if isView || len(call.Key) == 0 || functions.AsCaller(f.Runnable) { // the runner of views redacts by itself
 			b.next(ctx, req, 0, func(resp *locuspb.Response) {
 				if api.Code(resp.Error.GetCode()) == api.CodePermission {
 					b.caller.Refused(operationOf(req), api.FromProto(resp.Error))

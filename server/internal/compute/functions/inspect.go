@@ -52,6 +52,11 @@ func (f *Manager) Inspect(ctx context.Context, name string, module []byte, check
 			return nil, err
 		}
 	}
+	if v, ok := fn.Runnable.(interface{ HasViews() bool }); ok && v.HasViews() {
+		if err := f.NeedViews(); err != nil {
+			return nil, err
+		}
+	}
 	info.Kind, info.Codec, info.AsCaller = fn.Runnable.Kind().String(), fn.Runnable.Codec().String(), AsCaller(fn.Runnable)
 	return info, nil
 }

@@ -45,8 +45,10 @@ type Config struct {
 	NeedProcedures func() error
 	// NeedApplications is the same for programs whose procedures lack tables, TTLs, messages and callers.
 	NeedApplications func() error
-	Limit            int // of compiled modules; 0: maxCompiled
-	Store            ids.StoreID
+	// NeedViews is the same for programs that cannot run views.
+	NeedViews func() error
+	Limit     int // of compiled modules; 0: maxCompiled
+	Store     ids.StoreID
 	// Clock is the monotonic clock of the lease; if it is nil, the lease never expires.
 	Clock   func() time.Duration
 	Refresh func() // requests a heartbeat, which renews the lease

@@ -52,7 +52,7 @@ func (t *Tx) open(keyspace string, span txn.Span) (*scan, error) {
 	if whole.Empty() {
 		return s, nil
 	}
-	s.unread = whole.Intersect(t.home.Span())
+	s.unread = whole.Intersect(t.from.Span())
 	beginsHere, endsHere := bytes.Equal(s.unread.Start, whole.Start), bytes.Equal(s.unread.End, whole.End)
 	if s.reverse {
 		beginsHere, endsHere = endsHere, beginsHere
@@ -112,7 +112,7 @@ func (s *scan) fetch() error {
 	span, header := s.unread, s.t.layout.HeaderLen()
 	s.unread.End = span.Start
 	var spent error
-	err := s.t.home.Scan(span, s.reverse, func(key, value []byte) bool {
+	err := s.t.from.Scan(span, s.reverse, func(key, value []byte) bool {
 		if spent = s.t.charge(key, value); spent != nil {
 			return false
 		}

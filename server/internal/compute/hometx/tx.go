@@ -1,4 +1,5 @@
-// Package hometx is the transaction of a procedure that runs in the sequencer of its home range.
+// Package hometx is the transaction of a procedure that runs in the sequencer of its home range, and the reader of a view
+// that runs beside it.
 //
 // It handles only accesses that succeed. For anything else it returns raftstore.ErrLeftHome, so that the run is dropped
 // and the client's transaction loop runs the procedure again. The limits and error messages of transactions therefore
@@ -39,7 +40,8 @@ const (
 //
 // Tests: TestT29….
 type Tx struct {
-	home     *raftstore.Home
+	from     Range
+	home     *raftstore.Home // nil in a reader
 	keyspace string
 	layout   keys.Layout
 	left     int // of MaxBytes
@@ -68,7 +70,19 @@ type Address func(txn.Message) *locuspb.Message
 
 // New returns a transaction on a range, which belongs to a keyspace with this name and layout.
 func New(home *raftstore.Home, keyspace string, layout keys.Layout, address Address) *Tx {
-	return &Tx{home: home, keyspace: keyspace, layout: layout, left: MaxBytes, address: address}
+	return &Tx{from: home, home: home, keyspace: keyspace, layout: layout, left: MaxBytes, address: address}
+}
+
+// Range is a *raftstore.Home or a *raftstore.Pinned.
+type Range interface {
+	Span() keys.Span
+	Get(key []byte) (value []byte, expires hlc.Timestamp, err error)
+	Scan(span keys.Span, reverse bool, f func(key, value []byte) bool) error
+}
+
+// NewReader is New for a run that only reads.
+func NewReader(from Range, keyspace string, layout keys.Layout) txn.Reader {
+	return struct{ txn.Reader }{&Tx{from: from, keyspace: keyspace, layout: layout, left: MaxBytes}}
 }
 
 // Get implements txn.Tx.
@@ -93,7 +107,7 @@ func (t *Tx) get(keyspace string, key []byte) (value []byte, expires hlc.Timesta
 	}
 	if i, written := t.find(key); written {
 		value, expires = bytes.Clone(t.own[i].Value), t.own[i].expires
-	} else if value, expires, err = t.home.Get(global); err != nil {
+	} else if value, expires, err = t.from.Get(global); err != nil {
 		return nil, 0, err
 	}
 	return value, expires, t.charge(key, value)

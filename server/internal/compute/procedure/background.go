@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/compute/functions"
+	"github.com/locuskv/locus/server/internal/compute/runmemory"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -71,7 +72,7 @@ func (r *Runner) StartWork(ctx context.Context, w *Work, done func(error)) {
 	b := &batch{Work: w, most: len(w.Calls)}
 	b.call = b.callOf(r, w.Calls[0])
 	// A backlog must not take the memory of the same user's other calls.
-	b.memory = account{pool: r.data, by: share.Claimant{Owner: w.Caller + " in the background"}, limit: r.Bytes * 3 / 4}
+	b.memory = runmemory.Account{Pool: r.data, By: share.Claimant{Owner: w.Caller + " in the background"}, Limit: r.Bytes * 3 / 4}
 	if err := r.spawn(ctx, b.call, b.execute, func(resp *locuspb.Response) { done(api.FromProto(resp.Error)) }); err != nil {
 		done(err)
 	}
@@ -101,7 +102,7 @@ func (b *batch) callOf(r *Runner, c raftstore.ProcedureCall) *call {
 
 // execute runs transactions until one commits, or the first call fails by itself.
 func (b *batch) execute(ctx context.Context) *locuspb.Response {
-	defer b.memory.release()
+	defer b.memory.Release()
 	ctx, cancel := context.WithTimeout(ctx, workTime)
 	defer cancel()
 	l, err := b.r.Layout(ctx, b.Calls[0].Key)
@@ -116,7 +117,7 @@ func (b *batch) execute(ctx context.Context) *locuspb.Response {
 		b.settle(nil)
 	case b.refusal != nil:
 		err = b.refusal
-	case len(b.made) == 1 && isOutcome(err) && code != api.CodeConflict && ctx.Err() == nil:
+	case len(b.made) == 1 && IsOutcome(err) && code != api.CodeConflict && ctx.Err() == nil:
 		if code == api.CodeKeyspaceNotFound { // that code would say that the home's keyspace is gone
 			err = &api.InvalidArgumentError{Reason: strings.TrimPrefix(err.Error(), "locus: ")}
 		}
@@ -156,7 +157,7 @@ func (b *batch) run(ctx context.Context, tx *client.Tx, pending *locuspb.Transac
 		b.most = max(1, len(b.made)/2)
 	}
 	b.discard()
-	b.memory.release()
+	b.memory.Release()
 	b.changed, b.refusal = 0, nil
 	began := time.Now()
 	for i, next := range b.Calls[:b.most] {
@@ -173,7 +174,7 @@ func (b *batch) run(ctx context.Context, tx *client.Tx, pending *locuspb.Transac
 				return err
 			}
 		}
-		if err := c.runOn(ctx, b.memory.meter(tx.Portable()), b.r.Refetch); err != nil {
+		if err := c.runOn(ctx, b.memory.Meter(tx.Portable()), b.r.Refetch); err != nil {
 			return err
 		}
 		if c.last.Used.RecordsWritten > 0 || len(pending.Messages) > 0 {
@@ -207,7 +208,7 @@ func (b *batch) commit(ctx context.Context, t *locuspb.TransactRequest) (*locusp
 	case <-b.r.closed:
 		err = &api.RetryError{Reason: "the procedure was interrupted during its commit"}
 	}
-	if !isOutcome(err) {
+	if !IsOutcome(err) {
 		b.refusal = err
 	}
 	return nil, err

@@ -21,14 +21,16 @@ import (
 	"github.com/locuskv/locus/server/internal/auth/redact"
 	"github.com/locuskv/locus/server/internal/compute/fuel"
 	"github.com/locuskv/locus/server/internal/compute/functions"
+	"github.com/locuskv/locus/server/internal/compute/hometx"
+	"github.com/locuskv/locus/server/internal/compute/runmemory"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host"
 )
 
 const (
-	// maxDuration bounds one request, whatever its timeout.
-	maxDuration = time.Minute
+	// MaxDuration bounds one request, whatever its timeout.
+	MaxDuration = time.Minute
 	// answerTime is the most that is set aside from a request's timeout to store and send the outcome.
 	answerTime = time.Second
 )
@@ -45,8 +47,8 @@ type call struct {
 	asCaller bool            // the function has only the caller's grants
 	gone     <-chan struct{} // closed when the caller has disconnected, or the node stops
 	deadline time.Time
-	memory   account
-	habit    *habit // nil unless the call may run at home
+	memory   runmemory.Account
+	habit    *hometx.Habit // nil unless the call may run at home
 	// asked is set if the home has just found that the call has no outcome.
 	asked bool
 
@@ -76,17 +78,17 @@ type call struct {
 // TestProceduresCommitOnce, TestProcedureOutcomes, TestAFinishedProcedureDoesNotRunAgain,
 // TestAProcedureIsAnsweredAboveItsReads.
 func (c *call) execute(ctx context.Context) *locuspb.Response {
-	defer c.memory.release()
+	defer c.memory.Release()
 	if resp := c.earlierOutcome(ctx); resp != nil {
 		return resp
 	}
 	switch err := c.transact(ctx); {
 	case c.answer != nil:
-	case c.req.GetProcedure().DryRun && (err == nil || isOutcome(err)):
+	case c.req.GetProcedure().DryRun && (err == nil || IsOutcome(err)):
 		c.answer = c.dryAnswer(err)
 	case err == nil:
 		c.answer = c.submit(ctx, &locuspb.TransactRequest{Outcome: &locuspb.Outcome{Result: c.result}})
-	case isOutcome(err):
+	case IsOutcome(err):
 		_, failure := redact.Outcome(c.req.GetProcedure(), nil, api.ToProto(err))
 		c.answer = c.submit(ctx, &locuspb.TransactRequest{Outcome: &locuspb.Outcome{Error: failure}})
 	case api.CodeOf(err) == api.CodeOverloaded:
@@ -101,9 +103,9 @@ func (c *call) execute(ctx context.Context) *locuspb.Response {
 	return c.answer
 }
 
-// deadlineOf returns the time by which a request that has just arrived must have its outcome.
-func deadlineOf(req *locuspb.Request) time.Time {
-	timeout := kvclient.TimeoutOf(min(req.TimeoutMs, maxDuration.Milliseconds()))
+// DeadlineOf returns the time by which a request that has just arrived must have its outcome.
+func DeadlineOf(req *locuspb.Request) time.Time {
+	timeout := kvclient.TimeoutOf(min(req.TimeoutMs, MaxDuration.Milliseconds()))
 	return time.Now().Add(timeout - min(timeout/4, answerTime))
 }
 
@@ -165,10 +167,10 @@ func (c *call) transact(ctx context.Context) error {
 
 // run runs the function once in the transaction loop.
 func (c *call) run(ctx context.Context, tx *client.Tx, home []byte) error {
-	c.memory.release()
+	c.memory.Release()
 	timeline.From(ctx).Enter(timeline.Function)
 	c.prepare(home, udf.Timestamp(c.r.Clock()))
-	err := c.runOn(ctx, c.memory.meter(tx.Portable()), c.r.Refetch)
+	err := c.runOn(ctx, c.memory.Meter(tx.Portable()), c.r.Refetch)
 	c.runs++
 	if err != nil && ctx.Err() != nil {
 		return ctx.Err() // the interruption may have caused the error (rule T25)
@@ -249,11 +251,11 @@ func (c *call) committed(resp *locuspb.Response) bool {
 // isRejection reports whether a commit has failed because of its content. An error with a timestamp is instead the
 // stored outcome of another request.
 func isRejection(resp *locuspb.Response) bool {
-	return resp.Timestamp == 0 && isOutcome(api.FromProto(resp.Error))
+	return resp.Timestamp == 0 && IsOutcome(api.FromProto(resp.Error))
 }
 
-// isOutcome reports whether an error ends a call, rather than only one request for it.
-func isOutcome(err error) bool {
+// IsOutcome reports whether an error ends a call, rather than only one request for it.
+func IsOutcome(err error) bool {
 	switch api.CodeOf(err) {
 	case api.CodeFunction, api.CodeFuelExhausted, api.CodeLimit, api.CodePermission, api.CodeInvalidArgument,
 		api.CodeKeyspaceNotFound, api.CodeNotOneGroup, api.CodeConflict:

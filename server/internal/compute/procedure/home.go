@@ -3,8 +3,6 @@ package procedure
 import (
 	"context"
 	"errors"
-	"sync"
-	"sync/atomic"
 	"unicode/utf8"
 
 	"github.com/locuskv/locus/api"
@@ -27,7 +25,7 @@ import (
 // triesHome reports whether a call should first run in the sequencer of its home range.
 func (c *call) triesHome() bool {
 	f, ok := c.function.(interface{ IsInline() bool })
-	if !ok || !f.IsInline() || c.req.GetProcedure().DryRun || c.memory.limit < hometx.MaxBytes {
+	if !ok || !f.IsInline() || c.req.GetProcedure().DryRun || c.memory.Limit < hometx.MaxBytes {
 		return false
 	}
 	// The check also moves the clock above the time at which the keyspace got its name, as that of a read does.
@@ -35,8 +33,8 @@ func (c *call) triesHome() bool {
 	if len(q.Argument) > hometx.MaxBytes || c.r.Names.Check(q.Key, 0) != nil {
 		return false
 	}
-	c.habit = c.r.habits.of(q)
-	return c.habit.worthTrying()
+	c.habit = c.r.habits.Of(q)
+	return c.habit.WorthTrying()
 }
 
 // startAtHome submits the call as one command, and continues in the transaction loop if it leaves the range.
@@ -84,11 +82,11 @@ func (p *atHome) Run(home *raftstore.Home) (*locuspb.CallResponse, error) {
 	if errors.Is(err, raftstore.ErrLocked) {
 		return nil, raftstore.ErrLocked
 	}
-	if err != nil && (!isOutcome(err) || api.CodeOf(err) == api.CodeFuelExhausted) {
-		p.habit.note(leftWeight)
+	if err != nil && (!IsOutcome(err) || api.CodeOf(err) == api.CodeFuelExhausted) {
+		p.habit.Left()
 		return nil, raftstore.ErrLeftHome
 	}
-	if p.habit.note(stayedWeight); err != nil {
+	if p.habit.Stayed(); err != nil {
 		_, failure := redact.Outcome(q, nil, api.ToProto(functions.WithLog(err, &p.last.Log)))
 		return nil, api.FromProto(failure)
 	}
@@ -106,57 +104,6 @@ func (p *atHome) address(m txn.Message) *locuspb.Message {
 	sent := message.Of(m, l.Encode(m.Key))
 	sent.Caller = p.req.GetProcedure().Caller
 	return sent
-}
-
-// A dropped run costs much less than a run in the loop, so a function keeps trying unless about three quarters of its
-// runs leave. After that, one call in probeEvery finds out whether this has changed.
-const (
-	leftWeight, stayedWeight = 1, -3
-	maxScore                 = 16
-	probeEvery               = 64
-	// maxHabits bounds the habits that are remembered. If there are more, all are forgotten.
-	maxHabits = 16 << 10
-)
-
-// habit remembers how often the recent runs of a function have left their home. It only steers, so it tolerates the
-// loss of a concurrent update.
-type habit struct {
-	score   atomic.Int32 // from 0 to maxScore
-	skipped atomic.Uint32
-}
-
-func (h *habit) note(weight int32) { h.score.Store(min(max(h.score.Load()+weight, 0), maxScore)) }
-
-func (h *habit) worthTrying() bool {
-	return h.score.Load() < maxScore || h.skipped.Add(1)%probeEvery == 0
-}
-
-// use is what has a habit. Many applications may share a function, and one whose calls leave must not slow the others.
-type use struct {
-	function, caller string
-	version          uint32
-	home             ids.KeyspaceID
-}
-
-// habits has the habit of each use of a function. The zero value is empty.
-type habits struct {
-	mu  sync.Mutex
-	all map[use]*habit
-}
-
-func (s *habits) of(q *locuspb.CallRequest) *habit {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	home, _ := keys.KeyspaceOf(q.Key)
-	f := use{q.Function, q.Caller, q.Version, home}
-	if h := s.all[f]; h != nil {
-		return h
-	}
-	if s.all == nil || len(s.all) == maxHabits {
-		s.all = make(map[use]*habit)
-	}
-	s.all[f] = new(habit)
-	return s.all[f]
 }
 
 // Stats counts the calls of procedures on a node.

@@ -13,14 +13,13 @@ import (
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/compute/functions"
+	"github.com/locuskv/locus/server/internal/compute/hometx"
+	"github.com/locuskv/locus/server/internal/compute/runmemory"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
 	"github.com/locuskv/locus/server/internal/ranges/load"
 	"github.com/locuskv/locus/server/internal/ranges/naming"
 	"github.com/locuskv/locus/udf"
 )
-
-// callBytes estimates the memory of a call besides its data, which is mostly its goroutine's stack.
-const callBytes = 32 << 10
 
 var errStopping = &api.UnavailableError{Reason: "the node is stopping"}
 
@@ -66,7 +65,7 @@ type Runner struct {
 	claimant    func(context.Context) share.Claimant
 	running     sync.WaitGroup
 	closed      chan struct{}
-	habits      habits
+	habits      hometx.Habits
 	stats       struct{ atHome, left, inLoop atomic.Uint64 }
 	mu          struct {
 		sync.Mutex
@@ -76,7 +75,7 @@ type Runner struct {
 
 // New returns a runner, which the caller must close. It does no I/O.
 func New(c Config) *Runner {
-	r := &Runner{Config: c, calls: memoryPool("bytes of running procedures", c.Bytes/4), data: memoryPool("bytes of the records of procedures", c.Bytes*3/4)}
+	r := &Runner{Config: c, calls: runmemory.NewPool("bytes of running procedures", c.Bytes/4), data: runmemory.NewPool("bytes of the records of procedures", c.Bytes*3/4)}
 	r.claimant, r.closed = authorize.ClaimantOf, make(chan struct{})
 	r.mu.cancels = make(map[*call]context.CancelFunc)
 	return r
@@ -90,7 +89,7 @@ func (r *Runner) Start(ctx context.Context, req *locuspb.Request, f functions.Fu
 	if err := r.CheckHome(req); err != nil {
 		return err
 	}
-	c := &call{r: r, req: req, function: f.Runnable, deadline: deadlineOf(req), memory: account{pool: r.data, by: r.claimant(ctx), limit: r.Bytes * 3 / 4}}
+	c := &call{r: r, req: req, function: f.Runnable, deadline: DeadlineOf(req), memory: runmemory.Account{Pool: r.data, By: r.claimant(ctx), Limit: r.Bytes * 3 / 4}}
 	if c.caller, c.asCaller = r.Principal(req.GetProcedure().Caller), functions.AsCaller(f.Runnable); c.asCaller {
 		// An older node may still have a build of a native procedure without the option.
 		if err := r.Gate.Refuse(version.Applications); err != nil {
@@ -130,8 +129,8 @@ func (r *Runner) spawn(ctx context.Context, c *call, execute func(context.Contex
 	if r.mu.cancels == nil {
 		return errStopping
 	}
-	size := min(callBytes+int64(len(c.req.GetProcedure().Argument)), r.Bytes/4)
-	if err := r.calls.Take(c.memory.by, size); err != nil {
+	size := min(runmemory.CallBytes+int64(len(c.req.GetProcedure().Argument)), r.Bytes/4)
+	if err := r.calls.Take(c.memory.By, size); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -143,7 +142,7 @@ func (r *Runner) spawn(ctx context.Context, c *call, execute func(context.Contex
 		r.mu.Lock()
 		delete(r.mu.cancels, c)
 		r.mu.Unlock()
-		r.calls.Give(c.memory.by.Owner, size)
+		r.calls.Give(c.memory.By.Owner, size)
 		done(resp)
 	})
 	return nil

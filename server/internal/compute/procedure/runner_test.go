@@ -12,6 +12,8 @@ import (
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/compute/functions"
+	"github.com/locuskv/locus/server/internal/compute/hometx"
+	"github.com/locuskv/locus/server/internal/compute/runmemory"
 )
 
 // Rule T26: calls and their arguments share a quarter of the memory, and a call that ends makes room for another.
@@ -19,7 +21,7 @@ func TestRunningCallsAreBounded(t *testing.T) {
 	finish, done := make(chan struct{}), make(chan *locuspb.Response, 8)
 	r := New(Config{
 		Principal: func(string) authorize.Principal { return authorize.Principal{} },
-		Bytes:     4 * 3 * callBytes,
+		Bytes:     4 * 3 * runmemory.CallBytes,
 		CheckHome: func(*locuspb.Request) error { return nil },
 		Layout: func(context.Context, []byte) (keys.Layout, error) {
 			<-finish
@@ -49,12 +51,14 @@ func TestRunningCallsAreBounded(t *testing.T) {
 }
 
 func TestOneCallersHabitDoesNotSteerOthers(t *testing.T) {
-	var all habits
-	of := func(caller string, home keys.Layout) *habit {
-		return all.of(&locuspb.CallRequest{Function: "f", Caller: caller, Key: home.Encode([]byte("k"))})
+	var all hometx.Habits
+	of := func(caller string, home keys.Layout) *hometx.Habit {
+		return all.Of(&locuspb.CallRequest{Function: "f", Caller: caller, Key: home.Encode([]byte("k"))})
 	}
-	of("ann", keys.Layout{ID: 1}).note(maxScore)
-	require.False(t, of("ann", keys.Layout{ID: 1}).worthTrying())
-	require.True(t, of("bob", keys.Layout{ID: 1}).worthTrying())
-	require.True(t, of("ann", keys.Layout{ID: 2}).worthTrying())
+	for range 100 {
+		of("ann", keys.Layout{ID: 1}).Left()
+	}
+	require.False(t, of("ann", keys.Layout{ID: 1}).WorthTrying())
+	require.True(t, of("bob", keys.Layout{ID: 1}).WorthTrying())
+	require.True(t, of("ann", keys.Layout{ID: 2}).WorthTrying())
 }

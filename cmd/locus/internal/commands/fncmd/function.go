@@ -43,7 +43,8 @@ func functionCall(env *cli.Env) *cobra.Command {
 			"\"-\" takes it from standard input.\n\n" +
 			"With --key more than once the call is a transaction: the function gets, puts and deletes exactly these keys, in whatever\n" +
 			"ranges they are. Name the busiest key first.\n\n" +
-			"A procedure needs --home instead. It runs on the leaseholder of that key, as a transaction over any keys of its keyspaces.",
+			"A procedure needs --home instead. It runs on the leaseholder of that key, as a transaction over any keys of its keyspaces.\n" +
+			"A view reads one snapshot of its keyspaces. It takes no --key, and --home is optional.",
 		Example: "  locus fn call square 5\n  locus fn call counter --key visits 1\n  locus fn call counter@3 --key visits 1\n" +
 			"  locus fn call transfer --key accounts/ann --key accounts/bob --raw 5\n" +
 			"  locus fn call checkout -k carts --home ann --raw",

@@ -11,7 +11,9 @@ func callHint(kind, home string, keys keysFlag) string {
 		return `use "locus fn run"`
 	case kind == udf.KindMap.String():
 		return `use "locus fn run --stream"`
-	case kind == udf.KindProcedure.String() && home != "":
+	case kind == udf.KindView.String() && len(keys) > 0:
+		return "leave out --key, or use --home"
+	case kind == udf.KindView.String(), kind == udf.KindProcedure.String() && home != "":
 		return ""
 	case kind == udf.KindProcedure.String():
 		return "use --home, or --partition in a keyspace of partitioned tables"
@@ -34,7 +36,7 @@ func runHint(kind string, stream bool) string {
 		return "leave out --stream"
 	case kind == udf.KindProcedure.String():
 		return `use "locus fn call --home"`
-	case kind == udf.KindPure.String():
+	case kind == udf.KindPure.String(), kind == udf.KindView.String():
 		return `use "locus fn call"`
 	}
 	return `use "locus fn call --key"`

@@ -1,4 +1,4 @@
-package procedure
+package runmemory
 
 import (
 	"testing"
@@ -12,16 +12,16 @@ import (
 // Rule T26: a run that does not fit beside others can be retried, and one that can never fit fails.
 func TestAccountsShareAPool(t *testing.T) {
 	const size = 10_000
-	pool, value := memoryPool("bytes", size), make([]byte, size/2)
-	a, b := &account{pool: pool, limit: size}, &account{pool: pool, limit: size}
+	pool, value := NewPool("bytes", size), make([]byte, size/2)
+	a, b := &Account{Pool: pool, Limit: size}, &Account{Pool: pool, Limit: size}
 	require.NoError(t, a.charge(nil, value))
 	require.ErrorAs(t, b.charge(nil, value), new(*api.OverloadedError))
 	require.ErrorAs(t, a.charge(nil, value), new(*api.LimitError))
-	other := &account{pool: pool, by: share.Claimant{Owner: "other"}, limit: size}
+	other := &Account{Pool: pool, By: share.Claimant{Owner: "other"}, Limit: size}
 	require.NoError(t, other.charge(nil, value), "rule U24: another user has room")
-	other.release()
-	a.release()
+	other.Release()
+	a.Release()
 	require.NoError(t, b.charge(nil, value))
-	b.release()
+	b.Release()
 	require.Zero(t, pool.Total())
 }

@@ -1,4 +1,5 @@
-package procedure
+// Package runmemory bounds the memory of running procedures and views.
+package runmemory
 
 import (
 	"sync/atomic"
@@ -11,6 +12,8 @@ import (
 )
 
 const (
+	// CallBytes estimates the memory of a call besides its data, which is mostly its goroutine's stack.
+	CallBytes = 32 << 10
 	// recordBytes estimates what a transaction keeps for a read or a write, besides its key and value.
 	recordBytes = 128
 	// Values are charged only when they have arrived, so GetMany fetches minReads at a time, or up to maxReads if the
@@ -19,12 +22,12 @@ const (
 	readBytes          = 1 << 20
 )
 
-// memoryPool returns a pool of which one user can have n bytes.
-func memoryPool(name string, n int64) *share.Pool {
+// NewPool returns a pool of which one user can have n bytes.
+func NewPool(name string, n int64) *share.Pool {
 	return share.NewPool(share.Limit{Name: name, Max: share.Each(n), RetryAfter: 20 * time.Millisecond})
 }
 
-// account is the share of a memory pool that one run holds.
+// Account is the share of a memory pool that one run holds.
 //
 // Rule T26: Procedures never wait for memory.
 // A quarter of a node's memory for procedures is for stacks and arguments, and the rest for the records that runs read
@@ -33,40 +36,41 @@ func memoryPool(name string, n int64) *share.Pool {
 //
 // Without it: calls that wait for a reserved key hold the memory that its holder needs in order to finish.
 //
-// Also enforced in runner.go (Start).
+// Also enforced in server/internal/compute/procedure/runner.go (Start).
 //
 // Tests: TestAccountsShareAPool, TestProcedureOutcomes.
-type account struct {
-	pool  *share.Pool
-	by    share.Claimant
-	limit int64 // what one user can have of the pool
+type Account struct {
+	Pool  *share.Pool
+	By    share.Claimant
+	Limit int64 // what one user can have of the pool
 	held  atomic.Int64
 }
 
-func (a *account) charge(key, value []byte) error {
+func (a *Account) charge(key, value []byte) error {
 	n := int64(recordBytes + len(key) + len(value))
-	if total := a.held.Load() + n; total > a.limit {
-		return &api.LimitError{What: "memory for the reads and writes of a procedure", Limit: a.limit, Got: total}
+	if total := a.held.Load() + n; total > a.Limit {
+		return &api.LimitError{What: "memory for the reads and writes of a procedure or a view", Limit: a.Limit, Got: total}
 	}
-	if err := a.pool.Take(a.by, n); err != nil {
+	if err := a.Pool.Take(a.By, n); err != nil {
 		return err
 	}
 	a.held.Add(n)
 	return nil
 }
 
-func (a *account) release() {
+// Release gives back all that the account holds.
+func (a *Account) Release() {
 	if n := a.held.Swap(0); n > 0 {
-		a.pool.Give(a.by.Owner, n)
+		a.Pool.Give(a.By.Owner, n)
 	}
 }
 
-// meter returns a transaction that charges the account for the data that it reads and writes.
-func (a *account) meter(tx txn.Tx) fulltx.Tx { return &splitReads{fulltx.Wrap(tx, a)} }
+// Meter returns a transaction that charges the account for the data that it reads and writes.
+func (a *Account) Meter(tx txn.Tx) fulltx.Tx { return &splitReads{fulltx.Wrap(tx, a)} }
 
-func (a *account) Before(*fulltx.Access) error { return nil }
+func (a *Account) Before(*fulltx.Access) error { return nil }
 
-func (a *account) After(access *fulltx.Access, err error) error {
+func (a *Account) After(access *fulltx.Access, err error) error {
 	if err != nil || access.Kind == fulltx.ReadNext && !access.Found || access.Metadata {
 		return err
 	}
