@@ -23,6 +23,25 @@ func bookings(name string) (*client.DB, *client.Keyspace) {
 	return db, ks
 }
 
+// A parameter is one constant, so a user's text needs no quoting.
+func ExampleParams() {
+	db, ks := bookings("params")
+	q := client.Query{Where: "to in $airports", Aggregates: []string{"sum(delay > $late ? 1 : 0)"}}
+	for _, late := range []int{0, 15} {
+		q.Params = client.Params{"airports": []string{"JFK", "LAX", "O'Hare"}, "late": late}
+		fmt.Println(must(db.Query(ctx, ks.All(), q)).Rows)
+	}
+	// Output:
+	// [[2]]
+	// [[1]]
+}
+
+// Watches, triggers and jobs take a condition whose parameters are bound.
+func ExampleParams_Bind() {
+	fmt.Println(client.Params{"name": `Ann "Red" Lee`}.Bind("owner == $name"))
+	// Output: owner == "Ann \"Red\" Lee" <nil>
+}
+
 // The nodes filter, group and aggregate the records. Only the groups travel over the network.
 func ExampleDB_Query() {
 	db, ks := bookings("query")

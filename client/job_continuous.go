@@ -119,7 +119,9 @@ const defaultLateness = time.Hour
 // are as for CreateTrigger. Once it is canceled, the windows that have not ended get no result.
 func (db *DB) CreateWindow(ctx context.Context, name string, w Window) (*Job, error) {
 	q := w.Query
-	switch {
+	switch err := q.bind(); {
+	case err != nil:
+		return nil, err
 	case w.Into == nil || w.Into.db != db:
 		return nil, &InvalidArgumentError{Reason: "the window job needs a keyspace from this DB for its results"}
 	case !reflect.DeepEqual(q, Query{Where: q.Where, GroupBy: q.GroupBy, Aggregates: q.Aggregates}):

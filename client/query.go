@@ -47,6 +47,8 @@ type Query struct {
 	// Select are the expressions that DB.Select yields for each record. Empty: key and value. DB.Query uses them only
 	// for QueryResult.Missing, which lists those of their fields that no record has.
 	Select []string
+	// Params has the value of each $name in the expressions of the query and its joins.
+	Params Params
 
 	// Key names the parts of the key, separated by "/": "origin/date/seq". Without names the parts are key[0], key[1]
 	// and so on.
@@ -145,7 +147,7 @@ var queryFunction = NewRangeFunc[api.Query, api.QueryResult](api.FunctionQuery)
 // options and errors of RangeFunc.Run. An invalid query is an *InvalidArgumentError, which says where the mistake is.
 // Too many groups are a *LimitError; QueryRows takes any number.
 func (db *DB) Query(ctx context.Context, span Span, q Query, opts ...RunOption) (*QueryResult, error) {
-	if err := db.checkPlain(span, q); err != nil {
+	if err := cmp.Or(db.checkPlain(span, q), q.bind()); err != nil {
 		return nil, err
 	}
 	wire := q.wire()
@@ -219,9 +221,9 @@ var selectFunction = NewRangeFunc[api.Query, []json.RawMessage](api.FunctionSele
 // Pass OnSummary to learn of misspelled fields and values of the wrong type. Select then runs as QueryRows does, so
 // OnSummary has no effect together with continuations.
 func (db *DB) Select(ctx context.Context, span Span, q Query, opts ...RunOption) iter.Seq2[[]any, error] {
-	o := runOptionsOf(opts)
+	o, unbound := runOptionsOf(opts), q.bind()
 	return func(yield func([]any, error) bool) {
-		if err := cmp.Or(db.checkPlain(span, q), checkSelect(q, o)); err != nil {
+		if err := cmp.Or(unbound, db.checkPlain(span, q), checkSelect(q, o)); err != nil {
 			yield(nil, err)
 			return
 		}

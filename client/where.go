@@ -7,7 +7,7 @@ type WhereOption struct{ expression string }
 
 // Where selects the records for which an expression is true, as Query.Where takes it: `status == "old"`. A record for which
 // the expression is null, or meets a value of the wrong type, is not selected. An invalid or empty expression is an
-// *InvalidArgumentError. So is a second Where, and one with ByGroup.
+// *InvalidArgumentError. So is a second Where, and one with ByGroup. Params.Bind puts values into an expression.
 //
 // A job changes only the selected records, and evaluates each when it reaches it. A watch sees only the selected
 // records: if a put makes a record stop matching, the watch delivers a Delete.

@@ -32,6 +32,8 @@ func TestQuery(t *testing.T) {
 		shops := `"joins":[{"keyspace":"` + ks.Name() + `","prefix":"shop/","key":"kind/id","as":"s","on":"shop == s.id"`
 		for query, want := range map[string]string{
 			`"top":0`: `[[4]]`,
+			`"where":"total in $n","params":{"n":[5,18446744073709551615]}`:   `[[2]]`,
+			shops + `,"where":"city == $c"}],"params":{"c":"Oslo"}`:           `[[1]]`,
 			`"group_by":["shop"],"having":"count() > 1"`:                      `[["1",2]]`,
 			`"select":["total"],"by":"total asc","offset":1,"top":2`:          `[[12],[30]]`,
 			shops + `}],"group_by":["s.city"],"aggregates":["sum(total)"]`:    `[["Oslo",5],["Rome",42]]`,

@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/text/params"
 	"github.com/locuskv/locus/internal/text/recordtext"
 )
 
@@ -77,12 +78,21 @@ func queryOf(ctx context.Context, db *client.DB, o *object, scope tableclient.Sc
 		Select: o.texts("select"), By: o.optional("by"), Top: o.count("top", 0), Offset: o.count("offset", 0),
 		Key: o.optional("key"), Delimiter: o.optional("delimiter"), Layout: o.optional("layout"),
 		Joins: objectsOf(o, "joins", maxTexts, func(o *object) client.Join { return joinOf(ctx, db, o, scope) }),
-		Map:   o.optional("map"), MapVersion: uint32(o.count("map_version", 1)),
+		Map:   o.optional("map"), MapVersion: uint32(o.count("map_version", 1)), Params: paramsOf(o, o.take("params")),
 	}
 	if argument := o.take("map_argument"); argument != nil {
 		q.MapArgument = argument
 	}
 	return q
+}
+
+// paramsOf decodes the parameters of expressions. object is nil if the request has none.
+func paramsOf(s keySource, object []byte) client.Params {
+	values, err := params.Parse(object)
+	if err != nil {
+		s.fail("%v", err)
+	}
+	return values
 }
 
 func joinOf(ctx context.Context, db *client.DB, o *object, outer tableclient.Scope) client.Join {

@@ -100,7 +100,12 @@ func watchOptionsOf(db *client.DB, p *parameters, r *http.Request, scope tablecl
 	if at := timeOf(r.Context(), db, p, "from"); at != 0 {
 		opts = append(opts, client.From(at))
 	}
-	if condition, given := p.text("where"); given || scope.Where != "" {
+	condition, given := p.text("where")
+	if object, ok := p.text("params"); ok {
+		condition, err = paramsOf(p, []byte(object)).Bind(condition)
+		p.refuse(err)
+	}
+	if given || scope.Where != "" {
 		opts = append(opts, client.Where(scope.And(condition)))
 	}
 	if p.flag("existing") {

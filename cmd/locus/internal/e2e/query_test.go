@@ -45,6 +45,27 @@ func TestQueryWithRepeatedFlags(t *testing.T) {
 	})
 }
 
+func TestParameters(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		env := node(t)
+		for key, value := range map[string]string{"a": `{"code":"007","$n":1}`, "b": `{"code":7}`, "c": `{"code":"a,b='\""}`} {
+			require.Zero(t, locus(t, env, "put", key, value).code)
+		}
+		keys := func(args ...string) string {
+			return locus(t, env, append([]string{"query", "--select", "key", "--key-order", "--where"}, args...)...).out
+		}
+		require.Equal(t, "a\n", keys("code == $c", "--param", "c=007"))
+		require.Equal(t, "b\nc\n", keys("code in $list or code == $c", "--params", `{"list":[7]}`, "--param", `c=a,b='"`))
+		require.Equal(t, "a\n", keys("$n == 1"), "without parameters it is a field")
+		require.Contains(t, locus(t, env, "watch", "--existing", "--limit", "1", "--where", "code == $c", "--param", "c=007").out, "007")
+		require.Contains(t, locus(t, env, "delete", "--where", "code == $d", "--param", "c=007").err, "$d has no value")
+		require.Contains(t, locus(t, env, "query", "--param", "c").err, "NAME=TEXT")
+		require.Contains(t, locus(t, env, "query", "--params", "null").err, "must be a JSON object")
+		require.Zero(t, locus(t, env, "delete", "--where", "code == $c", "--param", "c=007").code)
+		require.Equal(t, "b\nc\n", keys("true"))
+	})
+}
+
 func TestQueryAtATimestamp(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		env := node(t)

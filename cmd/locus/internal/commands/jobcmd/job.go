@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
 	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/text/params"
 )
 
 // Flags are the flags of commands that begin a job.
@@ -46,7 +47,7 @@ func (f *whereFlag) Set(expression string) error {
 
 func (f *Flags) Register(c *cobra.Command) {
 	f.RegisterWithoutWhere(c)
-	registerWhere(c, &f.Where)
+	registerWhere(c, &f.Where, new(client.Query))
 }
 
 func (f *Flags) RegisterWithoutWhere(c *cobra.Command) {
@@ -56,13 +57,16 @@ func (f *Flags) RegisterWithoutWhere(c *cobra.Command) {
 }
 
 // registerWhere adds --where to a command that begins a job, and has the flags of a span. None of these may be repeated or empty.
-func registerWhere(c *cobra.Command, where *whereFlag) {
+// Its parameters also apply to the groups and aggregates of q.
+func registerWhere(c *cobra.Command, where *whereFlag, q *client.Query) {
 	c.Flags().Var(where, "where", "only records for which this is true, as in \"locus query\": 'status == \"old\"'")
 	for _, name := range []string{"prefix", "start", "end", "where"} {
 		f := c.Flags().Lookup(name)
 		f.Value = &onceValue{Value: f.Value}
 	}
-	c.PreRunE = refuseEmptyFlags
+	cli.RegisterParams(c, func() []*string { return append(params.Each(q.GroupBy, q.Aggregates), &where.expression) })
+	bind := c.PreRunE
+	c.PreRunE = func(c *cobra.Command, args []string) error { return cmp.Or(refuseEmptyFlags(c), bind(c, args)) }
 }
 
 // onceValue is the value of a flag that must not be repeated. Usually the last one counts, but a job that ignored the others
@@ -82,7 +86,7 @@ func (v *onceValue) Set(text string) error {
 
 // refuseEmptyFlags refuses a bound or an id of a job that was given and is empty, as with a variable that is not set. The job
 // would change more records than were meant, or change them twice.
-func refuseEmptyFlags(c *cobra.Command, _ []string) error {
+func refuseEmptyFlags(c *cobra.Command) error {
 	for _, name := range []string{"prefix", "start", "end", "job"} {
 		if f := c.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
 			return cli.Usage(fmt.Errorf("--%s is empty: omit it if the job does not need it", name))

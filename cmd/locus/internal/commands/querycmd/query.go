@@ -23,6 +23,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
 	"github.com/locuskv/locus/internal/admin/tableclient"
 	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/internal/text/params"
 	"github.com/locuskv/locus/udf/operators"
 )
 
@@ -120,6 +121,13 @@ func (f *queryFlags) register(c *cobra.Command) {
 	flags.BoolVar(&f.explain, "explain", false, "print what the query will read and by which index, and the time and data used per range")
 	f.part.RegisterWithTable(c)
 	f.pipelineFlags.register(c)
+	cli.RegisterParams(c, func() []*string {
+		expressions := append(params.Each(f.group, f.agg, f.selects), &f.q.Where, &f.q.Having, &f.q.By)
+		for i := range f.joins {
+			expressions = append(expressions, &f.joins[i].On, &f.joins[i].Where)
+		}
+		return expressions
+	})
 }
 
 // conditionFlag is a flag that adds a condition each time that it is given.
