@@ -25,9 +25,9 @@ func main() {
 }
 
 func command(ctx context.Context, args []string) error {
-	commands := map[string]func(context.Context, []string) error{"serve": serve, "load": fill, "run": run, "watch": watch, "tpcc": runTPCC, "lock": runLock}
+	commands := map[string]func(context.Context, []string) error{"serve": serve, "load": fill, "run": run, "watch": watch, "tpcc": runTPCC, "lock": runLock, "tables": runTables}
 	if len(args) == 0 || commands[args[0]] == nil {
-		return errors.New("usage: peers serve|load|run|watch|tpcc|lock FLAGS; it is run by \"locus bench\"")
+		return errors.New("usage: peers serve|load|run|watch|tpcc|lock|tables FLAGS; it is run by \"locus bench\"")
 	}
 	return commands[args[0]](ctx, args[1:])
 }

@@ -22,7 +22,7 @@ func upTo(layer string, more ...string) []string {
 // outside returns what a program that uses or embeds a cluster may import, and some more folders. Every test may import these.
 func outside(more ...string) []string {
 	return append(upTo("internal/admin", "backup", "bench", "examples", "internal/testutil", "lock", "locustest", "queue", "rewind",
-		"server", "sink", "table", "udf"), more...)
+		"server", "sink", "table", "udf", "internal/tableload"), more...)
 }
 
 // component is a folder that may import itself and the folders that it knows.
@@ -62,6 +62,7 @@ var components = []component{
 	{"cmd", outside(".", "placement/simulate", "raftstore/storesim"), "commands have only flags and wiring"},
 	{"examples", []string{"client", "locustest", "queue", "server", "table", "tuple", "txn", "udf"}, "users see no internal package"},
 	{"bench", outside("raftstore/engine"), isOutside},
+	{"internal/tableload", outside(), isOutside},
 	{"locustest", outside(), isOutside},
 	{"server/doors/doorstest", outside(), isOutside},
 	{"backup/s3/s3test", outside(), isOutside},

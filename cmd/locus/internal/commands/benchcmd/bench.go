@@ -90,26 +90,29 @@ func etcdAddrs(env *cli.Env, cmd *cobra.Command) []string {
 }
 
 // onEtcd runs the helper binary with a verb and returns its report.
-func onEtcd(env *cli.Env, cmd *cobra.Command, t benchTarget, verb string, args []string) (out []byte, err error) {
-	err = cli.CancelOnSignal(cmd.Context(), func(ctx context.Context) (err error) {
+func onEtcd(env *cli.Env, cmd *cobra.Command, t benchTarget, verb string, args []string) ([]byte, error) {
+	line := live(env)
+	defer line.done()
+	all := slices.Concat([]string{
+		verb, "--addr=" + strings.Join(etcdAddrs(env, cmd), ","), "--timeout=" + cmp.Or(env.Timeout, cli.Never).String(), fmt.Sprintf("--live=%t", line.on),
+	}, args)
+	return runHelper(cmd.Context(), children.Spec{Name: "etcd", Path: t.helper, Args: all}, line)
+}
+
+// runHelper returns the output of the helper binary, which it builds if the path is empty.
+func runHelper(ctx context.Context, helper children.Spec, errs io.Writer) (out []byte, err error) {
+	err = cli.CancelOnSignal(ctx, func(ctx context.Context) (err error) {
 		g, err := children.NewGroup("", "locus-bench-")
 		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, g.Close()) }()
-		path := t.helper
-		if path == "" {
-			if path, err = sidebyside.BuildHelper(ctx, g, io.Discard); err != nil {
+		if helper.Path == "" {
+			if helper.Path, err = sidebyside.BuildHelper(ctx, g, io.Discard); err != nil {
 				return err
 			}
 		}
-		timeout := cmp.Or(env.Timeout, cli.Never)
-		line := live(env)
-		defer line.done()
-		all := slices.Concat([]string{
-			verb, "--addr=" + strings.Join(etcdAddrs(env, cmd), ","), "--timeout=" + timeout.String(), fmt.Sprintf("--live=%t", line.on),
-		}, args)
-		out, err = g.Run(ctx, children.Spec{Name: "etcd", Path: path, Args: all}, line)
+		out, err = g.Run(ctx, helper, errs)
 		return err
 	})
 	return out, err

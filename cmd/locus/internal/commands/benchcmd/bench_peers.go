@@ -2,6 +2,7 @@ package benchcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	loadgen "github.com/locuskv/locus/bench/load"
+	"github.com/locuskv/locus/bench/load/children"
 	"github.com/locuskv/locus/bench/load/sidebyside"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
@@ -44,7 +46,7 @@ directory is in a checkout, or is given with --peers-bin. At the end, all proces
 			"  locus bench peers --ranges 64 --rows put/256/1000/zipfian,ycsb-a/64 --output json",
 		Args: cli.ExactArgs(0),
 	}
-	c.AddCommand(benchPeersLock(env), benchPeersTPCC(env))
+	c.AddCommand(benchPeersLock(env), benchPeersTPCC(env), benchPeersTables(env))
 	f := c.Flags()
 	f.IntVar(&o.Rounds, "rounds", o.Rounds, "number of measurements per row")
 	f.DurationVar(&o.Duration, "duration", o.Duration, "duration of each measurement")
@@ -73,6 +75,31 @@ directory is in a checkout, or is given with --peers-bin. At the end, all proces
 			return err
 		}
 		return comparePeers(cmd.Context(), env, o)
+	}
+	return c
+}
+
+func benchPeersTables(env *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "tables", Short: "Compare tables and TypeScript functions with PostgreSQL, by HTTP and from Go",
+		Long: `Measure rows named WORKLOAD/CLIENTS/VIA, with 1 and 64 clients, via postgres, http and go. The workloads sell a seat
+(reserve), do so in one partition (partition), and read a plain key (key), a record (get), ten records by an index (list),
+and 20 records with their authors (page). The command needs npm, takes several minutes, and prints only text.`,
+		Example: "  locus bench peers tables --rows '(key|get)/64'", Args: cli.ExactArgs(0),
+	}
+	findPostgres := postgresFlag(env, c)
+	duration := c.Flags().Duration("duration", 3*time.Second, "duration of each of a row's three measurements")
+	rows := c.Flags().String("rows", "", "measure only the rows whose names match this regular expression")
+	helper := c.Flags().String("peers-bin", "", "path of the helper binary; default: built from the Locus checkout in the working directory")
+	c.RunE = func(cmd *cobra.Command, _ []string) error {
+		postgres, missing := findPostgres()
+		locus, err := childBinary(helper)
+		if err = errors.Join(missing, err); err != nil {
+			return err
+		}
+		args := []string{"tables", "--locus", locus, "--postgres", postgres, "--rows", *rows, "--duration", duration.String()}
+		_, err = runHelper(cmd.Context(), children.Spec{Name: "tables", Path: *helper, Args: args}, env.Out)
+		return err
 	}
 	return c
 }

@@ -1,0 +1,107 @@
+package tableload
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/url"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/table"
+	"github.com/locuskv/locus/tuple"
+)
+
+// Client runs one operation of a workload, and fails unless its answer is want.
+type Client func(ctx context.Context, workload string, want []Record) error
+
+// Check returns the error of an operation, or one for a wrong answer.
+func Check(want, got []Record, err error) error {
+	if err == nil && !slices.Equal(got, want) && !reflect.DeepEqual(got, want) { // only buyers need the slow comparison
+		return fmt.Errorf("the answer is %+v instead of %+v", got, want)
+	}
+	return err
+}
+
+// FromGo calls the functions with the Go client, and reads the table in DB.View.
+func FromGo(db *client.DB) Client {
+	return func(ctx context.Context, workload string, want []Record) (err error) {
+		r, got := want[0], table.Page[Record]{Records: make([]Record, 1)}
+		sell, order := client.NewFunc[Record, Record](workload), Record{ID: r.ID, Buyer: r.Buyer}
+		switch workload {
+		case "reserve":
+			got.Records[0], err = sell.Call(ctx, db.Keyspace("seats").Home(tuple.MustPack(r.ID)), order)
+		case "partition":
+			got.Records[0], err = sell.Call(ctx, db.Keyspace("box").Home(tuple.MustPack(r.Hall)), order)
+		case "page":
+			got.Records, err = client.NewFunc[any, []Record](workload).Call(ctx, db, nil)
+		default:
+			_, err = db.View(ctx, func(tx *client.ReadTx) (err error) {
+				if workload == "get" {
+					got.Records[0], err = articles.Get(tx.Portable(), r.ID)
+				} else {
+					got, err = articles.List(tx.Portable(), table.Query{Index: "by-author", Equal: []any{r.Author}, Limit: 10})
+				}
+				return err
+			})
+		}
+		return Check(want, got.Records, err)
+	}
+}
+
+// ByHTTP sends the TypeScript client's requests on one connection. To cost as little as PostgreSQL's driver, it uses no
+// http.Client, and looks for the text of the answer instead of parsing it.
+func ByHTTP(conn net.Conn) Client {
+	in := bufio.NewReader(conn)
+	return func(_ context.Context, workload string, want []Record) error {
+		deadline := time.Now().Add(30 * time.Second)
+		_ = conn.SetDeadline(deadline) // if this or the write fails, so does the read
+		_, _ = conn.Write(request(workload, want[0], deadline))
+		response, err := http.ReadResponse(in, nil)
+		if err != nil {
+			return err
+		}
+		text, _ := json.Marshal(want)
+		if len(want) == 1 {
+			text = bytes.Trim(text, "[]")
+		}
+		got, err := io.ReadAll(response.Body)
+		if err == nil && !bytes.Contains(got, text) {
+			return fmt.Errorf("the answer is %s instead of %s", got, text)
+		}
+		return err
+	}
+}
+
+func request(workload string, r Record, deadline time.Time) []byte {
+	const protocol = " HTTP/1.1\r\nHost: localhost\r\nConnection: keep-alive\r\n"
+	path, body, key := "/v1/call/"+workload+"?", "null", ""
+	switch workload {
+	case "key":
+		return fmt.Appendf(nil, "GET /v1/kv/default?key=%d"+protocol+"\r\n", r.ID)
+	case "get":
+		path, body = "/v1/txn", fmt.Sprintf(`{"then":[{"op":"table.get","table":"articles","key":[%d]}]}`, r.ID)
+	case "list":
+		path, body = "/v1/txn", fmt.Sprintf(`{"then":[{"index":"by-author","limit":10,"op":"table.list","table":"articles","equal":[%d]}]}`, r.Author)
+	case "reserve":
+		path += "keyspace=seats&home_base64=" + url.QueryEscape(base64.StdEncoding.EncodeToString(tuple.MustPack(r.ID)))
+	case "partition":
+		path += "keyspace=box&partition=" + r.Hall
+	}
+	if r.Buyer != nil {
+		body = fmt.Sprintf(`{"id":%d,"buyer":%q}`, r.ID, *r.Buyer)
+	}
+	if path != "/v1/txn" {
+		key = fmt.Sprintf("idempotency-key: locus-until-%d-%08x-0000-4000-8000-%012x\r\n", deadline.UnixMilli(), rand.Uint32(), rand.Uint64()>>16)
+	}
+	return fmt.Appendf(nil, "POST %s"+protocol+"content-type: application/json\r\n%sContent-Length: %d\r\n\r\n%s", path, key, len(body), body)
+}
