@@ -19,15 +19,16 @@ type ActivityKind string
 
 // The kinds of activities.
 const (
-	ActivityQuery      ActivityKind = api.ActivityQuery // also a run of a range function
-	ActivityCall       ActivityKind = api.ActivityCall  // of a function or a procedure
-	ActivityWatch      ActivityKind = api.ActivityWatch
-	ActivityHold       ActivityKind = api.ActivityHold
-	ActivityJob        ActivityKind = "job"
-	ActivityConnection ActivityKind = api.ActivityConnection
+	ActivityQuery        ActivityKind = api.ActivityQuery // also a run of a range function
+	ActivityCall         ActivityKind = api.ActivityCall  // of a function or a procedure
+	ActivityWatch        ActivityKind = api.ActivityWatch
+	ActivitySubscription ActivityKind = api.ActivitySubscription // an owner's totals count it as a watch
+	ActivityHold         ActivityKind = api.ActivityHold
+	ActivityJob          ActivityKind = "job"
+	ActivityConnection   ActivityKind = api.ActivityConnection
 )
 
-var activityKinds = []ActivityKind{ActivityQuery, ActivityCall, ActivityWatch, ActivityHold, ActivityJob, ActivityConnection}
+var activityKinds = []ActivityKind{ActivityQuery, ActivityCall, ActivityWatch, ActivitySubscription, ActivityHold, ActivityJob, ActivityConnection}
 
 // MaxActivities is the highest ActivityFilter.Limit.
 const MaxActivities = api.MaxActivities

@@ -373,6 +373,28 @@ func ExampleKeyspace_Home() {
 	// order/2 <nil>
 }
 
+func ExampleFunc_Subscribe() {
+	weather := func(_ context.Context, tx txn.Reader, city string) (string, error) {
+		value, _, err := tx.Get("default", []byte(city))
+		return string(value), err
+	}
+	cluster := must(locustest.Start(ctx, locustest.Functions(udf.View("weather", weather, udf.Keyspaces("default")))))
+	defer cluster.Close()
+	db := cluster.DB
+	must(db.Keyspace("default").Put(ctx, []byte("Oslo"), []byte("rain")))
+
+	for r, err := range client.NewFunc[string, string]("weather").Subscribe(ctx, db, "Oslo") {
+		fmt.Println(r.Value, err)
+		if r.Value != "rain" {
+			break
+		}
+		must(db.Keyspace("default").Put(ctx, []byte("Oslo"), []byte("sun")))
+	}
+	// Output:
+	// rain <nil>
+	// sun <nil>
+}
+
 func ExampleFunc_Send() {
 	greet := func(_ context.Context, tx udf.Tx, name string) (any, error) {
 		return nil, tx.Put(tx.Call().Key, []byte("welcome, "+name))

@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/spanindex"
 	"github.com/locuskv/locus/internal/record/keyrecord"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/gapcache"
@@ -20,7 +21,6 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/reserve"
 	"github.com/locuskv/locus/raftstore/internal/retention"
 	"github.com/locuskv/locus/raftstore/internal/roster"
-	"github.com/locuskv/locus/raftstore/internal/spanindex"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 	"github.com/locuskv/locus/raftstore/raftlog"
 	"github.com/locuskv/locus/raftstore/rowcache"
@@ -107,7 +107,7 @@ type Store struct {
 		// the replicas by range id, an immutable slice; nil if replicas were added or removed since it was built
 		sorted []*Replica
 		// spans has the span of each replica that has or has reserved one (see reindex).
-		spans spanindex.Index
+		spans spanindex.Index[ids.RangeID]
 		// wiping has the spans whose data is being deleted. No replica may use such a span until the deletion is
 		// durable.
 		wiping map[ids.RangeID]keys.Span

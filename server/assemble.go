@@ -26,6 +26,7 @@ import (
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/gossip"
 	"github.com/locuskv/locus/server/internal/auth"
+	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/compute/fnservice"
 	"github.com/locuskv/locus/server/internal/compute/fuel"
 	"github.com/locuskv/locus/server/internal/compute/functions"
@@ -33,6 +34,7 @@ import (
 	"github.com/locuskv/locus/server/internal/compute/procedure"
 	"github.com/locuskv/locus/server/internal/compute/queryplan"
 	"github.com/locuskv/locus/server/internal/compute/rangerun"
+	"github.com/locuskv/locus/server/internal/compute/subscription"
 	"github.com/locuskv/locus/server/internal/compute/view"
 	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/server/internal/member/datadir"
@@ -200,6 +202,7 @@ func (n *node) connectStore(s *raftstore.Store) {
 		OnLeaseRenewed: n.functions.Lease.Renew, LeaseWanted: n.functions.Lease.Wanted,
 		OnFunctions: func(list []*locuspb.FunctionInfo) {
 			n.preparer.Update(list)
+			n.subscribed.Review()
 			n.moduleGC.Collect(list, n.wg.Go)
 		},
 	})
@@ -236,6 +239,13 @@ func (n *node) connectStore(s *raftstore.Store) {
 	})
 	n.fnService.Jobs = n.jobs
 	n.alerts.Watch(n.jobs.Usage)
+	n.checker = &authorize.Checker{
+		Authority: n.authority, Guard: n.guard, Map: n.cmap, Functions: n.functions, Refetch: n.refetchKeyspaces, FindJob: n.jobs.FindJob,
+	}
+	n.subscribed = subscription.New(subscription.Config{
+		Checker: n.checker, Views: n.viewRunner, Client: n.runnerConfig(s).Client, Map: n.cmap, Clock: n.clock, Draining: n.drain.Draining,
+	})
+	n.alerts.Watch(n.subscribed.Usage)
 	n.jobsReady.Store(true)
 }
 

@@ -59,6 +59,11 @@ func (s *locusService) Batch(stream grpc.BidiStreamingServer[locuspb.BatchReques
 	})
 }
 
+func (s *locusService) Subscribe(req *locuspb.SubscribeRequest, stream grpc.ServerStreamingServer[locuspb.SubscribeResponse]) error {
+	ctx := stream.Context()
+	return activity.Subscription(ctx, req.Call, func() error { return api.ToStatus(s.n.subscribed.Serve(ctx, req, stream.Send)) })
+}
+
 func (s *locusService) Run(req *locuspb.RunRequest, stream grpc.ServerStreamingServer[locuspb.RunResponse]) error {
 	operation, function := message.RunOperation(req)
 	return activity.Query(stream.Context(), cmp.Or(function, operation), req.GetSpan().GetStart(), req.Argument, func() error { return s.run(req, stream) })

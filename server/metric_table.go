@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/server/internal/compute/jobhost"
 	"github.com/locuskv/locus/server/internal/compute/procedure"
 	"github.com/locuskv/locus/server/internal/compute/rangerun"
+	"github.com/locuskv/locus/server/internal/compute/subscription"
 	"github.com/locuskv/locus/server/internal/member/datadir"
 	"github.com/locuskv/locus/server/internal/ranges/split"
 	"github.com/locuskv/locus/server/jobs"
@@ -42,6 +43,7 @@ type sample struct {
 	runs          gateway.Stats
 	shuffle       shuffle.Stats
 	procedures    procedure.Stats
+	subscribed    *subscription.Service
 	working       int // parts of ranges that functions are running on here
 	engineBytes   int64
 	logBytes      int64
@@ -114,7 +116,7 @@ func takeSample(n *node) *sample {
 		jobs:         n.jobs.Counts(), taskWaiters: n.store.TaskWaiters(), watchers: n.store.Watchers(),
 		lag: n.jobs.Lag(), consumers: n.jobs.Consumers(), checks: n.checks.Info(),
 		old: n.views.OldTransactions(), flow: n.store.FlowStats(), tree: n.engine.CompactionStats(), scrub: n.engine.ScrubStats(), memory: n.o.Memory,
-		auth: n.authority.Stats(), procedures: n.procedures.Stats(),
+		auth: n.authority.Stats(), procedures: n.procedures.Stats(), subscribed: n.subscribed,
 	}
 	t := n.replicaCounter.Totals(n.store)
 	s.replicas, s.leases, s.leaderless, s.deadTasks, s.sessions = t.Replicas, t.Leases, t.Leaderless, t.DeadTasks, t.Sessions
@@ -173,6 +175,8 @@ var metricTable = []struct {
 	{"locus_read_requests_total", "Reads served.", counter, func(s *sample) float64 { return float64(s.store.Reads) }},
 	{"locus_transactions_total", "Transactions whose commit this node has evaluated.", counter, func(s *sample) float64 { return float64(s.store.Transactions) }},
 	{"locus_transaction_repeats_total", "Transaction attempts that had to release their locks and restart.", counter, func(s *sample) float64 { return float64(s.store.TransactionsRepeated) }},
+	{"locus_subscriptions", "Open subscriptions to views.", gauge, func(s *sample) float64 { return float64(s.subscribed.Open.Load()) }},
+	{"locus_subscription_runs_total", "Runs of views for subscriptions.", counter, func(s *sample) float64 { return float64(s.subscribed.Runs.Load()) }},
 	{"locus_procedures_at_home_total", "Calls of procedures that ran as one command in their home range.", counter, func(s *sample) float64 { return float64(s.procedures.AtHome) }},
 	{"locus_procedures_left_home_total", "Calls of procedures that began in their home range's sequencer, and had to run again as a transaction.", counter, func(s *sample) float64 { return float64(s.procedures.Left) }},
 	{"locus_procedures_in_loop_total", "Calls of procedures that ran as a transaction, including those that had left their home range.", counter, func(s *sample) float64 { return float64(s.procedures.InLoop) }},

@@ -46,6 +46,7 @@ import (
 	"github.com/locuskv/locus/server/internal/compute/jobhost"
 	"github.com/locuskv/locus/server/internal/compute/procedure"
 	"github.com/locuskv/locus/server/internal/compute/rangerun"
+	"github.com/locuskv/locus/server/internal/compute/subscription"
 	"github.com/locuskv/locus/server/internal/compute/view"
 	"github.com/locuskv/locus/server/internal/dispatch"
 	"github.com/locuskv/locus/server/internal/member/alerts"
@@ -106,6 +107,7 @@ type node struct {
 	dispatcher *dispatch.Dispatcher
 	procedures *procedure.Runner
 	viewRunner *view.Runner
+	subscribed *subscription.Service
 	tracker    *tracing.Tracker
 	alerts     alerts.Board
 	activity   *activity.Registry
@@ -280,9 +282,6 @@ func (n *node) serve(context.Context) error {
 		for _, fault := range n.creds.own.Files.Faults() {
 			n.log.Warn("this node's certificate", "file", n.o.TLS.Cert, "fault", fault)
 		}
-	}
-	n.checker = &authorize.Checker{
-		Authority: n.authority, Guard: n.guard, Map: n.cmap, Functions: n.functions, Refetch: n.refetchKeyspaces, FindJob: n.jobs.FindJob,
 	}
 	if n.dir.Format() >= version.Users { // an earlier driver would never confirm
 		n.authority.AwaitConfirmation()

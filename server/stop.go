@@ -86,6 +86,7 @@ func (n *node) endRequests(ctx context.Context) {
 	}
 	n.grpc.Stop()
 	n.procedures.Close()
+	n.subscribed.Close()
 	n.viewRunner.Close()
 	n.runner.Close() // its requests' contexts have ended, but views of the engine may still be open
 }
@@ -158,6 +159,7 @@ func (n *node) abandon() {
 	}
 	if n.procedures != nil {
 		n.procedures.Close()
+		n.subscribed.Close()
 		n.viewRunner.Close()
 	}
 	if n.raft != nil {

@@ -29,8 +29,9 @@ const (
 	connWindow   = 16 << 20
 	ioBuffer     = 128 << 10
 
-	// maxStreams bounds what one connection can have open; clients use one Batch stream and few calls.
-	maxStreams = 1024
+	// maxStreams bounds what one connection can have open; clients use one Batch stream and few calls. It exceeds a
+	// node's limit of subscriptions, each of which is a stream, because further calls would wait without an error.
+	maxStreams = 8192
 
 	// A peer that answers no ping within pingTimeout counts as gone. Without pings, TCP would take minutes to notice.
 	pingAfter   = 10 * time.Second // gRPC's own minimum for clients

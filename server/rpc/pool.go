@@ -40,8 +40,8 @@ const (
 	JobOrders
 )
 
-// MaxCalls is the number of calls that one connection can have open. Further calls wait.
-const MaxCalls = maxStreams
+// MaxCalls is the number of calls that one connection to a node of any release can have open. Further calls may wait.
+const MaxCalls = 1024
 
 // Pool keeps one connection per address and class. Make it with NewPool, end it with Close.
 type Pool struct {

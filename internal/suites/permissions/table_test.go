@@ -232,6 +232,8 @@ func methodRows(l, other keys.Layout, name, job, sink string) []row {
 		{pb.Locus_Run_FullMethodName, &pb.RunRequest{Function: api.FunctionQuery, Span: span}, readers},
 		{pb.Locus_Run_FullMethodName, &pb.RunRequest{Function: api.FunctionSelect, Span: span}, readers},
 		{pb.Locus_Run_FullMethodName, &pb.RunRequest{Function: api.FunctionDescribe, Span: span}, readers},
+		{pb.Locus_Subscribe_FullMethodName, &pb.SubscribeRequest{Call: &pb.CallRequest{Function: "peek", Key: l.Encode([]byte("a/1"))}}, executors},
+		{pb.Locus_Subscribe_FullMethodName, &pb.SubscribeRequest{}, nobody},
 		{pb.Locus_QueryRows_FullMethodName, &pb.QueryRowsRequest{Pipeline: &pb.Pipeline{Source: source}}, readers},
 		{pb.Locus_QueryRows_FullMethodName, &pb.QueryRowsRequest{Pipeline: &pb.Pipeline{Source: source, Map: "lengths"}}, "rx rwx"},
 		{pb.Locus_QueryRows_FullMethodName, &pb.QueryRowsRequest{Pipeline: &pb.Pipeline{Source: source, Joins: []*pb.Join{{Source: elsewhere}}}}, nobody},

@@ -205,9 +205,9 @@ var revokedGrant = &column{name: "revoked-grant", permissions: true, end: func(w
 	}
 }}
 
-// endedActivity is "locus activity end" for the watches, holds and connections of each user.
+// endedActivity is "locus activity end" for the watches, subscriptions, holds and connections of each user.
 var endedActivity = &column{name: "ended-activity", permissions: true, end: func(w *world) {
-	for _, kind := range []client.ActivityKind{client.ActivityWatch, client.ActivityHold, client.ActivityConnection} {
+	for _, kind := range []client.ActivityKind{client.ActivityWatch, client.ActivitySubscription, client.ActivityHold, client.ActivityConnection} {
 		for _, c := range w.cells {
 			r, err := w.admin().Activities(w.t.Context(), client.ActivityFilter{Owner: c.row.name, Kind: kind})
 			require.NoError(w.t, err)

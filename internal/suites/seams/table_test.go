@@ -13,6 +13,7 @@ import (
 var rows = []*row{
 	watchRow,
 	httpWatchRow,
+	subscriptionRow,
 	sinkRow,
 	queueRow,
 	tableRow,

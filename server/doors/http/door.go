@@ -33,7 +33,7 @@ type Options struct {
 	Client *doors.Client
 	// MaxRequests is how many requests of one user are served at a time. Further ones are refused. Default 1,024.
 	MaxRequests int64
-	// MaxStreams is how many of these requests may be watches, which do not end by themselves. Default 512.
+	// MaxStreams is how many of these requests may be watches or subscriptions, which do not end by themselves. Default 512.
 	MaxStreams int
 	// Heartbeat is the interval of the comments that keep an idle watch open in proxies. Default 15 s.
 	Heartbeat time.Duration
@@ -97,6 +97,7 @@ func New(o Options) *Door {
 	})
 	d.handle("/v1/request-id", map[string]operation{http.MethodPost: unconditional(d.requestID)})
 	d.handle("/v1/call/{function}", map[string]operation{http.MethodPost: unconditional(d.call)})
+	d.handle(subscribePath+"{function}", map[string]operation{http.MethodGet: unconditional(d.subscribe), http.MethodPost: unconditional(d.subscribe)})
 	d.handle("/v1/run/{function}", map[string]operation{http.MethodPost: unconditional(d.run)})
 	d.handle("/v1/get/{keyspace}", map[string]operation{http.MethodPost: unconditional(d.getMany)})
 	d.handle("/v1/txn", map[string]operation{http.MethodPost: unconditional(d.transact)})

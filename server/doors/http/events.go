@@ -9,10 +9,10 @@ import (
 
 const eventsType = "text/event-stream"
 
-// isEventSource reports whether a request is a watch by a client that follows the standard of server-sent events. Such a
+// isEventSource reports whether a request is a stream of a client that follows the standard of server-sent events. Such a
 // client reconnects when a stream ends, but gives up for good after any status other than 200.
 func isEventSource(r *http.Request) bool {
-	return r.Method == http.MethodGet && strings.HasPrefix(r.URL.Path, watchPath) &&
+	return r.Method == http.MethodGet && (strings.HasPrefix(r.URL.Path, watchPath) || strings.HasPrefix(r.URL.Path, subscribePath)) &&
 		strings.Contains(strings.ToLower(strings.Join(r.Header.Values("Accept"), ",")), eventsType)
 }
 
@@ -73,9 +73,13 @@ func (e *events) flush() error {
 // That repeats the client's position: by the standard, a first event without an id erases it (rule U16).
 func (e *events) fail(err error) {
 	e.part = fmt.Appendf(e.part[:0], "retry: %d\n", 1000*retryAfter(err))
-	e.add("failure", e.sent, struct {
+	e.add("failure", e.sent, failureWithStatus(err))
+	_ = e.flush() // a client that has gone needs no answer
+}
+
+func failureWithStatus(err error) any {
+	return struct {
 		failure
 		Status int `json:"status"`
-	}{failureOf(err), problemOf(err).status})
-	_ = e.flush() // a client that has gone needs no answer
+	}{failureOf(err), problemOf(err).status}
 }

@@ -3,6 +3,7 @@ package httpdoor
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -87,39 +88,43 @@ func hintRaw(err error) error {
 // maxArgument is the length up to which arguments are read. The client's own limit is a little lower.
 const maxArgument = 16 << 20
 
-// call calls a function: on a key and its group, as a procedure with a home key, or on nothing.
-func (d *Door) call(db *client.DB, w http.ResponseWriter, r *http.Request) (err error) {
-	p := parametersOf(r)
+// targetOf takes the parameters that say what a function is called on. key is the target's key or home.
+func targetOf(ctx context.Context, db *client.DB, p *parameters) (_ client.Target, keyspace string, key []byte, _ error) {
 	name, inKeyspace := p.text("keyspace")
 	key, onKey := p.bytes("key")
 	home, atHome := p.bytes("home")
 	if inKeyspace && !atHome && !onKey && !strings.Contains(name, ":") {
-		scope, err := scopeOf(r.Context(), db, name, p)
+		scope, err := scopeOf(ctx, db, name, p)
 		if err != nil {
-			return err
+			return nil, "", nil, err
 		}
 		home, atHome = scope.Prefix, scope.Prefix != nil
 	}
-	version := p.version()
 	switch {
 	case atHome && (onKey || !inKeyspace):
 		p.fail("the call of a procedure takes the parameters keyspace and home, and no key")
 	case !atHome && inKeyspace != onKey:
 		p.fail("a call takes the parameters keyspace and key together, or none of them")
+	case onKey:
+		return db.Keyspace(name).Key(key), name, key, nil
+	case atHome:
+		return db.Keyspace(name).Home(home), name, home, nil
 	}
-	if err := p.end(); err != nil {
+	return db, "", nil, nil
+}
+
+// call calls a function: on a key and its group, as a procedure with a home key, or on nothing.
+func (d *Door) call(db *client.DB, w http.ResponseWriter, r *http.Request) (err error) {
+	p := parametersOf(r)
+	target, name, key, err := targetOf(r.Context(), db, p)
+	version := p.version()
+	if err := cmp.Or(err, p.end()); err != nil {
 		return err
 	}
 	argument, release, err := d.argument(w, r)
 	defer release()
 	if err := cmp.Or(err, d.checkWanted(r)); err != nil {
 		return err
-	}
-	target := client.Target(db)
-	if onKey {
-		target = db.Keyspace(name).Key(key)
-	} else if atHome {
-		target, key = db.Keyspace(name).Home(home), home
 	}
 	opts := []client.CallOption{warnInHeader(w)}
 	ctx, id := requestIDOf(r.Context())

@@ -42,36 +42,42 @@ func (d *Door) watch(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 	if err := cmp.Or(p.end(), err); err != nil {
 		return err
 	}
-	caller := CallerOf(r)
+	return d.stream(r, func(ctx context.Context) (*events, error) {
+		watcher, err := ks.Watch(ctx, span, append(opts, warnInHeader(w))...)
+		if err != nil {
+			return nil, err
+		}
+		out, changes, done := beginEvents(w, r), make(chan change), make(chan struct{})
+		// Without an id before the first change, a client that reconnects early would miss the changes in between.
+		out.add("start", idOf(watcher), struct{}{})
+		var helper sync.WaitGroup
+		helper.Go(func() { follow(watcher, changes, done) })
+		defer helper.Wait()
+		defer watcher.Close()
+		defer close(done)
+		return out, d.relay(ctx, changes, out, tuples)
+	})
+}
+
+// stream admits a stream of events, and lets send produce it. If send has begun its events, its error becomes the last one.
+func (d *Door) stream(r *http.Request, send func(context.Context) (*events, error)) error {
+	caller, done := CallerOf(r), make(chan struct{})
 	ctx, end, err := d.streams.begin(r.Context(), caller.Delegation(), doors.ClaimantOf(caller))
 	if err != nil {
 		return err
 	}
 	defer end()
-	explain := func(err error) error {
-		if ctx.Err() != nil { // the node stops, or the caller has lost a permission
-			return cmp.Or(caller.Check(), context.Cause(ctx))
-		}
+	defer close(done)
+	defer context.AfterFunc(ctx, func() { cutOff(ctx, done) })()
+	out, err := send(ctx)
+	if err != nil && ctx.Err() != nil { // the node stops, or the caller has lost a permission
+		err = cmp.Or(caller.Check(), context.Cause(ctx))
+	}
+	if out == nil || err == nil {
 		return err
 	}
-	watcher, err := ks.Watch(ctx, span, append(opts, warnInHeader(w))...)
-	if err != nil {
-		return explain(err)
-	}
-	out, changes, done := beginEvents(w, r), make(chan change), make(chan struct{})
-	// Without an id before the first change, a client that reconnects early would miss the changes in between.
-	out.add("start", idOf(watcher), struct{}{})
-	var helpers sync.WaitGroup
-	helpers.Go(func() { follow(watcher, changes, done) })
-	helpers.Go(func() { cutOff(ctx, done) })
-	defer helpers.Wait()
-	defer watcher.Close()
-	defer close(done)
-	if err := d.relay(ctx, changes, out, tuples); err != nil {
-		err = explain(err)
-		audit(r, caller, err)
-		out.fail(err)
-	}
+	audit(r, caller, err)
+	out.fail(err)
 	return nil
 }
 
@@ -188,13 +194,8 @@ func dataOf(c client.Change) changeData {
 }
 
 // cutOff closes the connection of a stream that is not done soon after its context has ended. Otherwise a client that does
-// not read would delay the shutdown of the node.
+// not read would delay the shutdown of the node. REQUIRES: ctx has ended.
 func cutOff(ctx context.Context, done <-chan struct{}) {
-	select {
-	case <-done:
-		return
-	case <-ctx.Done():
-	}
 	select {
 	case <-done:
 	case <-time.After(lastWords):

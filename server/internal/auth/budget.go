@@ -8,6 +8,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/base/boottime"
+	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/server/internal/auth/policy"
 	"github.com/locuskv/locus/server/internal/compute/fuel"
 )
@@ -58,6 +59,19 @@ func (c *Caller) AdmitOnStream(counts bool) (*policy.User, error) {
 		return s.user, s.err
 	}
 	return s.user, c.count(s)
+}
+
+// AwaitRun is AdmitFunction for the run of a subscription, which waits instead of being refused. A rerun also counts as
+// a request. A nil caller has no limits.
+func (c *Caller) AwaitRun(ctx context.Context, rerun bool) (context.Context, error) {
+	for c != nil && ctx.Err() == nil {
+		metered, err := c.AdmitFunction(ctx)
+		if b := c.standing().budget; err == nil && (b == nil || !rerun || b.takeRequest(boottime.Now()) == 0) {
+			return metered, nil
+		}
+		_ = retry.Sleep(ctx, burst/4) // asking at the earliest moment would leave nothing for the user's other requests
+	}
+	return ctx, ctx.Err()
 }
 
 func (c *Caller) count(s *standing) error {

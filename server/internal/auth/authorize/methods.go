@@ -44,6 +44,7 @@ var methods = map[string]rule{
 	locuspb.Locus_Batch_FullMethodName:     plumbing, // see Checker.Requests
 	locuspb.Locus_Run_FullMethodName:       {check: on((*scope).run), filter: filterRun, functions: true},
 	locuspb.Locus_QueryRows_FullMethodName: {check: on(func(s *scope, r *locuspb.QueryRowsRequest) { s.pipeline(r.Pipeline) }), functions: true},
+	locuspb.Locus_Subscribe_FullMethodName: {check: on(func(s *scope, r *locuspb.SubscribeRequest) { s.call(r.Call) }), functions: true}, // and Checker.View for each run
 
 	locuspb.Locus_Routes_FullMethodName:           {filter: filterRoutes, free: true},
 	locuspb.Locus_StoreClock_FullMethodName:       plumbing, // it shows no more than routes do

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 )
@@ -18,16 +19,28 @@ import (
 // maxWatches bounds the watches that are known for a connection. Further ones work, but are not listed.
 const maxWatches = 1 << 14
 
+// Unlisted is the ChangesRequest.watch with which nodes read changes for subscriptions. It hides no watch of a user.
+const Unlisted = 1
+
 // Query lists a query while serve runs it. ctx is that of its gRPC stream, and key is a global key in its keyspace.
 //
 // If the query is ended, Query returns its status at once. The handler's return then ends ctx and with it serve, even if
 // that is blocked in sending to a client that does not read.
 func Query(ctx context.Context, what string, key, detail []byte, serve func() error) error {
+	return serveListed(ctx, &item{kind: api.ActivityQuery, what: what, key: key, detail: detail}, serve)
+}
+
+// Subscription is Query for a subscription to a view.
+func Subscription(ctx context.Context, call *locuspb.CallRequest, serve func() error) error {
+	return serveListed(ctx, &item{kind: api.ActivitySubscription, what: call.GetFunction(), key: call.GetKey(), detail: call.GetArgument()}, serve)
+}
+
+func serveListed(ctx context.Context, it *item, serve func() error) error {
 	c, caller := connOf(ctx), authorize.CallerOf(ctx)
 	if c == nil || caller == nil {
 		return serve()
 	}
-	it := &item{kind: api.ActivityQuery, owner: caller.Claimant().Owner, what: what, number: rand.Uint64(), began: time.Now(), key: key, detail: detail}
+	it.owner, it.number, it.began = caller.Claimant().Owner, rand.Uint64(), time.Now()
 	first := make(chan error, 1)
 	finish := func(err error) {
 		select {
@@ -63,6 +76,8 @@ func (s *stream) execute(ctx context.Context, req *locuspb.Request, arrived time
 	switch call := cmp.Or(message.Call(req), req.GetProcedure()); {
 	case call != nil:
 		s.call(ctx, req, call, done)
+	case req.GetChanges().GetWatch() == Unlisted && (s.by.IsNode() || !share.IsUser(s.by.Claimant().Owner)):
+		s.next(ctx, req, arrived, done)
 	case req.GetChanges().GetWatch() != 0 || req.GetChanges().GetWaitMs() > 0:
 		s.changes(ctx, req, done)
 	default:

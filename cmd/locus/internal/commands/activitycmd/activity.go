@@ -20,7 +20,7 @@ import (
 // filterFlags registers --user and --kind.
 func filterFlags(c *cobra.Command, f *client.ActivityFilter) {
 	c.Flags().StringVar(&f.Owner, "user", "", "only the activities of this owner: a user or, without permissions, @HOST or @CERTIFICATE")
-	c.Flags().StringVar((*string)(&f.Kind), "kind", "", "only one kind: query, call, watch, hold, job or connection")
+	c.Flags().StringVar((*string)(&f.Kind), "kind", "", "only one kind: query, call, watch, subscription, hold, job or connection")
 }
 
 // Command returns "locus activity".

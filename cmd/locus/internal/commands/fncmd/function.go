@@ -25,7 +25,7 @@ func FunctionCommand(env *cli.Env) *cobra.Command {
 		"  locus fn call square 5\n  locus fn run flights-delays -k flights",
 		functionNew(env), functionBuild(env), FunctionTest(env), functionDev(env),
 		functionRegister(env), functionList(env), functionDescribe(env), functionActivate(env), functionRollback(env), functionRemove(env),
-		functionCall(env), jobcmd.FunctionApply(env), functionRun(env), functionLogs(env), functionStats(env))
+		functionCall(env), functionSubscribe(env), jobcmd.FunctionApply(env), functionRun(env), functionLogs(env), functionStats(env))
 }
 
 func functionCall(env *cli.Env) *cobra.Command {

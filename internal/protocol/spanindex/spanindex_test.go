@@ -25,7 +25,7 @@ func TestAgainstAllSpans(t *testing.T) {
 		}
 		return s
 	}
-	var x Index
+	var x Index[ids.RangeID]
 	all := make(map[ids.RangeID]keys.Span)
 	for range 5000 {
 		if id := ids.RangeID(rng.IntN(60)); rng.IntN(3) == 0 {
@@ -58,12 +58,12 @@ func TestAgainstAllSpans(t *testing.T) {
 
 // New keyspaces have rising IDs and rising keys, which is the worst order for a tree that is not balanced.
 func TestDepthIsLogarithmic(t *testing.T) {
-	var x Index
+	var x Index[ids.RangeID]
 	for i := range 10_000 {
 		x.Set(ids.RangeID(i), keys.Span{Start: fmt.Appendf(nil, "%05d", i), End: fmt.Appendf(nil, "%05d", i+1)})
 	}
-	var depth func(*node) int
-	depth = func(n *node) int {
+	var depth func(*node[ids.RangeID]) int
+	depth = func(n *node[ids.RangeID]) int {
 		if n == nil {
 			return 0
 		}

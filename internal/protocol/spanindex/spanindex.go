@@ -1,8 +1,8 @@
-// Package spanindex finds the ranges whose spans overlap a span, in time that is logarithmic in the number of ranges.
+// Package spanindex finds the spans that overlap a span, in time that is logarithmic in the number of spans.
 //
-// The spans of a store's replicas overlap for a moment during a split or a merge, so the index is an interval tree: a
+// The spans may overlap each other, as those of a store's replicas do during a split, so the index is an interval tree: a
 // search tree by start key, in which each node knows the highest end below it (Cormen et al., Introduction to
-// Algorithms, "Interval trees"). It is balanced as a treap. The priorities are hashes of the range IDs, so the shape of
+// Algorithms, "Interval trees"). It is balanced as a treap. The priorities are hashes of the IDs, so the shape of
 // the tree depends only on its content.
 package spanindex
 
@@ -11,37 +11,36 @@ import (
 	"cmp"
 	"iter"
 
-	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// Index has at most one span for each range. The zero value is empty. A change must not be concurrent with any other use.
-type Index struct {
-	root  *node
-	nodes map[ids.RangeID]*node
+// Index has at most one span for each ID. The zero value is empty. A change must not be concurrent with any other use.
+type Index[ID ~uint64] struct {
+	root  *node[ID]
+	nodes map[ID]*node[ID]
 }
 
-type node struct {
-	id          ids.RangeID
+type node[ID ~uint64] struct {
+	id          ID
 	span        keys.Span
-	left, right *node
+	left, right *node[ID]
 	end         []byte // the highest end in the subtree; nil is above all keys
 }
 
-// Set sets the span of a range. The index keeps the span's bounds.
-func (x *Index) Set(id ids.RangeID, span keys.Span) {
+// Set sets the span of an ID. The index keeps the span's bounds.
+func (x *Index[ID]) Set(id ID, span keys.Span) {
 	x.Delete(id)
 	if x.nodes == nil {
-		x.nodes = make(map[ids.RangeID]*node)
+		x.nodes = make(map[ID]*node[ID])
 	}
-	n := &node{id: id, span: span, end: span.End}
+	n := &node[ID]{id: id, span: span, end: span.End}
 	x.nodes[id] = n
 	below, above := split(x.root, n)
 	x.root = join(join(below, n), above)
 }
 
-// Delete removes a range, if the index has it.
-func (x *Index) Delete(id ids.RangeID) {
+// Delete removes an ID, if the index has it.
+func (x *Index[ID]) Delete(id ID) {
 	if n := x.nodes[id]; n != nil {
 		delete(x.nodes, id)
 		below, above := split(x.root, n)
@@ -49,13 +48,13 @@ func (x *Index) Delete(id ids.RangeID) {
 	}
 }
 
-// Overlapping yields the ranges that share a key with a span, and their spans, ordered by start key and then by ID.
-func (x *Index) Overlapping(span keys.Span) iter.Seq2[ids.RangeID, keys.Span] {
-	return func(yield func(ids.RangeID, keys.Span) bool) { x.root.visit(span, yield) }
+// Overlapping yields the spans that share a key with a span, and their IDs, ordered by start key and then by ID.
+func (x *Index[ID]) Overlapping(span keys.Span) iter.Seq2[ID, keys.Span] {
+	return func(yield func(ID, keys.Span) bool) { x.root.visit(span, yield) }
 }
 
 // visit reports whether the search continues after the subtree.
-func (n *node) visit(span keys.Span, yield func(ids.RangeID, keys.Span) bool) bool {
+func (n *node[ID]) visit(span keys.Span, yield func(ID, keys.Span) bool) bool {
 	if n == nil || !before(span.Start, n.end) {
 		return true
 	}
@@ -67,7 +66,7 @@ func (n *node) visit(span keys.Span, yield func(ids.RangeID, keys.Span) bool) bo
 func before(key, end []byte) bool { return end == nil || bytes.Compare(key, end) < 0 }
 
 // split divides a tree into the nodes below at and those above it. Neither has at itself.
-func split(n, at *node) (below, above *node) {
+func split[ID ~uint64](n, at *node[ID]) (below, above *node[ID]) {
 	switch {
 	case n == nil:
 		return nil, nil
@@ -82,7 +81,7 @@ func split(n, at *node) (below, above *node) {
 }
 
 // join unites two trees. REQUIRES: all nodes of a are below those of b.
-func join(a, b *node) *node {
+func join[ID ~uint64](a, b *node[ID]) *node[ID] {
 	switch {
 	case a == nil || b == nil:
 		return cmp.Or(a, b)
@@ -95,9 +94,9 @@ func join(a, b *node) *node {
 }
 
 // updated computes n.end after a child has changed, and returns n.
-func (n *node) updated() *node {
+func (n *node[ID]) updated() *node[ID] {
 	n.end = n.span.End
-	for _, child := range [...]*node{n.left, n.right} {
+	for _, child := range [...]*node[ID]{n.left, n.right} {
 		if child != nil && n.end != nil && before(n.end, child.end) {
 			n.end = child.end
 		}
@@ -106,7 +105,7 @@ func (n *node) updated() *node {
 }
 
 // priority mixes the bits of the ID, with the multipliers of SplitMix64.
-func (n *node) priority() uint64 {
+func (n *node[ID]) priority() uint64 {
 	h := uint64(n.id) * 0xbf58476d1ce4e5b9
 	return (h ^ h>>31) * 0x94d049bb133111eb
 }

@@ -1,0 +1,163 @@
+package client
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"sync"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/mailbox"
+	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+)
+
+// Subscribe yields the result of a view, and again whenever it changes, until the loop is left or ctx ends. The target
+// is a *DB or a Home. The first result reflects every write that was acknowledged before the loop began. Results never go
+// back in time, and no two in a row are equal. A slow loop skips to the newest result.
+//
+// If the view fails on some state of the data, for example with *FunctionError or because one of its keyspaces is
+// missing, that error is yielded like a result, and the subscription continues if the loop does. Any other error is the
+// last thing that is yielded: that of ctx, a lost permission, a removed function, a home whose keyspace was dropped,
+// *ClusterReplacedError or *EndedError.
+//
+// Subscribe waits for the first result for Options.Timeout at most. After that, it moves to another node when its own
+// fails, and waits for an unavailable cluster as long as it takes. It needs cluster version 17.
+func (f Func[In, Out]) Subscribe(ctx context.Context, t Target, in In) iter.Seq2[Result[Out], error] {
+	return func(yield func(Result[Out], error) bool) {
+		argument, err := encode(f.o.codec, in)
+		if err == nil {
+			call := &locuspb.CallRequest{Function: f.name, Version: f.o.version, Argument: argument, Codec: wireCodecs[f.o.codec]}
+			err = raw{}.Subscribe(ctx, t, &locuspb.SubscribeRequest{Call: call, After: uint64(tokenOf(ctx))}, nil, func(m *locuspb.SubscribeResponse) bool {
+				r := Result[Out]{Timestamp: Timestamp(m.Timestamp), Fuel: m.Result.GetFuel(), Version: m.Result.GetVersion()}
+				err := public(api.FromProto(m.Error), nil)
+				if err == nil {
+					r.Value, err = decode[Out](f.o.codec, m.Result.GetResult())
+				}
+				return yield(r, err)
+			})
+		}
+		if err != nil {
+			yield(Result[Out]{}, err)
+		}
+	}
+}
+
+// Subscribe passes the states of a view to take until that returns false, or returns why the subscription has ended. It
+// modifies req. If the first state has the digest of req, it has neither result nor error. After the first state, take
+// also gets nil at each tick.
+func (raw) Subscribe(ctx context.Context, t Target, req *locuspb.SubscribeRequest, tick <-chan time.Time, take func(*locuspb.SubscribeResponse) bool) error {
+	s := &subscription{req: req, newest: make(chan *locuspb.SubscribeResponse, 1)}
+	if !noTarget(t) {
+		s.db, s.ks, s.home = t.target()
+	}
+	if s.db == nil || s.ks != nil && (!isHome(t) || checkKey(s.home) != nil) {
+		return &InvalidArgumentError{Reason: "a subscription needs a valid home or, in Go, the *DB as its target; it takes no key"}
+	}
+	if err := cmp.Or(checkFunction(req.Call.Function), checkArgument(req.Call.Function, req.Call.Argument)); err != nil {
+		return err
+	}
+	// Another goroutine receives, or gRPC would buffer megabytes of outdated states for a slow reader.
+	ctx, cancel := context.WithCancel(ctx)
+	ended := make(chan error, 1)
+	var receiver sync.WaitGroup
+	receiver.Go(func() { ended <- s.run(ctx) })
+	defer receiver.Wait()
+	defer cancel()
+	for last := []byte(nil); ; {
+		select {
+		case err := <-ended:
+			return err
+		case <-tick:
+			if last != nil && !take(nil) {
+				return nil
+			}
+		case m := <-s.newest:
+			if !bytes.Equal(m.Digest, last) && !take(m) {
+				return nil
+			}
+			last = m.Digest
+		}
+	}
+}
+
+// subscription receives the states of a view from one node after another.
+type subscription struct {
+	db     *DB
+	ks     *Keyspace // of the home; nil if there is none
+	home   []byte
+	req    *locuspb.SubscribeRequest       // it continues after the newest state
+	newest chan *locuspb.SubscribeResponse // of capacity 1
+	begun  bool
+}
+
+// run returns the error that ends the subscription.
+func (s *subscription) run(ctx context.Context) error {
+	for {
+		var err error
+		if s.ks == nil {
+			err = s.receive(ctx)
+		} else { // the global key of a home changes when its keyspace is replaced
+			err = s.ks.withLayout(ctx, func(l *keys.Layout) error {
+				s.req.Call.Key = l.Encode(s.home)
+				return public(s.receive(ctx), s.ks)
+			})
+		}
+		if why := s.db.interrupted(ctx); why != nil {
+			return why
+		}
+		if !s.begun || !retryable(err) || errors.As(err, new(*ClusterReplacedError)) {
+			return public(err, nil)
+		}
+		_ = retry.Sleep(ctx, roundPause) // the next attempt notices the end of ctx
+	}
+}
+
+// receive finds a node that sends a first state, and receives from it until the stream fails. The pings of gRPC find a
+// node that has become silent.
+func (s *subscription) receive(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	opening, opened := context.WithTimeout(ctx, min(s.db.o.Timeout, unlimited))
+	defer opened()
+	patient := false // only the first attempt that takes long is given up, because the view itself may be slow
+	stream, err := callNew(opening, s.db, "subscriptions", func(attempt context.Context, c service) (locuspb.Locus_SubscribeClient, error) {
+		if patient {
+			attempt = opening
+		}
+		life, abandon := context.WithCancel(ctx) // the stream outlives the attempt
+		keep := context.AfterFunc(attempt, abandon)
+		stream, err := c.Subscribe(life, s.req)
+		if err == nil {
+			err = s.next(stream)
+		}
+		if !keep() {
+			patient, err = true, &UnavailableError{Reason: "the node has sent no result in time"}
+		}
+		return stream, err
+	})
+	if err != nil {
+		return err
+	}
+	for err == nil {
+		err = s.next(stream)
+	}
+	return api.FromStatus(err)
+}
+
+// next receives a state, and replaces the one that the reader has not taken.
+func (s *subscription) next(stream locuspb.Locus_SubscribeClient) error {
+	m, err := stream.Recv()
+	if err != nil || s.begun && m.Result == nil && m.Error == nil {
+		return err
+	}
+	s.req.After, s.req.Digest, s.begun = m.Timestamp, m.Digest, true
+	s.db.driver.Observe(hlc.Timestamp(m.Timestamp))
+	mailbox.Put(s.newest, m)
+	return nil
+}

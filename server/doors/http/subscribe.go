@@ -1,0 +1,73 @@
+package httpdoor
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
+)
+
+const (
+	subscribePath = "/v1/subscribe/"
+	// stateID is the format of an event's id: the timestamp and the digest of a state, after which any node can continue.
+	stateID = "%d-%x"
+)
+
+// subscribe sends the states of a view as server-sent events. An error before the first state gets its usual status.
+func (d *Door) subscribe(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+	p := parametersOf(r)
+	target, _, _, err := targetOf(r.Context(), db, p)
+	req, release, wrong := d.subscriptionOf(w, r, p)
+	defer release()
+	if err := cmp.Or(err, wrong, p.end()); err != nil {
+		return err
+	}
+	return d.stream(r, func(ctx context.Context) (out *events, err error) {
+		err = rawclient.Of(db).Subscribe(ctx, target, req, time.Tick(d.o.Heartbeat), func(m *locuspb.SubscribeResponse) bool {
+			if out == nil {
+				out = beginEvents(w, r)
+			}
+			switch id := fmt.Sprintf(stateID, m.GetTimestamp(), m.GetDigest()); {
+			case m.GetError() != nil:
+				out.add("error", id, failureWithStatus(api.FromProto(m.Error)))
+			case m.GetResult() == nil:
+				out.heartbeat()
+			case !json.Valid(m.Result.Result):
+				out.add("error", id, failureWithStatus(invalid("the result of the view is not JSON")))
+			default:
+				out.add("result", id, json.RawMessage(m.Result.Result))
+			}
+			return out.flush() == nil
+		})
+		return out, err
+	})
+}
+
+// subscriptionOf reads the view, its argument and the state after which to continue. The caller must call release.
+func (d *Door) subscriptionOf(w http.ResponseWriter, r *http.Request, p *parameters) (_ *locuspb.SubscribeRequest, release func(), err error) {
+	call := &locuspb.CallRequest{Function: r.PathValue("function"), Version: p.version(), Codec: locuspb.Codec_JSON}
+	req := &locuspb.SubscribeRequest{Call: call}
+	p.text("last_event_id") // so that p accepts it
+	if id := lastEventID(r); id != "" {
+		if _, err := fmt.Sscanf(id, stateID, &req.After, &req.Digest); err != nil {
+			p.fail("the Last-Event-ID must be the id of an event")
+		}
+	}
+	call.Argument, release, err = d.argument(w, r)
+	if text, given := p.text("argument"); given && r.Method == http.MethodGet {
+		call.Argument = []byte(text)
+	} else if given {
+		p.fail("a POST has the argument as its body")
+	}
+	if isRaw(r.Header) || !json.Valid(call.Argument) {
+		p.fail("the argument of a subscription must be JSON")
+	}
+	return req, release, err
+}

@@ -1,0 +1,142 @@
+package subscription
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/mailbox"
+	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/server/internal/auth/authorize"
+)
+
+const (
+	// After a run, a group rests for as long as that took, within these bounds.
+	leastRest, longestRest = 20 * time.Millisecond, time.Second
+	// A user has maxTurns runs at a time. One stops counting after longestTurn, because it may wait for an unavailable range.
+	maxTurns, longestTurn = 32, 250 * time.Millisecond
+)
+
+// group has the equal subscriptions of one user. One member at a time runs the view for all, with its own credential.
+//
+// Rule W11: The states of a subscription never go back in time.
+// A run is fresh, and not below the node's clock, which has passed the previous run and each member's last state. Only the
+// members that had joined before it began get its state.
+//
+// Without it: a client writes, subscribes, and gets the result of a shared run that began before its write.
+//
+// Tests: in internal/suites/compute, TestW11ALateSubscriber.
+type group struct {
+	call *locuspb.CallRequest
+	user *user
+	lead chan struct{} // of capacity 1: a member runs the view
+	wake chan struct{} // of capacity 1: a run is due; its senders hold Service.mu
+
+	// Service.mu guards these.
+	members   map[chan state]context.CancelCauseFunc // the mailbox of each, and what ends it
+	functions uint64                                 // the map's FunctionsTag before the last run
+	keyspaces [2]uint64                              // Service.keyspaces before it
+	failed    bool                                   // the last state is an error
+}
+
+type state struct {
+	*locuspb.SubscribeResponse
+	bytes int // with the spans that were read
+}
+
+// end ends the subscriptions of all members. REQUIRES: Service.mu.
+func (g *group) end(why error) {
+	for _, end := range g.members {
+		end(why)
+	}
+}
+
+// lead waits until no other member runs the view, and then runs it whenever that is due. It returns why the member ends.
+func (s *Service) lead(ctx context.Context, g *group) error {
+	select {
+	case g.lead <- struct{}{}:
+		defer func() { <-g.lead }()
+	case <-ctx.Done():
+	}
+	w := s.tracker.watch(nil, 0)
+	defer func() { s.tracker.release(w) }()
+	for rerun := false; ctx.Err() == nil; rerun = true {
+		began, read := time.Now(), &reads{expires: hlc.Max}
+		at, err := s.run(ctx, g, rerun, read)
+		if err != nil {
+			return err
+		}
+		previous := w
+		w = s.tracker.watch(read.spans, at)
+		s.tracker.release(previous)
+		_ = retry.Sleep(ctx, min(max(time.Since(began), leastRest), longestRest)) // the loop ends with ctx
+		select {
+		case <-w.stale:
+		case <-time.After(read.expires.AddMillis(1).Sub(s.c.Clock.Now())):
+		case <-g.wake:
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
+}
+
+// run runs the view once, and publishes its state.
+func (s *Service) run(ctx context.Context, g *group, rerun bool, read *reads) (hlc.Timestamp, error) {
+	ctx, leave, err := g.user.admit(ctx, rerun)
+	defer leave()
+	s.mu.Lock()
+	members, call := maps.Clone(g.members), proto.CloneOf(g.call)
+	g.functions, g.keyspaces = s.c.Map.FunctionsTag(), s.keyspaces()
+	mailbox.Clear(g.wake)
+	s.mu.Unlock()
+	if err := cmp.Or(err, s.c.Checker.View(ctx, call)); err != nil {
+		return 0, err
+	}
+	s.Runs.Add(1)
+	result, at, err := s.c.Views.Run(ctx, call, s.c.Clock.Now(), read.add)
+	read.spans = widen(read.spans, maxSpans)
+	digest := sha256.Sum256(fmt.Appendf(nil, "%v\x00%s", err, result.GetResult()))
+	m := &locuspb.SubscribeResponse{Result: result, Error: api.ToProto(err), Timestamp: uint64(at), Digest: digest[:16]}
+	st := state{m, proto.Size(m)}
+	for _, span := range read.spans {
+		st.bytes += len(span.Start) + len(span.End)
+	}
+	s.c.Clock.Advance(at)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if at == 0 || errors.Is(err, api.ErrPermission) {
+		if ctx.Err() == nil { // otherwise another member takes over
+			g.end(err)
+		}
+		return 0, err
+	}
+	g.failed = err != nil
+	for member := range members {
+		mailbox.Put(member, st)
+	}
+	return at, nil
+}
+
+// admit waits for a turn, and then until the user's limits allow a run. So those limits slow subscriptions down, and only
+// a few of them ask at a time. The caller must run the view in the returned context, and call leave in any case.
+func (u *user) admit(ctx context.Context, rerun bool) (_ context.Context, leave func(), err error) {
+	select {
+	case u.turns <- struct{}{}:
+	case <-ctx.Done():
+		return ctx, func() {}, ctx.Err()
+	}
+	leave = sync.OnceFunc(func() { <-u.turns })
+	ctx, err = authorize.CallerOf(ctx).AwaitRun(ctx, rerun)
+	time.AfterFunc(longestTurn, leave)
+	return ctx, leave, err
+}
