@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/protocol/idempotency"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/record/keyrecord"
 )
 
@@ -141,6 +142,38 @@ func TestB8OutcomesAreReclaimed(t *testing.T) {
 	require.Less(t, c.shownBytes(testRange), before+1000)
 	require.Empty(t, c.leaseholder(testRange).replica(testRange).dueQueue.mu.dueAt)
 	c.equal(testRange)
+}
+
+// Rule B9: an outcome goes soon after its deadline, and no copy of its command runs after that.
+func TestB9ALateCopyIsRefused(t *testing.T) {
+	c := newTestCluster(t, 3)
+	c.eval = addOne
+	wait := func(minutes int) {
+		for range minutes {
+			c.elapse(time.Minute + time.Second)
+			c.tick(10)
+		}
+	}
+	for _, n := range c.nodes {
+		n.opts.Gate.Raise(version.Views)
+	}
+	own := c.ok(testRange, keyed("own", call("add", "n", "")))
+	until := c.leaseholder(testRange).clock.Now().Add(90 * time.Second).Millis()
+	automatic := func() *locuspb.Request {
+		req := keyed("automatic", call("add", "n", ""))
+		req.Idempotency.UntilMs = until
+		return req
+	}
+	first := c.ok(testRange, automatic())
+	wait(1)
+	same(t, "before the deadline", first, c.ok(testRange, automatic()))
+	wait(2)
+	require.Equal(t, 1, c.countRecords(testRange, keyrecord.Outcome))
+	c.elect(testRange, c.leaseholder(testRange).id%3+1)
+	require.ErrorIs(t, c.do(c.leaseholder(testRange), testRange, automatic()).err(), api.ErrKeyExpired)
+	wait(55)
+	same(t, "a user's own key", own, c.ok(testRange, keyed("own", call("add", "n", ""))))
+	require.EqualValues(t, 2, c.counted(testRange, "n"))
 }
 
 // A range that consists mostly of outcomes is split in the middle, and not after its last records again and again.

@@ -56,9 +56,7 @@ func (t *outcomeScanner) step() {
 	c := jobCommand(func(e jobEval) (any, error) {
 		e.b.entry.Exact = true // the range's size falls by the values too; a step has an entry of its own
 		for _, d := range expired {
-			if d.due > e.b.entry.TS { // the wall clock was ahead (rule B9)
-				t.left++
-			} else if err := e.forget(d); err != nil {
+			if err := e.forget(d); err != nil {
 				return nil, err
 			}
 		}
@@ -110,7 +108,7 @@ func (t *outcomeScanner) read() (expired []dueRecord, _ error) {
 			continue
 		}
 		c.add(rec.Key)
-		expired = append(expired, dueRecord{kind: rec.Kind, key: rec.Key, id: rec.ID, revision: rec.Revision, due: rec.Due})
+		expired = append(expired, dueRecord{kind: rec.Kind, key: rec.Key, id: rec.ID, revision: rec.Revision})
 	}
 	if t.rest.Start = t.rest.End; it.Valid() {
 		t.rest.Start = bytes.Clone(it.Key())

@@ -109,6 +109,40 @@ func TestB8RetriesGetTheFirstResponse(t *testing.T) {
 	})
 }
 
+// Rule B9: a write with an automatic key takes effect once, however late a copy arrives, and a read keeps nothing.
+func TestB9AutomaticKeys(t *testing.T) {
+	look := udf.Procedure("look", func(_ context.Context, tx txn.Tx, _ any) (string, error) {
+		stock, _, err := tx.Get("shop", []byte("stock"))
+		return string(stock), err
+	}, udf.ReadKeyspaces("shop"))
+	synctest.Test(t, func(t *testing.T) {
+		node := start(t, takeProcedure, look)
+		require.NoError(t, node.db.CreateKeyspace(t.Context(), "shop", splitAt("m")))
+		ks, automatic := node.db.Keyspace("shop"), fmt.Sprintf("locus-until-%d-", time.Now().Add(30*time.Second).UnixMilli())
+		writes := [][2]string{
+			{"PUT /v1/kv/shop?key=stock", "10"},
+			{"POST /v1/call/counter?keyspace=shop&key=stock", "5"},
+			{"POST /v1/call/take?keyspace=shop&home=stock", `"a"`},
+			{"POST /v1/txn", `{"keyspace":"shop","then":[{"op":"add","key":"stock","by":100},{"op":"add","key":"a","by":1}]}`},
+		}
+		const read = "POST /v1/call/look?keyspace=shop&home=stock"
+		require.Equal(t, `200 ""`, node.keyed(t, automatic, read, ""))
+		require.Equal(t, `200 ""`, node.keyed(t, "own", read, ""))
+		for i, w := range writes {
+			first := node.keyed(t, fmt.Sprint(automatic, i), w[0], w[1])
+			require.Equal(t, first, node.keyed(t, fmt.Sprint(automatic, i), w[0], w[1]))
+		}
+		require.Equal(t, `200 "114"`, node.keyed(t, automatic, read, ""))
+		time.Sleep(90 * time.Second)
+		for i, w := range writes {
+			require.Contains(t, node.keyed(t, fmt.Sprint(automatic, i), w[0], w[1]), `409 {"code":"request_id_expired"`, w)
+		}
+		require.Equal(t, `200 ""`, node.keyed(t, "own", read, ""))
+		require.Equal(t, "114", valueOf(t, ks, "stock"))
+		require.Equal(t, "2", valueOf(t, ks, "a"))
+	})
+}
+
 // Rule B8: a write with If-Match: * takes several commands, and keeps its refusal like any other.
 func TestB8IfMatchAnyKeepsItsRefusal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
