@@ -165,7 +165,7 @@ func TestProcedureDeclarations(t *testing.T) {
 		`keyspace "a*b" must`:             udf.Procedure("p", addToAll, udf.Keyspaces("a*b")),
 		`keyspace "a%20read-only" must`:   udf.Procedure("p", addToAll, udf.Keyspaces("a read-only")),
 		"its caller's grants":             udf.Pure("p", func(context.Context, int) (int, error) { return 0, nil }, udf.AsCaller()),
-		"procedure can declare keyspaces": udf.Pure("p", func(context.Context, int) (int, error) { return 0, nil }, udf.Keyspaces("a")),
+		"or a view can declare keyspaces": udf.Pure("p", func(context.Context, int) (int, error) { return 0, nil }, udf.Keyspaces("a")),
 	} {
 		_, err := udf.NewRegistry(f)
 		require.ErrorContains(t, err, want)

@@ -49,7 +49,7 @@ func TestC(t *testing.T)    { conform(t, must(os.ReadFile("../wasm/testdata/tick
 func TestRust(t *testing.T) { conform(t, must(os.ReadFile("../wasm/testdata/tickets_rust.wasm"))) }
 
 func conform(t *testing.T, module []byte) {
-	for name, test := range map[string]func(*testing.T, []byte){"reserve": testReserve, "insert": testInsert, "mirror": testMirror} {
+	for name, test := range map[string]func(*testing.T, []byte){"reserve": testReserve, "insert": testInsert, "mirror": testMirror, "view": testView} {
 		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, module) }) })
 	}
 }
@@ -143,6 +143,17 @@ func testInsert(t *testing.T, module []byte) {
 	_, err := insert.Call(ctx, home, "7")
 	require.ErrorAs(t, err, new(*client.FunctionError))
 	require.ErrorContains(t, err, `box:seats already has a record with the primary key ("acme", "7")`)
+}
+
+func testView(t *testing.T, module []byte) {
+	ctx, db := t.Context(), locustest.New(t).DB
+	must(db.RegisterFunction(ctx, "read", module))
+	require.NoError(t, tabledb.Create(ctx, db, seats))
+	read := client.NewFunc[string, string]("read", client.Raw)
+	for i, target := range []client.Target{db, db.Keyspace("box").Home(tuple.MustPack("acme"))} {
+		must(db.Transact(ctx, func(tx *client.Tx) error { return seats.Insert(tx.Portable(), seat{"acme", fmt.Sprint(i), "ann"}) }))
+		require.Equal(t, fmt.Sprint(i+1), must(read.Call(ctx, target, `{"op":"table.count","table":"box:seats","index":"holder","equal":["acme"]}`)))
+	}
 }
 
 func testMirror(t *testing.T, module []byte) {

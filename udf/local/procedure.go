@@ -28,9 +28,13 @@ type Table struct {
 // Queue names a queue.
 type Queue struct{ Keyspace, Name string }
 
-// procedure runs a procedure once. Nothing can conflict with it.
+// procedure runs a procedure or a view once. Nothing can conflict with it.
 func (r *runner) procedure(ctx context.Context) error {
-	if err := cmp.Or(check(r.o.Home, nil), keys.CheckCall(keys.Layout{}.Encode(r.o.Home), r.o.Argument)); err != nil {
+	err := keys.CheckCall(keys.Layout{}.Encode(r.o.Home), r.o.Argument)
+	if len(r.o.Home) > 0 {
+		err = cmp.Or(check(r.o.Home, nil), err)
+	}
+	if err != nil {
 		return err
 	}
 	tx, err := r.begin()
@@ -41,8 +45,11 @@ func (r *runner) procedure(ctx context.Context) error {
 		Function: r.f, Info: udf.Info{Timestamp: udf.Timestamp(r.now()), Key: r.o.Home, Caller: r.o.Caller},
 		Codec: r.f.Codec(), Argument: r.o.Argument,
 	}
-	limited := fulltx.Wrap(tx, &limitHooks{got: make(map[[2]string]bool)})
-	out, err := p.Run(ctx, &limited)
+	limited := fulltx.ReadOnly(tx)
+	if r.f.Kind() == udf.KindProcedure {
+		limited = new(fulltx.Wrap(tx, &limitHooks{got: make(map[[2]string]bool)}))
+	}
+	out, err := p.Run(ctx, limited)
 	r.report.Result, r.report.Fuel, r.report.Logs, r.report.Sent = out.Result, out.Fuel, p.Log.Lines(), tx.Sent
 	for _, keyspace := range slices.Sorted(maps.Keys(tx.Writes)) {
 		for _, key := range slices.Sorted(maps.Keys(tx.Writes[keyspace])) {

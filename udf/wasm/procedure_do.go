@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/internal/structures/undolog"
 	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/udf"
 )
 
 // answerRefused is the result of tx_do for a refusal that has none in refusalAnswers.
@@ -32,7 +33,7 @@ func hostTxDo(e *env, m memory, stack []uint64) {
 		hooks.Wrapper = fulltx.Wrap(p.tx, hooks)
 		defer p.resume() // in case the transaction panics
 		var err error
-		if p.answer, err = txops.Do(hooks, op); hooks.err == (exhausted{}) {
+		if p.answer, err = hooks.do(op); hooks.err == (exhausted{}) {
 			panic(exhausted{})
 		}
 		if refusal, ok := err.(*txops.Refusal); ok && e.failed == nil {
@@ -67,6 +68,18 @@ type fuelHooks struct {
 	env   *env
 	bytes int
 	err   error // the first one; exhausted becomes a panic only after the operation, so that its scans can finish
+	// skims is set for a view's count or offset, which keeps few of the records that it reads. It pays for their number
+	// and for its result, and only the run's limit applies to their size.
+	skims bool
+}
+
+func (t *fuelHooks) do(text []byte) ([]byte, error) {
+	var op txops.Op
+	if err := txops.Parse(text, &op); err != nil {
+		return nil, err
+	}
+	t.skims = t.env.procedure.instance.f.Kind() == udf.KindView && (op.Op == "table.count" || op.Offset > 0)
+	return op.Run(t)
 }
 
 // UndoLog returns the guard's log, which all operations of the run share.
@@ -86,6 +99,9 @@ func (t *fuelHooks) After(a *fulltx.Access, err error) error {
 	e, i, n := t.env, t.env.procedure.instance, len(a.Key)+len(a.Value)
 	for _, value := range a.Values { // Before has charged for their keys
 		n += len(value)
+	}
+	if t.skims {
+		n = 0
 	}
 	e.procedure.resume()
 	e.fail(err)

@@ -69,6 +69,24 @@ func TestDoIsChargedAndBounded(t *testing.T) {
 	require.Zero(t, tx.openScans+len(f.runtime.procedureWorkers))
 }
 
+func TestAViewCountsMoreThanItCouldList(t *testing.T) {
+	f := compile(t, newRuntime(t, Options{Fuel: 1_000_000, MaxResultBytes: 1 << 20}), "read", moduleFile(t, "testdata/tickets_c.wasm"))
+	out, err := f.CallProcedure(ctx, seatsTx(t, 200, 10_000), udf.Info{}, udf.CodecRaw, []byte(`{"op":"table.count","table":"box:seats"}`))
+	require.NoError(t, err)
+	require.Equal(t, "200", string(out.Result))
+}
+
+func TestViewsTakeNoWorkerOfProcedures(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := doGuest(t, Options{Workers: 1})
+		release, err := f.runtime.acquireWorker(ctx, udf.KindView)
+		require.NoError(t, err)
+		defer release()
+		_, err = f.CallProcedure(ctx, seatsTx(t, 1, 0), udf.Info{}, udf.CodecRaw, []byte(listSeats))
+		require.NoError(t, err)
+	})
+}
+
 // slowScanTx calls wait before each record of a scan.
 type slowScanTx struct {
 	*watchedTx

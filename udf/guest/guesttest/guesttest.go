@@ -90,8 +90,8 @@ type Message = shape.Message
 // Sent returns the calls that functions have sent to other keys, in order. They are not run: pass them to Call.
 func (h *Host) Sent() []Message { return h.sent }
 
-// Call runs a function on a key, or a procedure with that home key. arg and result are encoded in the function's codec.
-// The writes take effect only if the function returns no error.
+// Call runs a function on a key, or a procedure or view with that home key. arg and result are encoded in the function's
+// codec. The writes take effect only if the function returns no error.
 func (h *Host) Call(name, key, arg string) (result string, err error) {
 	return h.call(name, []byte(key), nil, arg)
 }

@@ -56,7 +56,7 @@ export class Table<T> {
     return tx.run<T | null>({ op: "table.get", table: this.name, key: fields(key), index: options.index }) ?? undefined;
   }
 
-  /** Returns what `get` does for each key, in one round trip. */
+  /** Returns what `get` does for each key. Primary keys are read together. */
   getMany(tx: ViewTx, keys: readonly Fields[], options: { index?: string } = {}): (T | undefined)[] {
     checkOptions(options, ["index"]);
     const records = tx.run<(T | null)[]>({ op: "table.get_many", table: this.name, keys: keys.map(fields), index: options.index });
@@ -65,6 +65,7 @@ export class Table<T> {
 
   /** Returns the number of records that `scan` would yield. */
   count(tx: ViewTx, options: Omit<ListOptions, "reverse" | "offset" | "cursor"> = {}): number {
+    if (options.limit === 0) return 0;
     return tx.run({ ...options, op: "table.count", table: this.name, equal: fields(options.equal ?? []) });
   }
 

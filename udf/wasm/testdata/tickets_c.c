@@ -5,7 +5,8 @@ LOCUS_MANIFEST("function reserve procedure raw\n"
                "table box:seats\nkeyspace mail\nkeyspace default\nsends note\nas-caller\n"
                "function insert procedure raw\ntable box:seats\n"
                "function mirror procedure json\nkeyspace mirror\n"
-               "function do procedure raw\ntable box:seats\n")
+               "function do procedure raw\ntable box:seats\n"
+               "function read view raw\ntable box:seats\n")
 
 static char text[1024], caller[64];
 static uint32_t caller_len;
@@ -65,7 +66,7 @@ uint64_t locus_call(uint32_t function, const unsigned char *arg, uint32_t len) {
         int64_t n = insert((locus_token){arg, len});
         return n < 0 ? locus_refuse(n, "") : 0;
     }
-    if (function == 3) return answer(arg, len);
+    if (function >= 3) return answer(arg, len);
     locus_change c;
     if (!locus_json_change(arg, len, text, sizeof text, &c)) return locus_refuse(LOCUS_BAD_ARGUMENT, "a change is needed");
     locus_tx_put(LOCUS_TEXT("mirror"), c.key, c.key_len, c.value, c.value_len);

@@ -8,7 +8,8 @@ locus::no_std!();
 locus::manifest!(
     "function reserve procedure raw\ntable box:seats\nkeyspace mail\nkeyspace default\nsends note\nas-caller\n\
      function insert procedure raw\ntable box:seats\n\
-     function mirror procedure json\nkeyspace mirror\n"
+     function mirror procedure json\nkeyspace mirror\n\
+     function read view raw\ntable box:seats\n"
 );
 
 const DEFAULT: Keyspace = Keyspace("default");
@@ -19,6 +20,7 @@ locus::call!(1024, |function, arg, out| {
     match function {
         0 => reserve(arg, procedure::caller(&mut buf)?, out),
         1 => insert(arg, procedure::caller(&mut buf)?),
+        3 => out.push(procedure::run(arg, &mut buf)?),
         _ => {
             let change = locus::Change::decode(arg, &mut buf)?;
             Keyspace("mirror").put(change.key, change.value.unwrap_or_default())?;

@@ -1,4 +1,4 @@
-//! The transaction of a procedure. A procedure is served by [`call!`](crate::call), and accesses data only through this module.
+//! The transaction of a procedure or a view. Either is served by [`call!`](crate::call), and accesses data only through this module.
 
 use crate::{copied, done, Codec, Error, Keys, Output, Result, Scan, Values};
 

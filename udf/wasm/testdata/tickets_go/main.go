@@ -31,6 +31,7 @@ func init() {
 	guest.Procedure("reserve", reserve, guest.Raw(), guest.Tables("box:seats"), guest.Keyspaces("mail", "default"), guest.Sends("note"), guest.AsCaller())
 	guest.Procedure("insert", insert, guest.Raw(), guest.Tables("box:seats"))
 	guest.Procedure("mirror", mirror, guest.Keyspaces("mirror"))
+	guest.View("read", read, guest.Raw(), guest.Tables("box:seats"))
 }
 
 func main() {}
@@ -75,6 +76,15 @@ func reserve(ctx context.Context, tx txn.Tx, arg string) (string, error) {
 	}
 	result, err := json.Marshal(map[string]any{"records": page.Records})
 	return string(result), err
+}
+
+// read makes the count that the other guests get as their argument.
+func read(_ context.Context, tx txn.Reader, _ string) ([]byte, error) {
+	n, err := seats.Count(tx, table.Query{Index: "holder", Equal: []any{"acme"}})
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(n)
 }
 
 func mirror(_ context.Context, tx txn.Tx, c guest.Change) (any, error) {

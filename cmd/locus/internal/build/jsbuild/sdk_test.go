@@ -91,6 +91,29 @@ func TestProcedures(t *testing.T) {
 	}
 }
 
+// The module has no procedure, and still needs the imports of transactions.
+func TestViews(t *testing.T) {
+	module, _, err := buildSource(t, `export const look = sdk.view({tables: ["people"], keyspaces: ["default"]},
+		(tx, body) => new Function("tx", "people", body)(tx, sdk.table("people")))`)
+	require.NoError(t, err)
+	people := local.Table{Definition: []byte(`{"key":["id:integer"],"indexes":[{"name":"email","fields":["email:string"],"unique":true}]}`)}
+	for i := range 250 {
+		people.Records = append(people.Records, fmt.Appendf(nil, `{"id":%d,"email":"p%d"}`, i, i))
+	}
+	for _, c := range [][2]string{
+		{`return people.getMany(tx, [7, 999, [7]]).map((p) => p?.email ?? typeof p)`, `["p7","undefined","p7"]`},
+		{`return [people.getMany(tx, []), people.getMany(tx, ["p3"], {index: "email"})[0].id]`, `[[],3]`},
+		{`return [people.count(tx), people.count(tx, {after: 239}), people.count(tx, {limit: 5}), people.count(tx, {limit: 0})]`, `[250,10,5,0]`},
+		{`const all = [...people.scan(tx, {offset: 30})]; return [all.length, all[0].id]`, `[220,30]`},
+		{`people.delete(tx, 7)`, `error: may not`},
+		{`try { tx.keyspace("default").put("a", 1) } catch {}`, `error: may not`},
+	} {
+		expect(t, c[1], outcome(local.Run(t.Context(), module, local.Options{
+			Function: "look", CompiledDir: cacheDir(), Tables: map[string]local.Table{"people": people}, Argument: quote(c[0]),
+		})), c[0])
+	}
+}
+
 func TestTriggers(t *testing.T) {
 	change := []byte(`{"key":"YQ==","value":null,"deleted":true,"previous":"eyJuIjoxLjB9","timestamp":111677748019200001,"expires":65536000}`)
 	assert.Equal(t, `null a={"previous":{"n":1.0},"key":"a","deleted":true,"timestamp":111677748019200001,`+

@@ -95,8 +95,8 @@ With --data-key, records are made as "locus import" makes them. Without it, they
 any others with a field "key" and a field "value". The value is the text of a JSON string, or any other JSON as it is written.
 Binary data is in "key_hex" and "value_hex", or "key_base64" and "value_base64".
 
-A procedure needs --home. Each record belongs to the keyspace in its field "keyspace", or else to --keyspace. A
-record such as {"table":"orders","record":{"id":7}} is put into a table, which --table must define.
+A procedure needs --home. For it and for a view, each record belongs to the keyspace in its field "keyspace", or else to
+--keyspace. A record such as {"table":"orders","record":{"id":7}} is put into a table, which --table must define.
 
 The argument is JSON, and null if it is missing. For a function with another codec it is passed as raw bytes.`,
 		Example: "  locus fn test\n  locus fn test . add --key visits 5\n  locus fn test square.wasm 5\n" +
@@ -158,7 +158,7 @@ func (o *Trial) addFlags(c *cobra.Command) {
 	f.StringVar(&o.group, "group", "", "the prefix of a group that the function is called on")
 	f.StringVar(&o.home, "home", "", "the home key of a procedure")
 	f.StringVar(&o.caller, "caller", "", "the name of the user who calls a procedure; no grants are checked")
-	f.StringArrayVar(&o.tables, "table", nil, "NAME=FILE: create a table for a procedure from the JSON definition in FILE; can be repeated")
+	f.StringArrayVar(&o.tables, "table", nil, "NAME=FILE: create a table for a procedure or view from the JSON definition in FILE; can be repeated")
 	f.StringArrayVar(&o.queues, "queue", nil, "KEYSPACE/NAME: open a queue for a procedure; can be repeated")
 	f.StringVar(&o.Data, "data", "", "file of records")
 	f.StringVar(&o.dataKey, "data-key", "", "the fields that form a record's key, like --key of import")
