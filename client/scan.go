@@ -211,15 +211,17 @@ func (s *scanner) tryFirst(ctx context.Context, whole keys.Span) (done bool, _ e
 	return true, nil
 }
 
-// takeFresh chooses a fresh timestamp of a span. If its ranges are few, they prepare for the read meanwhile, which
-// costs each idle one an entry. Of many ranges, the loop may never reach most.
-func (s *scanner) takeFresh(ctx context.Context, span keys.Span, ranges int) (err error) {
-	var at Timestamp
+// freshForScan returns a fresh timestamp of a span. If its ranges are few, they prepare for the read meanwhile, which
+// costs each idle one an entry. Of many ranges, the reader may never reach most.
+func (db *DB) freshForScan(ctx context.Context, span keys.Span, ranges int) (Timestamp, error) {
 	if ranges <= readahead.Wide {
-		at, err = s.ks.db.freshForReads(ctx, nil, []keys.Span{span})
-	} else {
-		at, err = s.ks.db.freshOfMany(ctx, span)
+		return db.freshForReads(ctx, nil, []keys.Span{span})
 	}
+	return db.freshOfMany(ctx, span)
+}
+
+func (s *scanner) takeFresh(ctx context.Context, span keys.Span, ranges int) error {
+	at, err := s.ks.db.freshForScan(ctx, span, ranges)
 	if err == nil {
 		s.o.consistency, s.fresh = snapshotAt(at), true
 	}

@@ -29,6 +29,11 @@ func (r raw) View(ctx context.Context, o rawclient.ViewOptions, f func(*ReadTx) 
 	return at, err
 }
 
+// Fork returns a transaction on the same snapshot, whose failed reads do not fail tx.
+func (raw) Fork(tx *ReadTx) *ReadTx {
+	return &ReadTx{ctx: tx.ctx, db: tx.db, at: tx.at, unavailable: tx.unavailable, observer: tx.observer}
+}
+
 // freshOfKeyspaces returns a fresh timestamp of some keyspaces, or 0 if their leaseholders cannot give one within a second.
 func (db *DB) freshOfKeyspaces(ctx context.Context, names []string) Timestamp {
 	if len(names) == 0 || slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, "*") }) {
@@ -38,8 +43,11 @@ func (db *DB) freshOfKeyspaces(ctx context.Context, names []string) Timestamp {
 	defer cancel()
 	each := make([]Timestamp, len(names))
 	err := parallel.All(len(names), func(i int) (err error) {
-		ks := db.Keyspace(names[i])
-		if each[i], err = ks.Fresh(ctx, ks.All()); isKeyspaceNotFound(err) {
+		err = db.Keyspace(names[i]).withLayout(ctx, func(l *keys.Layout) (err error) {
+			each[i], err = db.freshForScan(ctx, l.All(), len(db.tilesOf(ctx, []keys.Span{l.All()})))
+			return err
+		})
+		if isKeyspaceNotFound(err) {
 			return nil
 		}
 		return err

@@ -16,7 +16,6 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/share"
-	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/checker"
@@ -91,12 +90,7 @@ func (n *node) assemble(context.Context) error {
 		Node: n.ident.NodeID, Native: n.o.Functions.With(append(operators.Functions(), redisfunc.Function(), queuefunc.Function(), lockfunc.Function(), procedure.Do())...),
 		Compiler: compiler, Limit: n.o.maxCompiled, Map: n.cmap, Store: n.ident.StoreID,
 		FS: n.dir.FS, Dir: n.dir.File(datadir.ModuleDir),
-		NeedRecords:      func() error { return n.gate.Refuse(version.Records) },
-		NeedProcedures:   func() error { return n.gate.Refuse(version.Procedures) },
-		NeedApplications: func() error { return n.gate.Refuse(version.Applications) },
-		NeedViews:        func() error { return n.gate.Refuse(version.Views) },
-		NeedColumns:      func() error { return n.gate.Refuse(version.Columns) },
-		List:             n.fnService.VersionsOf, Clock: boottime.Now, Refresh: n.refreshMap,
+		Gate: &n.gate, List: n.fnService.VersionsOf, Clock: boottime.Now, Refresh: n.refreshMap,
 		Fetch: func(ctx context.Context, hash string) ([]byte, error) { return n.catalog.Module(ctx, hash) },
 		Exempt: func(ctx context.Context, req *locuspb.KeepVersionRequest) error {
 			_, err := n.fnService.KeepVersion(ctx, req)

@@ -19,6 +19,7 @@ var rows = []*row{
 	tableRow,
 	tenantRow,
 	procedureRow,
+	viewRow,
 	idempotencyRow,
 	triggerRow,
 	procedureTriggerRow,

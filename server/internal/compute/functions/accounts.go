@@ -98,7 +98,7 @@ func (a *account) add(u *Usage) {
 	default:
 		a.calls.Add(1)
 	}
-	if u.Err != nil {
+	if u.Err != nil && !u.Discarded {
 		a.errors[failureOf(u.Err)].Add(1)
 	}
 	a.fuel.Add(u.Fuel)

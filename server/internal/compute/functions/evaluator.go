@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/auth/redact"
 	"github.com/locuskv/locus/server/internal/ranges/load"
@@ -125,7 +126,7 @@ func (e *evaluator) Send(from host.Store, keyspace string, key []byte, function 
 	if !ok {
 		return &api.InvalidArgumentError{Reason: "only a read-write function can send calls to other keys"}
 	}
-	if err := e.functions.NeedRecords(); err != nil {
+	if err := e.functions.Gate.Refuse(version.Records); err != nil {
 		return err
 	}
 	ks, ok := e.functions.Map.Keyspace(keyspace)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/udf/host"
 )
 
@@ -32,29 +33,21 @@ func (f *Manager) Inspect(ctx context.Context, name string, module []byte, check
 		}
 	}
 	defer fn.Release()
-	if s, ok := fn.Runnable.(interface{ Sends() bool }); ok && s.Sends() {
-		if err := f.NeedRecords(); err != nil {
-			return nil, err
+	if m, ok := fn.Runnable.(interface {
+		Sends() bool
+		HasColumns() bool
+		HasProcedures() bool
+		NeedsApplications() bool
+		HasViews() bool
+	}); ok {
+		needs := map[version.Number]bool{
+			version.Records: m.Sends(), version.Columns: m.HasColumns(), version.Procedures: m.HasProcedures(),
+			version.Applications: m.NeedsApplications(), version.Views: m.HasViews(),
 		}
-	}
-	if c, ok := fn.Runnable.(interface{ HasColumns() bool }); ok && c.HasColumns() {
-		if err := f.NeedColumns(); err != nil {
-			return nil, err
-		}
-	}
-	if p, ok := fn.Runnable.(interface{ HasProcedures() bool }); ok && p.HasProcedures() {
-		if err := f.NeedProcedures(); err != nil {
-			return nil, err
-		}
-	}
-	if a, ok := fn.Runnable.(interface{ NeedsApplications() bool }); ok && a.NeedsApplications() {
-		if err := f.NeedApplications(); err != nil {
-			return nil, err
-		}
-	}
-	if v, ok := fn.Runnable.(interface{ HasViews() bool }); ok && v.HasViews() {
-		if err := f.NeedViews(); err != nil {
-			return nil, err
+		for v := range version.Supported + 1 {
+			if err := f.Gate.Refuse(v); needs[v] && err != nil {
+				return nil, err
+			}
 		}
 	}
 	info.Kind, info.Codec, info.AsCaller = fn.Runnable.Kind().String(), fn.Runnable.Codec().String(), AsCaller(fn.Runnable)

@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/internal/base/invariant"
 	"github.com/locuskv/locus/internal/base/vfs"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/udf"
 )
@@ -37,18 +38,10 @@ type Config struct {
 	List   func(ctx context.Context, name string) ([]*locuspb.FunctionInfo, error)
 	Exempt func(context.Context, *locuspb.KeepVersionRequest) error
 	Fetch  func(ctx context.Context, hash string) ([]byte, error)
-	// NeedRecords returns an error while older programs, which don't know the host call send, may be in the cluster.
-	NeedRecords func() error
-	// NeedColumns is the same for programs that refuse a manifest with columns.
-	NeedColumns func() error
-	// NeedProcedures is the same for programs that cannot run procedures.
-	NeedProcedures func() error
-	// NeedApplications is the same for programs whose procedures lack tables, TTLs, messages and callers.
-	NeedApplications func() error
-	// NeedViews is the same for programs that cannot run views.
-	NeedViews func() error
-	Limit     int // of compiled modules; 0: maxCompiled
-	Store     ids.StoreID
+	// Gate refuses modules and messages that older programs in the cluster would not understand.
+	Gate  *version.Gate
+	Limit int // of compiled modules; 0: maxCompiled
+	Store ids.StoreID
 	// Clock is the monotonic clock of the lease; if it is nil, the lease never expires.
 	Clock   func() time.Duration
 	Refresh func() // requests a heartbeat, which renews the lease

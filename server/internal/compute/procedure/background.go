@@ -17,7 +17,6 @@ import (
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/compute/functions"
-	"github.com/locuskv/locus/server/internal/compute/runmemory"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -72,7 +71,7 @@ func (r *Runner) StartWork(ctx context.Context, w *Work, done func(error)) {
 	b := &batch{Work: w, most: len(w.Calls)}
 	b.call = b.callOf(r, w.Calls[0])
 	// A backlog must not take the memory of the same user's other calls.
-	b.memory = runmemory.Account{Pool: r.data, By: share.Claimant{Owner: w.Caller + " in the background"}, Limit: r.Bytes * 3 / 4}
+	b.memory = r.Account(share.Claimant{Owner: w.Caller + " in the background"})
 	if err := r.spawn(ctx, b.call, b.execute, func(resp *locuspb.Response) { done(api.FromProto(resp.Error)) }); err != nil {
 		done(err)
 	}
@@ -205,7 +204,7 @@ func (b *batch) commit(ctx context.Context, t *locuspb.TransactRequest) (*locusp
 			b.committed = true
 			return resp, nil
 		}
-	case <-b.r.closed:
+	case <-b.r.life.Done():
 		err = &api.RetryError{Reason: "the procedure was interrupted during its commit"}
 	}
 	if !IsOutcome(err) {

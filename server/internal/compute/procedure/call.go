@@ -21,16 +21,14 @@ import (
 	"github.com/locuskv/locus/server/internal/auth/redact"
 	"github.com/locuskv/locus/server/internal/compute/fuel"
 	"github.com/locuskv/locus/server/internal/compute/functions"
-	"github.com/locuskv/locus/server/internal/compute/hometx"
-	"github.com/locuskv/locus/server/internal/compute/runmemory"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host"
 )
 
 const (
-	// MaxDuration bounds one request, whatever its timeout.
-	MaxDuration = time.Minute
+	// maxDuration bounds one request, whatever its timeout.
+	maxDuration = time.Minute
 	// answerTime is the most that is set aside from a request's timeout to store and send the outcome.
 	answerTime = time.Second
 )
@@ -47,8 +45,8 @@ type call struct {
 	asCaller bool            // the function has only the caller's grants
 	gone     <-chan struct{} // closed when the caller has disconnected, or the node stops
 	deadline time.Time
-	memory   runmemory.Account
-	habit    *hometx.Habit // nil unless the call may run at home
+	memory   Account
+	habit    *Habit // nil unless the call may run at home
 	// asked is set if the home has just found that the call has no outcome.
 	asked bool
 
@@ -105,7 +103,7 @@ func (c *call) execute(ctx context.Context) *locuspb.Response {
 
 // DeadlineOf returns the time by which a request that has just arrived must have its outcome.
 func DeadlineOf(req *locuspb.Request) time.Time {
-	timeout := kvclient.TimeoutOf(min(req.TimeoutMs, MaxDuration.Milliseconds()))
+	timeout := kvclient.TimeoutOf(min(req.TimeoutMs, maxDuration.Milliseconds()))
 	return time.Now().Add(timeout - min(timeout/4, answerTime))
 }
 

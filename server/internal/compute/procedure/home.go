@@ -3,6 +3,8 @@ package procedure
 import (
 	"context"
 	"errors"
+	"sync"
+	"sync/atomic"
 	"unicode/utf8"
 
 	"github.com/locuskv/locus/api"
@@ -25,7 +27,7 @@ import (
 // triesHome reports whether a call should first run in the sequencer of its home range.
 func (c *call) triesHome() bool {
 	f, ok := c.function.(interface{ IsInline() bool })
-	if !ok || !f.IsInline() || c.req.GetProcedure().DryRun || c.memory.Limit < hometx.MaxBytes {
+	if !ok || !f.IsInline() || c.req.GetProcedure().DryRun || c.memory.limit < hometx.MaxBytes {
 		return false
 	}
 	// The check also moves the clock above the time at which the keyspace got its name, as that of a read does.
@@ -83,10 +85,10 @@ func (p *atHome) Run(home *raftstore.Home) (*locuspb.CallResponse, error) {
 		return nil, raftstore.ErrLocked
 	}
 	if err != nil && (!IsOutcome(err) || api.CodeOf(err) == api.CodeFuelExhausted) {
-		p.habit.Left()
+		p.habit.Note(Left)
 		return nil, raftstore.ErrLeftHome
 	}
-	if p.habit.Stayed(); err != nil {
+	if p.habit.Note(Stayed); err != nil {
 		_, failure := redact.Outcome(q, nil, api.ToProto(functions.WithLog(err, &p.last.Log)))
 		return nil, api.FromProto(failure)
 	}
@@ -104,6 +106,60 @@ func (p *atHome) address(m txn.Message) *locuspb.Message {
 	sent := message.Of(m, l.Encode(m.Key))
 	sent.Caller = p.req.GetProcedure().Caller
 	return sent
+}
+
+// A dropped run costs much less than a run in the loop, so a function keeps trying unless about three quarters of its
+// runs leave. After that, one call in probeEvery finds out whether this has changed.
+const (
+	Left, Stayed = 1, -3
+	maxScore     = 16
+	probeEvery   = 64
+	// maxHabits bounds the habits that are remembered. If there are more, all are forgotten.
+	maxHabits = 16 << 10
+)
+
+// Habit remembers how often the recent runs of a function have left their home. It only steers, so it tolerates the
+// loss of a concurrent update.
+type Habit struct {
+	score   atomic.Int32 // from 0 to maxScore
+	skipped atomic.Uint32
+}
+
+// Note records how a run has ended: Left or Stayed.
+func (h *Habit) Note(weight int32) { h.score.Store(min(max(h.score.Load()+weight, 0), maxScore)) }
+
+// WorthTrying reports whether the next call should begin at home.
+func (h *Habit) WorthTrying() bool {
+	return h.score.Load() < maxScore || h.skipped.Add(1)%probeEvery == 0
+}
+
+// use is what has a habit. Many applications may share a function, and one whose calls leave must not slow the others.
+type use struct {
+	function, caller string
+	version          uint32
+	home             ids.KeyspaceID
+}
+
+// Habits has the habit of each use of a function. The zero value is empty.
+type Habits struct {
+	mu  sync.Mutex
+	all map[use]*Habit
+}
+
+// Of returns the habit of a call.
+func (s *Habits) Of(q *locuspb.CallRequest) *Habit {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	home, _ := keys.KeyspaceOf(q.Key)
+	f := use{q.Function, q.Caller, q.Version, home}
+	if h := s.all[f]; h != nil {
+		return h
+	}
+	if s.all == nil || len(s.all) == maxHabits {
+		s.all = make(map[use]*Habit)
+	}
+	s.all[f] = new(Habit)
+	return s.all[f]
 }
 
 // Stats counts the calls of procedures on a node.

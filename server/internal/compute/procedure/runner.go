@@ -2,7 +2,6 @@ package procedure
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 
 	"github.com/locuskv/locus/api"
@@ -13,15 +12,11 @@ import (
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/compute/functions"
-	"github.com/locuskv/locus/server/internal/compute/hometx"
-	"github.com/locuskv/locus/server/internal/compute/runmemory"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
 	"github.com/locuskv/locus/server/internal/ranges/load"
 	"github.com/locuskv/locus/server/internal/ranges/naming"
 	"github.com/locuskv/locus/udf"
 )
-
-var errStopping = &api.UnavailableError{Reason: "the node is stopping"}
 
 // Client opens a client of the cluster when it is first needed.
 type Client interface {
@@ -61,35 +56,23 @@ type Config struct {
 // Runner runs the procedures whose home ranges this node leads.
 type Runner struct {
 	Config
-	calls, data *share.Pool
-	claimant    func(context.Context) share.Claimant
-	running     sync.WaitGroup
-	closed      chan struct{}
-	habits      hometx.Habits
-	stats       struct{ atHome, left, inLoop atomic.Uint64 }
-	mu          struct {
-		sync.Mutex
-		cancels map[*call]context.CancelFunc // nil once the runner is closed
-	}
+	*Calls
+	claimant func(context.Context) share.Claimant
+	habits   Habits
+	stats    struct{ atHome, left, inLoop atomic.Uint64 }
 }
 
 // New returns a runner, which the caller must close. It does no I/O.
 func New(c Config) *Runner {
-	r := &Runner{Config: c, calls: runmemory.NewPool("bytes of running procedures", c.Bytes/4), data: runmemory.NewPool("bytes of the records of procedures", c.Bytes*3/4)}
-	r.claimant, r.closed = authorize.ClaimantOf, make(chan struct{})
-	r.mu.cancels = make(map[*call]context.CancelFunc)
-	return r
+	return &Runner{Config: c, Calls: NewCalls("procedures", c.Bytes), claimant: authorize.ClaimantOf}
 }
-
-// Usage returns the use of the memory for procedures.
-func (r *Runner) Usage() []share.Usage { return []share.Usage{r.calls.Usage(), r.data.Usage()} }
 
 // Start begins an admitted call of f, and does not wait for it. Unless it returns an error, it calls done once.
 func (r *Runner) Start(ctx context.Context, req *locuspb.Request, f functions.Function, done func(*locuspb.Response)) error {
 	if err := r.CheckHome(req); err != nil {
 		return err
 	}
-	c := &call{r: r, req: req, function: f.Runnable, deadline: DeadlineOf(req), memory: runmemory.Account{Pool: r.data, By: r.claimant(ctx), Limit: r.Bytes * 3 / 4}}
+	c := &call{r: r, req: req, function: f.Runnable, deadline: DeadlineOf(req), memory: r.Account(r.claimant(ctx))}
 	if c.caller, c.asCaller = r.Principal(req.GetProcedure().Caller), functions.AsCaller(f.Runnable); c.asCaller {
 		// An older node may still have a build of a native procedure without the option.
 		if err := r.Gate.Refuse(version.Applications); err != nil {
@@ -124,27 +107,16 @@ func (r *Runner) startLoop(ctx context.Context, c *call, done func(*locuspb.Resp
 
 // spawn lets execute run a call on a goroutine of its own, if there is memory for that.
 func (r *Runner) spawn(ctx context.Context, c *call, execute func(context.Context) *locuspb.Response, done func(*locuspb.Response)) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.mu.cancels == nil {
-		return errStopping
-	}
-	size := min(runmemory.CallBytes+int64(len(c.req.GetProcedure().Argument)), r.Bytes/4)
-	if err := r.calls.Take(c.memory.By, size); err != nil {
+	ctx, end, err := r.Begin(ctx, c.memory.by, c.req.GetProcedure().Argument)
+	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	c.gone, r.mu.cancels[c] = ctx.Done(), cancel
+	c.gone = ctx.Done()
 	r.stats.inLoop.Add(1)
-	r.running.Go(func() {
-		resp := execute(ctx)
-		cancel()
-		r.mu.Lock()
-		delete(r.mu.cancels, c)
-		r.mu.Unlock()
-		r.calls.Give(c.memory.By.Owner, size)
-		done(resp)
-	})
+	go func() {
+		defer end()
+		done(execute(ctx))
+	}()
 	return nil
 }
 
@@ -164,15 +136,6 @@ func isReadOnly(f udf.Runnable) bool {
 
 // Close cancels all calls in the transaction loop, and waits for them. Those in a sequencer end with the store.
 func (r *Runner) Close() {
-	r.mu.Lock()
-	if r.mu.cancels != nil {
-		close(r.closed)
-	}
-	for _, cancel := range r.mu.cancels {
-		cancel()
-	}
-	r.mu.cancels = nil
-	r.mu.Unlock()
-	r.running.Wait()
+	r.Calls.Close()
 	r.Client.Close()
 }

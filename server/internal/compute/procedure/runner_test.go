@@ -3,6 +3,7 @@ package procedure
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -12,25 +13,25 @@ import (
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/compute/functions"
-	"github.com/locuskv/locus/server/internal/compute/hometx"
-	"github.com/locuskv/locus/server/internal/compute/runmemory"
 )
 
 // Rule T26: calls and their arguments share a quarter of the memory, and a call that ends makes room for another.
-func TestRunningCallsAreBounded(t *testing.T) {
+func TestRunningCallsAreBounded(t *testing.T) { synctest.Test(t, testRunningCallsAreBounded) }
+
+func testRunningCallsAreBounded(t *testing.T) {
 	finish, done := make(chan struct{}), make(chan *locuspb.Response, 8)
 	r := New(Config{
 		Principal: func(string) authorize.Principal { return authorize.Principal{} },
-		Bytes:     4 * 3 * runmemory.CallBytes,
+		Bytes:     4 * 3 * CallBytes,
 		CheckHome: func(*locuspb.Request) error { return nil },
 		Layout: func(context.Context, []byte) (keys.Layout, error) {
 			<-finish
-			return keys.Layout{}, errStopping
+			return keys.Layout{}, context.Canceled
 		},
 	})
 	user := "a"
 	r.claimant = func(context.Context) share.Claimant { return share.Claimant{Owner: user} }
-	defer r.running.Wait()
+	defer r.Calls.Close()
 	defer close(finish)
 	start := func(argumentBytes int) error {
 		op := &locuspb.Request_Procedure{Procedure: &locuspb.CallRequest{Argument: make([]byte, argumentBytes)}}
@@ -43,6 +44,7 @@ func TestRunningCallsAreBounded(t *testing.T) {
 	require.ErrorAs(t, start(0), new(*api.OverloadedError))
 	finish <- struct{}{}
 	<-done
+	synctest.Wait()
 	require.ErrorAs(t, start(1), new(*api.OverloadedError))
 	require.NoError(t, start(0))
 	require.ErrorAs(t, start(0), new(*api.OverloadedError))
@@ -51,13 +53,11 @@ func TestRunningCallsAreBounded(t *testing.T) {
 }
 
 func TestOneCallersHabitDoesNotSteerOthers(t *testing.T) {
-	var all hometx.Habits
-	of := func(caller string, home keys.Layout) *hometx.Habit {
+	var all Habits
+	of := func(caller string, home keys.Layout) *Habit {
 		return all.Of(&locuspb.CallRequest{Function: "f", Caller: caller, Key: home.Encode([]byte("k"))})
 	}
-	for range 100 {
-		of("ann", keys.Layout{ID: 1}).Left()
-	}
+	of("ann", keys.Layout{ID: 1}).Note(maxScore)
 	require.False(t, of("ann", keys.Layout{ID: 1}).WorthTrying())
 	require.True(t, of("bob", keys.Layout{ID: 1}).WorthTrying())
 	require.True(t, of("ann", keys.Layout{ID: 2}).WorthTrying())

@@ -90,7 +90,7 @@ type Plan struct {
 	Expiries                      int64 // the keys that expire next
 	Frontend                      int64 // requests of HTTP clients; as much again for Redis clients
 	Partials                      int64 // partial results of one run of a range function
-	Procedures                    int64 // the arguments, reads and writes of running procedures
+	Procedures                    int64 // the arguments, reads and writes of running procedures; views get as much again
 }
 
 // Divide divides a budget, given the size of the engine's memtables.

@@ -1,7 +1,8 @@
-// Package runmemory bounds the memory of running procedures and views.
-package runmemory
+package procedure
 
 import (
+	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -22,8 +23,63 @@ const (
 	readBytes          = 1 << 20
 )
 
-// NewPool returns a pool of which one user can have n bytes.
-func NewPool(name string, n int64) *share.Pool {
+// Calls are the running calls of one kind of function.
+type Calls struct {
+	bytes        int64
+	stacks, data *share.Pool
+	running      sync.WaitGroup
+	mu           sync.Mutex // keeps running from growing once life has ended
+	life         context.Context
+	stop         context.CancelFunc
+}
+
+// NewCalls returns room for calls that together use some bytes. kind is a plural noun.
+func NewCalls(kind string, bytes int64) *Calls {
+	c := &Calls{bytes: bytes, stacks: memoryPool("bytes of running "+kind, bytes/4), data: memoryPool("bytes of the records of "+kind, bytes*3/4)}
+	c.life, c.stop = context.WithCancel(context.Background())
+	return c
+}
+
+// Begin admits a call, and returns its context, which Close cancels. Unless there is an error, the caller must call end.
+func (c *Calls) Begin(ctx context.Context, by share.Claimant, argument []byte) (_ context.Context, end func(), _ error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.life.Err() != nil {
+		return nil, nil, &api.UnavailableError{Reason: "the node is stopping"}
+	}
+	size := min(CallBytes+int64(len(argument)), c.bytes/4)
+	if err := c.stacks.Take(by, size); err != nil {
+		return nil, nil, err
+	}
+	c.running.Add(1)
+	ctx, cancel := context.WithCancel(ctx)
+	forget := context.AfterFunc(c.life, cancel)
+	return ctx, func() {
+		forget()
+		cancel()
+		c.stacks.Give(by.Owner, size)
+		c.running.Done()
+	}, nil
+}
+
+// Account returns an empty account for the records of a call.
+func (c *Calls) Account(by share.Claimant) Account {
+	return Account{pool: c.data, by: by, limit: c.bytes * 3 / 4}
+}
+
+// Usage returns the use of the memory.
+func (c *Calls) Usage() []share.Usage { return []share.Usage{c.stacks.Usage(), c.data.Usage()} }
+
+// Close cancels all calls, and waits for them.
+func (c *Calls) Close() {
+	c.mu.Lock()
+	c.stop()
+	c.mu.Unlock()
+	c.running.Wait()
+}
+
+// memoryPool returns a pool of which one user can have n bytes.
+func memoryPool(name string, n int64) *share.Pool {
 	return share.NewPool(share.Limit{Name: name, Max: share.Each(n), RetryAfter: 20 * time.Millisecond})
 }
 
@@ -36,22 +92,20 @@ func NewPool(name string, n int64) *share.Pool {
 //
 // Without it: calls that wait for a reserved key hold the memory that its holder needs in order to finish.
 //
-// Also enforced in server/internal/compute/procedure/runner.go (Start).
-//
 // Tests: TestAccountsShareAPool, TestProcedureOutcomes.
 type Account struct {
-	Pool  *share.Pool
-	By    share.Claimant
-	Limit int64 // what one user can have of the pool
+	pool  *share.Pool
+	by    share.Claimant
+	limit int64 // what one user can have of the pool
 	held  atomic.Int64
 }
 
 func (a *Account) charge(key, value []byte) error {
 	n := int64(recordBytes + len(key) + len(value))
-	if total := a.held.Load() + n; total > a.Limit {
-		return &api.LimitError{What: "memory for the reads and writes of a procedure or a view", Limit: a.Limit, Got: total}
+	if total := a.held.Load() + n; total > a.limit {
+		return &api.LimitError{What: "memory for the reads and writes of a procedure or a view", Limit: a.limit, Got: total}
 	}
-	if err := a.Pool.Take(a.By, n); err != nil {
+	if err := a.pool.Take(a.by, n); err != nil {
 		return err
 	}
 	a.held.Add(n)
@@ -61,15 +115,17 @@ func (a *Account) charge(key, value []byte) error {
 // Release gives back all that the account holds.
 func (a *Account) Release() {
 	if n := a.held.Swap(0); n > 0 {
-		a.Pool.Give(a.By.Owner, n)
+		a.pool.Give(a.by.Owner, n)
 	}
 }
 
 // Meter returns a transaction that charges the account for the data that it reads and writes.
 func (a *Account) Meter(tx txn.Tx) fulltx.Tx { return &splitReads{fulltx.Wrap(tx, a)} }
 
+// Before implements fulltx.Hooks.
 func (a *Account) Before(*fulltx.Access) error { return nil }
 
+// After implements fulltx.Hooks.
 func (a *Account) After(access *fulltx.Access, err error) error {
 	if err != nil || access.Kind == fulltx.ReadNext && !access.Found || access.Metadata {
 		return err

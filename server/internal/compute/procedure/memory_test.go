@@ -1,4 +1,4 @@
-package runmemory
+package procedure
 
 import (
 	"testing"
@@ -12,12 +12,12 @@ import (
 // Rule T26: a run that does not fit beside others can be retried, and one that can never fit fails.
 func TestAccountsShareAPool(t *testing.T) {
 	const size = 10_000
-	pool, value := NewPool("bytes", size), make([]byte, size/2)
-	a, b := &Account{Pool: pool, Limit: size}, &Account{Pool: pool, Limit: size}
+	pool, value := memoryPool("bytes", size), make([]byte, size/2)
+	a, b := &Account{pool: pool, limit: size}, &Account{pool: pool, limit: size}
 	require.NoError(t, a.charge(nil, value))
 	require.ErrorAs(t, b.charge(nil, value), new(*api.OverloadedError))
 	require.ErrorAs(t, a.charge(nil, value), new(*api.LimitError))
-	other := &Account{Pool: pool, By: share.Claimant{Owner: "other"}, Limit: size}
+	other := &Account{pool: pool, by: share.Claimant{Owner: "other"}, limit: size}
 	require.NoError(t, other.charge(nil, value), "rule U24: another user has room")
 	other.Release()
 	a.Release()
