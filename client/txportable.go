@@ -2,11 +2,14 @@ package client
 
 import (
 	"bytes"
+	"cmp"
+	"fmt"
 	"iter"
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/structures/undolog"
 	"github.com/locuskv/locus/txn"
 )
@@ -56,6 +59,9 @@ func (p portableReader) Scan(keyspace string, s txn.Span) iter.Seq2[txn.Record, 
 	span, opts := p.db.Keyspace(keyspace).Span(s.Start, s.End), []ReadOption{Limit(s.Limit)}
 	if s.Reverse {
 		opts = append(opts, Reverse())
+	}
+	if s.KeysOnly {
+		opts = append(opts, KeysOnly())
 	}
 	return func(yield func(txn.Record, error) bool) {
 		for item, err := range p.from.Scan(span, opts...) {
@@ -128,6 +134,20 @@ func (p portableTx) Send(m txn.Message) error {
 
 // UndoLog lets the scans of tables ignore the writes of their loops.
 func (p portableTx) UndoLog() *undolog.Log { return &p.tx.undo }
+
+// AdmitArrayIndex returns an error unless all nodes can maintain an index on an array, and otherwise can log a warning.
+func (p portableTx) AdmitArrayIndex(table, warning string, log bool) error {
+	status, err := p.db.Status(p.tx.ctx)
+	var gate version.Gate
+	gate.Raise(version.Number(status.Upgrade.Version))
+	if err = cmp.Or(err, gate.Refuse(version.Views)); err != nil {
+		return fmt.Errorf("adding an index on an array to %s: %w", table, public(err, nil))
+	}
+	if log {
+		OnWarning(nil).report("table "+table, warning)
+	}
+	return nil
+}
 
 func (p portableTx) failure() error {
 	p.tx.mu.Lock()

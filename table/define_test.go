@@ -1,6 +1,7 @@
 package table_test
 
 import (
+	"net"
 	"slices"
 	"testing"
 
@@ -11,9 +12,11 @@ import (
 
 func TestDefineErrors(t *testing.T) {
 	type record struct {
-		ID     int      `json:"id"`
-		Tags   []string `json:"tags"`
-		Hidden string   `json:"-"`
+		ID     int        `json:"id"`
+		Tags   []string   `json:"tags"`
+		Grid   [][]string `json:"grid"`
+		Hosts  []net.IP   `json:"hosts"`
+		Hidden string     `json:"-"`
 	}
 	define := func(name string, indexes ...table.Index) error {
 		_, err := table.Define[record](name, []string{"id"}, indexes...)
@@ -21,13 +24,17 @@ func TestDefineErrors(t *testing.T) {
 	}
 	on := func(fields ...string) table.Index { return table.Index{Name: "x", Fields: fields} }
 	_, pointer := table.Define[*record]("t", []string{"id"})
+	_, inKey := table.Define[record]("t", []string{"tags"})
 	for want, err := range map[string]error{
 		"after its colon":         define("t:"),
 		"is not a struct":         pointer,
 		`ends with "-indexes"`:    define("t-indexes"),
 		`the JSON name "ID"`:      define("t", on("ID")),
 		`the JSON name "Hidden"`:  define("t", on("Hidden")),
-		"has the type []string":   define("t", on("tags")),
+		"has the type []string":   define("t", on("grid")),
+		"at most one field":       define("t", on("tags", "tags")),
+		"decoded by a method":     define("t", on("hosts")),
+		"only of an index":        inKey,
 		"no fields":               define("t", on()),
 		`"x" is empty or used tw`: define("t", on("id"), on("id")),
 		"the limit is 16":         define("t", slices.Repeat([]table.Index{on("id")}, 17)...),

@@ -20,7 +20,7 @@ import (
 type field struct {
 	tables.Field
 	path []int        // for reflect.Value.FieldByIndex
-	typ  reflect.Type // without the pointer, if the field is one
+	typ  reflect.Type // without the pointer or the slice, if the field is one
 	// opaque is set if the stored description of the field does not say how its value follows from the JSON.
 	opaque bool
 }
@@ -44,14 +44,20 @@ func resolveField(record reflect.Type, name string) (*field, error) {
 		}
 		f.path = append(f.path, path...)
 	}
+	if f.Array = f.typ.Kind() == reflect.Slice && classOf(f.typ) == ""; f.Array {
+		f.typ, f.Missing, pointer, f.opaque = f.typ.Elem(), tables.Zero, false, f.opaque || decodesItself(f.typ)
+	}
 	if f.Type = classOf(f.typ); f.Type == "" {
 		return nil, fmt.Errorf("the field %q has the type %v, which cannot be part of a key; use a string, a number, a bool, "+
-			"[]byte, [16]byte or time.Time, or a pointer to one of them if it is optional", name, f.typ)
+			"[]byte, [16]byte or time.Time, a pointer to one of them if it is optional, or in an index a slice of them", name, f.typ)
 	}
 	if pointer {
 		f.Missing = tables.Null
 	}
 	f.opaque = f.opaque || f.Missing == tables.NullByParent && !parentIsPointer || !f.isStandard()
+	if f.Array && f.opaque {
+		return nil, fmt.Errorf("the slice %q is decoded by a method of the program, so its elements cannot be indexed", name)
+	}
 	return f, nil
 }
 

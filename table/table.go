@@ -18,6 +18,8 @@ type Index struct {
 	Name string
 	// Fields are the JSON names of the indexed fields, in sort order. A nested field is written "address.city". In a
 	// partitioned table, an index that begins with the partition's field is local.
+	// One field can be a slice with up to 256 distinct elements, each of which gets an entry. A query yields a record once,
+	// at its first selected element. Programs of releases without such indexes refuse the table, so creating one logs a warning.
 	Fields []string
 	// Unique refuses two records with the same values. Nil counts as a value, unless the index is sparse.
 	Unique bool

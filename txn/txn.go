@@ -118,10 +118,11 @@ type Record struct{ Key, Value []byte }
 
 // Span selects the records of a scan. The zero value selects a whole keyspace.
 type Span struct {
-	Start   []byte // inclusive
-	End     []byte // exclusive; empty: the end of the keyspace
-	Limit   int    // the maximum number of records; 0: no limit
-	Reverse bool   // begin with the highest key
+	Start    []byte // inclusive
+	End      []byte // exclusive; empty: the end of the keyspace
+	Limit    int    // the maximum number of records; 0: no limit
+	Reverse  bool   // begin with the highest key
+	KeysOnly bool   // the caller ignores the values, so the scan may leave them out
 }
 
 // Prefix returns the span of all keys that begin with prefix.

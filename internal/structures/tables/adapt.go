@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"strconv"
@@ -38,7 +39,12 @@ func (t *Table) UniqueValues(s Spec, record []byte) (values []string) {
 // without types can have meant that. It changes no valid value, and leaves those that it cannot convert.
 func (s Spec) Adapt(record []byte) []byte {
 	for _, f := range s.Fields() {
-		if at, _ := lookup(record, f.Name); at.raw != nil {
+		at, _ := lookup(record, f.Name)
+		if f.Array && bytes.HasPrefix(at.raw, []byte(`"[`)) && json.Valid(unquote(at.raw)) { // as in a cell of a CSV file
+			record = Field{}.rewrite(record, at.raw, unquote)
+			at, _ = lookup(record, f.Name)
+		}
+		if at.raw != nil {
 			record = f.rewrite(record, at.raw, f.adapt)
 		}
 	}

@@ -166,7 +166,7 @@ func collect(r txn.Reader, keyspace string, s txn.Span) (records []txn.Record, _
 		if err != nil {
 			return nil, err
 		}
-		if record.Value == nil {
+		if record.Value == nil || s.KeysOnly {
 			record.Value = []byte{}
 		}
 		records = append(records, record)

@@ -9,9 +9,17 @@ import (
 	"github.com/locuskv/locus/tuple"
 )
 
-// MaxElements bounds the distinct elements of an indexed array. A write that replaces all of them in MaxIndexes indexes
-// stays within the 10,000 writes of a transaction.
+// MaxElements bounds the distinct elements of an indexed array. Checking a record takes time in proportion to their square.
 const MaxElements = 256
+
+// ArrayWarning is for whoever creates an index on an array.
+const ArrayWarning = "while the table has an index on an array, Go programs, Go modules and locus commands that were built with " +
+	"a release without such indexes refuse it; rebuild them, or drop the index"
+
+// admitter is the transaction of a client, which can find out the cluster's version.
+type admitter interface {
+	AdmitArrayIndex(table, warning string, log bool) error
+}
 
 // ArrayField returns the position of the field whose elements the index has, or -1. Such an index lacks the records
 // without elements.

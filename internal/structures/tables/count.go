@@ -30,7 +30,7 @@ func (t *Table) Count(r txn.Reader, q Query) (int, error) {
 // Tests: in internal/suites/tables, TestT46….
 func (p *plan) skip(r txn.Reader, n int) (skipped int, _ error) {
 	counting := *p
-	counting.keysOnly = p.Protected && (p.by == nil || !p.expiring() && !p.repeats)
+	counting.span.KeysOnly = p.Protected && (p.by == nil || !p.expiring() && !p.repeats)
 	var last []byte
 	err := counting.walk(r, min(n, skipBatch), func(position []byte, row *Row) bool {
 		if last = position; row != nil {

@@ -23,6 +23,7 @@ type stored struct {
 	Protected bool          `json:"protected,omitempty"`
 	Opaque    []string      `json:"opaque,omitempty"`
 	Dropping  bool          `json:"dropping,omitempty"` // the records of a partitioned table are being deleted
+	addsArray bool          // this edit adds an index on an array
 }
 
 type storedIndex struct {
@@ -41,6 +42,7 @@ func (s *stored) find(name string) *storedIndex {
 
 func (s *stored) add(x Index, state IndexState) {
 	s.LastID++
+	s.addsArray = s.addsArray || x.ArrayField() >= 0
 	s.Indexes = append(s.Indexes, storedIndex{s.LastID, x.Name, x.Shape(), state})
 }
 
@@ -165,6 +167,9 @@ func (t *Table) load(r txn.Reader) (*definition, error) {
 
 func (t *Table) store(tx txn.Tx, s *stored) error {
 	raw, err := json.Marshal(s)
+	if client, ok := tx.(admitter); ok && err == nil && s.addsArray {
+		err = client.AdmitArrayIndex(t.name, ArrayWarning, t.view != nil) // other callers show Warnings
+	}
 	if err != nil {
 		return err
 	}

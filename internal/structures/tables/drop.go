@@ -40,7 +40,7 @@ func (t *Table) dropIndexIf(ctx context.Context, run Runner, name string, unwant
 		y := d.index(name)
 		return y != nil && y.id == x.id && y.State == Dropping
 	}
-	return t.erase(ctx, run, dropping, []area{x.entries}, func(tx txn.Tx, d *definition) error {
+	err = t.erase(ctx, run, dropping, []area{x.entries}, func(tx txn.Tx, d *definition) error {
 		next := d.edit()
 		next.Indexes = slices.DeleteFunc(next.Indexes, func(s storedIndex) bool { return s.ID == x.id })
 		next.Opaque = slices.DeleteFunc(next.Opaque, func(field string) bool { return !d.usesBesides(x.id, field) })
@@ -50,6 +50,10 @@ func (t *Table) dropIndexIf(ctx context.Context, run Runner, name string, unwant
 		keyspace, key := t.backfillKey(x.id)
 		return remove(tx, keyspace, key)
 	})
+	if err != nil || x.ArrayField() < 0 {
+		return err
+	}
+	return t.refreshCopies(ctx, run) // earlier releases refuse a copy that mentions the index
 }
 
 // usesBesides reports whether the key, or an index other than that with an ID, has a field.

@@ -43,7 +43,6 @@ type plan struct {
 	// fixedAtZero has the fields whose value in Query.Equal is zero, which also selects the records without them.
 	fixedAtZero []Field
 	repeats     bool // a record can have several entries in the span
-	keysOnly    bool // a walk only counts, and reads no record unless its key is among zeros
 }
 
 func (p plan) area() area {

@@ -14,7 +14,7 @@ var unread = new(Row)
 // walk calls visit with each key in the span of a plan and its record, until visit returns false. The row is nil if the
 // query does not select it, or if the key is an index entry that disagrees with its record.
 func (p plan) walk(r txn.Reader, batch int, visit func(position []byte, row *Row) bool) error {
-	if p.span.Limit = batch; !p.keysOnly || p.by == nil {
+	if p.span.Limit = batch; !p.span.KeysOnly {
 		p.span.Limit = min(batch, p.recordBatch())
 	}
 	for more := true; more; {
@@ -25,7 +25,7 @@ func (p plan) walk(r txn.Reader, batch int, visit func(position []byte, row *Row
 		}
 		for positions := range slices.Chunk(found, p.recordBatch()) {
 			records := positions
-			if p.by != nil {
+			if p.by != nil || p.span.KeysOnly {
 				if records, err = p.recordsAt(r, positions); err != nil {
 					return err
 				}
@@ -49,7 +49,7 @@ func (p plan) recordsAt(r txn.Reader, positions []txn.Record) ([]txn.Record, err
 	records := make([]txn.Record, len(positions))
 	for i, at := range positions {
 		switch {
-		case p.keysOnly && !p.amongZeros(at.Key):
+		case p.span.KeysOnly && !p.amongZeros(at.Key):
 		case p.by == nil:
 			records[i].Key = at.Key
 		default:
@@ -105,7 +105,7 @@ func (p plan) undo(keyspace string, records []txn.Record) {
 
 // selected returns the row of the record that a key in the plan's span stands for, or nil if the query leaves it out.
 func (p plan) selected(position []byte, record txn.Record) (*Row, error) {
-	if p.keysOnly && !p.amongZeros(position) {
+	if p.span.KeysOnly && !p.amongZeros(position) {
 		return unread, nil
 	}
 	if record.Value == nil {

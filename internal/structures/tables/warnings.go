@@ -10,7 +10,7 @@ import (
 )
 
 // Warnings describes those of the indexes that probably leave out records which their author expects in them. It reads records
-// until it has seen every field of the indexes, in small snapshots.
+// until it has seen every field of the indexes, in small snapshots. It adds ArrayWarning if that applies.
 func (t *Table) Warnings(ctx context.Context, run Runner, key []Field, indexes ...Index) (warnings []string, _ error) {
 	var unseen []Field
 	for _, x := range indexes {
@@ -18,6 +18,9 @@ func (t *Table) Warnings(ctx context.Context, run Runner, key []Field, indexes .
 			if x.Sparse && !f.Array && f.Missing != Null && !(t.Partitioned() && f == key[0]) {
 				warnings = append(warnings, fmt.Sprintf("the sparse index %q also leaves out records whose field %q has the zero value of "+
 					"its type, such as 0, false or \"\"; to leave out only missing values, declare it as %s", x.Name, f.Name, Field{Name: f.Name, Type: f.Type, Missing: Null}))
+			}
+			if f.Array && !slices.Contains(warnings, ArrayWarning) {
+				warnings = append(warnings, ArrayWarning)
 			}
 			if !slices.Contains(unseen, f) {
 				unseen = append(unseen, f)

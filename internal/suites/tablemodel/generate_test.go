@@ -24,6 +24,7 @@ type op struct {
 	Definition *definition `json:"definition,omitempty"`
 	Record     row         `json:"record,omitempty"`
 	Key        []raw       `json:"key,omitempty"`
+	Keys       [][]raw     `json:"keys,omitempty"`
 	Index      string      `json:"index,omitempty"`
 	Set        row         `json:"set,omitempty"`
 	Selection  *selection  `json:"selection,omitempty"`
@@ -41,6 +42,17 @@ type selection struct {
 	Through raw    `json:"through,omitempty"`
 	Before  raw    `json:"before,omitempty"`
 	Reverse bool   `json:"reverse,omitempty"`
+	Offset  int    `json:"offset,omitempty"`
+}
+
+// onTable returns the operation as package txops takes it.
+func (o op) onTable(table string) raw {
+	fields := decode[map[string]raw](encode(o))
+	if o.Selection != nil {
+		fields = decode[map[string]raw](encode(o.Selection))
+	}
+	fields["op"], fields["table"] = encode("table."+o.Op), encode(table)
+	return encode(fields)
 }
 
 type query struct {
@@ -60,7 +72,8 @@ type generator struct {
 	model
 	table  string
 	size   int
-	fields []field // those outside the key
+	fields []field // the scalars outside the key
+	tags   field   // an array
 	steps  []step
 }
 
@@ -133,6 +146,10 @@ func (g *generator) create(seed int) {
 		x.Unique = x.Unique && g.size < 50 // there are too few values for more rows
 		g.Indexes = append(g.Indexes, x)
 	}
+	g.tags = field{"tags", fieldTypes[seed%len(fieldTypes)], array}
+	x := g.newIndex(g.tags)
+	x.Unique = x.Unique && g.size < 50
+	g.Indexes = append(g.Indexes, x)
 	g.add(false, op{Op: "define", Definition: &definition{g.Key, g.Indexes}})
 }
 
@@ -140,6 +157,9 @@ func (g *generator) newIndex(f field) index {
 	x := index{fmt.Sprint("x", len(g.Indexes)), []field{f}, g.oneIn(4), g.oneIn(3)}
 	if second := pick(g, append([]field{id}, g.fields...)...); second != f && g.oneIn(2) {
 		x.Fields = append(x.Fields, second)
+	}
+	if first := pick(g, g.fields...); f == g.tags && !slices.Contains(x.Fields, first) && g.oneIn(3) {
+		x.Fields = slices.Insert(x.Fields, 0, first)
 	}
 	if g.partitioned() && !g.oneIn(3) {
 		x.Fields = slices.Insert(x.Fields, 0, g.Key[0])
@@ -149,7 +169,7 @@ func (g *generator) newIndex(f field) index {
 
 // candidate returns a field for an index on a table with rows. Most of those cannot be in an index on their cargo.
 func (g *generator) candidate() field {
-	return pick(g, append([]field{{"cargo", fieldTypes[4], "?"}}, g.fields...)...)
+	return pick(g, append([]field{{"cargo", fieldTypes[4], "?"}, g.tags}, g.fields...)...)
 }
 
 func (g *generator) value(f field) raw {
@@ -162,6 +182,15 @@ func (g *generator) value(f field) raw {
 // members returns random fields for a row or a patch.
 func (g *generator) members() row {
 	r := row{"cargo": raw(pick(g, cargo...))}
+	switch tags := several(g.IntN(4), func() raw { return g.value(g.tags) }); g.IntN(40) {
+	case 0:
+		r["tags"] = pick(g, g.value(g.tags), encode(append(tags, raw(g.tags.kind.wrong))))
+	case 1, 2, 3:
+		r["tags"] = pick(g, raw("null"), encode(append(tags, raw("null"))))
+	case 4, 5, 6:
+	default:
+		r["tags"] = encode(tags)
+	}
 	for _, f := range g.fields {
 		in, name := r, f.name
 		if parent, child, nested := strings.Cut(name, "."); nested {
@@ -203,6 +232,8 @@ func (g *generator) values(fields []field) []raw {
 		switch rank := f.indexed(r); {
 		case f == id:
 			return encode(rank)
+		case f == g.tags:
+			return g.value(f)
 		case rank == null:
 			return raw("null")
 		default:
@@ -212,7 +243,7 @@ func (g *generator) values(fields []field) []raw {
 }
 
 func (g *generator) operation() op {
-	return pick(g, g.write, g.write, g.write, g.get, g.get, g.scan)()
+	return pick(g, g.write, g.write, g.write, g.get, g.get, g.scan, g.count)()
 }
 
 func (g *generator) write() op {
@@ -238,18 +269,27 @@ func (g *generator) get() op {
 	if !x.Unique {
 		x = g.index("")
 	}
+	if g.oneIn(2) {
+		return op{Op: "get_many", Index: x.Name, Keys: several(1+g.IntN(4), func() []raw { return g.values(x.Fields) })}
+	}
 	return op{Op: "get", Index: x.Name, Key: g.values(x.Fields)}
 }
 
 func (g *generator) scan() op {
 	x := g.anyIndex()
 	n := g.IntN(len(x.Fields) + 1)
-	s := &selection{Index: x.Name, Equal: g.values(x.Fields[:n]), Reverse: g.oneIn(3)}
+	s := &selection{Index: x.Name, Equal: g.values(x.Fields[:n]), Reverse: g.oneIn(3), Offset: pick(g, 0, 0, 1, 7)}
 	if n < len(x.Fields) {
 		*pick(g, &s.From, &s.After, new(raw), new(raw)) = g.value(x.Fields[n])
 		*pick(g, &s.Through, &s.Before, new(raw)) = g.value(x.Fields[n])
 	}
 	return op{Op: "scan", Selection: s, Page: pick(g, 0, 3, 17)}
+}
+
+func (g *generator) count() op {
+	s := g.scan().Selection
+	s.Reverse, s.Offset = false, 0
+	return op{Op: "count", Selection: s}
 }
 
 // loop returns a scan whose loop writes, and also repeats the scan.
@@ -265,7 +305,10 @@ func (g *generator) loop() op {
 // queries returns a query that an index can serve, and the same query in a form that needs a scan.
 func (g *generator) queries() []op {
 	q, o := query{field: pick(g, slices.Concat(g.Key[:len(g.Key)-1], g.fields)...)}, op{Op: "query"}
-	fields := g.anyIndex().Fields
+	fields := slices.Clone(g.anyIndex().Fields)
+	if i := slices.Index(fields, g.tags); i >= 0 { // the index lacks the rows without tags, so it must not serve this query
+		fields[i] = id
+	}
 	for i, f := range fields[:1+g.IntN(len(fields))] {
 		c := condition{f, pick(g, "==", "==", "!=", "<", "<=", ">", ">=", "in", "== null"), []raw{g.value(f)}}
 		switch {

@@ -85,9 +85,7 @@ func (d *door) do(o op) any {
 		}
 		return nil
 	}
-	fields := decode[map[string]raw](encode(o))
-	fields["op"], fields["table"] = encode("table."+o.Op), encode(d.table)
-	r := decode[response](d.ask("POST /v1/txn", row{"then": []any{fields}}))
+	r := decode[response](d.ask("POST /v1/txn", row{"then": []any{o.onTable(d.table)}}))
 	if r.Code != "" {
 		return refused(r.Code)
 	}

@@ -25,14 +25,19 @@ func (r row) member(name string) string {
 type field struct {
 	name     string
 	kind     *fieldType // nil for id, whose values are their own ranks
-	optional string     // "", "?" or "??"
+	optional string     // "", "?" or "??", or array
 }
+
+const array = "[]"
 
 var id = field{name: "id"}
 
 func (f field) MarshalText() ([]byte, error) {
 	if f == id {
 		return []byte("id:integer"), nil
+	}
+	if f.optional == array {
+		return []byte(f.name + "[]:" + f.kind.name), nil
 	}
 	return []byte(f.name + ":" + f.kind.name + f.optional), nil
 }
@@ -71,6 +76,20 @@ func (f field) indexed(r row) int {
 	return f.of(r)
 }
 
+// all returns the ranks under which an index lists a row. Only an array can have none, or several.
+func (f field) all(r row) []int {
+	switch value, _ := f.in(r); {
+	case f.optional != array:
+		return []int{f.indexed(r)}
+	case value == nil || string(value) == "null":
+		return nil
+	case value[0] != '[':
+		return []int{invalid}
+	default:
+		return slices.DeleteFunc(convert(decode[[]raw](value), f.rank), func(rank int) bool { return rank == null })
+	}
+}
+
 type index struct {
 	Name   string  `json:"name"`
 	Fields []field `json:"fields"`
@@ -79,6 +98,19 @@ type index struct {
 }
 
 func (x index) of(r row) []int { return convert(x.Fields, func(f field) int { return f.indexed(r) }) }
+
+// entries returns the values of each entry of a row.
+func (x index) entries(r row) [][]int {
+	entries := [][]int{nil}
+	for _, f := range x.Fields {
+		var longer [][]int
+		for _, rank := range f.all(r) {
+			longer = append(longer, convert(entries, func(e []int) []int { return append(slices.Clip(e), rank) })...)
+		}
+		entries = longer
+	}
+	return slices.DeleteFunc(entries, x.omits)
+}
 
 func (x index) ranks(values []raw) (ranks []int) {
 	for i, value := range values {
@@ -99,12 +131,14 @@ func (x index) omits(ranks []int) bool {
 
 // refuses returns the reason why a row cannot be in the index beside others, or nil.
 func (x index) refuses(r row, others []row) any {
-	own := x.of(r)
-	if slices.Contains(own, invalid) {
+	if slices.ContainsFunc(x.Fields, func(f field) bool { return slices.Contains(f.all(r), invalid) }) {
 		return refused("invalid")
 	}
-	if x.Unique && !x.omits(own) && slices.ContainsFunc(others, func(o row) bool { return slices.Equal(x.of(o), own) }) {
-		return refused("duplicate")
+	for _, own := range x.entries(r) {
+		same := func(e []int) bool { return slices.Equal(e, own) }
+		if x.Unique && slices.ContainsFunc(others, func(o row) bool { return slices.ContainsFunc(x.entries(o), same) }) {
+			return refused("duplicate")
+		}
 	}
 	return nil
 }
@@ -144,6 +178,17 @@ func (m *model) apply(o op) any {
 		return m.scan(o)
 	case "query":
 		return o.Query.answer(m.rows)
+	case "count":
+		found := m.scan(o)
+		if rows, ok := found.([]any); ok {
+			return len(rows)
+		}
+		return found
+	case "get_many":
+		if x := m.index(o.Index); slices.ContainsFunc(convert(o.Keys, x.ranks), x.omits) {
+			return refused("invalid")
+		}
+		return convert(o.Keys, func(key []raw) any { return m.apply(op{Op: "get", Index: o.Index, Key: key}) })
 	case "get":
 		found := m.scan(op{Selection: &selection{Index: o.Index, Equal: o.Key}})
 		if rows, ok := found.([]any); ok {
@@ -172,7 +217,7 @@ func (m *model) apply(o op) any {
 func (m *model) define(d definition) any {
 	for i, r := range m.rows {
 		added := d.Indexes[len(d.Indexes)-1]
-		if slices.Contains(added.of(r), invalid) {
+		if added.refuses(r, nil) != nil {
 			return refused("bad_record")
 		}
 		if refusal := added.refuses(r, m.rows[:i]); refusal != nil {
@@ -225,20 +270,35 @@ func (m *model) scan(o op) any {
 	if x.omits(equal) {
 		return refused("invalid")
 	}
-	rows := slices.DeleteFunc(slices.Clone(m.rows), func(r row) bool {
-		for operator, bound := range map[string]raw{">=": s.From, ">": s.After, "<=": s.Through, "<": s.Before} {
-			if bound != nil && !(condition{x.Fields[len(equal)], operator, []raw{bound}}).holds(r) {
-				return true
+	var entries [][]int // each ends with the position of its row
+	for i, r := range m.rows {
+		for _, e := range x.entries(r) {
+			selected := slices.Equal(e[:len(equal)], equal)
+			for operator, bound := range map[string]raw{">=": s.From, ">": s.After, "<=": s.Through, "<": s.Before} {
+				if bound == nil {
+					continue
+				}
+				if c := (condition{x.Fields[len(equal)], operator, []raw{bound}}); c.field.optional == array {
+					selected = selected && c.holdsFor(e[len(equal)])
+				} else {
+					selected = selected && c.holds(r)
+				}
+			}
+			if selected {
+				entries = append(entries, append(e, i))
 			}
 		}
-		return x.omits(x.of(r)) || !slices.Equal(x.of(r)[:len(equal)], equal)
-	})
-	slices.SortStableFunc(rows, func(a, b row) int { return slices.Compare(x.of(a), x.of(b)) })
-	if s.Reverse {
-		slices.Reverse(rows)
 	}
-	results := []any{}
-	for i, r := range rows {
+	if slices.SortFunc(entries, slices.Compare); s.Reverse {
+		slices.Reverse(entries)
+	}
+	rows, seen, results := []row{}, map[int]bool{}, []any{}
+	for _, e := range entries {
+		if i := e[len(x.Fields)]; !seen[i] {
+			rows, seen[i] = append(rows, m.rows[i]), true
+		}
+	}
+	for i, r := range rows[min(s.Offset, len(rows)):] {
 		if results = append(results, r); i < len(o.Loop) {
 			results = append(results, m.apply(o.Loop[i]))
 		}
@@ -261,8 +321,9 @@ func (c condition) String() string {
 	return c.field.name + " " + c.operator + " " + values
 }
 
-func (c condition) holds(r row) bool {
-	have := c.field.of(r)
+func (c condition) holds(r row) bool { return c.holdsFor(c.field.of(r)) }
+
+func (c condition) holdsFor(have int) bool {
 	if c.operator == "== null" || have == null {
 		return c.operator == "== null" && have == null
 	}

@@ -40,9 +40,7 @@ func (t *transaction) try(o op) (any, error) {
 	case "rewrite":
 		return rewrite(o, t.run), nil
 	}
-	operation := decode[txops.Op](encode(o))
-	operation.Op, operation.Table = "table."+o.Op, t.table
-	return operation.Run(t.tx)
+	return txops.Do(t.tx, o.onTable(t.table))
 }
 
 func rewrite(o op, run func(op) any) any {
@@ -63,7 +61,7 @@ func (t *transaction) scan(o op) (any, error) {
 		return value
 	}
 	q := tables.Query{
-		Index: s.Index, Equal: convert(s.Equal, given), Reverse: s.Reverse, Limit: o.Page,
+		Index: s.Index, Equal: convert(s.Equal, given), Reverse: s.Reverse, Limit: o.Page, Offset: s.Offset,
 		From: given(s.From), After: given(s.After), Through: given(s.Through), Before: given(s.Before),
 	}
 	rows, results := table.Scan(t.tx, q), []any{}

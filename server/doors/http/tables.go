@@ -66,7 +66,11 @@ func (d *Door) onTable(parse tableOperation) operation {
 		if err != nil {
 			return err
 		}
-		answer, err := work(r.Context(), tableRequest{r, db, t, body, new([]string)})
+		var warnings []string
+		answer, err := work(r.Context(), tableRequest{r, db, t, body, &warnings})
+		for _, text := range warnings {
+			w.Header().Add(warningHeader, text)
+		}
 		if err != nil || answer == nil {
 			return noContent(w, txops.Refuse(tableclient.Explain(t, err)))
 		}

@@ -9,6 +9,8 @@ const operations = {
   update: (t, o) => t.update(o.key, o.set),
   delete: (t, o) => t.delete(o.key),
   get: (t, o) => t.get(o.key, { index: o.index }),
+  get_many: async (t, o) => (await t.getMany(o.keys, { index: o.index })).map((row) => row ?? null),
+  count: (t, o) => t.count(o.selection),
   async rewrite(t, o) {
     const row = await t.get(o.key);
     if (row) await t.put({ ...row, rewritten: true });

@@ -7,6 +7,7 @@ from locuskv import Index, Locus, LocusError
 
 
 def perform(table, o):
+    selection = {"start" if name == "from" else name: value for name, value in o.get("selection", {}).items()}
     match o["op"]:
         case "define":
             return table.create(o["definition"]["key"], indexes=[Index(**x) for x in o["definition"]["indexes"]])
@@ -18,12 +19,15 @@ def perform(table, o):
             return table.delete(o["key"])
         case "get":
             return table.get(o["key"], index=o.get("index"))
+        case "get_many":
+            return table.get_many(o["keys"], index=o.get("index"))
+        case "count":
+            return table.count(**selection)
         case "rewrite":
             if row := table.get(o["key"]):
                 table.put(row | {"rewritten": True})
             return row is not None
         case "scan":
-            selection = {"start" if name == "from" else name: value for name, value in o["selection"].items()}
             results = []
             for i, row in enumerate(table.scan(**selection)):
                 results += [row, *(run(table, each) for each in o.get("loop", [])[i : i + 1])]

@@ -8,6 +8,8 @@ const operations = {
   update: (tx, t, o) => t.update(tx, o.key, o.set),
   delete: (tx, t, o) => t.delete(tx, o.key),
   get: (tx, t, o) => t.get(tx, o.key, { index: o.index }),
+  get_many: (tx, t, o) => t.getMany(tx, o.keys, { index: o.index }).map((row) => row ?? null),
+  count: (tx, t, o) => t.count(tx, o.selection),
   rewrite(tx, t, o) {
     const row = t.get(tx, o.key);
     if (row) t.put(tx, { ...row, rewritten: true });

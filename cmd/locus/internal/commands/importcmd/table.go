@@ -82,7 +82,7 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 		return err
 	}
 	for _, f := range w.Fields() {
-		if f.Type == "integer" || f.Type == "float64" || f.Type == "float32" {
+		if !f.Array && (f.Type == "integer" || f.Type == "float64" || f.Type == "float32") {
 			l.reading.Numeric = append(l.reading.Numeric, f.Name)
 		}
 	}

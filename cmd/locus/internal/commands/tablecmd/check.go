@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -29,7 +30,7 @@ func checkCommand(env *cli.Env, verb, short string, survey func(*tables.Table, c
 			if err != nil {
 				return err
 			}
-			warn(env, warnings)
+			warn(env, slices.DeleteFunc(warnings, func(w string) bool { return w == tables.ArrayWarning }))
 			run, done := counting(env, db, "checking")
 			defer done()
 			var failed error

@@ -21,7 +21,8 @@ const (
 the key; a nested one is written address.city. The types are string, integer, float64, float32, bool, time, uuid and
 bytes. A missing field counts as the zero value, or as null if its type ends with "?". With "??", it is null only if the
 object around it is missing, like a Go field behind a pointer. A sparse index leaves out the records in which a field
-is missing or null and, unless the type ends with "?", those in which it is zero.`
+is missing or null and, unless the type ends with "?", those in which it is zero.
+One field can be an array, as in tags[]:string. A record has an entry for each of its up to 256 distinct elements.`
 	ttlHelp = `the time to live that each write gives a record, or "per-record" to let only writes with --ttl do that`
 )
 

@@ -96,8 +96,9 @@ func updateCommand(env *cli.Env) *cobra.Command {
 
 func getCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "get TABLE KEY...", Short: "Print a record", Args: cobra.MinimumNArgs(2), Long: "Print a record. " + keyHelp,
-		Example: "  locus table get box:seats acme A7\n  locus table get people --index by-email ann@example.com",
+		Use: "get TABLE KEY...", Short: "Print records by their keys", Args: cobra.MinimumNArgs(2),
+		Long:    "Print the record of each key, from one snapshot, and then fail if any is missing. Several keys cannot be tuples.\n" + keyHelp,
+		Example: "  locus table get box:seats acme A7\n  locus table get people 1 2 3\n  locus table get people --index by-email ann@example.com",
 	}
 	index := c.Flags().String("index", "", "a unique index, whose values are given instead of the key")
 	var asOf cli.AtFlag
@@ -108,12 +109,39 @@ func getCommand(env *cli.Env) *cobra.Command {
 			return err
 		}
 		record, err := tableclient.GetAt(ctx, db, at, t, *index, values(args))
-		if err != nil {
+		if len(args) > 1 && errors.Is(err, tables.ErrInvalid) { // the arguments are not one key
+			return tableclient.View(ctx, db, at, func(r txn.Reader) error { return printMany(env.Out, r, t, *index, args) })
+		} else if err != nil {
 			return err
 		}
 		return writeRecord(env.Out, record)
 	}))
 	return c
+}
+
+// printMany prints the records of several keys, whose values follow each other in args.
+func printMany(w io.Writer, r txn.Reader, t *tables.Table, index string, args []string) error {
+	s, err := t.Describe(r)
+	if err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(s.Indexes, func(x tables.Index) bool { return x.Name == index }); i >= 0 {
+		s.Key = s.Indexes[i].Fields
+	}
+	keys := slices.Collect(slices.Chunk(values(args), len(s.Key)))
+	rows, err := t.GetMany(r, index, keys)
+	var missing []string
+	for i, row := range rows {
+		if row == nil {
+			missing = append(missing, tuple.Tuple(keys[i]).String())
+		} else if err := writeRecord(w, row.JSON); err != nil {
+			return err
+		}
+	}
+	if missing != nil {
+		return t.Errorf(tables.ErrNotFound, "%s", strings.Join(missing, ", "))
+	}
+	return err
 }
 
 // queryFlags registers the flags that select records, and returns the query for the values of the first fields.
@@ -155,6 +183,40 @@ func scanCommand(env *cli.Env) *cobra.Command {
 	}
 	query := queryFlags(c)
 	reverse, limit := c.Flags().Bool("reverse", false, "begin with the highest values"), c.Flags().Int("limit", 0, "maximum number of records; 0: all")
+	offset := c.Flags().Int("offset", 0, "number of records to skip")
+	return onSnapshot(env, c, func(r txn.Reader, t *tables.Table, args []string) error {
+		q, out, warnOf := query(args), bufio.NewWriter(env.Out), rowWarner(env)
+		q.Reverse, q.Limit, q.Offset = *reverse, *limit, *offset
+		for row, err := range t.Scan(r, q) {
+			if err == nil {
+				warnOf(row)
+				err = writeRecord(out, row.JSON)
+			}
+			if err != nil {
+				return errors.Join(err, out.Flush())
+			}
+		}
+		return out.Flush()
+	})
+}
+
+func countCommand(env *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "count TABLE [VALUE...]", Short: "Print the number of records that a scan would print", Args: cobra.MinimumNArgs(1),
+		Example: "  locus table count orders --index by-customer ann",
+	}
+	query := queryFlags(c)
+	return onSnapshot(env, c, func(r txn.Reader, t *tables.Table, args []string) error {
+		n, err := t.Count(r, query(args))
+		if err == nil {
+			_, err = fmt.Fprintln(env.Out, n)
+		}
+		return err
+	})
+}
+
+// onSnapshot completes a command that reads a table as of the flag --at.
+func onSnapshot(env *cli.Env, c *cobra.Command, read func(r txn.Reader, t *tables.Table, args []string) error) *cobra.Command {
 	var asOf cli.AtFlag
 	asOf.Register(c, "read the table as of this time")
 	c.RunE = env.WithoutDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
@@ -162,21 +224,7 @@ func scanCommand(env *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		q, out, warnOf := query(args), bufio.NewWriter(env.Out), rowWarner(env)
-		q.Reverse, q.Limit = *reverse, *limit
-		err = tableclient.View(ctx, db, at, func(r txn.Reader) error {
-			for row, err := range t.Scan(r, q) {
-				if err == nil {
-					warnOf(row)
-					err = writeRecord(out, row.JSON)
-				}
-				if err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-		return errors.Join(err, out.Flush())
+		return tableclient.View(ctx, db, at, func(r txn.Reader) error { return read(r, t, args) })
 	}))
 	return c
 }

@@ -25,7 +25,7 @@ func Command(env *cli.Env, importCommand *cobra.Command) *cobra.Command {
 			"  locus table get people --index by-email ann@example.com",
 		createCommand(env), listCommand(env), showCommand(env), alterCommand(env), dropCommand(env),
 		writeCommand(env, "insert", "Add records whose keys are new"), writeCommand(env, "put", "Add or replace records"),
-		updateCommand(env), deleteCommand(env), getCommand(env), scanCommand(env), importCommand,
+		updateCommand(env), deleteCommand(env), getCommand(env), scanCommand(env), countCommand(env), importCommand,
 		addIndexCommand(env), dropIndexCommand(env), protectCommand(env), unprotectCommand(env),
 		checkCommand(env, "check", "Compare the records with the indexes", (*tables.Table).Check),
 		checkCommand(env, "repair", "Correct the indexes, and quarantine bad records", (*tables.Table).Repair), quarantineCommand(env))
