@@ -217,7 +217,7 @@ func (l *logReader) print(c client.LoggedCall) error {
 	}
 	where := "-"
 	switch {
-	case c.ID != "":
+	case c.ID != "" && c.Keyspace+key != "":
 		where = c.Keyspace + "/" + key + " " + shortCall(c.ID)
 	case c.Range != 0:
 		where = fmt.Sprintf("r%d", c.Range)
