@@ -123,6 +123,8 @@ func (f *frontends) testRoutes(t *testing.T) {
 		{"POST /v1/call/{function}", "POST /v1/call/peek?keyspace=default&key=k", executors},
 		{"POST /v1/run/{function}", "POST /v1/run/sizes?keyspace=default&stream=true", executors},
 		{"POST /v1/get/{keyspace}", `POST /v1/get/default {"keys":["k","j"]}`, readers},
+		{"POST /v1/view", `POST /v1/view {"keyspace":"default","reads":[{"op":"get","key":"k"}]}`, readers},
+		{"POST /v1/view", `POST /v1/view {"keyspace":"default","final":true,"reads":[{"op":"get","key":"k"}]}`, readers},
 		{"POST /v1/txn", `POST /v1/txn {"keyspace":"default","then":[{"op":"get","key":"k"}]}`, readers},
 		{"POST /v1/txn", `POST /v1/txn {"keyspace":"default","if":[{"key":"k","exists":false}]}`, readers},
 		{"POST /v1/txn", `POST /v1/txn {"keyspace":"default","then":[{"op":"put","key":"h","value":""},{"op":"delete","key":"i"}]}`, writers},

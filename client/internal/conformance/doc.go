@@ -39,10 +39,11 @@
 //	        scan           keyspace, [prefix, start, end, limit, reverse]                 [RECORD], read to the end
 //	        table.insert   table, record (table.put has the same)
 //	        table.get      table, key (an array), [index]                                 the record or null
+//	        table.get_many table, keys, [index]                                           [the record or null]
 //	        table.update   table, key, set                                                the new record
 //	        table.delete   table, key
 //	        table.list     table, [index, equal, from, after, through, before, reverse,   the records of all pages
-//	                       limit]
+//	                       limit, offset]; table.count counts them
 //	        table.scan     those of table.list, without limit                             as a scan
 //	        enqueue        keyspace, queue, payload, [delay]
 //	tx      add            keyspace, key, by
@@ -53,7 +54,7 @@
 //	        run            function, keyspace, [argument, prefix]                         the range function's result
 //	        map            function, keyspace, [argument, prefix]                         all outputs
 //	        query          keyspace, [prefix, where, select, group_by, aggregates, by]    {columns (names), rows (arrays)}
-//	        transact                                                                      what the callback has returned
+//	        transact, view                                                                what the callback has returned
 //	        watch          keyspace, [prefix, existing, from, position]                   as a watch
 //	        claim          keyspace, queue, [wait]                                        the decoded payload or null
 //	        work           keyspace, queue, concurrency, visibility_timeout,              as a running worker
@@ -67,7 +68,8 @@
 //	        lost                                                                          null, once the lock is lost
 //	any     close          closes a client or watch, releases a lock, or stops a worker and waits for its handlers
 //
-// A query or a watch also takes "table", which replaces its keyspace, and "partition". Drivers read and write their lines
+// A query or a watch also takes "table", which replaces its keyspace, "partition" and "params". The
+// operation subscribe takes function and argument, and result returns its next result. Drivers read and write their lines
 // with the JSON functions of their clients, so a number keeps its value, though not always its spelling.
 //
 // # Callbacks

@@ -17,6 +17,7 @@ import (
 
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
+	"github.com/locuskv/locus/internal/testutil/goguest"
 )
 
 // nodes is a cluster of three processes with permissions.
@@ -38,6 +39,7 @@ func startNodes(t *testing.T) *nodes {
 	for _, command := range []string{
 		"auth enable --admin root", "user create reader", "grant read -k * --to reader", "keyspace create mirror",
 		"fn register fieldsum ../../../examples/guests/c/fieldsum.wasm", "fn register mirror ../../../udf/wasm/testdata/tickets_c.wasm",
+		"fn register " + goguest.File(t, "client/internal/conformance/testdata/balance"),
 	} {
 		n.locus(t, command)
 	}

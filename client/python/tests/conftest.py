@@ -25,9 +25,8 @@ class Call:
 
     def answer(self, value: object = None, status: int = 200) -> None:
         body = json.dumps(value)
-        self.handler.wfile.write(
-            f'HTTP/1.1 {status} X\r\nETag: "1"\r\nContent-Length: {len(body)}\r\n\r\n{body}'.encode()
-        )
+        headers = f'ETag: "1"\r\nDate: Thu, 01 Jan 1970 00:00:00 GMT\r\nContent-Length: {len(body)}'
+        self.handler.wfile.write(f"HTTP/1.1 {status} X\r\n{headers}\r\n\r\n{body}".encode())
         self.done.set_result(None)
 
     def begin_events(self, text: str) -> None:

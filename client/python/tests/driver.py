@@ -72,7 +72,7 @@ async def perform(request_id: int, op: str, name: str, args: dict[str, Any]) -> 
             return await call(on.keyspace(args["keyspace"]).put_json, args["key"], args.get("value"))
         case "query":
             return vars(await call(source_of(on, args).query, **args))
-        case "table.insert" | "table.put" | "table.get" | "table.update" | "table.delete":
+        case _ if op.startswith("table.") and op not in ("table.list", "table.scan"):
             method = getattr(on.table(args.pop("table")), op.removeprefix("table."))
             args.pop("keyspace", None)
             positional = [args.pop(field) for field in ("record", "key", "set") if field in args]
@@ -81,7 +81,10 @@ async def perform(request_id: int, op: str, name: str, args: dict[str, Any]) -> 
             limit = args.pop("limit", None)
             scan = on.table(args.pop("table")).scan(start=args.pop("from", None), **args)
             return scan if op == "table.scan" else (await collect(scan))[:limit]
-        case "row":
+        case "subscribe":
+            subscription = on.subscribe(args.pop("function"), **args)
+            return iter(subscription) if SYNC else aiter(subscription)
+        case "row" | "result":
             return await call(next if SYNC else anext, on, None)
         case "claim":
             job = await call(on.queue(args.pop("queue"), keyspace=args.pop("keyspace")).claim, **args)
@@ -96,8 +99,8 @@ async def perform(request_id: int, op: str, name: str, args: dict[str, Any]) -> 
             return await call(on.ack, objects[args["job"]])
         case "require":
             return await call(on.require, objects[args["lock"]])
-        case "transact":
-            return await call(on.transact, callback(request_id))
+        case "transact" | "view":
+            return await call(getattr(on, op), callback(request_id))
         case "watch":
             watch = source_of(on, args).watch(since=args.pop("from", None), **args)
             return await call(watch.__enter__ if SYNC else watch.__aenter__)

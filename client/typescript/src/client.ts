@@ -3,10 +3,12 @@ import { type CallOptions, type Functions, functionsOf, type RunOptions } from "
 import { Keyspace } from "./keyspace.js";
 import { Lease, type LockOptions } from "./lock.js";
 import { Queue } from "./queue.js";
+import { type SubscribeOptions, Subscription } from "./subscription.js";
 import { Table } from "./table.js";
 import { type Callback, transact } from "./transaction.js";
 import { jsonBody, jsonLines, Transport } from "./transport.js";
-import { type Fields, parameters, type RequestOptions, segment, type Value, valueBytes } from "./wire.js";
+import { View } from "./view.js";
+import { type Fields, parameters, type ReadOptions, type RequestOptions, segment, type Value, valueBytes } from "./wire.js";
 
 /**
  * A client of a Locus cluster, which a whole process can share. It connects when it is first used, fails over between
@@ -48,6 +50,14 @@ export class Locus implements AsyncDisposable {
     return transact(this.#transport, callback, options);
   }
 
+  /**
+   * Runs a callback once on one snapshot, and returns its result. It never conflicts and delays no writer. The first read
+   * takes the snapshot, which needs all ranges of the cluster. The `timeout` applies to each request.
+   */
+  async view<T>(callback: (view: View) => T | PromiseLike<T>, options: ReadOptions = {}): Promise<T> {
+    return callback(new View(this.#transport, options));
+  }
+
   /** Waits for a lock. Release it with `await using` or `release`. Locks are not reentrant. */
   lock(name: string, options: LockOptions = {}): Promise<Lease> {
     return Lease.acquire(this.#transport, name, options);
@@ -64,7 +74,7 @@ export class Locus implements AsyncDisposable {
     return functionsOf(this);
   }
 
-  /** Calls a function or a procedure whose argument and result are JSON. */
+  /** Calls a function, a procedure or a view whose argument and result are JSON. */
   async call<Result = unknown>(name: string, argument?: unknown, options: CallOptions = {}): Promise<Result> {
     return this.#transport.json({ path: pathOf("call", name, options), write: true }, argument, options);
   }
@@ -74,6 +84,12 @@ export class Locus implements AsyncDisposable {
     const content = { headers: { "content-type": "application/octet-stream" }, body: valueBytes(argument) };
     const path = pathOf("call", name, options);
     return (await this.#transport.send({ method: "POST", path, write: true, ...content }, options)).body;
+  }
+
+  /** Yields the result of a view function, and again whenever it changes. A slow loop skips to the latest result. */
+  subscribe<Result = unknown>(name: string, argument?: unknown, options: SubscribeOptions = {}): Subscription<Result> {
+    const path = pathOf("subscribe", name, { ...options, onError: undefined });
+    return new Subscription(this.#transport, { method: "POST", path, ...jsonBody(argument) }, options);
   }
 
   /** Runs a range function, and returns its merged result. */
@@ -90,7 +106,7 @@ export class Locus implements AsyncDisposable {
     return this.#transport.stream(outputs, options);
   }
 
-  /** Stops the workers, waits up to `timeout` for their handlers, releases the locks, and ends watches and calls. */
+  /** Stops the workers, waits up to `timeout` for their handlers, releases the locks, and ends streams and calls. */
   close(): Promise<void> {
     return this.#transport.close();
   }
@@ -100,6 +116,6 @@ export class Locus implements AsyncDisposable {
   }
 }
 
-function pathOf(verb: "call" | "run", name: string, options: object): string {
+function pathOf(verb: "call" | "run" | "subscribe", name: string, options: object): string {
   return `/v1/${verb}/${segment(name)}${parameters(options)}`;
 }

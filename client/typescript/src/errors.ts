@@ -24,7 +24,7 @@ export class LocusError extends Error {
   readonly status: number | undefined;
   /** Whether this call took effect. It does not cover earlier calls with the same `idempotencyKey`. */
   outcome: Outcome = "not_applied";
-  /** The key with which the write was sent. */
+  /** The key with which the write was sent. An automatic one may expire a minute after the call's timeout. */
   idempotencyKey: string | undefined;
   /** The position of the refused operation in its request, such as that of a record in `insertMany`. */
   readonly position: number | undefined;
@@ -87,7 +87,7 @@ const classes = new Map<string, typeof LocusError>([
 export function errorOf(body: ErrorBody, options?: { cause?: unknown }): LocusError {
   const Class = temporaryStatuses.has(body.status ?? 0) ? UnavailableError : (classes.get(body.code) ?? LocusError);
   // The path of an operation in a request means nothing to a caller, who has not built that request.
-  return new Class({ ...body, message: body.message.replace(/^then\[\d+\](: |\.)/, "") }, options);
+  return new Class({ ...body, message: body.message.replace(/^(then|reads)\[\d+\](: |\.)/, "") }, options);
 }
 
 export function hasCode(error: unknown, ...codes: string[]): boolean {

@@ -1,4 +1,5 @@
 import type { Locus } from "./client.js";
+import type { SubscribeOptions, Subscription } from "./subscription.js";
 import type { Key, Partition, ReadOptions, WriteOptions } from "./wire.js";
 
 /** Where a function runs: on a `key`, as a procedure at a `home` key or in a `partition`, or without any data. */
@@ -10,6 +11,9 @@ export interface CallOptions extends WriteOptions {
   /** The default is the active version. */
   version?: number | undefined;
 }
+
+/** A view needs no `home` or `partition`, but can have one like a procedure. */
+export type ViewOptions = Omit<CallOptions, "key" | "idempotencyKey">;
 
 /** The records over which a range or map function runs. */
 export interface RunOptions extends ReadOptions {
@@ -33,6 +37,10 @@ interface Signatures<Argument, Result> {
   "read-only": (argument: Argument, options: OnKey) => Promise<Result>;
   "read-write": (argument: Argument, options: OnKey) => Promise<Result>;
   procedure: (argument: Argument, options: AtHome) => Promise<Result>;
+  view: {
+    (argument: Argument, options?: ViewOptions): Promise<Result>;
+    subscribe: (argument: Argument, options?: SubscribeOptions) => Subscription<Result>;
+  };
   range: { run: (argument: Argument, options: RunOptions) => Promise<Result> };
   map: { map: (argument: Argument, options: RunOptions) => AsyncGenerator<Result, void, undefined> };
 }
@@ -47,13 +55,14 @@ export type Functions<Module> = {
       : never;
 };
 
-/** @internal The kind of a function is known only to the compiler, so every name gets all three ways to call it. */
+/** @internal The kind of a function is known only to the compiler, so every name gets all the ways to call it. */
 export function functionsOf<Module>(db: Locus): Functions<Module> {
   return new Proxy({} as Functions<Module>, {
     get(_, name) {
       // The language calls these by itself, in await and in JSON.stringify.
       if (typeof name !== "string" || name === "then" || name === "toJSON") return undefined;
-      return Object.assign(db.call.bind(db, name), { run: db.run.bind(db, name), map: db.map.bind(db, name) });
+      const others = { run: db.run.bind(db, name), map: db.map.bind(db, name), subscribe: db.subscribe.bind(db, name) };
+      return Object.assign(db.call.bind(db, name), others);
     },
   });
 }

@@ -1,4 +1,3 @@
-import { randomUUID } from "node:crypto";
 import type { Request } from "./attempt.js";
 import { AbortError, errorOf, hasCode, ignore } from "./errors.js";
 import { maxWait } from "./retry.js";
@@ -79,7 +78,8 @@ export class Lease implements AsyncDisposable {
     const deadline = performance.now() + atLeast(0, "wait", total);
     for (;;) {
       const wait = Math.max(0, Math.min(rejoinTime, deadline - performance.now()));
-      const wanted = { ...rest, ttl, wait: Math.min(wait, maxWait), idempotencyKey: randomUUID() };
+      const idempotencyKey = transport.keys.next(wait + (rest.timeout ?? transport.timeout));
+      const wanted = { ...rest, ttl, wait: Math.min(wait, maxWait), idempotencyKey };
       try {
         const grant = await requestGrant(transport, { path, wait }, wanted);
         const lease = new Lease(transport, keyspace, name, ttl, grant.token);
@@ -89,7 +89,9 @@ export class Lease implements AsyncDisposable {
         return lease;
       } catch (error) {
         if (error instanceof AbortError) await withdraw(transport, path, wanted);
-        if (!hasCode(error, "locked", "lock_not_held") || performance.now() >= deadline) throw error;
+        // A waiter that was suspended joins again. Whatever it has left in the queue expires.
+        if (hasCode(error, "request_id_expired")) transport.keys.distrust();
+        else if (!hasCode(error, "locked", "lock_not_held") || performance.now() >= deadline) throw error;
       }
     }
   }

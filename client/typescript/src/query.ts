@@ -6,7 +6,7 @@ import { type Fields, fields, type Partition, type ReadOptions, segment, type Sp
 export interface Source extends Span {
   /** An optional filter. To keep tenants apart, use `table.partition(value)`, which refuses undefined. */
   partition?: Partition | undefined;
-  /** A condition, such as `total > 20`. It is code, so do not build it from unchecked input. */
+  /** A condition, such as `total > $least`. It is code, so pass a user's input in the query's `params`. */
   where?: string | undefined;
   /** The names of the parts of a key. */
   key?: string | undefined;
@@ -25,6 +25,8 @@ export interface Join extends Source {
 
 /** The fields correspond to the flags of `locus query`. */
 export interface Query extends Source, ReadOptions {
+  /** The value of each `$name` in the expressions, including those of joins. They are encoded like a record. */
+  params?: object | undefined;
   select?: readonly string[] | undefined;
   groupBy?: readonly string[] | undefined;
   aggregates?: readonly string[] | undefined;

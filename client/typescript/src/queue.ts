@@ -1,5 +1,6 @@
 import type { Request } from "./attempt.js";
 import { Content } from "./entry.js";
+import { ignore } from "./errors.js";
 import { stringifyJSON } from "./json.js";
 import { maxWait } from "./retry.js";
 import { jsonLines, type Transport } from "./transport.js";
@@ -65,7 +66,9 @@ export class Queue {
     const parts = Math.ceil(total / maxWait) || 1;
     const wait = options.wait && total / parts; // The requests under one idempotency key must be equal.
     for (let i = 0; i < parts; i++) {
-      const job = await this.post<Fields | undefined>("claim", { ...options, wait }, { wait });
+      const claim = this.post<Fields | undefined>("claim", { ...options, wait }, { wait });
+      // A suspended process can outlast an automatic key. A job that it has claimed under that is delivered again.
+      const job = await (options.idempotencyKey ? claim : claim.catch(ignore("request_id_expired")));
       if (job) return new Job(this, job);
     }
     return undefined;

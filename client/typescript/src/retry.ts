@@ -1,5 +1,6 @@
 import type { Attempt } from "./attempt.js";
 import { errorOf, LocusError, UnavailableError } from "./errors.js";
+import type { AutomaticKeys } from "./idempotency.js";
 import { type Signals, sleep } from "./waiting.js";
 
 /** The errors that a node keeps under an idempotency key. Only they prove that no copy of a write takes effect. */
@@ -21,6 +22,8 @@ interface Policy {
   signal: AbortSignal | undefined;
   /** It is undefined for a read. */
   idempotencyKey: string | undefined;
+  /** The maker of the key, unless the caller has chosen it. */
+  keys: AutomaticKeys | undefined;
 }
 
 /** The state of one call across its attempts. It decides whether to try again, and what is known of the outcome. */
@@ -79,6 +82,13 @@ export class Retry {
     if (!(error instanceof LocusError)) throw error;
     this.#uncertain ||= attempt.uncertain;
     if (error.code === "replaced") return;
+    const { keys, idempotencyKey } = this.policy;
+    if (error.code === "request_id_expired" && keys && idempotencyKey?.startsWith("locus-until-") && !this.#uncertain) {
+      // No attempt can have taken effect, so the write begins again, under a key that names no time.
+      keys.distrust();
+      this.policy.idempotencyKey = keys.next(Infinity);
+      return this.check(errorOf({ code: "timeout", message: "the write did not reach a node in time" }));
+    }
     if (error.code === "timeout") this.#timeouts++;
     this.#tlsFailures = error.code === "tls" ? this.#tlsFailures + 1 : 0;
     const rounds = ++this.#failures / this.policy.nodes;

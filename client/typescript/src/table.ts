@@ -19,6 +19,7 @@ export type Patch<T> = T extends FieldValue | readonly unknown[]
 export interface TableDefinition {
   /** The fields of the primary key with their types, such as `["tenant:string", "id:integer"]`. */
   key: readonly string[];
+  /** A field such as "tags[]:string" indexes each element of an array, which `equal` then selects by. */
   indexes?: readonly { name: string; fields: readonly string[]; unique?: boolean; sparse?: boolean }[];
   /** The time to live of records in milliseconds. With "per-record", only writes with a `ttl` expire. */
   ttl?: number | "per-record";
@@ -39,6 +40,8 @@ export interface Selection {
   reverse?: boolean | undefined;
   /** The maximum number of records. A page has 100 by default, and at most 5,000. */
   limit?: number | undefined;
+  /** The number of records to skip, which takes time for each. A `cursor` does not. */
+  offset?: number | undefined;
   /** The `next` of the previous page. */
   cursor?: string | undefined;
 }
@@ -53,8 +56,10 @@ export interface Page<T> {
 type Runner = (operations: Fields[], write: boolean, options: WriteOptions) => Promise<unknown[]>;
 type Expiry = { /** The time to live in milliseconds. */ ttl?: number | undefined };
 
-/** The records of a table, inside or outside a transaction. Read and Write are the additional options of calls. */
-export class Records<T, Read = unknown, Write = unknown> {
+const readVerbs = new Set(["get", "get_many", "count", "list"]);
+
+/** The reading methods of a table, also in a view or a transaction. Read has the additional options of calls. */
+export class ReadRecords<T, Read = unknown> {
   readonly #runner: Runner;
   /** Returns a runner whose reads do not see the later writes of the transaction. */
   readonly #pin: () => Runner;
@@ -72,6 +77,44 @@ export class Records<T, Read = unknown, Write = unknown> {
     return (await this.run<T | null>("get", [{ key: valuesOf(key) }], options)) ?? undefined;
   }
 
+  /** Like `get` for several keys at one timestamp, with one request. The result has an element for each key. */
+  async getMany(keys: readonly TableKey[], options?: Read & { index?: string }): Promise<(T | undefined)[]> {
+    const records = await this.run<(T | null)[]>("get_many", [{ keys: keys.map(valuesOf) }], options);
+    return records.map((record) => record ?? undefined);
+  }
+
+  /** Counts the records of a selection, but no more than `limit`. Its time grows with the result. */
+  async count(options?: Read & Omit<Selection, "reverse" | "offset" | "cursor">): Promise<number> {
+    return this.#select("count", options);
+  }
+
+  /** Returns one page of records, in the order of the index. */
+  async list(options?: Read & Selection): Promise<Page<T>> {
+    return this.#select("list", options);
+  }
+
+  /** Yields the records of all pages. In a transaction, it sees the writes before its loop, and none of those in it. */
+  async *scan(options?: Read & Selection): AsyncGenerator<T, void, undefined> {
+    const pinned = new ReadRecords<T>(this.name, this.#pin());
+    // 60 records of the largest size fit into the 32 MiB that a transaction may read.
+    yield* pages(options ?? {}, 60, (page) => pinned.list({ ...options, ...page }));
+  }
+
+  #select<Result>(verb: string, options: Selection | undefined): Promise<Result> {
+    const { equal, from, through, after, before, ...rest }: Selection = options ?? {};
+    return this.run(verb, [{ equal: equal && valuesOf(equal), from, through, after, before }], rest);
+  }
+
+  /** @internal Runs an operation for each set of arguments, and returns the result of the first. */
+  protected async run<Result>(verb: string, each: Fields[], options: object = {}): Promise<Result> {
+    const common = { ...fields(options), op: `table.${verb}`, table: this.name };
+    const operations = each.map((own) => ({ ...common, ...own }));
+    return (await this.#runner(operations, !readVerbs.has(verb), options))[0] as Result;
+  }
+}
+
+/** The records of a table, inside or outside a transaction. Read and Write are the additional options of calls. */
+export class Records<T, Read = unknown, Write = unknown> extends ReadRecords<T, Read> {
   /** Adds a record. It throws a DuplicateError if the primary key or a unique value is taken. */
   async insert(record: T, options?: Write & Expiry): Promise<void> {
     await this.run("insert", [{ record }], options);
@@ -91,34 +134,15 @@ export class Records<T, Read = unknown, Write = unknown> {
   async delete(key: TableKey, options?: Write & object): Promise<boolean> {
     return this.run("delete", [{ key: valuesOf(key) }], options);
   }
-
-  /** Returns one page of records, in the order of the index. */
-  async list(options?: Read & Selection): Promise<Page<T>> {
-    const { equal, from, through, after, before, ...rest }: Selection = options ?? {};
-    return this.run("list", [{ equal: equal && valuesOf(equal), from, through, after, before }], rest);
-  }
-
-  /** Yields the records of all pages. In a transaction, it sees the writes before its loop, and none of those in it. */
-  async *scan(options?: Read & Selection): AsyncGenerator<T, void, undefined> {
-    const pinned = new Records<T>(this.name, this.#pin());
-    // 60 records of the largest size fit into the 32 MiB that a transaction may read.
-    yield* pages(options ?? {}, 60, (page) => pinned.list({ ...options, ...page }));
-  }
-
-  /** @internal Runs an operation for each set of arguments, and returns the result of the first. */
-  protected async run<Result>(verb: string, each: Fields[], options: object = {}): Promise<Result> {
-    const common = { ...fields(options), op: `table.${verb}`, table: this.name };
-    const operations = each.map((own) => ({ ...common, ...own }));
-    return (await this.#runner(operations, verb !== "get" && verb !== "list", options))[0] as Result;
-  }
 }
 
 async function* pages<T>(selection: Selection, size: number, list: (page: Selection) => Promise<Page<T>>) {
-  for (let { cursor, limit: left = Infinity } = selection; left !== 0; ) {
-    const page = await list({ cursor, limit: Math.min(left, size) });
+  for (let { cursor, offset, limit: left = Infinity } = selection; left !== 0; ) {
+    const page = await list({ cursor, offset, limit: Math.min(left, size) });
     yield* page.records;
     if (!page.next) return;
     cursor = page.next;
+    offset = undefined;
     left -= page.records.length;
   }
 }
@@ -143,7 +167,10 @@ export class Table<T = Fields> extends Records<T, RequestOptions, WriteOptions> 
   /** @internal */
   constructor(transport: Transport, name: string) {
     super(name, async (then, write, options) => {
-      return (await transport.json<{ results: unknown[] }>({ path: "/v1/txn", write }, { then }, options)).results;
+      // Writers could starve a transaction that reads many records.
+      const many = then[0]?.op === "table.get_many" || then[0]?.op === "table.count";
+      const [path, body] = many ? ["/v1/view", { reads: then, final: true }] : ["/v1/txn", { then }];
+      return (await transport.json<{ results: unknown[] }>({ path, write }, body, options)).results;
     });
     this.#transport = transport;
     this.#path = `/v1/tables/${segment(name)}`;

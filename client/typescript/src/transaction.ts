@@ -48,14 +48,14 @@ export class Transaction {
   }
 }
 
-/** A keyspace in a transaction, with the methods of a Keyspace. Writes are sent later, so they return no promise. */
-export class TransactionKeyspace {
-  readonly #log: Log;
+/** A keyspace in a view or a transaction, with the reading methods of a Keyspace. */
+export class ReadKeyspace {
+  readonly #read: (operations: Fields[]) => Promise<unknown[]>;
   readonly name: string;
 
   /** @internal */
-  constructor(log: Log, name: string) {
-    this.#log = log;
+  constructor(name: string, read: (operations: Fields[]) => Promise<unknown[]>) {
+    this.#read = read;
     this.name = name;
   }
 
@@ -77,18 +77,34 @@ export class TransactionKeyspace {
 
   /** Reads several keys with one request. */
   async getMany(keys: readonly Key[]): Promise<(Entry | undefined)[]> {
-    return (await this.#log.evaluate(keys.map((key) => this.#operation("get", { key })), false)).map(entryOf);
+    return (await this.#read(keys.map((key) => this.operation("get", { key })))).map(entryOf);
   }
 
-  /** Reads a span with one request. The transaction conflicts with every write to the part that `limit` covers. */
+  /** Reads a span with one request. A transaction conflicts with every write to the part that `limit` covers. */
   async *scan(options: Span & { limit?: number; reverse?: boolean } = {}): AsyncGenerator<Entry, void, undefined> {
     const limit = options.limit ?? 2 ** 31 - 1; // The node bounds the size of what a transaction reads.
-    const [result] = await this.#log.evaluate([this.#operation("scan", { ...options, limit })], false);
+    const [result] = await this.#read([this.operation("scan", { ...options, limit })]);
     for (const record of (result as { records: Fields[] }).records) yield new Entry(record);
   }
 
+  /** @internal */
+  protected operation(op: string, options: object): Fields {
+    return fields({ ...options, op, keyspace: this.name });
+  }
+}
+
+/** A keyspace in a transaction, with the methods of a Keyspace. Writes are sent later, so they return no promise. */
+export class TransactionKeyspace extends ReadKeyspace {
+  readonly #log: Log;
+
+  /** @internal */
+  constructor(log: Log, name: string) {
+    super(name, (reads) => log.evaluate(reads, false));
+    this.#log = log;
+  }
+
   put(key: Key, value: Value, options?: { ttl?: number }): void {
-    this.#log.append(this.#operation("put", { ...options, key, value }));
+    this.#log.append(this.operation("put", { ...options, key, value }));
   }
 
   putJSON(key: Key, value: unknown, options?: { ttl?: number }): void {
@@ -96,15 +112,11 @@ export class TransactionKeyspace {
   }
 
   delete(key: Key): void {
-    this.#log.append(this.#operation("delete", { key }));
+    this.#log.append(this.operation("delete", { key }));
   }
 
   add(key: Key, by: number | bigint): void {
-    this.#log.append(this.#operation("add", { key, by }));
-  }
-
-  #operation(op: string, options: object): Fields {
-    return fields({ ...options, op, keyspace: this.name });
+    this.#log.append(this.operation("add", { key, by }));
   }
 }
 

@@ -1,7 +1,8 @@
-import { randomInt, randomUUID } from "node:crypto";
+import { randomInt } from "node:crypto";
 import { Attempt, type Request } from "./attempt.js";
 import { type Endpoint, endpointsOf, type LocusOptions } from "./config.js";
 import { errorOf, hasCode, UnavailableError, warn } from "./errors.js";
+import { AutomaticKeys } from "./idempotency.js";
 import { parseJSON, stringifyJSON } from "./json.js";
 import { Retry } from "./retry.js";
 import type { Lines } from "./turn.js";
@@ -28,6 +29,7 @@ export class Transport {
   readonly workers = new Set<AsyncDisposable>();
   readonly leases = new Set<AsyncDisposable>();
   readonly lines: Lines = new Map();
+  readonly keys = new AutomaticKeys();
   readonly #attemptTimeout: number;
   readonly #token: string | undefined;
   readonly #nodes: Endpoint[];
@@ -59,7 +61,9 @@ export class Transport {
       for (;;) {
         const attempt = this.#begin(request, retry);
         try {
-          return { body: await attempt.body(), attempt };
+          const body = await attempt.body();
+          this.keys.learn(attempt);
+          return { body, attempt };
         } catch (error) {
           this.#leave(attempt, error);
           await retry.after(attempt, error);
@@ -107,11 +111,13 @@ export class Transport {
     if (idempotencyKey !== undefined && !/^(?![ "])[ -~]{1,255}(?<![ "])$/.test(idempotencyKey)) {
       throw new TypeError("idempotencyKey must be 1 to 255 printable ASCII characters, with no space or quote at an end");
     }
+    const duration = atLeast(1, "timeout", timeout) + (request.wait ?? 0);
     return new Retry({
       waitUntil: performance.now() + (request.wait ?? 0),
-      timeout: atLeast(1, "timeout", timeout) + (request.wait ?? 0),
+      timeout: duration,
       attemptTimeout: Math.min(this.#attemptTimeout, (request.renews ?? Infinity) / 4),
-      idempotencyKey: request.write ? (idempotencyKey ?? randomUUID()) : undefined,
+      idempotencyKey: request.write ? (idempotencyKey ?? this.keys.next(duration)) : undefined,
+      keys: idempotencyKey ? undefined : this.keys,
       nodes: this.#nodes.length,
       closed: this.#closing.signal,
       signal,

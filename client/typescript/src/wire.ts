@@ -1,5 +1,6 @@
 // This module translates arguments into the paths, parameters and fields of the HTTP API.
 
+import { stringifyJSON } from "./json.js";
 import { wellFormed } from "./text.js";
 import { pack, type Tuple } from "./tuple.js";
 
@@ -33,7 +34,7 @@ export interface ReadOptions extends RequestOptions {
 }
 
 export interface WriteOptions extends RequestOptions {
-  /** For an hour, equal writes with this key take effect once and return the same result. The default is random. */
+  /** For an hour, equal writes with this key take effect once and return the same result. The default expires sooner. */
   idempotencyKey?: string | undefined;
 }
 
@@ -64,7 +65,7 @@ export function fields(options: object): Fields {
 export function parameters(options: object): string {
   const pairs = Object.entries(fields(options)).map(([name, value]) => {
     if (value === null) throw new TypeError(`${name} cannot be null`);
-    return `${name}=${encodeURIComponent(String(value))}`;
+    return `${name}=${encodeURIComponent(name === "params" ? stringifyJSON(value) : String(value))}`;
   });
   return `?${pairs.join("&")}`;
 }

@@ -2,13 +2,13 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { once } from "node:events";
+import { EventEmitter, once } from "node:events";
 import http from "node:http";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { test, type TestContext } from "node:test";
 import { promisify } from "node:util";
-import { Locus, stringifyJSON, type Transaction } from "@locuskv/client";
+import { Decimal, Locus, stringifyJSON, type Transaction } from "@locuskv/client";
 
 /** Starts a server and returns its URL. If the script returns a string, that is the response. */
 async function serve(t: TestContext, script: (path: string, body: string, response: http.ServerResponse) => unknown) {
@@ -257,4 +257,113 @@ test("wrong arguments are refused with their cause", async (t) => {
   await assert.rejects(keys.put("k", "\ud800"), /surrogate/);
   await assert.rejects(keys.put("k", "v", { ttl: NaN }), /ttl must be a number/);
   await assert.rejects(keys.put("k", "v", { idempotencyKey: "" }), /idempotencyKey must be/);
+});
+
+test("concurrent reads of a view share a request, but not their errors", async (t) => {
+  const requests: string[] = [];
+  const url = await serve(t, (_, body, response) => {
+    const { at = "fresh", reads } = JSON.parse(body) as { at?: string; reads: { key: string }[] };
+    requests.push(`${at} ${reads.map((read) => read.key)}`);
+    if (body.includes("bad")) return response.writeHead(400).end('{"code":"invalid","message":"reads[0]: refused"}');
+    return JSON.stringify({ timestamp: "7", results: reads.map(({ key }) => ({ key, value: key })) });
+  });
+  await new Locus(url).view(async (view) => {
+    const get = (key: string) => view.keyspace().get(key).catch((error: Error) => error.message);
+    assert.deepEqual(await Promise.all(["a", "b"].map(get)), ["a", "b"]);
+    assert.deepEqual(await Promise.all(["bad", "c"].map(get)), ["refused", "c"]);
+  });
+  assert.deepEqual(requests, ["fresh a,b", "7 bad,c", "7 bad", "7 c"]);
+});
+
+test("the parameters of a watch are exact", async (t) => {
+  let sent: string | null = null;
+  const url = await serve(t, (path, _, response) => {
+    sent = new URL(path, url).searchParams.get("params");
+    response.write("event: start\ndata: {}\n\n");
+  });
+  const params = { n: 2n ** 63n, d: Decimal.from("19.90"), t: new Date(0) };
+  await (await new Locus(url).keyspace().watch({ params })).close();
+  assert.equal(sent, '{"n":9223372036854775808,"d":19.90,"t":"1970-01-01T00:00:00.000Z"}');
+});
+
+const state = (n: number) => `event: result\nid: ${n}\ndata: ${n}\n\n`;
+
+test("a slow subscriber skips to the latest state, and goes on after onError", { timeout: 60_000 }, async (t) => {
+  const node = new EventEmitter();
+  const connection = async () => (await once(node, "request"))[0] as http.ServerResponse;
+  const db = new Locus(await serve(t, (_, __, response) => node.emit("request", response)));
+  const results = db.subscribe("v", 1, { onError: () => second.write(state(4)) })[Symbol.asyncIterator]();
+  const initial = results.next();
+  const first = await connection();
+  first.write(state(1));
+  assert.equal((await initial).value, 1);
+  first.end(state(2) + state(3));
+  const second: http.ServerResponse = await connection();
+  assert.equal(second.req.headers["last-event-id"], "3");
+  assert.equal((await results.next()).value, 3);
+  second.write(`${state(3)}event: error\nid: e\ndata: {"code":"function_failed","message":""}\n\n`);
+  assert.equal((await results.next()).value, 4);
+  await Promise.all([results.return(), once(second, "close")]);
+});
+
+test("subscriptions take no slots, and end with close, their signal or their client", async (t) => {
+  const url = await serve(t, (path, _, response) => (path.includes("subscribe") ? response.write(state(1)) : "value"));
+  const [db, abort] = [new Locus({ url, maxRequests: 1 }), new AbortController()];
+  const all = Array.from({ length: 100 }, (_, i) => db.subscribe("v", i, i === 0 ? { signal: abort.signal } : {}));
+  const loops = all.map((each) => each[Symbol.asyncIterator]());
+  await Promise.all(loops.map((loop) => loop.next()));
+  const [aborted, closed, ...rest] = loops.map((loop) => loop.next());
+  assert.equal(await db.keyspace().get("k"), "value");
+  abort.abort();
+  await assert.rejects(aborted!, { code: "aborted" });
+  await all[1]!.close();
+  assert.ok((await closed!).done);
+  await db.close();
+  assert.ok((await Promise.all(rest)).every((next) => next.done));
+});
+
+/** Returns a client that has learned the time of a node in 1970, the deadlines of its keys, and the node's next errors. */
+async function datedClient(t: TestContext) {
+  for (const clock of [performance, Date]) t.mock.method(clock, "now", () => 1e12);
+  const deadlines: (number | "none")[] = [];
+  const errors: string[] = [];
+  const url = await serve(t, (_, __, response) => {
+    deadlines.push(Number(/^locus-until-(\d+)-.{36}$/.exec(String(response.req.headers["idempotency-key"]))?.[1]) || "none");
+    const code = errors.shift();
+    response.writeHead(code ? (code === "internal" ? 500 : 410) : 200, { date: new Date(0).toUTCString() });
+    return code ? JSON.stringify({ code, message: "" }) : grant(600_000);
+  });
+  const db = new Locus(url);
+  await db.call("f");
+  assert.deepEqual(deadlines.splice(0), ["none"]);
+  return { db, deadlines, errors };
+}
+
+test("an automatic key names the end of its call by the node's clock, unless that is in doubt", async (t) => {
+  const { db, deadlines } = await datedClient(t);
+  await db.call("f");
+  await db.queue("q").claim({ wait: 20_000 });
+  await db.lock("l");
+  await db.call("f", 1, { timeout: 3_500_000 });
+  Date.now = () => 2e12;
+  await db.call("f");
+  assert.deepEqual(deadlines, [90_000, 110_000, 690_000, "none", "none"]);
+});
+
+test("an expired key is replaced only if no attempt can have taken effect", async (t) => {
+  const { db, deadlines, errors } = await datedClient(t);
+  const code = "request_id_expired";
+  errors.push("internal", code, code, code);
+  await assert.rejects(db.call("f"), { code, outcome: "unknown" });
+  await assert.rejects(db.call("f", 1, { idempotencyKey: `locus-until-5-${"x".repeat(36)}` }), { code });
+  await db.call("f");
+  await db.call("f");
+  assert.deepEqual(deadlines, [90_000, 90_000, 5, 90_000, "none", "none"]);
+});
+
+test("waits for jobs and locks outlast their keys", async (t) => {
+  const { db, errors } = await datedClient(t);
+  errors.push("internal", "request_id_expired", "internal", "request_id_expired");
+  assert.equal(await db.queue("q").claim(), undefined);
+  assert.ok((await db.lock("l", { wait: 0 })).held);
 });

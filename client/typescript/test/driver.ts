@@ -30,6 +30,8 @@ const operations: Record<string, (target: never, args: Arguments, request: { id:
   "table.insert": (s: Transaction, a) => s.table(a.table).insert(a.record),
   "table.put": (s: Transaction, a) => s.table(a.table).put(a.record),
   "table.get": (s: Transaction, { table, key, index }) => s.table(table).get(key, { index }),
+  "table.get_many": (s: Transaction, { table, keys, index }) => s.table(table).getMany(keys, { index }),
+  "table.count": (s: Transaction, { table, ...rest }) => s.table(table).count(rest),
   "table.update": (s: Transaction, a) => s.table(a.table).update(a.key, a.set),
   "table.delete": (s: Transaction, a) => s.table(a.table).delete(a.key),
   "table.list": (s: Transaction, { table, ...rest }) => all(s.table(table).scan(rest)),
@@ -54,6 +56,9 @@ const operations: Record<string, (target: never, args: Arguments, request: { id:
       clients.set(tx, db);
       return announce(tx, { id });
     }),
+  view: (db: Locus, _, { id }) => db.view((view) => announce(view, { id })),
+  subscribe: (db: Locus, a) => db.subscribe(a.function, a.argument)[Symbol.asyncIterator](),
+  result: async (results: AsyncIterator<unknown>) => (await results.next()).value,
   work: (db: Locus, { keyspace, queue, ...rest }, { id }) =>
     db
       .queue(queue, { keyspace })

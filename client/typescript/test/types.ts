@@ -49,3 +49,19 @@ export async function tables(db: Locus): Promise<void> {
   // @ts-expect-error An operation in a transaction has no key of its own.
   await db.transact((tx) => tx.table(seats).put({ id: 1 }, { idempotencyKey: "k" }));
 }
+
+export async function views(db: Locus): Promise<void> {
+  const { mine } = db.functions<{ mine: Definition<"view", string, Seat[]> }>();
+  const seats = db.table<Seat>("seats");
+  typeOf(await mine("ann")).is<Seat[]>(true);
+  for await (const result of mine.subscribe("ann", { keyspace: "box", partition: 1 })) typeOf(result).is<Seat[]>(true);
+  typeOf(await db.view((view) => view.table(seats).getMany([1]))).is<(Seat | undefined)[]>(true);
+  // @ts-expect-error The argument has the wrong type.
+  mine.subscribe(1);
+  // @ts-expect-error Only a view has subscriptions.
+  db.functions<App>().ping.subscribe();
+  // @ts-expect-error A view cannot write a record.
+  await db.view((view) => view.table(seats).put({ id: 1 }));
+  // @ts-expect-error Nor can it write a key.
+  await db.view((view) => view.keyspace().delete("k"));
+}

@@ -88,6 +88,14 @@ func TestHTTP(t *testing.T) {
 			require.JSONEq(t, ann, a.ask(200, "GET /tables/people/record?index=by-name&key=ann", ""))
 			require.Contains(t, a.ask(200, "POST /query/people", `{"where":"id < 10","aggregates":["count()"]}`), `"rows":[[1]]`)
 		})
+		simnet.Step(t, "reads of one snapshot", func(t *testing.T) {
+			const count = `"reads":[{"op":"table.count","table":"people"}]}`
+			var first struct{ Timestamp string }
+			require.NoError(t, json.Unmarshal([]byte(a.ask(200, "POST /view", "{"+count)), &first))
+			a.ask(204, "POST /tables/people/records", `{"id":2,"name":"bob"}`)
+			require.Contains(t, a.ask(200, "POST /view", `{"at":"`+first.Timestamp+`",`+count), `"results":[1]`)
+			require.Contains(t, a.ask(200, "POST /view", `{"final":true,`+count), `"results":[2]`)
+		})
 		simnet.Step(t, "watches", func(t *testing.T) {
 			stream := a.open(200, "GET /watch/default?prefix=news", "")
 			defer stream.Close()

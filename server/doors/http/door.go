@@ -100,6 +100,7 @@ func New(o Options) *Door {
 	d.handle(subscribePath+"{function}", map[string]operation{http.MethodGet: unconditional(d.subscribe), http.MethodPost: unconditional(d.subscribe)})
 	d.handle("/v1/run/{function}", map[string]operation{http.MethodPost: unconditional(d.run)})
 	d.handle("/v1/get/{keyspace}", map[string]operation{http.MethodPost: unconditional(d.getMany)})
+	d.handle("/v1/view", map[string]operation{http.MethodPost: unconditional(d.view)})
 	d.handle("/v1/txn", map[string]operation{http.MethodPost: unconditional(d.transact)})
 	d.handle(watchPath+"{keyspace}", map[string]operation{http.MethodGet: unconditional(d.watch)})
 	d.handle("/v1/query/{keyspace}", map[string]operation{http.MethodPost: unconditional(d.query)})

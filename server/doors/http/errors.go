@@ -107,7 +107,7 @@ func statusOf(r *http.Request, p *problem) int {
 }
 
 // readingPosts are the beginnings of the paths at which a POST writes nothing.
-var readingPosts = []string{"/v1/get/", "/v1/query/", "/v1/run/", "/v1/request-id"}
+var readingPosts = []string{"/v1/get/", "/v1/view", "/v1/query/", "/v1/run/", "/v1/request-id"}
 
 func onlyReads(r *http.Request) bool {
 	return r.Method == http.MethodGet || r.Method == http.MethodHead ||

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/internal/structures/txops"
+	"github.com/locuskv/locus/txn"
 )
 
 // typedOp is an operation of a transaction on a table, a queue or a lock.
@@ -55,9 +56,9 @@ func (t *typedOp) locate(err error) error {
 	return err
 }
 
-func (t *typedOp) run(tx *client.Tx, read *reads) ([]byte, error) {
+func (t *typedOp) run(tx txn.Tx, read *reads) ([]byte, error) {
 	// The wrapper hides the undo log. A client's dry runs leave out its earlier reads, so no result may depend on them.
-	result, err := t.Run(struct{ fulltx.Tx }{tx.Portable().(fulltx.Tx)})
+	result, err := t.Run(struct{ fulltx.Tx }{tx.(fulltx.Tx)})
 	if err != nil {
 		return nil, t.locate(err)
 	}
@@ -84,7 +85,7 @@ func recordTestOf(o *object) check {
 	}
 	get := typedOpOf(o, txops.Op{Op: "table.get"})
 	return func(_ context.Context, tx *client.Tx, read *reads) (bool, error) {
-		record, err := get.run(tx, read)
+		record, err := get.run(tx.Portable(), read)
 		if found := string(record) != "null"; err != nil || byExistence || !found {
 			return byExistence && exists == found, err
 		}

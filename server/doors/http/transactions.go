@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"iter"
 	"net/http"
 	"slices"
 	"strconv"
@@ -16,6 +17,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/idempotency"
 	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/internal/text/duration"
+	"github.com/locuskv/locus/txn"
 )
 
 // maxSteps bounds the conditions of a transaction, and the operations of each of its branches.
@@ -30,17 +32,18 @@ type transaction struct {
 
 // step is an operation of a transaction.
 type step struct {
-	op     string
-	path   string // in the body, such as then[2]
-	expect string // the digest that its result must have; empty: any
-	writes bool
-	key    client.Key // of a get, put, delete or add
-	value  []byte
-	ttl    time.Duration
-	by     int64
-	span   client.Span // of a scan
-	opts   []client.ReadOption
-	typed  *typedOp
+	op       string
+	path     string // in the body, such as then[2]
+	expect   string // the digest that its result must have; empty: any
+	writes   bool
+	key      client.Key // of a get, put, delete or add
+	value    []byte
+	ttl      time.Duration
+	by       int64
+	span     client.Span // of a scan
+	opts     []client.ReadOption
+	keyspace string // of key or span
+	typed    *typedOp
 }
 
 // verdict is what a transaction has done. It is kept under an Idempotency-Key, so the names of its fields must stay.
@@ -187,6 +190,25 @@ func takeSteps(tx *client.Tx, read *reads, steps []step, results []result) (n in
 		tx.Delete(s.key)
 	case "add":
 		tx.Add(s.key, s.by)
+	default:
+		n, err = takeReads(tx, tx.Portable(), read, steps, results)
+		if refused, ok := errors.AsType[*refusedOp](err); ok && refused.Refusal.Final() {
+			results[0].refused, err = refused, nil
+		}
+		return n, err
+	}
+	return 1, nil
+}
+
+// reader is a transaction or a view.
+type reader interface {
+	GetMany(...client.Key) ([]client.Item, error)
+	Scan(client.Span, ...client.ReadOption) iter.Seq2[client.Item, error]
+}
+
+// takeReads is takeSteps for the steps that have a result. Typed operations use portable, which stands for tx.
+func takeReads(tx reader, portable txn.Tx, read *reads, steps []step, results []result) (n int, err error) {
+	switch s := steps[0]; s.op {
 	case "scan":
 		results[0].Scan, err = read.collect(tx.Scan(s.span, s.opts...))
 	case "get":
@@ -200,22 +222,19 @@ func takeSteps(tx *client.Tx, read *reads, steps []step, results []result) (n in
 		}
 		return n, err
 	default:
-		results[0].JSON, err = s.typed.run(tx, read)
-		if refused, ok := errors.AsType[*refusedOp](err); ok && refused.Refusal.Final() {
-			results[0].refused, err = refused, nil
-		}
+		results[0].JSON, err = s.typed.run(portable, read)
 	}
 	return 1, err
 }
 
-func getAll(tx *client.Tx, read *reads, wanted []client.Key) ([]client.Item, error) {
+func getAll(tx reader, read *reads, wanted []client.Key) ([]client.Item, error) {
 	return readAll(read, wanted, func(some []client.Key) ([]client.Item, error) { return tx.GetMany(some...) })
 }
 
-// transactionOf takes the fields of the body. It checks both branches, so that a mistake does not wait for a rare one.
-func transactionOf(db *client.DB, body *object) transaction {
+// keyspacesOf returns a function that takes the keyspace of a step or a condition. The default is that of the body.
+func keyspacesOf(db *client.DB, body *object) func(*object) *client.Keyspace {
 	common, inCommon := body.text("keyspace")
-	keyspaceOf := func(o *object) *client.Keyspace {
+	return func(o *object) *client.Keyspace {
 		name, given := o.text("keyspace")
 		if !given {
 			name = common
@@ -225,6 +244,11 @@ func transactionOf(db *client.DB, body *object) transaction {
 		}
 		return db.Keyspace(name)
 	}
+}
+
+// transactionOf takes the fields of the body. It checks both branches, so that a mistake does not wait for a rare one.
+func transactionOf(db *client.DB, body *object) transaction {
+	keyspaceOf := keyspacesOf(db, body)
 	steps := func(o *object) step { return stepOf(o, keyspaceOf) }
 	dry, _ := body.flag("dry_run")
 	return transaction{
@@ -255,6 +279,7 @@ func stepOf(o *object, keyspaceOf func(*object) *client.Keyspace) step {
 		return s
 	}
 	ks := keyspaceOf(o)
+	s.keyspace = ks.Name()
 	switch s.op {
 	default:
 		o.must("op", `one of "get", "scan", "put", "delete", "add", or an operation such as "table.insert"`)

@@ -8,9 +8,10 @@ from ._async.client import AsyncLocus
 from ._async.keyspace import AsyncKeyspace, AsyncSource
 from ._async.lock import AsyncLease, AsyncLock
 from ._async.queue import AsyncJob, AsyncQueue
-from ._async.table import AsyncRecords, AsyncTable
+from ._async.table import AsyncReadRecords, AsyncRecords, AsyncTable
 from ._async.transaction import AsyncTransaction, AsyncTransactionKeyspace
-from ._async.watch import AsyncWatch
+from ._async.view import AsyncReadKeyspace, AsyncView
+from ._async.watch import AsyncSubscription, AsyncWatch
 from ._json import dumps, loads
 from ._models import Change, Entry, Index, Page, QueueCounts
 from ._query import Join, Query, QueryResult, from_pandas
@@ -18,9 +19,10 @@ from ._sync.client import Locus
 from ._sync.keyspace import Keyspace, Source
 from ._sync.lock import Lease, Lock
 from ._sync.queue import Job, Queue
-from ._sync.table import Records, Table
+from ._sync.table import ReadRecords, Records, Table
 from ._sync.transaction import Transaction, TransactionKeyspace
-from ._sync.watch import Watch
+from ._sync.view import ReadKeyspace, View
+from ._sync.watch import Subscription, Watch
 from ._wire import Duration, Key, Value
 from .errors import (
     AuthError,
@@ -39,11 +41,12 @@ from .errors import (
 )
 
 __all__ = [
-    "AsyncJob", "AsyncKeyspace", "AsyncLease", "AsyncLock", "AsyncLocus", "AsyncQueue", "AsyncRecords", "AsyncSource",
-    "AsyncTable", "AsyncTransaction", "AsyncTransactionKeyspace", "AsyncWatch", "AuthError", "Change",
-    "ConditionFailedError", "ConflictError", "DuplicateError", "Duration", "Entry", "FunctionError", "Index",
-    "InvalidRequestError", "Job", "Join", "Key", "Keyspace", "Lease", "Lock", "LockedError", "Locus", "LocusError",
-    "NotFoundError", "NotOwnerError", "OutcomeUnknownError", "Page", "Query", "QueryResult", "Queue", "QueueCounts",
-    "Records", "ResultNotKeptError", "Source", "Table", "Transaction", "TransactionKeyspace", "UnavailableError",
-    "Value", "Watch", "dumps", "from_pandas", "loads", "tuples",
+    "AsyncJob", "AsyncKeyspace", "AsyncLease", "AsyncLock", "AsyncLocus", "AsyncQueue", "AsyncReadKeyspace",
+    "AsyncReadRecords", "AsyncRecords", "AsyncSource", "AsyncSubscription", "AsyncTable", "AsyncTransaction",
+    "AsyncTransactionKeyspace", "AsyncView", "AsyncWatch", "AuthError", "Change", "ConditionFailedError",
+    "ConflictError", "DuplicateError", "Duration", "Entry", "FunctionError", "Index", "InvalidRequestError", "Job",
+    "Join", "Key", "Keyspace", "Lease", "Lock", "LockedError", "Locus", "LocusError", "NotFoundError", "NotOwnerError",
+    "OutcomeUnknownError", "Page", "Query", "QueryResult", "Queue", "QueueCounts", "ReadKeyspace", "ReadRecords",
+    "Records", "ResultNotKeptError", "Source", "Subscription", "Table", "Transaction", "TransactionKeyspace",
+    "UnavailableError", "Value", "View", "Watch", "dumps", "from_pandas", "loads", "tuples",
 ]  # fmt: skip

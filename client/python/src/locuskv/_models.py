@@ -46,7 +46,10 @@ class Change(Entry):
 
 @dataclass(frozen=True)
 class Index:
-    """A secondary index on fields such as "email:string". A sparse one leaves out records that lack a field."""
+    """A secondary index on fields such as "email:string". A sparse one leaves out records that lack a field.
+
+    A field such as "tags[]:string" indexes each element of an array, which `equal` then selects by.
+    """
 
     name: str
     fields: str | Sequence[str]

@@ -37,6 +37,7 @@ class Join(_Source, total=False):
 class Query(_Source, total=False):
     """The arguments of a query, which are those of the HTTP API."""
 
+    params: Mapping[str, object]  # the value of each $name in the expressions, including those of joins
     select: str | Sequence[str]
     group_by: str | Sequence[str]
     aggregates: str | Sequence[str]

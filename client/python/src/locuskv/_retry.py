@@ -3,12 +3,14 @@
 import json
 import math
 import random
-import secrets
 import ssl
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
+from email.utils import parsedate_to_datetime
 from typing import NamedTuple, NoReturn, Self
+from uuid import uuid4
 
 import httpx
 
@@ -24,6 +26,7 @@ _UNCERTAIN = {"outcome_unknown", "internal", "request_id_expired"}
 _TEMPORARY_STATUSES = {408, 429, 500, 502, 503, 504, 520}
 # The most seconds that a request asks a node to wait. Proxies commonly end a silent request after 30 or 60.
 MAX_WAIT = 25
+_MINUTE = 60
 
 
 def now() -> float:
@@ -52,11 +55,45 @@ class Request:
     slow: bool = False  # The work has no bound, so silence is no sign of a failed node.
     urgent: bool = False  # A renewal must not wait for other requests.
     wanted: Callable[[], bool] = lambda: True  # whether another attempt is still of use
+    needs_key: bool = False  # It gets an automatic idempotency key when it is sent.
 
     def once(self, key: str | None = None) -> Self:
         """Marks the request as a write, which takes effect once however often it is sent."""
-        self.headers["Idempotency-Key"] = secrets.token_hex(16) if key is None else header_text("idempotency_key", key)
+        self.needs_key = key is None
+        if key is not None:
+            self.headers["Idempotency-Key"] = header_text("idempotency_key", key)
         return self
+
+
+class AutomaticKeys:
+    """Makes idempotency keys that name the time until which the nodes keep their outcomes, and then refuse them.
+
+    That time is by the nodes' clock, so the local clocks only measure the age of the last Date header.
+    """
+
+    def __init__(self) -> None:
+        self._seen = (0.0, -math.inf, 0.0)  # one moment by the nodes', the monotonic and the wall clock
+        self._learn_after = -math.inf
+
+    def next(self, duration: float) -> str:
+        """Returns the key of a call that may last so many seconds. In doubt it names no time, and lasts an hour."""
+        date, monotonic, wall = self._seen
+        # The monotonic clock may stand still while the machine is suspended, and the wall clock may jump.
+        age = max(now() - monotonic, abs(time.time() - wall))
+        if age > _MINUTE or duration > 45 * _MINUTE:
+            return str(uuid4())
+        return f"locus-until-{math.ceil(1000 * (date + age + duration + _MINUTE))}-{uuid4()}"
+
+    def learn(self, headers: httpx.Headers, sent: float) -> None:
+        """Reads the time of a response, at most once a second."""
+        if sent >= self._learn_after:
+            self._learn_after = sent + 1
+            with suppress(KeyError, ValueError, OverflowError):
+                self._seen = parsedate_to_datetime(headers["Date"]).timestamp(), sent, time.time()
+
+    def distrust(self) -> None:
+        """Names no times for a while, after a key was refused. The dates may be those of a proxy with a wrong clock."""
+        self._seen, self._learn_after = (0, -math.inf, 0), now() + _MINUTE
 
 
 @dataclass(frozen=True)
@@ -118,6 +155,7 @@ class Nodes:
 
     def __init__(self, urls: list[str]) -> None:
         self.failed_at = dict.fromkeys(random.sample(urls, len(urls)), -math.inf)
+        self.keys = AutomaticKeys()
 
     def best(self) -> str:
         return min(self.failed_at, key=self.failed_at.__getitem__)
@@ -137,6 +175,8 @@ class Attempts:
         self._max_limit = timeouts.total if timeouts.total < math.inf else timeouts.watch_idle
         self._failures = 0
         self._uncertain = False
+        if request.needs_key:
+            request.headers["Idempotency-Key"] = nodes.keys.next(timeouts.total + request.wait)
         # A node refuses such a body without reading it, and asyncio loses that response when the connection breaks.
         if len(request.body or b"") > request.max_body:
             message = f"the body is longer than the limit of {request.max_body} bytes"
@@ -153,6 +193,14 @@ class Attempts:
     def pause_after(self, url: str, failure: Failure) -> float:
         """Returns the seconds until the next attempt, or raises the request's error if there is to be none."""
         error = failure.error
+        expires = self._request.needs_key and self._request.headers["Idempotency-Key"].startswith("locus-until-")
+        if error.code == "request_id_expired" and expires and not self._uncertain:
+            # No attempt can have taken effect, so the write begins again, under a key that names no time.
+            self._nodes.keys.distrust()
+            self._request.headers["Idempotency-Key"] = str(uuid4())
+            if now() >= self.deadline:
+                self.give_up(UnavailableError("the write did not reach a node in time", "timeout"))
+            return 0
         self._uncertain |= failure.uncertain
         waited = min(now() - self._began, self._wait_left)  # The requested wait does not count towards the timeout.
         replaced = error.code == "timeout" and failure.uncertain and 0 < self._replace_after() <= waited

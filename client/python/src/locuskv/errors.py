@@ -12,7 +12,7 @@ class LocusError(Exception):
     Attributes:
         code: An error code of the HTTP API, or "tls" or "closed". Unlike the message, it is stable.
         outcome: Whether this call's write took effect. It is "unknown" only in an OutcomeUnknownError.
-        idempotency_key: The key under which the write was sent.
+        idempotency_key: The key under which the write was sent. An automatic one may expire a minute after the timeout.
         status: The HTTP status, if a response has arrived.
         details: All fields of the node's error, such as the "index" of a duplicate.
     """

@@ -11,6 +11,7 @@ from .. import _tasks as runtime
 from .. import _wire as wire
 from .._retry import Request, Timeouts
 from .._wire import Duration, Key, Time, Value
+from ..errors import LocusError
 from ..tuples import Element
 from .contention import AsyncContender, Lines
 from .keyspace import AsyncKeyspace
@@ -20,6 +21,8 @@ from .queue import AsyncQueue
 from .table import AsyncTable, R
 from .transaction import AsyncTransaction, transact
 from .transport import AsyncStream, AsyncTransport
+from .view import AsyncView
+from .watch import AsyncSubscription
 
 T = TypeVar("T")
 
@@ -124,6 +127,13 @@ class AsyncLocus:
         with closing(AsyncContender(self._lines)) as contender:
             return await transact(self._transport, contender, callback)
 
+    async def view(self, callback: Callable[[AsyncView], runtime.Returned[T]], *, at: Time | None = None) -> T:
+        """Runs a callback once on one snapshot, and returns its result. It never conflicts and delays no writer.
+
+        The first read takes the snapshot, which needs all ranges of the cluster. The timeout applies to each read.
+        """
+        return await runtime.resolve(callback(AsyncView(self._transport, at)))
+
     async def call(
         self,
         function: str,
@@ -138,7 +148,7 @@ class AsyncLocus:
     ) -> Any:
         """Calls a function once: by itself, on a `key`, or as a procedure at a `home` key or a table's `partition`.
 
-        The argument and the result are JSON. If the argument is bytes, both are raw bytes instead.
+        A view needs no home. The argument and the result are JSON. If the argument is bytes, both are raw bytes.
         """
         target = wire.keys(key=key, home=home)
         request = _request(
@@ -146,6 +156,24 @@ class AsyncLocus:
         )
         reply = await self._transport.send(request.once(idempotency_key))
         return reply.body if isinstance(argument, bytes) else reply.json()
+
+    def subscribe(
+        self,
+        view: str,
+        argument: object = None,
+        *,
+        keyspace: str | None = None,
+        home: Key | None = None,
+        partition: Element = None,
+        version: int | None = None,
+        on_error: Callable[[LocusError], object] | None = None,
+    ) -> AsyncSubscription:
+        """Yields the result of a view function, and again whenever it changes. A slow loop skips to the latest result.
+
+        If the view's code fails, the iteration calls `on_error` and goes on. Without that, it raises the error.
+        """
+        target = {"keyspace": keyspace, "partition": partition, "version": version} | wire.keys(home=home)
+        return AsyncSubscription(self._transport, _request("subscribe", view, argument, **target), on_error)
 
     async def run(
         self,

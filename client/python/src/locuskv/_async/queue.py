@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Callable
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -11,7 +11,7 @@ from .. import _wire as wire
 from .._models import QueueCounts
 from .._retry import MAX_WAIT, Request, is_temporary, now
 from .._wire import Duration
-from ..errors import LocusError, NotOwnerError
+from ..errors import LocusError
 from .renewal import AsyncRenewal
 from .transport import AsyncTransport, logger
 
@@ -82,10 +82,13 @@ class AsyncQueue:
         times = {"wait": wire.duration(wait), "visibility_timeout": wire.duration(visibility)}
         request = self._request("claim", max_deliveries=max_deliveries, **times)
         request.wait, request.wanted = wire.seconds(wait), wanted
-        with suppress(NotOwnerError):  # The job of an attempt whose response was lost has passed to another worker.
+        try:
             if job := (await self._transport.send(request.once())).json():
                 payload = wire.bytes_in(job, "payload") or b""
                 return AsyncJob(self, job["id"], payload, job["deliveries"], job["receipt"])
+        except LocusError as error:  # The job of an attempt whose response was lost passes to another worker.
+            if error.code not in ("not_owner", "request_id_expired"):
+                raise
         return None
 
     def _request(self, verb: str, **fields: object) -> Request:

@@ -2,7 +2,7 @@
 
 import warnings
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from typing import Any, Generic, Literal, TypedDict, TypeVar, Unpack, cast
 
 from .. import _wire as wire
@@ -20,43 +20,36 @@ Values = Element | Sequence[Element]
 _SCAN_PAGE = 500  # records
 
 
-class Selection(TypedDict, total=False):
+class Bounds(TypedDict, total=False):
     index: str | None
     equal: Values
     start: Element
     after: Element
     through: Element
     before: Element
+
+
+class Selection(Bounds, total=False):
     reverse: bool
+    offset: int  # the number of records to skip, which takes time for each
 
 
-class AsyncRecords(ABC, Generic[R]):
-    """The records of a table."""
+class AsyncReadRecords(ABC, Generic[R]):
+    """The reading methods of a table, also in a view or a transaction."""
 
     async def get(self, key: Values, *, index: str | None = None) -> R | None:
         """Returns the record with a primary key, or with these values in a unique index, or None."""
         return cast(R | None, await self._one("get", None, key=_values(key), index=index))
 
-    async def insert(self, *records: R, ttl: Duration | None = None, idempotency_key: str | None = None) -> None:
-        """Adds records, and raises DuplicateError if a primary key or a unique value is taken.
+    async def get_many(self, keys: Iterable[Values], *, index: str | None = None) -> list[R | None]:
+        """Like `get` for several keys at one timestamp, in one round trip. The result has an element for each key."""
+        if isinstance(keys, str | bytes):
+            raise TypeError("expected a list of keys, not a single key")
+        return list(await self._one("get_many", None, keys=[_values(key) for key in keys], index=index))
 
-        Outside a transaction, it adds up to 1,000 records atomically. In one, it stops at the first duplicate.
-        """
-        await self._run("insert", idempotency_key, [wire.present(record=r, ttl=wire.duration(ttl)) for r in records])
-
-    async def put(self, *records: R, ttl: Duration | None = None, idempotency_key: str | None = None) -> None:
-        """Like `insert`, but replaces the records with the same primary keys."""
-        await self._run("put", idempotency_key, [wire.present(record=r, ttl=wire.duration(ttl)) for r in records])
-
-    async def update(
-        self, key: Values, patch: Mapping[str, Any], *, ttl: Duration | None = None, idempotency_key: str | None = None
-    ) -> R:
-        """Merges fields into a record and returns the result, or raises NotFoundError. None removes a field."""
-        return cast(R, await self._one("update", idempotency_key, key=_values(key), set=patch, ttl=wire.duration(ttl)))
-
-    async def delete(self, key: Values, *, idempotency_key: str | None = None) -> bool:
-        """Deletes a record, and returns whether there was one."""
-        return bool(await self._one("delete", idempotency_key, key=_values(key)))
+    async def count(self, *, limit: int | None = None, **bounds: Unpack[Bounds]) -> int:
+        """Counts the records that `scan` yields, but no more than `limit`. Its time grows with the result."""
+        return int(await self._one("count", None, limit=limit, **_fields_of(bounds)))
 
     async def page(self, *, limit: int = 100, cursor: str | None = None, **selection: Unpack[Selection]) -> Page[R]:
         """Returns one page of what `scan` yields. Pass its `next` as the cursor of the following page."""
@@ -78,9 +71,9 @@ class AsyncRecords(ABC, Generic[R]):
                 yield record
             if "next" not in page:
                 return
-            fields |= {"cursor": page["next"], "at": page.get("at")}
+            fields |= {"cursor": page["next"], "offset": None, "at": page.get("at")}
 
-    async def _pin(self) -> "AsyncRecords[R]":
+    async def _pin(self) -> "AsyncReadRecords[R]":
         """Returns the records without the later writes of their transaction."""
         return self
 
@@ -93,6 +86,31 @@ class AsyncRecords(ABC, Generic[R]):
     @abstractmethod
     async def _run(self, verb: str, idempotency_key: str | None, arguments: list[Fields]) -> Any:
         """Runs an operation once with each set of arguments, and returns the results."""
+
+
+class AsyncRecords(AsyncReadRecords[R]):
+    """The records of a table."""
+
+    async def insert(self, *records: R, ttl: Duration | None = None, idempotency_key: str | None = None) -> None:
+        """Adds records, and raises DuplicateError if a primary key or a unique value is taken.
+
+        Outside a transaction, it adds up to 1,000 records atomically. In one, it stops at the first duplicate.
+        """
+        await self._run("insert", idempotency_key, [wire.present(record=r, ttl=wire.duration(ttl)) for r in records])
+
+    async def put(self, *records: R, ttl: Duration | None = None, idempotency_key: str | None = None) -> None:
+        """Like `insert`, but replaces the records with the same primary keys."""
+        await self._run("put", idempotency_key, [wire.present(record=r, ttl=wire.duration(ttl)) for r in records])
+
+    async def update(
+        self, key: Values, patch: Mapping[str, Any], *, ttl: Duration | None = None, idempotency_key: str | None = None
+    ) -> R:
+        """Merges fields into a record and returns the result, or raises NotFoundError. None removes a field."""
+        return cast(R, await self._one("update", idempotency_key, key=_values(key), set=patch, ttl=wire.duration(ttl)))
+
+    async def delete(self, key: Values, *, idempotency_key: str | None = None) -> bool:
+        """Deletes a record, and returns whether there was one."""
+        return bool(await self._one("delete", idempotency_key, key=_values(key)))
 
 
 class AsyncTable(AsyncSource, AsyncRecords[R]):
@@ -129,8 +147,10 @@ class AsyncTable(AsyncSource, AsyncRecords[R]):
 
     async def _run(self, verb: str, idempotency_key: str | None, arguments: list[Fields]) -> Any:
         operations = [{"op": f"table.{verb}", "table": self.name} | fields for fields in arguments]
-        request = Request("POST", wire.path("txn"), body=wire.dumps({"then": operations}))
-        reply = await self._transport.send(request if verb in ("get", "list") else request.once(idempotency_key))
+        many = verb in ("get_many", "count")  # Writers could starve a transaction that reads many records.
+        path, body = ("view", {"reads": operations, "final": True}) if many else ("txn", {"then": operations})
+        request = Request("POST", wire.path(path), body=wire.dumps(body))
+        reply = await self._transport.send(request if many or verb == "get" else request.once(idempotency_key))
         return reply.json()["results"]
 
 
@@ -138,7 +158,7 @@ def _values(given: Values) -> list[Any]:
     return list(given) if isinstance(given, tuple | list) else [given]
 
 
-def _fields_of(selection: Selection) -> Fields:
+def _fields_of(selection: Bounds) -> Fields:
     if unknown := selection.keys() - Selection.__optional_keys__:
         raise TypeError(f"unexpected keyword argument {unknown.pop()!r}")
     for bound in ("start", "after", "through", "before"):

@@ -6,7 +6,7 @@ seen, and the node refuses it with stale_read if any result is now different.
 """
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar, overload
@@ -15,19 +15,18 @@ from .. import _tasks as runtime
 from .. import _wire as wire
 from .. import errors
 from .._json import frozen
-from .._models import Entry, entry_of
 from .._retry import Request, backoff, now
 from .._wire import Duration, Fields, Key, Value
 from .contention import AsyncContender
-from .keyspace import AsyncReader
 from .lock import AsyncLease
 from .queue import AsyncJob, AsyncQueue
 from .table import AsyncRecords, R
 from .transport import AsyncTransport
+from .view import AsyncReadKeyspace
 
 T = TypeVar("T")
 
-_READS = {"get", "scan", "table.get", "table.list", "lock.require"}
+_READS = {"get", "scan", "table.get", "table.get_many", "table.count", "table.list", "lock.require"}
 
 
 async def transact(
@@ -94,35 +93,12 @@ class AsyncTransaction:
         await self._log.run({"op": "lock.require"} | lock)
 
 
-class AsyncTransactionKeyspace(AsyncReader):
+class AsyncTransactionKeyspace(AsyncReadKeyspace):
     """A keyspace in a transaction. Its writes are collected for the commit, and return at once."""
 
     def __init__(self, log: "_AsyncLog", name: str) -> None:
-        self.name = name
+        super().__init__(log.run, name)
         self._log = log
-
-    async def get_entry(self, key: Key) -> Entry | None:
-        """Returns a value with its timestamp and expiry, or None."""
-        return (await self.get_many([key]))[0]
-
-    async def get_many(self, keys: Iterable[Key]) -> list[Entry | None]:
-        """Returns an entry or None for each key, in one round trip."""
-        records = await self._log.run(*(self._operation("get", key) for key in wire.key_list(keys)))
-        return [entry_of(record) if record else None for record in records]
-
-    async def scan(
-        self,
-        *,
-        prefix: Key | None = None,
-        start: Key | None = None,
-        end: Key | None = None,
-        limit: int = 2**31 - 1,
-        reverse: bool = False,
-    ) -> list[Entry]:
-        """Returns the entries with a prefix, or from `start` up to but excluding `end`."""
-        span = wire.keys(prefix=prefix, start=start, end=end)
-        [found] = await self._log.run({"op": "scan", "keyspace": self.name, "limit": limit, "reverse": reverse} | span)
-        return [entry_of(record) for record in found["records"]]
 
     def put(self, key: Key, value: Value, *, ttl: Duration | None = None) -> None:
         """Stores a value, which expires after `ttl`."""
@@ -139,9 +115,6 @@ class AsyncTransactionKeyspace(AsyncReader):
     def add(self, key: Key, by: int = 1) -> None:
         """Adds to a decimal integer, without conflicting with other additions. A missing key counts as 0."""
         self._log.append(self._operation("add", key, by=by))
-
-    def _operation(self, op: str, key: Key, **fields: object) -> Fields:
-        return wire.present(op=op, keyspace=self.name, key_base64=wire.key(key), **fields)
 
 
 @dataclass

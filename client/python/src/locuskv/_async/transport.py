@@ -53,6 +53,7 @@ class AsyncTransport:
                     async with aclosing(AsyncExchange(self.pool)) as exchange:
                         await exchange.begin(request, attempts.begin())
                         body = await exchange.read_all(attempts.deadline + request.wait)
+                        self.pool.nodes.keys.learn(exchange.headers, exchange.began)
                         return Reply(exchange.headers, body, exchange.began)
                 except Failure as failure:
                     pause = attempts.pause_after(exchange.url, failure)

@@ -12,6 +12,7 @@ from .. import _threads as runtime
 from .. import _wire as wire
 from .._retry import Request, Timeouts
 from .._wire import Duration, Key, Time, Value
+from ..errors import LocusError
 from ..tuples import Element
 from .contention import Contender, Lines
 from .keyspace import Keyspace
@@ -21,6 +22,8 @@ from .queue import Queue
 from .table import Table, R
 from .transaction import Transaction, transact
 from .transport import Stream, Transport
+from .view import View
+from .watch import Subscription
 
 T = TypeVar("T")
 
@@ -125,6 +128,13 @@ class Locus:
         with closing(Contender(self._lines)) as contender:
             return transact(self._transport, contender, callback)
 
+    def view(self, callback: Callable[[View], runtime.Returned[T]], *, at: Time | None = None) -> T:
+        """Runs a callback once on one snapshot, and returns its result. It never conflicts and delays no writer.
+
+        The first read takes the snapshot, which needs all ranges of the cluster. The timeout applies to each read.
+        """
+        return runtime.resolve(callback(View(self._transport, at)))
+
     def call(
         self,
         function: str,
@@ -139,7 +149,7 @@ class Locus:
     ) -> Any:
         """Calls a function once: by itself, on a `key`, or as a procedure at a `home` key or a table's `partition`.
 
-        The argument and the result are JSON. If the argument is bytes, both are raw bytes instead.
+        A view needs no home. The argument and the result are JSON. If the argument is bytes, both are raw bytes.
         """
         target = wire.keys(key=key, home=home)
         request = _request(
@@ -147,6 +157,24 @@ class Locus:
         )
         reply = self._transport.send(request.once(idempotency_key))
         return reply.body if isinstance(argument, bytes) else reply.json()
+
+    def subscribe(
+        self,
+        view: str,
+        argument: object = None,
+        *,
+        keyspace: str | None = None,
+        home: Key | None = None,
+        partition: Element = None,
+        version: int | None = None,
+        on_error: Callable[[LocusError], object] | None = None,
+    ) -> Subscription:
+        """Yields the result of a view function, and again whenever it changes. A slow loop skips to the latest result.
+
+        If the view's code fails, the iteration calls `on_error` and goes on. Without that, it raises the error.
+        """
+        target = {"keyspace": keyspace, "partition": partition, "version": version} | wire.keys(home=home)
+        return Subscription(self._transport, _request("subscribe", view, argument, **target), on_error)
 
     def run(
         self,

@@ -3,12 +3,12 @@
 
 import json
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Iterable, Sequence
+from collections.abc import Iterator, Iterable, Mapping, Sequence
 from typing import Any, Literal, TypedDict, Unpack
 
 from .. import _wire as wire
 from .._config import header_text
-from .._json import is_null
+from .._json import frozen, is_null
 from .._models import Entry, entry_of, expiry_of
 from .._query import Query, QueryResult, body_of, result_of
 from .._retry import Request
@@ -70,6 +70,7 @@ class Source:
         end: Key | None = None,
         partition: Element = None,
         where: str | None = None,
+        params: Mapping[str, object] | None = None,
         existing: bool = False,
         since: Time | None = None,
         position: str | None = None,
@@ -81,6 +82,7 @@ class Source:
 
         Args:
             where: An expression that records must match.
+            params: The value of each $name in `where`.
             existing: Begin with a put for each existing record.
             since: Begin with the changes after this time.
             position: Continue where an earlier watch with the same arguments was.
@@ -88,10 +90,10 @@ class Source:
             expiries: Report the removal of an expired record as a delete.
             resolved: The interval of events which say that all changes up to their timestamp have been reported.
         """
-        params = wire.keys(key=key, prefix=prefix, start=start, end=end)
-        params |= {"partition": partition, "where": where, "existing": existing, "from": since} | self._scope
-        params |= {"previous": previous, "expiries": expiries, "resolved": wire.duration(resolved)}
-        return Watch(self._transport, Request("GET", wire.path("watch", self.name), params), position)
+        query = wire.keys(key=key, prefix=prefix, start=start, end=end) | {"params": frozen(params)}
+        query |= {"partition": partition, "where": where, "existing": existing, "from": since} | self._scope
+        query |= {"previous": previous, "expiries": expiries, "resolved": wire.duration(resolved)}
+        return Watch(self._transport, Request("GET", wire.path("watch", self.name), query), position)
 
 
 class Reader(ABC):

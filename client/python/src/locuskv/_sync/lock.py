@@ -10,7 +10,7 @@ from .. import _threads as runtime
 from .. import _wire as wire
 from .._retry import MAX_WAIT, Request, now
 from .._wire import Duration, Value
-from ..errors import LockedError, LocusError, NotOwnerError
+from ..errors import LocusError, NotOwnerError
 from .renewal import Renewal
 from .transport import Transport, logger
 
@@ -41,8 +41,10 @@ class Lock:
         while True:
             try:
                 return self._contend(min(max(deadline - now(), 0), _REJOIN_TIME))
-            except LockedError:
-                if now() >= deadline:
+            except LocusError as error:
+                if error.code == "request_id_expired":  # A suspended waiter joins again, and its old entry expires.
+                    self._transport.pool.nodes.keys.distrust()
+                elif error.code != "locked" or now() >= deadline:
                     raise
 
     def __enter__(self) -> "Lease":
@@ -58,7 +60,8 @@ class Lock:
     def _contend(self, wait: float) -> "Lease":
         """Makes one acquisition. One that is abandoned is withdrawn, or it would keep the lock until it expires."""
         asked = wire.duration(min(wait, MAX_WAIT))
-        request = self._request("acquire", ttl=self._ttl, wait=asked, value_base64=self._value).once()
+        key = self._transport.pool.nodes.keys.next(self._transport.timeouts.total + wait)
+        request = self._request("acquire", ttl=self._ttl, wait=asked, value_base64=self._value).once(key)
         cancellation = replace(request, headers=request.headers | {"Locus-Cancel": "true"})
         pending = self._transport.pool.before_closing()
 

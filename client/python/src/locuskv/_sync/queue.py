@@ -3,7 +3,7 @@
 
 import math
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -12,7 +12,7 @@ from .. import _wire as wire
 from .._models import QueueCounts
 from .._retry import MAX_WAIT, Request, is_temporary, now
 from .._wire import Duration
-from ..errors import LocusError, NotOwnerError
+from ..errors import LocusError
 from .renewal import Renewal
 from .transport import Transport, logger
 
@@ -83,10 +83,13 @@ class Queue:
         times = {"wait": wire.duration(wait), "visibility_timeout": wire.duration(visibility)}
         request = self._request("claim", max_deliveries=max_deliveries, **times)
         request.wait, request.wanted = wire.seconds(wait), wanted
-        with suppress(NotOwnerError):  # The job of an attempt whose response was lost has passed to another worker.
+        try:
             if job := (self._transport.send(request.once())).json():
                 payload = wire.bytes_in(job, "payload") or b""
                 return Job(self, job["id"], payload, job["deliveries"], job["receipt"])
+        except LocusError as error:  # The job of an attempt whose response was lost passes to another worker.
+            if error.code not in ("not_owner", "request_id_expired"):
+                raise
         return None
 
     def _request(self, verb: str, **fields: object) -> Request:

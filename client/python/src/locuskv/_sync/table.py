@@ -3,7 +3,7 @@
 
 import warnings
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Iterable, Mapping, Sequence
 from typing import Any, Generic, Literal, TypedDict, TypeVar, Unpack, cast
 
 from .. import _wire as wire
@@ -21,43 +21,36 @@ Values = Element | Sequence[Element]
 _SCAN_PAGE = 500  # records
 
 
-class Selection(TypedDict, total=False):
+class Bounds(TypedDict, total=False):
     index: str | None
     equal: Values
     start: Element
     after: Element
     through: Element
     before: Element
+
+
+class Selection(Bounds, total=False):
     reverse: bool
+    offset: int  # the number of records to skip, which takes time for each
 
 
-class Records(ABC, Generic[R]):
-    """The records of a table."""
+class ReadRecords(ABC, Generic[R]):
+    """The reading methods of a table, also in a view or a transaction."""
 
     def get(self, key: Values, *, index: str | None = None) -> R | None:
         """Returns the record with a primary key, or with these values in a unique index, or None."""
         return cast(R | None, self._one("get", None, key=_values(key), index=index))
 
-    def insert(self, *records: R, ttl: Duration | None = None, idempotency_key: str | None = None) -> None:
-        """Adds records, and raises DuplicateError if a primary key or a unique value is taken.
+    def get_many(self, keys: Iterable[Values], *, index: str | None = None) -> list[R | None]:
+        """Like `get` for several keys at one timestamp, in one round trip. The result has an element for each key."""
+        if isinstance(keys, str | bytes):
+            raise TypeError("expected a list of keys, not a single key")
+        return list(self._one("get_many", None, keys=[_values(key) for key in keys], index=index))
 
-        Outside a transaction, it adds up to 1,000 records atomically. In one, it stops at the first duplicate.
-        """
-        self._run("insert", idempotency_key, [wire.present(record=r, ttl=wire.duration(ttl)) for r in records])
-
-    def put(self, *records: R, ttl: Duration | None = None, idempotency_key: str | None = None) -> None:
-        """Like `insert`, but replaces the records with the same primary keys."""
-        self._run("put", idempotency_key, [wire.present(record=r, ttl=wire.duration(ttl)) for r in records])
-
-    def update(
-        self, key: Values, patch: Mapping[str, Any], *, ttl: Duration | None = None, idempotency_key: str | None = None
-    ) -> R:
-        """Merges fields into a record and returns the result, or raises NotFoundError. None removes a field."""
-        return cast(R, self._one("update", idempotency_key, key=_values(key), set=patch, ttl=wire.duration(ttl)))
-
-    def delete(self, key: Values, *, idempotency_key: str | None = None) -> bool:
-        """Deletes a record, and returns whether there was one."""
-        return bool(self._one("delete", idempotency_key, key=_values(key)))
+    def count(self, *, limit: int | None = None, **bounds: Unpack[Bounds]) -> int:
+        """Counts the records that `scan` yields, but no more than `limit`. Its time grows with the result."""
+        return int(self._one("count", None, limit=limit, **_fields_of(bounds)))
 
     def page(self, *, limit: int = 100, cursor: str | None = None, **selection: Unpack[Selection]) -> Page[R]:
         """Returns one page of what `scan` yields. Pass its `next` as the cursor of the following page."""
@@ -79,9 +72,9 @@ class Records(ABC, Generic[R]):
                 yield record
             if "next" not in page:
                 return
-            fields |= {"cursor": page["next"], "at": page.get("at")}
+            fields |= {"cursor": page["next"], "offset": None, "at": page.get("at")}
 
-    def _pin(self) -> "Records[R]":
+    def _pin(self) -> "ReadRecords[R]":
         """Returns the records without the later writes of their transaction."""
         return self
 
@@ -94,6 +87,31 @@ class Records(ABC, Generic[R]):
     @abstractmethod
     def _run(self, verb: str, idempotency_key: str | None, arguments: list[Fields]) -> Any:
         """Runs an operation once with each set of arguments, and returns the results."""
+
+
+class Records(ReadRecords[R]):
+    """The records of a table."""
+
+    def insert(self, *records: R, ttl: Duration | None = None, idempotency_key: str | None = None) -> None:
+        """Adds records, and raises DuplicateError if a primary key or a unique value is taken.
+
+        Outside a transaction, it adds up to 1,000 records atomically. In one, it stops at the first duplicate.
+        """
+        self._run("insert", idempotency_key, [wire.present(record=r, ttl=wire.duration(ttl)) for r in records])
+
+    def put(self, *records: R, ttl: Duration | None = None, idempotency_key: str | None = None) -> None:
+        """Like `insert`, but replaces the records with the same primary keys."""
+        self._run("put", idempotency_key, [wire.present(record=r, ttl=wire.duration(ttl)) for r in records])
+
+    def update(
+        self, key: Values, patch: Mapping[str, Any], *, ttl: Duration | None = None, idempotency_key: str | None = None
+    ) -> R:
+        """Merges fields into a record and returns the result, or raises NotFoundError. None removes a field."""
+        return cast(R, self._one("update", idempotency_key, key=_values(key), set=patch, ttl=wire.duration(ttl)))
+
+    def delete(self, key: Values, *, idempotency_key: str | None = None) -> bool:
+        """Deletes a record, and returns whether there was one."""
+        return bool(self._one("delete", idempotency_key, key=_values(key)))
 
 
 class Table(Source, Records[R]):
@@ -130,8 +148,10 @@ class Table(Source, Records[R]):
 
     def _run(self, verb: str, idempotency_key: str | None, arguments: list[Fields]) -> Any:
         operations = [{"op": f"table.{verb}", "table": self.name} | fields for fields in arguments]
-        request = Request("POST", wire.path("txn"), body=wire.dumps({"then": operations}))
-        reply = self._transport.send(request if verb in ("get", "list") else request.once(idempotency_key))
+        many = verb in ("get_many", "count")  # Writers could starve a transaction that reads many records.
+        path, body = ("view", {"reads": operations, "final": True}) if many else ("txn", {"then": operations})
+        request = Request("POST", wire.path(path), body=wire.dumps(body))
+        reply = self._transport.send(request if many or verb == "get" else request.once(idempotency_key))
         return reply.json()["results"]
 
 
@@ -139,7 +159,7 @@ def _values(given: Values) -> list[Any]:
     return list(given) if isinstance(given, tuple | list) else [given]
 
 
-def _fields_of(selection: Selection) -> Fields:
+def _fields_of(selection: Bounds) -> Fields:
     if unknown := selection.keys() - Selection.__optional_keys__:
         raise TypeError(f"unexpected keyword argument {unknown.pop()!r}")
     for bound in ("start", "after", "through", "before"):

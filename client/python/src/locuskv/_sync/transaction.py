@@ -7,7 +7,7 @@ seen, and the node refuses it with stale_read if any result is now different.
 """
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar, overload
@@ -16,19 +16,18 @@ from .. import _threads as runtime
 from .. import _wire as wire
 from .. import errors
 from .._json import frozen
-from .._models import Entry, entry_of
 from .._retry import Request, backoff, now
 from .._wire import Duration, Fields, Key, Value
 from .contention import Contender
-from .keyspace import Reader
 from .lock import Lease
 from .queue import Job, Queue
 from .table import Records, R
 from .transport import Transport
+from .view import ReadKeyspace
 
 T = TypeVar("T")
 
-_READS = {"get", "scan", "table.get", "table.list", "lock.require"}
+_READS = {"get", "scan", "table.get", "table.get_many", "table.count", "table.list", "lock.require"}
 
 
 def transact(
@@ -95,35 +94,12 @@ class Transaction:
         self._log.run({"op": "lock.require"} | lock)
 
 
-class TransactionKeyspace(Reader):
+class TransactionKeyspace(ReadKeyspace):
     """A keyspace in a transaction. Its writes are collected for the commit, and return at once."""
 
     def __init__(self, log: "_Log", name: str) -> None:
-        self.name = name
+        super().__init__(log.run, name)
         self._log = log
-
-    def get_entry(self, key: Key) -> Entry | None:
-        """Returns a value with its timestamp and expiry, or None."""
-        return (self.get_many([key]))[0]
-
-    def get_many(self, keys: Iterable[Key]) -> list[Entry | None]:
-        """Returns an entry or None for each key, in one round trip."""
-        records = self._log.run(*(self._operation("get", key) for key in wire.key_list(keys)))
-        return [entry_of(record) if record else None for record in records]
-
-    def scan(
-        self,
-        *,
-        prefix: Key | None = None,
-        start: Key | None = None,
-        end: Key | None = None,
-        limit: int = 2**31 - 1,
-        reverse: bool = False,
-    ) -> list[Entry]:
-        """Returns the entries with a prefix, or from `start` up to but excluding `end`."""
-        span = wire.keys(prefix=prefix, start=start, end=end)
-        [found] = self._log.run({"op": "scan", "keyspace": self.name, "limit": limit, "reverse": reverse} | span)
-        return [entry_of(record) for record in found["records"]]
 
     def put(self, key: Key, value: Value, *, ttl: Duration | None = None) -> None:
         """Stores a value, which expires after `ttl`."""
@@ -140,9 +116,6 @@ class TransactionKeyspace(Reader):
     def add(self, key: Key, by: int = 1) -> None:
         """Adds to a decimal integer, without conflicting with other additions. A missing key counts as 0."""
         self._log.append(self._operation("add", key, by=by))
-
-    def _operation(self, op: str, key: Key, **fields: object) -> Fields:
-        return wire.present(op=op, keyspace=self.name, key_base64=wire.key(key), **fields)
 
 
 @dataclass

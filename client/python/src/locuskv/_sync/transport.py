@@ -54,6 +54,7 @@ class Transport:
                     with closing(Exchange(self.pool)) as exchange:
                         exchange.begin(request, attempts.begin())
                         body = exchange.read_all(attempts.deadline + request.wait)
+                        self.pool.nodes.keys.learn(exchange.headers, exchange.began)
                         return Reply(exchange.headers, body, exchange.began)
                 except Failure as failure:
                     pause = attempts.pause_after(exchange.url, failure)

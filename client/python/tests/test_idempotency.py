@@ -1,0 +1,58 @@
+"""Automatic idempotency keys. The clock of the fake node stands at the start of 1970."""
+
+import re
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from conftest import PATIENCE, Node
+
+from locuskv import LockedError, Locus, OutcomeUnknownError
+
+EXPIRED = "request_id_expired"
+STATUSES = {"ok": 200, "internal": 500, "locked": 409, EXPIRED: 410}
+
+
+def expect(node: Node, action: Callable[[], object], *attempts: tuple[int | None, str]) -> None:
+    """Runs an action. Each attempt has the deadline of its key in seconds, and the code that it is answered with."""
+    with ThreadPoolExecutor() as threads:
+        done = threads.submit(action)
+        for deadline, code in attempts:
+            call = node.receive("/v1/")
+            match = re.fullmatch(r"locus-until-(\d+)-.{36}", call.handler.headers["Idempotency-Key"])
+            call.answer(None if code == "ok" else {"code": code, "message": ""}, STATUSES[code])
+            assert (match and int(match[1]) / 1000) == deadline
+        done.result(PATIENCE)
+
+
+@pytest.fixture
+def db(node: Node, monkeypatch: pytest.MonkeyPatch) -> Iterator[Locus]:
+    for clock in ("time.time", "locuskv._retry.now", "locuskv._sync.pool.now"):
+        monkeypatch.setattr(clock, lambda: 1e9)
+    with Locus(node.url) as client:
+        expect(node, lambda: client.call("f"), (None, "ok"))
+        yield client
+
+
+def test_key_names_the_end_of_its_call(node: Node, db: Locus, monkeypatch: pytest.MonkeyPatch) -> None:
+    expect(node, lambda: db.call("f"), (90, "ok"))
+    expect(node, lambda: db.queue("q").claim(wait=20), (110, "ok"))
+    expect(node, lambda: db.with_timeout(3500).call("f"), (None, "ok"))
+    monkeypatch.setattr(time, "time", lambda: 2e9)
+    expect(node, lambda: db.call("f"), (None, "ok"))
+
+
+def test_expired_key_is_replaced_only_if_nothing_took_effect(node: Node, db: Locus) -> None:
+    with pytest.raises(OutcomeUnknownError):
+        expect(node, lambda: db.call("f"), (90, "internal"), (90, EXPIRED))
+    with pytest.raises(OutcomeUnknownError):
+        expect(node, lambda: db.call("f", idempotency_key="locus-until-5000-" + 36 * "x"), (5, EXPIRED))
+    expect(node, lambda: db.call("f"), (90, EXPIRED), (None, "ok"))
+    expect(node, lambda: db.call("f"), (None, "ok"))
+
+
+def test_waits_outlast_their_keys(node: Node, db: Locus) -> None:
+    expect(node, db.queue("q").claim, (90, "internal"), (90, EXPIRED))
+    with pytest.raises(LockedError):
+        expect(node, db.lock("l", wait=0).acquire, (90, "internal"), (90, EXPIRED), (None, "locked"))

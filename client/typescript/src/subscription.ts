@@ -1,0 +1,61 @@
+import { setImmediate } from "node:timers/promises";
+import type { Request } from "./attempt.js";
+import { errorOf, type LocusError } from "./errors.js";
+import { type Event, Events } from "./events.js";
+import type { ViewOptions } from "./functions.js";
+import { parseJSON } from "./json.js";
+import type { Transport } from "./transport.js";
+
+/** The `timeout` applies to the first result. After that, a subscription waits through outages until it is closed. */
+export interface SubscribeOptions extends ViewOptions {
+  /** Is called during the iteration when the view's code has failed, and the loop goes on. Without it, the loop throws. */
+  onError?: ((error: LocusError) => unknown) | undefined;
+}
+
+/** The results of a view. It starts with its `for await` loop, and leaving that loop closes it. */
+export class Subscription<Result> extends Events implements AsyncIterable<Result> {
+  readonly #onError: SubscribeOptions["onError"];
+  #receiving: Promise<void> | undefined;
+  #latest: Event = {};
+  #ended = false;
+  #wake = () => {};
+
+  /** @internal */
+  constructor(transport: Transport, request: Request, options: SubscribeOptions) {
+    super(transport, request, options);
+    this.#onError = options.onError;
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<Result, void, undefined> {
+    if (this.#receiving) throw new TypeError("a subscription can have only one loop");
+    this.#receiving = this.#receive();
+    this.#receiving.catch(() => {}); // The loop throws its error when the consumer asks for the next result.
+    try {
+      for (let last: Event = {}; ; ) {
+        await setImmediate(); // A consumer that has blocked the event loop may have left newer results in the socket.
+        if (this.#ended) return await this.#receiving;
+        const { event, data } = this.#latest;
+        if (!data || (event === last.event && data === last.data)) await new Promise<void>((wake) => (this.#wake = wake));
+        else if (event === "result") yield parseJSON<Result>(data);
+        else if (this.#onError) await this.#onError(errorOf(parseJSON(data)));
+        else throw errorOf(parseJSON(data));
+        last = { event, data };
+      }
+    } finally {
+      await this.close();
+    }
+  }
+
+  /** Reads events as they arrive and keeps only the last, so that no backlog builds up behind a slow consumer. */
+  async #receive(): Promise<void> {
+    try {
+      for await (const event of this.events()) {
+        if (event.event === "result" || event.event === "error") this.#latest = event;
+        this.#wake();
+      }
+    } finally {
+      this.#ended = true;
+      this.#wake();
+    }
+  }
+}
