@@ -54,8 +54,7 @@ export class View {
   async #send(calls: Call[]): Promise<void> {
     type Response = { timestamp: Timestamp; results: unknown[] };
     try {
-      const reads = calls.flatMap((call) => call.reads).map(parseJSON);
-      const body = { ...fields(this.#options), reads };
+      const body = { ...fields(this.#options), reads: calls.flatMap((call) => call.reads).map(parseJSON) };
       const { timestamp, results } = await this.#transport.json<Response>({ path: "/v1/view" }, body, this.#options);
       this.#options.at = timestamp;
       for (const call of calls) call.resolve(results.splice(0, call.reads.length));
