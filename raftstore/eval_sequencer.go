@@ -157,7 +157,9 @@ type sequencer struct {
 	// crowdedUntil is the timestamp until which the session table stays about half full or fuller if no further command
 	// comes; 0 if it is emptier.
 	crowdedUntil atomic.Uint64
-	surveyed     hlc.Timestamp // timestamp of the batch after which crowdedUntil was last computed
+	// validityAsked is the RequestOptions.Arrived of the last get that has asked for its validity.
+	validityAsked atomic.Int64
+	surveyed      hlc.Timestamp // timestamp of the batch after which crowdedUntil was last computed
 
 	// The fields from here on are accessed by the evaluation only.
 

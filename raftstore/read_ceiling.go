@@ -145,8 +145,14 @@ func (r *Replica) whenReadable(tl *timeline.Timeline, ts hlc.Timestamp, f func(e
 // closed before the key is read. The get waits for a lock on the key (rule T10), so no write of the key at or below that
 // timestamp can still arrive.
 func (r *Replica) readWithValidity(req *locuspb.Request, o RequestOptions, done func(*locuspb.Response)) {
-	until, _ := r.closeInMemory(r.store.clock.Now(), nil)
-	r.useCeiling()
+	var until hlc.Timestamp
+	if arrived := int64(o.Arrived); arrived != 0 && r.seq.validityAsked.Swap(arrived) == arrived {
+		// Reading the clock costs more than a cached get, so only the first get of a frame does it.
+		until, _ = r.closeInMemory(r.store.clock.Last(), nil)
+	} else {
+		until, _ = r.closeInMemory(r.store.clock.Now(), nil)
+		r.useCeiling()
+	}
 	r.read(req, o.Arrived, o.Timeline, func(resp *locuspb.Response) {
 		if get := resp.GetGet(); get != nil {
 			get.ValidUntil = uint64(until)
