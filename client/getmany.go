@@ -168,12 +168,23 @@ func (db *DB) answersTo(ctx context.Context, ops []clientcore.Op) ([]*locuspb.Re
 // gets returns the operations that read some global keys.
 func gets(ctx context.Context, global [][]byte, c *locuspb.Consistency) []clientcore.Op {
 	ops := make([]clientcore.Op, len(global))
+	messages, token := make([]getMessage, len(global)), tokenOf(ctx)
 	for i, key := range global {
-		ops[i] = clientcore.Op{Token: tokenOf(ctx), Request: &locuspb.Request{
-			Consistency: c, Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}},
-		}}
+		ops[i] = clientcore.Op{Token: token, Request: messages[i].of(key, c)}
 	}
 	return ops
+}
+
+// getMessage holds the request of a get in one allocation instead of three.
+type getMessage struct {
+	request locuspb.Request
+	op      locuspb.Request_Get
+	get     locuspb.GetRequest
+}
+
+func (m *getMessage) of(global []byte, c *locuspb.Consistency) *locuspb.Request {
+	m.request.Op, m.request.Consistency, m.op.Get, m.get.Key = &m.op, c, &m.get, global
+	return &m.request
 }
 
 // doMany runs any number of operations, getsAtOnce at a time, and calls f with their results in order. It ends at the first error,

@@ -100,16 +100,11 @@ func (k *Keyspace) Get(ctx context.Context, key []byte, opts ...ReadOption) (Ite
 	}
 	var resp *locuspb.Response
 	err := k.withLayout(ctx, func(l *keys.Layout) (err error) {
-		m := &struct { // one allocation instead of three
-			request locuspb.Request
-			op      locuspb.Request_Get
-			get     locuspb.GetRequest
-		}{}
-		m.request.Op, m.op.Get, m.get.Key = &m.op, &m.get, l.Encode(key)
+		req := new(getMessage).of(l.Encode(key), nil)
 		if len(opts) > 0 {
-			m.request.Consistency = readOptionsOf(opts).consistency
+			req.Consistency = readOptionsOf(opts).consistency
 		}
-		resp, err = k.db.run(ctx, k, &m.request, nil)
+		resp, err = k.db.run(ctx, k, req, nil)
 		return err
 	})
 	if err != nil {

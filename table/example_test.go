@@ -48,24 +48,19 @@ func Example() {
 		}
 	}
 
-	must(db.View(ctx, func(tx *client.ReadTx) error {
-		o, err := orders.GetBy(tx.Portable(), "by-invoice", "A-2")
-		fmt.Println(o)
-		return err
-	}))
+	fmt.Println(must(tabledb.Get(ctx, db, orders, 3)))
+	fmt.Println(must(tabledb.GetBy(ctx, db, orders, "by-invoice", "A-2")))
 
 	// Ann's orders of 10 or more, largest first, in pages of two.
 	q := table.Query{Index: "by-customer", Equal: []any{"ann"}, From: 10, Reverse: true, Limit: 2}
 	for more := true; more; more = q.Cursor != "" {
-		must(db.View(ctx, func(tx *client.ReadTx) error {
-			page, err := orders.List(tx.Portable(), q)
-			fmt.Println(page.Records)
-			q.Cursor = page.Next
-			return err
-		}))
+		page := must(tabledb.List(ctx, db, orders, q))
+		fmt.Println(page.Records)
+		q.Cursor = page.Next
 	}
 	// Output:
 	// table: duplicate ("A-1") in the unique index "by-invoice" of orders: records (1) and (6)
+	// {3 A-3 ann 8}
 	// {2 A-2 bob 5}
 	// [{4 A-4 ann 120} {5 A-5 ann 45}]
 	// [{1 A-1 ann 30}]

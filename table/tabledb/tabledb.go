@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/internal/admin/tableclient"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/table"
+	"github.com/locuskv/locus/txn"
 )
 
 // Create creates a table and its keyspaces, and is safe to repeat. If the table exists, it only checks that the
@@ -19,6 +20,33 @@ import (
 // first keyspace of a partitioned table needs the group rule client.GroupRule{Elements: 1}.
 func Create[T any](ctx context.Context, db *client.DB, t *table.Table[T]) error {
 	return tableclient.Create(ctx, db, tables.Of(t), tables.Of(t).Declared())
+}
+
+// Get is Table.Get outside a transaction. It is linearizable, and usually takes one round trip.
+func Get[T any](ctx context.Context, db *client.DB, t *table.Table[T], key ...any) (T, error) {
+	return GetBy(ctx, db, t, table.Primary, key...)
+}
+
+// GetBy is Table.GetBy outside a transaction. It is linearizable, and usually takes two round trips.
+func GetBy[T any](ctx context.Context, db *client.DB, t *table.Table[T], index string, values ...any) (record T, _ error) {
+	row, err := tableclient.Get(ctx, db, 0, tables.Of(t), index, values)
+	if err != nil {
+		return record, err
+	}
+	return *row.Record.(*T), nil
+}
+
+// List is Table.List with the guarantees of client.DB.ViewAvailable. A page of up to 100 records without an offset usually
+// takes two round trips.
+func List[T any](ctx context.Context, db *client.DB, t *table.Table[T], q table.Query) (page table.Page[T], _ error) {
+	err := tableclient.ViewPage(ctx, db, 0, tables.Of(t), tables.Query(q), func(r txn.Reader) (err error) {
+		page, err = t.List(r, q)
+		return err
+	})
+	if err != nil {
+		return table.Page[T]{}, tableclient.Explain(tables.Of(t), err)
+	}
+	return page, nil
 }
 
 // Insert is Table.Insert in a transaction of its own, for all of the records or none. In a partitioned table, the

@@ -69,8 +69,6 @@ func (d *Driver) Await(ctx context.Context, p Pending) clientcore.Done {
 // DoAll runs operations concurrently, each for at most timeout, and returns the result of each. The first error cancels
 // the others.
 func (d *Driver) DoAll(ctx context.Context, ops []clientcore.Op, timeout time.Duration) ([]clientcore.Done, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	if err := ctx.Err(); err != nil {
 		return nil, ContextError(ctx)
 	}
@@ -82,7 +80,7 @@ func (d *Driver) DoAll(ctx context.Context, ops []clientcore.Op, timeout time.Du
 	var first error
 	if i := slices.IndexFunc(refused, func(err error) bool { return err != nil }); i >= 0 {
 		first = refused[i]
-		cancel()
+		d.Cancel(context.Canceled, ids...)
 	}
 	done := make([]clientcore.Done, len(ids))
 	for i, id := range ids {
@@ -93,7 +91,7 @@ func (d *Driver) DoAll(ctx context.Context, ops []clientcore.Op, timeout time.Du
 		done[i] = d.Await(ctx, Pending{id, ops[i].Tag.(*waiter)})
 		if err := done[i].Err; err != nil && first == nil {
 			first = err
-			cancel()
+			d.Cancel(context.Canceled, ids...)
 		}
 	}
 	return done, first

@@ -214,23 +214,6 @@ func stored(ctx context.Context, db *client.DB, t *tables.Table) (s tables.Spec,
 	return s, Explain(t, err)
 }
 
-// GetAt returns the record with a primary key, or with values in a unique index, as of a timestamp. 0 is the present.
-func GetAt(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, index string, values []any) (record []byte, err error) {
-	get := func(r txn.Reader) error {
-		row, err := t.GetBy(r, index, values)
-		if err == nil {
-			record = row.JSON
-		}
-		return err
-	}
-	if at == 0 {
-		err = read(ctx, db, func(r txn.Tx) error { return get(r) })
-	} else {
-		err = View(ctx, db, at, get)
-	}
-	return record, Explain(t, err)
-}
-
 // IfDropped says how to bring back a keyspace or a table that was dropped. A partitioned table is not restored, because that
 // would also take back the other tables of its keyspace.
 func IfDropped(name string) string {
@@ -243,7 +226,7 @@ func IfDropped(name string) string {
 // Explain turns the error about a missing keyspace of a table into one that also wraps tables.ErrNotCreated. It returns
 // other errors unchanged.
 func Explain(t *tables.Table, err error) error {
-	if e, ok := errors.AsType[*client.KeyspaceNotFoundError](err); ok && slices.Contains(t.Keyspaces(), e.Name) {
+	if e, ok := errors.AsType[*client.KeyspaceNotFoundError](err); ok && slices.Contains(t.Keyspaces(), e.Name) && !errors.Is(err, tables.ErrNotCreated) {
 		return t.Errorf(tables.ErrNotCreated, "%w", err)
 	}
 	return err

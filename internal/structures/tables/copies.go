@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/locuskv/locus/tuple"
@@ -62,25 +61,14 @@ func (t *Table) loadCopy(r txn.Reader, partition []byte) (*definition, error) {
 	if len(key) > maxKeyBytes {
 		return nil, nil
 	}
-	raw, found, err := r.Get(t.keyspace, key)
+	raw, found, err := t.getDefinition(r, t.keyspace, key)
 	if err != nil {
-		lastSeen.put(t.name, nil) // an outdated guess may have led to a partition that the user may not read
+		t.Forget()
 	}
 	if err != nil || !found {
 		return nil, err
 	}
 	return t.parse(raw)
-}
-
-// Guess returns what the definition probably is. An operation needs that to find its partition.
-func (t *Table) Guess() (_ Spec, known bool) {
-	if t.view != nil {
-		return t.view.Spec, true
-	}
-	if d := lastSeen.get(t.name); d != nil {
-		return d.spec, true
-	}
-	return Spec{}, false
 }
 
 func (t *Table) storeCopy(tx txn.Tx, key []byte, d *definition) error {
@@ -145,31 +133,4 @@ func (t *Table) sweepCopies(ctx context.Context, run Runner,
 		}
 	}
 	return nil
-}
-
-// lastSeen has the definition that this process has last read under each name, in any cluster. It saves parsing, and
-// feeds Guess. No result depends on it.
-var lastSeen definitions
-
-// maxDefinitions bounds lastSeen, which forgets everything when it is full.
-const maxDefinitions = 4096
-
-type definitions struct {
-	mu     sync.RWMutex
-	byName map[string]*definition
-}
-
-func (c *definitions) get(name string) *definition {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	return c.byName[name]
-}
-
-func (c *definitions) put(name string, d *definition) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.byName == nil || len(c.byName) == maxDefinitions {
-		c.byName = make(map[string]*definition)
-	}
-	c.byName[name] = d
 }

@@ -144,7 +144,8 @@ func (t *Table) definitionKey() (keyspace string, key []byte) {
 
 // loadAny reads the definition. It returns nil if there is none, and also returns one that is being dropped.
 func (t *Table) loadAny(r txn.Reader) (*definition, error) {
-	raw, found, err := r.Get(t.definitionKey())
+	keyspace, key := t.definitionKey()
+	raw, found, err := t.getDefinition(r, keyspace, key)
 	if err != nil || !found {
 		return nil, err
 	}

@@ -27,6 +27,9 @@ type Query struct {
 	Offset                       int
 }
 
+// Small reports whether a page of the query usually takes one scan.
+func (q Query) Small() bool { return q.Limit < smallBatch && q.Offset == 0 }
+
 // plan is the span that a query reads.
 type plan struct {
 	scope

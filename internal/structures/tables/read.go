@@ -186,7 +186,7 @@ func (t *Table) Spans(r txn.Reader, q Query, visit func(keyspace string, s txn.S
 
 // fetch reads the values of those records that have a key, in one batch. A missing record has the value nil.
 func (t *Table) fetch(r txn.Reader, records []txn.Record) error {
-	var keys []txn.Key
+	keys := make([]txn.Key, 0, len(records))
 	for _, record := range records {
 		if record.Key != nil {
 			keys = append(keys, txn.Key{Keyspace: t.keyspace, Key: record.Key})

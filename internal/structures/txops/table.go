@@ -98,8 +98,8 @@ func getMany(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
 	return joined(records), err
 }
 
-// Row returns the record of a table.get that has found one.
-func (o *Op) Row(tx txn.Tx) (*tables.Row, error) {
+// Row returns the record of a table.get, or tables.ErrNotFound.
+func (o *Op) Row(tx txn.Reader) (*tables.Row, error) {
 	t, err := tables.Open(o.Table)
 	if err != nil {
 		return nil, err

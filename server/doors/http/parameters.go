@@ -122,8 +122,11 @@ func (p *parameters) duration(name string) time.Duration {
 // timeOf takes a point in time in any of its forms; 0 if it is not given. A relative one costs a request for the clock.
 func timeOf(ctx context.Context, db *client.DB, s keySource, name string) client.Timestamp {
 	text, given := s.text(name)
+	if !given {
+		return 0
+	}
 	t, err := moment.Parse(text)
-	if given && err != nil {
+	if err != nil {
 		s.fail("%s=%q: %v", name, text, err)
 	}
 	at, err := moment.Resolve(t, func() (client.Timestamp, error) { return db.Now(ctx) })

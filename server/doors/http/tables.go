@@ -270,7 +270,7 @@ func selectionOf(p *parameters) tables.Query {
 }
 
 func listRecords(ctx context.Context, r tableRequest, q tables.Query, at client.Timestamp) (page any, _ error) {
-	err := tableclient.View(ctx, r.db, at, func(reader txn.Reader) (err error) {
+	err := tableclient.ViewPage(ctx, r.db, at, r.table, q, func(reader txn.Reader) (err error) {
 		page, err = txops.List(reader, r.table, q)
 		return err
 	})

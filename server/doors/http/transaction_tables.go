@@ -65,6 +65,27 @@ func (t *typedOp) run(tx txn.Tx, read *reads) ([]byte, error) {
 	return result, read.count(client.Item{Value: result})
 }
 
+// loneGet returns the result of a transaction that is a single table.get, for which a linearizable read is enough. It
+// returns nil if the transaction has to run, if only to report an error.
+func (t transaction) loneGet(ctx context.Context, db *client.DB) []byte {
+	if len(t.conditions) > 0 || len(t.then) != 1 || t.then[0].op != "table.get" || t.then[0].expect != "" {
+		return nil
+	}
+	op := t.then[0].typed
+	table, err := tables.Open(op.Table)
+	var row *tables.Row
+	if err != nil || !tableclient.ReadShort(ctx, db, table, func(r txn.Reader) { row, err = op.Row(r) }) {
+		return nil
+	}
+	switch {
+	case err == nil:
+		return row.JSON
+	case errors.Is(err, tables.ErrNotFound):
+		return []byte("null")
+	}
+	return nil
+}
+
 // home returns the key with which the outcome of an Idempotency-Key is kept.
 func (t *typedOp) home(ctx context.Context, db *client.DB) (client.Key, error) {
 	key, err := t.Home(func(table *tables.Table) (tables.Spec, error) { return tableclient.Describe(ctx, db, table) })

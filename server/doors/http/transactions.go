@@ -126,6 +126,9 @@ func (s step) mayWrite() bool { return s.writes }
 // commit runs the transaction until it commits. The outcome of an Idempotency-Key is kept with the first key that the
 // request may write, whichever branch is taken.
 func (t transaction) commit(ctx context.Context, db *client.DB, read *reads) (v verdict, at client.Timestamp, err error) {
+	if record := t.loneGet(ctx, db); record != nil {
+		return verdict{Succeeded: true, Results: []result{{JSON: record}}}, 0, read.count(client.Item{Value: record})
+	}
 	steps, home, plain := slices.Concat(t.then, t.otherwise), db.Keyspace("default").Key(nil), idempotency.Without(ctx)
 	switch i := slices.IndexFunc(steps, step.mayWrite); {
 	case i < 0 || idempotency.From(ctx) == nil:

@@ -1,0 +1,218 @@
+//go:build integration
+
+package tables
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/locustest"
+	"github.com/locuskv/locus/txn"
+)
+
+const ranksSpec = `{"key":["id:integer"],"indexes":[{"name":"by-rank","fields":["rank:integer"]}]}`
+
+var byRank = tables.Query{Index: "by-rank", Limit: 10}
+
+// createRanks creates a table whose records have the IDs 1, 2 and so on.
+func createRanks(t *testing.T, db *client.DB, name string, ranks ...int) *tables.Table {
+	created := createFromSpec(t, db, name, ranksSpec)
+	for i, rank := range ranks {
+		putRecord(t, db, name, `{"id":%d,"rank":%d}`, i+1, rank)
+	}
+	return created
+}
+
+// beforeRecords calls a function between the scan of an index and the get of the records.
+type beforeRecords struct {
+	txn.Reader
+	do func()
+}
+
+func (r beforeRecords) GetMany(keys ...txn.Key) ([][]byte, error) {
+	r.do()
+	return r.Reader.GetMany(keys...)
+}
+
+// shortPage returns the keys of a page, and how many runs that took. between gets the number of the run.
+func shortPage(t *testing.T, db *client.DB, from *tables.Table, q tables.Query, between func(run int)) (keys string, runs int) {
+	t.Helper()
+	require.NoError(t, tableclient.ViewPage(ctx, db, 0, from, q, func(r txn.Reader) error {
+		keys, runs = "", runs+1
+		if g, ok := r.(tables.Guessing); ok {
+			r = tables.Guessing{Reader: beforeRecords{g.Reader, func() { between(runs) }}, Check: g.Check}
+		} else {
+			r = beforeRecords{r, func() { between(runs) }}
+		}
+		rows, _, err := from.List(r, q)
+		for _, row := range rows {
+			keys += fmt.Sprint(row.Key())
+		}
+		return err
+	}))
+	return keys, runs
+}
+
+func undisturbed(int) {}
+
+// replaceTable gives the table "restored-NAME" the name, as the last step of a restore does.
+func replaceTable(t *testing.T, db *client.DB, old *tables.Table) {
+	var renames []client.Rename
+	for _, name := range old.Keyspaces() {
+		o := client.RenameOptions{Replace: must(db.Keyspace(name).Info(ctx)).ID}
+		renames = append(renames, client.Rename{From: "restored-" + name, To: name, Options: o})
+	}
+	_, err := db.ReplaceKeyspaces(ctx, renames...)
+	require.NoError(t, err)
+}
+
+func TestShortReadsTakeFewRoundTrips(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const trip = 20 * time.Millisecond // of fake time
+		c := locustest.New(t, locustest.Nodes(3))
+		ranks, seats := createRanks(t, c.DB, "ranks", 1, 2, 3), createFromSpec(t, c.DB, "box:seats", seatsSpec)
+		putRecord(t, c.DB, "box:seats", `{"tenant":"acme","id":1,"code":"A"}`)
+		for _, n := range c.Nodes {
+			c.ClientLink(n).Delay(trip / 2)
+		}
+		trips := func(read func()) int {
+			read()
+			began := time.Now()
+			read()
+			return int(time.Since(began) / trip)
+		}
+		require.Equal(t, 1, trips(func() { must(tableclient.GetAt(ctx, c.DB, 0, ranks, "", []any{1})) }))
+		require.Equal(t, 1, trips(func() { must(tableclient.GetAt(ctx, c.DB, 0, seats, "", []any{"acme", 1})) }))
+		require.Equal(t, 2, trips(func() { must(tableclient.GetAt(ctx, c.DB, 0, seats, "by-code", []any{"acme", "A"})) }))
+		require.Equal(t, 2, trips(func() { shortPage(t, c.DB, ranks, byRank, undisturbed) }))
+	})
+}
+
+func TestT47WritesDuringAPage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := locustest.New(t, locustest.Nodes(3)).DB
+		ranks := createRanks(t, db, "ranks", 10, 20)
+		keys, _ := shortPage(t, db, ranks, byRank, func(run int) { putRecord(t, db, "ranks", `{"id":1,"rank":%d}`, 30+run) })
+		require.Equal(t, "(2)(1)", keys, "a record moves in every run")
+
+		keys, runs := shortPage(t, db, ranks, byRank, func(int) { putRecord(t, db, "ranks", `{"id":2,"rank":20,"likes":1}`) })
+		require.Equal(t, "(2)(1)", keys)
+		require.Equal(t, 1, runs, "the entries have not changed")
+
+		newest := tables.Query{Index: "by-rank", Reverse: true, Limit: 1}
+		putRecord(t, db, "ranks", `{"id":100,"rank":100}`)
+		for id := 100; id < 110; id++ {
+			keys, runs = shortPage(t, db, ranks, newest, func(int) { putRecord(t, db, "ranks", `{"id":%d,"rank":%[1]d}`, id+1) })
+			require.Equal(t, fmt.Sprintf("(%d)", id), keys)
+			require.Equal(t, 1, runs, "an insert repeats nothing")
+		}
+	})
+}
+
+func TestT47ARestoreDuringAPage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := locustest.New(t).DB
+		createRanks(t, db, "restored-ranks", 10, 5)
+		ranks := createRanks(t, db, "ranks", 10, 20)
+		shortPage(t, db, ranks, byRank, undisturbed)
+		keys, _ := shortPage(t, db, ranks, byRank, func(run int) {
+			if run == 1 {
+				replaceTable(t, db, ranks)
+			}
+		})
+		require.Equal(t, "(2)(1)", keys)
+	})
+}
+
+// The definition is read before the entries, and they are deleted in between.
+func TestT47AnIndexIsDroppedDuringAPage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := locustest.New(t).DB
+		ranks := createRanks(t, db, "ranks", 10)
+		ranks.Forget()
+		err := tableclient.ViewPage(ctx, db, 0, ranks, byRank, func(r txn.Reader) error {
+			_, _, err := ranks.List(afterGet{r, func() { check(ranks.DropIndex(ctx, tableclient.Runner(db), "by-rank")) }}, byRank)
+			return err
+		})
+		require.ErrorContains(t, err, `no index "by-rank"`)
+	})
+}
+
+type afterGet struct {
+	txn.Reader
+	do func()
+}
+
+func (r afterGet) Get(keyspace string, key []byte) ([]byte, bool, error) {
+	defer r.do()
+	return r.Reader.Get(keyspace, key)
+}
+
+func TestT48OutdatedDefinitions(t *testing.T) {
+	const stringKey = `{"key":["id:string"],"indexes":[{"name":"by-rank","fields":["rank:integer"]}]}`
+	for _, each := range []string{"ranks create", "box:ranks create", "ranks restore", "ranks index", "box:ranks index"} {
+		name, change, _ := strings.Cut(each, " ")
+		t.Run(each, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := locustest.New(t, locustest.Permissions())
+				db, reader := c.DB, c.User(t, "ann", client.Grant{Permission: "read", Keyspace: "*"})
+				// The process has one cache, so a second cluster brings the old definition back into it.
+				earlier := locustest.New(t).DB
+				createRanks(t, earlier, name)
+				ranks, key := createRanks(t, db, name, 10), `"1"`
+				must(tableclient.GetAt(ctx, reader, 0, ranks, "", []any{"1"}))
+				switch change {
+				case "create":
+					check(tableclient.Drop(ctx, db, ranks))
+					createFromSpec(t, db, name, stringKey)
+				case "restore":
+					createFromSpec(t, db, "restored-"+name, stringKey)
+					replaceTable(t, db, ranks)
+				case "index":
+					check(ranks.DropIndex(ctx, tableclient.Runner(db), "by-rank"))
+					check(ranks.AddIndex(ctx, tableclient.Runner(db), index(t, `{"name":"by-rank","fields":["rank:integer"]}`)))
+					key = "1"
+				}
+				putRecord(t, db, name, `{"id":%s,"rank":7}`, key)
+				for range 2 { // at first, the reader also has the old IDs of the keyspaces
+					must(tableclient.Describe(ctx, earlier, ranks))
+					record, err := tableclient.GetAt(ctx, reader, 0, ranks, "", []any{"1"})
+					require.NoError(t, err)
+					require.Equal(t, `{"id":`+key+`,"rank":7}`, string(record))
+					must(tableclient.Describe(ctx, earlier, ranks))
+					keys, _ := shortPage(t, reader, ranks, byRank, undisturbed)
+					require.Equal(t, "("+key+")", keys)
+				}
+			})
+		})
+	}
+}
+
+func TestT48TheCacheGrantsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, earlier := locustest.New(t, locustest.Permissions()), locustest.New(t).DB
+		ranks, seats := createRanks(t, c.DB, "ranks", 10), createFromSpec(t, c.DB, "box:seats", seatsSpec)
+		putRecord(t, c.DB, "box:seats", `{"tenant":"acme","id":1}`)
+		putRecord(t, c.DB, "box:seats", `{"tenant":"zeta","id":1}`)
+		db := tenant(t, c)
+		_, err := tableclient.GetAt(ctx, db, 0, ranks, "no-such-index", []any{1}) // the error would list the indexes
+		require.ErrorIs(t, err, client.ErrPermission)
+		_, err = tableclient.GetAt(ctx, db, 0, seats, "", []any{"zeta", 1})
+		require.ErrorIs(t, err, client.ErrPermission)
+
+		// As base64, the tenant's name stands for a partition that it may not read.
+		must(tableclient.Describe(ctx, earlier, createFromSpec(t, earlier, "box:seats", `{"key":["tenant:bytes","id:integer"]}`)))
+		for range 2 {
+			_, err = tableclient.GetAt(ctx, db, 0, seats, "", []any{"acme", 1})
+			require.NoError(t, err)
+		}
+	})
+}
