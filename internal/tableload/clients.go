@@ -91,7 +91,7 @@ func request(workload string, r Record, deadline time.Time) []byte {
 	case "get":
 		path, body = "/v1/txn", fmt.Sprintf(`{"then":[{"op":"table.get","table":"articles","key":[%d]}]}`, r.ID)
 	case "list":
-		path, body = "/v1/txn", fmt.Sprintf(`{"then":[{"index":"by-author","limit":10,"op":"table.list","table":"articles","equal":[%d]}]}`, r.Author)
+		return fmt.Appendf(nil, "GET /v1/tables/articles/records?index=by-author&limit=10&equal=%d"+protocol+"\r\n", r.Author)
 	case "reserve":
 		path += "keyspace=seats&home_base64=" + url.QueryEscape(base64.StdEncoding.EncodeToString(tuple.MustPack(r.ID)))
 	case "partition":

@@ -176,21 +176,30 @@ export class Table<T = Fields> extends Records<T, RequestOptions, WriteOptions> 
     this.#path = `/v1/tables/${segment(name)}`;
   }
 
+  /** Returns one page of records, as of one timestamp. Writers cannot starve it. */
+  override async list(options: RequestOptions & Selection = {}): Promise<Page<T>> {
+    return this.#pager(options, {})({ cursor: options.cursor || undefined, limit: options.limit || undefined });
+  }
+
   /** Yields the records of all pages, as of one timestamp. */
   override scan(options: RequestOptions & Selection = {}): AsyncGenerator<T, void, undefined> {
+    return pages(options, 500, this.#pager(options, { snapshot: true }));
+  }
+
+  /** Returns a function that reads pages. `time` has the parameters that choose the timestamp of the first. */
+  #pager(options: RequestOptions & Selection, time: Fields): (page: Selection) => Promise<Page<T>> {
     const { equal = [], from, through, after, before, ...rest } = options;
     const fixed = valuesOf(equal).includes(null) // The parameter equal cannot tell null from "null".
       ? [parameter("equal_json", stringifyJSON(valuesOf(equal)))]
       : valuesOf(equal).map((value) => parameter("equal", value));
     const bounds = Object.entries({ from, through, after, before }).map((bound) => parameter(...bound));
-    let time: Fields = { snapshot: true };
-    return pages(options, 500, async (page) => {
+    return async (page) => {
       const path = [this.#path, "/records", parameters({ ...rest, ...page, ...time }), ...fixed, ...bounds].join("");
       const { body, attempt } = await this.#transport.send({ method: "GET", path }, options);
       if (attempt.headers["locus-warning"]) warn(String(attempt.headers["locus-warning"]));
       time = { at: time.at ?? attempt.headers["locus-timestamp"] };
       return parseJSON<Page<T>>(body.toString());
-    });
+    };
   }
 
   /** Inserts up to 1,000 records, either all or none. */
