@@ -29,6 +29,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/testutil/httprecord"
 	"github.com/locuskv/locus/internal/testutil/simnet"
+	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -64,6 +65,7 @@ func TestFrontendPermissions(t *testing.T) {
 				_, found, err := tx.Get(tx.Call().Key)
 				return found, err
 			}),
+			udf.View("live", func(context.Context, txn.Reader, any) (struct{}, error) { return struct{}{}, nil }, udf.Keyspaces("default")),
 			udf.Map("sizes", func(_ context.Context, _ any, b udf.Batch, emit func(int) error) error { return emit(b.Len()) }))
 		require.NoError(t, err)
 		f.node = startNode(t, o)
@@ -85,8 +87,10 @@ func TestFrontendPermissions(t *testing.T) {
 		read, write := grantOn(client.PermissionRead, ""), grantOn(client.PermissionWrite, "")
 		peek, sizes := grantOn(client.PermissionExecute, ""), grantOn(client.PermissionExecute, "")
 		peek.Function, sizes.Function = "peek", "sizes"
+		live := peek
+		live.Function = "live"
 		for name, grants := range map[string][]client.Grant{
-			"none": nil, "read": {read}, "write": {write}, "both": {read, write}, "execute": {peek, sizes},
+			"none": nil, "read": {read}, "write": {write}, "both": {read, write}, "execute": {peek, sizes, live},
 			"admin": {{Permission: client.PermissionAdmin, Keyspace: client.AllKeyspaces}}, "prefix": {grantOn(client.PermissionRead, "p/")},
 		} {
 			f.user(t, name, grants...)
@@ -121,6 +125,8 @@ func (f *frontends) testRoutes(t *testing.T) {
 		{"DELETE /v1/kv/{keyspace}", "DELETE /v1/kv/default?key=h", writers},
 		{"POST /v1/request-id", "POST /v1/request-id", everyUser},
 		{"POST /v1/call/{function}", "POST /v1/call/peek?keyspace=default&key=k", executors},
+		{"GET /v1/subscribe/{function}", "GET /v1/subscribe/live", executors},
+		{"POST /v1/subscribe/{function}", "POST /v1/subscribe/live?keyspace=default&home=k", executors},
 		{"POST /v1/run/{function}", "POST /v1/run/sizes?keyspace=default&stream=true", executors},
 		{"POST /v1/get/{keyspace}", `POST /v1/get/default {"keys":["k","j"]}`, readers},
 		{"POST /v1/view", `POST /v1/view {"keyspace":"default","reads":[{"op":"get","key":"k"}]}`, readers},

@@ -8,6 +8,7 @@ import (
 	"io"
 	"iter"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -297,6 +298,27 @@ func TestASubscriptionLeavesItsNode(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			require.Zero(t, l.metric("subscriptions", n))
 		}
+	}, locustest.Nodes(3))
+}
+
+// Without its lease, a node waits for the placement driver before it runs a registered function.
+func TestASubscriptionLeavesANodeWithoutALease(t *testing.T) {
+	withLive(t, func(t *testing.T, l live) {
+		module, err := os.ReadFile("../../../udf/wasm/testdata/tickets_c.wasm")
+		require.NoError(t, err)
+		_, err = l.DB.RegisterFunction(l.ctx, "read", module)
+		require.NoError(t, err)
+		seats := create(t, l.DB, "box:seats", `{"key":["tenant:string","seat:string"]}`)
+		count := []byte(`{"op":"table.count","table":"box:seats"}`)
+		next, stop := iter.Pull2(client.NewFunc[[]byte, []byte]("read", client.Raw).Subscribe(l.ctx, l.DB, count))
+		defer stop()
+		next()
+		l.Partition(l.Nodes[slices.IndexFunc(l.Nodes, func(n *locustest.Node) bool { return l.metric("subscriptions", n) == 1 })])
+		time.Sleep(10 * time.Second) // for the elections
+		put(t, l.DB, seats, `{"tenant":"acme","seat":"A1"}`)
+		r, err, _ := next()
+		require.NoError(t, err)
+		require.Equal(t, "1", string(r.Value))
 	}, locustest.Nodes(3))
 }
 

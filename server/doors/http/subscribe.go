@@ -14,11 +14,10 @@ import (
 	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
-const (
-	subscribePath = "/v1/subscribe/"
-	// stateID is the format of an event's id: the timestamp and the digest of a state, after which any node can continue.
-	stateID = "%d-%x"
-)
+const subscribePath = "/v1/subscribe/"
+
+// stateID is the format of an event's id: the timestamp and the digest of a state, after which any node can continue.
+const stateID = "%d-%x"
 
 // subscribe sends the states of a view as server-sent events. An error before the first state gets its usual status.
 func (d *Door) subscribe(db *client.DB, w http.ResponseWriter, r *http.Request) error {
@@ -61,13 +60,12 @@ func (d *Door) subscriptionOf(w http.ResponseWriter, r *http.Request, p *paramet
 		}
 	}
 	call.Argument, release, err = d.argument(w, r)
-	if text, given := p.text("argument"); given && r.Method == http.MethodGet {
+	text, inURL := p.text("argument")
+	if inURL {
 		call.Argument = []byte(text)
-	} else if given {
-		p.fail("a POST has the argument as its body")
 	}
-	if isRaw(r.Header) || !json.Valid(call.Argument) {
-		p.fail("the argument of a subscription must be JSON")
+	if isRaw(r.Header) || !json.Valid(call.Argument) || inURL && r.Method == http.MethodPost {
+		p.fail("the argument of a subscription must be JSON, in the URL of a GET or the body of a POST")
 	}
 	return req, release, err
 }

@@ -230,7 +230,7 @@ func (c *Caller) Record(e audit.Event) { c.a.Audit.Record(c.signed(e)) }
 // Refused counts and audits an error if it refuses the caller's credentials or permissions. It never blocks. The
 // refusals of a frontend's requests are left to the frontend, which knows the user's address.
 func (c *Caller) Refused(action string, err error) {
-	if c.delegated || !errors.Is(err, api.ErrPermission) || errors.As(err, new(*api.PermissionError)) {
+	if !errors.Is(err, api.ErrPermission) || c.delegated || errors.As(err, new(*api.PermissionError)) {
 		return
 	}
 	c.a.refused.Add(1)

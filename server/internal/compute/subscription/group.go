@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 )
 
@@ -25,6 +26,7 @@ const (
 	leastRest, longestRest = 20 * time.Millisecond, time.Second
 	// A user has maxTurns runs at a time. One stops counting after longestTurn, because it may wait for an unavailable range.
 	maxTurns, longestTurn = 32, 250 * time.Millisecond
+	runTimeout            = 30 * time.Second
 )
 
 // group has the equal subscriptions of one user. One member at a time runs the view for all, with its own credential.
@@ -43,10 +45,11 @@ type group struct {
 	wake chan struct{} // of capacity 1: a run is due; its senders hold Service.mu
 
 	// Service.mu guards these.
-	members   map[chan state]context.CancelCauseFunc // the mailbox of each, and what ends it
-	functions uint64                                 // the map's FunctionsTag before the last run
-	keyspaces [2]uint64                              // Service.keyspaces before it
-	failed    bool                                   // the last state is an error
+	members   members
+	functions uint64 // with created and named, the state of the node's map before the last run
+	created   ids.KeyspaceID
+	named     hlc.Timestamp
+	failed    bool // the last state is an error
 }
 
 type state struct {
@@ -54,9 +57,11 @@ type state struct {
 	bytes int // with the spans that were read
 }
 
-// end ends the subscriptions of all members. REQUIRES: Service.mu.
-func (g *group) end(why error) {
-	for _, end := range g.members {
+// members has the mailbox of each subscriber, and the function that ends it.
+type members map[chan state]context.CancelCauseFunc
+
+func (m members) end(why error) {
+	for _, end := range m {
 		end(why)
 	}
 }
@@ -96,10 +101,13 @@ func (s *Service) run(ctx context.Context, g *group, rerun bool, read *reads) (h
 	defer leave()
 	s.mu.Lock()
 	members, call := maps.Clone(g.members), proto.CloneOf(g.call)
-	g.functions, g.keyspaces = s.c.Map.FunctionsTag(), s.keyspaces()
+	g.functions, g.created, g.named = s.c.Map.FunctionsTag(), s.c.Map.LastKeyspaceID(), s.c.Map.LastNamed()
 	mailbox.Clear(g.wake)
 	s.mu.Unlock()
+	// A node that is cut off would wait for ever to learn the active version.
+	defer time.AfterFunc(runTimeout, func() { members.end(&api.UnavailableError{Reason: "the view did not finish in time"}) }).Stop()
 	if err := cmp.Or(err, s.c.Checker.View(ctx, call)); err != nil {
+		authorize.CallerOf(ctx).Refused("Subscribe", err)
 		return 0, err
 	}
 	s.Runs.Add(1)
@@ -116,7 +124,7 @@ func (s *Service) run(ctx context.Context, g *group, rerun bool, read *reads) (h
 	defer s.mu.Unlock()
 	if at == 0 || errors.Is(err, api.ErrPermission) {
 		if ctx.Err() == nil { // otherwise another member takes over
-			g.end(err)
+			members.end(err)
 		}
 		return 0, err
 	}

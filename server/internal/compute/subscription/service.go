@@ -9,8 +9,8 @@
 // skips states and delays nobody. The spans that a view has read never leave the nodes, because its caller may have the
 // permission execute without read.
 //
-// A node keeps nothing that a reconnect needs. The client sends the timestamp and the digest of its last state, and the
-// next node runs the view. So a node that cannot run a view ends its subscriptions with an error that invites a retry.
+// A node keeps nothing that a reconnect needs: the client sends the timestamp and the digest of its last state. So a node
+// that cannot run a view ends its subscriptions with an error that invites a retry elsewhere.
 //
 // Service.mu and tracker.mu are never held together.
 package subscription
@@ -131,7 +131,7 @@ func (s *Service) join(ctx context.Context, owner string, q *locuspb.CallRequest
 		return errLeaving
 	}
 	u := cmp.Or(s.mu.users[owner], &user{groups: map[[sha256.Size]byte]*group{}, turns: make(chan struct{}, maxTurns)})
-	g := cmp.Or(u.groups[name], &group{call: q, user: u, lead: make(chan struct{}, 1), wake: make(chan struct{}, 1), members: map[chan state]context.CancelCauseFunc{}})
+	g := cmp.Or(u.groups[name], &group{call: q, user: u, lead: make(chan struct{}, 1), wake: make(chan struct{}, 1), members: members{}})
 	s.mu.users[owner], u.groups[name], g.members[sub] = u, g, end
 	mailbox.Put(g.wake, struct{}{})
 	s.Open.Add(1)
@@ -155,22 +155,17 @@ func (s *Service) drains() bool {
 	return s.c.Draining() && slices.ContainsFunc(s.c.Map.Nodes(), func(n *locuspb.NodeInfo) bool { return n.State == "up" && !n.Draining })
 }
 
-// keyspaces changes when a keyspace is created or renamed.
-func (s *Service) keyspaces() [2]uint64 {
-	return [2]uint64{uint64(s.c.Map.LastKeyspaceID()), uint64(s.c.Map.LastNamed())}
-}
-
 // Review acts on what no feed shows: a drain, a change of functions, or a new keyspace, which a view that has failed
 // may have missed. The node calls it after each heartbeat.
 func (s *Service) Review() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	drains, keyspaces := s.drains(), s.keyspaces()
+	drains, m := s.drains(), s.c.Map
 	for _, u := range s.mu.users {
 		for _, g := range u.groups {
 			if drains {
-				g.end(errLeaving)
-			} else if g.functions != s.c.Map.FunctionsTag() || g.failed && g.keyspaces != keyspaces {
+				g.members.end(errLeaving)
+			} else if g.functions != m.FunctionsTag() || g.failed && (g.created != m.LastKeyspaceID() || g.named != m.LastNamed()) {
 				mailbox.Put(g.wake, struct{}{})
 			}
 		}

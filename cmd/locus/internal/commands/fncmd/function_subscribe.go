@@ -3,7 +3,6 @@ package fncmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -57,7 +56,7 @@ func functionSubscribe(env *cli.Env) *cobra.Command {
 				unwritten, printed = printResult(env, m.Result.Result, f.Raw), printed+1
 				return unwritten == nil && printed != limit
 			})
-			if errors.Is(err, context.Canceled) {
+			if ctx.Err() != nil { // Ctrl-C
 				return nil
 			}
 			return cmp.Or(err, unwritten)
