@@ -42,6 +42,15 @@ func ExampleParams_Bind() {
 	// Output: owner == "Ann \"Red\" Lee" <nil>
 }
 
+func ExampleParams_UnmarshalJSON() {
+	var params client.Params
+	fmt.Println(params.UnmarshalJSON([]byte(`{"ids": [9007199254740993]}`)))
+	fmt.Println(params.Bind("id in $ids"))
+	// Output:
+	// <nil>
+	// id in [9007199254740993] <nil>
+}
+
 // The nodes filter, group and aggregate the records. Only the groups travel over the network.
 func ExampleDB_Query() {
 	db, ks := bookings("query")

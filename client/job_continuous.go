@@ -118,8 +118,8 @@ const defaultLateness = time.Hour
 // CreateWindow begins a window job, which counts every put that begins after CreateWindow has returned. Its name and its errors
 // are as for CreateTrigger. Once it is canceled, the windows that have not ended get no result.
 func (db *DB) CreateWindow(ctx context.Context, name string, w Window) (*Job, error) {
-	q := w.Query
-	switch err := q.bind(); {
+	q, err := w.Query.bound()
+	switch {
 	case err != nil:
 		return nil, err
 	case w.Into == nil || w.Into.db != db:

@@ -1,9 +1,20 @@
 package client
 
 import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"regexp"
 	"slices"
+	"strconv"
+	"strings"
 
-	"github.com/locuskv/locus/internal/text/params"
+	"github.com/locuskv/locus/internal/text/exactjson"
+	"github.com/locuskv/locus/tuple"
 )
 
 // Params has the values of parameters, which expressions write as $name in the place of a constant. Each is the constant
@@ -14,25 +25,98 @@ import (
 // With nil Params, $name is a field. Otherwise such a field is written value.$name.
 type Params map[string]any
 
-// Bind returns an expression with the values in the place of its parameters, for Where, Trigger.Where or any other
-// condition. A query takes Query.Params instead.
+// Bind replaces the parameters of an expression, for Where, Trigger.Where or any other condition outside a Query.
 func (p Params) Bind(expression string) (string, error) {
-	if err := params.Bind(p, &expression); err != nil {
-		return "", &InvalidArgumentError{Reason: err.Error()}
-	}
-	return expression, nil
+	q, err := Query{Where: expression, Params: p}.bound()
+	return q.Where, err
 }
 
-// bind replaces the parameters of a copy of the caller's query, and leaves the caller's slices as they are.
-func (q *Query) bind() error {
-	q.GroupBy, q.Aggregates, q.Select, q.Joins = slices.Clone(q.GroupBy), slices.Clone(q.Aggregates), slices.Clone(q.Select), slices.Clone(q.Joins)
-	expressions := append(params.Each(q.GroupBy, q.Aggregates, q.Select), &q.Where, &q.Having, &q.By)
-	for i := range q.Joins {
-		expressions = append(expressions, &q.Joins[i].On, &q.Joins[i].Where)
+// UnmarshalJSON decodes an object, and keeps all digits of its numbers.
+func (p *Params) UnmarshalJSON(object []byte) error {
+	d := json.NewDecoder(bytes.NewReader(object))
+	d.UseNumber()
+	return cmp.Or(exactjson.Unmarshal(object, new(any)), d.Decode((*map[string]any)(p))) // the first refuses what is not UTF-8
+}
+
+// maxLiteralBytes bounds the literals of a query, in which a large value could be repeated many times.
+const maxLiteralBytes = 128 << 10
+
+// expressionToken matches what can contain a $: strings, comments, and words with any dot that makes them a field.
+var expressionToken = regexp.MustCompile(`(?s)"(?:\\.|[^"])*"?|'(?:\\.|[^'])*'?|\x60[^\x60]*\x60?|//[^\n]*|/\*.*?(?:\*/|$)|(?:\.\s*)?[\pL\p{Nd}_$]+`)
+
+// bound returns the query with a literal for each parameter, so that nodes of every release can run it.
+//
+// Rule H8: A parameter is one literal, whatever its value is.
+// Names are found among the tokens of an expression, in one pass, so never in a string, a comment or another value.
+//
+// Without it: a user's text changes the condition that it is put into.
+//
+// Tests: in udf/operators, FuzzH8ParameterIsOneLiteral.
+func (q Query) bound() (_ Query, err error) {
+	if q.Params == nil {
+		return q, nil
 	}
-	if err := params.Bind(q.Params, expressions...); err != nil {
-		return &InvalidArgumentError{Reason: err.Error()}
+	unused, size := maps.Clone(q.Params), 0
+	replace := func(word string) string {
+		if strings.HasPrefix(word, "//") || word[0] == '/' && strings.HasSuffix(word[2:], "*/") {
+			return "/**/" // nodes split lists at commas, and would take a quote in a comment for the start of a string
+		}
+		if word[0] != '$' || word == "$" || err != nil {
+			return word
+		}
+		value, given := q.Params[word[1:]]
+		text, invalid := literalOf(value)
+		switch size += len(text); {
+		case !given:
+			err = &InvalidArgumentError{Reason: fmt.Sprintf("the parameter %s has no value; a field of that name is written value.%[1]s", word)}
+		case invalid != nil || size > maxLiteralBytes:
+			err = &InvalidArgumentError{Reason: fmt.Sprintf("the parameter %s: %v", word, cmp.Or(invalid, errors.New("it is too large")))}
+		}
+		delete(unused, word[1:])
+		return text
 	}
-	q.Params = nil
-	return nil
+	bind := func(expression string) string { return expressionToken.ReplaceAllStringFunc(expression, replace) }
+	q.Where, q.Having, q.By, q.Joins = bind(q.Where), bind(q.Having), bind(q.By), slices.Clone(q.Joins)
+	for i, j := range q.Joins {
+		q.Joins[i].On, q.Joins[i].Where = bind(j.On), bind(j.Where)
+	}
+	for _, list := range []*[]string{&q.GroupBy, &q.Aggregates, &q.Select} {
+		*list = slices.Clone(*list)
+		for i, expression := range *list {
+			(*list)[i] = bind(expression)
+		}
+	}
+	if q.Params = nil; err == nil && len(unused) > 0 {
+		name := slices.Sorted(maps.Keys(unused))[0]
+		err = &InvalidArgumentError{Reason: fmt.Sprintf("the parameter %q is not used; write it as $%[1]s, without quotes", name)}
+	}
+	return q, err
+}
+
+// literalOf returns the constant that equals a value in the JSON of a record, or a list of such constants.
+func literalOf(value any) (text string, err error) {
+	if id, ok := value.(tuple.UUID); ok { // its JSON is an array of numbers
+		value = id.String()
+	}
+	raw, err := exactjson.Marshal(value)
+	switch list := reflect.ValueOf(value); {
+	case err != nil:
+		return "", err
+	case raw[0] == '"':
+		err = exactjson.Unmarshal(raw, &text)
+		return strconv.Quote(text), err // expressions have the escapes of Go, and not all those of JSON
+	case list.Kind() == reflect.Slice && list.Type().Elem().Kind() != reflect.Uint8:
+		items := make([]string, list.Len())
+		for i := 0; err == nil && i < len(items); i++ {
+			item := list.Index(i).Interface()
+			if _, nested := item.([]any); nested || item == nil {
+				return "", errors.New("a list cannot contain null or a list")
+			}
+			items[i], err = literalOf(item)
+		}
+		return "[" + strings.Join(items, ",") + "]", err
+	case raw[0] == '{' || raw[0] == '[':
+		return "", errors.New("it must be a string, a number, true, false, null or a list")
+	}
+	return string(raw), nil
 }

@@ -125,7 +125,7 @@ func (k keyspacesByID) about(err error) (ids.KeyspaceID, *Keyspace) {
 
 // pipeline looks up the keyspaces of a query, and returns it as a message. gone is as for Keyspace.lookup.
 func (db *DB) pipeline(ctx context.Context, span Span, q Query, gone []ids.KeyspaceID) (def *locuspb.Pipeline, named keyspacesByID, err error) {
-	if err := q.bind(); err != nil {
+	if q, err = q.bound(); err != nil {
 		return nil, nil, err
 	}
 	if q.Top < 0 {

@@ -83,7 +83,7 @@ type QueryResult struct {
 	// string that is not UTF-8, TopValues, or a json.RawMessage for sessions.
 	Rows      [][]any
 	Records   uint64 // number of records that were read
-	Matched   uint64 // number of records that Where selects
+	Matched   uint64 // number of records that Where selects among them; a projection with Top may stop early
 	Groups    uint64 // number of groups that Having selects, before Offset and Top limit the rows
 	Skipped   []Skipped
 	Missing   []MissingField
@@ -147,7 +147,8 @@ var queryFunction = NewRangeFunc[api.Query, api.QueryResult](api.FunctionQuery)
 // options and errors of RangeFunc.Run. An invalid query is an *InvalidArgumentError, which says where the mistake is.
 // Too many groups are a *LimitError; QueryRows takes any number.
 func (db *DB) Query(ctx context.Context, span Span, q Query, opts ...RunOption) (*QueryResult, error) {
-	if err := cmp.Or(db.checkPlain(span, q), q.bind()); err != nil {
+	q, err := q.bound()
+	if err := cmp.Or(err, db.checkPlain(span, q)); err != nil {
 		return nil, err
 	}
 	wire := q.wire()
@@ -221,7 +222,8 @@ var selectFunction = NewRangeFunc[api.Query, []json.RawMessage](api.FunctionSele
 // Pass OnSummary to learn of misspelled fields and values of the wrong type. Select then runs as QueryRows does, so
 // OnSummary has no effect together with continuations.
 func (db *DB) Select(ctx context.Context, span Span, q Query, opts ...RunOption) iter.Seq2[[]any, error] {
-	o, unbound := runOptionsOf(opts), q.bind()
+	o := runOptionsOf(opts)
+	q, unbound := q.bound()
 	return func(yield func([]any, error) bool) {
 		if err := cmp.Or(unbound, db.checkPlain(span, q), checkSelect(q, o)); err != nil {
 			yield(nil, err)

@@ -163,6 +163,7 @@ func (f *frontends) testRoutes(t *testing.T) {
 		{"GET /v1/tables/{table}/record", "GET /v1/tables/people/record?key=1", "admin"},
 		{"PATCH /v1/tables/{table}/record", `PATCH /v1/tables/people/record?key=1 {"age":3}`, "admin"},
 		{"DELETE /v1/tables/{table}/record", "DELETE /v1/tables/people/record?key=1", "admin"},
+		{"POST /v1/tables/{table}/delete", `POST /v1/tables/people/delete {"where":"id == 2"}`, "admin"},
 		{"POST /v1/tables/{table}/check", "POST /v1/tables/people/check", "admin"},
 		{"POST /v1/tables/{table}/repair", "POST /v1/tables/people/repair", "admin"},
 		{"DELETE /v1/tables/{table}/indexes/{index}", "DELETE /v1/tables/people/indexes/by-age", "admin"},

@@ -128,7 +128,7 @@ func (s *locusService) planQuery(ctx context.Context, req *locuspb.RunRequest) (
 		q.Types = types
 		req.Argument, err = json.Marshal(q)
 	}
-	return s.n.jobs.Planner.Selector(span, q, req.Explain), err
+	return s.n.jobs.Planner.Selector(span, q, nil, req.Explain), err
 }
 
 func (s *locusService) StoreClock(_ context.Context, req *locuspb.StoreClockRequest) (*locuspb.StoreClockResponse, error) {

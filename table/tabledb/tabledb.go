@@ -94,5 +94,16 @@ func Select[T any](db *client.DB, t *table.Table[T], where string, partition ...
 	return db.Keyspace(engine.Keyspaces()[0]).Prefix(prefix), tableclient.Scope{Where: engine.Condition()}.And(where), err
 }
 
+// DeleteWhere deletes the records for which a query's condition is true, and returns their number. partition is as for
+// Select. It uses many transactions, each of which checks its records again; after an error, call it again to continue. A
+// condition that a query would warn of, as of a misspelled field, fails with table.ErrInvalid.
+func DeleteWhere[T any](ctx context.Context, db *client.DB, t *table.Table[T], where string, params client.Params, partition ...any) (deleted int64, err error) {
+	d := tableclient.Deletion{DB: db, Table: tables.Of(t), Where: where, Params: params}
+	if d.Prefix, err = d.Table.PartitionPrefix(partition); err == nil {
+		err = d.Run(ctx, func(n int64) { deleted += n })
+	}
+	return deleted, err
+}
+
 // Runner returns a table.Runner that uses db.
 func Runner(db *client.DB) table.Runner { return table.Runner(tableclient.Runner(db)) }

@@ -11,7 +11,7 @@ import (
 	"github.com/expr-lang/expr/ast"
 	"github.com/stretchr/testify/require"
 
-	"github.com/locuskv/locus/internal/text/params"
+	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/tuple"
 )
 
@@ -25,7 +25,7 @@ func FuzzH8ParameterIsOneLiteral(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		list := "a /* it's $p */ == $p, '$p\\'' != $p, `\\` = $p, b.$p // \"\n <> $p"
-		err := params.Bind(map[string]any{"p": text}, &list)
+		list, err := client.Params{"p": text}.Bind(list)
 		if len(list) > MaxSource {
 			return
 		}
@@ -57,7 +57,7 @@ func TestParameterValues(t *testing.T) {
 	}{
 		{"x == $p", int64(math.MinInt64), "-9223372036854775808", "-9223372036854775807"},
 		{"x in $p", []uint64{math.MaxUint64}, "18446744073709551615", "18446744073709551614"},
-		{"x IN ($p)", json.RawMessage(` [9007199254740993, "\/"]`), "9007199254740993", "9007199254740992"},
+		{"x IN ($p)", []any{json.Number("9007199254740993"), json.RawMessage(`"\/"`)}, "9007199254740993", "9007199254740992"},
 		{"x == 1-$p", -0.07, "1.07", "0.93"},
 		{"x == $p", 1e-300, "1e-300", "0"},
 		{"x not in $p", []string(nil), `""`, "null"},
@@ -67,8 +67,9 @@ func TestParameterValues(t *testing.T) {
 		{"x matches $p", `^\d$`, `"1"`, `"d"`},
 		{"at == $p", time.Unix(0, 1).In(time.FixedZone("", 3600)), `"1970-01-01T00:00:00.000000001Z"`, `"1970-01-01T00:00:00Z"`},
 	} {
-		require.NoError(t, params.Bind(map[string]any{"p": c.value}, &c.where))
-		f, err := NewFilter(WithTypes(c.where, map[string]string{"at": "time"}))
+		where, err := client.Params{"p": c.value}.Bind(c.where)
+		require.NoError(t, err)
+		f, err := NewFilter(WithTypes(where, map[string]string{"at": "time"}))
 		require.NoError(t, err)
 		for value, want := range map[string]bool{c.yes: true, c.no: false} {
 			got, err := f.Match(nil, []byte(`{"x":`+value+`,"at":`+value+`}`))
@@ -79,15 +80,15 @@ func TestParameterValues(t *testing.T) {
 }
 
 func TestRefusedParameters(t *testing.T) {
-	for want, values := range map[string]map[string]any{
+	for want, values := range map[string]client.Params{
 		"$p has no value":                {},
 		`"q" is not used`:                {"p": 1, "q": 2},
 		"$p: json: unsupported value":    {"p": math.NaN()},
-		"$p: it must be a string":        {"p": [][]int{{1}}},
+		"$p: it must be a string":        {"p": struct{}{}},
 		"$p: a list cannot contain null": {"p": []any{nil}},
-		"$p is too large":                {"p": strings.Repeat("x", 1<<18)},
+		"$p: it is too large":            {"p": strings.Repeat("x", 1<<18)},
 	} {
-		where := "x in $p or x == '$q' /* $q"
-		require.ErrorContains(t, params.Bind(values, &where), want)
+		_, err := values.Bind("x in $p or x == '$q' /* $q")
+		require.ErrorContains(t, err, want)
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/expr-lang/expr/ast"
 
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/record/columns"
 	"github.com/locuskv/locus/internal/structures/tables"
 )
@@ -53,6 +54,9 @@ func tableName(args []ast.Node) string {
 type Requirements struct {
 	Table       string // the argument of in_table; may be empty
 	Comparisons []Comparison
+	// Memberships has the alternatives of each test with "in": an equality for each constant of a list, or one comparison
+	// with the operator "in" if the field is an array with the constant.
+	Memberships [][]Comparison
 }
 
 // Comparison says that a field has a value of the constant's type, which compares with the constant in some way.
@@ -97,6 +101,18 @@ func (r *Requirements) add(k *compiler, n ast.Node) {
 		} else if swapped, ok := mirrored[n.Operator]; ok {
 			r.compare(k, n.Left, n.Operator, n.Right)
 			r.compare(k, n.Right, swapped, n.Left)
+		} else if n.Operator == "in" {
+			field, operator, constants := n.Right, "in", []ast.Node{n.Left}
+			if list, ok := n.Right.(*ast.ArrayNode); ok {
+				field, operator, constants = n.Left, "==", list.Nodes
+			}
+			var each Requirements
+			for _, constant := range constants {
+				each.compare(k, field, operator, constant)
+			}
+			if len(each.Comparisons) == len(constants) {
+				r.Memberships = append(r.Memberships, each.Comparisons)
+			}
 		}
 	}
 }
@@ -144,4 +160,48 @@ func callOf(n ast.Node, name string) (args []ast.Node, ok bool) {
 		return call.Arguments, named && strings.EqualFold(callee.Value, name)
 	}
 	return nil, false
+}
+
+// Top describes a projection that returns only its first rows, for a planner. It is safe for concurrent use.
+type Top struct {
+	Rows      uint64          // including those that the offset leaves out
+	Order     []columns.Field // of the rows, up to the first expression that is no field; the key breaks ties
+	Ascending []bool          // for each of Order
+	p         *Pipeline
+}
+
+// TopOf returns nil unless a pipeline has a limit, and makes one row of each record that its condition selects.
+func TopOf(m *locuspb.Pipeline) *Top {
+	p, err := NewPipeline(m)
+	if err != nil || m.Top == 0 || p.grouped || len(m.Joins) > 0 || m.Map != "" {
+		return nil
+	}
+	p.order = append(p.order, sortColumn{column: len(p.plan.arguments), ascending: true})
+	p.plan.arguments = append(p.plan.arguments, argument{compiled: compiled{expr: p.plan.inputs.input(columns.WholeKey())}})
+	t := &Top{Rows: m.Offset + m.Top, p: p}
+	for _, c := range p.order {
+		field, ok := p.plan.arguments[c.column].expr.(fieldExpr)
+		if !ok {
+			break
+		}
+		t.Order, t.Ascending = append(t.Order, p.plan.inputs.fields[field].Exact()), append(t.Ascending, c.ascending)
+	}
+	return t
+}
+
+// Rank returns the sort key of a record for the first n fields of Order, and whether the condition selects the record. If
+// one of these fields is null, it returns nil and false.
+func (t *Top) Rank(key, record []byte, n int) (rank []byte, selected bool) {
+	p := t.p.plan
+	f, e, row := openFrame(&columns.Block{}), p.inputs.extractor(), make([]value, len(p.arguments))
+	defer p.inputs.extractors.Put(e)
+	defer f.close()
+	f.setRecord(e.Extract(key, record))
+	for _, c := range t.p.order[:n] {
+		row[c.column] = f.single(p.arguments[c.column].expr)
+		if rank = c.append(rank, &f.state, row); c.declared.sortKey(&f.state, row[c.column]).kind == kindNull {
+			return nil, false
+		}
+	}
+	return rank, p.where == nil || f.single(p.where.expr).isTrue()
 }

@@ -212,6 +212,13 @@ export class Table<T = Fields> extends Records<T, RequestOptions, WriteOptions> 
     await this.run("put", records.map((record) => ({ record })), options);
   }
 
+  /** Deletes the records that a query's condition selects, in many transactions, and returns their number. */
+  async deleteWhere(where: string, options: WriteOptions & { params?: object; partition?: Partition } = {}): Promise<number> {
+    const body = fields({ ...options, where, partition: "partition" in options ? (options.partition ?? "") : undefined });
+    const request = { path: `${this.#path}/delete`, write: true, slow: true }; // A node refuses an empty partition.
+    return (await this.#transport.json<{ deleted: number }>(request, body, options)).deleted;
+  }
+
   /** Returns one partition of the table, for queries and watches. It throws if the value is missing. */
   partition(value: Partition): PartitionView {
     return new PartitionView(this.#transport, this.name, value);

@@ -23,6 +23,18 @@ async function serve(t: TestContext, script: (path: string, body: string, respon
 
 const grant = (validFor: number) => JSON.stringify({ token: "7", waited_ms: 0, valid_for_ms: validFor });
 
+test("deleteWhere does not take an undefined partition for all", async (t) => {
+  const sent: string[] = [];
+  const url = await serve(t, (path, body) => `{"deleted":${sent.push(`${path} ${body}`)}}`);
+  const table = new Locus(url).table("t");
+  assert.equal(await table.deleteWhere("id == $id", { params: { id: 2n ** 63n }, idempotencyKey: "k" }), 1);
+  await table.deleteWhere("true", { partition: undefined as never });
+  assert.deepEqual(sent, [
+    '/v1/tables/t/delete {"params":{"id":9223372036854775808},"where":"id == $id"}',
+    '/v1/tables/t/delete {"partition":"","where":"true"}',
+  ]);
+});
+
 test("an aborted write is unknown only if it was sent, and frees its slot", async (t) => {
   const abort = new AbortController();
   const url = await serve(t, (_, body) => (body ? abort.abort("enough") : "value"));

@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"
@@ -31,27 +34,16 @@ func (s Scope) And(where string) string {
 	return s.Where + " and (" + where + ")"
 }
 
+// parenthesis also matches strings and comments, so that the parentheses in them do not count.
+var parenthesis = regexp.MustCompile(`(?s)[()]|"(?:\\.|[^"])*"?|'(?:\\.|[^'])*'?|\x60[^\x60]*\x60?|//[^\n]*|/\*.*?(?:\*/|$)`)
+
 // closesTooMany reports whether an expression closes a parenthesis that it has not opened.
 func closesTooMany(where string) bool {
-	var quote byte
-	for i, depth := 0, 0; i < len(where); i++ {
-		switch c := where[i]; {
-		case quote != 0 && quote != '`' && c == '\\':
-			i++
-		case quote != 0 && c == quote:
-			quote = 0
-		case quote != 0:
-		case c == '\'' || c == '"' || c == '`':
-			quote = c
-		case c == '(':
-			depth++
-		case c == ')':
-			if depth--; depth < 0 {
-				return true
-			}
-		}
-	}
-	return false
+	depth, steps := 0, map[string]int{"(": 1, ")": -1}
+	return slices.ContainsFunc(parenthesis.FindAllString(where, -1), func(token string) bool {
+		depth += steps[token]
+		return depth < 0
+	})
 }
 
 // ScopeOf returns the scope of a keyspace, or of a table such as "box:seats". Unless partition is empty, it is limited to
@@ -122,10 +114,10 @@ func (r reader) Get(keyspace string, key []byte) ([]byte, bool, error) {
 
 func (r reader) GetMany(keys ...txn.Key) (values [][]byte, err error) {
 	values = make([][]byte, len(keys))
-	for i := 0; i < len(keys) && err == nil; i++ {
+	return values, parallel.Limited(r.ctx, len(keys), batchRecords, func(_ context.Context, i int) (err error) {
 		values[i], _, err = r.Get(keys[i].Keyspace, keys[i].Key)
-	}
-	return values, err
+		return err
+	})
 }
 
 func (r reader) Scan(keyspace string, s txn.Span) iter.Seq2[txn.Record, error] {

@@ -16,6 +16,9 @@ func (t *Table) Condition() string {
 // Owns reports whether a key in the table's first keyspace is that of one of its records.
 func (t *Table) Owns(key []byte) bool { return t.records().contains(key) }
 
+// KeyAt returns the primary key of the record with a stored key.
+func (t *Table) KeyAt(key []byte) []any { return unpacked(t.records().logical(key)) }
+
 // Prefix returns the prefix of the stored keys whose primary keys begin with some packed elements.
 func (t *Table) Prefix(elements []byte) []byte { return t.records().place(elements) }
 

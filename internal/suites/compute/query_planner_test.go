@@ -86,7 +86,9 @@ const indexes = `"indexes":[
 	{"name":"n","fields":["n:integer"]}, {"name":"s-n","fields":["s:string","n:integer"],"sparse":true},
 	{"name":"opt","fields":["opt:integer?"],"sparse":true}, {"name":"f","fields":["f:float64"]},
 	{"name":"g","fields":["g:float32"],"sparse":true}, {"name":"at","fields":["at:time"]}, {"name":"u","fields":["u:uuid"]},
-	{"name":"p-ok","fields":["p:string","ok:bool"]}, {"name":"p-s","fields":["p:string","s:string"]}]`
+	{"name":"p-ok","fields":["p:string","ok:bool"]}, {"name":"p-s","fields":["p:string","s:string"]},
+	{"name":"tags","fields":["tags[]:string","at:time"]}, {"name":"ok-marks","fields":["ok:bool","marks[]:float64"]},
+	{"name":"p-opt-f","fields":["p:string","opt:integer?","f:float64"]}]`
 
 func randomRecord(r *rand.Rand) string {
 	record := map[string]json.RawMessage{}
@@ -97,12 +99,27 @@ func randomRecord(r *rand.Rand) string {
 			record[f] = json.RawMessage("null")
 		}
 	}
+	record["tags"], record["marks"] = json.RawMessage(randomList(r, values["s"])), json.RawMessage(randomList(r, values["f"]))
 	text, _ := json.Marshal(record)
 	return string(text)
 }
 
+func randomList(r *rand.Rand, from []string) string {
+	items := make([]string, r.IntN(4))
+	for i := range items {
+		items[i] = pick(r, from...)
+	}
+	return "[" + strings.Join(items, ",") + "]"
+}
+
 func randomComparison(r *rand.Rand) string {
 	f := pick(r, fields...)
+	switch r.IntN(8) {
+	case 0, 1:
+		return f + pick(r, " in ", " in ", " not in ") + strings.ReplaceAll(randomList(r, append(others[f], values[f]...)), "1 + 2", "3")
+	case 2:
+		return pick(r, pick(r, values["s"]...)+" in tags", "'x' in tags and 'xy' in tags", "ok == true and "+pick(r, values["f"]...)+" in marks", "tags == 'x'")
+	}
 	constant, operator := pick(r, append(others[f], values[f]...)...), pick(r, "==", "==", "==", "<", "<=", ">", ">=", "!=")
 	if f == "at" && r.IntN(2) == 0 {
 		f, constant = "seconds(at)", "seconds("+constant+")"
@@ -179,6 +196,95 @@ func TestH7IndexesGiveTheResultsOfScans(t *testing.T) {
 			})
 		})
 	}
+}
+
+// page returns the rows of a pipeline, its access, and the number of records that it has read.
+func page(t *testing.T, db *client.DB, span client.Span, q client.Query) (rows [][]any, access string, read int) {
+	explain := client.Explain(func(p client.Plan) { access = strings.Join(p.Access, "\n") }, nil)
+	summary := client.OnSummary(nil, func(r *client.QueryResult) { read = int(r.Records) })
+	for row, err := range db.QueryRows(t.Context(), span, q, explain, summary, client.KeyOrder()) {
+		require.NoError(t, err, "%+v", q)
+		rows = append(rows, row)
+	}
+	return rows, access, read
+}
+
+func TestH7OrdersGiveTheResultsOfSorts(t *testing.T) {
+	for _, name := range []string{"plain", "box:seats"} {
+		synctest.Test(t, func(t *testing.T) {
+			db, r := locustest.New(t).DB, rand.New(rand.NewPCG(3, 4))
+			table := create(t, db, name, `{"key":["p:string","id:integer"],`+indexes+`}`)
+			ks, scope := db.Keyspace(table.Keyspaces()[0]), tableclient.Scope{Where: table.Condition()}
+			_, err := ks.Split(t.Context(), tuple.MustPack("ab"))
+			require.NoError(t, err)
+			for range 100 {
+				put(t, db, table, randomRecord(r))
+			}
+			early := 0
+			for i := range 500 {
+				if i%10 == 0 {
+					put(t, db, table, randomRecord(r))
+				}
+				where := pick(r, "true", "true", "p == 'a'", "p in ['b', 'a']", "'x' in tags", "s > ''", "ok == true")
+				for range r.IntN(2) {
+					where += " and " + randomComparison(r)
+				}
+				order := pick(r, pick(r, fields...), pick(r, fields...), "", "key", "p id", "opt f", "p opt f", "s n", "ok key", "n p id", "at -id", "tags", "other")
+				by := strings.Fields(order + pick(r, "", "", " "+pick(r, fields...)))
+				direction := pick(r, " asc", " desc")
+				for i := range by {
+					by[i] += pick(r, direction, direction, " asc", " desc")
+				}
+				span := pick(r, ks.All(), ks.All(), ks.Prefix(tuple.MustPack("a")), ks.Span(tuple.MustPack("a", 9), tuple.MustPack("b", 5)))
+				q := client.Query{Where: scope.And("not (not (" + where + "))"), Select: []string{"key", pick(r, "n as other", "n as f")}, By: strings.Join(by, ",")}
+				all, _, _ := page(t, db, span, q)
+				q.Where, q.Top, q.Offset = scope.And(where), pick(r, 1, 2, 5, 15, 50), pick(r, 0, 0, 3)
+				got, access, _ := page(t, db, span, q)
+				want := all[min(len(all), q.Offset):min(len(all), q.Offset+q.Top)]
+				require.Equal(t, fmt.Sprintf("%q", want), fmt.Sprintf("%q", got), "%+v\n%s", q, access)
+				if strings.Contains(access, "stops after") && len(all) > q.Offset+q.Top {
+					early++
+				}
+			}
+			require.Greater(t, early, 60)
+		})
+	}
+}
+
+func TestPagesReadFewRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := locustest.New(t).DB
+		table := create(t, db, "box:posts", `{"key":["p:string","id:integer"],"indexes":[{"name":"at","fields":["at:integer"]},
+			{"name":"tags","fields":["p:string","tags[]:integer","at:integer"]}]}`)
+		var records []string
+		for id := range 13_000 {
+			if records = append(records, fmt.Sprintf(`{"p":"a","id":%d,"at":%d,"tags":[%d]}`, id, -id, id%100)); len(records) == 500 {
+				put(t, db, table, records...)
+				records = nil
+			}
+		}
+		span := db.Keyspace("box").Prefix(tuple.MustPack("a"))
+		for _, c := range []struct {
+			where, by           string
+			offset, first, read int
+			access              string
+		}{
+			{"true", "id", 0, 12_999, 20, "the primary key gives the order"},
+			{"true", "", 0, 0, 20, "the primary key gives the order"},
+			{"id % 10 == 9", "id asc", 10, 109, 300, "the primary key gives the order"},
+			{"true", "at asc", 0, 12_999, 20, `the index "at" gives the order`},
+			{"7 in tags", "at", 0, 7, 20, `the index "tags" gives the order`},
+			{"7 in tags", "id", 0, 12_907, 130, `the index "tags" selects`},
+			{"id in [5, 12000, 5]", "at", 0, 5, 2, "the primary key selects"},
+			{"at in [-5, -12000]", "at", 0, 5, 2, `the index "at"`},
+			{"id + 0 == 5", "id", 0, 5, 13_000, "do not decide the result"},
+		} {
+			rows, access, read := page(t, db, span, client.Query{Where: "in_table('posts') and " + c.where, Select: []string{"id"}, By: c.by, Top: 20, Offset: c.offset})
+			require.Contains(t, access, c.access, c)
+			require.EqualValues(t, c.first, rows[0][0], c)
+			require.Equal(t, c.read, read, c)
+		}
+	})
 }
 
 func TestAccess(t *testing.T) {

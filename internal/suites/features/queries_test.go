@@ -35,6 +35,16 @@ func TestAQueryUsesAnIndex(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "[[2 64]]", fmt.Sprint(result.Rows))
 		require.EqualValues(t, 2, result.Records, "the query reads only the records that the index finds")
+
+		deleted, err := tabledb.DeleteWhere(w.ctx, w.DB, orders, "customer in $gone", client.Params{"gone": []int{7, 49}})
+		require.NoError(t, err)
+		require.EqualValues(t, 4, deleted)
+		newest, summary := client.Query{Select: []string{"id"}, By: "id", Top: 1}, client.OnSummary(nil, func(r *client.QueryResult) { result = r })
+		for row, err := range w.DB.QueryRows(w.ctx, w.DB.Keyspace("orders").All(), newest, summary) {
+			require.NoError(t, err)
+			require.EqualValues(t, 98, row[0])
+		}
+		require.EqualValues(t, 1, result.Records, "the key gives the order")
 	})
 }
 

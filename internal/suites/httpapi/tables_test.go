@@ -65,6 +65,22 @@ func testTables(t *testing.T, node *testNode, path string) {
 	require.Equal(t, http.StatusConflict, taken())
 	has(200, "DELETE"+path+"/record?key=c&key=1", "", `{"deleted":false}`)
 
+	for _, body := range []string{"", "{}", `{"where":"prise == null"}`, `{"where":"n != $n"}`, `{"where":"true","partition":""}`, `{"where":"true","params":[]}`} {
+		node.expect(t, 400, "POST"+path+"/delete", body)
+	}
+	// The repeated request has the first one's outcome, and spares the new record.
+	for range 2 {
+		has(204, "POST"+path+"/records", `{"hall":"d","n":2}`, "")
+		a := node.ask(t, node.HTTPAddr(), "POST"+path+"/delete", `{"where":"hall == $h","params":{"h":"d"}}`, "Idempotency-Key: where")
+		require.JSONEq(t, `{"deleted":1}`, a.body)
+	}
+	if body := `{"where":"n == 2","partition":"d"}`; strings.Contains(path, ":") {
+		has(200, "POST"+path+"/delete", body, `{"deleted":1}`)
+	} else {
+		has(400, "POST"+path+"/delete", body, "partition")
+		has(200, "POST"+path+"/delete", `{"where":"hall == 'd'"}`, `{"deleted":1}`)
+	}
+
 	has(200, "PATCH"+path, `{"ttl":"per-record"}`, `"ttl":"per-record"`)
 	has(204, "PUT"+path+"/records?ttl=1m", first, "")
 	time.Sleep(2 * time.Minute)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/tableclient"
-	"github.com/locuskv/locus/internal/text/params"
 	"github.com/locuskv/locus/internal/text/recordtext"
 )
 
@@ -87,12 +86,11 @@ func queryOf(ctx context.Context, db *client.DB, o *object, scope tableclient.Sc
 }
 
 // paramsOf decodes the parameters of expressions. object is nil if the request has none.
-func paramsOf(s keySource, object []byte) client.Params {
-	values, err := params.Parse(object)
-	if err != nil {
-		s.fail("%v", err)
+func paramsOf(s keySource, object []byte) (params client.Params) {
+	if object != nil && (params.UnmarshalJSON(object) != nil || params == nil) {
+		s.fail("params must be a JSON object")
 	}
-	return values
+	return params
 }
 
 func joinOf(ctx context.Context, db *client.DB, o *object, outer tableclient.Scope) client.Join {

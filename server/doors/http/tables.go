@@ -33,6 +33,7 @@ func (d *Door) handleTables() {
 	d.handle(path+"/record", map[string]operation{
 		http.MethodGet: d.onTableAt(lookupOf, getRecord), http.MethodPatch: on(updateRecord), http.MethodDelete: on(deleteRecord),
 	})
+	d.handle(path+"/delete", map[string]operation{http.MethodPost: on(deleteWhere)})
 	d.handle(path+"/check", map[string]operation{http.MethodPost: on(surveyTable((*tables.Table).Check))})
 	d.handle(path+"/repair", map[string]operation{http.MethodPost: on(surveyTable((*tables.Table).Repair))})
 }
@@ -137,7 +138,7 @@ func changeTable(change func(context.Context, tableRequest) error) tableOperatio
 	return func(*parameters) func(context.Context, tableRequest) (any, error) {
 		return func(ctx context.Context, r tableRequest) (any, error) {
 			if change != nil {
-				if err := finishOnce(ctx, r.db, r.table.Name(), func(ctx context.Context) error { return change(ctx, r) }); err != nil {
+				if _, err := finishOnce(ctx, r.db, r.table.Name(), func(ctx context.Context) (bool, error) { return true, change(ctx, r) }); err != nil {
 					return nil, err
 				}
 			}
@@ -152,34 +153,35 @@ func changeTable(change func(context.Context, tableRequest) error) tableOperatio
 
 // finishOnce makes a change of a table that is safe to repeat until it has succeeded. From then on, copies of a request with
 // an idempotency key do nothing, because they might undo a later change. The outcome is kept in the keyspace default, which
-// outlasts the table, or else in the table's own.
-func finishOnce(ctx context.Context, db *client.DB, table string, change func(context.Context) error) error {
+// outlasts the table, or else in the table's own. It is the result of change, which must not be zero.
+func finishOnce[T comparable](ctx context.Context, db *client.DB, table string, change func(context.Context) (T, error)) (none T, _ error) {
 	if idempotency.From(ctx) == nil {
 		return change(ctx)
 	}
 	var home client.Key
-	outcome := func(ctx context.Context, done bool) (bool, error) {
-		done, _, err := client.TransactOnce(ctx, home, func(*client.Tx) (bool, error) { return done, nil })
+	outcome := func(ctx context.Context, done T) (T, error) {
+		done, _, err := client.TransactOnce(ctx, home, func(*client.Tx) (T, error) { return done, nil })
 		return done, err
 	}
 	own, _, _ := strings.Cut(table, ":")
 	for _, keyspace := range []string{"default", own} {
 		home = db.Keyspace(keyspace).Key([]byte("/v1/tables/" + table))
-		switch done, err := outcome(idempotency.OnlyWrites(ctx), false); {
+		switch done, err := outcome(idempotency.OnlyWrites(ctx), none); {
 		case errors.Is(err, client.ErrPermission) && keyspace != own:
 			continue
-		case done || err != nil && !errors.As(err, new(*client.KeyspaceNotFoundError)):
-			return err
+		case done != none || err != nil && !errors.As(err, new(*client.KeyspaceNotFoundError)):
+			return done, err
 		}
 		break
 	}
-	if err := change(idempotency.Without(ctx)); err != nil {
-		return err
+	done, err := change(idempotency.Without(ctx))
+	if err != nil {
+		return done, err
 	}
-	if _, err := outcome(ctx, true); !errors.As(err, new(*client.KeyspaceNotFoundError)) && !errors.As(err, new(*client.DiskFullError)) {
-		return err
+	if _, err := outcome(ctx, done); !errors.As(err, new(*client.KeyspaceNotFoundError)) && !errors.As(err, new(*client.DiskFullError)) {
+		return done, err
 	}
-	return nil
+	return done, nil
 }
 
 func defineTable(ctx context.Context, r tableRequest) error {
@@ -237,7 +239,8 @@ func (d *Door) dropTable(db *client.DB, w http.ResponseWriter, r *http.Request) 
 		return err
 	}
 	name := r.PathValue("table")
-	return noContent(w, txops.Refuse(finishOnce(r.Context(), db, name, func(ctx context.Context) error { return tableclient.DropNamed(ctx, db, name) })))
+	_, err := finishOnce(r.Context(), db, name, func(ctx context.Context) (bool, error) { return true, tableclient.DropNamed(ctx, db, name) })
+	return noContent(w, txops.Refuse(err))
 }
 
 func selectionOf(p *parameters) tables.Query {
@@ -312,6 +315,22 @@ func deleteRecord(p *parameters) func(context.Context, tableRequest) (any, error
 	return func(ctx context.Context, r tableRequest) (any, error) {
 		found, err := tableclient.WriteKey(ctx, r.db, txops.Op{Op: "table.delete", Table: r.table.Name()}, key)
 		return map[string]json.RawMessage{"deleted": found}, err
+	}
+}
+
+func deleteWhere(*parameters) func(context.Context, tableRequest) (any, error) {
+	return func(ctx context.Context, r tableRequest) (any, error) {
+		if !json.Valid(r.body) {
+			return nil, invalid("the body must be a JSON object with the field where")
+		}
+		o, deleted := newObject("", r.body, new(error)), new(int64)
+		scope, err := scopeOf(ctx, r.db, r.table.Name(), o)
+		d := tableclient.Deletion{DB: r.db, Table: r.table, Prefix: scope.Prefix, Where: o.optional("where"), Params: paramsOf(o, o.take("params"))}
+		if err = cmp.Or(o.end(), err); err == nil {
+			run := func(ctx context.Context) (*int64, error) { return deleted, d.Run(ctx, func(n int64) { *deleted += n }) }
+			deleted, err = finishOnce(ctx, r.db, r.table.Name(), run)
+		}
+		return map[string]*int64{"deleted": deleted}, err
 	}
 }
 

@@ -1,40 +1,44 @@
 package cli
 
 import (
-	"fmt"
+	"errors"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/locuskv/locus/internal/text/params"
+	"github.com/locuskv/locus/client"
 )
 
-// RegisterParams adds --param and --params to a command, and sets its PreRunE to bind them in the expressions
-// that its other flags have given.
-func RegisterParams(c *cobra.Command, expressions func() []*string) {
-	texts := c.Flags().StringArray("param", nil, "NAME=TEXT: the string that $NAME stands for in expressions; may be repeated")
-	object := c.Flags().String("params", "{}", `parameters of any type, as JSON: '{"n":7,"ids":[1,2]}'`)
-	c.PreRunE = func(*cobra.Command, []string) error {
-		values, err := params.Parse([]byte(*object))
-		if err != nil || len(*texts) == 0 && !c.Flags().Changed("params") {
-			return Usage(err)
+// ListFlag is a flag that may be repeated, and whose position among the others matters.
+type ListFlag func(text string) error
+
+func (f ListFlag) Set(text string) error { return f(text) }
+func (ListFlag) String() string          { return "" }
+func (ListFlag) Type() string            { return "string" }
+
+// RegisterParams adds --param and --params to a command. Without either, params remains nil.
+func RegisterParams(c *cobra.Command, params *client.Params) {
+	add := func(object string) error { return params.UnmarshalJSON([]byte(object)) }
+	c.Flags().Var(ListFlag(add), "params", `parameters of any type, as JSON: '{"n":7,"ids":[1,2]}'`)
+	c.Flags().Var(ListFlag(func(pair string) error {
+		name, text, ok := strings.Cut(pair, "=")
+		if !ok || (*params)[name] != nil {
+			return errors.New("expected NAME=TEXT, once for each name")
+		} else if *params == nil {
+			*params = client.Params{}
 		}
-		for _, pair := range *texts {
-			name, text, ok := strings.Cut(pair, "=")
-			if !ok || values[name] != nil {
-				return Usage(fmt.Errorf("the parameter %q must be given once, as NAME=TEXT", name))
-			}
-			values[name] = text
-		}
-		return Usage(params.Bind(values, expressions()...))
-	}
+		(*params)[name] = text
+		return nil
+	}), "param", "NAME=TEXT: the string that $NAME stands for in expressions; may be repeated")
 }
 
-// BothConditions returns the condition that two others are true, for a flag such as --where that is given again. An empty
-// condition is always true.
-func BothConditions(a, b string) string {
-	if strings.TrimSpace(a) == "" || strings.TrimSpace(b) == "" {
-		return a + b
+// ConditionFlag is a flag that adds a condition each time that it is given. An empty condition is always true.
+func ConditionFlag(all *string) ListFlag {
+	return func(text string) error {
+		if strings.TrimSpace(*all) != "" && strings.TrimSpace(text) != "" {
+			*all, text = "("+*all+") and ", "("+text+")"
+		}
+		*all += text
+		return nil
 	}
-	return "(" + a + ") and (" + b + ")"
 }

@@ -60,9 +60,29 @@ func TestParameters(t *testing.T) {
 		require.Contains(t, locus(t, env, "watch", "--existing", "--limit", "1", "--where", "code == $c", "--param", "c=007").out, "007")
 		require.Contains(t, locus(t, env, "delete", "--where", "code == $d", "--param", "c=007").err, "$d has no value")
 		require.Contains(t, locus(t, env, "query", "--param", "c").err, "NAME=TEXT")
-		require.Contains(t, locus(t, env, "query", "--params", "null").err, "must be a JSON object")
+		require.Contains(t, locus(t, env, "query", "--params", "[1]").err, "--params")
 		require.Zero(t, locus(t, env, "delete", "--where", "code == $c", "--param", "c=007").code)
 		require.Equal(t, "b\nc\n", keys("true"))
+	})
+}
+
+func TestTableDeleteWhere(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		env := node(t)
+		require.Zero(t, locus(t, env, "table", "create", "box:t", "--key", "p:string,id:string").code)
+		require.Zero(t, locus(t, env, "table", "put", "box:t", `{"p":"a","id":"007"} {"p":"a","id":"7"} {"p":"b","id":"007"}`).code)
+		command := []string{"table", "delete", "box:t"}
+		for _, args := range [][]string{
+			{"--where", ""}, {"--where", "idd == null"}, {"--where", "idd == null", "--dry-run"}, {"", "--where", "true"},
+			{"a", "7", "--where", "true"}, {"--all", "--where", "false"}, {"--all", "--dry-run"}, {"a", "7", "--dry-run"},
+		} {
+			require.NotZero(t, locus(t, env, append(command, args...)...).code, args)
+		}
+		command = append(command, "--where", "id == $id", "--param", "id=007")
+		require.Contains(t, locus(t, env, append(command, "--dry-run")...).out, "would delete 2 records")
+		require.Equal(t, "deleted 1 record\n", locus(t, env, append(command, "a")...).out)
+		require.JSONEq(t, `{"deleted":1}`, locus(t, env, append(command, "-o", "json")...).out)
+		require.Equal(t, "deleted 1 record\n", locus(t, env, "table", "delete", "box:t", "--all").out)
 	})
 }
 

@@ -1,5 +1,6 @@
 // Package queryplan narrows a query on a protected table to the records that its condition can select: to a span, by the
 // primary key, or to a list of keys, by an index. The node that coordinates the query does this once it has the timestamp.
+// If either has the order of a query with a limit, the list has only the first records (order.go).
 // It also gives a query on any table the declared types of its fields (types.go).
 //
 // Rule H7: An index only narrows what a query reads.
@@ -9,23 +10,26 @@
 //
 // Without it: a query returns other rows once an index has been added.
 //
-// Tests: in internal/suites/compute, TestH7IndexesGiveTheResultsOfScans.
+// Tests: in internal/suites/compute, TestH7IndexesGiveTheResultsOfScans, TestH7OrdersGiveTheResultsOfSorts.
 package queryplan
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/version"
@@ -33,7 +37,6 @@ import (
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/tuple"
-	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf/operators"
 )
 
@@ -56,22 +59,22 @@ type Planner struct {
 }
 
 // Selector returns the selector for a query on a span of global keys. It returns nil if there is nothing to select or to
-// explain, as in every keyspace without a table. It does no I/O. joins is as for operators.RequirementsOf.
-func (p *Planner) Selector(span keys.Span, q *api.Query, explain bool, joins ...string) gateway.Selector {
+// explain, as in every keyspace without a table. It does no I/O. joins is as for operators.RequirementsOf. top may be nil.
+func (p *Planner) Selector(span keys.Span, q *api.Query, top *operators.Top, explain bool, joins ...string) gateway.Selector {
 	id, _ := keys.KeyspaceOf(span.Start)
 	name, layout, _ := p.Map.Named(id)
 	records, _ := p.Map.Keyspace(name)
 	if _, paired := p.Map.Keyspace(name + tables.IndexSuffix); !paired || !explain && !records.GetProtected() {
 		return nil
 	}
-	s := &source{span: span, layout: layout, Requirements: operators.RequirementsOf(q, joins...)}
+	s := &source{span: span, layout: layout, top: top, types: q.Types, Requirements: operators.RequirementsOf(q, joins...)}
 	why := ""
 	switch partitioned := layout.Group.Elements > 0; {
 	case !records.GetProtected():
 		why = "the keyspace is not protected"
 	case partitioned && s.Table == "":
 		why = "the query names no table"
-	case len(s.Comparisons) == 0:
+	case len(s.Comparisons)+len(s.Memberships) == 0 && top == nil:
 		why = "the condition requires no comparison of a field with a constant"
 	case partitioned:
 		name += ":" + s.Table
@@ -99,6 +102,10 @@ type source struct {
 	span   keys.Span
 	layout keys.Layout
 	table  *tables.Table
+	db     *client.DB
+	at     client.ReadOption
+	top    *operators.Top
+	types  map[string]string
 }
 
 func (p *Planner) plan(ctx context.Context, name string, s *source, at hlc.Timestamp) (*gateway.Selection, error) {
@@ -112,82 +119,102 @@ func (p *Planner) plan(ctx context.Context, name string, s *source, at hlc.Times
 	if s.table, err = tables.Open(name); err != nil {
 		return nil, err
 	}
-	r := tableclient.Reader(ctx, db, client.AtTimestamp(client.Timestamp(at)))
-	spec, err := s.table.Describe(r)
+	s.db, s.at = db, client.AtTimestamp(client.Timestamp(at))
+	spec, err := s.table.Describe(tableclient.Reader(ctx, db, s.at))
 	if err != nil {
 		return nil, err
 	}
 	if !spec.Protected {
 		return nil, errors.New("the indexes have not been checked; protect the table again")
 	}
-	known, err := intervalsOf(spec, s.Comparisons)
+	known, err := intervalsOf(spec, s.Requirements)
 	if err != nil {
 		return nil, err
 	}
 	shared, _ := s.layout.Decode(s.span.Prefix()) // nil if that is shorter than the header
 	if partition, _, ok := tuple.Cut(shared, 1); ok && s.table.Partitioned() {
-		known.require(spec.Key[0].Name, only(partition))
+		known.require(spec.Key[0], only(partition))
 	}
-	primary := known.match(spec.Key)
+	primary := known.path(tables.Index{Fields: spec.Key})
 	selection := s.within(primary)
-	index, why := choose(spec, known, primary, s.table.Partitioned())
-	if index != nil {
-		found, err := s.lookUp(r, known.match(index.Fields).query(index.Name), selection.Span)
-		if err == nil {
-			return s.listed(found, fmt.Sprintf("the index %q selects %d records", index.Name, len(found))), nil
+	paths, why := s.choose(spec, known, primary)
+	for _, x := range paths[:min(len(paths), 3)] { // their ranking is only a guess
+		found, err := s.lookUp(ctx, x, selection.Span)
+		if err == nil && x.ordered > 0 {
+			return s.listed(found, fmt.Sprintf("%s gives the order, and the query stops after %d records", x, len(found))), nil
+		} else if err == nil {
+			return s.listed(found, fmt.Sprintf("%s selects %d records", x, len(found))), nil
 		}
-		why = fmt.Sprintf("the index %q: %s", index.Name, strings.TrimPrefix(err.Error(), "locus: "))
+		why = fmt.Sprintf("%s: %s", x, strings.TrimPrefix(err.Error(), "locus: "))
 	}
 	selection.Access += "; no index is used: " + why
 	return selection, nil
 }
 
-// choose returns the index that narrows a query most, if it does so more than the primary key, or the reason why none does.
-func choose(spec tables.Spec, known intervals, primary match, partitioned bool) (best *tables.Index, why string) {
-	if len(primary.equal) == len(spec.Key) {
-		return nil, "the condition gives the whole primary key"
+// choose returns the paths that narrow a query more than a span of the primary key does, the best first, or the reason why
+// none does. The narrowest path that has the query's order comes before them.
+func (s *source) choose(spec tables.Spec, known intervals, primary path) (paths []path, why string) {
+	if len(primary.matches) != 1 {
+		paths = []path{primary}
 	}
-	const partitionScore = 2 // the span has only that partition, whichever index is used
-	top, why := primary.score(), "the condition bounds the first field of no index"
-	if partitioned && len(primary.equal) > 0 {
-		top -= partitionScore
+	if primary.fixed == len(spec.Key) || len(primary.matches) == 0 {
+		return paths, "the condition gives the whole primary key"
+	}
+	best, why := s.inOrder(primary, spec.Key), "the condition bounds the first field of no index"
+	partition := 0 // its score, if the span has only one, whichever index is used
+	if s.table.Partitioned() && primary.fixed > 0 && len(known[spec.Key[0].Name]) == 1 {
+		partition = 4
 	}
 	for _, x := range spec.Indexes {
-		m := known.match(x.Fields)
-		score := m.score()
-		if x.Local {
-			score -= partitionScore
+		p, gaps := known.path(x), x.Sparse && slices.ContainsFunc(x.Fields, known.mayBeEmpty)
+		if x.ArrayField() >= p.fixed { // it has no entry for an empty array
+			continue
 		}
-		if x.Unique && len(m.equal) == len(x.Fields) {
-			score = math.MaxInt
+		if w := s.inOrder(p, spec.Key); x.State == tables.Ready && !gaps && w.ordered > 0 && cmp.Or(w.score-best.score, w.ordered-best.ordered) > 0 {
+			best = w
+		}
+		if !x.Local {
+			p.score += partition
+		}
+		if x.Unique && p.fixed == len(x.Fields) {
+			p.score = math.MaxInt
 		}
 		switch {
-		case x.Local && len(m.equal) == 0 && known.match(x.Fields[1:]).score() > 0:
-			why = fmt.Sprintf("the index %q is local, and the query is not limited to one partition", x.Name)
-		case score <= 0:
+		case x.Local && p.fixed == 0 && len(x.Fields) > 1 && known[x.Fields[1].Name] != nil:
+			why = fmt.Sprintf("%s is local, and the query is not limited to one partition", p)
+		case p.score <= partition:
 		case x.State != tables.Ready:
-			why = fmt.Sprintf("the index %q is not ready", x.Name)
-		case x.Sparse && slices.ContainsFunc(x.Fields, known.mayBeEmpty):
-			why = fmt.Sprintf("the index %q is sparse, and may lack records that the condition selects", x.Name)
-		case score <= top:
+			why = fmt.Sprintf("%s is not ready", p)
+		case gaps:
+			why = fmt.Sprintf("%s is sparse, and may lack records that the condition selects", p)
+		case p.score <= primary.score && len(primary.matches) == 1:
 			why = "the primary key narrows the query as much"
 		default:
-			best, top = &x, score
+			paths = append(paths, p)
 		}
 	}
-	return best, why
+	slices.SortStableFunc(paths, func(a, b path) int { return b.score - a.score })
+	if best.spare = maxOrdered; best.ordered == 0 {
+		return paths, why
+	} else if primary.score > best.score || len(paths) > 0 && paths[0].score > best.score { // there is a good alternative
+		best.spare = int(s.top.Rows)
+	}
+	return slices.Insert(paths, 0, best), why
 }
 
 // within returns the part of the span that the primary key allows.
-func (s *source) within(m match) *gateway.Selection {
-	if m.score() == 0 {
+func (s *source) within(p path) *gateway.Selection {
+	if p.score == 0 || len(p.matches) == 0 {
 		return &gateway.Selection{Span: s.span, Access: "a scan"}
 	}
-	bound := func(b []byte) []byte {
-		element, suffix := cutBound(b)
-		return s.layout.Encode(slices.Concat(s.table.Prefix(slices.Concat(slices.Concat(m.equal...), element)), suffix))
+	var bounds [][]byte
+	for _, m := range p.matches {
+		for _, b := range [][]byte{m.next.Start, m.next.End} {
+			element, suffix := cutBound(b)
+			bounds = append(bounds, s.layout.Encode(slices.Concat(s.table.Prefix(slices.Concat(m.equal, element)), suffix)))
+		}
 	}
-	span := s.span.Intersect(keys.Span{Start: bound(m.next.Start), End: bound(m.next.End)})
+	span := s.span.Intersect(keys.Span{Start: slices.MinFunc(bounds, bytes.Compare), End: slices.MaxFunc(bounds, bytes.Compare)})
 	const access = "a scan of the span that the primary key allows"
 	if span.Empty() {
 		return s.listed(nil, access)
@@ -195,22 +222,25 @@ func (s *source) within(m match) *gateway.Selection {
 	return &gateway.Selection{Span: span, Access: access}
 }
 
-// lookUp returns the global keys in a span that an index selects.
-func (s *source) lookUp(r txn.Reader, q tables.Query, span keys.Span) (found [][]byte, _ error) {
-	count, size := 0, 0
-	for key, err := range s.table.Keys(r, q) {
-		if err != nil {
-			return nil, err
+// lookUp reads the matches of a path, several at once, and returns their global keys in a span.
+func (s *source) lookUp(ctx context.Context, p path, span keys.Span) ([][]byte, error) {
+	var count, size atomic.Int64
+	found := make([][][]byte, len(p.matches))
+	err := parallel.Limited(ctx, len(p.matches), 8, func(ctx context.Context, i int) error {
+		for key, err := range s.keysOf(ctx, p, p.matches[i].query(p.Name)) {
+			if err := cmp.Or(err, ctx.Err()); err != nil {
+				return err
+			}
+			if count.Add(1) > maxKeys || size.Add(int64(len(key))) > maxKeyBytes {
+				return fmt.Errorf("it selects more than %d records, or %d bytes of keys", maxKeys, maxKeyBytes)
+			}
+			if key = s.layout.Encode(key); span.Contains(key) {
+				found[i] = append(found[i], key)
+			}
 		}
-		if count, size = count+1, size+len(key); count > maxKeys || size > maxKeyBytes {
-			return nil, fmt.Errorf("it selects more than %d records, or %d bytes of keys", maxKeys, maxKeyBytes)
-		}
-		if key = s.layout.Encode(key); span.Contains(key) {
-			found = append(found, key)
-		}
-	}
-	slices.SortFunc(found, bytes.Compare)
-	return slices.CompactFunc(found, bytes.Equal), nil
+		return nil
+	})
+	return slices.CompactFunc(slices.SortedFunc(slices.Values(slices.Concat(found...)), bytes.Compare), bytes.Equal), err
 }
 
 // listed returns the selection of some sorted keys. For none it has the first key of the span, because a span is never empty.

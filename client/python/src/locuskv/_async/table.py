@@ -134,6 +134,12 @@ class AsyncTable(AsyncSource, AsyncRecords[R]):
         for warning in reply.json().get("warnings", ()):
             warnings.warn(warning, stacklevel=2)
 
+    async def delete_where(self, where: str, params: Mapping[str, Any] | None = None, *, partition: Any = ...) -> int:
+        """Deletes the records that a query's condition selects, in many transactions, and returns their number."""
+        path, scope = wire.path("tables", self.name, "delete"), self if partition is ... else self.partition(partition)
+        reply = await self._transport.define("POST", path, where=where, params=params, **scope._scope)
+        return int(reply.json()["deleted"])
+
     async def drop(self) -> None:
         """Drops the table with its records and indexes."""
         await self._transport.define("DELETE", wire.path("tables", self.name))

@@ -135,6 +135,12 @@ class Table(Source, Records[R]):
         for warning in reply.json().get("warnings", ()):
             warnings.warn(warning, stacklevel=2)
 
+    def delete_where(self, where: str, params: Mapping[str, Any] | None = None, *, partition: Any = ...) -> int:
+        """Deletes the records that a query's condition selects, in many transactions, and returns their number."""
+        path, scope = wire.path("tables", self.name, "delete"), self if partition is ... else self.partition(partition)
+        reply = self._transport.define("POST", path, where=where, params=params, **scope._scope)
+        return int(reply.json()["deleted"])
+
     def drop(self) -> None:
         """Drops the table with its records and indexes."""
         self._transport.define("DELETE", wire.path("tables", self.name))

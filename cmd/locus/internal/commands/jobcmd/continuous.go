@@ -45,9 +45,9 @@ type changeFlags struct {
 	existing bool
 }
 
-func (f *changeFlags) register(c *cobra.Command, q *client.Query) {
+func (f *changeFlags) register(c *cobra.Command) {
 	f.RegisterWithTable(c)
-	registerWhere(c, &f.where, q)
+	registerWhere(c, &f.where)
 	c.Flags().BoolVar(&f.existing, "existing", false, "process the existing records first")
 }
 
@@ -71,7 +71,7 @@ func TriggerCommand(env *cli.Env) *cobra.Command {
 		Example: "  locus trigger create by-email index -k users --previous\n  locus trigger create stock reserve@2 -k orders --where 'status == \"new\"'",
 		Args:    cli.ExactArgs(2),
 	}
-	on.register(c, new(client.Query))
+	on.register(c)
 	c.Flags().BoolVar(&t.Expiries, "expiries", false, "also call the function when an expired record is removed")
 	c.Flags().BoolVar(&t.Previous, "previous", false, "pass the previous value with each change")
 	c.Flags().BoolVar(&t.Recursive, "recursive", false, "call the function for its own writes, too")
@@ -139,7 +139,7 @@ func WindowCommand(env *cli.Env) *cobra.Command {
 			"  locus window create delays -k flights --into hourly --size 1h --time date --lateness 36500d --agg 'mean(delay)' --existing",
 		Args: cli.ExactArgs(1),
 	}
-	on.register(c, &w.Query)
+	on.register(c)
 	flags := c.Flags()
 	flags.StringVar(&into, "into", "", "keyspace of the results")
 	flags.StringArrayVar(&w.Query.GroupBy, "group", nil, "expressions to group by, as in \"locus query\"")

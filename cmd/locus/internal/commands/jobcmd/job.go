@@ -20,7 +20,6 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
 	"github.com/locuskv/locus/internal/base/retry"
-	"github.com/locuskv/locus/internal/text/params"
 )
 
 // Flags are the flags of commands that begin a job.
@@ -41,13 +40,23 @@ func (f *whereFlag) String() string { return f.expression }
 func (f *whereFlag) Type() string   { return "string" }
 
 func (f *whereFlag) Set(expression string) error {
-	f.expression, f.Given = cli.BothConditions(f.expression, expression), true
-	return nil
+	f.Given = true
+	return cli.ConditionFlag(&f.expression).Set(expression)
+}
+
+// registerParams adds the flags of parameters, and returns the PreRunE that binds them.
+func (f *whereFlag) registerParams(c *cobra.Command) cli.RunE {
+	var params client.Params
+	cli.RegisterParams(c, &params)
+	return func(*cobra.Command, []string) (err error) {
+		f.expression, err = params.Bind(f.expression)
+		return cli.Usage(err)
+	}
 }
 
 func (f *Flags) Register(c *cobra.Command) {
 	f.RegisterWithoutWhere(c)
-	registerWhere(c, &f.Where, new(client.Query))
+	registerWhere(c, &f.Where)
 }
 
 func (f *Flags) RegisterWithoutWhere(c *cobra.Command) {
@@ -57,15 +66,13 @@ func (f *Flags) RegisterWithoutWhere(c *cobra.Command) {
 }
 
 // registerWhere adds --where to a command that begins a job, and has the flags of a span. None of these may be repeated or empty.
-// Its parameters also apply to the groups and aggregates of q.
-func registerWhere(c *cobra.Command, where *whereFlag, q *client.Query) {
+func registerWhere(c *cobra.Command, where *whereFlag) {
 	c.Flags().Var(where, "where", "only records for which this is true, as in \"locus query\": 'status == \"old\"'")
 	for _, name := range []string{"prefix", "start", "end", "where"} {
 		f := c.Flags().Lookup(name)
 		f.Value = &onceValue{Value: f.Value}
 	}
-	cli.RegisterParams(c, func() []*string { return append(params.Each(q.GroupBy, q.Aggregates), &where.expression) })
-	bind := c.PreRunE
+	bind := where.registerParams(c)
 	c.PreRunE = func(c *cobra.Command, args []string) error { return cmp.Or(refuseEmptyFlags(c), bind(c, args)) }
 }
 

@@ -32,7 +32,7 @@ type feedFlags struct {
 func (f *feedFlags) register(c *cobra.Command) {
 	f.part.RegisterWithTable(c)
 	c.Flags().Var(&f.where, "where", "only records for which this is true, as in \"locus query\"; a record that stops matching is reported as a delete")
-	cli.RegisterParams(c, func() []*string { return []*string{&f.where.expression} })
+	c.PreRunE = f.where.registerParams(c)
 	c.Flags().BoolVar(&f.existing, "existing", false, "at the first start, begin with a put for each existing record")
 	c.Flags().BoolVar(&f.previous, "previous", false, "include the previous value with each change")
 	c.Flags().BoolVar(&f.expiries, "expiries", false, "also report expired records, as deletes that have the field \"expires\"")

@@ -23,7 +23,6 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
 	"github.com/locuskv/locus/internal/admin/tableclient"
 	"github.com/locuskv/locus/internal/structures/tables"
-	"github.com/locuskv/locus/internal/text/params"
 	"github.com/locuskv/locus/udf/operators"
 )
 
@@ -103,14 +102,14 @@ spill to disk when a sort does not fit in memory. See docs/guide/dataflow.md.`,
 
 func (f *queryFlags) register(c *cobra.Command) {
 	flags := c.Flags()
-	flags.Var(conditionFlag(&f.q.Where), "where", "only records for which this is true: 'delay > 15'")
+	flags.Var(cli.ConditionFlag(&f.q.Where), "where", "only records for which this is true: 'delay > 15'")
 	flags.StringArrayVar(&f.group, "group", nil, "the fields or expressions by which records are grouped: 'origin, destination'")
 	flags.StringArrayVar(&f.agg, "agg", nil, "the values to compute for each group: 'count(), mean(delay)' (default count())")
-	flags.Var(conditionFlag(&f.q.Having), "having", "only groups for which this is true: 'count() > 100'")
+	flags.Var(cli.ConditionFlag(&f.q.Having), "having", "only groups for which this is true: 'count() > 100'")
 	flags.IntVar(&f.q.Offset, "offset", 0, "leave out this many rows before the first one")
 	f.at.Register(c, "read the data as of this time")
 	flags.IntVar(&f.q.Top, "top", 0, "print at most this many rows, those with the greatest value of --by or else of the first aggregate; 0: all, in order")
-	flags.Var(listFlag(f.addOrder), "by", "columns or expressions to sort rows by, in descending order; add asc after a column for ascending order")
+	flags.Var(cli.ListFlag(f.addOrder), "by", "columns or expressions to sort rows by, in descending order; add asc after a column for ascending order")
 	flags.StringArrayVar(&f.selects, "select", nil, "comma-separated expressions to print for each record instead of aggregates: 'key, delay'")
 	flags.IntVar(&f.limit, "limit", 0, "with --select: maximum number of records; 0: all")
 	flags.BoolVar(&f.ordered, "key-order", false, "with --select: in the order of the keys")
@@ -121,21 +120,7 @@ func (f *queryFlags) register(c *cobra.Command) {
 	flags.BoolVar(&f.explain, "explain", false, "print what the query will read and by which index, and the time and data used per range")
 	f.part.RegisterWithTable(c)
 	f.pipelineFlags.register(c)
-	cli.RegisterParams(c, func() []*string {
-		expressions := append(params.Each(f.group, f.agg, f.selects), &f.q.Where, &f.q.Having, &f.q.By)
-		for i := range f.joins {
-			expressions = append(expressions, &f.joins[i].On, &f.joins[i].Where)
-		}
-		return expressions
-	})
-}
-
-// conditionFlag is a flag that adds a condition each time that it is given.
-func conditionFlag(all *string) listFlag {
-	return func(text string) error {
-		*all = cli.BothConditions(*all, text)
-		return nil
-	}
+	cli.RegisterParams(c, &f.q.Params)
 }
 
 // addOrder adds the columns of a --by behind those of earlier ones.

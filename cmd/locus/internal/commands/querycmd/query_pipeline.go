@@ -39,16 +39,9 @@ type joinFlags struct {
 	keyspace, prefix string
 }
 
-// listFlag is a flag that may be repeated, and whose position among the others matters.
-type listFlag func(text string) error
-
-func (f listFlag) Set(text string) error { return f(text) }
-func (listFlag) String() string          { return "" }
-func (listFlag) Type() string            { return "string" }
-
 func (f *pipelineFlags) register(c *cobra.Command) {
 	flags := c.Flags()
-	ofJoin := func(field func(*joinFlags) *string) listFlag {
+	ofJoin := func(field func(*joinFlags) *string) cli.ListFlag {
 		return func(text string) error {
 			if len(f.joins) == 0 {
 				return errors.New("it must follow a --join or --left-join")
@@ -75,7 +68,7 @@ func (f *pipelineFlags) register(c *cobra.Command) {
 	f.job.RegisterWithoutWhere(c)
 }
 
-func (f *pipelineFlags) addJoin(left bool) listFlag {
+func (f *pipelineFlags) addJoin(left bool) cli.ListFlag {
 	return func(text string) error {
 		words := strings.Fields(text)
 		if len(words) == 3 && strings.EqualFold(words[1], "as") {

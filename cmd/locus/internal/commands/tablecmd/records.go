@@ -3,6 +3,7 @@ package tablecmd
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,6 +17,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
 	"github.com/locuskv/locus/internal/admin/tableclient"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/internal/structures/txops"
@@ -231,16 +233,38 @@ func onSnapshot(env *cli.Env, c *cobra.Command, read func(r txn.Reader, t *table
 
 func deleteCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "delete TABLE [KEY...]", Short: "Delete a record, or all that a scan would print", Args: cobra.MinimumNArgs(1),
-		Long:    "Delete a record. " + keyHelp + "\nWith --all, delete the records that locus table scan prints for the same values and flags, in many transactions.",
-		Example: "  locus table delete people 1\n  locus table delete box:seats acme --all",
+		Use: "delete TABLE [KEY...]", Short: "Delete a record, or all that a scan or a condition selects", Args: cobra.MinimumNArgs(1),
+		Long: "Delete a record. " + keyHelp + "\nWith --all, delete the records that locus table scan prints for the same values and flags, in many transactions.\n" +
+			"With --where, each transaction checks the condition again. If the command is interrupted, repeat it.",
+		Example: "  locus table delete people 1\n  locus table delete box:seats acme --all\n  locus table delete box:seats acme --where 'buyer == $b' --param b=ann",
 	}
 	query, all := queryFlags(c), c.Flags().Bool("all", false, "delete all records that the values and the other flags select")
-	c.RunE = env.WithChosenDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
+	changed := func(flags ...string) bool { return slices.ContainsFunc(flags, c.Flags().Changed) }
+	d, scanFlags := tableclient.Deletion{}, []string{"index", "from", "after", "through", "before"}
+	c.Flags().Var(cli.ConditionFlag(&d.Where), "where", "delete the records for which this is true, as in \"locus query\"; KEY may be a partition")
+	cli.RegisterParams(c, &d.Params)
+	describe := func(ctx context.Context, db *client.DB, _ []string) (cli.Removal, error) {
+		d.DB = db
+		span, where, err := d.Check(ctx)
+		return cli.Removal{Action: "delete", Keyspace: d.Table.Keyspaces()[0], Span: span, Where: where}, err
+	}
+	byCondition := env.Guard(c, describe, env.WithChosenDeadline, func(args []string) (_ cli.Action, err error) {
+		if len(args) > 2 || slices.Contains(args, "") || *all || changed(scanFlags...) || !changed("where") {
+			return nil, errors.New("--dry-run and parameters need --where, which takes a partition but no key, --all, --index or bounds")
+		}
+		d.Table, err = tables.Open(args[0])
+		scope, unknown := env.Scope(args[0], strings.Join(args[1:], ""))
+		d.Prefix = scope.Prefix
+		return func(ctx context.Context, db *client.DB) error {
+			d.DB = db
+			return deleteMany(ctx, env, d.Run)
+		}, cmp.Or(err, unknown)
+	})
+	byKey := env.WithChosenDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
 		if *all {
 			return deleteAll(ctx, env, db, t, query(args))
 		}
-		if len(args) == 0 || slices.ContainsFunc([]string{"index", "from", "after", "through", "before"}, c.Flags().Changed) {
+		if len(args) == 0 || changed(scanFlags...) {
 			return cli.Usage(errors.New("give the record's key and no other flags, or add --all"))
 		}
 		found, err := tableclient.WriteKey(ctx, db, txops.Op{Op: "table.delete", Table: t.Name()}, values(args))
@@ -249,6 +273,12 @@ func deleteCommand(env *cli.Env) *cobra.Command {
 		}
 		return err
 	}))
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if changed("where", "param", "params", "dry-run") {
+			return byCondition(c, args)
+		}
+		return byKey(c, args)
+	}
 	return c
 }
 
@@ -256,17 +286,28 @@ func deleteAll(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 	if err := confirm(ctx, env, "would delete all records of "+t.Name()+" that the command selects"); err != nil {
 		return err
 	}
-	deleted, warnOf := 0, rowWarner(env)
-	count := func(rows []*tables.Row) {
-		deleted += len(rows)
-		warnOf(rows...)
-	}
-	if err := tableclient.DeleteAll(ctx, db, t, q, count); err != nil {
+	warnOf := rowWarner(env)
+	return deleteMany(ctx, env, func(ctx context.Context, count func(int64)) error {
+		return tableclient.DeleteAll(ctx, db, t, q, func(rows []*tables.Row) {
+			count(int64(len(rows)))
+			warnOf(rows...)
+		})
+	})
+}
+
+// deleteMany shows the progress and the result of a deletion.
+func deleteMany(ctx context.Context, env *cli.Env, run func(context.Context, func(int64)) error) error {
+	deleted, step := int64(0), env.Progress().Step("delete", 0, progress.Things)
+	err := run(ctx, func(n int64) {
+		deleted += n
+		step.Add(n)
+	})
+	if step.Done(); err != nil {
 		return fmt.Errorf("after %s: %w", output.Quantity(deleted, "record"), err)
 	}
 	if env.JSON() {
-		return output.JSON(env.Out, map[string]int{"deleted": deleted})
+		return output.JSON(env.Out, map[string]int64{"deleted": deleted})
 	}
-	_, err := fmt.Fprintln(env.Out, "deleted", output.Quantity(deleted, "record"))
+	_, err = fmt.Fprintln(env.Out, "deleted", output.Quantity(deleted, "record"))
 	return err
 }
