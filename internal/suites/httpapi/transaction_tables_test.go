@@ -43,6 +43,14 @@ func TestTransactionsOnTablesAndQueues(t *testing.T) {
 		refused := node.keyed(t, "two", txn, join(2))
 		require.Regexp(t, `^409 \{"code":"duplicate",.*"operation":"then\[0\]","index":"mail"`, refused)
 
+		// A single get needs no transaction, but is answered like one.
+		const get = `"then":[{"op":"table.get","table":"people",%s}]`
+		require.Contains(t, run(200, get, `"key":[1]`), `{"succeeded":true,"results":[{"id":1,`)
+		require.Contains(t, run(200, get, `"key":[2]`), `{"succeeded":true,"results":[null]}`)
+		require.Contains(t, run(400, get, `"key":["x"]`), `"operation":"then[0]"`)
+		require.Contains(t, run(409, get, `"key":[1],"expect":"x"`), "stale_read")
+		require.Contains(t, run(200, `"if":[{"table":"people","key":[2],"exists":true}],`+get, `"key":[1]`), `"succeeded":false`)
+
 		for condition, want := range map[string]bool{
 			`"key":[1],"exists":true`: true, `"key":[2],"exists":true`: false, `"key":[2],"exists":false`: true,
 			`"index":"mail","key":["<a>"],"field":"id","equals":1.0`: true, `"key":[1],"field":"mail","equals":"\u003ca>"`: true,
