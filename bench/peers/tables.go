@@ -33,6 +33,7 @@ type tableRun struct {
 	pool     *pgxpool.Pool
 }
 
+// runTables starts and loads the stores, and reports the chosen rows.
 func runTables(ctx context.Context, args []string) (err error) {
 	r, rows := new(tableRun), new(regexp.Regexp)
 	f := flag.NewFlagSet("peers tables", flag.ExitOnError)
@@ -67,10 +68,11 @@ func runTables(ctx context.Context, args []string) (err error) {
 
 // report measures the rows. It prints them on standard error, which "locus bench" passes on without delay.
 func (r *tableRun) report(ctx context.Context, rows *regexp.Regexp) error {
-	fmt.Fprintf(os.Stderr, "%-22s %12s  %-22s  %s\n", "row", "median ops/s", "rounds", "servers' CPU µs/op")
+	fmt.Fprintf(os.Stderr, "%-22s %12s %12s  %-22s  %s\n", "row", "median ops/s", "of postgres", "rounds", "servers' CPU µs/op")
 	for _, clients := range []int{64, 1} {
 		for _, workload := range []string{"key", "get", "list", "page", "reserve", "partition"} {
-			for _, via := range []string{"http", "postgres", "go"} {
+			base, ratio := 0.0, "-"
+			for _, via := range []string{"postgres", "http", "go"} {
 				name := fmt.Sprintf("%s/%d/%s", workload, clients, via)
 				if !rows.MatchString(name) || workload == "key" && via != "http" || via == "postgres" && r.pool == nil {
 					continue
@@ -79,7 +81,12 @@ func (r *tableRun) report(ctx context.Context, rows *regexp.Regexp) error {
 				if err != nil {
 					return fmt.Errorf("%s: %w", name, err)
 				}
-				fmt.Fprintf(os.Stderr, "%-22s %12.0f  %6.0f  %4.0f\n", name, load.Median(rates), rates, cpu)
+				if via == "postgres" {
+					base = load.Median(rates)
+				} else if base > 0 {
+					ratio = fmt.Sprintf("%.2f", load.Median(rates)/base)
+				}
+				fmt.Fprintf(os.Stderr, "%-22s %12.0f %12s  %6.0f  %4.0f\n", name, load.Median(rates), ratio, rates, cpu)
 			}
 		}
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/table"
+	"github.com/locuskv/locus/table/tabledb"
 	"github.com/locuskv/locus/tuple"
 )
 
@@ -32,7 +33,7 @@ func Check(want, got []Record, err error) error {
 	return err
 }
 
-// FromGo calls the functions with the Go client, and reads the table in DB.View.
+// FromGo uses the Go client, with the same functions as ByHTTP.
 func FromGo(db *client.DB) Client {
 	return func(ctx context.Context, workload string, want []Record) (err error) {
 		r, got := want[0], table.Page[Record]{Records: make([]Record, 1)}
@@ -42,17 +43,12 @@ func FromGo(db *client.DB) Client {
 			got.Records[0], err = sell.Call(ctx, db.Keyspace("seats").Home(tuple.MustPack(r.ID)), order)
 		case "partition":
 			got.Records[0], err = sell.Call(ctx, db.Keyspace("box").Home(tuple.MustPack(r.Hall)), order)
-		case "page":
-			got.Records, err = client.NewFunc[any, []Record](workload).Call(ctx, db, nil)
+		case "get":
+			got.Records[0], err = tabledb.Get(ctx, db, articles, r.ID)
+		case "list":
+			got, err = tabledb.List(ctx, db, articles, table.Query{Index: "by-author", Equal: []any{r.Author}, Limit: 10})
 		default:
-			_, err = db.View(ctx, func(tx *client.ReadTx) (err error) {
-				if workload == "get" {
-					got.Records[0], err = articles.Get(tx.Portable(), r.ID)
-				} else {
-					got, err = articles.List(tx.Portable(), table.Query{Index: "by-author", Equal: []any{r.Author}, Limit: 10})
-				}
-				return err
-			})
+			got.Records, err = client.NewFunc[any, []Record](workload).Call(ctx, db, nil)
 		}
 		return Check(want, got.Records, err)
 	}
@@ -65,7 +61,7 @@ func ByHTTP(conn net.Conn) Client {
 	return func(_ context.Context, workload string, want []Record) error {
 		deadline := time.Now().Add(30 * time.Second)
 		_ = conn.SetDeadline(deadline) // if this or the write fails, so does the read
-		_, _ = conn.Write(request(workload, want[0], deadline))
+		_, _ = conn.Write(request(workload, want[0], deadline.Add(time.Minute)))
 		response, err := http.ReadResponse(in, nil)
 		if err != nil {
 			return err
@@ -82,7 +78,8 @@ func ByHTTP(conn net.Conn) Client {
 	}
 }
 
-func request(workload string, r Record, deadline time.Time) []byte {
+// request returns the HTTP request for r. A call gets an automatic idempotency key that lasts until the given time.
+func request(workload string, r Record, until time.Time) []byte {
 	const protocol = " HTTP/1.1\r\nHost: localhost\r\nConnection: keep-alive\r\n"
 	path, body, key := "/v1/call/"+workload+"?", "null", ""
 	switch workload {
@@ -101,7 +98,7 @@ func request(workload string, r Record, deadline time.Time) []byte {
 		body = fmt.Sprintf(`{"id":%d,"buyer":%q}`, r.ID, *r.Buyer)
 	}
 	if path != "/v1/txn" {
-		key = fmt.Sprintf("idempotency-key: locus-until-%d-%08x-0000-4000-8000-%012x\r\n", deadline.UnixMilli(), rand.Uint32(), rand.Uint64()>>16)
+		key = fmt.Sprintf("idempotency-key: locus-until-%d-%08x-0000-4000-8000-%012x\r\n", until.UnixMilli(), rand.Uint32(), rand.Uint64()>>16)
 	}
 	return fmt.Appendf(nil, "POST %s"+protocol+"content-type: application/json\r\n%sContent-Length: %d\r\n\r\n%s", path, key, len(body), body)
 }

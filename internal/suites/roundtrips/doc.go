@@ -1,5 +1,5 @@
-// Package roundtrips has only a test. It counts the network round trips that each kind of operation takes, so that none
-// is added unnoticed.
+// Package roundtrips has only tests. They count the network round trips that each kind of operation takes, so that none
+// is added unnoticed. TestApplication also counts the log entries of tables and TypeScript functions.
 //
 //	go test -tags integration ./internal/suites/roundtrips -v              # the whole table
 //	go test -tags integration ./internal/suites/roundtrips -v -rows ^scan  # the rows whose names match
@@ -8,5 +8,5 @@
 // duration of an operation, divided by that of a round trip, is the number of round trips that it waits for in sequence.
 // The keyspaces have ranges of 100 small records, and the lease of range i is on node i mod 3.
 //
-// A change that lowers a count fails the test too. Update the row in table_test.go in the same commit.
+// A change that lowers a count fails the test too. Update its row in the same commit.
 package roundtrips

@@ -56,24 +56,10 @@ func TestATransactionWithinATenantIsOneEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, ctx, orders := locustest.New(t), t.Context(), defineSeats("box:orders")
 		createBox(t, c.DB, seats, orders)
-		web := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-			return c.Dial(ctx, address)
-		}}}
-		proposed := func() int {
-			synctest.Wait()
-			resp, err := web.Get("http://" + c.Nodes[0].HTTPAddr() + "/metrics")
-			require.NoError(t, err)
-			defer resp.Body.Close()
-			text, err := io.ReadAll(resp.Body)
-			require.NoError(t, err)
-			n, err := strconv.Atoi(string(regexp.MustCompile(`(?m)^locus_propose_entries_total (\d+)$`).FindSubmatch(text)[1]))
-			require.NoError(t, err)
-			return n
-		}
 		entries := func(f func() error) int {
-			before := proposed()
+			before := proposedBy(t, c, c.Nodes[0])
 			require.NoError(t, f())
-			return proposed() - before
+			return proposedBy(t, c, c.Nodes[0]) - before
 		}
 		sell := func(id int) func() error {
 			return func() error {
@@ -90,4 +76,20 @@ func TestATransactionWithinATenantIsOneEntry(t *testing.T) {
 		require.Equal(t, 1, entries(sell(2)))
 		require.Equal(t, 1, entries(func() error { return tabledb.Insert(ctx, c.DB, seats, seat{1, 2, 7}, seat{1, 3, 8}) }))
 	})
+}
+
+// proposedBy returns the number of log entries that a node has proposed.
+func proposedBy(t *testing.T, c *locustest.Cluster, node *locustest.Node) int {
+	web := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+		return c.Dial(ctx, address)
+	}}}
+	synctest.Wait()
+	resp, err := web.Get("http://" + node.HTTPAddr() + "/metrics")
+	require.NoError(t, err)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	require.NoError(t, err)
+	n, err := strconv.Atoi(string(regexp.MustCompile(`(?m)^locus_propose_entries_total (\d+)$`).FindSubmatch(text)[1]))
+	require.NoError(t, err)
+	return n
 }

@@ -46,6 +46,13 @@ func newWorld(t *testing.T) *world {
 	w.hashed = w.create(t, "hashed", 12, client.KeyspaceOptions{Partition: client.PartitionHash, SplitInto: 12})
 	w.wide = w.create(t, "wide", 48, client.KeyspaceOptions{SplitAt: boundaries(48)})
 	createBox(t, w.db, seats, plainSeats) // two ranges for each node; with a remainder, the least work would move a lease
+	w.spread(t, roundTrip)
+	return w
+}
+
+// spread puts the leases where they belong, and then delays all links.
+func (w *world) spread(t *testing.T, roundTrip time.Duration) {
+	c := w.cluster
 	require.NoError(t, c.WaitHealthy(w.ctx))
 	for tries := 0; len(w.misplaced(t)) > 0; tries++ {
 		require.Less(t, tries, 10, "the leases do not stay where they are put")
@@ -60,7 +67,6 @@ func newWorld(t *testing.T) *world {
 			c.Link(a, b).Delay(roundTrip / 2)
 		}
 	}
-	return w
 }
 
 // create makes a keyspace with the records of some ranges.
@@ -84,7 +90,7 @@ func (w *world) misplaced(t *testing.T) map[client.RangeID]client.StoreID {
 	// The keyspaces that every cluster has are spread as if they were one. The first of them is the system's.
 	for _, r := range ranges {
 		name := r.Keyspace
-		if name != w.ks.Name() && name != w.hashed.Name() && name != w.wide.Name() {
+		if name != ordered && name != "hashed" && name != "wide" {
 			name = ""
 		}
 		if store := client.StoreID(w.cluster.Nodes[seen[name]%3].StoreID()); r.Leaseholder != store {

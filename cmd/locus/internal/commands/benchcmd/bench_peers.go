@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
@@ -84,7 +85,7 @@ func benchPeersTables(env *cli.Env) *cobra.Command {
 		Use: "tables", Short: "Compare tables and TypeScript functions with PostgreSQL, by HTTP and from Go",
 		Long: `Measure rows named WORKLOAD/CLIENTS/VIA, with 1 and 64 clients, via postgres, http and go. The workloads sell a seat
 (reserve), do so in one partition (partition), and read a plain key (key), a record (get), ten records by an index (list),
-and 20 records with their authors (page). The command needs npm, takes several minutes, and prints only text.`,
+and 20 records with their authors (page). The command needs npm, and takes about seven minutes.`,
 		Example: "  locus bench peers tables --rows '(key|get)/64'", Args: cli.ExactArgs(0),
 	}
 	findPostgres := postgresFlag(env, c)
@@ -92,6 +93,9 @@ and 20 records with their authors (page). The command needs npm, takes several m
 	rows := c.Flags().String("rows", "", "measure only the rows whose names match this regular expression")
 	helper := c.Flags().String("peers-bin", "", "path of the helper binary; default: built from the Locus checkout in the working directory")
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
+		if _, err := regexp.Compile(*rows); err != nil || *duration <= 0 || env.JSON() {
+			return cli.Usage(errors.New("--rows must be a regular expression, --duration positive, and --output text"))
+		}
 		postgres, missing := findPostgres()
 		locus, err := childBinary(helper)
 		if err = errors.Join(missing, err); err != nil {
