@@ -169,7 +169,7 @@ func TestQueriesFindRecordsWithoutElements(t *testing.T) {
 		createFromSpec(t, db, "t", `{"key":["id:integer"],"indexes":[{"name":"x","fields":["author:string","days[]:time"]}]}`)
 		putRecord(t, db, "t", `{"id":1,"author":"ann","days":[]}`)
 		putRecord(t, db, "t", `{"id":2,"author":"ann","days":["2030-01-01T00:00:00Z","2030-01-02T00:00:00Z"]}`)
-		for _, where := range []string{"author == 'ann'", "len(days) >= 0"} {
+		for _, where := range []string{"author == 'ann'", "size(days) >= 0"} {
 			require.EqualValues(t, 2, must(db.Query(ctx, db.Keyspace("t").All(), client.Query{Where: where})).Matched, where)
 		}
 	})
