@@ -402,7 +402,7 @@ func (tx *Tx) check(refused bool) (at Timestamp, changed []byte, err error) {
 		return 0, changed, err
 	}
 	reads := len(tx.got) + len(tx.scans)
-	if reads == 0 || reads == 1 && !refused && !tx.severalRanges {
+	if reads == 0 || reads == 1 && !refused && !tx.mustCheck {
 		return tx.readAt, nil, nil
 	}
 	got := make([][]byte, 0, len(tx.got))

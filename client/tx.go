@@ -37,9 +37,11 @@ type Tx struct {
 	reads     int
 	readBytes int
 	readAt    Timestamp // of the last read
-	// severalRanges: a scan has read several ranges at one timestamp. It may show a write without an earlier one of another
-	// client, so it counts as more than one read.
-	severalRanges bool
+	// mustCheck: even a single read has to be checked. It was assumed or prefetched, or it is a scan of several ranges at one
+	// timestamp, which may show a write without an earlier one of another client.
+	mustCheck bool
+	// prefetched has spans with at most one record. They count as read only once they are scanned.
+	prefetched map[spanID][]Item
 
 	// proposed has the digests of the records in got that are not known to be committed (rule T31).
 	proposed map[string][]byte
@@ -176,6 +178,11 @@ func itemRead(g *locuspb.GetResponse) Item {
 
 // fetch reads the global keys whose values the run does not know yet. It modifies the list.
 func (tx *Tx) fetch(global [][]byte, p purpose) error {
+	if len(global) == 1 && p == forReading && len(tx.adds) == 0 {
+		if _, read := tx.got[string(global[0])]; read { // as the definition of a table is, for every record but the first
+			return nil
+		}
+	}
 	sortForQueues(global)
 	var (
 		claims []claim

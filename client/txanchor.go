@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
 )
 
 // noteTurn records how long the run has waited for a key, if the response shows that the key is contended.
@@ -23,8 +24,8 @@ func (tx *Tx) noteTurn(c claim, g *locuspb.GetResponse) {
 
 // chooseAnchor moves one write to the front, so that its key needs no lock. That is the busiest key that is only added
 // to, or else the most contended one, or else the busiest key that is often written without being read. Without any,
-// the first write stays. The order of the writes names the anchor, because nodes before cluster version 8 do not know
-// TransactRequest.anchor.
+// the first write stays, unless there are many. The order of the writes names the anchor, because nodes before cluster
+// version 8 do not know TransactRequest.anchor.
 //
 // Every copy of a commit must go to the same range, which alone has its outcome (rule B5). So this is called once, before
 // the first send. A later run is another command and may choose differently, except in a procedure, whose runs are all
@@ -36,6 +37,9 @@ func (tx *Tx) chooseAnchor() {
 	}
 	var candidates []*locuspb.Mutation
 	best, most := all[0], int64(0)
+	if len(all) >= manyWrites {
+		best = tx.inHeaviestRange()
+	}
 	for _, m := range all {
 		_, added := tx.adds[string(m.Key)]
 		if _, read := tx.got[string(m.Key)]; added || !read && len(tx.adds) == 0 {
@@ -53,6 +57,31 @@ func (tx *Tx) chooseAnchor() {
 	}
 	i := slices.Index(all, best)
 	all[0], all[i] = all[i], all[0] // each key has one mutation, so their order means nothing else
+}
+
+// From manyWrites on, locks are most of the cost of a commit.
+const manyWrites = 256
+
+// inHeaviestRange returns a write in the known range whose lock would cost most. A lock and its release store each key about
+// five more times, and each value once more.
+func (tx *Tx) inHeaviestRange() *locuspb.Mutation {
+	var spans []keys.Span
+	var costs [MaxTxRanges]int
+	best, most := tx.request.Mutations[0], 0
+	for _, m := range tx.request.Mutations {
+		i := slices.IndexFunc(spans, func(s keys.Span) bool { return s.Contains(m.Key) })
+		if i < 0 {
+			span, known := tx.db.driver.RangeOf(m.Key)
+			if !known || len(spans) == len(costs) {
+				continue
+			}
+			i, spans = len(spans), append(spans, span)
+		}
+		if costs[i] += 5*(len(m.Key)+keys.WriteOverhead) + len(m.Value); costs[i] > most {
+			best, most = m, costs[i]
+		}
+	}
+	return best
 }
 
 // writeCounts estimates which keys are busy from a DB's own transactions. The leaseholders cannot tell it, because they

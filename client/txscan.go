@@ -98,10 +98,10 @@ func (s *txScan) run(ctx context.Context, tx *Tx) (failed error) {
 	}
 	// With iter.Pull the function may return before the scan does, so each record notes the read.
 	noteRead := func() {
-		tx.readAt, tx.severalRanges = Timestamp(from.o.consistency.GetTimestamp()), tx.severalRanges || from.fresh
+		tx.readAt, tx.mustCheck = Timestamp(from.o.consistency.GetTimestamp()), tx.mustCheck || from.fresh
 	}
 	more := true
-	err := from.runIn(ctx, s.whole, func(item Item, _ error) bool {
+	next := func(item Item, _ error) bool {
 		noteRead()
 		key := s.layout.Encode(item.Key)
 		for more && len(s.own) > 0 && s.compare(s.own[0].Key, key) < 0 {
@@ -120,7 +120,15 @@ func (s *txScan) run(ctx context.Context, tx *Tx) (failed error) {
 			more = s.pass(key, item)
 		}
 		return more
-	})
+	}
+	var err error
+	id := spanID{string(s.whole.Start), string(s.whole.End)}
+	items, prefetched := tx.prefetched[id]
+	if delete(tx.prefetched, id); !prefetched {
+		err = from.runIn(ctx, s.whole, next)
+	} else if len(items) > 0 {
+		next(items[0], nil)
+	}
 	if noteRead(); err != nil {
 		if isKeyspaceNotFound(err) {
 			tx.noteDropped(s.layout.ID)

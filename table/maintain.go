@@ -45,7 +45,7 @@ func (t *Table[T]) Indexes(r txn.Reader) (map[string]IndexState, error) {
 }
 
 // AddIndex adds a declared index to a table that may be in use. From its first transactions on, all writers maintain the
-// index, whether or not they declare it. It then indexes the existing records in small transactions, and makes the index
+// index, whether or not they declare it. It then indexes the existing records in batches, and makes the index
 // readable. It does nothing if the index is ready.
 //
 // It stops with a *DuplicateError if two records violate a unique index, and with a *RecordError at a bad record. It then

@@ -1,15 +1,17 @@
 package tableclient
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
-	"hash/maphash"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/structures/tables"
@@ -18,10 +20,15 @@ import (
 )
 
 const (
-	// loadWriters transactions run at a time, each with up to batchRecords records and about batchBytes.
-	loadWriters  = 16
+	// loadWriters transactions run at a time.
+	loadWriters = 4
+	// A round has up to loadRecords records and loadBytes, and as many can wait for the next one.
+	loadRecords = 16 * tables.BatchRecords
+	loadBytes   = 16 << 20
+	// After assumeAfter batches in a row that have replaced nothing, a batch assumes that its keys are new too.
+	assumeAfter = 4
+	// batchRecords is the most records that a transaction deletes, and the fewest for which a round starts another writer.
 	batchRecords = 128
-	batchBytes   = 512 << 10
 )
 
 // Record is a record for a Loader.
@@ -32,25 +39,34 @@ type Record struct {
 	// Replaced is set for done if a record with the same primary key existed.
 	Replaced bool
 
-	row *tables.Row
-	key []byte
+	row      *tables.Row
+	key      []byte
+	place    []byte // where it is sorted in its round; the same for records that depend on each other
+	position int    // in its round, before that is sorted
+	settled  bool   // it is stored, or left out because of refusal
+	refusal  error
 }
 
 // Loader writes many records to a table in concurrent transactions, with the result of writing them one after another.
 // Its methods must not be called concurrently.
 //
-// Without a unique index, only records with the same primary key depend on each other, so each writer has a queue for its
-// share of the keys. Otherwise there is one queue, whose records are divided among the writers in rounds.
+// It works in rounds, each with the records that were added during the previous one. A round is sorted by key and cut into
+// batches, so that each of these touches few ranges and partitions.
 type Loader struct {
-	db      *client.DB
-	table   *tables.Table
-	spec    tables.Spec
-	write   func(*tables.Table, txn.Tx, *tables.Row) error
-	seed    maphash.Seed
-	queues  []chan Record
-	writers *errgroup.Group
-	failed  <-chan struct{}
-	limit   atomic.Int64 // of the records in a transaction
+	// Resume counts a record as written if the table has exactly that record already. Set it before the first Add.
+	Resume bool
+
+	db     *client.DB
+	table  *tables.Table
+	spec   tables.Spec
+	unique bool // the table has a unique index
+	write  func(*tables.Table, txn.Tx, *tables.Row) error
+	queue  chan *Record
+	room   *semaphore.Weighted     // for the bytes in queue
+	admit  func(bytes int64) error // waits for room, unless the loader has failed
+	rounds *errgroup.Group
+	pace   tables.Pace
+	fresh  atomic.Int64 // how many batches in a row have replaced nothing
 
 	mu    sync.Mutex // serializes the calls of done, and guards unset
 	done  func(Record, error)
@@ -64,19 +80,12 @@ func NewLoader(ctx context.Context, db *client.DB, t *tables.Table, write func(*
 	if err != nil {
 		return nil, err
 	}
-	l := &Loader{db: db, table: t, spec: spec, write: write, seed: maphash.MakeSeed(), done: done, unset: spec.Fields()}
-	l.writers, ctx = errgroup.WithContext(ctx)
-	l.failed = ctx.Done()
-	l.limit.Store(batchRecords)
-	queues, writeRound := loadWriters, l.writeInOrder
-	if slices.ContainsFunc(spec.Indexes, func(x tables.Index) bool { return x.Unique }) {
-		queues, writeRound = 1, l.writeDivided
-	}
-	for range queues {
-		queue := make(chan Record, batchRecords*loadWriters/queues)
-		l.queues = append(l.queues, queue)
-		l.writers.Go(func() error { return drain(ctx, queue, writeRound) })
-	}
+	l := &Loader{db: db, table: t, spec: spec, write: write, done: done, unset: spec.Fields()}
+	l.unique = slices.ContainsFunc(spec.Indexes, func(x tables.Index) bool { return x.Unique })
+	l.queue, l.room = make(chan *Record, loadRecords), semaphore.NewWeighted(loadBytes)
+	l.rounds, ctx = errgroup.WithContext(ctx)
+	l.admit = func(bytes int64) error { return l.room.Acquire(ctx, bytes) }
+	l.rounds.Go(func() error { return l.drain(ctx) })
 	return l, nil
 }
 
@@ -98,69 +107,93 @@ func (l *Loader) Add(r Record) bool {
 		err = l.table.Errorf(tables.ErrInvalid, "the record has %d bytes, and the limit is %d", len(r.row.JSON), client.MaxValueLen)
 	}
 	if r.JSON = nil; err != nil {
-		l.report([]Record{r}, []error{txops.Refuse(err)})
+		r.settled, r.refusal = true, txops.Refuse(err)
+		l.report(&r)
 		return true
 	}
-	select {
-	case l.queues[maphash.Bytes(l.seed, r.key)%uint64(len(l.queues))] <- r:
-		return true
-	case <-l.failed:
+	if l.admit(r.weight()) != nil {
 		return false
 	}
+	l.queue <- &r
+	return true
 }
+
+// weight is the room that a record takes. Its minimum keeps the queue from blocking.
+func (r *Record) weight() int64 { return int64(max(len(r.row.JSON), loadBytes/loadRecords)) }
 
 // Close waits for the queued records.
 func (l *Loader) Close() error {
-	for _, queue := range l.queues {
-		close(queue)
-	}
-	return l.writers.Wait()
+	close(l.queue)
+	return l.rounds.Wait()
 }
 
-// drain calls writeRound with the records that are waiting, until the queue is closed.
-func drain(ctx context.Context, queue chan Record, writeRound func(context.Context, []Record) error) error {
-	for first := range queue {
-		round, size := []Record{first}, len(first.row.JSON)
-		for len(queue) > 0 && len(round) < cap(queue) && size < cap(queue)/batchRecords*batchBytes {
-			r := <-queue
-			round, size = append(round, r), size+len(r.row.JSON)
+// drain writes rounds until the queue is closed.
+func (l *Loader) drain(ctx context.Context) error {
+	for first := range l.queue {
+		round, size := []*Record{first}, first.weight()
+		for len(l.queue) > 0 {
+			r := <-l.queue
+			round, size = append(round, r), size+r.weight()
 		}
-		if err := writeRound(ctx, round); err != nil {
+		l.room.Release(size)
+		err := l.writeRound(ctx, slices.Clone(round))
+		if l.report(round...); err != nil {
 			return err
 		}
 	}
-	return nil
+	return ctx.Err() // Add may have refused a record
 }
 
-// writeDivided writes records concurrently, but gives those that depend on each other to one writer. A record claims its
-// primary key, its unique values, and those of the stored record, which it frees by replacing that.
-func (l *Loader) writeDivided(ctx context.Context, round []Record) error {
-	keys, claims := make([][]byte, len(round)), make([][]string, len(round))
+// writeRound writes records concurrently, but gives those that depend on each other to one writer, in their order.
+func (l *Loader) writeRound(ctx context.Context, round []*Record) error {
 	for i, r := range round {
-		keys[i] = r.key
+		r.place, r.position = r.key, i
 	}
-	before, err := l.db.Keyspace(l.table.Keyspaces()[0]).GetMany(ctx, keys)
-	if err != nil {
-		return err
-	}
-	for i, r := range round {
-		claims[i] = slices.Concat([]string{string(r.key)}, l.table.UniqueValues(l.spec, r.row.JSON), l.table.UniqueValues(l.spec, before[i].Value))
-	}
-	var shares [loadWriters][]Record
-	writerOf := map[int]int{}
-	for i, component := range components(claims) {
-		writer, ok := writerOf[component]
-		if !ok {
-			writer = len(writerOf) % loadWriters
-			writerOf[component] = writer
+	if l.unique || l.Resume {
+		if err := l.compare(ctx, round); err != nil {
+			return err
 		}
-		shares[writer] = append(shares[writer], round[i])
 	}
+	round = slices.DeleteFunc(round, func(r *Record) bool { return r.settled })
+	slices.SortFunc(round, func(a, b *Record) int { return cmp.Or(bytes.Compare(a.place, b.place), a.position-b.position) })
 	writers, ctx := errgroup.WithContext(ctx)
-	for _, share := range shares {
+	for size := max((len(round)+loadWriters-1)/loadWriters, batchRecords); len(round) > 0; {
+		n := min(size, len(round))
+		for n < len(round) && bytes.Equal(round[n-1].place, round[n].place) {
+			n++
+		}
+		share := round[:n]
+		round = round[n:]
 		writers.Go(func() error { return l.writeInOrder(ctx, share) })
 	}
 	return writers.Wait()
+}
+
+// compare reads the stored records, to find out which records of a round depend on each other, and which Resume can skip.
+// A record claims its primary key, its unique values, and those of the stored record, which it frees by replacing that.
+func (l *Loader) compare(ctx context.Context, round []*Record) error {
+	var claims [][]string
+	seen := map[string]bool{}
+	for chunk := range slices.Chunk(round, tables.BatchRecords) {
+		keys := make([][]byte, len(chunk))
+		for i, r := range chunk {
+			keys[i] = r.key
+		}
+		before, err := l.db.Keyspace(l.table.Keyspaces()[0]).GetMany(ctx, keys)
+		if err != nil {
+			return err
+		}
+		for i, r := range chunk {
+			key := string(r.key)
+			r.settled = l.Resume && !seen[key] && bytes.Equal(before[i].Value, r.row.JSON)
+			seen[key] = true
+			claims = append(claims, slices.Concat([]string{key}, l.table.UniqueValues(l.spec, r.row.JSON), l.table.UniqueValues(l.spec, before[i].Value)))
+		}
+	}
+	for i, last := range components(claims) {
+		round[i].place = round[last].key
+	}
+	return nil
 }
 
 // components returns, for each set, the index of the last set that a chain of intersections connects it to (union-find).
@@ -182,53 +215,62 @@ func components(sets [][]string) []int {
 }
 
 // writeInOrder writes records in one transaction after another.
-func (l *Loader) writeInOrder(ctx context.Context, records []Record) error {
+func (l *Loader) writeInOrder(ctx context.Context, records []*Record) error {
 	for len(records) > 0 {
-		n := 0
-		for size := 0; n < min(len(records), int(l.limit.Load())) && size < batchBytes; n++ {
-			size += len(records[n].row.JSON)
-		}
-		switch err := l.commit(ctx, records[:n]); {
-		case errors.As(err, new(*client.LimitError)) && n > 1: // such as that of the ranges of a transaction
-			l.limit.Store(int64(n / 2))
-		case err != nil:
+		n, err := l.pace.Run(ctx, Runner(l.db), func(b tables.Batch) (int, error) { return l.writeBatch(b, records[:min(b.Limit, len(records))]) })
+		if err != nil {
 			return err
-		default:
-			records = records[n:]
 		}
+		l.fresh.Add(1)
+		for _, r := range records[:n] {
+			if r.settled = true; r.Replaced {
+				l.fresh.Store(0)
+			}
+		}
+		records = records[n:]
 	}
 	return nil
 }
 
-func (l *Loader) commit(ctx context.Context, batch []Record) error {
-	refusals, keys := make([]error, len(batch)), make([]txn.Key, len(batch))
-	for i, r := range batch {
-		keys[i] = txn.Key{Keyspace: l.table.Keyspaces()[0], Key: r.key}
+// writeBatch writes the first n records.
+func (l *Loader) writeBatch(b tables.Batch, records []*Record) (n int, err error) {
+	keyspace, bulk := l.table.Keyspaces()[0], b.Tx.(tables.BulkTx)
+	var tx txn.Tx = prefetched{b.Tx, b.Tx.(txn.Writer)}
+	keys, rows := make([]txn.Key, len(records)), make([]*tables.Row, len(records))
+	for i, r := range records {
+		keys[i], rows[i] = txn.Key{Keyspace: keyspace, Key: r.key}, r.row
 	}
-	err := Runner(l.db).Transact(ctx, func(tx txn.Tx) error {
-		if _, err := tx.GetMany(keys...); err != nil {
-			return err
-		}
-		for i, r := range batch {
-			_, batch[i].Replaced, _ = tx.Get(keys[i].Keyspace, r.key) // after an error, the write fails too
-			refusals[i] = txops.Refuse(l.write(l.table.WithTTL(r.TTL), prefetched{tx, tx.(txn.Writer)}, r.row))
-			if refusal, ok := refusals[i].(*txops.Refusal); refusals[i] != nil && (!ok || refusal.Code != txops.CodeInvalid && refusal.Code != txops.CodeDuplicate) {
-				return refusals[i]
-			}
-		}
-		return nil
-	})
+	if !b.Again && l.fresh.Load() >= assumeAfter {
+		err = bulk.AssumeAbsent(keys...)
+	} else {
+		_, err = tx.GetMany(keys...)
+	}
 	if err == nil {
-		l.report(batch, refusals)
+		err = l.table.PrefetchCopies(tx, keys)
 	}
-	return err
+	if err == nil && l.unique {
+		bulk.PrefetchSpans(l.table.UniquePrefixes(tx, rows))
+	}
+	for ; err == nil && n < len(records) && !b.Full(); n++ {
+		r := records[n]
+		_, r.Replaced, _ = tx.Get(keyspace, r.key) // after an error, the write fails too
+		r.refusal = txops.Refuse(l.write(l.table.WithTTL(r.TTL), tx, r.row))
+		if refusal, ok := r.refusal.(*txops.Refusal); !ok || refusal.Code != txops.CodeInvalid && refusal.Code != txops.CodeDuplicate {
+			err = r.refusal
+		}
+	}
+	return n, err
 }
 
-func (l *Loader) report(batch []Record, refusals []error) {
+// report calls done for the records that are settled.
+func (l *Loader) report(records ...*Record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for i, r := range batch {
-		if l.done(r, refusals[i]); refusals[i] == nil {
+	for _, r := range records {
+		if !r.settled {
+			continue
+		}
+		if l.done(*r, r.refusal); r.refusal == nil {
 			l.unset = slices.DeleteFunc(l.unset, func(f tables.Field) bool { return f.IsSet(r.row.JSON) })
 		}
 	}

@@ -150,26 +150,37 @@ func (a area) beyond(s txn.Span, key []byte) txn.Span {
 
 // collect reads a span, which must have a limit. No value in the result is nil.
 func collect(r txn.Reader, keyspace string, s txn.Span) (records []txn.Record, _ error) {
+	err := scanUntil(r, keyspace, s, func(record txn.Record) bool {
+		records = append(records, record)
+		return false
+	})
+	return records, err
+}
+
+// scanUntil passes the records of a span to last, until that returns true. No value is nil.
+func scanUntil(r txn.Reader, keyspace string, s txn.Span, last func(txn.Record) bool) error {
 	// A scan refuses a bound that is longer than any key. The next shorter one divides the keys in the same way.
 	if len(s.End) > maxKeyBytes {
 		s.End = txn.Prefix(s.End[:maxKeyBytes]).End
 	}
 	if len(s.Start) > maxKeyBytes {
 		if s.Start = txn.Prefix(s.Start[:maxKeyBytes]).End; s.Start == nil {
-			return nil, nil
+			return nil
 		}
 	}
 	if len(s.End) > 0 && bytes.Compare(s.Start, s.End) >= 0 {
-		return nil, nil
+		return nil
 	}
 	for record, err := range r.Scan(keyspace, s) {
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if record.Value == nil || s.KeysOnly {
 			record.Value = []byte{}
 		}
-		records = append(records, record)
+		if last(record) {
+			break
+		}
 	}
-	return records, nil
+	return nil
 }

@@ -1,10 +1,12 @@
 package tables
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"
@@ -16,7 +18,7 @@ func (t *Table) backfillKey(id int64) (keyspace string, key []byte) {
 }
 
 // AddIndex adds an index to a table that may be in use. From its first transactions on, writers maintain the index. It
-// then indexes the existing records in small transactions, and makes the index readable. It does nothing if the index
+// then indexes the existing records in batches, and makes the index readable. It does nothing if the index
 // is ready.
 //
 // It stops with a *DuplicateError if two records violate a unique index, and with a *RecordError at a bad record. It then
@@ -31,11 +33,8 @@ func (t *Table) AddIndex(ctx context.Context, run Runner, x Index) error {
 	if err == nil {
 		err = t.refreshCopies(ctx, run)
 	}
-	for done := false; err == nil && !done; {
-		err = run.step(ctx, func(tx txn.Tx, limit int) (err error) {
-			done, err = t.backfillStep(tx, x.Name, id, limit)
-			return err
-		})
+	if err == nil {
+		err = t.backfill(ctx, run, x.Name, id)
 	}
 	if errors.As(err, new(*DuplicateError)) || errors.As(err, new(*RecordError)) {
 		// Another process may have finished the index after the record was corrected.
@@ -79,55 +78,158 @@ func (t *Table) loadForWriting(r txn.Reader) (s scope, err error) {
 	return s, s.checkWritable()
 }
 
-// backfillStep indexes the next records. Its scan conflicts with their writers, so it never adds an outdated entry.
-func (t *Table) backfillStep(tx txn.Tx, name string, id int64, limit int) (done bool, _ error) {
+// backfill indexes the records that have not been passed yet, and makes the index ready.
+//
+// Rule T49: A batch of a backfill commits its entries with its position, and only if its records are unchanged.
+// It also reads the definition, so it writes nothing for an index that was dropped. It first scans its records, which
+// costs one shared lock. After a conflict it takes their keys from a snapshot, and reads only those. That snapshot is
+// later than its read of the definition, so a record that is missing there gets its entries from its writer.
+//
+// Without it: an entry with an outdated value remains. Or inserts into the span keep the batch from ever committing.
+//
+// Tests: in internal/suites/tables, TestT49….
+func (t *Table) backfill(ctx context.Context, run Runner, name string, id int64) error {
+	var pace Pace
+	for {
+		var page backfillPage
+		_, err := pace.Run(ctx, run, func(b Batch) (int, error) {
+			page = backfillPage{}
+			err := t.backfillStep(b.Tx, name, id, &page, func(start []byte) error {
+				if !b.Again || run.View == nil {
+					return page.scan(b.Tx, t.records(), start, b.Limit)
+				}
+				if err := run.View(ctx, func(r txn.Reader) error { return page.scan(r, t.records(), start, b.Limit) }); err != nil {
+					return err
+				}
+				return page.get(b.Tx, t.keyspace)
+			})
+			return len(page.records) + page.others, err
+		})
+		if err == nil && t.indexed != nil {
+			t.indexed(int64(len(page.records)))
+		}
+		if err != nil || page.next == nil {
+			return err
+		}
+	}
+}
+
+// backfillStep indexes the records that read puts into page. It leaves the page empty if the index is ready.
+func (t *Table) backfillStep(tx txn.Tx, name string, id int64, page *backfillPage, read func(start []byte) error) error {
 	s, err := t.loadForWriting(tx)
 	if err != nil {
-		return false, err
+		return err
 	}
 	x := s.index(name)
 	if x == nil || x.id != id || x.State == Dropping {
-		return false, t.Errorf(ErrIndexNotReady, "the index %q has been dropped", name)
+		return t.Errorf(ErrIndexNotReady, "the index %q has been dropped", name)
 	}
 	if x.State == Ready {
-		return true, nil
+		return nil
 	}
 	keyspace, key := t.backfillKey(id)
 	start, _, err := tx.GetForUpdate(keyspace, key)
+	if err == nil {
+		err = read(start)
+	}
+	if err == nil && s.expiring() { // a scan does not return the expiries
+		err = page.get(tx, t.keyspace)
+	}
+	if err == nil {
+		err = s.indexPage(tx, x, page)
+	}
 	if err != nil {
-		return false, err
+		return err
 	}
-	records, next, err := t.records().from(tx, start, limit)
-	for i := 0; err == nil && i < len(records); i++ {
-		err = s.backfillRecord(tx, x, records[i])
-	}
-	if err != nil {
-		return false, err
-	}
-	if next != nil {
-		return false, write(tx, txn.Write{Keyspace: keyspace, Key: key, Value: next})
+	if page.next != nil {
+		return write(tx, txn.Write{Keyspace: keyspace, Key: key, Value: page.next})
 	}
 	finished := s.edit()
 	finished.find(name).State = Ready
 	if err := t.store(tx, finished); err != nil {
-		return false, err
-	}
-	return true, remove(tx, keyspace, key)
-}
-
-func (s scope) backfillRecord(tx txn.Tx, x *index, record txn.Record) error {
-	r, err := s.decodeAt(record.Key, record.Value)
-	if err != nil {
 		return err
 	}
-	entries, err := s.rowEntries(r, x)
-	if err != nil {
-		return &RecordError{s.name, record.Key, err}
+	return remove(tx, keyspace, key)
+}
+
+// indexPage writes the entries of as many records as fit into a batch, and shortens the page to these. The transaction
+// commits in the range of the entries, where they need no locks.
+func (s scope) indexPage(tx txn.Tx, x *index, page *backfillPage) (err error) {
+	type entry struct {
+		key []byte
+		row *Row
 	}
-	for i := 0; err == nil && i < len(entries); i++ {
-		if err = s.checkUnique(tx, x, r, entries[i]); err == nil {
-			err = s.addEntry(tx, x, r, entries[i])
+	var entries []entry
+	var prefixes []txn.Key
+	size := 0
+	for i, record := range page.records {
+		if full(len(entries), size) {
+			*page = backfillPage{records: page.records[:i], next: record.Key}
+			break
+		}
+		r, err := s.decodeAt(record.Key, record.Value)
+		if err != nil {
+			return err
+		}
+		keys, err := s.rowEntries(r, x)
+		if err != nil {
+			return &RecordError{s.name, record.Key, err}
+		}
+		for _, key := range keys {
+			entries, size = append(entries, entry{key, r}), size+len(key)
+		}
+		if x.Unique {
+			prefixes = x.appendPrefixes(prefixes, r, keys)
 		}
 	}
+	if bulk, ok := tx.(BulkTx); ok {
+		bulk.PrefetchSpans(prefixes)
+	}
+	slices.SortFunc(entries, func(a, b entry) int { return bytes.Compare(a.key, b.key) })
+	for i := 0; err == nil && i < len(entries); i++ {
+		if err = s.checkUnique(tx, x, entries[i].row, entries[i].key); err == nil {
+			err = s.addEntry(tx, x, entries[i].row, entries[i].key)
+		}
+	}
+	return err
+}
+
+// backfillPage has the records of one batch.
+type backfillPage struct {
+	records []txn.Record
+	others  int    // keys between them, in a keyspace with partitions
+	next    []byte // where the next batch starts; nil after the last
+}
+
+// scan reads up to limit keys. It is area.from with a bound on the bytes too.
+func (p *backfillPage) scan(r txn.Reader, a area, start []byte, limit int) error {
+	if len(start) == 0 {
+		start = a.first
+	}
+	size := 0
+	return scanUntil(r, a.keyspace, txn.Span{Start: start, Limit: limit}, func(record txn.Record) bool {
+		if a.contains(record.Key) {
+			p.records = append(p.records, record)
+		} else {
+			p.others++
+		}
+		if size += len(record.Key) + len(record.Value); size >= batchBytes || len(p.records)+p.others == limit {
+			p.next = a.beyond(txn.Span{}, record.Key).Start
+		}
+		return p.next != nil
+	})
+}
+
+// get reads the records again by their keys, and leaves out those that are gone.
+func (p *backfillPage) get(tx txn.Tx, keyspace string) error {
+	keys := make([]txn.Key, len(p.records))
+	for i, record := range p.records {
+		keys[i] = txn.Key{Keyspace: keyspace, Key: record.Key}
+	}
+	values, err := tx.GetMany(keys...)
+	for i, value := range values {
+		p.records[i].Value = value
+	}
+	p.records = slices.DeleteFunc(p.records, func(r txn.Record) bool { return r.Value == nil })
 	return err
 }

@@ -24,6 +24,7 @@ type Table struct {
 	member   string // the part of the name after the colon; empty in a plain table
 	view     *View  // nil: records are only JSON
 	ttl      time.Duration
+	indexed  func(records int64) // may be nil
 }
 
 // View is what a Go program knows about a table besides the stored definition.
@@ -72,6 +73,12 @@ func (t Table) WithView(v *View) *Table {
 // WithTTL returns a handle whose writes let records expire after ttl. With 0, the table's setting applies.
 func (t Table) WithTTL(ttl time.Duration) *Table {
 	t.ttl = ttl
+	return &t
+}
+
+// WithProgress returns a handle whose AddIndex calls indexed with the number of records in each batch that it commits.
+func (t Table) WithProgress(indexed func(records int64)) *Table {
+	t.indexed = indexed
 	return &t
 }
 

@@ -181,8 +181,8 @@ func TestLargeTable(t *testing.T) {
 		require.NoError(t, tabledb.Create(ctx, db, users))
 		_, err := list(db, users, table.Query{Index: "by-city"})
 		require.ErrorIs(t, err, table.ErrIndexNotReady, "the keyspace had records")
-		require.ErrorIs(t, users.AddIndex(ctx, failingAfter(db, 400), "by-city"), errInterrupted)
-		require.NoError(t, users.AddIndex(ctx, failingAfter(db, 40), "by-city"), "continues where it stopped")
+		require.ErrorIs(t, users.AddIndex(ctx, failingAfter(db, 28), "by-city"), errInterrupted)
+		require.NoError(t, users.AddIndex(ctx, failingAfter(db, 15), "by-city"), "continues where it stopped")
 
 		all := scan(t, db, users, table.Query{Index: "by-city", Reverse: true})
 		require.Len(t, all, size)

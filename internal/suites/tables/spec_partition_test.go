@@ -87,8 +87,8 @@ func TestT45WritersBetweenAllStepsOfAddIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := locustest.New(t).DB
 		seats, run := createFromSpec(t, db, "box:seats", seatsSpec), tableclient.Runner(db)
-		for i := range 60 {
-			putRecord(t, db, "box:seats", `{"tenant":"t%02d","id":%d}`, i/2, i)
+		for i := range 260 { // more than one batch
+			putRecord(t, db, "box:seats", `{"tenant":"t%02d","id":%d}`, i/9, i)
 		}
 		steps, among := 0, run
 		among.Transact = func(ctx context.Context, f func(txn.Tx) error) (err error) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"time"
 
@@ -21,16 +22,18 @@ import (
 // TableCommand returns "locus table import".
 func TableCommand(env *cli.Env) *cobra.Command {
 	var o importOptions
+	var resume bool
 	c := &cobra.Command{
 		Use: "import TABLE FILE...", Short: "Load files of records into a table",
 		Long: `Load files in the formats of "locus import"; "-" reads standard input. The table derives the keys and index entries.
 Their fields are converted to the table's types where that loses nothing; a time without a zone counts as UTC.
 A record replaces one with the same primary key. A record that the table refuses is reported and left out, and the exit
-status is 1. Records are written in many transactions: after a failure, importing again writes the rest.`,
+status is 1. Records are written in many transactions: after a failure, repeat the command with --resume to write the rest.`,
 		Example: "  locus table import box:seats seats.csv\n  locus table scan orders | locus table import archive -",
 		Args:    cobra.MinimumNArgs(2),
 	}
 	o.flags(c.Flags())
+	c.Flags().BoolVar(&resume, "resume", false, "count a record as imported, without writing it, if the table has exactly that record")
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		t, err := tables.Open(args[0])
 		if err != nil {
@@ -44,7 +47,7 @@ status is 1. Records are written in many transactions: after a failure, importin
 		if l.dump.Format == "" && !slices.ContainsFunc(l.files, func(name string) bool { return name == "-" || !isRegular(env, name) }) {
 			_ = findExported(env, l) // its error says that the files have other records, or comes again when they are read
 		}
-		return func(ctx context.Context, db *client.DB) error { return loadTable(ctx, env, db, t, l) }, nil
+		return func(ctx context.Context, db *client.DB) error { return loadTable(ctx, env, db, t, l, resume) }, nil
 	})
 	return c
 }
@@ -57,7 +60,10 @@ type tableImported struct {
 	Expired  int64 `json:"expired,omitempty"`
 }
 
-func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table, l *load) error {
+func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table, l *load, resume bool) error {
+	if env.Getenv("GOGC") == "" { // the loader bounds the live heap, but makes much garbage
+		defer debug.SetGCPercent(debug.SetGCPercent(300))
+	}
 	var sum tableImported
 	var firstReplaced int64
 	begun, write := time.Now(), (*tables.Table).Put
@@ -81,6 +87,7 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 	if err != nil {
 		return err
 	}
+	w.Resume = resume
 	for _, f := range w.Fields() {
 		if !f.Array && (f.Type == "integer" || f.Type == "float64" || f.Type == "float32") {
 			l.reading.Numeric = append(l.reading.Numeric, f.Name)

@@ -101,7 +101,7 @@ func createCommand(env *cli.Env) *cobra.Command {
 			return nil, err
 		}
 		return onTable(func(ctx context.Context, db *client.DB, t *tables.Table, _ []string) error {
-			run, done := counting(env, db, "indexing")
+			t, run, done := indexing(env, db, t)
 			defer done()
 			warnings, err := tableclient.Define(ctx, db, run, t, s)
 			if err != nil {
@@ -119,6 +119,12 @@ func warn(env *cli.Env, warnings []string) {
 	for _, w := range warnings {
 		fmt.Fprintln(env.Err, "warning:", w)
 	}
+}
+
+// indexing returns a handle that shows how many records it has indexed, until done is called.
+func indexing(env *cli.Env, db *client.DB, t *tables.Table) (_ *tables.Table, _ tables.Runner, done func()) {
+	step := env.Progress().Step("indexing records", 0, progress.Things)
+	return t.WithProgress(step.Add), tableclient.Runner(db), step.Done
 }
 
 // counting returns a runner that shows how many transactions and snapshots it has run, until done is called.
@@ -155,7 +161,7 @@ func addIndexCommand(env *cli.Env) *cobra.Command {
 				fmt.Fprintf(env.Err, "note: the index does not begin with %s, so it is global: writes span several ranges, and their users "+
 					"need read and write on the keyspace %s\n", text(s.Key[0].Name), t.Keyspaces()[1])
 			}
-			run, done := counting(env, db, "indexing")
+			t, run, done := indexing(env, db, t)
 			defer done()
 			if err := t.AddIndex(ctx, run, x); err != nil {
 				return err

@@ -1,0 +1,87 @@
+package client
+
+import (
+	"errors"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/locuskv/locus/txn"
+)
+
+// This file implements tables.BulkTx, which has the documentation of the methods.
+
+// scansAtOnce is the concurrency of PrefetchSpans.
+const scansAtOnce = 256
+
+// spanID is a span of global keys as the key of a map.
+type spanID struct{ start, end string }
+
+// AssumeAbsent records reads that the run has not made.
+//
+// Rule T50: An assumed or prefetched read is validated like any other.
+// It joins the read set, so a wrong assumption is a conflict. A run that commits nothing checks its reads even if this
+// is the only one (rule T14).
+//
+// Without it: an import overwrites a record that it took to be absent, and leaves that record's index entries behind.
+//
+// Tests: in internal/suites/tables, TestT50….
+func (p portableTx) AssumeAbsent(keys ...txn.Key) error {
+	tx := p.tx
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	tx.mustCheck = true
+	for _, k := range keys {
+		global, err := tx.encode(p.key(k.Keyspace, k.Key))
+		if _, read := tx.got[string(global)]; err == nil && !read {
+			tx.got[string(global)], err = Item{}, tx.count(global)
+		}
+		if err != nil {
+			return tx.readFailed(err)
+		}
+	}
+	return nil
+}
+
+// PrefetchSpans ignores errors, because the scan of a span that it has left out reports them.
+func (p portableTx) PrefetchSpans(prefixes []txn.Key) {
+	tx := p.tx
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	spans, found := make([]spanID, len(prefixes)), make([][]Item, len(prefixes))
+	scans, ctx := errgroup.WithContext(tx.ctx)
+	scans.SetLimit(scansAtOnce)
+	for i, prefix := range prefixes {
+		k, err := tx.keyspace("span", p.db.Keyspace(prefix.Keyspace))
+		if err != nil {
+			break
+		}
+		scans.Go(func() error {
+			whole, err := k.Span(prefix.Key, txn.Prefix(prefix.Key).End).in(k.layout)
+			if err != nil {
+				return err
+			}
+			from := scanner{ks: k.Keyspace, layout: k.layout, o: readOptions{limit: 2}}
+			err = from.runIn(ctx, whole, func(item Item, _ error) bool {
+				found[i] = append(found[i], item)
+				return true
+			})
+			if err == nil && len(found[i]) <= 1 {
+				spans[i] = spanID{string(whole.Start), string(whole.End)}
+			}
+			return err
+		})
+	}
+	_ = scans.Wait()
+	tx.prefetched, tx.mustCheck = make(map[spanID][]Item, len(spans)), true
+	for i, span := range spans {
+		tx.prefetched[span] = found[i] // no scan has the zero spanID
+	}
+}
+
+func (p portableTx) Written() (keys, bytes int) {
+	p.tx.mu.Lock()
+	defer p.tx.mu.Unlock()
+	return len(p.tx.written), p.tx.size
+}
+
+func (portableTx) OverLimit(err error) bool { return errors.As(err, new(*LimitError)) }
