@@ -90,7 +90,7 @@ type part struct {
 func (r *Replica) transact(req *locuspb.Request, rider *Rider, size int, tl *timeline.Timeline, reply func(*locuspb.Response)) {
 	s := r.store
 	t := &transaction{r: r, req: req, rider: rider, size: size, reply: reply, timeline: tl, traceparent: tl.Traceparent()}
-	if own, others, err := t.divide(func([]byte) []byte { return nil }); err == nil && len(others) == 0 {
+	if own, ok := t.inOneRange(); ok {
 		a := &try{transaction: t, own: own}
 		if isProcedure(req) || req.Idempotency != nil {
 			reply = a.concluded
@@ -113,6 +113,16 @@ func (r *Replica) transact(req *locuspb.Request, rider *Rider, size int, tl *tim
 }
 
 func (t *transaction) fail(err error) { t.reply(&locuspb.Response{Error: api.ToProto(err)}) }
+
+// inOneRange returns the only part of a transaction whose keys are all in this range.
+func (t *transaction) inOneRange() (_ footprint.Part, ok bool) {
+	desc := t.r.snapshot().desc
+	if desc == nil || slices.ContainsFunc(t.req.GetTransact().Mutations, func(m *locuspb.Mutation) bool { return !desc.Span.Contains(m.Key) }) {
+		return footprint.Part{}, false // without sorting the keys, which begin does
+	}
+	own, others, err := t.divide(func([]byte) []byte { return nil })
+	return own, err == nil && len(others) == 0
+}
 
 // divide divides the keys by the range's present bounds. The sequencer refuses the commit if these have changed by then.
 func (t *transaction) divide(rangeEnd func(key []byte) []byte) (own footprint.Part, others []footprint.Part, err error) {
