@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/locuskv/locus/api"
 )
 
 // Lease is the time for which this node may rely on the active versions that it knows. Each answer to a
@@ -96,6 +98,8 @@ func (l *Lease) awaitRenewal(ctx context.Context, needless func() bool) error {
 	select {
 	case <-renewed:
 		return nil
+	case <-time.After(3 * time.Second): // longer than an election; this node may be cut off, and another one can serve
+		return &api.UnavailableError{Reason: "the node cannot ask the placement driver for the active versions of functions"}
 	case <-ctx.Done():
 		return ctx.Err()
 	}
