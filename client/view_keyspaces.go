@@ -14,18 +14,25 @@ import (
 )
 
 // View is DB.ViewAvailable for a function that reads only some keyspaces. While their ranges answer, it asks no others.
-// It returns the snapshot's timestamp also if f fails.
+// It returns the snapshot's timestamp also if f fails. If a read finds that a keyspace has been replaced, f runs again,
+// because the timestamp is fresh only for its predecessor.
 func (r raw) View(ctx context.Context, o rawclient.ViewOptions, f func(*ReadTx) error) (at Timestamp, err error) {
+	asked := make([]keys.Layout, len(o.Keyspaces))
 	_, err = r.db.view(ctx, f, func(tx *ReadTx) (err error) {
 		if o.Read != nil {
 			tx.observer = &readObserver{o.Read}
 		}
-		if at = r.db.freshOfKeyspaces(tx.ctx, o.Keyspaces); at == 0 {
+		if at = r.db.freshOfKeyspaces(tx.ctx, o.Keyspaces, asked); at == 0 {
 			at, *tx.unavailable, err = r.db.freshOfAvailable(tx.ctx)
 		}
 		tx.at = at
 		return err
 	})
+	for i, name := range o.Keyspaces {
+		if l := r.db.Keyspace(name).layout.Load(); l != nil && asked[i].ID != 0 && asked[i].ID != l.ID {
+			return r.View(ctx, o, f)
+		}
+	}
 	return at, err
 }
 
@@ -35,7 +42,8 @@ func (raw) Fork(tx *ReadTx) *ReadTx {
 }
 
 // freshOfKeyspaces returns a fresh timestamp of some keyspaces, or 0 if their leaseholders cannot give one within a second.
-func (db *DB) freshOfKeyspaces(ctx context.Context, names []string) Timestamp {
+// It stores their layouts in asked.
+func (db *DB) freshOfKeyspaces(ctx context.Context, names []string, asked []keys.Layout) Timestamp {
 	if len(names) == 0 || slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, "*") }) {
 		return 0
 	}
@@ -44,6 +52,7 @@ func (db *DB) freshOfKeyspaces(ctx context.Context, names []string) Timestamp {
 	each := make([]Timestamp, len(names))
 	err := parallel.All(len(names), func(i int) (err error) {
 		err = db.Keyspace(names[i]).withLayout(ctx, func(l *keys.Layout) (err error) {
+			asked[i] = *l
 			each[i], err = db.freshForScan(ctx, l.All(), len(db.tilesOf(ctx, []keys.Span{l.All()})))
 			return err
 		})
