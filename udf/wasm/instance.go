@@ -41,8 +41,7 @@ type instance struct {
 	// of idle instances, or nil.
 	countedBytes int64
 	idleElement  *list.Element
-	// procedureBytes is countedBytes if it was counted as an instance of a procedure, and otherwise 0.
-	procedureBytes int64
+	countedKind  udf.Kind // a function's first instance is counted before its kind is known
 	// slots is where the instance holds a token while it is in use.
 	slots  chan struct{}
 	stdout guestOutput

@@ -42,8 +42,8 @@ type memoryBudget struct {
 		// bytes is the total memory of all instances. The size of each is as of the last time that it was created or
 		// put back.
 		bytes int64
-		// procedureBytes is the part of bytes that belongs to procedures.
-		procedureBytes int64
+		// byKind divides bytes by the kinds of the functions.
+		byKind [udf.KindView + 1]int64
 		// idle holds the idle instances of all pools, the least recently used first.
 		idle list.List
 	}
@@ -192,13 +192,10 @@ func (b *memoryBudget) add(i *instance) {
 
 // recount updates the counted memory of an instance. REQUIRES: b.mu is held, as for all methods below.
 func (b *memoryBudget) recount(i *instance) {
-	size := int64(i.module.Memory().Size())
-	b.mu.bytes += size - i.countedBytes
-	i.countedBytes = size
-	if i.f.Kind().HasKeyspaces() {
-		b.mu.procedureBytes += size - i.procedureBytes
-		i.procedureBytes = size
-	}
+	b.subtract(i)
+	i.countedBytes, i.countedKind = int64(i.module.Memory().Size()), i.f.Kind()
+	b.mu.bytes += i.countedBytes
+	b.mu.byKind[i.countedKind] += i.countedBytes
 }
 
 // removeIdle takes an instance out of the idle ones, of its pool and of the budget.
@@ -209,10 +206,10 @@ func (b *memoryBudget) removeIdle(i *instance) {
 	i.idleElement = nil
 }
 
-// subtract removes the memory of an instance from the total. The caller must close the instance.
+// subtract removes the memory of an instance from the total. The caller must close the instance, or count it again.
 func (b *memoryBudget) subtract(i *instance) *instance {
 	b.mu.bytes -= i.countedBytes
-	b.mu.procedureBytes -= i.procedureBytes
+	b.mu.byKind[i.countedKind] -= i.countedBytes
 	return i
 }
 
@@ -231,12 +228,17 @@ func (b *memoryBudget) evict() (ended []*instance) {
 	return ended
 }
 
-// keeps reports whether an idle instance stays although the memory is above the limit. Waiting procedures can hold it there
-// for long, and every call would then pay for a new instance, which takes about 10 ms in Go. So other functions keep half of
-// the limit, and a procedure that is in use keeps the instances of its own slots, or one for its next caller.
+// keeps reports whether an idle instance stays although the memory is above the limit. Waiting procedures and views can hold
+// it there for long, and every call would then pay for a new instance, which takes about 10 ms in Go. So other functions keep
+// half of the limit, and procedures keep as much against views. A procedure or a view that is in use keeps the instances of
+// its own slots, or one for its next caller.
 func (b *memoryBudget) keeps(i *instance) bool {
-	if i.procedureBytes == 0 {
-		return b.mu.bytes-b.mu.procedureBytes <= b.limit/2
+	procedures, views := b.mu.byKind[udf.KindProcedure], b.mu.byKind[udf.KindView]
+	if !i.countedKind.HasKeyspaces() {
+		return b.mu.bytes-procedures-views <= b.limit/2
+	}
+	if i.countedKind == udf.KindProcedure && procedures <= b.limit/2 && b.mu.bytes-views <= b.limit {
+		return true
 	}
 	p := i.f.pool
 	return p.inUse > 0 && (len(p.idle) == 1 || p.inUse+len(p.idle) <= cap(p.slots))

@@ -125,3 +125,16 @@ func TestDoUsesTheUndoLogOfTheGuard(t *testing.T) {
 	guard := udf.NewProcedureGuard("do", new(udf.Capabilities), nil, 0, 0)
 	require.Same(t, guard.UndoLog(), undolog.Of(&fuelHooks{env: &env{procedure: &procedureRun{tx: guard}}}))
 }
+
+// A new instance for each call would hold up the sequencer of the procedure's range.
+func TestViewsEvictNoInstanceOfAProcedure(t *testing.T) {
+	size := doGuest(t, Options{}).pool.idle[0].countedBytes
+	f := doGuest(t, Options{PoolBytes: 2 * size})
+	view := compile(t, f.runtime, "read", moduleFile(t, "testdata/tickets_c.wasm"))
+	for range 3 {
+		waiting, err := view.pool.get(ctx)
+		require.NoError(t, err)
+		defer view.pool.put(waiting)
+	}
+	require.Len(t, f.pool.idle, 1)
+}
