@@ -24,6 +24,7 @@ const (
 	defaultMaxStreams  = 512
 	defaultHeartbeat   = 15 * time.Second
 	defaultMaxBody     = 256 << 20
+	maxSubscriptions   = 4096 // of one user, besides MaxRequests; it is the limit of a node, and has no option
 )
 
 // Options configure a Door. The zero value of every field but Client is the documented default. The limits are those of
@@ -33,7 +34,7 @@ type Options struct {
 	Client *doors.Client
 	// MaxRequests is how many requests of one user are served at a time. Further ones are refused. Default 1,024.
 	MaxRequests int64
-	// MaxStreams is how many of these requests may be watches or subscriptions, which do not end by themselves. Default 512.
+	// MaxStreams is how many of these requests may be watches, which do not end by themselves. Default 512.
 	MaxStreams int
 	// Heartbeat is the interval of the comments that keep an idle watch open in proxies. Default 15 s.
 	Heartbeat time.Duration
@@ -71,26 +72,30 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
+func (o Options) slots() int64 { return share.Each(o.MaxRequests) + share.Each(maxSubscriptions) }
+
 // Door is the handler of all paths below /v1/. Make it with New, end it with Close.
 type Door struct {
-	o        Options
-	mux      *http.ServeMux
-	routes   []string
-	others   http.CrossOriginProtection
-	slots    *semaphore.Weighted // one for each request that is served
-	requests *share.Pool         // the same, once their callers are known
-	bodies   *bodies
-	used     *usedIDs
-	streams  *streams
-	polls    polls
-	closed   atomic.Bool
+	o             Options
+	mux           *http.ServeMux
+	routes        []string
+	others        http.CrossOriginProtection
+	slots         *semaphore.Weighted // one for each request that is served
+	requests      *share.Pool         // the same, once their callers are known
+	subscriptions *share.Pool         // takes the place of requests for subscriptions
+	bodies        *bodies
+	used          *usedIDs
+	streams       *streams
+	polls         polls
+	closed        atomic.Bool
 }
 
 // New makes a door. It does no I/O.
 func New(o Options) *Door {
 	o = o.withDefaults()
-	d := &Door{o: o, mux: http.NewServeMux(), slots: semaphore.NewWeighted(share.Each(o.MaxRequests)), bodies: newBodies(o.MaxBodyBytes, o.Stall), used: newUsedIDs(maxUsed)}
+	d := &Door{o: o, mux: http.NewServeMux(), slots: semaphore.NewWeighted(o.slots()), bodies: newBodies(o.MaxBodyBytes, o.Stall), used: newUsedIDs(maxUsed)}
 	d.requests = share.NewPool(share.Limit{Name: "HTTP requests", Max: share.Each(o.MaxRequests)})
+	d.subscriptions = share.NewPool(share.Limit{Name: "HTTP subscriptions", Max: share.Each(maxSubscriptions)})
 	d.streams = newStreams(o.MaxStreams)
 	d.handle("/v1/kv/{keyspace}", map[string]operation{
 		http.MethodGet: d.read, http.MethodHead: d.read, http.MethodPut: d.put, http.MethodDelete: d.delete,
@@ -133,7 +138,10 @@ func (d *Door) handle(pattern string, methods map[string]operation) {
 	for _, m := range allowed {
 		d.routes = append(d.routes, m+" "+pattern)
 	}
-	allow := strings.Join(allowed, ", ")
+	allow, requests := strings.Join(allowed, ", "), d.requests
+	if strings.HasPrefix(pattern, subscribePath) {
+		requests = d.subscriptions
+	}
 	d.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		serve := methods[r.Method]
 		if serve == nil {
@@ -146,10 +154,10 @@ func (d *Door) handle(pattern string, methods map[string]operation) {
 				return client.ErrClosed
 			}
 			by := doors.ClaimantOf(CallerOf(r))
-			if d.requests.Take(by, 1) != nil {
+			if requests.Take(by, 1) != nil {
 				return errBusy
 			}
-			defer d.requests.Give(by.Owner, 1)
+			defer requests.Give(by.Owner, 1)
 			db, release, err := d.o.Client.Acquire(r.Context(), CallerOf(r))
 			if err != nil {
 				return err
@@ -165,7 +173,7 @@ func (d *Door) handle(pattern string, methods map[string]operation) {
 
 // Usage returns the use of the limits that the door's users share.
 func (d *Door) Usage() []share.Usage {
-	return []share.Usage{d.requests.Usage(), d.streams.pool.Usage(), d.bodies.pool.Usage()}
+	return []share.Usage{d.requests.Usage(), d.subscriptions.Usage(), d.streams.pool.Usage(), d.bodies.pool.Usage()}
 }
 
 // Routes lists what the door serves, as "METHOD pattern".
@@ -220,6 +228,6 @@ func (d *Door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (d *Door) Close(ctx context.Context) {
 	if !d.closed.Swap(true) {
 		d.streams.close()
-		_ = d.slots.Acquire(ctx, share.Each(d.o.MaxRequests)) // an error says that some requests are still under way
+		_ = d.slots.Acquire(ctx, d.o.slots()) // an error says that some requests are still under way
 	}
 }

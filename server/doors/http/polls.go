@@ -41,7 +41,7 @@ func (d *Door) longPoll(r *http.Request, wait time.Duration, run func(context.Co
 		return run(r.Context())
 	}
 	caller := CallerOf(r)
-	ctx, end, err := d.streams.begin(r.Context(), caller.Delegation(), doors.ClaimantOf(caller))
+	ctx, end, err := d.streams.begin(r.Context(), caller.Delegation(), doors.ClaimantOf(caller), 1)
 	if err != nil {
 		return err
 	}

@@ -31,9 +31,9 @@ func newStreams(limit int) *streams {
 	return s
 }
 
-// begin admits a stream. Its context ends with the cause client.ErrClosed when the door closes. Unless begin fails, the caller
-// must call end once.
-func (s *streams) begin(ctx context.Context, user string, by share.Claimant) (_ context.Context, end func(), _ error) {
+// begin admits a stream that counts as so many watches, which may be 0. Its context ends with the cause client.ErrClosed when
+// the door closes. Unless begin fails, the caller must call end once.
+func (s *streams) begin(ctx context.Context, user string, by share.Claimant, watches int64) (_ context.Context, end func(), _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -42,7 +42,7 @@ func (s *streams) begin(ctx context.Context, user string, by share.Claimant) (_ 
 	case s.mu.byUser[user] == 0 && len(s.mu.byUser) >= maxStreamUsers:
 		return nil, nil, &client.OverloadedError{What: fmt.Sprintf("the limit of %d users with watches over HTTP on this node", maxStreamUsers)}
 	}
-	if err := s.pool.Take(by, 1); err != nil {
+	if err := s.pool.Take(by, watches); err != nil && watches > 0 {
 		return nil, nil, err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -50,7 +50,7 @@ func (s *streams) begin(ctx context.Context, user string, by share.Claimant) (_ 
 	s.mu.byUser[user]++
 	return ctx, func() {
 		cancel(nil)
-		s.pool.Give(by.Owner, 1)
+		s.pool.Give(by.Owner, watches)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(s.mu.open, &cancel)

@@ -14,7 +14,7 @@ import (
 func TestStreamUsers(t *testing.T) {
 	s := newStreams(defaultMaxStreams)
 	begin := func(user int) (end func(), code string) {
-		_, end, err := s.begin(t.Context(), strconv.Itoa(user), share.Claimant{Owner: strconv.Itoa(user)})
+		_, end, err := s.begin(t.Context(), strconv.Itoa(user), share.Claimant{Owner: strconv.Itoa(user)}, 1)
 		if err != nil {
 			return nil, doors.Code(err)
 		}

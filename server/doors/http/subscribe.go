@@ -28,7 +28,7 @@ func (d *Door) subscribe(db *client.DB, w http.ResponseWriter, r *http.Request) 
 	if err := cmp.Or(err, wrong, p.end()); err != nil {
 		return err
 	}
-	return d.stream(r, func(ctx context.Context) (out *events, err error) {
+	return d.stream(r, 0, func(ctx context.Context) (out *events, err error) {
 		err = rawclient.Of(db).Subscribe(ctx, target, req, time.Tick(d.o.Heartbeat), func(m *locuspb.SubscribeResponse) bool {
 			if out == nil {
 				out = beginEvents(w, r)

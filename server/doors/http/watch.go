@@ -42,7 +42,7 @@ func (d *Door) watch(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 	if err := cmp.Or(p.end(), err); err != nil {
 		return err
 	}
-	return d.stream(r, func(ctx context.Context) (*events, error) {
+	return d.stream(r, 1, func(ctx context.Context) (*events, error) {
 		watcher, err := ks.Watch(ctx, span, append(opts, warnInHeader(w))...)
 		if err != nil {
 			return nil, err
@@ -60,9 +60,9 @@ func (d *Door) watch(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 }
 
 // stream admits a stream of events, and lets send produce it. If send has begun its events, its error becomes the last one.
-func (d *Door) stream(r *http.Request, send func(context.Context) (*events, error)) error {
+func (d *Door) stream(r *http.Request, watches int64, send func(context.Context) (*events, error)) error {
 	caller, done := CallerOf(r), make(chan struct{})
-	ctx, end, err := d.streams.begin(r.Context(), caller.Delegation(), doors.ClaimantOf(caller))
+	ctx, end, err := d.streams.begin(r.Context(), caller.Delegation(), doors.ClaimantOf(caller), watches)
 	if err != nil {
 		return err
 	}
