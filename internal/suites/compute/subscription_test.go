@@ -341,7 +341,7 @@ func TestWhatMakesASubscriptionRun(t *testing.T) {
 
 		require.NoError(t, l.DB.DropKeyspace(l.ctx, "live"))
 		v.reaches(".*does not exist.*")
-		require.Zero(t, l.runsFor(func() { time.Sleep(5 * time.Second) }))
+		require.Less(t, l.runsFor(func() { time.Sleep(5 * time.Minute) }), 12, "a failure is tried again ever more rarely")
 		require.NoError(t, l.DB.CreateKeyspace(l.ctx, "live", client.KeyspaceOptions{}))
 		l.put("k/1", "one")
 		v.reaches("one")

@@ -49,7 +49,7 @@ type group struct {
 	functions uint64 // with created and named, the state of the node's map before the last run
 	created   ids.KeyspaceID
 	named     hlc.Timestamp
-	failed    bool // the last state is an error
+	failed    bool // the last state is an error; only the member that runs the view writes it
 }
 
 type state struct {
@@ -75,6 +75,7 @@ func (s *Service) lead(ctx context.Context, g *group) error {
 	}
 	w := s.tracker.watch(nil, 0)
 	defer func() { s.tracker.release(w) }()
+	afterFailure := retry.Backoff{First: time.Second, Longest: 10 * time.Minute}
 	for rerun := false; ctx.Err() == nil; rerun = true {
 		began, read := time.Now(), &reads{expires: hlc.Max}
 		at, err := s.run(ctx, g, rerun, read)
@@ -85,9 +86,15 @@ func (s *Service) lead(ctx context.Context, g *group) error {
 		w = s.tracker.watch(read.spans, at)
 		s.tracker.release(previous)
 		_ = retry.Sleep(ctx, min(max(time.Since(began), leastRest), longestRest)) // the loop ends with ctx
+		valid := read.expires.AddMillis(1).Sub(s.c.Clock.Now())
+		if g.failed { // the cause may pass without a write, as does a limit of time on a busy machine
+			valid = min(valid, afterFailure.Next())
+		} else {
+			afterFailure.Reset()
+		}
 		select {
 		case <-w.stale:
-		case <-time.After(read.expires.AddMillis(1).Sub(s.c.Clock.Now())):
+		case <-time.After(valid):
 		case <-g.wake:
 		case <-ctx.Done():
 		}
@@ -104,7 +111,7 @@ func (s *Service) run(ctx context.Context, g *group, rerun bool, read *reads) (h
 	g.functions, g.created, g.named = s.c.Map.FunctionsTag(), s.c.Map.LastKeyspaceID(), s.c.Map.LastNamed()
 	mailbox.Clear(g.wake)
 	s.mu.Unlock()
-	// A node that is cut off would wait for ever to learn the active version.
+	// A node that is cut off may wait for ever for the module.
 	defer time.AfterFunc(runTimeout, func() { members.end(&api.UnavailableError{Reason: "the view did not finish in time"}) }).Stop()
 	if err := cmp.Or(err, s.c.Checker.View(ctx, call)); err != nil {
 		authorize.CallerOf(ctx).Refused("Subscribe", err)
