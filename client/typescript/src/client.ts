@@ -76,14 +76,14 @@ export class Locus implements AsyncDisposable {
 
   /** Calls a function, a procedure or a view whose argument and result are JSON. */
   async call<Result = unknown>(name: string, argument?: unknown, options: CallOptions = {}): Promise<Result> {
-    return this.#transport.json({ path: pathOf("call", name, options), write: true }, argument, options);
+    return this.#transport.json({ path: pathOf("call", name, options), write: !!options.keyspace }, argument, options);
   }
 
   /** Calls a function or a procedure that takes and returns raw bytes. */
   async callRaw(name: string, argument: Value, options: CallOptions = {}): Promise<Uint8Array> {
     const content = { headers: { "content-type": "application/octet-stream" }, body: valueBytes(argument) };
     const path = pathOf("call", name, options);
-    return (await this.#transport.send({ method: "POST", path, write: true, ...content }, options)).body;
+    return (await this.#transport.send({ method: "POST", path, write: !!options.keyspace, ...content }, options)).body;
   }
 
   /** Yields the result of a view function, and again whenever it changes. A slow loop skips to the latest result. */

@@ -334,6 +334,8 @@ test("subscriptions take no slots, and end with close, their signal or their cli
   assert.ok((await Promise.all(rest)).every((next) => next.done));
 });
 
+const onKey = { keyspace: "default", key: "k" };
+
 /** Returns a client that has learned the time of a node in 1970, the deadlines of its keys, and the node's next errors. */
 async function datedClient(t: TestContext) {
   for (const clock of [performance, Date]) t.mock.method(clock, "now", () => 1e12);
@@ -346,19 +348,19 @@ async function datedClient(t: TestContext) {
     return code ? JSON.stringify({ code, message: "" }) : grant(600_000);
   });
   const db = new Locus(url);
-  await db.call("f");
+  await db.call("f", 1, onKey);
   assert.deepEqual(deadlines.splice(0), ["none"]);
   return { db, deadlines, errors };
 }
 
 test("an automatic key names the end of its call by the node's clock, unless that is in doubt", async (t) => {
   const { db, deadlines } = await datedClient(t);
-  await db.call("f");
+  await db.call("f", 1, onKey);
   await db.queue("q").claim({ wait: 20_000 });
   await db.lock("l");
-  await db.call("f", 1, { timeout: 3_500_000 });
+  await db.call("f", 1, { ...onKey, timeout: 3_500_000 });
   Date.now = () => 2e12;
-  await db.call("f");
+  await db.call("f", 1, onKey);
   assert.deepEqual(deadlines, [90_000, 110_000, 690_000, "none", "none"]);
 });
 
@@ -366,11 +368,17 @@ test("an expired key is replaced only if no attempt can have taken effect", asyn
   const { db, deadlines, errors } = await datedClient(t);
   const code = "request_id_expired";
   errors.push("internal", code, code, code);
-  await assert.rejects(db.call("f"), { code, outcome: "unknown" });
-  await assert.rejects(db.call("f", 1, { idempotencyKey: `locus-until-5-${"x".repeat(36)}` }), { code });
-  await db.call("f");
-  await db.call("f");
+  await assert.rejects(db.call("f", 1, onKey), { code, outcome: "unknown" });
+  await assert.rejects(db.call("f", 1, { ...onKey, idempotencyKey: `locus-until-5-${"x".repeat(36)}` }), { code });
+  await db.call("f", 1, onKey);
+  await db.call("f", 1, onKey);
   assert.deepEqual(deadlines, [90_000, 90_000, 5, 90_000, "none", "none"]);
+});
+
+test("a call without a keyspace cannot write, so its outcome is never unknown", async (t) => {
+  const { db, errors } = await datedClient(t);
+  errors.push("internal", "invalid");
+  await assert.rejects(db.call("view"), { code: "invalid", outcome: "not_applied" });
 });
 
 test("waits for jobs and locks outlast their keys", async (t) => {

@@ -154,7 +154,7 @@ class AsyncLocus:
         request = _request(
             "call", function, argument, keyspace=keyspace, partition=partition, version=version, **target
         )
-        reply = await self._transport.send(request.once(idempotency_key))
+        reply = await self._transport.send(request.once(idempotency_key) if keyspace else request)
         return reply.body if isinstance(argument, bytes) else reply.json()
 
     def subscribe(

@@ -155,7 +155,7 @@ class Locus:
         request = _request(
             "call", function, argument, keyspace=keyspace, partition=partition, version=version, **target
         )
-        reply = self._transport.send(request.once(idempotency_key))
+        reply = self._transport.send(request.once(idempotency_key) if keyspace else request)
         return reply.body if isinstance(argument, bytes) else reply.json()
 
     def subscribe(
