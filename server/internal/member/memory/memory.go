@@ -105,7 +105,7 @@ func Divide(budget, memTable int64) Plan {
 	share := max(0, budget-p.Engine(memTable)) / 64
 	part := func(shares, least, most int64) int64 { return min(max(shares*share, least*mib), most*mib) }
 	const unbounded = 1 << 30
-	p.RowCache, p.ScanCache, p.LogCache = part(8, 8, unbounded), part(9, 8, unbounded), part(2, 8, 64)
+	p.RowCache, p.ScanCache, p.LogCache = part(7, 8, unbounded), part(9, 8, unbounded), part(2, 8, 64)
 	p.Shuffle, p.Instances, p.Partials = part(6, 128, unbounded), part(3, 32, 1024), part(1, 16, 64)
 	p.Commands, p.Backlog, p.PeerQueue = part(3, 32, 512), part(3, 32, 512), part(1, 16, 32)
 	p.Tails, p.Waiting, p.Frontend = part(1, 16, 64), part(1, 8, 64), part(2, 80, 256)

@@ -22,7 +22,7 @@ func TestPartsFit(t *testing.T) {
 		p := Divide(budget, 64*mib)
 		sum := p.Engine(64*mib) + p.RowCache + p.ScanCache + p.LogCache + p.Expiries + p.Commands + p.Backlog + 2*p.PeerQueue
 		if budget >= 2*gib {
-			sum += p.Shuffle + p.Instances + p.Procedures + p.Partials + p.Tails + 2*p.Waiting + p.Waiting/8 + 2*p.Frontend
+			sum += p.Shuffle + p.Instances + 2*p.Procedures + p.Partials + p.Tails + 2*p.Waiting + p.Waiting/8 + 2*p.Frontend
 		}
 		require.Less(t, sum, budget*9/10, "budget %d MiB", budget/mib)
 	}
