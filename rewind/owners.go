@@ -63,9 +63,9 @@ func (r *run) hasTables(ctx context.Context, k client.KeyspaceInfo) (found bool,
 	case k.Protected:
 		return true, nil
 	case partitioned(k):
-		var names []string
-		names, err = tables.PartitionedTables(tableclient.Reader(ctx, r.db), k.Name)
-		found = len(names) > 0
+		var listed []tables.Listed
+		listed, err = tables.PartitionedTables(tableclient.Reader(ctx, r.db), k.Name)
+		found = len(listed) > 0
 	default:
 		_, found, err = tableclient.Reader(ctx, r.db).Get(k.Name+tables.IndexSuffix, definitionKey)
 	}

@@ -50,26 +50,24 @@ func closesTooMany(where string) bool {
 // the partition with that value, which has the type that the definitions give it. For a whole keyspace it does no I/O.
 func ScopeOf(ctx context.Context, db *client.DB, name, partition string) (Scope, error) {
 	keyspace, _, isTable := strings.Cut(name, ":")
-	s, names, r := Scope{Keyspace: keyspace}, []string{name}, Reader(ctx, db)
+	s, r := Scope{Keyspace: keyspace}, Reader(ctx, db)
 	if !isTable && partition == "" {
 		return s, nil
 	}
+	named, err := tables.Open(name)
+	listed := []tables.Listed{{Table: named}}
 	if !isTable {
-		var err error
-		if names, err = tables.PartitionedTables(r, keyspace); err != nil {
-			return s, err
-		}
+		listed, err = tables.PartitionedTables(r, keyspace)
 	}
-	for _, name := range names {
-		t, err := tables.Open(name)
-		if err != nil {
-			return s, err
-		}
+	if err != nil {
+		return s, err
+	}
+	for _, t := range listed {
 		spec, err := t.Describe(r)
 		if !isTable && errors.Is(err, tables.ErrNotCreated) { // it is being dropped
 			continue
 		} else if err != nil {
-			return s, Explain(t, err)
+			return s, Explain(t.Table, err)
 		}
 		if isTable {
 			s.Where = t.Condition()

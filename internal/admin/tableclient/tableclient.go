@@ -251,27 +251,24 @@ func List(ctx context.Context, db *client.DB, limit int) (all []Described, _ err
 	}
 	for _, k := range keyspaces {
 		name, ofIndexes := strings.CutSuffix(k.Name, tables.IndexSuffix)
-		if !ofIndexes && k.Group != partitionRule {
+		plain, err := tables.Open(name)
+		if err != nil || !ofIndexes && k.Group != partitionRule {
 			continue
 		}
 		var found []Described
-		err := read(ctx, db, func(r txn.Tx) (err error) {
+		err = read(ctx, db, func(r txn.Tx) (err error) {
 			found = nil
-			names := []string{name}
+			listed := []tables.Listed{{Table: plain}}
 			if !ofIndexes {
-				if names, err = tables.PartitionedTables(r, name); err != nil {
+				if listed, err = tables.PartitionedTables(r, name); err != nil {
 					return err
 				}
 			}
-			for _, name := range names {
-				t, err := tables.Open(name)
-				if err != nil {
-					continue
-				}
+			for _, t := range listed {
 				switch s, err := t.Describe(r); {
 				case err == nil, errors.Is(err, tables.ErrNotCreated) && !ofIndexes:
 					s.Protected = s.Protected && !unprotected[t.Keyspaces()[0]] && !unprotected[t.Keyspaces()[1]]
-					found = append(found, Described{name, s})
+					found = append(found, Described{t.Name(), s})
 				case !errors.Is(err, tables.ErrNotCreated) && !errors.Is(err, tables.ErrMismatch):
 					return err
 				}

@@ -153,8 +153,10 @@ func (t *Table) loadAny(r txn.Reader) (*definition, error) {
 }
 
 // load reads the definition of a table that exists.
-func (t *Table) load(r txn.Reader) (*definition, error) {
-	d, err := t.loadAny(r)
+func (t *Table) load(r txn.Reader) (*definition, error) { return t.existing(t.loadAny(r)) }
+
+// existing passes on a result of loadAny, unless the table is missing or being dropped.
+func (t *Table) existing(d *definition, err error) (*definition, error) {
 	switch keyspace, _ := t.definitionKey(); {
 	case err != nil:
 		return nil, err
@@ -179,8 +181,9 @@ func (t *Table) store(tx txn.Tx, s *stored) error {
 }
 
 // Describe returns the stored definition. The caller must not modify its slices.
-func (t *Table) Describe(r txn.Reader) (Spec, error) {
-	d, err := t.load(r)
+func (t *Table) Describe(r txn.Reader) (Spec, error) { return specOf(t.load(r)) }
+
+func specOf(d *definition, err error) (Spec, error) {
 	if err != nil {
 		return Spec{}, err
 	}
@@ -305,17 +308,31 @@ func (t *Table) MarkUnchecked(tx txn.Tx) error {
 	return t.store(tx, next)
 }
 
-// PartitionedTables returns the names of the partitioned tables in a keyspace, including those that are being dropped.
-func PartitionedTables(r txn.Reader, keyspace string) (names []string, _ error) {
+// Listed is a table that may have the record of its definition.
+type Listed struct {
+	*Table
+	raw []byte
+}
+
+// Describe needs no read if the table is from PartitionedTables.
+func (l Listed) Describe(r txn.Reader) (Spec, error) {
+	if l.raw == nil {
+		return l.Table.Describe(r)
+	}
+	return specOf(l.existing(l.parse(l.raw)))
+}
+
+// PartitionedTables returns the partitioned tables in a keyspace, including those that are being dropped.
+func PartitionedTables(r txn.Reader, keyspace string) (all []Listed, _ error) {
 	for record, err := range r.Scan(keyspace, txn.Prefix(tuple.MustPack(nil, copyTag))) {
 		if err != nil {
 			return nil, err
 		}
 		if key := unpacked(record.Key); len(key) == 3 {
 			if member, ok := key[2].(string); ok {
-				names = append(names, keyspace+":"+member)
+				all = append(all, Listed{&Table{name: keyspace + ":" + member, keyspace: keyspace, member: member}, record.Value})
 			}
 		}
 	}
-	return names, nil
+	return all, nil
 }
