@@ -23,7 +23,7 @@ func Get(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Tabl
 	}
 	if at != 0 {
 		err = View(ctx, db, at, get)
-	} else if !ReadShort(ctx, db, t, func(r txn.Reader) { err = get(r) }) {
+	} else if !ReadShort(ctx, db, t, index == tables.Primary, get) {
 		err = read(ctx, db, func(r txn.Tx) error { return get(r) })
 	}
 	return row, Explain(t, err)
@@ -41,20 +41,27 @@ func GetAt(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Ta
 // ViewPage is View for a function that reads one page of a query, and can run up to three times. Writes cannot starve it,
 // because the last run is on a snapshot.
 func ViewPage(ctx context.Context, db *client.DB, at client.Timestamp, t *tables.Table, q tables.Query, list func(txn.Reader) error) (err error) {
-	if at != 0 || !q.Small() || !ReadShort(ctx, db, t, func(r txn.Reader) { err = list(r) }) {
+	short := func(r txn.Reader) error {
+		err = list(r)
+		return err
+	}
+	if at != 0 || !q.Small() || !ReadShort(ctx, db, t, false, short) {
 		err = View(ctx, db, at, list)
 	}
 	return err
 }
 
-// ReadShort runs a read of a table with neither a transaction nor a fresh timestamp, and reports whether its outcome
-// counts. A row by its key then takes one round of requests, and a page two.
-func ReadShort(ctx context.Context, db *client.DB, t *tables.Table, f func(txn.Reader)) bool {
+// ReadShort runs a read of a table with neither a transaction nor a fresh timestamp, and reports whether the outcome of
+// the last call of f counts. A row then takes one round of requests, and a page two. byKey says that f is Table.Get.
+func ReadShort(ctx context.Context, db *client.DB, t *tables.Table, byKey bool, f func(txn.Reader) error) bool {
 	ctx, cancel := context.WithTimeout(ctx, shortPatience)
 	defer cancel()
-	err := rawclient.Of(db).ReadLatest(ctx, func(r rawclient.LatestReader) { f(tables.Guessing{Reader: r, Check: r.Guess}) })
+	if byKey && !t.Partitioned() && f(tables.Guessing{Reader: Reader(ctx, db), Check: func(txn.Key, []byte) {}}) == nil {
+		return true // a record that is found needs no check of the definition (rule T48)
+	}
+	err := rawclient.Of(db).ReadLatest(ctx, func(r rawclient.LatestReader) { _ = f(tables.Guessing{Reader: r, Check: r.Guess}) })
 	if errors.Is(err, rawclient.ErrWrongGuess) {
-		err = rawclient.Of(db).ReadLatest(ctx, func(r rawclient.LatestReader) { f(r) })
+		err = rawclient.Of(db).ReadLatest(ctx, func(r rawclient.LatestReader) { _ = f(r) })
 	}
 	if errors.Is(err, client.ErrPermission) {
 		t.Forget()

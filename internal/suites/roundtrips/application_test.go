@@ -45,7 +45,7 @@ var workloads = []struct {
 }{
 	{"plain key", "key", cost{1, 2, 0, 0, 0}}, // from Go, this is the row "get" of TestRoundTrips
 
-	{"row by its key", "get", cost{2, 2, 1, 0, 2}},
+	{"row by its key", "get", cost{1, 2, 1, 0, 0}},
 
 	{"ten rows by an index", "list", cost{2, 3, 2, 0, 2}},
 
@@ -54,7 +54,7 @@ var workloads = []struct {
 
 	{"page with two related tables, across ranges", "widePage", cost{8, 8, 8, 0, 11}},
 
-	{"reserve in one partition", "partition", cost{2, 6, 2, 1, 1}},
+	{"reserve in one partition", "partition", cost{2, 4, 2, 1, 1}},
 
 	{"reserve", "reserve", cost{6, 7, 6, 5, 5}},
 }

@@ -1,7 +1,6 @@
 package httpdoor
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -11,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/tidwall/gjson"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
@@ -42,33 +43,29 @@ func (d *Door) object(w http.ResponseWriter, r *http.Request) (_ *object, releas
 	if len(body) == 0 {
 		body = []byte("{}")
 	}
-	var value json.RawMessage
-	if err := json.Unmarshal(body, &value); err != nil {
-		return nil, release, invalid("the body is not JSON: %v", err)
+	if !json.Valid(body) {
+		return nil, release, invalid("the body is not JSON: %v", json.Unmarshal(body, new(any)))
 	}
-	o := newObject("", value, new(error))
+	o := newObject("", body, new(error))
 	return o, release, *o.err
 }
 
 // newObject splits a value into its fields. REQUIRES: it is valid JSON.
 func newObject(path string, value json.RawMessage, err *error) *object {
 	o := &object{path: path, fields: map[string]json.RawMessage{}, err: err}
-	d := json.NewDecoder(bytes.NewReader(value))
-	if first, _ := d.Token(); first != json.Delim('{') {
+	parsed := gjson.ParseBytes(value)
+	if !parsed.IsObject() {
 		o.refuse(invalid("%s must be a JSON object", o.title()))
 	}
-	for *err == nil && d.More() {
-		token, _ := d.Token()
-		name, _ := token.(string)
-		var field json.RawMessage
-		_ = d.Decode(&field)
-		if o.fields[name] != nil {
-			o.fail("the field %.64q is given twice", name)
+	parsed.ForEach(func(name, field gjson.Result) bool {
+		if o.fields[name.Str] != nil {
+			o.fail("the field %.64q is given twice", name.Str)
 		}
-		if o.fields[name] = field; len(o.fields) > maxFields {
+		if o.fields[name.Str] = []byte(field.Raw); len(o.fields) > maxFields {
 			o.fail("there are too many fields")
 		}
-	}
+		return *err == nil
+	})
 	return o
 }
 
@@ -210,18 +207,18 @@ func listOf[T any](o *object, name string, limit int, convert func(element strin
 	if value == nil {
 		return nil
 	}
-	list, d := []T{}, json.NewDecoder(bytes.NewReader(value))
-	if first, _ := d.Token(); first != json.Delim('[') {
+	list, parsed := []T{}, gjson.ParseBytes(value)
+	if !parsed.IsArray() {
 		o.must(name, "an array")
 	}
-	for *o.err == nil && d.More() {
+	for _, element := range parsed.ForEach {
 		if len(list) == limit {
 			o.refuse(exceeds("%s has more than the limit of %d elements", o.pathOf(name), limit))
+		}
+		if *o.err != nil {
 			break
 		}
-		var element json.RawMessage
-		_ = d.Decode(&element) // the body is valid JSON
-		list = append(list, convert(name+"["+strconv.Itoa(len(list))+"]", element))
+		list = append(list, convert(name+"["+strconv.Itoa(len(list))+"]", []byte(element.Raw)))
 	}
 	return list
 }

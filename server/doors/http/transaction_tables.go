@@ -74,7 +74,11 @@ func (t transaction) loneGet(ctx context.Context, db *client.DB) []byte {
 	op := t.then[0].typed
 	table, err := tables.Open(op.Table)
 	var row *tables.Row
-	if err != nil || !tableclient.ReadShort(ctx, db, table, func(r txn.Reader) { row, err = op.Row(r) }) {
+	get := func(r txn.Reader) error {
+		row, err = op.Row(r)
+		return err
+	}
+	if err != nil || !tableclient.ReadShort(ctx, db, table, op.Index == tables.Primary, get) {
 		return nil
 	}
 	switch {

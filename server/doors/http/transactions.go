@@ -78,7 +78,10 @@ func (d *Door) transact(db *client.DB, w http.ResponseWriter, r *http.Request) e
 		return err
 	}
 	t := transactionOf(db, o)
-	if err := cmp.Or(o.end(), d.checkWanted(r)); err != nil {
+	if err = o.end(); err == nil && (slices.ContainsFunc(t.then, step.mayWrite) || len(t.otherwise) > 0) {
+		err = d.checkWanted(r) // it costs a system call, which a read does not need
+	}
+	if err != nil {
 		return err
 	}
 	read := d.readsOf(r)
