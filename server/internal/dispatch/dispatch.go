@@ -143,7 +143,12 @@ func (d *Dispatcher) dispatch(ctx context.Context, req *locuspb.Request, from Or
 	case *locuspb.Request_Scan:
 		d.read(ctx, req, api.SpanFromProto(op.Scan.GetSpan()), from, arrived, tl, finish)
 	case *locuspb.Request_ClockAt:
-		if err := d.names().Check(op.ClockAt.GetSpan().GetStart(), 0); err != nil {
+		start := op.ClockAt.GetSpan().GetStart()
+		err := d.names().Check(start, 0)
+		if id, _ := keys.KeyspaceOf(start); from == FromClient && op.ClockAt.GetWillRead() && d.c.Map.Gone(id) {
+			_, _, err = d.layout(ctx, start, false) // the client would read a new keyspace of that name at the old one's clock
+		}
+		if err != nil {
 			finish(kvclient.ErrorResponse(err))
 			return
 		}
