@@ -63,6 +63,12 @@ func testOpens(t *testing.T, directories ...string) {
 				f, err := db.DescribeFunction(ctx, "area")
 				require.NoError(t, err)
 				require.Len(t, f.Versions, 2)
+				if strings.HasPrefix(how, "format17") {
+					const count = `{"op":"table.count","table":"box:seats","index":"by-tag","equal":["acme","front"]}`
+					n, err := client.NewFunc[string, string]("read", client.Raw).Call(ctx, db, count)
+					require.NoError(t, err)
+					require.Equal(t, "2", n)
+				}
 				if strings.HasPrefix(how, "format16") {
 					requireFormat16(ctx, t, db)
 				}

@@ -19,7 +19,7 @@
 # position of a continuous backup, and a restored keyspace with a dead task and the backlog of a trigger.
 # format14/dd860307 and format15/dd860307 are the killed directories of these two runs with the binary of that release, so
 # both are at version 15. make.sh BINARY ../format16 has instead a window and the paused job of a query, which compare a
-# table's field as a time.
+# table's field as a time. make.sh BINARY ../format17 has instead a view, and a table with an index on an array.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -68,7 +68,7 @@ for how in stopped killed; do
 		run put -k sales other none
 		run fn apply counter 1 -k sales --job stuck || true # at the key "other"
 	fi
-	if [[ ${2:-} == *format[3-9] || ${2:-} == *format1[0-6] ]]; then
+	if [[ ${2:-} == *format[3-9] || ${2:-} == *format1[0-7] ]]; then
 		run keyspace create visits
 		run keyspace create days
 		run schedule create daily counter 1 -k sales --key days --cron @daily
@@ -182,6 +182,11 @@ for how in stopped killed; do
 		until run get -k latest 2020-01-02T00:00:00Z | grep -q '"n":100'; do sleep 0.2; done
 		run query "${early[@]}" --into early --into-key '{id}' --job early --rate 5 --detach
 		run job pause early
+	fi
+	if [[ ${2:-} == *format17 ]]; then
+		run table create box:seats --key tenant:string,seat:string --index 'by-tag=tenant,tags[]:string'
+		run table put box:seats '{"tenant":"acme","seat":"A1","tags":["aisle","front"]}' '{"tenant":"acme","seat":"A2","tags":["front"]}'
+		run fn register read $examples/../udf/wasm/testdata/tickets_c.wasm
 	fi
 	if [[ $how == stopped ]]; then kill -TERM $pid; else kill -9 $pid; fi
 	wait || true
