@@ -2,7 +2,6 @@ package tableclient
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -27,7 +26,7 @@ const (
 	loadBytes   = 16 << 20
 	// After assumeAfter batches in a row that have replaced nothing, a batch assumes that its keys are new too.
 	assumeAfter = 4
-	// batchRecords is the most records that a transaction deletes, and the fewest for which a round starts another writer.
+	// batchRecords is the most records that a transaction deletes, and the fewest small ones that get another writer.
 	batchRecords = 128
 )
 
@@ -39,12 +38,11 @@ type Record struct {
 	// Replaced is set for done if a record with the same primary key existed.
 	Replaced bool
 
-	row      *tables.Row
-	key      []byte
-	place    []byte // where it is sorted in its round; the same for records that depend on each other
-	position int    // in its round, before that is sorted
-	settled  bool   // it is stored, or left out because of refusal
-	refusal  error
+	row     *tables.Row
+	key     []byte
+	place   []byte // where it is sorted in its round; the same for records that depend on each other
+	settled bool   // it is stored, or left out because of refusal
+	refusal error
 }
 
 // Loader writes many records to a table in concurrent transactions, with the result of writing them one after another.
@@ -53,7 +51,7 @@ type Record struct {
 // It works in rounds, each with the records that were added during the previous one. A round is sorted by key and cut into
 // batches, so that each of these touches few ranges and partitions.
 type Loader struct {
-	// Resume counts a record as written if the table has exactly that record already. Set it before the first Add.
+	// Resume counts a record as written if the table has that record already, with any expiry. Set it before the first Add.
 	Resume bool
 
 	db     *client.DB
@@ -89,10 +87,10 @@ func NewLoader(ctx context.Context, db *client.DB, t *tables.Table, write func(*
 	return l, nil
 }
 
-// Fields returns the fields of the table's key and indexes.
-func (l *Loader) Fields() []tables.Field { return l.spec.Fields() }
+// Spec returns the definition that the table had when the loader started.
+func (l *Loader) Spec() tables.Spec { return l.spec }
 
-// Unset returns the Fields for which no committed record has a value. REQUIRES: Close has returned.
+// Unset returns the fields of Spec for which no committed record has a value. REQUIRES: Close has returned.
 func (l *Loader) Unset() []tables.Field { return l.unset }
 
 // Add queues a record as tables.Spec.Adapt returns it, and does not retain its JSON.
@@ -114,6 +112,7 @@ func (l *Loader) Add(r Record) bool {
 	if l.admit(r.weight()) != nil {
 		return false
 	}
+	r.place = r.key
 	l.queue <- &r
 	return true
 }
@@ -136,7 +135,7 @@ func (l *Loader) drain(ctx context.Context) error {
 			round, size = append(round, r), size+r.weight()
 		}
 		l.room.Release(size)
-		err := l.writeRound(ctx, slices.Clone(round))
+		err := l.writeRound(ctx, slices.Clone(round), size)
 		if l.report(round...); err != nil {
 			return err
 		}
@@ -145,19 +144,17 @@ func (l *Loader) drain(ctx context.Context) error {
 }
 
 // writeRound writes records concurrently, but gives those that depend on each other to one writer, in their order.
-func (l *Loader) writeRound(ctx context.Context, round []*Record) error {
-	for i, r := range round {
-		r.place, r.position = r.key, i
-	}
+func (l *Loader) writeRound(ctx context.Context, round []*Record, weight int64) error {
 	if l.unique || l.Resume {
 		if err := l.compare(ctx, round); err != nil {
 			return err
 		}
 	}
 	round = slices.DeleteFunc(round, func(r *Record) bool { return r.settled })
-	slices.SortFunc(round, func(a, b *Record) int { return cmp.Or(bytes.Compare(a.place, b.place), a.position-b.position) })
+	slices.SortStableFunc(round, func(a, b *Record) int { return bytes.Compare(a.place, b.place) })
 	writers, ctx := errgroup.WithContext(ctx)
-	for size := max((len(round)+loadWriters-1)/loadWriters, batchRecords); len(round) > 0; {
+	shares := min(1+int(weight/(batchRecords*loadBytes/loadRecords)), loadWriters)
+	for size := (len(round) + shares - 1) / shares; len(round) > 0; {
 		n := min(size, len(round))
 		for n < len(round) && bytes.Equal(round[n-1].place, round[n].place) {
 			n++

@@ -5,6 +5,8 @@ package tables
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -173,4 +175,62 @@ func TestT50HintsChangeNoResult(t *testing.T) {
 		}))
 		require.True(t, found)
 	})
+}
+
+// TestT50APrefetchedDuplicateIsChecked deletes the rival after the prefetch. The first run writes nothing, and does not read
+// the rival's record, which is in another partition.
+func TestT50APrefetchedDuplicateIsChecked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db, run := start(t)
+		table := createFromSpec(t, db, "box:t", fmt.Sprintf(indexedSpec, byUniqueV))
+		putRecord(t, db, "box:t", `{"p":1,"id":1,"v":7}`)
+		row := must(table.NewRow([]byte(bulkRow(7))))
+		free := sync.OnceFunc(func() { check(run.Transact(ctx, func(tx txn.Tx) error { return table.Delete(tx, []any{1, 1}) })) })
+		require.NoError(t, run.Transact(ctx, func(tx txn.Tx) error {
+			tx.(tables.BulkTx).PrefetchSpans(table.UniquePrefixes(tx, []*tables.Row{row}))
+			free()
+			return table.Put(tx, row)
+		}))
+	})
+}
+
+// TestAnImportIsSequential compares imports with a model. Their records repeat keys, and take and free each other's values
+// in a unique index on an array. The second one resumes with records of which some are stored.
+func TestAnImportIsSequential(t *testing.T) {
+	for _, name := range []string{"t", "box:t"} {
+		synctest.Test(t, func(t *testing.T) {
+			db, _ := start(t)
+			table := createFromSpec(t, db, name, fmt.Sprintf(indexedSpec, `{"name":"a","fields":["a[]:integer"],"unique":true}`))
+			random, values, owners := rand.New(rand.NewPCG(1, 2)), map[int][]int{}, map[int]int{}
+			row := func(id int, a []int) string { return fmt.Sprintf(`{"p":%d,"id":%d,"a":[%d,%d]}`, id%5, id, a[0], a[1]) }
+			for _, resume := range []bool{false, true} {
+				want, refused := make([]bool, 800), make([]bool, 800)
+				l := must(tableclient.NewLoader(ctx, db, table, (*tables.Table).Put, func(r tableclient.Record, refusal error) {
+					refused[r.Number] = refusal != nil
+				}))
+				l.Resume = resume
+				for i := range want {
+					id := 1 + random.IntN(400)
+					a := []int{id/4*12 + random.IntN(12), id/4*12 + random.IntN(12)}
+					if values[id] != nil && random.IntN(4) == 0 {
+						a = values[id]
+					}
+					l.Add(tableclient.Record{Number: int64(i), JSON: []byte(row(id, a))})
+					if want[i] = slices.ContainsFunc(a, func(v int) bool { return owners[v] != 0 && owners[v] != id }); !want[i] {
+						for _, v := range values[id] {
+							delete(owners, v)
+						}
+						values[id], owners[a[0]], owners[a[1]] = a, id, id
+					}
+				}
+				require.NoError(t, l.Close())
+				require.Equal(t, want, refused)
+			}
+			for id, a := range values {
+				key := must(table.KeyOf(must(tables.ParseSpec([]byte(bulkSpec))), []any{id % 5, id}))
+				require.Equal(t, row(id, a), string(must(db.Keyspace(table.Keyspaces()[0]).Get(ctx, key)).Value))
+			}
+			require.Empty(t, specProblems(t, db, table.Check))
+		})
+	}
 }

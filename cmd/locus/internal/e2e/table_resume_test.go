@@ -3,6 +3,7 @@ package e2e
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -20,5 +21,14 @@ func TestTableImportResumes(t *testing.T) {
 
 		require.Zero(t, run("id,a\n1,1\n2,9\n2,2\n3,3\n3,7\n", "import t - --resume").code)
 		run("", "scan t").is(t, `{"id":1,"a":1}`+"\n"+`{"id":2,"a":2}`+"\n"+`{"id":3,"a":7}`+"\n")
+
+		// An equal record may be from an earlier import, and about to expire.
+		require.Zero(t, run("", "create cache --key id:integer --ttl 10s").code)
+		require.Zero(t, run(`{"id":1}`, "import cache -").code)
+		time.Sleep(6 * time.Second)
+		require.Zero(t, run(`{"id":1}`, "import cache - --resume --no-replace").code)
+		require.Zero(t, run(`{"id":1}`, "import cache - --resume").code)
+		time.Sleep(6 * time.Second)
+		run("", "scan cache").is(t, `{"id":1}`+"\n")
 	})
 }

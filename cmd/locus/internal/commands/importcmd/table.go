@@ -33,7 +33,7 @@ status is 1. Records are written in many transactions: after a failure, repeat t
 		Args:    cobra.MinimumNArgs(2),
 	}
 	o.flags(c.Flags())
-	c.Flags().BoolVar(&resume, "resume", false, "count a record as imported, without writing it, if the table has exactly that record")
+	c.Flags().BoolVar(&resume, "resume", false, "count a record as imported if the table has exactly that record, and write it only to set its expiry")
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		t, err := tables.Open(args[0])
 		if err != nil {
@@ -87,13 +87,16 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 	if err != nil {
 		return err
 	}
-	w.Resume = resume
-	for _, f := range w.Fields() {
+	w.Resume = resume && (l.options.noReplace || w.Spec().TTL == "") // replacing an equal record changes its expiry
+	for _, f := range w.Spec().Fields() {
 		if !f.Array && (f.Type == "integer" || f.Type == "float64" || f.Type == "float32") {
 			l.reading.Numeric = append(l.reading.Numeric, f.Name)
 		}
 	}
 	if err := errors.Join(copyToTable(ctx, env, l, w), w.Close()); err != nil {
+		if l.records > 0 { // a note is also printed after a signal
+			l.progress.Note("the import is incomplete, and records are not written in the order of the input: repeat all of it with --resume")
+		}
 		return fmt.Errorf("after %s: %w", output.Quantity(sum.Records, "record"), err)
 	}
 	sum.Refused, sum.Expired = sum.Refused+l.counts.unfit, l.counts.expired
