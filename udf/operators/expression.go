@@ -27,6 +27,9 @@ const (
 	MaxInstructions = 256
 )
 
+// longList is the hint for an expression that a list has made too large.
+const longList = "; split a long list, also that of a parameter, among several queries, or read rows by their keys with getMany"
+
 // ExpressionError says what is wrong with an expression, and where.
 type ExpressionError struct {
 	Expression string
@@ -73,7 +76,7 @@ func compileAs(source string, s *schema, named bool, inspect func(*compiler, ast
 		return fail(0, "it is empty")
 	}
 	if len(source) > MaxSource {
-		return fail(0, "it has %d bytes, more than %d", len(source), MaxSource)
+		return fail(0, "it has %d bytes, more than %d"+longList, len(source), MaxSource)
 	}
 	defer func() {
 		// The parser is third-party code and the expression is untrusted, so a panic must not reach the caller.

@@ -293,6 +293,10 @@ func (n *notes) addTo(out *api.QueryResult) {
 		if !found && !n.partial && out.Records > 0 {
 			f := &n.plan.namedFields[i]
 			out.Missing = append(out.Missing, api.QueryMissing{Field: f.name(), Nearest: n.suggestion(i)})
+			if strings.HasPrefix(f.name(), "$") {
+				out.Missing[len(out.Missing)-1].Nearest = "" // id == $id was not meant as id == id
+				out.Notes = append(out.Notes, f.name()+" is read as a field; if it is a parameter, give its value in params")
+			}
 		}
 	}
 	for i, clash := range n.clashes {

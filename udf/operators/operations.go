@@ -213,7 +213,7 @@ func (k *compiler) in(n *ast.BinaryNode) (expr, types) {
 	classes := types(0)
 	for _, item := range list.Nodes {
 		if k.nodes++; k.nodes > MaxNodes {
-			k.fail(item, "the expression has more than %d parts", MaxNodes)
+			k.fail(item, "the expression has more than %d parts"+longList, MaxNodes)
 		}
 		v, ok := literal(item)
 		if !ok {
