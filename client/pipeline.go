@@ -60,7 +60,7 @@ func OnSummary(before, after func(*QueryResult)) RunOption { return summaryOptio
 // of DB.Query. It needs a cluster at version 5.
 func (db *DB) QueryRows(ctx context.Context, span Span, q Query, opts ...RunOption) iter.Seq2[[]any, error] {
 	return func(yield func([]any, error) bool) {
-		s := &rowStream{db: db, o: runOptionsOf(span.runOptions(opts)), yield: yield}
+		s := &rowStream{db: db, o: runOptionsOf(span.runOptions(opts)), yield: yield, noTotal: q.NoTotal}
 		ctx, trace := db.startTrace(ctx, "pipeline", span.ks, q.Map)
 		var err error
 		defer func() { trace.end(err) }()
@@ -191,6 +191,7 @@ type rowStream struct {
 	db      *DB
 	o       runOptions
 	yield   func([]any, error) bool
+	noTotal bool
 	result  *QueryResult // nil: no node has answered yet
 	tops    bool         // some columns are of topk
 	hold    *scanHold
@@ -226,7 +227,7 @@ func (s *rowStream) run(ctx context.Context, def *locuspb.Pipeline) error {
 	}
 	defer func() { s.hold.end() }()
 	req := &locuspb.QueryRowsRequest{Pipeline: def, Timestamp: uint64(s.o.at), Token: max(uint64(s.db.Token()), uint64(tokenOf(ctx))), KeyOrder: s.o.keyOrder}
-	req.Traceparent, req.Explain = traceparent.From(ctx), s.o.explain
+	req.Traceparent, req.Explain, req.NoTotal = traceparent.From(ctx), s.o.explain, s.noTotal || s.o.summary.after == nil
 	open := func(ctx context.Context, c service) (grpc.ServerStreamingClient[locuspb.QueryRowsResponse], error) {
 		return c.QueryRows(ctx, req)
 	}
@@ -283,6 +284,9 @@ func (s *rowStream) take(ctx context.Context, m *locuspb.QueryRowsResponse) (err
 	}
 	if f := s.o.summary.after; m.Done && f != nil {
 		if s.result, err = summaryOf(m.Summary, m.Timestamp); err == nil {
+			if s.noTotal {
+				s.result.Matched = 0
+			}
 			f(s.result)
 		}
 	}

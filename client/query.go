@@ -44,6 +44,10 @@ type Query struct {
 	// Offset is the number of rows that are left out before the first one that Top counts. With Select and without
 	// By, it implies KeyOrder, so pass that option for the page at offset 0 too. DB.QueryInto takes it only with Top.
 	Offset int
+	// NoTotal says that the caller of DB.QueryRows does not need QueryResult.Matched, which is then 0. With Select and Top,
+	// the query may then read only the first records in the order of a table's key or index, and warns only of those. It is
+	// implied if no OnSummary takes the result.
+	NoTotal bool
 	// Select are the expressions that DB.Select yields for each record. Empty: key and value. DB.Query uses them only
 	// for QueryResult.Missing, which lists those of their fields that no record has.
 	Select []string
@@ -83,7 +87,7 @@ type QueryResult struct {
 	// string that is not UTF-8, TopValues, or a json.RawMessage for sessions.
 	Rows      [][]any
 	Records   uint64 // number of records that were read
-	Matched   uint64 // number of records that Where selects among them; a projection with Top may stop early
+	Matched   uint64 // number of records that Where selects; see Query.NoTotal
 	Groups    uint64 // number of groups that Having selects, before Offset and Top limit the rows
 	Skipped   []Skipped
 	Missing   []MissingField

@@ -418,6 +418,7 @@ type QueryRowsRequest struct {
 	KeyOrder      bool                   `protobuf:"varint,4,opt,name=key_order,json=keyOrder,proto3" json:"key_order,omitempty"` // rows of a projection without `by` come in the order of their records
 	Traceparent   string                 `protobuf:"bytes,5,opt,name=traceparent,proto3" json:"traceparent,omitempty"`            // as in Request
 	Explain       bool                   `protobuf:"varint,20,opt,name=explain,proto3" json:"explain,omitempty"`                  // send access
+	NoTotal       bool                   `protobuf:"varint,21,opt,name=no_total,json=noTotal,proto3" json:"no_total,omitempty"`   // the client ignores matched, so the node may read only the first records of an order
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -490,6 +491,13 @@ func (x *QueryRowsRequest) GetTraceparent() string {
 func (x *QueryRowsRequest) GetExplain() bool {
 	if x != nil {
 		return x.Explain
+	}
+	return false
+}
+
+func (x *QueryRowsRequest) GetNoTotal() bool {
+	if x != nil {
+		return x.NoTotal
 	}
 	return false
 }
@@ -1231,14 +1239,15 @@ const file_locus_v1_pipeline_proto_rawDesc = "" +
 	"\x06source\x18\x01 \x01(\v2\x10.locus.v1.SourceR\x06source\x12\x0e\n" +
 	"\x02as\x18\x02 \x01(\tR\x02as\x12\x0e\n" +
 	"\x02on\x18\x03 \x01(\tR\x02on\x12\x12\n" +
-	"\x04left\x18\x04 \x01(\bR\x04left\"\xcf\x01\n" +
+	"\x04left\x18\x04 \x01(\bR\x04left\"\xea\x01\n" +
 	"\x10QueryRowsRequest\x12.\n" +
 	"\bpipeline\x18\x01 \x01(\v2\x12.locus.v1.PipelineR\bpipeline\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x1c\n" +
 	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\x12\x1b\n" +
 	"\tkey_order\x18\x04 \x01(\bR\bkeyOrder\x12 \n" +
 	"\vtraceparent\x18\x05 \x01(\tR\vtraceparent\x12\x18\n" +
-	"\aexplain\x18\x14 \x01(\bR\aexplain\"\xfa\x01\n" +
+	"\aexplain\x18\x14 \x01(\bR\aexplain\x12\x19\n" +
+	"\bno_total\x18\x15 \x01(\bR\anoTotal\"\xfa\x01\n" +
 	"\x11QueryRowsResponse\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12%\n" +

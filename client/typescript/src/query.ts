@@ -36,6 +36,8 @@ export interface Query extends Source, ReadOptions {
   /** The maximum number of rows. */
   top?: number | undefined;
   offset?: number | undefined;
+  /** Leaves `matched` out of the result, so that `select` with `top` can stop early in the order of a key or an index. */
+  noTotal?: boolean | undefined;
   joins?: readonly Join[] | undefined;
   /** A map function whose outputs are the records of the query. */
   map?: string | undefined;
@@ -50,7 +52,7 @@ export interface QueryResult<Row = Fields> {
   rows: Row[];
   columns: string[];
   timestamp: Timestamp;
-  /** How many records were read, how many of them matched, and how many groups they formed. */
+  /** How many records were read, how many of them matched (absent with `noTotal`), and how many groups they formed. */
   records: number;
   matched: number;
   groups: number;

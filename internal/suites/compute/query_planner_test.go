@@ -201,6 +201,7 @@ func TestH7IndexesGiveTheResultsOfScans(t *testing.T) {
 // page returns the rows of a pipeline, its access, and the number of records that it has read.
 func page(t *testing.T, db *client.DB, span client.Span, q client.Query) (rows [][]any, access string, read int) {
 	explain := client.Explain(func(p client.Plan) { access = strings.Join(p.Access, "\n") }, nil)
+	q.NoTotal = true
 	summary := client.OnSummary(nil, func(r *client.QueryResult) { read = int(r.Records) })
 	for row, err := range db.QueryRows(t.Context(), span, q, explain, summary, client.KeyOrder()) {
 		require.NoError(t, err, "%+v", q)

@@ -40,11 +40,14 @@ func TestAQueryUsesAnIndex(t *testing.T) {
 		require.NoError(t, err)
 		require.EqualValues(t, 4, deleted)
 		newest, summary := client.Query{Select: []string{"id"}, By: "id", Top: 1}, client.OnSummary(nil, func(r *client.QueryResult) { result = r })
-		for row, err := range w.DB.QueryRows(w.ctx, w.DB.Keyspace("orders").All(), newest, summary) {
-			require.NoError(t, err)
-			require.EqualValues(t, 98, row[0])
+		for noTotal, want := range map[bool][2]uint64{false: {96, 96}, true: {1, 0}} {
+			newest.NoTotal = noTotal
+			for row, err := range w.DB.QueryRows(w.ctx, w.DB.Keyspace("orders").All(), newest, summary) {
+				require.NoError(t, err)
+				require.EqualValues(t, 98, row[0])
+			}
+			require.Equal(t, want, [2]uint64{result.Records, result.Matched}, "only a query without a total stops early")
 		}
-		require.EqualValues(t, 1, result.Records, "the key gives the order")
 	})
 }
 

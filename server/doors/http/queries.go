@@ -26,7 +26,7 @@ func (d *Door) query(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 	opts := []client.RunOption{client.OnSummary(
 		func(head *client.QueryResult) { out.part = openArray(out.part, headOf(head, access), "rows") },
 		func(tail *client.QueryResult) {
-			out.part = append(append(out.part, "],"...), appendJSON(nil, tailOf(tail))[1:]...)
+			out.part = append(append(out.part, "],"...), appendJSON(nil, tailOf(q, tail))[1:]...)
 		},
 	)}
 	if q.Top > 0 {
@@ -79,6 +79,7 @@ func queryOf(ctx context.Context, db *client.DB, o *object, scope tableclient.Sc
 		Joins: objectsOf(o, "joins", maxTexts, func(o *object) client.Join { return joinOf(ctx, db, o, scope) }),
 		Map:   o.optional("map"), MapVersion: uint32(o.count("map_version", 1)), Params: paramsOf(o, o.take("params")),
 	}
+	q.NoTotal, _ = o.flag("no_total")
 	if argument := o.take("map_argument"); argument != nil {
 		q.MapArgument = argument
 	}
@@ -126,7 +127,7 @@ type (
 	}
 	queryTail struct {
 		Records uint64         `json:"records"`
-		Matched uint64         `json:"matched"`
+		Matched *uint64        `json:"matched,omitempty"`
 		Groups  uint64         `json:"groups"`
 		Skipped []skipped      `json:"skipped,omitempty"`
 		Missing []missingField `json:"missing,omitempty"`
@@ -157,9 +158,13 @@ func headOf(r *client.QueryResult, access []string) queryHead {
 	})}
 }
 
-func tailOf(r *client.QueryResult) queryTail {
+func tailOf(q client.Query, r *client.QueryResult) queryTail {
+	matched := &r.Matched
+	if q.NoTotal {
+		matched = nil
+	}
 	return queryTail{
-		Records: r.Records, Matched: r.Matched, Groups: r.Groups, Notes: r.Notes,
+		Records: r.Records, Matched: matched, Groups: r.Groups, Notes: r.Notes,
 		Skipped: convert(r.Skipped, func(s client.Skipped) skipped { return skipped(s) }),
 		Missing: convert(r.Missing, func(m client.MissingField) missingField { return missingField(m) }),
 	}

@@ -31,7 +31,7 @@ function queryOfForm() {
   const listIn = (name) => text(name) && [text(name)];
   return {
     where: text("where"), group_by: listIn("group"), aggregates: listIn("aggregates"), having: text("having"), select: listIn("select"),
-    by: text("by"), offset: Number(text("offset")) || undefined,
+    by: text("by"), offset: Number(text("offset")) || undefined, no_total: text("select") && true,
     // Top would change the order of groups, but it only shortens a projection. One more row tells that there are more.
     top: Number(text("top")) || (text("select") && maxRows + 1),
   };

@@ -45,6 +45,7 @@ class Query(_Source, total=False):
     by: str
     top: int
     offset: int
+    no_total: bool  # leaves out "matched", so that select with top can stop early in the order of a key or an index
     at: wire.Time
     joins: Sequence[Join]
     map: str

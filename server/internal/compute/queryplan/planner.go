@@ -1,6 +1,6 @@
 // Package queryplan narrows a query on a protected table to the records that its condition can select: to a span, by the
 // primary key, or to a list of keys, by an index. The node that coordinates the query does this once it has the timestamp.
-// If either has the order of a query with a limit, the list has only the first records (order.go).
+// If either has the order of a query with a limit and without a total, the list has only the first records (order.go).
 // It also gives a query on any table the declared types of its fields (types.go).
 //
 // Rule H7: An index only narrows what a query reads.

@@ -158,6 +158,7 @@ func runPipeline(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags
 	if f.limit > 0 && (q.Top == 0 || f.limit < q.Top) {
 		q.Top = f.limit
 	}
+	q.NoTotal = len(f.selects) > 0 // their rows are printed without a summary
 	step := env.Progress().Step("query", 0, progress.Things)
 	reading := true
 	endStep := func() {
