@@ -206,7 +206,7 @@ func TestRefused(t *testing.T) {
 		strings.Repeat("a+", 200) + "a":  "the expression is nested more than 32 deep",
 		strings.Repeat("!", 100) + "a":   "the expression is nested more than 32 deep",
 		"a" + strings.Repeat(".b", 1000): "the expression is nested more than 32 deep",
-		"a in [" + strings.Repeat("1,", 300) + "1]":      "the expression has more than 256 parts",
+		"a in [" + strings.Repeat("1,", 300) + "1]":      "more than 256 parts; split a long list",
 		"a matches '" + strings.Repeat("x", 300) + "'":   "the pattern has 300 bytes, more than 256",
 		"lower(" + strings.Repeat("a", 100) + ", 'wide'": "...\"",
 	} {
