@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -42,7 +42,8 @@ func (d Deletion) Check(ctx context.Context) (span client.Span, where string, er
 	if where, err = d.Params.Bind(d.Where); strings.TrimSpace(d.Where) == "" {
 		err = d.Table.Errorf(tables.ErrInvalid, "the condition is empty; write true to delete all records")
 	}
-	if _, absent := Describe(ctx, d.DB, d.Table); err != nil || absent != nil {
+	spec, absent := Describe(ctx, d.DB, d.Table)
+	if err != nil || absent != nil {
 		return span, "", cmp.Or(err, absent)
 	}
 	const refused = "nothing was deleted, because the condition may be wrong: "
@@ -64,59 +65,70 @@ func (d Deletion) Check(ctx context.Context) (span client.Span, where string, er
 	}
 	for i := 0; err == nil && i < len(r.Missing); i++ {
 		field := r.Missing[i].Field
+		declared := slices.ContainsFunc(spec.Fields(), func(f tables.Field) bool { return f.Name == field })
+		if declared || regexp.MustCompile(`\bvalue\.`+regexp.QuoteMeta(field)+`($|[^\w\pL])`).MatchString(d.Where) {
+			continue // the user means a field that may be absent
+		}
 		if !strings.ContainsAny(field, ".[") { // only a nested field is reported as an expression
 			field = fmt.Sprintf("value[%q]", field)
 		}
 		if found, err := d.find(ctx, span, Scope{Where: d.Table.Condition()}.And(field+" != null"), 1); found == nil {
-			return span, "", cmp.Or(err, d.Table.Errorf(tables.ErrInvalid, refused+"no record has a field %s", r.Missing[i].Field))
+			const unknown = refused + "no record has a field %s; if it is optional, write value.%[1]s"
+			return span, "", cmp.Or(err, d.Table.Errorf(tables.ErrInvalid, unknown, r.Missing[i].Field))
 		}
 	}
 	return span, where, err
 }
 
-// Run calls Check, deletes the records in many transactions, and calls deleted with the number in each.
+// Run calls Check, deletes the records in many transactions, and calls deleted with the number in each. It ends at the last
+// key that matches when it begins, so that it does not follow a writer forever.
 func (d Deletion) Run(ctx context.Context, deleted func(int64)) error {
 	span, where, err := d.Check(ctx)
-	for size := batchRecords; err == nil; {
-		var round []txn.Record
-		if round, err = d.find(ctx, span, where, roundBytes); round == nil {
-			break
+	if err != nil {
+		return err
+	}
+	last, err := d.DB.Query(ctx, span, client.Query{Where: where, Aggregates: []string{"max(key)"}})
+	if err != nil || last.Matched == 0 {
+		return err
+	}
+	var pace tables.Pace
+	for start, end := d.Prefix, keys.Next(fmt.Appendf(nil, "%s", last.Rows[0][0])); !bytes.Equal(start, end); {
+		round, err := d.find(ctx, d.keyspace().Span(start, end), where, roundBytes)
+		if round == nil {
+			return err
 		}
-		span = d.keyspace().Span(keys.Next(round[len(round)-1].Key), slices.Concat(d.Prefix, []byte{0xff}))
-		for err == nil && len(round) > 0 {
-			batch, n := round[:min(size, len(round))], int64(0)
-			if n, err = d.remove(ctx, batch, where); err == nil {
-				round = round[len(batch):]
-				deleted(n)
-			} else if errors.As(err, new(*client.LimitError)) && size > 1 {
-				size, err = size/2, nil
+		for start = keys.Next(round[len(round)-1].Key); len(round) > 0; {
+			var n int64
+			passed, err := pace.Run(ctx, Runner(d.DB), func(b tables.Batch) (int, error) { return d.remove(ctx, b, round, where, &n) })
+			if err != nil {
+				return err
 			}
+			round = round[passed:]
+			deleted(n)
 		}
 	}
-	return err
+	return nil
 }
 
-// remove deletes those of some selected records that still match, in one transaction.
-func (d Deletion) remove(ctx context.Context, batch []txn.Record, where string) (n int64, _ error) {
-	wanted := make([]txn.Key, len(batch))
-	for i, r := range batch {
+// remove deletes those of some selected records that still match, until the batch is full. It returns how many records it has
+// passed, and sets n to how many of them it has deleted.
+func (d Deletion) remove(ctx context.Context, b tables.Batch, records []txn.Record, where string, n *int64) (passed int, _ error) {
+	records, *n = records[:min(b.Limit, len(records))], 0
+	wanted := make([]txn.Key, len(records))
+	for i, r := range records {
 		wanted[i] = txn.Key{Keyspace: d.keyspace().Name(), Key: r.Key}
 	}
-	err := Runner(d.DB).Transact(ctx, func(tx txn.Tx) error {
-		values, err := tx.GetMany(wanted...)
-		n = 0
-		for i := 0; err == nil && i < len(batch); i++ {
-			selected := batch[i : i+1]
-			if values[i] != nil && !bytes.Equal(values[i], batch[i].Value) { // if it changes once more, the commit fails
-				selected, err = d.find(ctx, d.only(batch[i].Key), where, 1)
-			}
-			if selected != nil && values[i] != nil && bytes.Equal(values[i], selected[0].Value) {
-				n, err = n+1, d.Table.Delete(prefetched{tx, tx.(txn.Writer)}, d.Table.KeyAt(batch[i].Key))
-			}
+	values, err := b.Tx.GetMany(wanted...)
+	for err = cmp.Or(err, d.Table.PrefetchCopies(b.Tx, wanted)); err == nil && passed < len(records) && !b.Full(); passed++ {
+		selected, value := records[passed:passed+1], values[passed]
+		if value != nil && !bytes.Equal(value, selected[0].Value) { // if it changes once more, the commit fails
+			selected, err = d.find(ctx, d.only(selected[0].Key), where, 1)
 		}
-		return err
-	})
-	return n, err
+		if selected != nil && value != nil && bytes.Equal(value, selected[0].Value) {
+			*n, err = *n+1, d.Table.Delete(prefetched{b.Tx, b.Tx.(txn.Writer)}, d.Table.KeyAt(selected[0].Key))
+		}
+	}
+	return passed, err
 }
 
 // find returns the first records that a condition selects, until they have some bytes.

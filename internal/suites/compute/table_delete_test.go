@@ -36,15 +36,33 @@ func TestH9ADeletionSparesChangedRecords(t *testing.T) {
 			require.ErrorIs(t, d.Run(ctx, func(n int64) { first = n; interrupt() }), context.Canceled)
 			require.NoError(t, d.Run(t.Context(), func(n int64) {
 				if second += n; second == n {
-					put(t, db, seats, `{"p":"a","id":300,"state":"new"}`, `{"p":"a","id":301,"state":"old"}`)
+					put(t, db, seats, `{"p":"a","id":513,"state":"new"}`, `{"p":"a","id":514,"state":"old"}`)
 				}
 			}))
 			rows, _, _ := page(t, db, db.Keyspace(seats.Keyspaces()[0]).All(), client.Query{Where: seats.Condition(), Select: []string{"id"}})
-			require.Equal(t, [][]any{{int64(300)}}, rows)
+			require.Equal(t, [][]any{{int64(513)}}, rows)
 			require.EqualValues(t, 599, first+second)
 			require.NoError(t, seats.Check(t.Context(), tableclient.Runner(db), func(p tables.Problem) { t.Error(p) }))
 		})
 	}
+}
+
+// Every transaction is followed by a new match. The keys are long, and no record has the optional fields of the condition.
+func TestADeletionEndsBesideAWriter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db, id := locustest.New(t).DB, 0
+		events := create(t, db, "events", `{"key":["p:string","id:integer"],"indexes":[{"name":"seen","fields":["seen:time?"]}]}`)
+		add := func(int64) {
+			id++
+			require.LessOrEqual(t, id, 2)
+			put(t, db, events, fmt.Sprintf(`{"p":"%3900s","id":%d,"key":"k"}`, "", 200+id))
+		}
+		add(0)
+		d := tableclient.Deletion{DB: db, Table: events, Where: "seen == null and not (value.pinned ?? false) and value.by.name == null"}
+		require.NoError(t, d.Run(t.Context(), add))
+		rows, _, _ := page(t, db, db.Keyspace("events").All(), client.Query{Select: []string{"id"}})
+		require.Equal(t, [][]any{{int64(202)}}, rows)
+	})
 }
 
 func TestADeletionRefusesDoubtfulConditions(t *testing.T) {

@@ -138,7 +138,7 @@ func changeTable(change func(context.Context, tableRequest) error) tableOperatio
 	return func(*parameters) func(context.Context, tableRequest) (any, error) {
 		return func(ctx context.Context, r tableRequest) (any, error) {
 			if change != nil {
-				if _, err := finishOnce(ctx, r.db, r.table.Name(), func(ctx context.Context) (bool, error) { return true, change(ctx, r) }); err != nil {
+				if _, err := finishOnce(ctx, r.db, r.table.Name(), nil, func(ctx context.Context) (bool, error) { return true, change(ctx, r) }); err != nil {
 					return nil, err
 				}
 			}
@@ -153,8 +153,8 @@ func changeTable(change func(context.Context, tableRequest) error) tableOperatio
 
 // finishOnce makes a change of a table that is safe to repeat until it has succeeded. From then on, copies of a request with
 // an idempotency key do nothing, because they might undo a later change. The outcome is kept in the keyspace default, which
-// outlasts the table, or else in the table's own. It is the result of change, which must not be zero.
-func finishOnce[T comparable](ctx context.Context, db *client.DB, table string, change func(context.Context) (T, error)) (none T, _ error) {
+// outlasts the table, or else in the table's own, in the partition if one is given. It is the result of change, which must not be zero.
+func finishOnce[T comparable](ctx context.Context, db *client.DB, table string, partition []byte, change func(context.Context) (T, error)) (none T, _ error) {
 	if idempotency.From(ctx) == nil {
 		return change(ctx)
 	}
@@ -165,7 +165,7 @@ func finishOnce[T comparable](ctx context.Context, db *client.DB, table string, 
 	}
 	own, _, _ := strings.Cut(table, ":")
 	for _, keyspace := range []string{"default", own} {
-		home = db.Keyspace(keyspace).Key([]byte("/v1/tables/" + table))
+		home = db.Keyspace(keyspace).Key([]byte(string(partition) + "/v1/tables/" + table))
 		switch done, err := outcome(idempotency.OnlyWrites(ctx), none); {
 		case errors.Is(err, client.ErrPermission) && keyspace != own:
 			continue
@@ -239,7 +239,7 @@ func (d *Door) dropTable(db *client.DB, w http.ResponseWriter, r *http.Request) 
 		return err
 	}
 	name := r.PathValue("table")
-	_, err := finishOnce(r.Context(), db, name, func(ctx context.Context) (bool, error) { return true, tableclient.DropNamed(ctx, db, name) })
+	_, err := finishOnce(r.Context(), db, name, nil, func(ctx context.Context) (bool, error) { return true, tableclient.DropNamed(ctx, db, name) })
 	return noContent(w, txops.Refuse(err))
 }
 
@@ -328,7 +328,7 @@ func deleteWhere(*parameters) func(context.Context, tableRequest) (any, error) {
 		d := tableclient.Deletion{DB: r.db, Table: r.table, Prefix: scope.Prefix, Where: o.optional("where"), Params: paramsOf(o, o.take("params"))}
 		if err = cmp.Or(o.end(), err); err == nil {
 			run := func(ctx context.Context) (*int64, error) { return deleted, d.Run(ctx, func(n int64) { *deleted += n }) }
-			deleted, err = finishOnce(ctx, r.db, r.table.Name(), run)
+			deleted, err = finishOnce(ctx, r.db, r.table.Name(), scope.Prefix, run)
 		}
 		return map[string]*int64{"deleted": deleted}, err
 	}

@@ -71,10 +71,9 @@ func (p *Pipelines) QueryRows(ctx context.Context, by share.Claimant, req *locus
 // selections returns the argument of pipeline.Run.Select and, if the request asks for that, how they were made.
 func (p *Pipelines) selections(ctx context.Context, req *locuspb.QueryRowsRequest, ts hlc.Timestamp) (all map[*locuspb.Source]*gateway.Selection, access []string) {
 	sources, joins := recordSources(req.Pipeline)
-	all = make(map[*locuspb.Source]*gateway.Selection)
-	var top *operators.Top
-	if req.NoTotal { // otherwise all matches have to be counted
-		top = operators.TopOf(req.Pipeline)
+	all, top := make(map[*locuspb.Source]*gateway.Selection), operators.TopOf(req.Pipeline)
+	if !req.NoTotal { // all matches have to be counted
+		top = nil
 	}
 	for _, s := range sources {
 		if selector := p.host.Planner.Selector(api.SpanFromProto(s.Span), queryOf(req.Pipeline, s), top, req.Explain, joins...); selector != nil {
