@@ -203,7 +203,8 @@ func (n *node) connectStore(s *raftstore.Store) {
 	assembleServices(n) // before dispatching is set, which lets the store call them
 	n.diskAdmission.Store = s
 	n.tracker, n.procedures = n.newTracker(), procedure.New(n.runnerConfig(s))
-	n.viewRunner = view.New(n.runnerConfig(s), s, n.peers)
+	forViews := n.runnerConfig(s) // subscriptions share its client, so that their polls find silent stores for the runs too
+	n.viewRunner = view.New(forViews, s, n.peers)
 	planner := &queryplan.Planner{Map: n.cmap, Gate: &n.gate, Do: n.system.Do, Client: n.clientOfCaller}
 	n.dispatcher = dispatch.New(dispatch.Config{
 		Store: s, Clock: n.clock, Map: n.cmap, Gate: &n.gate, Refetch: n.refetchKeyspaces, Types: planner.UsedTypes,
@@ -237,7 +238,7 @@ func (n *node) connectStore(s *raftstore.Store) {
 		Authority: n.authority, Guard: n.guard, Map: n.cmap, Functions: n.functions, Refetch: n.refetchKeyspaces, FindJob: n.jobs.FindJob,
 	}
 	n.subscribed = subscription.New(subscription.Config{
-		Checker: n.checker, Views: n.viewRunner, Client: n.runnerConfig(s).Client, Map: n.cmap, Clock: n.clock, Draining: n.drain.Draining,
+		Checker: n.checker, Views: n.viewRunner, Client: forViews.Client, Map: n.cmap, Clock: n.clock, Draining: n.drain.Draining,
 	})
 	n.alerts.Watch(n.subscribed.Usage)
 	n.jobsReady.Store(true)

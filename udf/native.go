@@ -161,6 +161,9 @@ func nanosSince(t time.Time) uint64 { return uint64(max(0, time.Since(t))) }
 // function as a read-write one.
 func CheckCall(r Runnable, as Kind, codec Codec) error {
 	kind := r.Kind()
+	if as == KindView && as != kind {
+		return &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q has the kind %s, and only a view can be subscribed to", r.Name(), kind)}
+	}
 	if kind == KindProcedure && as != kind {
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q is a procedure: it is called with a home key", r.Name())}
 	}

@@ -31,7 +31,7 @@ func seatsTx(t *testing.T, n, size int) *watchedTx {
 	require.NoError(t, err)
 	require.NoError(t, table.Create(tx, spec))
 	for i := range n {
-		_, err := txops.Do(tx, fmt.Appendf(nil, `{"op":"table.put","table":"box:seats","record":{"tenant":"acme","seat":%d,"pad":%q}}`, i, strings.Repeat("x", size)))
+		_, err := doOp(tx, fmt.Appendf(nil, `{"op":"table.put","table":"box:seats","record":{"tenant":"acme","seat":%d,"pad":%q}}`, i, strings.Repeat("x", size)))
 		require.NoError(t, err)
 	}
 	return &watchedTx{Txn: tx, forUpdate: func(string) error { return nil }}
@@ -137,4 +137,13 @@ func TestViewsEvictNoInstanceOfAProcedure(t *testing.T) {
 		defer view.pool.put(waiting)
 	}
 	require.Len(t, f.pool.idle, 1)
+}
+
+// doOp runs the JSON of an operation.
+func doOp(tx txn.Tx, text []byte) ([]byte, error) {
+	var op txops.Op
+	if err := txops.Parse(text, &op); err != nil {
+		return nil, err
+	}
+	return op.Run(tx)
 }

@@ -18,11 +18,11 @@ export class Events implements AsyncDisposable {
   #closed = false;
 
   /** @internal */
-  constructor(transport: Transport, first: Request, { signal, timeout }: RequestOptions) {
+  constructor(transport: Transport, first: Request, { signal, timeout }: RequestOptions, silence = transport.watchIdleTimeout) {
     this.#unlisten = onAbort([signal], () => this.#stop.abort(signal?.reason));
     if (signal?.aborted) this.#stop.abort(signal.reason);
     const request = () => ({ ...first, headers: { ...first.headers, "last-event-id": this.lastID } });
-    const read = (attempt: Attempt) => this.#read(attempt, transport.watchIdleTimeout);
+    const read = (attempt: Attempt) => this.#read(attempt, silence);
     this.stream = transport.stream({ request, read, resume: "until closed" }, { signal: this.#stop.signal, timeout });
   }
 

@@ -22,7 +22,7 @@ export class Subscription<Result> extends Events implements AsyncIterable<Result
 
   /** @internal */
   constructor(transport: Transport, request: Request, options: SubscribeOptions) {
-    super(transport, request, options);
+    super(transport, request, options, transport.watchIdleTimeout / 3); // Its heartbeats are that much more frequent.
     this.#onError = options.onError;
   }
 

@@ -85,7 +85,7 @@ export class ReadRecords<T, Read = unknown> {
 
   /** Counts the records of a selection, but no more than `limit`. Its time grows with the result. */
   async count(options?: Read & Omit<Selection, "reverse" | "offset" | "cursor">): Promise<number> {
-    return this.#select("count", options);
+    return options?.limit === 0 ? 0 : this.#select("count", options);
   }
 
   /** Returns one page of records, in the order of the index. */

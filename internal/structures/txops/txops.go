@@ -150,15 +150,6 @@ func (o *Op) Run(tx txn.Tx) (json.RawMessage, error) {
 	return result, nil
 }
 
-// Do is Run for the JSON of an operation.
-func Do(tx txn.Tx, text []byte) (json.RawMessage, error) {
-	var o Op
-	if err := Parse(text, &o); err != nil {
-		return nil, err
-	}
-	return o.Run(tx)
-}
-
 // DoAll runs operations in order, and stops at the first error. After one, the caller must not commit.
 func DoAll(tx txn.Tx, ops []Op) (results []json.RawMessage, err error) {
 	if len(ops) > MaxOps {

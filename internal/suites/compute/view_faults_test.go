@@ -9,6 +9,7 @@ import (
 	"iter"
 	"net/http"
 	"os"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -122,4 +123,41 @@ func TestHTTPSubscriptionsHaveTheirOwnLimit(t *testing.T) {
 		open("/v1/watch/live")
 		open("/v1/keyspaces")
 	})
+}
+
+// The deadline for reading a body must not end a request that has none.
+func TestASubscriptionWithoutABodyLasts(t *testing.T) {
+	withLive(t, func(t *testing.T, l live) {
+		resp, err := simnet.HTTPClient(t).Get(fmt.Sprint("http://", l.Nodes[0].HTTPAddr(), "/v1/subscribe/show"))
+		require.NoError(t, err)
+		defer resp.Body.Close()
+		lines := bufio.NewScanner(resp.Body)
+		for end := time.Now().Add(45 * time.Second); time.Now().Before(end); {
+			began := time.Now()
+			require.True(t, lines.Scan(), lines.Err())
+			require.NotContains(t, lines.Text(), "failure")
+			require.LessOrEqual(t, time.Since(began), 5*time.Second, "the clients rely on these heartbeats")
+		}
+	})
+}
+
+// A long poll that went to the silent leaseholder must not hold up the subscribers of the other nodes.
+func TestASubscriptionOutlivesASilentLeaseholder(t *testing.T) {
+	withLive(t, func(t *testing.T, l live) {
+		v := l.subscribe(l.DB, keysShown("a")).reaches("")
+		ranges, err := l.ks.Ranges(l.ctx)
+		require.NoError(t, err)
+		for i := range 6 {
+			other := l.Nodes[slices.IndexFunc(l.Nodes, func(n *locustest.Node) bool { return l.metric("subscriptions", n) == 0 })]
+			require.NoError(t, l.DB.TransferRange(l.ctx, ranges[0].ID, client.StoreID(other.StoreID())))
+			time.Sleep(time.Duration(5+i) * 700 * time.Millisecond)
+			l.Partition(other)
+			l.put("a", i)
+			written := time.Now()
+			v.reaches(fmt.Sprint(i))
+			require.Less(t, time.Since(written), 3500*time.Millisecond, "of fake time")
+			l.Heal()
+			time.Sleep(20 * time.Second)
+		}
+	}, locustest.Nodes(3))
 }

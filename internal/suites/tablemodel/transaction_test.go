@@ -40,7 +40,11 @@ func (t *transaction) try(o op) (any, error) {
 	case "rewrite":
 		return rewrite(o, t.run), nil
 	}
-	return txops.Do(t.tx, o.onTable(t.table))
+	var parsed txops.Op
+	if err := txops.Parse(o.onTable(t.table), &parsed); err != nil {
+		return nil, err
+	}
+	return parsed.Run(t.tx)
 }
 
 func rewrite(o op, run func(op) any) any {

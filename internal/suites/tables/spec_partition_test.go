@@ -97,7 +97,7 @@ func TestT45WritersBetweenAllStepsOfAddIndex(t *testing.T) {
 			step := sync.OnceFunc(func() { err = run.Transact(ctx, f) })
 			require.NoError(t, run.Transact(ctx, func(tx txn.Tx) error {
 				defer step()
-				_, err := txops.Do(tx, fmt.Appendf(nil, `{"op":"table.insert","table":"box:seats","record":{"tenant":"new%d","id":0,"row":1}}`, steps))
+				_, err := doOp(tx, fmt.Appendf(nil, `{"op":"table.insert","table":"box:seats","record":{"tenant":"new%d","id":0,"row":1}}`, steps))
 				return err
 			}))
 			return err

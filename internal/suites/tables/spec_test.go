@@ -38,7 +38,7 @@ func index(t *testing.T, text string) (x tables.Index) {
 func do(t *testing.T, db *client.DB, format string, args ...any) (result string) {
 	t.Helper()
 	require.NoError(t, tableclient.Runner(db).Transact(ctx, func(tx txn.Tx) error {
-		raw, err := txops.Do(tx, fmt.Appendf(nil, format, args...))
+		raw, err := doOp(tx, fmt.Appendf(nil, format, args...))
 		if result = string(raw); err == nil {
 			return nil
 		}
@@ -70,4 +70,13 @@ func keys(t *testing.T, db *client.DB, keyspace string) (all []string) {
 		all = append(all, tables.FormatKey(item.Key))
 	}
 	return all
+}
+
+// doOp runs the JSON of an operation.
+func doOp(tx txn.Tx, text []byte) ([]byte, error) {
+	var op txops.Op
+	if err := txops.Parse(text, &op); err != nil {
+		return nil, err
+	}
+	return op.Run(tx)
 }

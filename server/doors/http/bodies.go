@@ -34,7 +34,9 @@ func (b *bodies) read(w http.ResponseWriter, r *http.Request, limit int64) (body
 	reserved := b.pool.Open(doors.ClaimantOf(CallerOf(r)))
 	release = reserved.Close
 	size := r.ContentLength
-	if size < 0 {
+	if size == 0 { // net/http would never end the deadline below, which would then cancel a long request
+		return []byte{}, release, nil
+	} else if size < 0 {
 		size = firstPart
 	}
 	control := http.NewResponseController(w)

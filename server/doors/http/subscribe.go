@@ -20,6 +20,7 @@ const subscribePath = "/v1/subscribe/"
 const stateID = "%d-%x"
 
 // subscribe sends the states of a view as server-sent events. An error before the first state gets its usual status.
+// Somebody may be looking at the result, so heartbeats are three times as frequent as those of a watch.
 func (d *Door) subscribe(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 	p := parametersOf(r)
 	target, _, _, err := targetOf(r.Context(), db, p)
@@ -29,7 +30,7 @@ func (d *Door) subscribe(db *client.DB, w http.ResponseWriter, r *http.Request) 
 		return err
 	}
 	return d.stream(r, 0, func(ctx context.Context) (out *events, err error) {
-		err = rawclient.Of(db).Subscribe(ctx, target, req, time.Tick(d.o.Heartbeat), func(m *locuspb.SubscribeResponse) bool {
+		err = rawclient.Of(db).Subscribe(ctx, target, req, time.Tick(d.o.Heartbeat/3), func(m *locuspb.SubscribeResponse) bool {
 			if out == nil {
 				out = beginEvents(w, r)
 			}

@@ -44,7 +44,7 @@ var errLeaving = &api.UnavailableError{Reason: "the node is draining or stopping
 type Config struct {
 	Checker  *authorize.Checker
 	Views    *view.Runner
-	Client   procedure.Client // reads the changes; the service closes it
+	Client   procedure.Client // reads the changes
 	Map      *clustermap.Map
 	Clock    *hlc.Clock
 	Draining func() bool
@@ -179,5 +179,4 @@ func (s *Service) Close() {
 	s.mu.Unlock()
 	s.serving.Wait()
 	s.tracker.polling.Wait()
-	s.c.Client.Close()
 }

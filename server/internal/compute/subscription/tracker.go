@@ -26,8 +26,8 @@ const (
 	narrowFeeds = 4
 	// maxFeedRanges is into how many ranges the span of a feed may split before its watches need new feeds.
 	maxFeedRanges = 4
-	// pollWait is the time of a long poll. After pollTimeout, the range counts as unreachable from this node.
-	pollWait, pollTimeout = 10 * time.Second, 15 * time.Second
+	// pollWait is the time of a long poll. pollTimeout bounds how long a silent leaseholder or a stuck lock hides changes.
+	pollWait, pollTimeout = 2 * time.Second, 5 * time.Second
 	// pollInterval lets the changes of a busy range collect into pages.
 	pollInterval = 5 * time.Millisecond
 )

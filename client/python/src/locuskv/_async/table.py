@@ -49,7 +49,7 @@ class AsyncReadRecords(ABC, Generic[R]):
 
     async def count(self, *, limit: int | None = None, **bounds: Unpack[Bounds]) -> int:
         """Counts the records that `scan` yields, but no more than `limit`. Its time grows with the result."""
-        return int(await self._one("count", None, limit=limit, **_fields_of(bounds)))
+        return 0 if limit == 0 else int(await self._one("count", None, limit=limit, **_fields_of(bounds)))
 
     async def page(self, *, limit: int = 100, cursor: str | None = None, **selection: Unpack[Selection]) -> Page[R]:
         """Returns one page of what `scan` yields. Pass its `next` as the cursor of the following page."""

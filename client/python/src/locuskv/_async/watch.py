@@ -17,9 +17,9 @@ from .transport import AsyncStream, AsyncTransport
 class AsyncEvents:
     """Server-sent events. After the first one, the stream waits through outages and resumes until it is closed."""
 
-    def __init__(self, transport: AsyncTransport, request: Request) -> None:
+    def __init__(self, transport: AsyncTransport, request: Request, silence: float) -> None:
         self._request = request
-        self._stream = AsyncStream(transport, request, transport.timeouts.watch_idle)
+        self._stream = AsyncStream(transport, request, silence)
         self._started = False
         self._reading = runtime.Lock()
 
@@ -74,7 +74,7 @@ class AsyncWatch(AsyncEvents):
     def __init__(self, transport: AsyncTransport, request: Request, position: str | None) -> None:
         if position is not None:
             request.headers["Last-Event-ID"] = header_text("position", position)
-        super().__init__(transport, request)
+        super().__init__(transport, request, transport.timeouts.watch_idle)
         self._kinds = ("put", "delete", "resolved") if request.params["resolved"] else ("put", "delete")
 
     @property
@@ -100,7 +100,7 @@ class AsyncSubscription(AsyncEvents):
     """The results of a view. It starts with its `async for` loop, and leaving that loop closes it."""
 
     def __init__(self, transport: AsyncTransport, request: Request, on_error: Callable[..., Any] | None) -> None:
-        super().__init__(transport, request)
+        super().__init__(transport, request, transport.timeouts.watch_idle / 3)  # Its heartbeats are more frequent.
         self._on_error = on_error
         self._latest: tuple[str, str] | Exception | None = None  # an event's name and data, or why no more follow
         self._changed = runtime.Event()

@@ -18,9 +18,9 @@ from .transport import Stream, Transport
 class Events:
     """Server-sent events. After the first one, the stream waits through outages and resumes until it is closed."""
 
-    def __init__(self, transport: Transport, request: Request) -> None:
+    def __init__(self, transport: Transport, request: Request, silence: float) -> None:
         self._request = request
-        self._stream = Stream(transport, request, transport.timeouts.watch_idle)
+        self._stream = Stream(transport, request, silence)
         self._started = False
         self._reading = runtime.Lock()
 
@@ -75,7 +75,7 @@ class Watch(Events):
     def __init__(self, transport: Transport, request: Request, position: str | None) -> None:
         if position is not None:
             request.headers["Last-Event-ID"] = header_text("position", position)
-        super().__init__(transport, request)
+        super().__init__(transport, request, transport.timeouts.watch_idle)
         self._kinds = ("put", "delete", "resolved") if request.params["resolved"] else ("put", "delete")
 
     @property
@@ -101,7 +101,7 @@ class Subscription(Events):
     """The results of a view. It starts with its `for` loop, and leaving that loop closes it."""
 
     def __init__(self, transport: Transport, request: Request, on_error: Callable[..., Any] | None) -> None:
-        super().__init__(transport, request)
+        super().__init__(transport, request, transport.timeouts.watch_idle / 3)  # Its heartbeats are more frequent.
         self._on_error = on_error
         self._latest: tuple[str, str] | Exception | None = None  # an event's name and data, or why no more follow
         self._changed = runtime.Event()
