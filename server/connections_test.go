@@ -42,7 +42,7 @@ func (b *busyNode) AllocateIDs(context.Context, *locuspb.AllocateIDsRequest) (*l
 	return &locuspb.AllocateIDsResponse{}, nil
 }
 
-// TestHeartbeatsPassRangeFunctions: a connection takes 1,024 calls at a time, and a further one waits until one of
+// TestHeartbeatsPassRangeFunctions: a connection takes 8,192 calls at a time, and a further one waits until one of
 // them ends. If heartbeats shared a connection with range functions, a node with that many functions under way on the
 // driver's node would fall silent, and count as dead.
 func TestHeartbeatsPassRangeFunctions(t *testing.T) {
@@ -63,7 +63,7 @@ func TestHeartbeatsPassRangeFunctions(t *testing.T) {
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	const calls = 1024
+	const calls = 8192
 	for range calls + 100 {
 		go func() { _, _ = p.RunRange(ctx, ids.StoreID(2), &locuspb.RunRangeRequest{}) }()
 	}
