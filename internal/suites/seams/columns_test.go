@@ -111,8 +111,11 @@ var recovery = &column{
 		time.Sleep(10 * time.Second) // for the elections
 	},
 	end: func(w *world) {
-		_, err := w.admin().Keyspace("default").Put(w.t.Context(), []byte("lost"), nil)
-		require.NoError(w.t, err)
+		// A survivor that leads the quiesced range appends the first write to its log before the client turns to the others.
+		for _, key := range []string{"rerouted", "lost"} {
+			_, err := w.admin().Keyspace("default").Put(w.t.Context(), []byte(key), nil)
+			require.NoError(w.t, err)
+		}
 		var lost []client.StoreID
 		for _, n := range w.cluster.Nodes[1:] {
 			lost = append(lost, client.StoreID(n.StoreID()))
