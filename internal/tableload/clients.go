@@ -78,7 +78,7 @@ func ByHTTP(conn net.Conn) Client {
 	}
 }
 
-// request returns the HTTP request for r. A call gets an automatic idempotency key that lasts until the given time.
+// request returns the HTTP request for r. A sale gets an automatic idempotency key that lasts until the given time.
 func request(workload string, r Record, until time.Time) []byte {
 	const protocol = " HTTP/1.1\r\nHost: localhost\r\nConnection: keep-alive\r\n"
 	path, body, key := "/v1/call/"+workload+"?", "null", ""
@@ -96,8 +96,6 @@ func request(workload string, r Record, until time.Time) []byte {
 	}
 	if r.Buyer != nil {
 		body = fmt.Sprintf(`{"id":%d,"buyer":%q}`, r.ID, *r.Buyer)
-	}
-	if path != "/v1/txn" {
 		key = fmt.Sprintf("idempotency-key: locus-until-%d-%08x-0000-4000-8000-%012x\r\n", until.UnixMilli(), rand.Uint32(), rand.Uint64()>>16)
 	}
 	return fmt.Appendf(nil, "POST %s"+protocol+"content-type: application/json\r\n%sContent-Length: %d\r\n\r\n%s", path, key, len(body), body)

@@ -1,4 +1,6 @@
-//go:build integration
+// Under the race detector, compiling the JavaScript engine on three nodes takes minutes.
+
+//go:build integration && !race
 
 package roundtrips
 
