@@ -267,6 +267,8 @@ type FunctionError struct {
 	Message  string
 	// Log has the last lines that the call logged, up to 2 KiB, separated by line feeds.
 	Log string
+	// Data is JSON that the function has attached to the error, or empty.
+	Data string
 }
 
 func (e *FunctionError) Error() string {

@@ -137,7 +137,7 @@ func dataError(err error) *locuspb.Error {
 		}
 	case *FunctionError:
 		return &locuspb.Error{
-			Code: uint32(CodeFunction), What: e.Function, FunctionCode: e.Code, Message: e.Message, Value: []byte(e.Log),
+			Code: uint32(CodeFunction), What: e.Function, FunctionCode: e.Code, Message: e.Message, Value: []byte(e.Log), Data: Text(e.Data),
 		}
 	case *FuelError:
 		return &locuspb.Error{
@@ -326,7 +326,7 @@ func fromProto(m *locuspb.Error, causes int) error {
 	case CodeContinuation:
 		return &ContinuationError{Reason: m.Message}
 	case CodeFunction:
-		return &FunctionError{Function: m.What, Code: m.FunctionCode, Message: m.Message, Log: Text(string(m.Value))}
+		return &FunctionError{Function: m.What, Code: m.FunctionCode, Message: m.Message, Log: Text(string(m.Value)), Data: m.Data}
 	case CodeFunctionNotFound:
 		return &FunctionNotFoundError{Name: m.What, Version: m.Version, Node: m.Node, Inactive: m.Exists, Removed: m.Removed}
 	case CodeRangeNotFound:

@@ -96,6 +96,9 @@ type Message struct {
 	Function string
 	Argument []byte // JSON, unless Raw is set
 	Raw      bool
+	// Later makes the call a task that is due after Delay, and that begins a new chain of messages. It needs cluster version 18.
+	Later bool
+	Delay time.Duration
 }
 
 // Send is the method of Sender for any Tx. It returns errors.ErrUnsupported if tx is not a Sender.

@@ -3408,6 +3408,7 @@ type RunRequest struct {
 	// range. The timestamp in the response may then be as old as the last write to the range.
 	Newest        bool   `protobuf:"varint,14,opt,name=newest,proto3" json:"newest,omitempty"`
 	Traceparent   string `protobuf:"bytes,15,opt,name=traceparent,proto3" json:"traceparent,omitempty"` // as in Request; it may differ in a continuation
+	Table         string `protobuf:"bytes,16,opt,name=table,proto3" json:"table,omitempty"`             // the function sees only the records of this table, such as "seats"; from cluster version 18
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3536,6 +3537,13 @@ func (x *RunRequest) GetNewest() bool {
 func (x *RunRequest) GetTraceparent() string {
 	if x != nil {
 		return x.Traceparent
+	}
+	return ""
+}
+
+func (x *RunRequest) GetTable() string {
+	if x != nil {
+		return x.Table
 	}
 	return ""
 }
@@ -6576,6 +6584,7 @@ type RegisterModuleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Module        []byte                 `protobuf:"bytes,1,opt,name=module,proto3" json:"module,omitempty"`      // WebAssembly
 	Inactive      bool                   `protobuf:"varint,2,opt,name=inactive,proto3" json:"inactive,omitempty"` // do not activate the new versions
+	App           string                 `protobuf:"bytes,3,opt,name=app,proto3" json:"app,omitempty"`            // the functions get the names APP:NAME; from cluster version 18
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6622,6 +6631,13 @@ func (x *RegisterModuleRequest) GetInactive() bool {
 		return x.Inactive
 	}
 	return false
+}
+
+func (x *RegisterModuleRequest) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
 }
 
 type RegisterModuleResponse struct {
@@ -6677,19 +6693,23 @@ func (x *RegisterModuleResponse) GetFunctions() []*FunctionInfo {
 }
 
 type FunctionInfo struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Version       uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
-	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`       // pure | read-only | read-write | range | map | procedure
-	Runtime       string                 `protobuf:"bytes,4,opt,name=runtime,proto3" json:"runtime,omitempty"` // native | wasm
-	Hash          string                 `protobuf:"bytes,5,opt,name=hash,proto3" json:"hash,omitempty"`       // hex SHA-256 of the module; empty for native
-	Size          uint64                 `protobuf:"varint,6,opt,name=size,proto3" json:"size,omitempty"`
-	Active        bool                   `protobuf:"varint,7,opt,name=active,proto3" json:"active,omitempty"`
-	Codec         string                 `protobuf:"bytes,8,opt,name=codec,proto3" json:"codec,omitempty"`                         // raw | json | proto; empty: registered by a release that did not record it
-	Registered    uint64                 `protobuf:"varint,9,opt,name=registered,proto3" json:"registered,omitempty"`              // timestamp of the registration; 0: not recorded
-	Previous      bool                   `protobuf:"varint,10,opt,name=previous,proto3" json:"previous,omitempty"`                 // this version was active before the current one, and a rollback would activate it
-	Prunable      bool                   `protobuf:"varint,11,opt,name=prunable,proto3" json:"prunable,omitempty"`                 // it was registered at cluster version 13 or later, and no task has named it
-	AsCaller      bool                   `protobuf:"varint,12,opt,name=as_caller,json=asCaller,proto3" json:"as_caller,omitempty"` // a registered procedure that runs with its caller's grants
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Version    uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Kind       string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`       // pure | read-only | read-write | range | map | procedure
+	Runtime    string                 `protobuf:"bytes,4,opt,name=runtime,proto3" json:"runtime,omitempty"` // native | wasm
+	Hash       string                 `protobuf:"bytes,5,opt,name=hash,proto3" json:"hash,omitempty"`       // hex SHA-256 of the module; empty for native
+	Size       uint64                 `protobuf:"varint,6,opt,name=size,proto3" json:"size,omitempty"`
+	Active     bool                   `protobuf:"varint,7,opt,name=active,proto3" json:"active,omitempty"`
+	Codec      string                 `protobuf:"bytes,8,opt,name=codec,proto3" json:"codec,omitempty"`                         // raw | json | proto; empty: registered by a release that did not record it
+	Registered uint64                 `protobuf:"varint,9,opt,name=registered,proto3" json:"registered,omitempty"`              // timestamp of the registration; 0: not recorded
+	Previous   bool                   `protobuf:"varint,10,opt,name=previous,proto3" json:"previous,omitempty"`                 // this version was active before the current one, and a rollback would activate it
+	Prunable   bool                   `protobuf:"varint,11,opt,name=prunable,proto3" json:"prunable,omitempty"`                 // it was registered at cluster version 13 or later, and no task has named it
+	AsCaller   bool                   `protobuf:"varint,12,opt,name=as_caller,json=asCaller,proto3" json:"as_caller,omitempty"` // a registered procedure that runs with its caller's grants
+	// These describe a function of an app.
+	Partition     string `protobuf:"bytes,13,opt,name=partition,proto3" json:"partition,omitempty"` // the field of the argument that names the home, as in "tenant:string"; empty: none
+	Confined      bool   `protobuf:"varint,14,opt,name=confined,proto3" json:"confined,omitempty"`  // a grant on the home's partition is enough to call it
+	Internal      bool   `protobuf:"varint,15,opt,name=internal,proto3" json:"internal,omitempty"`  // only the app and its administrators may call it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6804,6 +6824,27 @@ func (x *FunctionInfo) GetPrunable() bool {
 func (x *FunctionInfo) GetAsCaller() bool {
 	if x != nil {
 		return x.AsCaller
+	}
+	return false
+}
+
+func (x *FunctionInfo) GetPartition() string {
+	if x != nil {
+		return x.Partition
+	}
+	return ""
+}
+
+func (x *FunctionInfo) GetConfined() bool {
+	if x != nil {
+		return x.Confined
+	}
+	return false
+}
+
+func (x *FunctionInfo) GetInternal() bool {
+	if x != nil {
+		return x.Internal
 	}
 	return false
 }
@@ -7478,6 +7519,7 @@ type FunctionStats struct {
 	BytesRead      uint64            `protobuf:"varint,10,opt,name=bytes_read,json=bytesRead,proto3" json:"bytes_read,omitempty"`
 	RecordsWritten uint64            `protobuf:"varint,11,opt,name=records_written,json=recordsWritten,proto3" json:"records_written,omitempty"`
 	BytesWritten   uint64            `protobuf:"varint,12,opt,name=bytes_written,json=bytesWritten,proto3" json:"bytes_written,omitempty"`
+	LeftHome       map[string]uint64 `protobuf:"bytes,13,rep,name=left_home,json=leftHome,proto3" json:"left_home,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // the calls of a procedure or view that did not finish in one range, by reason
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -7594,6 +7636,13 @@ func (x *FunctionStats) GetBytesWritten() uint64 {
 		return x.BytesWritten
 	}
 	return 0
+}
+
+func (x *FunctionStats) GetLeftHome() map[string]uint64 {
+	if x != nil {
+		return x.LeftHome
+	}
+	return nil
 }
 
 var File_locus_v1_locus_proto protoreflect.FileDescriptor
@@ -7869,7 +7918,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"'\n" +
 	"\x0fAdvanceResponse\x12\x14\n" +
-	"\x05store\x18\x01 \x01(\x04R\x05store\"\xaf\x03\n" +
+	"\x05store\x18\x01 \x01(\x04R\x05store\"\xc5\x03\n" +
 	"\n" +
 	"RunRequest\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
@@ -7887,7 +7936,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\fcontinuation\x18\f \x01(\fR\fcontinuation\x12\x18\n" +
 	"\aexplain\x18\r \x01(\bR\aexplain\x12\x16\n" +
 	"\x06newest\x18\x0e \x01(\bR\x06newest\x12 \n" +
-	"\vtraceparent\x18\x0f \x01(\tR\vtraceparentJ\x04\b\v\x10\f\"\xfc\x03\n" +
+	"\vtraceparent\x18\x0f \x01(\tR\vtraceparent\x12\x14\n" +
+	"\x05table\x18\x10 \x01(\tR\x05tableJ\x04\b\v\x10\f\"\xfc\x03\n" +
 	"\vRunResponse\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12.\n" +
 	"\bprogress\x18\x02 \x01(\v2\x12.locus.v1.ProgressR\bprogress\x12\x16\n" +
@@ -8149,13 +8199,14 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\achecked\x18\x04 \x01(\v2\x16.locus.v1.FunctionInfoR\achecked\x12\x16\n" +
 	"\x06unused\x18\x05 \x03(\rR\x06unused\"N\n" +
 	"\x18RegisterFunctionResponse\x122\n" +
-	"\bfunction\x18\x01 \x01(\v2\x16.locus.v1.FunctionInfoR\bfunction\"K\n" +
+	"\bfunction\x18\x01 \x01(\v2\x16.locus.v1.FunctionInfoR\bfunction\"]\n" +
 	"\x15RegisterModuleRequest\x12\x16\n" +
 	"\x06module\x18\x01 \x01(\fR\x06module\x12\x1a\n" +
-	"\binactive\x18\x02 \x01(\bR\binactive\"d\n" +
+	"\binactive\x18\x02 \x01(\bR\binactive\x12\x10\n" +
+	"\x03app\x18\x03 \x01(\tR\x03app\"d\n" +
 	"\x16RegisterModuleResponse\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\tR\x05stage\x124\n" +
-	"\tfunctions\x18\x02 \x03(\v2\x16.locus.v1.FunctionInfoR\tfunctions\"\xb5\x02\n" +
+	"\tfunctions\x18\x02 \x03(\v2\x16.locus.v1.FunctionInfoR\tfunctions\"\x8b\x03\n" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x12\n" +
@@ -8171,7 +8222,10 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\bprevious\x18\n" +
 	" \x01(\bR\bprevious\x12\x1a\n" +
 	"\bprunable\x18\v \x01(\bR\bprunable\x12\x1b\n" +
-	"\tas_caller\x18\f \x01(\bR\basCaller\"*\n" +
+	"\tas_caller\x18\f \x01(\bR\basCaller\x12\x1c\n" +
+	"\tpartition\x18\r \x01(\tR\tpartition\x12\x1a\n" +
+	"\bconfined\x18\x0e \x01(\bR\bconfined\x12\x1a\n" +
+	"\binternal\x18\x0f \x01(\bR\binternal\"*\n" +
 	"\x14ListFunctionsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"M\n" +
 	"\x15ListFunctionsResponse\x124\n" +
@@ -8207,7 +8261,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\bby_range\x18\x02 \x01(\bR\abyRange\"f\n" +
 	"\x15FunctionStatsResponse\x125\n" +
 	"\tfunctions\x18\x01 \x03(\v2\x17.locus.v1.FunctionStatsR\tfunctions\x12\x16\n" +
-	"\x06silent\x18\x02 \x03(\x04R\x06silent\"\xc2\x03\n" +
+	"\x06silent\x18\x02 \x03(\x04R\x06silent\"\xc3\x04\n" +
 	"\rFunctionStats\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x19\n" +
@@ -8222,8 +8276,12 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"bytes_read\x18\n" +
 	" \x01(\x04R\tbytesRead\x12'\n" +
 	"\x0frecords_written\x18\v \x01(\x04R\x0erecordsWritten\x12#\n" +
-	"\rbytes_written\x18\f \x01(\x04R\fbytesWritten\x1a9\n" +
+	"\rbytes_written\x18\f \x01(\x04R\fbytesWritten\x12B\n" +
+	"\tleft_home\x18\r \x03(\v2%.locus.v1.FunctionStats.LeftHomeEntryR\bleftHome\x1a9\n" +
 	"\vErrorsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a;\n" +
+	"\rLeftHomeEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01*W\n" +
 	"\x10ConsistencyLevel\x12\x10\n" +
@@ -8305,7 +8363,7 @@ func file_locus_v1_locus_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_locus_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 96)
+var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
 var file_locus_v1_locus_proto_goTypes = []any{
 	(ConsistencyLevel)(0),            // 0: locus.v1.ConsistencyLevel
 	(Codec)(0),                       // 1: locus.v1.Codec
@@ -8407,74 +8465,75 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*FunctionStatsResponse)(nil),    // 97: locus.v1.FunctionStatsResponse
 	(*FunctionStats)(nil),            // 98: locus.v1.FunctionStats
 	nil,                              // 99: locus.v1.FunctionStats.ErrorsEntry
-	(*TaskRequest)(nil),              // 100: locus.v1.TaskRequest
-	(*DeliverRequest)(nil),           // 101: locus.v1.DeliverRequest
-	(*SettleRequest)(nil),            // 102: locus.v1.SettleRequest
-	(*ChangesRequest)(nil),           // 103: locus.v1.ChangesRequest
-	(*Unlock)(nil),                   // 104: locus.v1.Unlock
-	(*ReservationRequest)(nil),       // 105: locus.v1.ReservationRequest
-	(*Error)(nil),                    // 106: locus.v1.Error
-	(*TaskResponse)(nil),             // 107: locus.v1.TaskResponse
-	(*DeliverResponse)(nil),          // 108: locus.v1.DeliverResponse
-	(*SettleResponse)(nil),           // 109: locus.v1.SettleResponse
-	(*ChangesResponse)(nil),          // 110: locus.v1.ChangesResponse
-	(*UnlockResponse)(nil),           // 111: locus.v1.UnlockResponse
-	(*ReservationResponse)(nil),      // 112: locus.v1.ReservationResponse
-	(*Reserve)(nil),                  // 113: locus.v1.Reserve
-	(*Span)(nil),                     // 114: locus.v1.Span
-	(*Message)(nil),                  // 115: locus.v1.Message
-	(*Txn)(nil),                      // 116: locus.v1.Txn
-	(*Route)(nil),                    // 117: locus.v1.Route
-	(*NodeInfo)(nil),                 // 118: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 119: locus.v1.Keyspace
-	(*GroupRule)(nil),                // 120: locus.v1.GroupRule
-	(*LocalView)(nil),                // 121: locus.v1.LocalView
-	(*ClusterVersion)(nil),           // 122: locus.v1.ClusterVersion
-	(*FaultTolerance)(nil),           // 123: locus.v1.FaultTolerance
-	(*QueryRowsRequest)(nil),         // 124: locus.v1.QueryRowsRequest
-	(*AlterKeyspaceRequest)(nil),     // 125: locus.v1.AlterKeyspaceRequest
-	(*ListActivityRequest)(nil),      // 126: locus.v1.ListActivityRequest
-	(*EndActivityRequest)(nil),       // 127: locus.v1.EndActivityRequest
-	(*MergeRangeRequest)(nil),        // 128: locus.v1.MergeRangeRequest
-	(*DrainNodeRequest)(nil),         // 129: locus.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 130: locus.v1.DecommissionNodeRequest
-	(*NodeStatusRequest)(nil),        // 131: locus.v1.NodeStatusRequest
-	(*ExplainRangeRequest)(nil),      // 132: locus.v1.ExplainRangeRequest
-	(*HotKeysRequest)(nil),           // 133: locus.v1.HotKeysRequest
-	(*PlacementLogRequest)(nil),      // 134: locus.v1.PlacementLogRequest
-	(*CheckRangeRequest)(nil),        // 135: locus.v1.CheckRangeRequest
-	(*RepairRangeRequest)(nil),       // 136: locus.v1.RepairRangeRequest
-	(*FunctionLogRequest)(nil),       // 137: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 138: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 139: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 140: locus.v1.ChangeJobRequest
-	(*DeleteJobRequest)(nil),         // 141: locus.v1.DeleteJobRequest
-	(*ClaimSinkRequest)(nil),         // 142: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 143: locus.v1.ReportSinkRequest
-	(*PlanRecoveryRequest)(nil),      // 144: locus.v1.PlanRecoveryRequest
-	(*ApplyRecoveryRequest)(nil),     // 145: locus.v1.ApplyRecoveryRequest
-	(*QueryRowsResponse)(nil),        // 146: locus.v1.QueryRowsResponse
-	(*AlterKeyspaceResponse)(nil),    // 147: locus.v1.AlterKeyspaceResponse
-	(*ListActivityResponse)(nil),     // 148: locus.v1.ListActivityResponse
-	(*EndActivityResponse)(nil),      // 149: locus.v1.EndActivityResponse
-	(*MergeRangeResponse)(nil),       // 150: locus.v1.MergeRangeResponse
-	(*DrainNodeResponse)(nil),        // 151: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 152: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 153: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 154: locus.v1.ExplainRangeResponse
-	(*HotKeysResponse)(nil),          // 155: locus.v1.HotKeysResponse
-	(*PlacementLogResponse)(nil),     // 156: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 157: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 158: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 159: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 160: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 161: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 162: locus.v1.ChangeJobResponse
-	(*DeleteJobResponse)(nil),        // 163: locus.v1.DeleteJobResponse
-	(*ClaimSinkResponse)(nil),        // 164: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 165: locus.v1.ReportSinkResponse
-	(*PlanRecoveryResponse)(nil),     // 166: locus.v1.PlanRecoveryResponse
-	(*ApplyRecoveryResponse)(nil),    // 167: locus.v1.ApplyRecoveryResponse
+	nil,                              // 100: locus.v1.FunctionStats.LeftHomeEntry
+	(*TaskRequest)(nil),              // 101: locus.v1.TaskRequest
+	(*DeliverRequest)(nil),           // 102: locus.v1.DeliverRequest
+	(*SettleRequest)(nil),            // 103: locus.v1.SettleRequest
+	(*ChangesRequest)(nil),           // 104: locus.v1.ChangesRequest
+	(*Unlock)(nil),                   // 105: locus.v1.Unlock
+	(*ReservationRequest)(nil),       // 106: locus.v1.ReservationRequest
+	(*Error)(nil),                    // 107: locus.v1.Error
+	(*TaskResponse)(nil),             // 108: locus.v1.TaskResponse
+	(*DeliverResponse)(nil),          // 109: locus.v1.DeliverResponse
+	(*SettleResponse)(nil),           // 110: locus.v1.SettleResponse
+	(*ChangesResponse)(nil),          // 111: locus.v1.ChangesResponse
+	(*UnlockResponse)(nil),           // 112: locus.v1.UnlockResponse
+	(*ReservationResponse)(nil),      // 113: locus.v1.ReservationResponse
+	(*Reserve)(nil),                  // 114: locus.v1.Reserve
+	(*Span)(nil),                     // 115: locus.v1.Span
+	(*Message)(nil),                  // 116: locus.v1.Message
+	(*Txn)(nil),                      // 117: locus.v1.Txn
+	(*Route)(nil),                    // 118: locus.v1.Route
+	(*NodeInfo)(nil),                 // 119: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 120: locus.v1.Keyspace
+	(*GroupRule)(nil),                // 121: locus.v1.GroupRule
+	(*LocalView)(nil),                // 122: locus.v1.LocalView
+	(*ClusterVersion)(nil),           // 123: locus.v1.ClusterVersion
+	(*FaultTolerance)(nil),           // 124: locus.v1.FaultTolerance
+	(*QueryRowsRequest)(nil),         // 125: locus.v1.QueryRowsRequest
+	(*AlterKeyspaceRequest)(nil),     // 126: locus.v1.AlterKeyspaceRequest
+	(*ListActivityRequest)(nil),      // 127: locus.v1.ListActivityRequest
+	(*EndActivityRequest)(nil),       // 128: locus.v1.EndActivityRequest
+	(*MergeRangeRequest)(nil),        // 129: locus.v1.MergeRangeRequest
+	(*DrainNodeRequest)(nil),         // 130: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 131: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 132: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 133: locus.v1.ExplainRangeRequest
+	(*HotKeysRequest)(nil),           // 134: locus.v1.HotKeysRequest
+	(*PlacementLogRequest)(nil),      // 135: locus.v1.PlacementLogRequest
+	(*CheckRangeRequest)(nil),        // 136: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 137: locus.v1.RepairRangeRequest
+	(*FunctionLogRequest)(nil),       // 138: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 139: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 140: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 141: locus.v1.ChangeJobRequest
+	(*DeleteJobRequest)(nil),         // 142: locus.v1.DeleteJobRequest
+	(*ClaimSinkRequest)(nil),         // 143: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 144: locus.v1.ReportSinkRequest
+	(*PlanRecoveryRequest)(nil),      // 145: locus.v1.PlanRecoveryRequest
+	(*ApplyRecoveryRequest)(nil),     // 146: locus.v1.ApplyRecoveryRequest
+	(*QueryRowsResponse)(nil),        // 147: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 148: locus.v1.AlterKeyspaceResponse
+	(*ListActivityResponse)(nil),     // 149: locus.v1.ListActivityResponse
+	(*EndActivityResponse)(nil),      // 150: locus.v1.EndActivityResponse
+	(*MergeRangeResponse)(nil),       // 151: locus.v1.MergeRangeResponse
+	(*DrainNodeResponse)(nil),        // 152: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 153: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 154: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 155: locus.v1.ExplainRangeResponse
+	(*HotKeysResponse)(nil),          // 156: locus.v1.HotKeysResponse
+	(*PlacementLogResponse)(nil),     // 157: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 158: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 159: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 160: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 161: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 162: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 163: locus.v1.ChangeJobResponse
+	(*DeleteJobResponse)(nil),        // 164: locus.v1.DeleteJobResponse
+	(*ClaimSinkResponse)(nil),        // 165: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 166: locus.v1.ReportSinkResponse
+	(*PlanRecoveryResponse)(nil),     // 167: locus.v1.PlanRecoveryResponse
+	(*ApplyRecoveryResponse)(nil),    // 168: locus.v1.ApplyRecoveryResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	8,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -8489,102 +8548,102 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	21,  // 9: locus.v1.Request.call:type_name -> locus.v1.CallRequest
 	26,  // 10: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
 	10,  // 11: locus.v1.Request.release_sessions:type_name -> locus.v1.ReleaseSessionsRequest
-	100, // 12: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
-	101, // 13: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
-	102, // 14: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
-	103, // 15: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
+	101, // 12: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
+	102, // 13: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
+	103, // 14: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
+	104, // 15: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
 	31,  // 16: locus.v1.Request.transact:type_name -> locus.v1.TransactRequest
 	35,  // 17: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
 	37,  // 18: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
-	104, // 19: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
-	105, // 20: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
+	105, // 19: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
+	106, // 20: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
 	31,  // 21: locus.v1.Request.transact_adds:type_name -> locus.v1.TransactRequest
 	21,  // 22: locus.v1.Request.procedure:type_name -> locus.v1.CallRequest
 	8,   // 23: locus.v1.Request.keyed:type_name -> locus.v1.Request
 	31,  // 24: locus.v1.Request.transact_sends:type_name -> locus.v1.TransactRequest
 	11,  // 25: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
-	106, // 26: locus.v1.Response.error:type_name -> locus.v1.Error
+	107, // 26: locus.v1.Response.error:type_name -> locus.v1.Error
 	14,  // 27: locus.v1.Response.get:type_name -> locus.v1.GetResponse
 	16,  // 28: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
 	20,  // 29: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
 	22,  // 30: locus.v1.Response.call:type_name -> locus.v1.CallResponse
 	27,  // 31: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
-	107, // 32: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
-	108, // 33: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
-	109, // 34: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
-	110, // 35: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
+	108, // 32: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
+	109, // 33: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
+	110, // 34: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
+	111, // 35: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
 	36,  // 36: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
 	38,  // 37: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
-	111, // 38: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
-	112, // 39: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
-	113, // 40: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
-	114, // 41: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
+	112, // 38: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
+	113, // 39: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
+	114, // 40: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
+	115, // 41: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
 	2,   // 42: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
 	17,  // 43: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
 	18,  // 44: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
-	114, // 45: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
+	115, // 45: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
 	17,  // 46: locus.v1.WriteRequest.extra:type_name -> locus.v1.Mutation
 	1,   // 47: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
 	17,  // 48: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
 	23,  // 49: locus.v1.CallResponse.effects:type_name -> locus.v1.Effect
 	17,  // 50: locus.v1.Effect.write:type_name -> locus.v1.Mutation
-	115, // 51: locus.v1.Effect.message:type_name -> locus.v1.Message
+	116, // 51: locus.v1.Effect.message:type_name -> locus.v1.Message
 	21,  // 52: locus.v1.SubscribeRequest.call:type_name -> locus.v1.CallRequest
 	22,  // 53: locus.v1.SubscribeResponse.result:type_name -> locus.v1.CallResponse
-	106, // 54: locus.v1.SubscribeResponse.error:type_name -> locus.v1.Error
-	114, // 55: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
+	107, // 54: locus.v1.SubscribeResponse.error:type_name -> locus.v1.Error
+	115, // 55: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
 	30,  // 56: locus.v1.StoreClockResponse.coverage:type_name -> locus.v1.Coverage
-	114, // 57: locus.v1.Coverage.spans:type_name -> locus.v1.Span
+	115, // 57: locus.v1.Coverage.spans:type_name -> locus.v1.Span
 	17,  // 58: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
 	18,  // 59: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
 	34,  // 60: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
 	21,  // 61: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
-	116, // 62: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
+	117, // 62: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
 	32,  // 63: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
 	33,  // 64: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
-	115, // 65: locus.v1.TransactRequest.messages:type_name -> locus.v1.Message
+	116, // 65: locus.v1.TransactRequest.messages:type_name -> locus.v1.Message
 	22,  // 66: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
-	106, // 67: locus.v1.Outcome.error:type_name -> locus.v1.Error
+	107, // 67: locus.v1.Outcome.error:type_name -> locus.v1.Error
 	18,  // 68: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
 	34,  // 69: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
-	116, // 70: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
+	117, // 70: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
 	3,   // 71: locus.v1.LockRequest.on_full_disk:type_name -> locus.v1.LockRequest.OnFullDisk
 	14,  // 72: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
 	14,  // 73: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
-	106, // 74: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
+	107, // 74: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
 	1,   // 75: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
-	114, // 76: locus.v1.RunRequest.span:type_name -> locus.v1.Span
+	115, // 76: locus.v1.RunRequest.span:type_name -> locus.v1.Span
 	44,  // 77: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
-	106, // 78: locus.v1.RunResponse.error:type_name -> locus.v1.Error
-	114, // 79: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
-	114, // 80: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
+	107, // 78: locus.v1.RunResponse.error:type_name -> locus.v1.Error
+	115, // 79: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
+	115, // 80: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
 	41,  // 81: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
 	43,  // 82: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
 	42,  // 83: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
-	114, // 84: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
-	114, // 85: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
-	117, // 86: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
-	118, // 87: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
-	119, // 88: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	120, // 89: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
-	119, // 90: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	119, // 91: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
-	121, // 92: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
+	115, // 84: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
+	115, // 85: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
+	118, // 86: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
+	119, // 87: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
+	120, // 88: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	121, // 89: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
+	120, // 90: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	120, // 91: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
+	122, // 92: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
 	55,  // 93: locus.v1.RenameKeyspaceRequest.together:type_name -> locus.v1.RenameKeyspaceRequest
 	58,  // 94: locus.v1.HoldRequest.holder:type_name -> locus.v1.Holder
 	58,  // 95: locus.v1.ReleaseRequest.holder:type_name -> locus.v1.Holder
 	58,  // 96: locus.v1.AdvanceBackupRequest.holder:type_name -> locus.v1.Holder
-	118, // 97: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
-	121, // 98: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
+	119, // 97: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
+	122, // 98: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
 	79,  // 99: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	119, // 100: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
-	121, // 101: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	120, // 100: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
+	122, // 101: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
 	79,  // 102: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	122, // 103: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	123, // 103: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
 	74,  // 104: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
-	123, // 105: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
+	124, // 105: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
 	65,  // 106: locus.v1.StatusResponse.backups:type_name -> locus.v1.BackupStatus
-	122, // 107: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	123, // 107: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
 	84,  // 108: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
 	84,  // 109: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
 	84,  // 110: locus.v1.RegisterModuleResponse.functions:type_name -> locus.v1.FunctionInfo
@@ -8595,109 +8654,110 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	95,  // 115: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
 	98,  // 116: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
 	99,  // 117: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	4,   // 118: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	39,  // 119: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	124, // 120: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
-	24,  // 121: locus.v1.Locus.Subscribe:input_type -> locus.v1.SubscribeRequest
-	45,  // 122: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	28,  // 123: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
-	47,  // 124: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	49,  // 125: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	51,  // 126: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	53,  // 127: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	55,  // 128: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	125, // 129: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
-	57,  // 130: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	60,  // 131: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	63,  // 132: locus.v1.Locus.AdvanceBackup:input_type -> locus.v1.AdvanceBackupRequest
-	126, // 133: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
-	127, // 134: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
-	66,  // 135: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	128, // 136: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
-	68,  // 137: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	70,  // 138: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	72,  // 139: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	129, // 140: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	130, // 141: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	131, // 142: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	132, // 143: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	133, // 144: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
-	134, // 145: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	135, // 146: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	136, // 147: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	77,  // 148: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	75,  // 149: locus.v1.Locus.SetRetention:input_type -> locus.v1.SetRetentionRequest
-	80,  // 150: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	82,  // 151: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
-	85,  // 152: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	89,  // 153: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	91,  // 154: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	93,  // 155: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	96,  // 156: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	137, // 157: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	87,  // 158: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	138, // 159: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	139, // 160: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	140, // 161: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	141, // 162: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
-	142, // 163: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	143, // 164: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	144, // 165: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
-	145, // 166: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
-	5,   // 167: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	40,  // 168: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	146, // 169: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	25,  // 170: locus.v1.Locus.Subscribe:output_type -> locus.v1.SubscribeResponse
-	46,  // 171: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	29,  // 172: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
-	48,  // 173: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	50,  // 174: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	52,  // 175: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	54,  // 176: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	56,  // 177: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	147, // 178: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	59,  // 179: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	61,  // 180: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	64,  // 181: locus.v1.Locus.AdvanceBackup:output_type -> locus.v1.AdvanceBackupResponse
-	148, // 182: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
-	149, // 183: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
-	67,  // 184: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	150, // 185: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
-	69,  // 186: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	71,  // 187: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	73,  // 188: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	151, // 189: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	152, // 190: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	153, // 191: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	154, // 192: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	155, // 193: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
-	156, // 194: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	157, // 195: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	158, // 196: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	78,  // 197: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	76,  // 198: locus.v1.Locus.SetRetention:output_type -> locus.v1.SetRetentionResponse
-	81,  // 199: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	83,  // 200: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
-	86,  // 201: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	90,  // 202: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	92,  // 203: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	94,  // 204: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	97,  // 205: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	159, // 206: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	88,  // 207: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	160, // 208: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	161, // 209: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	162, // 210: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	163, // 211: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
-	164, // 212: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	165, // 213: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	166, // 214: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
-	167, // 215: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
-	167, // [167:216] is the sub-list for method output_type
-	118, // [118:167] is the sub-list for method input_type
-	118, // [118:118] is the sub-list for extension type_name
-	118, // [118:118] is the sub-list for extension extendee
-	0,   // [0:118] is the sub-list for field type_name
+	100, // 118: locus.v1.FunctionStats.left_home:type_name -> locus.v1.FunctionStats.LeftHomeEntry
+	4,   // 119: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	39,  // 120: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	125, // 121: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	24,  // 122: locus.v1.Locus.Subscribe:input_type -> locus.v1.SubscribeRequest
+	45,  // 123: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	28,  // 124: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
+	47,  // 125: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	49,  // 126: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	51,  // 127: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	53,  // 128: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	55,  // 129: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	126, // 130: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	57,  // 131: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	60,  // 132: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	63,  // 133: locus.v1.Locus.AdvanceBackup:input_type -> locus.v1.AdvanceBackupRequest
+	127, // 134: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
+	128, // 135: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
+	66,  // 136: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	129, // 137: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
+	68,  // 138: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	70,  // 139: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	72,  // 140: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	130, // 141: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	131, // 142: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	132, // 143: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	133, // 144: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	134, // 145: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
+	135, // 146: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	136, // 147: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	137, // 148: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	77,  // 149: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	75,  // 150: locus.v1.Locus.SetRetention:input_type -> locus.v1.SetRetentionRequest
+	80,  // 151: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	82,  // 152: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
+	85,  // 153: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	89,  // 154: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	91,  // 155: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	93,  // 156: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	96,  // 157: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	138, // 158: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	87,  // 159: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	139, // 160: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	140, // 161: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	141, // 162: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	142, // 163: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
+	143, // 164: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	144, // 165: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	145, // 166: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
+	146, // 167: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
+	5,   // 168: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	40,  // 169: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	147, // 170: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	25,  // 171: locus.v1.Locus.Subscribe:output_type -> locus.v1.SubscribeResponse
+	46,  // 172: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	29,  // 173: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
+	48,  // 174: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	50,  // 175: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	52,  // 176: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	54,  // 177: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	56,  // 178: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	148, // 179: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	59,  // 180: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	61,  // 181: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	64,  // 182: locus.v1.Locus.AdvanceBackup:output_type -> locus.v1.AdvanceBackupResponse
+	149, // 183: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
+	150, // 184: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
+	67,  // 185: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	151, // 186: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
+	69,  // 187: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	71,  // 188: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	73,  // 189: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	152, // 190: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	153, // 191: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	154, // 192: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	155, // 193: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	156, // 194: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
+	157, // 195: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	158, // 196: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	159, // 197: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	78,  // 198: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	76,  // 199: locus.v1.Locus.SetRetention:output_type -> locus.v1.SetRetentionResponse
+	81,  // 200: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	83,  // 201: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
+	86,  // 202: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	90,  // 203: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	92,  // 204: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	94,  // 205: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	97,  // 206: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	160, // 207: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	88,  // 208: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	161, // 209: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	162, // 210: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	163, // 211: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	164, // 212: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
+	165, // 213: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	166, // 214: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	167, // 215: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
+	168, // 216: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
+	168, // [168:217] is the sub-list for method output_type
+	119, // [119:168] is the sub-list for method input_type
+	119, // [119:119] is the sub-list for extension type_name
+	119, // [119:119] is the sub-list for extension extendee
+	0,   // [0:119] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }
@@ -8764,7 +8824,7 @@ func file_locus_v1_locus_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_locus_proto_rawDesc), len(file_locus_v1_locus_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   96,
+			NumMessages:   97,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

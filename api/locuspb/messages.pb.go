@@ -24,19 +24,22 @@ const (
 // Message is a call that a function has sent to another key. The range of the sender keeps it as the body of a key
 // record, without its id, until it is delivered (docs/internals/format.md).
 type Message struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // global key that the function is called on
-	Function      string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
-	Argument      []byte                 `protobuf:"bytes,3,opt,name=argument,proto3" json:"argument,omitempty"`
-	Codec         uint32                 `protobuf:"varint,4,opt,name=codec,proto3" json:"codec,omitempty"`          // a Codec
-	Depth         uint32                 `protobuf:"varint,5,opt,name=depth,proto3" json:"depth,omitempty"`          // number of calls that led to this one by messages
-	Id            []byte                 `protobuf:"bytes,6,opt,name=id,proto3" json:"id,omitempty"`                 // 24 bytes, in the order in which messages were sent
-	Version       uint32                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`      // of the function, set by the node that receives the message
-	Refused       *Error                 `protobuf:"bytes,8,opt,name=refused,proto3" json:"refused,omitempty"`       // set by that node: the function can't be called
-	Parts         []*WindowPart          `protobuf:"bytes,9,rep,name=parts,proto3" json:"parts,omitempty"`           // in place of a call; in the order of their keys, of which the first is the message's
-	Unlock        *Unlock                `protobuf:"bytes,10,opt,name=unlock,proto3" json:"unlock,omitempty"`        // in place of all other fields: the message ends a lock of a committed transaction
-	Caller        string                 `protobuf:"bytes,11,opt,name=caller,proto3" json:"caller,omitempty"`        // as in Task; set by the node that commits the sender's transaction
-	Procedure     bool                   `protobuf:"varint,12,opt,name=procedure,proto3" json:"procedure,omitempty"` // set by the node that receives the message: the call becomes a task
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Key       []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // global key that the function is called on
+	Function  string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
+	Argument  []byte                 `protobuf:"bytes,3,opt,name=argument,proto3" json:"argument,omitempty"`
+	Codec     uint32                 `protobuf:"varint,4,opt,name=codec,proto3" json:"codec,omitempty"`          // a Codec
+	Depth     uint32                 `protobuf:"varint,5,opt,name=depth,proto3" json:"depth,omitempty"`          // number of calls that led to this one by messages
+	Id        []byte                 `protobuf:"bytes,6,opt,name=id,proto3" json:"id,omitempty"`                 // 24 bytes, in the order in which messages were sent
+	Version   uint32                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`      // of the function, set by the node that receives the message
+	Refused   *Error                 `protobuf:"bytes,8,opt,name=refused,proto3" json:"refused,omitempty"`       // set by that node: the function can't be called
+	Parts     []*WindowPart          `protobuf:"bytes,9,rep,name=parts,proto3" json:"parts,omitempty"`           // in place of a call; in the order of their keys, of which the first is the message's
+	Unlock    *Unlock                `protobuf:"bytes,10,opt,name=unlock,proto3" json:"unlock,omitempty"`        // in place of all other fields: the message ends a lock of a committed transaction
+	Caller    string                 `protobuf:"bytes,11,opt,name=caller,proto3" json:"caller,omitempty"`        // as in Task; set by the node that commits the sender's transaction
+	Procedure bool                   `protobuf:"varint,12,opt,name=procedure,proto3" json:"procedure,omitempty"` // set by the node that receives the message: the call becomes a task
+	// later: the call becomes a task that is due delay_ms after it was sent, and begins a new chain. From cluster version 18.
+	Later         bool  `protobuf:"varint,13,opt,name=later,proto3" json:"later,omitempty"`
+	DelayMs       int64 `protobuf:"varint,14,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -153,6 +156,20 @@ func (x *Message) GetProcedure() bool {
 		return x.Procedure
 	}
 	return false
+}
+
+func (x *Message) GetLater() bool {
+	if x != nil {
+		return x.Later
+	}
+	return false
+}
+
+func (x *Message) GetDelayMs() int64 {
+	if x != nil {
+		return x.DelayMs
+	}
+	return 0
 }
 
 // Unlock ends the lock of a transaction, and makes its writes. It may arrive more than once.
@@ -754,7 +771,7 @@ var File_locus_v1_messages_proto protoreflect.FileDescriptor
 
 const file_locus_v1_messages_proto_rawDesc = "" +
 	"\n" +
-	"\x17locus/v1/messages.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\xe0\x02\n" +
+	"\x17locus/v1/messages.proto\x12\blocus.v1\x1a\x14locus/v1/types.proto\"\x91\x03\n" +
 	"\aMessage\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x1a\n" +
@@ -768,7 +785,9 @@ const file_locus_v1_messages_proto_rawDesc = "" +
 	"\x06unlock\x18\n" +
 	" \x01(\v2\x10.locus.v1.UnlockR\x06unlock\x12\x16\n" +
 	"\x06caller\x18\v \x01(\tR\x06caller\x12\x1c\n" +
-	"\tprocedure\x18\f \x01(\bR\tprocedure\"\xc5\x01\n" +
+	"\tprocedure\x18\f \x01(\bR\tprocedure\x12\x14\n" +
+	"\x05later\x18\r \x01(\bR\x05later\x12\x19\n" +
+	"\bdelay_ms\x18\x0e \x01(\x03R\adelayMs\"\xc5\x01\n" +
 	"\x06Unlock\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x0e\n" +

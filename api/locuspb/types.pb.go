@@ -1571,6 +1571,7 @@ type Error struct {
 	Grant           *Grant   `protobuf:"bytes,25,opt,name=grant,proto3" json:"grant,omitempty"`                      // Permission: the grant that would allow the request
 	Unauthenticated bool     `protobuf:"varint,26,opt,name=unauthenticated,proto3" json:"unauthenticated,omitempty"` // Permission: the caller has no valid certificate or token
 	Removed         bool     `protobuf:"varint,30,opt,name=removed,proto3" json:"removed,omitempty"`                 // FunctionNotFound: the version has existed
+	Data            string   `protobuf:"bytes,31,opt,name=data,proto3" json:"data,omitempty"`                        // Function: JSON for the caller
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1792,6 +1793,13 @@ func (x *Error) GetRemoved() bool {
 		return x.Removed
 	}
 	return false
+}
+
+func (x *Error) GetData() string {
+	if x != nil {
+		return x.Data
+	}
+	return ""
 }
 
 // Grant is a permission of a user.
@@ -2032,7 +2040,7 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\aexpired\x18\x06 \x01(\bR\aexpired\"=\n" +
 	"\tLocalView\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x15\n" +
-	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\"\x9e\x06\n" +
+	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\"\xb2\x06\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12'\n" +
@@ -2061,7 +2069,8 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\x04user\x18\x18 \x01(\tR\x04user\x12%\n" +
 	"\x05grant\x18\x19 \x01(\v2\x0f.locus.v1.GrantR\x05grant\x12(\n" +
 	"\x0funauthenticated\x18\x1a \x01(\bR\x0funauthenticated\x12\x18\n" +
-	"\aremoved\x18\x1e \x01(\bR\aremoved\"\xbb\x01\n" +
+	"\aremoved\x18\x1e \x01(\bR\aremoved\x12\x12\n" +
+	"\x04data\x18\x1f \x01(\tR\x04data\"\xbb\x01\n" +
 	"\x05Grant\x12\x1e\n" +
 	"\n" +
 	"permission\x18\x01 \x01(\tR\n" +

@@ -121,7 +121,10 @@ func Of(m txn.Message, global []byte) *locuspb.Message {
 	if m.Raw {
 		codec = locuspb.Codec_RAW
 	}
-	return &locuspb.Message{Key: global, Function: m.Function, Argument: bytes.Clone(m.Argument), Codec: uint32(codec)}
+	return &locuspb.Message{
+		Key: global, Function: m.Function, Argument: bytes.Clone(m.Argument), Codec: uint32(codec),
+		Later: m.Later, DelayMs: max(m.Delay.Milliseconds(), 0),
+	}
 }
 
 // WriteKey is the RoutingKey of a write.

@@ -93,11 +93,13 @@ const (
 	Answers Number = 16
 	// Views adds views, subscriptions, indexes on the elements of arrays, and idempotency keys with a deadline.
 	Views Number = 17
+	// Apps adds apps: their functions, colocated tables, queues and counters. It also adds required fields and later calls.
+	Apps Number = 18
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Views
+const Supported = Apps
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.

@@ -27,6 +27,11 @@ type Spec struct {
 	Protected bool `json:"protected"`
 	// Opaque names the fields that a Go program decodes in its own way. Only programs that have them can write.
 	Opaque []string `json:"opaque,omitempty"`
+	// Required names the fields that a write must not leave missing or null.
+	Required []string `json:"required,omitempty"`
+	// Colocated says that a table such as "tickets:seats" has no partitions. Its records and all its indexes are then in the
+	// reserved partition of the keyspace.
+	Colocated bool `json:"colocated,omitempty"`
 }
 
 // Fields returns the fields of the key and of all indexes, each once.

@@ -12,12 +12,15 @@ type Entry struct {
 	Codec Codec
 	Capabilities
 	Columns []Column
+	// App is the definition of the module's app as JSON, or empty. All entries of a module have the same.
+	App string
 }
 
 // Limits on the size of a manifest.
 const (
 	MaxNameLen     = 100
-	MaxManifestLen = 16 << 10
+	MaxManifestLen = 16 << 10 // without the definition of an app
+	MaxAppLen      = 64 << 10
 	MaxEntries     = 64
 )
 
@@ -41,6 +44,9 @@ func (e *ManifestError) Error() string {
 func AppendManifest(dst []byte, entries []Entry) []byte {
 	dst = append(dst, ManifestHeader...)
 	dst = append(dst, '\n')
+	if len(entries) > 0 && entries[0].App != "" {
+		dst = append(dst, "app "+entries[0].App+"\n"...)
+	}
 	for _, e := range entries {
 		for _, part := range []string{"function ", e.Name, " ", e.Kind.String(), " ", e.Codec.String(), "\n"} {
 			dst = append(dst, part...)
@@ -52,16 +58,24 @@ func AppendManifest(dst []byte, entries []Entry) []byte {
 
 // ParseManifest parses a manifest. It has a header line and then, for each function of the module, a line "function
 // NAME KIND CODEC", followed by the lines of its capabilities in any order. Every line ends with a line feed.
+// In the manifest of an app, the second line is "app DEFINITION".
 func ParseManifest(text string) ([]Entry, error) {
-	if len(text) > MaxManifestLen {
-		return nil, &ManifestError{Reason: "it is longer than 16384 bytes"}
-	}
 	head, rest, ok := strings.Cut(text, "\n")
-	if !ok || head != ManifestHeader {
+	app, line := "", 2
+	if after, isApp := strings.CutPrefix(rest, "app "); isApp {
+		app, rest, _ = strings.Cut(after, "\n")
+		line++
+	}
+	switch {
+	case len(app) > MaxAppLen:
+		return nil, &ManifestError{Reason: "the definition of the app is longer than 65536 bytes"}
+	case len(text)-len(app) > MaxManifestLen:
+		return nil, &ManifestError{Reason: "it is longer than 16384 bytes"}
+	case !ok || head != ManifestHeader:
 		return nil, &ManifestError{Line: 1, Reason: "it is not \"" + ManifestHeader + "\""}
 	}
 	var entries []Entry
-	for line := 2; rest != ""; line++ {
+	for ; rest != ""; line++ {
 		var s string
 		if s, rest, ok = strings.Cut(rest, "\n"); !ok {
 			return nil, &ManifestError{Line: line, Reason: "it does not end with a line feed"}
@@ -74,8 +88,12 @@ func ParseManifest(text string) ([]Entry, error) {
 	if len(entries) == 0 {
 		return nil, &ManifestError{Reason: "it declares no function"}
 	}
-	for _, e := range entries {
-		if e.Kind.HasKeyspaces() && len(e.Keyspaces) == 0 {
+	for i, e := range entries {
+		entries[i].App = app
+		if app != "" && len(e.Keyspaces) > 0 {
+			return nil, &ManifestError{Reason: e.Name + " declares keyspaces or tables, but a function of an app can access only its app"}
+		}
+		if app == "" && e.Kind.HasKeyspaces() && len(e.Keyspaces) == 0 {
 			return nil, &ManifestError{Reason: "the " + e.Kind.String() + " " + e.Name + " declares no keyspace"}
 		}
 		for _, k := range e.Keyspaces {

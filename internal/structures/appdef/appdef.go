@@ -1,0 +1,103 @@
+// Package appdef has the definition of an app, which the manifest of its module carries as JSON. Deploys, nodes and local
+// tests all read it through Parse. Its names do not include that of the app.
+package appdef
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/locuskv/locus/internal/structures/tables"
+)
+
+// App is the definition of an app.
+type App struct {
+	Tables    []Table    `json:"tables,omitempty"`
+	Queues    []string   `json:"queues,omitempty"`
+	Counters  []string   `json:"counters,omitempty"`
+	Functions []Function `json:"functions"` // all those of the module
+}
+
+// Table defines a table.
+type Table struct {
+	Name string         `json:"name"`
+	Key  []tables.Field `json:"key"`
+	// Partition is the name of the first field of the key, or empty for a table in the reserved partition.
+	Partition string         `json:"partition,omitempty"`
+	Indexes   []tables.Index `json:"indexes,omitempty"`
+	Required  []string       `json:"required,omitempty"`
+	TTL       string         `json:"ttl,omitempty"`
+}
+
+// Function says where and when a function runs.
+type Function struct {
+	Name string `json:"name"`
+	// Partition is the field of the argument that names the home. Parse gives it the type of the tables' partitions, unless
+	// it has one. Without a field, the home is the reserved partition.
+	Partition tables.Field `json:"partition,omitzero"`
+	// Unconfined lets a function with a partition access the whole app.
+	Unconfined bool `json:"unconfined,omitempty"`
+	// Shared names the tables and counters that a confined function may access outside its partition.
+	Shared []string `json:"shared,omitempty"`
+	// Internal says that only the app's own functions and its administrators may call the function. Parse sets it for
+	// triggers and schedules.
+	Internal bool `json:"internal,omitempty"`
+	// Trigger names the table for whose changes the function is called, with their previous values.
+	Trigger string `json:"trigger,omitempty"`
+	// Existing lets a new trigger begin with the records that the table has.
+	Existing bool `json:"existing,omitempty"`
+	// Schedule is the cron expression of the times at which the function is called.
+	Schedule string `json:"schedule,omitempty"`
+}
+
+// Spec returns the definition that package tables stores.
+func (t Table) Spec() tables.Spec {
+	s := tables.Spec{Key: t.Key, Required: t.Required, TTL: t.TTL, Protected: true, Colocated: t.Partition == ""}
+	for _, x := range t.Indexes {
+		s.Indexes = append(s.Indexes, x.WithKeyTypes(t.Key))
+	}
+	return s
+}
+
+// Table returns the table with a name, or nil.
+func (a *App) Table(name string) *Table {
+	for i := range a.Tables {
+		if a.Tables[i].Name == name {
+			return &a.Tables[i]
+		}
+	}
+	return nil
+}
+
+// Function returns the function with a name, or nil.
+func (a *App) Function(name string) *Function {
+	for i := range a.Functions {
+		if a.Functions[i].Name == name {
+			return &a.Functions[i]
+		}
+	}
+	return nil
+}
+
+// Confined reports whether the function can access only its partition, the app's queues, and what it shares.
+func (f *Function) Confined() bool { return f.Partition.Name != "" && !f.Unconfined }
+
+// partitionType returns the type of the partitions that a field of an argument names. Tables whose partition has the same
+// name take precedence.
+func (a *App) partitionType(field string) (string, error) {
+	for _, anyName := range []bool{false, true} {
+		found := ""
+		for _, t := range a.Tables {
+			if t.Partition == "" || t.Partition != field && !anyName {
+				continue
+			}
+			if found != "" && found != t.Key[0].Type {
+				return "", fmt.Errorf("the tables have partitions of different types, so write the type, as in %q", field+":"+found)
+			}
+			found = t.Key[0].Type
+		}
+		if found != "" {
+			return found, nil
+		}
+	}
+	return "", errors.New("no table has a partition")
+}

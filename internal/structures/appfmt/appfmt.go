@@ -1,0 +1,53 @@
+// Package appfmt defines the names of an app's members, and the layout of its keyspace.
+//
+// An app is a protected keyspace of partitioned tables, as package tables describes it. The partition null is reserved.
+// It is one group, so no split can separate what it holds, and it is the home of functions without a partition:
+//
+//	(null, 0, "seats")                   the definition of a table
+//	(null, "seats", primary key...)      a record of a colocated table, which is one without partitions
+//	(null, 1, "seats", index ID, ...)    an index entry of such a table
+//	(null, 2) + "mail/..."               a queue, as package queuefmt describes it
+//	(null, 3, "visits", key...)          a counter
+//	(null, 4, ...)                       the records of deploys
+//
+// Tables, functions, triggers and schedules have names such as "tickets:seats". An app's code leaves out the name of the
+// app, as in ":seats", and calls the app's keyspace "". One module can therefore serve several apps.
+package appfmt
+
+import "strings"
+
+// The prefixes of the reserved partition and of its areas. They are packed tuples.
+const (
+	Reserved    = "\x01"
+	Definitions = Reserved + "\x18"
+	Queues      = Reserved + "\x19\x02"
+	Counters    = Reserved + "\x19\x03"
+	Deploys     = Reserved + "\x19\x04"
+)
+
+// Unprotected reports whether a key belongs to a queue or a counter. No index depends on those, so the keyspace's protection
+// does not apply to them.
+func Unprotected(key []byte) bool {
+	area := string(key[:min(len(key), len(Queues))])
+	return area == Queues || area == Counters
+}
+
+// Name returns the full name of an app's member.
+func Name(app, member string) string { return app + ":" + member }
+
+// Split is the inverse of Name. If the name has no colon, it is returned as member.
+func Split(name string) (app, member string, ok bool) {
+	if app, member, ok = strings.Cut(name, ":"); !ok {
+		return "", name, false
+	}
+	return app, member, true
+}
+
+// Resolve returns the full name for one that an app's code uses: that of a member such as ":seats", or of the keyspace "".
+// It leaves other names as they are.
+func Resolve(app, name string) string {
+	if name == "" || name[0] == ':' {
+		return app + name
+	}
+	return name
+}
