@@ -96,7 +96,7 @@ func TestEveryTextOfAnError(t *testing.T) {
 			names = append(names, fields.Get(i).Name())
 		}
 	}
-	require.Equal(t, []protoreflect.Name{"message", "what", "node", "keyspace", "user"}, names)
+	require.Equal(t, []protoreflect.Name{"message", "what", "node", "keyspace", "user", "data"}, names)
 }
 
 func TestClusterMismatchNamesTheNodesClusterFirst(t *testing.T) {
