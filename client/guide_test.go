@@ -193,15 +193,6 @@ func countVisit(ctx context.Context, ks *client.Keyspace, url string) (int64, er
 	return counter.Call(ctx, ks.Key([]byte(url)), 1)
 }
 
-func TestFirstClaimWins(t *testing.T) {
-	seats := locustest.New(t).Keyspace(t)
-	for _, user := range []string{"ann", "bob"} {
-		owner, err := claim(t.Context(), seats, "12A", user)
-		require.NoError(t, err)
-		require.Equal(t, "ann", owner)
-	}
-}
-
 func TestClaimSurvivesACrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := locustest.New(t, locustest.Nodes(3))

@@ -14,6 +14,7 @@
 // killed with SIGKILL. Every printed number was measured in this run. Every printed claim ("the same answer") was
 // checked, and a failed check is an error.
 //
+// The nodes are processes so that the demo shows what users run, with real sockets and a real SIGKILL.
 // It never connects to a cluster that it did not start, and listens on loopback only.
 //
 // Start reading at Run. Package bench/cluster runs the nodes.
