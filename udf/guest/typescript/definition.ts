@@ -33,7 +33,19 @@ export interface Options {
   limits?: { fuel?: number; memory?: number; result?: number; reads?: number; writes?: number };
 }
 
-/** A procedure can access only what it declares. */
+/** Says where a procedure or view of an app runs, and who may call it. */
+export interface AppOptions {
+  /** The field of the argument that names the partition in which the function runs. */
+  partition?: string;
+  /** A function with a partition can access only that, the app's queues and what is `shared`, unless this is false. */
+  confined?: boolean;
+  /** The tables and counters that a confined function may access outside its partition. */
+  shared?: readonly { readonly name: string }[];
+  /** Only the app's own functions and its administrators may call it. */
+  internal?: boolean;
+}
+
+/** Outside an app, a procedure can access only what it declares. */
 export interface ProcedureOptions extends Options {
   tables?: readonly (string | { readonly name: string })[];
   /** The keyspaces that it reads and writes, including those of its queues. A name may end with `*`. */
@@ -61,12 +73,17 @@ function allow(keyword: string, list: readonly Key[] | undefined): string[] {
 export class Defined<K extends Kind> {
   readonly kind: K;
   readonly lines: string[];
+  readonly hasKeyspaces: boolean;
+  /** The name of its export. */
+  name: string | undefined;
+  /** Its entry in the definition of the app, if it is a procedure or a view of one. */
+  inApp: object | undefined;
   /** Returns the result of a call, or the Run of a range or map function. */
   readonly start: (argument: never) => unknown;
 
-  constructor(kind: K, o: ProcedureOptions, start: (argument: never) => unknown) {
+  constructor(kind: K, o: ProcedureOptions, start: (argument: never) => unknown, more: string[] = []) {
     const lists = ["reads", "writes", "sends", "tables", "keyspaces", "readKeyspaces"] as const;
-    checkOptions(o, [...lists, "limits", "asCaller"]);
+    checkOptions(o, [...lists, "limits", "asCaller", ...more]);
     for (const name of lists) {
       if (!Array.isArray(o[name] ?? [])) throw new TypeError(`the option "${name}" must be an array`);
     }
@@ -82,6 +99,7 @@ export class Defined<K extends Kind> {
       ...allow("sends", o.sends),
       ...Object.entries(o.limits ?? {}).map(([name, n]) => `limit ${name} ${n}`),
     ];
+    this.hasKeyspaces = this.lines.some((line) => /^(table|keyspace) /.test(line));
   }
 }
 

@@ -2,13 +2,16 @@
 export class FunctionError extends Error {
   override name = "FunctionError";
   readonly code: number;
+  /** The caller gets this as JSON, of up to 16 KiB. */
+  readonly data: unknown;
 
-  constructor(code: number, message: string) {
+  constructor(code: number, message: string, data?: unknown) {
     super(message);
     if (!Number.isSafeInteger(code) || code < 0) {
       throw new TypeError(`a FunctionError takes a positive integer and then a message, not ${String(code)}`);
     }
     this.code = code;
+    this.data = data;
   }
 }
 

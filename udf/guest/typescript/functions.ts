@@ -1,9 +1,13 @@
 // Defines the functions that are called once for each request. They may be async, but nothing in the SDK needs `await`.
 
 import { changeOf, type Change, type EncodedChange } from "./change.js";
-import { Defined, split, type Definition, type Kind, type Options, type ProcedureOptions, type ViewOptions } from "./definition.js";
+import { Defined, split } from "./definition.js";
+import type { AppOptions, Definition, Kind, Options, ProcedureOptions, ViewOptions } from "./definition.js";
+import { checkOptions } from "./errors.js";
 import { writeTx, type ReadTx, type WriteTx } from "./keys.js";
 import { procedureTx, type Tx, type ViewTx } from "./procedure.js";
+import { validated, type Schema } from "./schema.js";
+import type { Table } from "./table.js";
 
 type Body<T, A, R> = (tx: T, argument: A) => R | Promise<R>;
 type AnyBody = Body<never, never, unknown>;
@@ -13,14 +17,33 @@ function orDefault<A>(argument: A, f: { length: number }, position: number): A {
   return (argument === null && f.length <= position ? undefined : argument) as A;
 }
 
-function define<K extends Kind>(kind: K, options: ProcedureOptions, body: AnyBody): Defined<K> {
+function define<K extends Kind>(kind: K, o: ProcedureOptions & AppOptions & { args?: Schema }, body: AnyBody): Defined<K> {
   if (typeof body !== "function") throw new TypeError("a definition takes its options first, and then a function");
-  const hasKeyspaces = kind === "procedure" || kind === "view";
-  const tx = (hasKeyspaces ? procedureTx : writeTx) as never;
-  const defined = new Defined(kind, options, (argument) => body(tx, orDefault(argument, body, 1)));
-  if (hasKeyspaces && !defined.lines.some((line) => /^(table|keyspace) /.test(line))) {
-    throw new TypeError(`the options of a ${kind} must have tables, keyspaces or readKeyspaces`);
+  const transacts = kind === "procedure" || kind === "view";
+  const tx = (transacts ? procedureTx : writeTx) as never;
+  const start = (argument: never): unknown => body(tx, orDefault(argument, body, 1));
+  const ofApps = ["partition", "confined", "shared", "internal"];
+  const defined = new Defined(kind, o, "args" in o ? validated(o.args!, start) : start, transacts ? ["args", ...ofApps] : []);
+  if (transacts && !defined.hasKeyspaces) {
+    defined.inApp = { partition: o.partition, unconfined: o.confined === false, shared: o.shared?.map(nameOf), internal: o.internal };
+  } else if (ofApps.some((name) => name in o)) {
+    throw new TypeError(`the options ${ofApps.join(", ")} are for the functions of an app, which list no tables or keyspaces`);
   }
+  return defined;
+}
+
+function nameOf(member: { readonly name: string } | undefined): string {
+  if (!member?.name?.startsWith(":")) throw new TypeError(`"on" and "shared" take what table(name, definition) or counter(name) returns`);
+  return member.name.slice(1);
+}
+
+/** The triggers and schedules of the app. Nothing else refers to them, so a missing export would go unnoticed. */
+export const automatic: Defined<Kind>[] = [];
+
+function defineAutomatic(inApp: object, options: Options, body: AnyBody): Defined<"procedure"> {
+  checkOptions(options, ["limits", "sends"]);
+  const defined = Object.assign(define("procedure", options, body), { inApp });
+  automatic.push(defined);
   return defined;
 }
 
@@ -44,21 +67,42 @@ export function readWrite(first: object, second?: AnyBody): object {
   return define("read-write", ...split(first, second));
 }
 
-/** Defines a transaction over the tables and keyspaces in its options. */
-export function procedure<A = void, R = void>(options: ProcedureOptions, body: Body<Tx, A, R>): Definition<"procedure", A, R> {
-  return define("procedure", options, body);
+interface Definer<K extends Kind, T, O> {
+  <A = void, R = void>(body: Body<T, A, R>): Definition<K, A, R>;
+  /** An argument that `args` refuses fails the call with the code 400, and with `{ issues: [{ path, message }] }` as data. */
+  <In, A, R = void>(options: O & { args: Schema<In, A> }, body: Body<T, NoInfer<A>, R>): Definition<K, In, R>;
+  <A = void, R = void>(options: O, body: Body<T, A, R>): Definition<K, A, R>;
 }
 
-/** Defines a function that reads one snapshot of the tables and keyspaces in its options. Clients can subscribe to it. */
-export function view<A = void, R = void>(options: ViewOptions, body: Body<ViewTx, A, R>): Definition<"view", A, R> {
-  return define("view", options, body);
+/** Defines a transaction over its app, or over the tables and keyspaces in its options. */
+export const procedure: Definer<"procedure", Tx, ProcedureOptions & AppOptions> = (first: object, second?: AnyBody) =>
+  define("procedure", ...split(first, second));
+
+/** Defines a function that reads one snapshot of its app, or of the tables and keyspaces in its options. Clients can subscribe to it. */
+export const view: Definer<"view", ViewTx, ViewOptions & AppOptions> = (first: object, second?: AnyBody) =>
+  define("view", ...split(first, second));
+
+/** Defines a procedure of an app that is called at the times of a cron expression. */
+export function schedule(cron: string, body: Body<Tx, void, unknown>): Definition<"procedure", void, unknown> {
+  if (!cron) throw new TypeError(`schedule takes a cron expression, such as "0 3 * * *"`);
+  return defineAutomatic({ schedule: cron }, {}, body);
 }
 
+/** With `existing`, a new trigger begins with the records that the table has. */
+type TriggerOptions<T> = Pick<Options, "limits" | "sends"> & { on: Table<T>; existing?: boolean };
+
+/** Defines a procedure of an app that is called after each change of a table, with the new and the previous record. */
+export function trigger<T>(options: TriggerOptions<T>, body: Body<Tx, Change<T>, void>): Definition<"procedure", never, void>;
 /** Defines the function of a trigger, which can access the group of the changed key and send messages. */
 export function trigger<T>(body: Body<WriteTx, Change<T>, void>): Definition<"read-write", never, void>;
 /** Defines the function of a trigger as a procedure. */
 export function trigger<T>(options: ProcedureOptions, body: Body<Tx, Change<T>, void>): Definition<"procedure", never, void>;
 export function trigger(first: object, second?: Body<never, Change<never>, void>): object {
   const [options, body] = split(first, second);
-  return define(second ? "procedure" : "read-write", options, (tx, change: EncodedChange) => body(tx, changeOf(change)));
+  const call = (tx: never, change: EncodedChange): unknown => body(tx, changeOf(change));
+  const { on, existing, ...rest } = options as Partial<TriggerOptions<unknown>>;
+  if (on) return defineAutomatic({ trigger: nameOf(on), existing }, rest, call);
+  const defined = define(second ? "procedure" : "read-write", options, call);
+  if (defined.inApp) throw new TypeError(`the options of a trigger must have "on" in an app, and otherwise tables or keyspaces`);
+  return defined;
 }

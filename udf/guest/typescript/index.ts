@@ -3,14 +3,15 @@
 
 export { Decimal } from "./decimal.js";
 export { FunctionError, Refusal } from "./errors.js";
-export { procedure, pure, readOnly, readWrite, trigger, view } from "./functions.js";
+export { procedure, pure, readOnly, readWrite, schedule, trigger, view } from "./functions.js";
 export type { Change } from "./change.js";
-export type { Definition, Options, ProcedureOptions, ViewOptions } from "./definition.js";
+export type { AppOptions, Definition, Options, ProcedureOptions, ViewOptions } from "./definition.js";
 export type { Entry, Keys, PutOptions, ReadKeys, ReadTx, Span, WriteTx } from "./keys.js";
 export type { Keyspace, Queue, ReadKeyspace, Tx, ViewTx } from "./procedure.js";
 export { map, range } from "./span.js";
 export type { Columns, Reducer, Row } from "./span.js";
-export { table } from "./table.js";
+export { counter, queue, table } from "./app.js";
+export type { AppQueue, Counter, TableDefinition } from "./app.js";
 export type { ListOptions, Table } from "./table.js";
 export { pack, unpack } from "./tuple.js";
 export type { Key, Tuple } from "./tuple.js";

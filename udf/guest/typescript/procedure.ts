@@ -1,5 +1,6 @@
 // The transaction of a procedure or a view.
 
+import type { Definition } from "./definition.js";
 import { checkOptions, duration, Refusal } from "./errors.js";
 import { Format, host, toBase64 } from "./host.js";
 import { keepTTL, scan, ttlOf, withCall, type Call, type Entry, type Keys, type PutOptions, type Span } from "./keys.js";
@@ -29,6 +30,9 @@ export interface Tx extends ViewTx {
   requireLock(name: string, token: string | bigint, keyspace?: string): void;
   /** Calls a function on a key exactly once, after the commit. */
   send(keyspace: string, key: Key, name: string, argument?: unknown): void;
+  /** Calls a procedure of the app exactly once, `delay` milliseconds after the commit. A procedure can name itself. */
+  later<A>(procedure: Definition<"procedure", A, unknown>, argument: NoInfer<A>, options?: { delay?: number }): void;
+  later(procedure: string, argument?: unknown, options?: { delay?: number }): void;
 }
 
 export interface Queue {
@@ -99,21 +103,30 @@ function run<T>(operation: object): T {
   return host.txResult();
 }
 
+function delayOf(options: { delay?: number } | undefined): string | undefined {
+  if (options === undefined) return undefined;
+  checkOptions(options, ["delay"]);
+  return (options.delay ?? 0) <= 0 ? undefined : `${duration("delay", options.delay!)}ms`;
+}
+
 export const procedureTx = withCall<Tx>({
   get caller() {
     return host.caller(Format.text);
   },
   keyspace: (name) => new Keyspace(name, Format.json),
   queue: (queue, keyspace = "queues") => ({
-    enqueue(payload, options = {}) {
-      checkOptions(options, ["delay"]);
+    enqueue(payload, options) {
       const content = payload instanceof Uint8Array ? { payload_base64: toBase64(payload) } : { payload };
-      const delay = (options.delay ?? 0) <= 0 ? undefined : `${duration("delay", options.delay!)}ms`;
-      return run<{ id: string }>({ op: "queue.enqueue", keyspace, queue, delay, ...content }).id;
+      return run<{ id: string }>({ op: "queue.enqueue", keyspace, queue, delay: delayOf(options), ...content }).id;
     },
     ack: (receipt) => void run({ op: "queue.ack", keyspace, queue, receipt }),
   }),
   requireLock: (lock, token, keyspace = "default") => void run({ op: "lock.require", keyspace, lock, token: `${token}` }),
   send: (keyspace, key, name, argument) => void host.txSend(keyspace, key, name, argument),
+  later(procedure: string | object, argument: unknown = null, options?: { delay?: number }) {
+    const name = typeof procedure === "string" ? procedure : (procedure as { name?: string }).name;
+    if (!name) throw new TypeError("later takes a procedure that the main file exports, or its name");
+    run({ op: "call.later", function: `:${name}`, argument, delay: delayOf(options) });
+  },
   run,
 });

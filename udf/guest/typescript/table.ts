@@ -104,8 +104,3 @@ export class Table<T> {
     }
   }
 }
-
-/** Names a table that `locus table create` has created. */
-export function table<T extends object = Record<string, unknown>>(name: string): Table<T> {
-  return new Table(name);
-}

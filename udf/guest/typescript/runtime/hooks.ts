@@ -1,6 +1,8 @@
 // The functions that the adapter calls. The builder imports this file before the project, and then calls register.
 
+import { appLine } from "../app.js";
 import { Defined, type Kind } from "../definition.js";
+import { automatic } from "../functions.js";
 import { host } from "../host.js";
 import { current } from "../keys.js";
 import type { Run } from "../span.js";
@@ -54,14 +56,19 @@ installGlobals();
 export function register(exports: { default?: unknown }): void {
   settle(undefined);
   if (exports.default instanceof Defined) throw new Error("a function needs a name: use `export const NAME = ...`");
-  for (const [name, f] of Object.entries({ ...(exports.default as object), ...exports })) {
-    if (!(f instanceof Defined)) continue;
+  const all = Object.entries({ ...(exports.default as object), ...exports });
+  const named = all.filter((entry): entry is [string, Defined<Kind>] => entry[1] instanceof Defined);
+  manifest += appLine(named);
+  for (const [name, f] of named) {
     if (!/^[a-z\d][\w.-]{0,99}$/i.test(name)) {
       throw new Error(`the name "${name}" must begin with a letter or digit, and have only those, "-", "_" and "."`);
     }
-    functions.push(f as Defined<Kind>);
+    f.name = name;
+    functions.push(f);
     manifest += [`function ${name} ${f.kind} json`, ...f.lines, ""].join("\n");
   }
+  const stray = automatic.find((f) => functions.filter((exported) => exported === f).length !== 1);
+  if (stray) throw new Error(`the main file must export the function of ${JSON.stringify(stray.inApp)}, under one name`);
   if (functions.length === 0) throw new Error("the file exports no function, such as `export const NAME = readWrite(...)`");
   endBuild();
 }

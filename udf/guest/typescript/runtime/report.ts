@@ -4,6 +4,7 @@ import { FunctionError } from "../errors.js";
 import { Format, host } from "../host.js";
 
 const codeCrashed = -1;
+const codeData = -100;
 const maxFrames = 6;
 
 /** Returns "file:line" for a position in the bundle, unless that is in the SDK. sourcemap.go describes the table. */
@@ -68,7 +69,14 @@ const hints: [RegExp, string][] = [
 
 /** Fails the call. An error that the engine throws is a crash, which `locus fn logs --crashed` shows. */
 export function fail(error: unknown, starved: boolean): void {
-  if (error instanceof FunctionError) return host.error(error.code, error.message.toWellFormed());
+  if (error instanceof FunctionError) {
+    try {
+      if (error.data !== undefined) host.error(codeData, host.convert(Format.json, error.data, Format.text));
+    } catch (cause) {
+      host.log(`the data of the error is left out: ${cause}`);
+    }
+    return host.error(error.code, error.message.toWellFormed());
+  }
   const frames = framesOf(error);
   let text = error instanceof Error ? `${error}` : `it threw ${show(error)}`;
   let crashed = true;

@@ -1,0 +1,89 @@
+// Declares the tables, queues and counters of an app. The node puts the app's name before names such as ":seats".
+
+import type { Defined, Kind } from "./definition.js";
+import { checkOptions } from "./errors.js";
+import type { Tx, ViewTx } from "./procedure.js";
+import { Table } from "./table.js";
+import { pack, type Tuple } from "./tuple.js";
+
+type Path<T> = `${keyof T & string}${"" | `.${string}`}`;
+type FieldType = "string" | "integer" | "float64" | "float32" | "bool" | "time" | "uuid" | "bytes";
+/** A field with its type, such as "id:integer". With "?" a missing field is null, and otherwise the zero value of the type. */
+type Field<T> = `${Path<T>}:${FieldType}${"" | "?" | "??"}`;
+/** A field of the key needs no type. "tags[]:string" indexes each element of an array. */
+type IndexFields<T> = readonly (Field<T> | Path<T> | `${Path<T>}[]:${FieldType}`)[];
+
+export interface TableDefinition<T> {
+  key: readonly Field<T>[];
+  /** The first field of the key. Without it, the table stays in one range with the app's queues and counters. */
+  partition?: Path<T>;
+  /** A sparse index leaves out the records in which one of its fields is missing. */
+  indexes?: Record<string, IndexFields<T> | { fields: IndexFields<T>; unique?: boolean; sparse?: boolean }>;
+  /** The fields that a write must not leave missing or null. */
+  required?: readonly Path<T>[];
+  /** The default time to live, such as "30d", or "per-record". */
+  ttl?: string;
+}
+
+export interface AppQueue<T> {
+  /** Adds a job, and returns its ID. A payload that is not a string or bytes is stored as JSON. `delay` is in milliseconds. */
+  enqueue(tx: Tx, payload: T, options?: { delay?: number }): string;
+  /** Deletes a job, or throws a Refusal if its delivery has ended. */
+  ack(tx: Tx, receipt: string): void;
+}
+
+/** An integer, or one for each key. It starts at 0, and adds do not conflict. */
+export interface Counter {
+  readonly name: string;
+  add(tx: Tx, n: number, ...key: Tuple): void;
+  get(tx: ViewTx, ...key: Tuple): number;
+}
+
+const declared = { tables: [] as object[], queues: [] as string[], counters: [] as string[] };
+let undefinedTable: string | undefined;
+
+/** Declares a table of the app. Without a definition, it names a table that `locus table create` has created. */
+export function table<T extends object = Record<string, unknown>>(name: string, definition?: TableDefinition<NoInfer<T>>): Table<T> {
+  if (definition === undefined) return new Table((undefinedTable = name));
+  checkOptions(definition, ["key", "partition", "indexes", "required", "ttl"]);
+  if (Array.isArray(definition.indexes)) throw new TypeError(`indexes must be an object, such as { byName: ["name:string"] }`);
+  const indexes = Object.entries(definition.indexes ?? {}).map(([name, given]) => {
+    const index = Array.isArray(given) ? { fields: given } : given;
+    checkOptions(index, ["fields", "unique", "sparse"]);
+    return { name, ...index };
+  });
+  declared.tables.push({ name, ...definition, indexes });
+  return new Table(`:${name}`);
+}
+
+/** Declares a queue of the app. */
+export function queue<T = unknown>(name: string): AppQueue<T> {
+  declared.queues.push(name);
+  return {
+    enqueue: (tx, payload, options) => tx.queue(name, "").enqueue(payload, options),
+    ack: (tx, receipt) => tx.queue(name, "").ack(receipt),
+  };
+}
+
+/** Declares a counter of the app. */
+export function counter(name: string): Counter {
+  declared.counters.push(name);
+  const prefix = pack([null, 3, name]);
+  const keyOf = (key: Tuple): Uint8Array => (key.length === 0 ? prefix : new Uint8Array([...prefix, ...pack(key)]));
+  return {
+    name: `:${name}`,
+    add: (tx, n, ...key) => tx.keyspace("").add(keyOf(key), n),
+    get: (tx, ...key) => tx.keyspace("").get<number>(keyOf(key)) ?? 0,
+  };
+}
+
+/** Returns the manifest's line with the definition of the app, or "" if the module is not an app. */
+export function appLine(functions: [name: string, f: Defined<Kind>][]): string {
+  const member = functions.find(([, f]) => f.inApp)?.[0];
+  if (!member && Object.values(declared).every((list) => list.length === 0)) return "";
+  const why = `the module is an app, because ${member ? `${member} lists no tables or keyspaces` : "it defines a table, queue or counter"}`;
+  if (undefinedTable) throw new Error(`${why}, so table("${undefinedTable}") needs a definition, such as { key: ["id:string"] }`);
+  const outsider = functions.find(([, f]) => f.hasKeyspaces)?.[0];
+  if (outsider) throw new Error(`${why}, so ${outsider} cannot list tables or keyspaces: it can access all of the app, and nothing else`);
+  return `app ${JSON.stringify({ ...declared, functions: functions.map(([name, f]) => ({ name, ...f.inApp })) })}\n`;
+}
