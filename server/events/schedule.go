@@ -8,8 +8,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/text/cron"
 	"github.com/locuskv/locus/raftstore"
-	"github.com/locuskv/locus/server/internal/cron"
 )
 
 // DueTimes parses a cron expression, and returns the function that gives its first due time after a timestamp; hlc.Max if there

@@ -1,32 +1,133 @@
 package appdef
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"regexp"
+	"slices"
 	"strings"
+
+	"github.com/locuskv/locus/internal/structures/tables"
 )
 
-// Parse decodes and checks a definition.
+// Parse decodes and checks a definition. It leaves the syntax of schedules to a deploy, so that clients and guests need no
+// database of time zones.
 func Parse(text string) (*App, error) {
-	a, decoder := new(App), json.NewDecoder(strings.NewReader(text))
-	decoder.DisallowUnknownFields()
-	err := decoder.Decode(a)
+	a := new(App)
+	err := decode([]byte(text), a)
+	if err == nil {
+		err = a.check()
+	}
 	if err != nil {
 		return nil, fmt.Errorf("the definition of the app: %w", err)
 	}
-	for _, t := range a.Tables {
-		if len(t.Key) == 0 {
-			return nil, fmt.Errorf("table %q: key: no fields are given", t.Name)
-		}
-	}
-	for i := range a.Functions {
-		f := &a.Functions[i]
-		f.Internal = f.Internal || f.Trigger != "" || f.Schedule != ""
-		if f.Partition.Name != "" && f.Partition.Type == "" {
-			if f.Partition.Type, err = a.partitionType(f.Partition.Name); err != nil {
-				return nil, fmt.Errorf("function %q: partition: %w", f.Name, err)
-			}
-		}
-	}
 	return a, nil
+}
+
+// UnmarshalJSON names the table in its errors.
+func (t *Table) UnmarshalJSON(text []byte) error {
+	type plain Table
+	return within("table", nameIn(text), decode(text, (*plain)(t)))
+}
+
+// UnmarshalJSON names the function in its errors.
+func (f *Function) UnmarshalJSON(text []byte) error {
+	type plain Function
+	return within("function", nameIn(text), decode(text, (*plain)(f)))
+}
+
+func nameIn(text []byte) string {
+	var object struct{ Name string }
+	_ = json.Unmarshal(text, &object) // decode reports the error
+	return object.Name
+}
+
+func decode(text []byte, into any) error {
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.DisallowUnknownFields()
+	err := decoder.Decode(into)
+	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		return fmt.Errorf("%s: a JSON %s is not valid here", e.Field, e.Value)
+	} else if err == nil && !json.Valid(text) {
+		return errors.New("it is followed by more text")
+	}
+	return err
+}
+
+func within(kind, name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s %q: %w", kind, name, err)
+}
+
+// check returns the first fault of the definition, and completes its functions.
+func (a *App) check() (err error) {
+	validName, seen := regexp.MustCompile(`^[A-Za-z0-9][\w.-]{0,63}$`), make(map[[2]string]bool)
+	declare := func(kind, name string, fault error) {
+		if !validName.MatchString(name) {
+			fault = errors.New("name: it must have 1 to 64 letters, digits, '-', '_' or '.', and begin with a letter or digit")
+		} else if seen[[2]string{kind, name}] {
+			fault = errors.New("name: it is declared twice")
+		}
+		seen[[2]string{kind, name}], err = true, cmp.Or(err, within(kind, name, fault))
+	}
+	for _, t := range a.Tables {
+		declare("table", t.Name, t.check())
+	}
+	for _, name := range a.Queues {
+		declare("queue", name, nil)
+	}
+	for _, name := range a.Counters {
+		declare("counter", name, nil)
+	}
+	for i := 0; err == nil && i < len(a.Functions); i++ { // they rely on valid tables
+		declare("function", a.Functions[i].Name, a.complete(&a.Functions[i]))
+	}
+	return err
+}
+
+func (t Table) check() error {
+	for i, f := range t.Key {
+		if slices.Contains(t.Key[:i], f) {
+			return fmt.Errorf("key: the field %q is given twice", f.Name)
+		} else if i == 0 && t.Partition != "" && t.Partition != f.Name {
+			return fmt.Errorf("partition: %q must be the first field of the key, which is %q", t.Partition, f.Name)
+		}
+	}
+	handle, _ := tables.Open("app:table") // the name is valid
+	if err := cmp.Or(handle.Validate(t.Spec()), handle.ValidateNew(t.Spec().Fields())); err != nil {
+		return errors.New(strings.TrimPrefix(err.Error(), handle.Errorf(tables.ErrInvalid, "").Error()))
+	}
+	return nil
+}
+
+// complete checks a function, and sets the fields that follow from others.
+func (a *App) complete(f *Function) (err error) {
+	f.Internal = f.Internal || f.Trigger != "" || f.Schedule != ""
+	for _, name := range f.Shared {
+		if isTable := a.Table(name) != nil; isTable == slices.Contains(a.Counters, name) {
+			return fmt.Errorf("shared: %q must be the name of exactly one table or counter of the app", name)
+		}
+	}
+	switch p := &f.Partition; {
+	case f.Trigger != "" && a.Table(f.Trigger) == nil:
+		return fmt.Errorf("trigger: the app has no table %q", f.Trigger)
+	case f.Trigger != "" && f.Schedule != "":
+		return errors.New("schedule: a trigger cannot have one")
+	case f.Existing && f.Trigger == "":
+		return errors.New("existing: only a trigger can begin with the existing records")
+	case len(f.Shared) > 0 && !f.Confined():
+		return errors.New("shared: the function is not confined to a partition, so it can access the whole app")
+	case p.Name != "" && (f.Trigger != "" || f.Schedule != ""):
+		return errors.New("partition: a trigger or a schedule cannot have one")
+	case p.Array || p.Missing != tables.Zero:
+		return fmt.Errorf("partition: the field %q cannot be optional or an array", p.Name)
+	case p.Name != "" && p.Type == "":
+		p.Type, err = a.partitionType(p.Name)
+	}
+	return within("partition", f.Partition.Name, err)
 }

@@ -139,7 +139,7 @@ var owners = []owner{
 	{imports: []string{"github.com/evanw/esbuild"}, components: []string{"cmd/locus/internal/build/jsbuild"}},
 	{imports: []string{"go.mongodb.org"}, components: []string{"cmd/locus/internal/files/dump"}},
 	{imports: []string{"github.com/minio"}, components: []string{"backup/s3"}},
-	{imports: []string{"github.com/robfig/cron"}, components: []string{"server/internal/cron"}},
+	{imports: []string{"github.com/robfig/cron"}, components: []string{"internal/text/cron"}},
 	{imports: []string{"github.com/HdrHistogram"}, components: []string{"bench/load"}},
 	{imports: []string{"github.com/prometheus"}, components: []string{"server", "bench"}},
 	{imports: []string{"github.com/spf13", "github.com/vbauerster"}, components: []string{"cmd"}},
