@@ -39,6 +39,7 @@ type DB struct {
 
 	ahead      readahead.Pool // of scans and lists of tasks
 	hints      txHints
+	homeRules  sync.Map // from appFunction to homeRule, only for functions that have existed
 	contention struct { // see Stats
 		conflicts, waits atomic.Uint64
 		waited           atomic.Int64

@@ -15,6 +15,7 @@ import (
 
 // Target is what a function is called on. A Key, a Group or Keys: the function may read and write it, atomically. A
 // *DB: the function is a view or touches no key, and any node may run it. A Home: the function is a procedure or a view.
+// An App: the function belongs to it.
 type Target interface {
 	// target returns the client and, for calls on keys, the keyspace and the key.
 	target() (*DB, *Keyspace, []byte)
@@ -193,9 +194,13 @@ func (f Func[In, Out]) Do(ctx context.Context, t Target, in In, opts ...CallOpti
 	if err != nil {
 		return zero, err
 	}
-	resp, writes, err := doCall(ctx, t, &locuspb.CallRequest{
-		Function: f.name, Version: f.o.version, Argument: argument, Codec: wireCodecs[f.o.codec],
-	}, opts)
+	var resp *locuspb.Response
+	var writes []Write
+	err = withHome(ctx, t, appFunction{f.name, f.o.version}, argument, func(name string, t Target) (err error) {
+		req := &locuspb.CallRequest{Function: name, Version: f.o.version, Argument: argument, Codec: wireCodecs[f.o.codec]}
+		resp, writes, err = doCall(ctx, t, req, opts)
+		return err
+	})
 	if err != nil {
 		return zero, err
 	}
@@ -215,6 +220,8 @@ func noTarget(t Target) bool {
 	case *Key:
 		return x == nil
 	case *Home:
+		return x == nil
+	case *App:
 		return x == nil
 	case *Group:
 		return x == nil

@@ -18,7 +18,7 @@ import (
 )
 
 // Subscribe yields the result of a view, and again whenever it changes, until the loop is left or ctx ends. The target
-// is a *DB or a Home. The first result reflects every write that was acknowledged before the loop began. Results never go
+// is a *DB, a Home or an App. The first result reflects every write that was acknowledged before the loop began. Results never go
 // back in time, and no two in a row are equal. A slow loop skips to the newest result.
 //
 // If the view fails on some state of the data, for example with *FunctionError or because one of its keyspaces is
@@ -66,7 +66,13 @@ func (raw) Subscribe(ctx context.Context, t Target, req *locuspb.SubscribeReques
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	var receiver sync.WaitGroup
-	receiver.Go(func() { ended <- s.run(ctx) })
+	receiver.Go(func() {
+		ended <- withHome(ctx, t, appFunction{req.Call.Function, req.Call.Version}, req.Call.Argument, func(name string, t Target) error {
+			req.Call.Function = name
+			_, s.ks, s.home = t.target()
+			return s.run(ctx)
+		})
+	})
 	defer receiver.Wait()
 	defer cancel()
 	for last := []byte(nil); ; {

@@ -36,7 +36,7 @@ type Ticket[Out any] struct {
 	codec Codec
 }
 
-// Later schedules a background call of the function on a key, a group or a home, to run at once or after a Delay. The
+// Later schedules a background call of the function on a key, a group, a home or an app, to run at once or after a Delay. The
 // call takes effect exactly once, even if this process exits. Options are Delay, Optimistic and WithRequestID.
 //
 // If the function fails, it runs again: up to 10 times, after a second, two, four and so on, up to 5 minutes. After the
@@ -51,13 +51,17 @@ func (f Func[In, Out]) Later(ctx context.Context, t Target, in In, opts ...CallO
 	if err != nil {
 		return nil, err
 	}
-	db, id, err := later(ctx, t, &locuspb.Task{
-		Function: f.name, Version: f.o.version, Argument: argument, Codec: uint32(wireCodecs[f.o.codec]), KeepResult: true,
-	}, opts)
+	ticket := &Ticket[Out]{codec: f.o.codec}
+	err = withHome(ctx, t, appFunction{f.name, f.o.version}, argument, func(name string, t Target) (err error) {
+		ticket.db, ticket.id, err = later(ctx, t, &locuspb.Task{
+			Function: name, Version: f.o.version, Argument: argument, Codec: uint32(wireCodecs[f.o.codec]), KeepResult: true,
+		}, opts)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
-	return &Ticket[Out]{db: db, id: id, codec: f.o.codec}, nil
+	return ticket, nil
 }
 
 // Ticket returns the ticket of a task that Later has created, perhaps in another process, by its ID.

@@ -1,9 +1,7 @@
 package appdef
 
 import (
-	"encoding/json"
 	"fmt"
-	"strings"
 
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/tables"
@@ -16,17 +14,9 @@ func Home(partition tables.Field, argument []byte) ([]byte, error) {
 	if partition.Name == "" {
 		return []byte(appfmt.Reserved), nil
 	}
-	value := json.RawMessage(argument)
-	for name := range strings.SplitSeq(partition.Name, ".") {
-		var members map[string]json.RawMessage
-		if json.Unmarshal(value, &members) != nil || members[name] == nil {
-			return nil, fmt.Errorf("the argument must be an object with the field %q, which names the partition", partition.Name)
-		}
-		value = members[name]
-	}
-	element, err := partition.Element(value)
+	element, err := partition.Given(argument)
 	if err != nil {
-		return nil, fmt.Errorf("the partition in the argument: %w", err)
+		return nil, fmt.Errorf("the argument must name the partition: %w", err)
 	}
 	return tuple.Pack(element)
 }

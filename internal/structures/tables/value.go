@@ -140,6 +140,22 @@ func (f Field) in(object []byte) (any, error) {
 	return zeros[f.Type], nil
 }
 
+// Given returns the field's tuple element in text that should be a JSON object. The field must have a value on which all
+// parsers agree.
+func (f Field) Given(object []byte) (any, error) {
+	if !json.Valid(object) {
+		return nil, fmt.Errorf("the field %q must be in a JSON object", f.Name)
+	}
+	switch at, err := lookup(bytes.TrimSpace(object), f.Name); {
+	case err != nil:
+		return nil, err
+	case at.raw == nil || at.ambiguous:
+		return nil, fmt.Errorf("the field %q is missing, null or repeated", f.Name)
+	default:
+		return f.decode(f.withoutFraction(at.raw))
+	}
+}
+
 var zeros = map[string]any{
 	"string": "", "integer": 0, "float64": 0.0, "float32": 0.0, "bool": false, "time": time.Time{}, "uuid": tuple.UUID{}, "bytes": []byte{},
 }

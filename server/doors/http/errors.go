@@ -121,9 +121,10 @@ type failure struct {
 	// Operation is the path of the one in a transaction that was refused, and Index the unique index with a duplicate.
 	Operation string `json:"operation,omitempty"`
 	Index     string `json:"index,omitempty"`
-	// FunctionCode and Log are what a function returned with its error, and what it logged.
-	FunctionCode int64  `json:"function_code,omitempty"`
-	Log          string `json:"log,omitempty"`
+	// FunctionCode, Data and Log are what a function returned with its error, and what it logged.
+	FunctionCode int64           `json:"function_code,omitempty"`
+	Data         json.RawMessage `json:"data,omitempty"`
+	Log          string          `json:"log,omitempty"`
 	// User lacks the grant Needs, which an administrator can add with Command.
 	User    string `json:"user,omitempty"`
 	Needs   string `json:"needs,omitempty"`
@@ -140,7 +141,9 @@ func failureOf(err error) failure {
 		body.Index = refusal.Index
 	}
 	if f := (*client.FunctionError)(nil); errors.As(err, &f) {
-		body.FunctionCode = f.Code
+		if body.FunctionCode = f.Code; json.Valid([]byte(f.Data)) {
+			body.Data = json.RawMessage(f.Data)
+		}
 	}
 	if denied, ok := errors.AsType[*client.DeniedError](err); ok && denied.Needs.Permission != "" {
 		body.User, body.Needs, body.Command = denied.User, denied.Needs.String(), denied.Needs.Command(denied.User)
@@ -160,7 +163,7 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 		beginEvents(w, r).fail(err)
 		return
 	}
-	text, _ := json.Marshal(failureOf(err)) // texts and a number: it can't fail
+	text, _ := json.Marshal(failureOf(err)) // texts, a number and valid JSON: it can't fail
 	h := w.Header()
 	switch p.status {
 	case http.StatusUnauthorized:

@@ -44,7 +44,8 @@ func functionCall(env *cli.Env) *cobra.Command {
 			"With --key more than once the call is a transaction: the function gets, puts and deletes exactly these keys, in whatever\n" +
 			"ranges they are. Name the busiest key first.\n\n" +
 			"A procedure needs --home instead. It runs on the leaseholder of that key, as a transaction over any keys of its keyspaces.\n" +
-			"A view reads one snapshot of its keyspaces. It takes no --key, and --home is optional.",
+			"A view reads one snapshot of its keyspaces. It takes no --key, and --home is optional.\n\n" +
+			"A procedure or view of an app is called as APP:NAME, without any of these flags.",
 		Example: "  locus fn call square 5\n  locus fn call counter --key visits 1\n  locus fn call counter@3 --key visits 1\n" +
 			"  locus fn call transfer --key accounts/ann --key accounts/bob --raw 5\n" +
 			"  locus fn call checkout -k carts --home ann --raw",
@@ -87,7 +88,7 @@ func functionCall(env *cli.Env) *cobra.Command {
 			}
 			r, err := call(ctx, &f, name, target, argument, opts)
 			if err != nil {
-				return f.SuggestUse(ctx, env, db, name, withLog(env, err), func(kind string) string { return callHint(kind, home, on) })
+				return f.SuggestUse(ctx, env, db, name, withLog(env, err), func(kind string) string { return callHint(name, kind, home, on) })
 			}
 			if dry {
 				return printDryRun(env, r, f.Raw)

@@ -1,16 +1,20 @@
 package fncmd
 
 import (
+	"strings"
+
 	"github.com/locuskv/locus/udf"
 )
 
 // callHint returns what to change in "fn call" for a function of a kind.
-func callHint(kind, home string, keys keysFlag) string {
+func callHint(name, kind, home string, keys keysFlag) string {
 	switch {
 	case kind == udf.KindRange.String():
 		return `use "locus fn run"`
 	case kind == udf.KindMap.String():
 		return `use "locus fn run --stream"`
+	case strings.Contains(name, ":") && (kind == udf.KindProcedure.String() || kind == udf.KindView.String()):
+		return "" // it belongs to an app, and needs no flags
 	case kind == udf.KindView.String() && len(keys) > 0:
 		return "leave out --key, or use --home"
 	case kind == udf.KindView.String(), kind == udf.KindProcedure.String() && home != "":
