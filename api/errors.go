@@ -284,9 +284,13 @@ type PermissionError struct {
 	Prefixes [][]byte // the function may read, or write, only keys with these prefixes; empty: none. For "send", the functions
 	Log      string   // the last lines that the call logged, as FunctionError.Log
 	Keyspace string   // of Key, if the function is a procedure
+	Reason   string   // for a function of an app, in place of Action, Key and Prefixes
 }
 
 func (e *PermissionError) Error() string {
+	if e.Reason != "" {
+		return fmt.Sprintf("locus: permission denied: function %q: %s", e.Function, e.Reason)
+	}
 	if verb, ok := strings.CutSuffix(e.Action, " keyspace"); ok { // Key and Prefixes are names of keyspaces
 		return fmt.Sprintf("locus: permission denied: procedure %q may not %s the keyspace %q; it may %s %q",
 			e.Function, verb, e.Key, verb, e.Prefixes)

@@ -149,7 +149,7 @@ func dataError(err error) *locuspb.Error {
 	case *PermissionError:
 		return &locuspb.Error{
 			Code: uint32(CodePermission), What: e.Function, Message: e.Action, Key: e.Key, Prefixes: e.Prefixes, Value: []byte(e.Log),
-			Keyspace: e.Keyspace,
+			Keyspace: e.Keyspace, Data: Text(e.Reason),
 		}
 	case *FunctionNotFoundError:
 		return &locuspb.Error{
@@ -283,7 +283,7 @@ func fromProto(m *locuspb.Error, causes int) error {
 	if Code(m.Code) == CodePermission && m.What != "" {
 		return &PermissionError{
 			Function: m.What, Action: m.Message, Key: m.Key, Prefixes: m.Prefixes, Log: Text(string(m.Value)),
-			Keyspace: m.Keyspace,
+			Keyspace: m.Keyspace, Reason: m.Data,
 		}
 	}
 	for _, s := range sentinels {

@@ -304,6 +304,15 @@ func ExampleDB_RegisterModule() {
 	// fixedsum range true
 }
 
+func ExampleDB_RegisterApp() {
+	db, _ := newKeyspace("boxoffice", client.KeyspaceOptions{})
+	module := must(os.ReadFile("../examples/guests/c/fixedsum.wasm"))
+	_, err := db.RegisterApp(ctx, "boxoffice", module)
+	fmt.Println("refused, because the module defines no app:", err != nil)
+	// Output:
+	// refused, because the module defines no app: true
+}
+
 func ExampleDB_FunctionStats() {
 	db, ks := newKeyspace("stats", client.KeyspaceOptions{})
 	must(ks.Put(ctx, []byte("1"), []byte(`{"delay":40}`)))

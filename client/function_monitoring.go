@@ -97,6 +97,8 @@ type FunctionStats struct {
 	Time                         time.Duration // execution time, including reads
 	RecordsRead, BytesRead       uint64
 	RecordsWritten, BytesWritten uint64 // puts and deletes of calls that succeeded
+	// LeftHome counts the calls of a procedure or a view that did not finish in one range, by the reason in words.
+	LeftHome map[string]uint64
 }
 
 // FunctionReport is the result of DB.FunctionStats.
@@ -131,7 +133,7 @@ func (db *DB) FunctionStats(ctx context.Context, name string, opts ...StatsOptio
 		r.Functions = append(r.Functions, FunctionStats{
 			Name: f.GetName(), Version: f.GetVersion(), Range: RangeID(f.GetRangeId()), Calls: f.GetCalls(), Parts: f.GetParts(), Errors: f.GetErrors(),
 			Fuel: f.GetFuel(), Time: time.Duration(f.GetNanoseconds()), RecordsRead: f.GetRecordsRead(), BytesRead: f.GetBytesRead(),
-			RecordsWritten: f.GetRecordsWritten(), BytesWritten: f.GetBytesWritten(),
+			RecordsWritten: f.GetRecordsWritten(), BytesWritten: f.GetBytesWritten(), LeftHome: f.GetLeftHome(),
 		})
 	}
 	return r, nil

@@ -23,6 +23,10 @@ type FunctionInfo struct {
 	// Previous: this version was active before the current one, and RollbackFunction would activate it again.
 	Previous   bool
 	Registered time.Time // zero: native, or not recorded
+	// These describe a function of an app.
+	Partition string // the field of the argument that names the home, as in "tenant:string"; empty: none
+	Confined  bool   // a grant on that partition is enough to call it
+	Internal  bool   // only the app and its administrators may call it
 }
 
 // FunctionDetails describes all versions of a function, and which nodes are ready to run them.
@@ -68,6 +72,13 @@ func OnRegisterStage(f func(stage string)) RegisterOption {
 // Registering a module again activates the versions that it already has. That is how to roll a deployment back, to
 // activate one that was Inactive, and to settle an *AmbiguousError.
 func (db *DB) RegisterModule(ctx context.Context, module []byte, opts ...RegisterOption) ([]FunctionInfo, error) {
+	return db.RegisterApp(ctx, "", module, opts...)
+}
+
+// RegisterApp is RegisterModule for a module that defines an app. Its functions get names such as "tickets:reserve", and can
+// access only that app. It needs the permission admin on the app's two keyspaces. It is one step of "locus deploy", and
+// creates no tables, queues, triggers or schedules.
+func (db *DB) RegisterApp(ctx context.Context, app string, module []byte, opts ...RegisterOption) ([]FunctionInfo, error) {
 	if len(module) > api.MaxArgument { // the nodes check smaller ones against their own limit
 		return nil, &LimitError{What: "size of the module", Limit: api.MaxModule, Got: int64(len(module))}
 	}
@@ -79,7 +90,7 @@ func (db *DB) RegisterModule(ctx context.Context, module []byte, opts ...Registe
 	}
 	all, err := call(ctx, db, false, ifSupported(db, "registering a whole module", func(ctx context.Context, c service) (all []*locuspb.FunctionInfo, err error) {
 		report("uploading the module")
-		stream, err := c.RegisterModule(ctx, &locuspb.RegisterModuleRequest{Module: module, Inactive: o.inactive})
+		stream, err := c.RegisterModule(ctx, &locuspb.RegisterModuleRequest{Module: module, Inactive: o.inactive, App: app})
 		for err == nil {
 			var m *locuspb.RegisterModuleResponse
 			m, err = stream.Recv()
@@ -204,6 +215,7 @@ func functionInfo(f *locuspb.FunctionInfo) FunctionInfo {
 	i := FunctionInfo{
 		Name: f.GetName(), Version: f.GetVersion(), Kind: f.GetKind(), Codec: f.GetCodec(), Runtime: f.GetRuntime(), Hash: f.GetHash(),
 		Size: f.GetSize(), Active: f.GetActive(), Previous: f.GetPrevious(),
+		Partition: f.GetPartition(), Confined: f.GetConfined(), Internal: f.GetInternal(),
 	}
 	if t := f.GetRegistered(); t != 0 {
 		i.Registered = Timestamp(t).Time()

@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/protocol/warning"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/internal/appbind"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
 
@@ -89,6 +90,9 @@ func (e *env) bind(f *Function) {
 
 // fail records err, unless an earlier error was recorded. A nil err is ignored.
 func (e *env) fail(err error) {
+	if denied, ok := err.(*appbind.Denied); ok {
+		err = &api.PermissionError{Function: e.function, Reason: denied.Reason}
+	}
 	if e.failed == nil {
 		e.failed = err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/record/columns"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/internal/appbind"
 	"github.com/locuskv/locus/udf/internal/colbatch"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
@@ -26,6 +27,7 @@ type Function struct {
 	entry    shape.Entry
 	index    int // position of the entry in the manifest
 	pool     *pool
+	app      *appbind.Binding // nil outside an app
 	schema   *colbatch.Schema // nil unless the entry declares columns
 	// allDeclared has the names of all entries of the manifest.
 	allDeclared []string

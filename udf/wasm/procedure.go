@@ -8,6 +8,7 @@ import (
 
 	wasm "github.com/tetratelabs/wazero/api"
 
+	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/sequenced"
@@ -64,6 +65,9 @@ func (f *Function) CallProcedure(ctx context.Context, tx txn.Tx, info udf.Info, 
 		tx:       udf.NewProcedureGuard(f.name, &f.entry.Capabilities, tx, uint64(o.MaxReadBytes), uint64(o.MaxWriteBytes)),
 		instance: i, sequenced: sequenced.Is(ctx), workers: f.runtime.workersFor(ctx, f.Kind()),
 	}
+	if p.direct = p.tx; f.app != nil {
+		p.direct = f.app.Begin(p.tx, info.Key)
+	}
 	out, err := i.run(ctx, env{procedure: p, info: info}, f.Kind(), arg)
 	for handle := range uint32(maxOpenScans) {
 		p.closeScan(handle)
@@ -77,6 +81,7 @@ func (f *Function) CallProcedure(ctx context.Context, tx txn.Tx, info udf.Info, 
 // procedureRun is the part of an env that only procedures have.
 type procedureRun struct {
 	tx       *udf.ProcedureGuard
+	direct   fulltx.Tx // for the guest's own accesses: tx, or an *appbind.Run around it
 	instance *instance
 	workers  chan struct{}
 	scans    [maxOpenScans]*procedureScan
@@ -114,7 +119,7 @@ func (e *env) transact(f func(tx txn.Tx) error) bool {
 	if e.failed == nil {
 		e.procedure.pause()
 		defer e.procedure.resume()
-		e.fail(f(e.procedure.tx))
+		e.fail(f(e.procedure.direct))
 	}
 	return e.failed == nil
 }

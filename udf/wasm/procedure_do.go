@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/internal/structures/undolog"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/internal/appbind"
 )
 
 // answerRefused is the result of tx_do for a refusal that has none in refusalAnswers.
@@ -79,6 +80,9 @@ func (t *fuelHooks) do(text []byte) ([]byte, error) {
 		return nil, err
 	}
 	t.skims = t.env.procedure.instance.f.Kind() == udf.KindView && (op.Op == "table.count" || op.Offset > 0)
+	if app, ok := t.env.procedure.direct.(*appbind.Run); ok {
+		return app.Do(t, &op)
+	}
 	return op.Run(t)
 }
 

@@ -117,7 +117,7 @@ func hostTxWrite(e *env, m memory, stack []uint64) {
 		if w.TTL, err = ttlOf(e.function, int64(stack[6])); err != nil {
 			return err
 		}
-		return e.procedure.tx.Write(w)
+		return e.procedure.direct.Write(w)
 	})
 	stack[0] = e.answer()
 }
@@ -126,7 +126,7 @@ func hostTxExpiry(e *env, m memory, stack []uint64) {
 	keyspace, key := m.txKey(stack)
 	var at time.Time
 	ok := e.transact(func(txn.Tx) (err error) {
-		at, err = e.procedure.tx.Expiry(keyspace, key)
+		at, err = e.procedure.direct.Expiry(keyspace, key)
 		return err
 	})
 	switch {

@@ -11,6 +11,7 @@ import (
 	"github.com/tetratelabs/wazero/imports/wasi_snapshot_preview1"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/colbatch"
 	"github.com/locuskv/locus/udf/internal/meter"
@@ -132,8 +133,10 @@ func enter(ctx context.Context, places chan<- struct{}) error {
 // Compile checks a module and returns one of its functions: the one that its manifest declares under name, or its
 // only one. A faulty module is an *api.InvalidArgumentError, and one that is too large an *api.LimitError. Compiling
 // a guest written in Go takes about a second. The caller must close the function.
+// The functions of an app need names such as "tickets:reserve", and can then access only that app.
 func (r *Runtime) Compile(ctx context.Context, name string, module []byte) (*Function, error) {
-	if reason := shape.CheckName(name); reason != "" {
+	_, member, _ := appfmt.Split(name)
+	if reason := shape.CheckName(member); reason != "" {
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("the function name %q %s", name, reason)}
 	}
 	return r.compileAs(ctx, name, fmt.Sprintf("the module of function %q", name), module)
@@ -218,10 +221,14 @@ func (f *Function) inspect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if f.index, err = choose(entries, f.name); err != nil {
+	_, member, _ := appfmt.Split(f.name)
+	if f.index, err = choose(entries, member); err != nil {
 		return err
 	}
 	f.entry = entries[f.index]
+	if err := f.bind(entries); err != nil {
+		return err
+	}
 	for _, e := range entries {
 		f.allDeclared = append(f.allDeclared, e.Name)
 	}

@@ -18,7 +18,7 @@ type Tx interface {
 
 // Hooks surround each access to a transaction. They must not retain an Access or its slices.
 type Hooks interface {
-	// Before admits an access, and may clear its Reserve or replace the argument of a message.
+	// Before admits an access, and may clear its Reserve. It may replace the argument of a message, and the keyspaces of others.
 	// If it returns an error, the access reaches neither the transaction nor After.
 	Before(*Access) error
 	// After gets what the access has read, and the transaction's error, which it may replace but must not drop. If it

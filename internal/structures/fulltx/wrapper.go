@@ -34,7 +34,7 @@ func (w *Wrapper) Get(keyspace string, key []byte) ([]byte, bool, error) {
 	a := w.set(Access{Kind: Read, Keyspace: keyspace, Key: key})
 	err := w.hooks.Before(a)
 	if err == nil {
-		a.Value, a.Found, err = w.tx.Get(keyspace, key)
+		a.Value, a.Found, err = w.tx.Get(a.Keyspace, key)
 		err = w.hooks.After(a, err)
 	}
 	return unless(err, a.Value), unless(err, a.Found), err
@@ -47,7 +47,7 @@ func (w *Wrapper) GetMany(keys ...txn.Key) ([][]byte, error) {
 	a := w.set(Access{Kind: Read, Batch: true, Keys: keys})
 	err := w.hooks.Before(a)
 	if err == nil {
-		a.Values, err = w.tx.GetMany(keys...)
+		a.Values, err = w.tx.GetMany(a.Keys...)
 		err = w.hooks.After(a, err)
 	}
 	return unless(err, a.Values), err
@@ -61,9 +61,9 @@ func (w *Wrapper) GetForUpdate(keyspace string, key []byte) ([]byte, bool, error
 	err := w.hooks.Before(a)
 	if err == nil {
 		if a.Reserve {
-			a.Value, a.Found, err = w.tx.GetForUpdate(keyspace, key)
+			a.Value, a.Found, err = w.tx.GetForUpdate(a.Keyspace, key)
 		} else {
-			a.Value, a.Found, err = w.tx.Get(keyspace, key)
+			a.Value, a.Found, err = w.tx.Get(a.Keyspace, key)
 		}
 		err = w.hooks.After(a, err)
 	}
@@ -78,7 +78,7 @@ func (w *Wrapper) Expiry(keyspace string, key []byte) (at time.Time, err error) 
 	if err = w.hooks.Before(a); err == nil {
 		err = errors.ErrUnsupported
 		if tx, ok := w.tx.(txn.Writer); ok {
-			at, err = tx.Expiry(keyspace, key)
+			at, err = tx.Expiry(a.Keyspace, key)
 		}
 		err = w.hooks.After(a, err)
 	}
@@ -94,7 +94,7 @@ func (w *Wrapper) Scan(keyspace string, span txn.Span) iter.Seq2[txn.Record, err
 			w.pass(yield, txn.Record{}, err)
 			return
 		}
-		for r, err := range w.tx.Scan(keyspace, span) {
+		for r, err := range w.tx.Scan(w.access.Keyspace, span) {
 			err = w.hooks.After(w.set(Access{Kind: ReadNext, Keyspace: keyspace, Key: r.Key, Value: r.Value, Found: err == nil}), err)
 			if !w.pass(yield, unless(err, r), err) {
 				return
@@ -119,23 +119,24 @@ func (w *Wrapper) pass(yield func(txn.Record, error) bool, r txn.Record, err err
 
 // Put implements txn.Tx.
 func (w *Wrapper) Put(keyspace string, key, value []byte) error {
-	return w.do(&Access{Kind: Write, Keyspace: keyspace, Key: key, Value: value}, func() error { return w.tx.Put(keyspace, key, value) })
+	return w.do(&Access{Kind: Write, Keyspace: keyspace, Key: key, Value: value}, func() error { return w.tx.Put(w.access.Keyspace, key, value) })
 }
 
 // Add implements txn.Tx.
 func (w *Wrapper) Add(keyspace string, key []byte, n int64) error {
-	return w.do(&Access{Kind: Add, Keyspace: keyspace, Key: key}, func() error { return w.tx.Add(keyspace, key, n) })
+	return w.do(&Access{Kind: Add, Keyspace: keyspace, Key: key}, func() error { return w.tx.Add(w.access.Keyspace, key, n) })
 }
 
 // Delete implements txn.Tx.
 func (w *Wrapper) Delete(keyspace string, key []byte) error {
-	return w.do(&Access{Kind: Write, Keyspace: keyspace, Key: key}, func() error { return w.tx.Delete(keyspace, key) })
+	return w.do(&Access{Kind: Write, Keyspace: keyspace, Key: key}, func() error { return w.tx.Delete(w.access.Keyspace, key) })
 }
 
 // Write implements txn.Writer.
 func (w *Wrapper) Write(write txn.Write) error {
 	return w.do(&Access{Kind: Write, Keyspace: write.Keyspace, Key: write.Key, Value: write.Value}, func() error {
 		if tx, ok := w.tx.(txn.Writer); ok {
+			write.Keyspace = w.access.Keyspace
 			return tx.Write(write)
 		}
 		return errors.ErrUnsupported

@@ -66,6 +66,10 @@ type Op struct {
 	Receipt       string          `json:"receipt,omitempty"`
 	Lock          string          `json:"lock,omitempty"`
 	Token         string          `json:"token,omitempty"`
+
+	// These belong to call.later, which only the functions of apps have. Package appbind runs it.
+	Function string          `json:"function,omitempty"`
+	Argument json.RawMessage `json:"argument,omitempty"`
 }
 
 // kind describes the operations with one name.

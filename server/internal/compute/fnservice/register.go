@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/placement"
+	"github.com/locuskv/locus/server/internal/compute/functions"
 	"github.com/locuskv/locus/server/internal/member/heartbeat"
 )
 
@@ -21,6 +22,9 @@ import (
 
 // RegisterFunction registers one function of a module, under a name that the client chooses.
 func (s *Service) RegisterFunction(ctx context.Context, req *locuspb.RegisterFunctionRequest) (*locuspb.RegisterFunctionResponse, error) {
+	if functions.InApp(req.Name) {
+		return nil, &api.InvalidArgumentError{Reason: `only the functions of apps have a colon in their names: use "locus deploy"`}
+	}
 	if !s.Guard.FromNode(ctx) {
 		req.Checked, req.Unused = nil, nil
 	}
@@ -42,7 +46,7 @@ func (s *Service) RegisterModule(req *locuspb.RegisterModuleRequest, stream grpc
 	ctx := stream.Context()
 	report := func(stage string) { _ = stream.Send(&locuspb.RegisterModuleResponse{Stage: stage}) } // a broken stream ends ctx
 	report("compiling the module")
-	versions, err := s.Functions.InspectAll(ctx, req.Module)
+	versions, err := s.Functions.InspectAll(ctx, req.App, req.Module)
 	if err != nil {
 		return api.ToStatus(err)
 	}
@@ -103,7 +107,7 @@ func (s *Service) AddVersions(ctx context.Context, req *locuspb.AddVersionsReque
 // forwardVersions sends versions to the driver's node. Every release can add a single one. The records are the same for
 // several, so that needs no cluster version either, but only a driver that knows the request.
 func forwardVersions(ctx context.Context, conn grpc.ClientConnInterface, req *locuspb.AddVersionsRequest) (*locuspb.AddVersionsResponse, error) {
-	if len(req.Versions) == 1 {
+	if len(req.Versions) == 1 && !functions.InApp(req.Versions[0].Info.Name) {
 		v := req.Versions[0]
 		resp, err := locuspb.NewLocusClient(conn).RegisterFunction(ctx, &locuspb.RegisterFunctionRequest{
 			Name: v.Info.Name, Module: req.Module, Inactive: req.Inactive, Checked: v.Info, Unused: v.Unused,

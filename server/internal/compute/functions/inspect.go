@@ -4,10 +4,13 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/udf/host"
 )
 
@@ -42,7 +45,7 @@ func (f *Manager) Inspect(ctx context.Context, name string, module []byte, check
 	}); ok {
 		needs := map[version.Number]bool{
 			version.Records: m.Sends(), version.Columns: m.HasColumns(), version.Procedures: m.HasProcedures(),
-			version.Applications: m.NeedsApplications(), version.Views: m.HasViews(),
+			version.Applications: m.NeedsApplications(), version.Views: m.HasViews(), version.Apps: InApp(name),
 		}
 		for v := range version.Supported + 1 {
 			if err := f.Gate.Refuse(v); needs[v] && err != nil {
@@ -51,11 +54,20 @@ func (f *Manager) Inspect(ctx context.Context, name string, module []byte, check
 		}
 	}
 	info.Kind, info.Codec, info.AsCaller = fn.Runnable.Kind().String(), fn.Runnable.Codec().String(), AsCaller(fn.Runnable)
+	if d := Declaration(fn.Runnable); d != nil {
+		if info.Confined, info.Internal = d.Confined(), d.Internal; d.Partition.Name != "" {
+			info.Partition = d.Partition.String()
+		}
+	}
 	return info, nil
 }
 
 // InspectAll is Inspect for all functions that a module declares, ordered by name. They share one compilation.
-func (f *Manager) InspectAll(ctx context.Context, module []byte) (all []*locuspb.NewVersion, err error) {
+// Unless app is empty, they become the functions of that app.
+func (f *Manager) InspectAll(ctx context.Context, app string, module []byte) (all []*locuspb.NewVersion, err error) {
+	if app != "" && (keys.CheckName(app+keys.IndexSuffix) != nil || strings.HasSuffix(app, keys.IndexSuffix)) {
+		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("%.64q cannot be the name of an app's keyspace", app)}
+	}
 	if len(module) == 0 {
 		return nil, &api.InvalidArgumentError{Reason: "the module was refused: it is empty"}
 	}
@@ -67,6 +79,9 @@ func (f *Manager) InspectAll(ctx context.Context, module []byte) (all []*locuspb
 	first.compiled.used.Store(0) // nothing can call it without a name, so it is evicted first
 	names := first.Runnable.(interface{ AllDeclared() []string }).AllDeclared()
 	for _, name := range slices.Sorted(slices.Values(names)) {
+		if app != "" {
+			name = appfmt.Name(app, name)
+		}
 		info, err := f.Inspect(ctx, name, module, nil)
 		if err != nil {
 			return nil, err

@@ -154,7 +154,7 @@ func WithLog(err error, l *host.Log) error {
 		with.Log = lastLines(l, len(own.What))
 		return &with
 	case *api.PermissionError:
-		with, size := *own, len(own.Function)+len(own.Keyspace)+len(own.Key)
+		with, size := *own, len(own.Function)+len(own.Keyspace)+len(own.Key)+len(own.Reason)
 		for _, p := range own.Prefixes {
 			size += len(p)
 		}

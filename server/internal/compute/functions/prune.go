@@ -25,7 +25,8 @@ const (
 // A registration removes the versions before the latest ten, except the active one, the one for a rollback, those of
 // unfinished jobs, and those that have run in the last hour. Tasks can't be looked up by their version, so a node exempts
 // a version for good before it stores a task that names it (Manager.Keep). Earlier releases don't, so the versions from
-// before cluster version 13 are all exempt.
+// before cluster version 13 are all exempt. An app is deployed on every save, and its tasks run the active version. So it
+// keeps only the versions that are active, for a rollback, of unfinished jobs, or running.
 //
 // Without it: a task that is due next month waits for ever for its version.
 //
@@ -34,8 +35,8 @@ func Old(versions []*locuspb.FunctionInfo, hash string) (old []uint32) {
 	if slices.ContainsFunc(versions, func(i *locuspb.FunctionInfo) bool { return i.Hash == hash }) {
 		return nil // no version is added
 	}
-	for _, i := range versions[:max(0, len(versions)+1-keptVersions)] {
-		if i.Prunable && !i.Active && !i.Previous {
+	for n, i := range versions {
+		if (n <= len(versions)-keptVersions || InApp(i.Name)) && i.Prunable && !i.Active && !i.Previous {
 			old = append(old, i.Version)
 		}
 	}
@@ -75,7 +76,7 @@ func (c *Catalog) Keep(ctx context.Context, term *locuspb.Condition, name string
 // Kept reports whether this node knows that a version is exempt from pruning. Version 0 is whichever is active.
 func (f *Manager) Kept(name string, version uint32) bool {
 	info, ok := Choose(f.Map.FunctionVersions(name), name, version)
-	return version == 0 || ok && !info.Prunable
+	return version == 0 || InApp(name) || ok && !info.Prunable
 }
 
 // Keep exempts a version from pruning, for a task that names it.
@@ -95,7 +96,8 @@ func (f *Manager) inUse(name string) (used []uint32) {
 		c := f.mu.versions[v]
 		f.mu.RUnlock()
 		lately := f.accounts.usedLately
-		if lately(v) || c != nil && (c.users.Load() > 0 || lately(functionVersion{name: otherFunctions})) {
+		recent := lately(v) || c != nil && lately(functionVersion{name: otherFunctions})
+		if recent && !InApp(name) || c != nil && c.users.Load() > 0 {
 			used = append(used, i.Version)
 		}
 	}
@@ -119,7 +121,7 @@ type measured struct {
 	bytes int64
 }
 
-// Usage returns how much the registered functions take of their limits. Only administrators register functions.
+// Usage returns how much the registered functions take of their limits.
 func (f *Manager) Usage() []share.Usage {
 	list, m := f.Map.Functions(), f.measured.Load()
 	if m == nil || !sameList(m.list, list) {

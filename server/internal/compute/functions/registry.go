@@ -199,7 +199,7 @@ func (g *registry) add(info *locuspb.FunctionInfo, inactive bool) (version uint3
 	g.heads[info.Name] = head
 	return stored.Version, []*locuspb.Mutation{
 		record(versionKey(info.Name, stored.Version), stored), record(headKey(info.Name), head),
-	}, nil
+	}, g.checkApp(stored)
 }
 
 // activate makes a version the active one. If instead is not 0, it must be the version that is active now. If the

@@ -1,0 +1,113 @@
+package appbind
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/locuskv/locus/internal/structures/appdef"
+	"github.com/locuskv/locus/internal/structures/appfmt"
+	"github.com/locuskv/locus/internal/structures/fulltx"
+	"github.com/locuskv/locus/internal/structures/txops"
+	"github.com/locuskv/locus/internal/structures/undolog"
+	"github.com/locuskv/locus/internal/text/duration"
+	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/udf/internal/shape"
+)
+
+// Do is op.Run with relative names, and with the operation call.later. tx is the transaction that Begin got, or wraps it.
+func (r *Run) Do(tx fulltx.Tx, op *txops.Op) (json.RawMessage, error) {
+	switch {
+	case op.Op == "call.later":
+		return json.RawMessage("null"), r.later(tx, op)
+	case op.Table != "":
+		return r.onTable(tx, op)
+	case op.Queue != "" && appfmt.Resolve(r.b.app, op.Keyspace) == r.b.app:
+		op.Keyspace = r.b.app
+		return op.Run(&queueTx{tx, r})
+	}
+	return nil, cmp.Or(op.Check(), denied("it can use only the tables and queues of its app"))
+}
+
+// queueTx implements queuefmt.AppTx.
+type queueTx struct {
+	fulltx.Tx
+	run *Run
+}
+
+func (t *queueTx) AppQueues() (app string, queues []string, reserved bool) {
+	return t.run.b.app, t.run.b.definition.Queues, string(t.run.partition) == appfmt.Reserved
+}
+
+func (r *Run) onTable(tx txn.Tx, op *txops.Op) (json.RawMessage, error) {
+	op.Table = appfmt.Resolve(r.b.app, op.Table)
+	app, name, _ := appfmt.Split(op.Table)
+	if app != r.b.app {
+		return nil, denied("the table %.130q is not in its app; give the table a definition in the app's code", op.Table)
+	}
+	if r.b.reaches(name) {
+		return op.Run(tx)
+	}
+	confined := &confinedTx{run: r, table: name, writes: op.Writes(), undo: undolog.Of(tx)}
+	confined.Wrapper = fulltx.Wrap(tx, confined)
+	result, err := op.Run(confined)
+	if refusal, ok := err.(*txops.Refusal); ok && refusal.Index != "" { // the existing record may be in another partition
+		refusal.Existing = ""
+		refusal.Message = fmt.Sprintf("duplicate %s in the unique index %q of %s", refusal.Values, refusal.Index, op.Table)
+	}
+	return result, cmp.Or(confined.denial, err)
+}
+
+// confinedTx is the transaction of one operation on a table that a confined function does not share. It checks keys, and
+// not the operation, because only the stored definition says where the records are.
+type confinedTx struct {
+	fulltx.Wrapper
+	run    *Run
+	table  string
+	writes bool
+	undo   *undolog.Log
+	denial error
+}
+
+func (t *confinedTx) UndoLog() *undolog.Log                   { return t.undo }
+func (t *confinedTx) Before(a *fulltx.Access) error           { return a.Each(t.admit) }
+func (t *confinedTx) After(_ *fulltx.Access, err error) error { return err }
+
+func (t *confinedTx) admit(a *fulltx.Access) error {
+	if maintains := t.writes && a.Keyspace == t.run.b.indexes; !maintains && !t.run.mayTouch(a) {
+		t.denial = denied(`it is confined to the partition in its argument's field %q, but uses the table %q beyond it; `+
+			`begin the key or the index with that partition, or declare the table in "shared"`, t.run.b.Partition.Name, t.table)
+	}
+	return t.denial
+}
+
+// later sends a call of a procedure of the same module to its home.
+func (r *Run) later(tx txn.Tx, op *txops.Op) (err error) {
+	m := txn.Message{Keyspace: r.b.app, Function: appfmt.Resolve(r.b.app, op.Function), Argument: op.Argument, Later: true}
+	app, name, _ := appfmt.Split(m.Function)
+	codec, known := r.b.procedures[name]
+	if app != r.b.app || !known {
+		return invalidCall(name, "the app has no such procedure")
+	}
+	if m.Raw = codec == shape.CodecRaw; m.Argument == nil {
+		m.Argument = []byte("null")
+	}
+	if m.Delay, err = duration.Parse(cmp.Or(op.Delay, "0s")); err != nil {
+		return invalidCall(name, "its delay: "+err.Error())
+	}
+	target := r.b.definition.Function(name)
+	if m.Key, err = appdef.Home(target.Partition, m.Argument); err != nil {
+		return invalidCall(name, err.Error())
+	}
+	sharesMore := slices.ContainsFunc(target.Shared, func(name string) bool { return !r.b.reaches(name) })
+	if r.b.Confined() && (!target.Confined() || !bytes.Equal(m.Key, r.partition) || sharesMore) {
+		return denied(`it can call %q only if that is confined to the same partition, and if it declares in "shared" all that %q does`, name, name)
+	}
+	return txn.Send(tx, m)
+}
+
+func invalidCall(name, reason string) error {
+	return &txops.Refusal{Code: txops.CodeInvalid, Message: fmt.Sprintf("the later call of %.100q: %s", name, reason)}
+}
