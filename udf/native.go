@@ -220,7 +220,7 @@ func (n *native) protect(ctx context.Context, f func() ([]byte, error)) (b []byt
 // wrapped. The returned error runs none of the function's code when it is used later.
 func (n *native) failure(ctx context.Context, err error) error {
 	if own, ok := errors.AsType[*shape.Error](err); ok {
-		return &api.FunctionError{Function: n.name, Code: int64(own.Code), Message: err.Error()}
+		return &api.FunctionError{Function: n.name, Code: int64(own.Code), Message: err.Error(), Data: own.Data}
 	}
 	if typed := typedError(err); typed != nil {
 		return typed

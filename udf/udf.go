@@ -3,6 +3,7 @@ package udf
 import (
 	"context"
 
+	"github.com/locuskv/locus/udf/internal/coder"
 	"github.com/locuskv/locus/udf/internal/shape"
 )
 
@@ -128,6 +129,9 @@ func Proto() Option { return func(o *shape.Options) { o.Codec = CodecProto } }
 // Error returns an error that aborts the call: a function that returns it writes nothing, and the caller gets the
 // code and the message as an *api.FunctionError. A function chooses its own codes; by convention they are above 0.
 func Error(code int, msg string) error { return &shape.Error{Code: code, Message: msg} }
+
+// ErrorWithData is Error with a value that the caller gets as JSON, of up to 16 KiB.
+func ErrorWithData(code int, msg string, data any) error { return coder.Error(code, msg, data) }
 
 // Function is a native function, made by Pure, ReadOnly, ReadWrite, Procedure, Range, RangeRows, Map or MapRows.
 type Function interface{ native() *native }

@@ -131,6 +131,9 @@ func PrefixSpan(prefix []byte) Span { return shape.PrefixSpan(prefix) }
 // A function chooses its own codes; by convention they are above 0.
 func Error(code int, msg string) error { return bare.Error(code, msg) }
 
+// ErrorWithData is Error with a value that the caller gets as JSON, of up to 16 KiB.
+func ErrorWithData(code int, msg string, data any) error { return coder.Error(code, msg, data) }
+
 // Log writes a line to the log of the call, which "locus fn logs" shows. The caller of a failed call gets the last
 // lines. A log holds 32 lines of up to 1 KiB: if more are written, the first 8 and the last 24.
 func Log(msg string) { bare.Log(msg) }

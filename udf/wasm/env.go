@@ -36,6 +36,8 @@ type env struct {
 
 	// failed is the first error of the store or of a limit. The call ends with it, whatever the guest does.
 	failed error
+	// errorData is what the guest has attached to its error. It has not been checked.
+	errorData []byte
 	// refusal is the error that the guest itself reported.
 	refusal *api.FunctionError
 	scans   [maxOpenScans]*scan

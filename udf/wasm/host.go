@@ -3,6 +3,7 @@ package wasm
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/tetratelabs/wazero"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/internal/shape"
 )
 
 // Results of host functions that are neither a length nor 0.
@@ -271,6 +273,10 @@ func hostError(e *env, m memory, stack []uint64) {
 		code, msg = 0, []byte(p.refusals[code])
 	}
 	e.refusal = &api.FunctionError{Function: e.function, Code: code, Message: printable(msg[:min(len(msg), maxErrorMessage)])}
+	if code == shape.CodeData {
+		e.errorData = slices.Clone(msg[:min(len(msg), shape.MaxErrorData+1)])
+		m.meter.charge(uint64(len(e.errorData)))
+	}
 }
 
 func hostLog(e *env, m memory, stack []uint64) {

@@ -5,6 +5,7 @@ import (
 	"container/list"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/internal/coder"
 	"github.com/locuskv/locus/udf/internal/gotrace"
 	"github.com/locuskv/locus/udf/internal/shape"
 	"github.com/locuskv/locus/udf/internal/timelimit"
@@ -157,6 +159,10 @@ func (i *instance) enter(ctx context.Context, e env, b bound, use func(ctx conte
 	case i.env.refusal != nil && i.env.refusal.Code == udf.CodeBadArgument:
 		return fuel, &api.InvalidArgumentError{Reason: badArgumentText(i.f.name, i.env.refusal.Message)}
 	case i.env.refusal != nil:
+		if r := i.env.refusal; i.env.errorData != nil && r.Code != shape.CodeData {
+			checked := coder.Error(0, r.Message, json.RawMessage(i.env.errorData))
+			r.Message, r.Data = checked.Message, checked.Data
+		}
 		return fuel, i.env.refusal
 	}
 	return fuel, err

@@ -112,11 +112,17 @@ func lookup(name string) *function {
 	return nil
 }
 
+// DescribeApp returns the definition of the module's app. Package app sets it.
+var DescribeApp func([]shape.Entry) string
+
 // Manifest returns the manifest of the registered functions.
 func Manifest() []byte {
 	entries := make([]shape.Entry, len(functions))
 	for i, f := range functions {
 		entries[i] = f.Entry
+	}
+	if DescribeApp != nil && len(entries) > 0 {
+		entries[0].App = DescribeApp(entries)
 	}
 	return shape.AppendManifest(nil, entries)
 }

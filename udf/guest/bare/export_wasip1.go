@@ -207,6 +207,9 @@ func fail(err error) {
 	var own *shape.Error
 	if errors.As(err, &own) {
 		code = int64(own.Code)
+		if own.Data != "" {
+			hostError(shape.CodeData, unsafe.Pointer(unsafe.StringData(own.Data)), int32(len(own.Data)))
+		}
 	}
 	msg := err.Error()
 	hostError(code, unsafe.Pointer(unsafe.StringData(msg)), int32(len(msg)))

@@ -207,3 +207,14 @@ func (t wasmTx) Send(m txn.Message) error {
 	a, an := at(m.Argument)
 	return answer(hostTxSend(m.Keyspace, k, kn, m.Function, int32(codec), a, an))
 }
+
+//go:wasmimport locus tx_do
+func hostTxDo(op unsafe.Pointer, opLen int32, buf unsafe.Pointer, bufLen int32) int64
+
+// Do runs an operation of the import tx_do, and returns the JSON of its result or of its refusal.
+func Do(op []byte) (answer []byte, refused bool, err error) {
+	o, on := at(op)
+	refused = hostTxDo(o, on, nil, 0) < 0 // if the call has failed instead, so does the next import
+	answer, _, err = fetch(func(buf unsafe.Pointer, n int32) int64 { return hostTxDo(nil, 0, buf, n) })
+	return answer, refused, err
+}

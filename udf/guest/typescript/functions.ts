@@ -41,7 +41,7 @@ function nameOf(member: { readonly name: string } | undefined): string {
 export const automatic: Defined<Kind>[] = [];
 
 function defineAutomatic(inApp: object, options: Options, body: AnyBody): Defined<"procedure"> {
-  checkOptions(options, ["limits", "sends"]);
+  checkOptions(options, ["limits"]);
   const defined = Object.assign(define("procedure", options, body), { inApp });
   automatic.push(defined);
   return defined;
@@ -89,7 +89,7 @@ export function schedule(cron: string, body: Body<Tx, void, unknown>): Definitio
 }
 
 /** With `existing`, a new trigger begins with the records that the table has. */
-type TriggerOptions<T> = Pick<Options, "limits" | "sends"> & { on: Table<T>; existing?: boolean };
+type TriggerOptions<T> = Pick<Options, "limits"> & { on: Table<T>; existing?: boolean };
 
 /** Defines a procedure of an app that is called after each change of a table, with the new and the previous record. */
 export function trigger<T>(options: TriggerOptions<T>, body: Body<Tx, Change<T>, void>): Definition<"procedure", never, void>;

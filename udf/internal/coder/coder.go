@@ -5,10 +5,13 @@ package coder
 
 import (
 	"encoding"
+	"errors"
 	"fmt"
 	"reflect"
+	"unicode/utf8"
 
 	"github.com/locuskv/locus/internal/text/exactjson"
+	"github.com/locuskv/locus/udf/internal/shape"
 )
 
 // Coder encodes and decodes values of type T. The value that Decode returns may alias data.
@@ -81,3 +84,24 @@ func withMethods[T any]() (Coder[T], bool) {
 
 // TypeName returns T's name, for error messages.
 func TypeName[T any]() string { return reflect.TypeFor[T]().String() }
+
+// Validate calls the method Validate of what a pointer leads to, if it has one. A nil pointer to such a value is invalid.
+func Validate(pointer any) error {
+	for v := reflect.ValueOf(pointer); v.Kind() == reflect.Pointer; v = v.Elem() {
+		if checked, ok := v.Interface().(interface{ Validate() error }); ok && v.IsNil() {
+			return errors.New("it is null")
+		} else if ok {
+			return checked.Validate()
+		}
+	}
+	return nil
+}
+
+// Error returns a function's error with data. If that is not JSON of at most shape.MaxErrorData bytes, the message says so.
+func Error(code int, msg string, data any) *shape.Error {
+	text, err := exactjson.Marshal(data)
+	if err != nil || len(text) > shape.MaxErrorData || !utf8.Valid(text) {
+		return &shape.Error{Code: code, Message: msg + " (its data is left out, because it is not JSON of at most 16 KiB)"}
+	}
+	return &shape.Error{Code: code, Message: msg, Data: string(text)}
+}

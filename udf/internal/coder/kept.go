@@ -268,3 +268,18 @@ func namedFields(t reflect.Type, depth int, within []reflect.Type) (all []namedF
 	}
 	return all
 }
+
+// HasField reports whether the JSON of a type can have a field. The names in a path are joined by dots.
+func HasField(t reflect.Type, path string) bool {
+	switch {
+	case path == "" || t.Kind() == reflect.Map || t.Kind() == reflect.Interface || has(t, jsonMarshaler):
+		return true
+	case t.Kind() == reflect.Pointer:
+		return HasField(t.Elem(), path)
+	}
+	name, rest, _ := strings.Cut(path, ".")
+	return t.Kind() == reflect.Struct && slices.ContainsFunc(namedFields(t, 0, nil), func(f namedField) bool {
+		member, _ := f.of.FieldByName(f.field)
+		return f.name == name && HasField(member.Type, rest)
+	})
+}

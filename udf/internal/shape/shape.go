@@ -162,7 +162,13 @@ type Aggregate[In, Acc, Out any] struct {
 type Error struct {
 	Code    int
 	Message string
+	Data    string // JSON for the caller, or empty
 }
+
+const (
+	CodeData     = -100     // with this code, the import error takes the data of the error that its next call reports
+	MaxErrorData = 16 << 10 // in bytes
+)
 
 func (e *Error) Error() string { return e.Message }
 

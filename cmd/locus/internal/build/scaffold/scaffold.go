@@ -111,7 +111,7 @@ var sdk = map[string]map[string]string{
 		"guest": "locus/udf/guest", "guest/bare": "locus/udf/guest/bare", "guest/guesttest": "locus/udf/guest/guesttest",
 		"internal/shape": "locus/udf/internal/shape", "internal/coder": "locus/udf/internal/coder",
 		"internal/memstore": "locus/udf/internal/memstore", "internal/rows": "locus/udf/internal/rows",
-		"internal/colbatch": "locus/udf/internal/colbatch",
+		"internal/colbatch": "locus/udf/internal/colbatch", "guest/app": "locus/udf/guest/app",
 	},
 }
 

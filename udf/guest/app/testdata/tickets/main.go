@@ -1,0 +1,102 @@
+// Command tickets is an app that uses every part of package app.
+package main
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/udf/guest"
+	"github.com/locuskv/locus/udf/guest/app"
+)
+
+type Seat struct {
+	ID    int    `json:"id"`
+	Price int    `json:"price"`
+	Buyer string `json:"buyer,omitempty"`
+}
+
+func (s *Seat) Validate() error {
+	if s.ID <= 0 {
+		return errors.New("id: it must be positive")
+	}
+	return nil
+}
+
+type Order struct {
+	Tenant string `json:"tenant"`
+	ID     string `json:"id"`
+	To     string `json:"to,omitempty"`
+}
+
+var (
+	seats = app.NewTable[Seat]("seats", app.Definition{
+		Key: []string{"id:integer"}, Indexes: []app.Index{{Name: "byBuyer", Fields: []string{"buyer:string?"}}}, Required: []string{"price"},
+	})
+	orders = app.NewTable[Order]("orders", app.Definition{Key: []string{"tenant:string", "id:string"}, Partition: "tenant", TTL: "30d"})
+	mail   = app.NewQueue[string]("mail")
+	counts = app.NewCounter("counts")
+)
+
+func init() {
+	app.Procedure("reserve", app.Options{}, reserve)
+	app.Procedure("release", app.Options{Internal: true}, func(_ context.Context, tx txn.Tx, id int) (Seat, error) {
+		return seats.Update(tx, map[string]any{"buyer": nil}, id)
+	})
+	app.Procedure("tick", app.Options{}, func(_ context.Context, tx txn.Tx, left int) (_ int, err error) {
+		if left > 1 {
+			err = app.Later(tx, "tick", left-1, time.Second)
+		}
+		return left, errors.Join(err, counts.Add(tx, 1, "ticks"))
+	})
+	app.Procedure("buy", app.Options{Partition: "tenant", Shared: []string{"seats"}}, func(_ context.Context, tx txn.Tx, o Order) (any, error) {
+		if o.To != "" {
+			o.Tenant = o.To
+		}
+		return nil, orders.Insert(tx, o)
+	})
+	app.Procedure("tour", app.Options{}, tour)
+	app.View("mine", app.Options{}, func(ctx context.Context, tx txn.Reader, _ any) (ids []int, err error) {
+		page, err := seats.List(tx, app.Query{Index: "byBuyer", Equal: []any{guest.CallInfo(ctx).Caller}})
+		for _, seat := range page.Records {
+			ids = append(ids, seat.ID)
+		}
+		return ids, err
+	})
+	app.View("count", app.Options{}, func(_ context.Context, tx txn.Reader, name string) (int64, error) { return counts.Get(tx, name) })
+	app.Trigger("tally", seats, app.Options{}, func(_ context.Context, tx txn.Tx, c app.Change[Seat]) error {
+		return counts.Add(tx, sold(c.Value)-sold(c.Previous), "sold")
+	})
+	app.Schedule("nightly", "0 3 * * *", func(_ context.Context, tx txn.Tx) error { return counts.Add(tx, 1, "nights") })
+}
+
+func reserve(_ context.Context, tx txn.Tx, order Seat) (*Seat, error) {
+	seat, err := seats.Get(tx, order.ID)
+	if err != nil {
+		return nil, err
+	} else if seat == nil || seat.Buyer != "" {
+		return nil, guest.ErrorWithData(1, "the seat is not free", map[string]int{"id": order.ID})
+	}
+	seat.Buyer = order.Buyer
+	return seat, errors.Join(seats.Put(tx, *seat), mail.Enqueue(tx, "To "+order.Buyer, 0), app.Later(tx, "release", order.ID, 10*time.Minute))
+}
+
+// tour uses the operations that the other functions do not.
+func tour(_ context.Context, tx txn.Tx, _ any) ([]any, error) {
+	err1 := orders.WithTTL(1500*time.Microsecond).Insert(tx, Order{Tenant: "t", ID: "1"})
+	refusal, _ := errors.AsType[*app.Refusal](orders.Insert(tx, Order{Tenant: "t", ID: "1"}))
+	many, err2 := orders.GetMany(tx, []any{"t", "1"}, []any{"t", "2"})
+	n, err3 := orders.Count(tx, app.Query{Equal: []any{"t"}})
+	deleted, err4 := orders.Delete(tx, "t", "1")
+	return []any{refusal.Code, many, n, deleted}, errors.Join(err1, err2, err3, err4)
+}
+
+func sold(s *Seat) int64 {
+	if s == nil || s.Buyer == "" {
+		return 0
+	}
+	return 1
+}
+
+func main() {}
