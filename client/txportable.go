@@ -138,6 +138,15 @@ func (p portableTx) Send(m txn.Message) error {
 	return p.tx.failed
 }
 
+// HasPartitions implements queuefmt.Layouts.
+func (p portableTx) HasPartitions(keyspace string) (bool, error) {
+	p.tx.mu.Lock()
+	defer p.tx.mu.Unlock()
+	k, err := p.tx.keyspace("key", p.db.Keyspace(keyspace))
+	p.tx.fail(err)
+	return err == nil && k.layout.Group.Elements == 1, p.tx.failed
+}
+
 // UndoLog lets the scans of tables ignore the writes of their loops.
 func (p portableTx) UndoLog() *undolog.Log { return &p.tx.undo }
 

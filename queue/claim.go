@@ -29,7 +29,7 @@ const missingPatience = 30 * time.Second
 
 // Claim waits until a job is ready and delivers it. It does not poll. It also waits through outages, rate limits and
 // full disks, which it logs with slog. If another keyspace takes the name of the queue's, as after a restore, Claim goes
-// on there. It returns *client.KeyspaceNotFoundError once no keyspace has had the name for 30 seconds.
+// on there. It returns *client.KeyspaceNotFoundError or ErrNoQueue once the keyspace or the queue has been gone for 30 seconds.
 //
 // If ctx ends while a request is under way, Claim waits up to a second for the response, and may still return a job.
 // If a response is lost, the job is delivered again after the visibility timeout.
@@ -165,4 +165,6 @@ func isOutage(err error) bool {
 
 func isDiskFull(err error) bool { return errors.As(err, new(*client.DiskFullError)) }
 
-func isMissing(err error) bool { return errors.As(err, new(*client.KeyspaceNotFoundError)) }
+func isMissing(err error) bool {
+	return errors.As(err, new(*client.KeyspaceNotFoundError)) || errors.Is(err, ErrNoQueue)
+}

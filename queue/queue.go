@@ -12,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/inventory"
+	"github.com/locuskv/locus/internal/admin/queueclient"
 	"github.com/locuskv/locus/internal/protocol/idempotency"
 	"github.com/locuskv/locus/internal/structures/queuefmt"
 	"github.com/locuskv/locus/txn"
@@ -57,7 +58,7 @@ func checkKeyspace(ctx context.Context, ks *client.Keyspace) error {
 	if errors.As(err, new(*client.KeyspaceNotFoundError)) {
 		return fmt.Errorf("%w; create it %s", err, how)
 	}
-	if err == nil && info.Group != inventory.QueueGroups {
+	if err == nil && info.Group != inventory.QueueGroups && info.Group.Elements != 1 {
 		return invalid("keyspace %q cannot hold queues, because its keys are not grouped by their first slash; create another one %s", ks.Name(), how)
 	}
 	return err
@@ -71,18 +72,22 @@ func Create(ctx context.Context, db *client.DB, keyspace, name string) error {
 	if err := CreateKeyspace(ctx, db, keyspace); err != nil {
 		return err
 	}
-	return markOpened(ctx, db.Keyspace(keyspace), name)
+	return queueclient.Create(ctx, db, keyspace, name)
 }
 
-// Open returns a handle to a queue, and checks that the keyspace is suitable. The queue itself need not be created.
-// The caller must call Close.
+// Open returns a handle to a queue, and checks that the keyspace is suitable. The queue itself need not be created, except
+// in an app, where Open is like OpenExisting. The caller must call Close.
 func Open(ctx context.Context, db *client.DB, keyspace, name string, o Options) (*Queue, error) {
-	return open(db, Ref{keyspace, name}, o, func(ks *client.Keyspace) error {
-		if err := checkKeyspace(ctx, ks); err != nil {
+	return open(db, Ref{keyspace, name}, o, func(q *Queue) error {
+		if err := checkKeyspace(ctx, q.ks); err != nil {
 			return err
 		}
+		var err error
+		if q.keys, err = inventory.QueueKeys(ctx, q.ks, name); err != nil || q.keys.InApp() {
+			return q.find(ctx)
+		}
 		// Without the mark, the queue can still be used outside transactions.
-		if err := markOpened(ctx, ks, name); !errors.As(err, new(*client.DeniedError)) && !isDiskFull(err) {
+		if err := queueclient.Create(ctx, db, keyspace, name); !errors.As(err, new(*client.DeniedError)) && !isDiskFull(err) {
 			return err
 		}
 		return nil
@@ -91,19 +96,25 @@ func Open(ctx context.Context, db *client.DB, keyspace, name string, o Options) 
 
 // OpenExisting is like Open, but writes nothing. It returns ErrNoQueue unless the queue has been created or opened.
 func OpenExisting(ctx context.Context, db *client.DB, keyspace, name string, o Options) (*Queue, error) {
-	return open(db, Ref{keyspace, name}, o, func(ks *client.Keyspace) error {
-		mark, err := ks.Get(ctx, queuefmt.KeysOf(name).Opened())
-		switch {
-		case err == nil && (len(mark.Value) == 0 || string(mark.Value) == queuefmt.Mark):
-			return nil
-		case err != nil && !errors.Is(err, client.ErrNotFound) && !isMissing(err):
-			return err
-		}
-		return fmt.Errorf("%w: %q in keyspace %q", ErrNoQueue, name, keyspace)
-	})
+	return open(db, Ref{keyspace, name}, o, func(q *Queue) error { return q.find(ctx) })
 }
 
-func open(db *client.DB, ref Ref, o Options, check func(*client.Keyspace) error) (*Queue, error) {
+// find sets the keys of a queue that has its mark.
+func (q *Queue) find(ctx context.Context) (err error) {
+	var mark client.Item
+	if q.keys, err = inventory.QueueKeys(ctx, q.ks, q.ref.Name); err == nil {
+		mark, err = q.ks.Get(ctx, q.keys.Opened())
+	}
+	switch {
+	case err == nil && (len(mark.Value) == 0 || string(mark.Value) == queuefmt.Mark):
+		return nil
+	case err != nil && !errors.Is(err, client.ErrNotFound) && !isMissing(err):
+		return err
+	}
+	return fmt.Errorf("%w: %q in keyspace %q", ErrNoQueue, q.ref.Name, q.ref.Keyspace)
+}
+
+func open(db *client.DB, ref Ref, o Options, locate func(*Queue) error) (*Queue, error) {
 	if o.VisibilityTimeout != 0 && o.VisibilityTimeout < time.Millisecond {
 		return nil, invalid("the visibility timeout must be at least 1ms, but is %s", o.VisibilityTimeout)
 	}
@@ -112,25 +123,15 @@ func open(db *client.DB, ref Ref, o Options, check func(*client.Keyspace) error)
 	}
 	o.VisibilityTimeout = cmp.Or(o.VisibilityTimeout, 30*time.Second)
 	o.MaxDeliveries = min(cmp.Or(o.MaxDeliveries, 10), math.MaxInt32)
-	q := &Queue{ref: ref, db: db, ks: db.Keyspace(ref.Keyspace), keys: queuefmt.KeysOf(ref.Name), options: o}
+	q := &Queue{ref: ref, db: db, ks: db.Keyspace(ref.Keyspace), options: o}
 	if err := queuefmt.Check(ref.Name, nil); err != nil {
 		return nil, public(err)
 	}
-	if err := check(q.ks); err != nil {
+	if err := locate(q); err != nil {
 		return nil, err
 	}
 	q.waiters = newWaiters(q.ks, q.ks.Prefix(q.keys.Signal()))
 	return q, nil
-}
-
-// markOpened writes the mark that Ref.EnqueueTx requires, and by which lists find an empty queue.
-func markOpened(ctx context.Context, ks *client.Keyspace, name string) error {
-	key := queuefmt.KeysOf(name).Opened()
-	item, err := ks.Get(ctx, key)
-	if errors.Is(err, client.ErrNotFound) || err == nil && len(item.Value) == 0 {
-		_, err = ks.Put(ctx, key, []byte(queuefmt.Mark))
-	}
-	return err
 }
 
 // Sharing returns a handle that has the options of q, and shares the watch of other, which must be a handle to the same
@@ -159,23 +160,20 @@ func (q *Queue) Enqueue(ctx context.Context, payload []byte, opts ...EnqueueOpti
 }
 
 // EnqueueTx adds a job if the transaction commits, and returns its ID, which differs in each attempt. It only writes
-// new keys, so it causes no conflicts.
+// new keys, so it causes no conflicts. Outside an app it reads nothing, so after a drop its job waits until the queue is
+// created again. Ref.EnqueueTx fails instead.
 func (q *Queue) EnqueueTx(tx txn.Tx, payload []byte, opts ...EnqueueOption) (string, error) {
+	if q.keys.InApp() || len(payload) > MaxPayloadLen { // these need its checks
+		return q.ref.EnqueueTx(tx, payload, opts...)
+	}
 	job := newJob(opts)
-	return enqueued(job, queuefmt.PutJob(tx, q.ref.Keyspace, q.ref.Name, job, payload))
+	return enqueued(job, queuefmt.PutJob(tx, q.ref.Keyspace, q.keys, job, payload))
 }
 
 var function = client.NewFunc[[]byte, []byte](queuefmt.Function, client.Raw)
 
 func (q *Queue) call(ctx context.Context, r queuefmt.Request, data []byte) (queuefmt.Response, []byte, error) {
-	result, err := function.Call(ctx, q.ks.Group([]byte(q.keys)), queuefmt.Encode(r, data))
-	if errors.As(err, new(*client.FunctionNotFoundError)) {
-		err = fmt.Errorf("queue: a node runs a release without queues; upgrade all nodes: %w", err)
-	}
-	if err != nil {
-		return queuefmt.Response{}, nil, err
-	}
-	return queuefmt.Decode[queuefmt.Response](result)
+	return queueclient.Decode(function.Call(ctx, q.ks.Group([]byte(q.keys)), queuefmt.Encode(r, data)))
 }
 
 // change performs an operation on a job, and returns missing if the job is not in the state that it requires.

@@ -8,8 +8,8 @@
 // and acknowledging (Receipt.AckTx) can be part of a transaction, and writes that commit with the acknowledgement
 // happen exactly once. Delays and timeouts are measured by the cluster's clock.
 //
-// A queue is one group of a keyspace that CreateKeyspace has created. Errors of the cluster are those of package
-// client. docs/guide/queues.md has more.
+// A queue is one group of a keyspace that CreateKeyspace has created, or a part of an app. Errors of the cluster are those
+// of package client. docs/guide/queues.md has more.
 //
 // In a WebAssembly module, the package has only Ref, Receipt, Delay and the errors, and does not link the client.
 package queue
@@ -33,8 +33,8 @@ var (
 	// ErrNotOwner means that a delivery has ended: the job was acknowledged or released, or its visibility timeout
 	// expired and a claim has taken it back.
 	ErrNotOwner = queuefmt.ErrNotOwner
-	// ErrNoQueue is returned by OpenExisting.
-	ErrNoQueue = errors.New("queue: the queue does not exist")
+	// ErrNoQueue means that a queue was never created, or has been dropped.
+	ErrNoQueue = queuefmt.ErrNoQueue
 	// ErrNoJob is returned by TryClaim and Poll if no job is ready.
 	ErrNoJob = errors.New("queue: no job is ready")
 	// ErrNoDeadLetter is returned by Retry and Discard if the job is not a dead letter.

@@ -159,7 +159,11 @@ func (b *batch) post(sent []*locuspb.Message, from []byte, depth uint32) {
 		id = binary.BigEndian.AppendUint64(id, b.posted)
 		id = binary.BigEndian.AppendUint64(id, uint64(b.q.r.id))
 		m.Depth = depth + 1
-		b.setRecord(&keyrecord.Record{Kind: keyrecord.Outbox, Key: from, ID: id, Due: b.entry.TS, Revision: 1, Body: storefmt.MustMarshal(m)})
+		due := b.entry.TS
+		if isEnqueue(m) {
+			due = due.Add(enqueueDelay)
+		}
+		b.setRecord(&keyrecord.Record{Kind: keyrecord.Outbox, Key: from, ID: id, Due: due, Revision: 1, Body: storefmt.MustMarshal(m)})
 	}
 }
 

@@ -320,8 +320,8 @@ func (b *batch) finishAttempt(a *attempt, dryRun bool) (*locuspb.Response, []ent
 	if a.err != nil {
 		return nil, nil, a.err
 	}
-	if len(a.writes) > 0 {
-		if err := b.mayBypass(a.writes[0].Key); err != nil {
+	for _, w := range a.writes {
+		if err := b.mayBypass(w.Key); err != nil {
 			return nil, nil, err
 		}
 	}

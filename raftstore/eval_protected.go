@@ -12,6 +12,7 @@ import (
 // has written, so one that only reads or sends messages still runs. It judges a command after the session table, so the
 // retry of one that has succeeded gets its result. The anchor judges a whole transaction before the commit, and the
 // messages that release locks always apply (rule T15). So do expiry, and the deletion of a dropped keyspace.
+// The queues and counters of an app are not protected, so each written key is judged by itself.
 //
 // Without it: a put, or a job that deletes records, leaves a unique index behind, and a seat is sold twice.
 //
@@ -19,17 +20,20 @@ import (
 //
 // Tests: TestA12… in internal/suites/seams.
 
-// mayBypass returns an error if only tables may write to the keyspace of a key.
+// mayBypass returns an error if only tables may write a key.
 func (b *batch) mayBypass(key []byte) error {
 	protected := b.q.r.store.opts.Protected
 	if id, ok := keys.KeyspaceOf(key); ok && protected != nil {
-		return protected(id)
+		return protected(id, key)
 	}
 	return nil
 }
 
-// MayBypass implements a part of jobeval.Range.
-func (b jobBatch) MayBypass(key []byte) error { return b.mayBypass(key) }
+// MayBypass implements a part of jobeval.Range. It judges the whole keyspace, because a step goes on from the key.
+func (b jobBatch) MayBypass(key []byte) error {
+	id, _ := keys.KeyspaceOf(key)
+	return b.mayBypass(keys.KeyspacePrefix(id))
+}
 
 // checkProtection is mayBypass for the mutations that no table has made.
 func (b *batch) checkProtection(mutations ...*locuspb.Mutation) error {

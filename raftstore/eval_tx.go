@@ -48,8 +48,8 @@ func (b *batch) evaluate(call *locuspb.CallRequest, tx *evalTx) (*locuspb.CallRe
 	if tx.locked {
 		return nil, ErrLocked
 	}
-	if err == nil && len(tx.writes) > 0 {
-		err = b.mayBypass(call.Key)
+	for i := 0; i < len(tx.writes) && err == nil; i++ {
+		err = b.mayBypass(tx.writes[i].Key)
 	}
 	return result, err
 }

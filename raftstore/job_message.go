@@ -181,13 +181,21 @@ func (s *Store) deliverNext(r *Replica, from, to []byte, ended func(ok bool)) {
 		ended(err == nil)
 		return
 	}
-	s.carryMessages(r, req, func(ok bool) {
+	next := func(ok bool) {
 		if !ok {
 			ended(false)
 			return
 		}
 		s.exec.Go(QueueRead, func() { s.deliverNext(r, from, to, ended) })
-	})
+	}
+	switch first := req.Messages[0]; {
+	case !isEnqueue(first):
+		s.carryMessages(r, req, next)
+	case hlc.Timestamp(binary.BigEndian.Uint64(first.Id)).Add(enqueueDelay) > s.clock.Now(): // an ID begins with its timestamp
+		ended(false)
+	default:
+		r.submitJob(func(e jobEval) error { return e.combine(from, req.Messages) }, func(err error) { next(err == nil) })
+	}
 }
 
 // carryMessages sends one Deliver, and deletes the messages that have arrived. ok says that there were any.
@@ -216,7 +224,7 @@ func (s *Store) carryMessages(r *Replica, req *locuspb.DeliverRequest, ended fun
 	})
 }
 
-// undelivered returns the next messages from one key to another.
+// undelivered returns the next messages from one key to another. Either all of them are enqueues, or none is.
 //
 // Rule Q2: Messages from one key to another are delivered in order.
 // Each delivery starts with the oldest message that is not known to be delivered, and the next one is sent when it is
@@ -236,7 +244,7 @@ func (r *Replica) undelivered(from, to []byte) (*locuspb.DeliverRequest, error) 
 	if !v.desc.Span.Contains(from) {
 		return out, nil // a split has moved them
 	}
-	size := 0
+	size, enqueues := 0, false
 	var failed error
 	err = r.messages(v.seq, keys.KeySpan(from), func(rec *keyrecord.Record) bool {
 		m, err := decodeMessageRecord(rec)
@@ -247,9 +255,14 @@ func (r *Replica) undelivered(from, to []byte) (*locuspb.DeliverRequest, error) 
 			if n := len(out.Messages); n > 0 && bytes.Compare(out.Messages[n-1].Id, m.Id) >= 0 {
 				invariant.Fail("Q2: range %s: message %x is delivered after %x", r.id, m.Id, out.Messages[n-1].Id)
 			}
+			if len(out.Messages) == 0 {
+				enqueues = isEnqueue(m)
+			} else if isEnqueue(m) != enqueues {
+				return false
+			}
 			out.Messages, size = append(out.Messages, m), size+len(rec.Body)
 		}
-		return len(out.Messages) < maxDelivered && size < maxDeliveredBytes
+		return (len(out.Messages) < maxDelivered || enqueues && len(out.Messages) < maxCombined) && size < maxDeliveredBytes
 	})
 	if err = cmp.Or(err, failed); err != nil {
 		r.store.fatal(err)

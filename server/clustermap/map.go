@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -346,6 +347,15 @@ func (m *Map) Protected(id ids.KeyspaceID) error {
 	}
 	return &api.InvalidArgumentError{Reason: fmt.Sprintf("keyspace %q belongs to the protected table %s, whose indexes this write would bypass: "+
 		"use locus table put, delete or import, /v1/tables/%[2]s, the Go package table of this release, or a procedure with table operations", k.Name, table)}
+}
+
+// ProtectedKey is Protected for one global key. The queues and counters of an app are not protected.
+func (m *Map) ProtectedKey(id ids.KeyspaceID, key []byte) error {
+	k := m.load().keyspaces.get(id)
+	if !k.GetProtected() || k.Group.GetElements() == 1 && appfmt.Unprotected(key[min(len(key), message.Layout(k).HeaderLen()):]) {
+		return nil
+	}
+	return m.Protected(id)
 }
 
 // Own reports whether a keyspace belongs to the cluster itself, beside the system keyspace: its name begins with "~". Users

@@ -13,9 +13,11 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/protocol/idempotency"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/structures/queuefmt"
 	"github.com/locuskv/locus/udf"
 )
@@ -23,12 +25,19 @@ import (
 // maxMillis is above the longest time.Duration, and keeps sums of times from overflowing.
 const maxMillis = 1 << 44
 
-// Function returns the function. It is called on the group of a queue.
-func Function() udf.Function {
+// Function returns the function. It is called on the prefix of a queue.
+//
+// Invariant: it accesses only keys that begin with the key of the call. Its callers need no grant on the rest of the group.
+func Function(gate *version.Gate) udf.Function {
 	f := udf.ReadWriteOf(queuefmt.Function, func(_ context.Context, tx udf.StoreTx, info udf.Info, arg []byte) ([]byte, error) {
 		r, data, err := queuefmt.Decode[queuefmt.Request](arg)
 		if err != nil || r.Millis < 0 || r.Millis > maxMillis {
 			return nil, &api.InvalidArgumentError{Reason: "the argument is not a request of the queue package"}
+		}
+		if r.Op >= queuefmt.Post {
+			if err := gate.Refuse(version.Apps); err != nil {
+				return nil, err
+			}
 		}
 		c := call{tx: tx, keys: queuefmt.Keys(info.Key), now: info.Timestamp.Time().UnixMilli()}
 		result := c.run(r, data)
@@ -40,75 +49,140 @@ func Function() udf.Function {
 // addsNoJob reports whether a request only moves or deletes jobs, which a nearly full disk must let workers do.
 func addsNoJob(arg []byte) bool {
 	r, _, err := queuefmt.Decode[queuefmt.Request](arg)
-	return err == nil && r.Op != queuefmt.Enqueue
+	return err == nil && r.Op != queuefmt.Enqueue && r.Op != queuefmt.Posts
 }
 
 // call is one call of the function. After the first error it writes nothing more, and the call fails as a whole.
 type call struct {
-	tx    udf.StoreTx
-	keys  queuefmt.Keys
-	now   int64
-	state queuefmt.State
-	err   error
+	tx            udf.StoreTx
+	keys          queuefmt.Keys
+	now           int64
+	state, stored state
+	// appended has the records of the last positions of the list, which are written only if the call does not claim them.
+	appended [][]byte
+	err      error
 }
 
+type state struct {
+	queuefmt.State
+	mode queuefmt.Mode
+}
+
+func (s state) encode() []byte { return queuefmt.Encode(s.State, []byte(s.mode)) }
+
 func (c *call) run(r queuefmt.Request, data []byte) []byte {
-	before, found := load[queuefmt.State](c, c.keys.State())
-	if !found {
-		before.NextDue = queuefmt.Never
-	}
-	if r.Op == queuefmt.Take && before.Head == before.Tail {
-		return queuefmt.Encode(queuefmt.Response{}, nil)
-	}
-	if !found {
-		c.markOpened()
-	}
-	c.state = before
 	var response queuefmt.Response
-	var payload []byte
+	var rest []byte
+	switch exists := c.open(r.Op); {
+	case r.Op == queuefmt.Clear:
+		response.Found = !exists && c.clear()
+	case !exists && r.Op != queuefmt.Posts && r.Op != queuefmt.Drop && c.err == nil:
+		c.err = &api.FunctionError{Function: queuefmt.Function, Code: queuefmt.CodeNoQueue, Message: fmt.Sprintf("%q was dropped", c.keys.Name())}
+	case !exists || r.Op == queuefmt.Take && (c.empty() || c.state.mode == queuefmt.Paused):
+		return queuefmt.Encode(response, nil)
+	default:
+		response, rest = c.perform(r, data)
+	}
+	for i, record := range c.appended {
+		c.put(c.keys.Position(c.state.Tail-uint64(len(c.appended)-i)), record)
+	}
+	if c.state != c.stored {
+		c.put(c.keys.State(), c.state.encode())
+	}
+	if c.stored.Head == c.stored.Tail && !c.empty() || c.state.NextDue < c.stored.NextDue || c.state.mode != c.stored.mode {
+		c.put(c.keys.Signal(), nil)
+	}
+	return queuefmt.Encode(response, rest)
+}
+
+// open reads the state, and reports whether the queue exists.
+func (c *call) open(op queuefmt.Op) bool {
+	var mode []byte
+	c.stored.NextDue = queuefmt.Never
+	value, found := c.get(c.keys.State())
+	if found {
+		c.stored.State, mode, c.err = queuefmt.Decode[queuefmt.State](value)
+	}
+	c.stored.mode = queuefmt.Mode(mode)
+	if c.state = c.stored; found && c.state.mode != queuefmt.Dropped {
+		return true
+	}
+	switch _, marked := c.get(c.keys.Opened()); {
+	case marked:
+		c.state.mode = queuefmt.Active
+	case found || c.keys.InApp():
+		return false
+	case op < queuefmt.Post && op != queuefmt.Take: // the keyspace was replaced while the queue was open
+		c.put(c.keys.Opened(), []byte(queuefmt.Mark))
+	}
+	return true
+}
+
+func (c *call) perform(r queuefmt.Request, data []byte) (response queuefmt.Response, payload []byte) {
 	switch r.Op {
 	case queuefmt.Enqueue:
 		c.put(c.keys.Payload(r.ID), data)
 		c.schedule(queuefmt.Ready{ID: r.ID}, c.now+r.Millis)
 		response.ID = r.ID
 	case queuefmt.Claim:
-		response, payload = c.claim(r)
+		response, payload = c.claimBatch(r)
 	case queuefmt.Take:
-		if response, payload = c.claim(r); !response.Found { // this outcome is kept, so another attempt is of no use
+		if response, payload = c.claimBatch(r); !response.Found { // this outcome is kept, so another attempt is of no use
 			response.Wait = queuefmt.Never
 		} else if len(payload) > idempotency.MaxResultOnFullDisk/2 { // the outcome must always be kept
 			payload = nil
 		}
 	case queuefmt.Sweep:
-		response.Wait = c.refill()
-	case queuefmt.Extend, queuefmt.Ack, queuefmt.Release, queuefmt.Return:
+		response.Wait = c.refill(1)
+	case queuefmt.Extend, queuefmt.Ack:
+		response.Found = c.settle(r, nil)
+		for n := 1; len(data) > 0 && n < queuefmt.MaxBatch && c.err == nil; n++ {
+			var next queuefmt.Request
+			next, data, c.err = queuefmt.Decode[queuefmt.Request](data)
+			r.ID, r.Token = next.ID, next.Token
+			payload = append(payload, queuefmt.Encode(queuefmt.Response{Found: c.settle(r, nil)}, nil)...)
+		}
+	case queuefmt.Release, queuefmt.Return:
 		response.Found = c.settle(r, data)
 	case queuefmt.Retry, queuefmt.Discard:
 		response.Found = c.removeDead(r)
+	case queuefmt.Posts:
+		c.enqueueAll(data)
+	case queuefmt.Purge:
+		response.Found = c.purge()
+	case queuefmt.Drop:
+		c.delete(c.keys.Opened())
+		c.state.mode = queuefmt.Dropped
+	case queuefmt.Pause:
+		c.state.mode = queuefmt.Paused
+	case queuefmt.Resume:
+		c.state.mode = queuefmt.Active
 	default:
 		c.err = &api.InvalidArgumentError{Reason: fmt.Sprintf("this node does not know the queue operation %d", r.Op)}
 	}
-	if c.state != before {
-		c.put(c.keys.State(), queuefmt.Encode(c.state, nil))
-	}
-	if before.Head == before.Tail && !c.empty() || c.state.NextDue < before.NextDue {
-		c.put(c.keys.Signal(), nil)
-	}
-	return queuefmt.Encode(response, payload)
+	return response, payload
 }
 
-// markOpened writes the mark of queue.Open, which is missing if the keyspace was replaced while the queue was open.
-func (c *call) markOpened() {
-	if _, found := c.get(c.keys.Opened()); !found {
-		c.put(c.keys.Opened(), []byte(queuefmt.Mark))
+// enqueueAll adds the jobs of Post requests.
+func (c *call) enqueueAll(posts []byte) {
+	for len(posts) > 0 && c.err == nil {
+		var r queuefmt.Request
+		r, posts, c.err = queuefmt.Decode[queuefmt.Request](posts)
+		size := min(r.Token, uint64(len(posts)))
+		c.put(c.keys.Payload(r.ID), posts[:size])
+		c.schedule(queuefmt.Ready{ID: r.ID}, c.now+min(r.Millis, maxMillis))
+		posts = posts[size:]
 	}
 }
 
 func (c *call) empty() bool { return c.state.Head == c.state.Tail }
 
-// refill sweeps if that is due, and returns the number of milliseconds until a job may be ready.
-func (c *call) refill() int64 {
-	more := (c.empty() || c.now >= c.state.NextSweep) && c.sweep()
+// refill sweeps if that is due or too few jobs are ready, and returns the number of milliseconds until a job may be ready.
+func (c *call) refill(wanted uint64) int64 {
+	if c.state.mode == queuefmt.Paused {
+		return queuefmt.Never
+	}
+	more := (c.state.Tail-c.state.Head < wanted || c.now >= c.state.NextSweep) && c.sweep()
 	switch {
 	case more || !c.empty():
 		return 0
@@ -118,16 +192,35 @@ func (c *call) refill() int64 {
 	return c.state.NextDue - c.now
 }
 
-// claim delivers the first ready job.
-func (c *call) claim(r queuefmt.Request) (queuefmt.Response, []byte) {
-	if wait := c.refill(); c.empty() {
+// claimBatch delivers the first ready jobs. It stops early if their payloads are large.
+func (c *call) claimBatch(r queuefmt.Request) (queuefmt.Response, []byte) {
+	wanted := 1 + min(r.Token, queuefmt.MaxBatch-1)
+	if wait := c.refill(wanted); wait > 0 || c.empty() {
 		return queuefmt.Response{Wait: wait}, nil
 	}
-	position := c.state.Head
+	first, rest := c.claim(r)
+	for rest = slices.Clip(rest); first.Found && wanted > 1 && !c.empty() && len(rest) < queuefmt.MaxPayloadLen; wanted-- {
+		if next, payload := c.claim(r); next.Found {
+			next.Wait = int64(len(payload))
+			encoded := queuefmt.Encode(next, payload)
+			rest, first.Wait = append(rest, encoded...), first.Wait+int64(len(encoded))
+		}
+	}
+	return first, rest
+}
+
+// claim delivers the first ready job. REQUIRES: there is one.
+func (c *call) claim(r queuefmt.Request) (queuefmt.Response, []byte) {
+	job, found := queuefmt.Ready{}, true
+	if c.state.Tail-c.state.Head == uint64(len(c.appended)) {
+		job, _, _ = queuefmt.Decode[queuefmt.Ready](c.appended[0]) // this call has encoded it
+		c.appended = c.appended[1:]
+	} else {
+		job, found = load[queuefmt.Ready](c, c.keys.Position(c.state.Head))
+		c.delete(c.keys.Position(c.state.Head))
+	}
 	c.state.Head++
-	job, found := load[queuefmt.Ready](c, c.keys.Position(position))
 	payload, complete := c.get(c.keys.Payload(job.ID))
-	c.delete(c.keys.Position(position))
 	if !found || !complete { // the job was deleted by hand, which must not block the queue
 		return queuefmt.Response{}, nil
 	}
@@ -196,7 +289,7 @@ func (c *call) schedule(job queuefmt.Ready, due int64) {
 		c.setTimer(queuefmt.Timer{Ready: job, Due: due})
 		return
 	}
-	c.put(c.keys.Position(c.state.Tail), queuefmt.EncodeReady(job, due, c.now))
+	c.appended = append(c.appended, queuefmt.EncodeReady(job, due, c.now))
 	c.state.Tail++
 }
 

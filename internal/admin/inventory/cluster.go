@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/namepattern"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/queuefmt"
 )
 
@@ -70,14 +71,27 @@ func (j Job) With(payload []byte) Job {
 	return j
 }
 
+// QueueKeys returns the keys of a queue. It sends no request once the client knows the keyspace.
+func QueueKeys(ctx context.Context, ks *client.Keyspace, name string) (queuefmt.Keys, error) {
+	inApp, err := ks.OneGroup(ctx, [][]byte{[]byte(appfmt.Queues), []byte(appfmt.Definitions)})
+	if inApp {
+		return queuefmt.KeysInApp(name), err
+	}
+	return queuefmt.KeysOf(name), err
+}
+
 // DescribeQueue counts the jobs of a queue at a fresh timestamp.
 func DescribeQueue(ctx context.Context, ks *client.Keyspace, name string, budget *Budget) (Queue, error) {
-	at, err := ks.Fresh(ctx, ks.Prefix([]byte(queuefmt.KeysOf(name))))
+	prefix, err := QueueKeys(ctx, ks, name)
+	if err != nil {
+		return Queue{}, err
+	}
+	at, err := ks.Fresh(ctx, ks.Prefix([]byte(prefix)))
 	if err != nil {
 		return Queue{}, err
 	}
 	now := at.Time().UnixMilli()
-	jobs, err := CountJobs(scanner(ctx, ks, client.AtTimestamp(at)), name, now, budget)
+	jobs, err := CountJobs(scanner(ctx, ks, client.AtTimestamp(at)), prefix, now, budget)
 	if err != nil {
 		return Queue{}, err
 	}
@@ -87,14 +101,18 @@ func DescribeQueue(ctx context.Context, ks *client.Keyspace, name string, budget
 // Queues lists queues by keyspace and name, and reports whether there may be more.
 func Queues(ctx context.Context, db *client.DB, f Filter) ([]Queue, bool, error) {
 	suits := func(k client.KeyspaceInfo, prefix string) (string, bool) {
+		if k.Group.Elements == 1 && strings.HasPrefix(appfmt.Queues, prefix) {
+			return appfmt.Queues, true
+		}
+		holdsQueues := k.Group == QueueGroups || k.Group.Elements == 1 && queuefmt.Keys(prefix).InApp()
 		slash := strings.IndexByte(prefix, queuefmt.Delimiter)
 		oneQueue := prefix != "" && slash == len(prefix)-1
-		return prefix, k.Group == QueueGroups && (prefix == "" || oneQueue || slash < 0 && k.Partition != client.PartitionHash)
+		return prefix, holdsQueues && (prefix == "" || oneQueue || slash < 0 && k.Partition != client.PartitionHash)
 	}
 	list, more, err := search(ctx, db, f, suits, func(scan Scanner, keyspace string, prefix []byte, limit int) (list []Queue, _ bool, _ error) {
-		names, more, err := FindQueues(scan, prefix, limit)
-		for _, name := range names {
-			list = append(list, Queue{Ref: Ref{keyspace, name}})
+		found, more, err := FindQueues(scan, prefix, limit)
+		for _, q := range found {
+			list = append(list, Queue{Ref: Ref{keyspace, q.Name()}})
 		}
 		return list, more && (len(list) > 0 || f.Keyspace != ""), err // otherwise the keyspace has ordinary data
 	})

@@ -37,26 +37,27 @@ const (
 	patience = 16
 )
 
-// FindQueues returns the names of about limit queues whose keys have a prefix, and whether there may be more. It reads
+// FindQueues returns the keys of about limit queues whose keys have a prefix, and whether there may be more. It reads
 // at most four pages of a group.
-func FindQueues(scan Scanner, prefix []byte, limit int) (names []string, more bool, _ error) {
+func FindQueues(scan Scanner, prefix []byte, limit int) (queues []queuefmt.Keys, more bool, _ error) {
 	var after []byte
 	var found queuefmt.Keys // the last queue
-	for misses := 0; misses < patience && len(names) <= limit; misses++ {
+	for misses := 0; misses < patience && len(queues) <= limit; misses++ {
 		records, size := 0, 0
 		err := scan(Scan{Prefix: prefix, After: after, Limit: pageRecords}, func(item client.Item) bool {
-			if name, ok := queuefmt.QueueOf(item.Key, item.Value); ok && queuefmt.KeysOf(name) != found {
-				names, found, misses = append(names, name), queuefmt.KeysOf(name), -1
+			keys := queuefmt.Keys(item.Key[:bytes.IndexByte(item.Key, queuefmt.Delimiter)+1])
+			if _, ok := queuefmt.QueueOf(item.Key, item.Value); ok && keys != found {
+				queues, found, misses = append(queues, keys), keys, -1
 			}
 			after, records, size = append(after[:0:0], item.Key...), records+1, size+len(item.Value)
 			return size < pageBytes
 		})
 		if err != nil || records < pageRecords && size < pageBytes {
-			return names, false, err
+			return queues, false, err
 		}
 		after = skip(after, found)
 	}
-	return names, true, nil
+	return queues, true, nil
 }
 
 // skip moves a search ahead to just before the next record of a group that can identify a queue: the inbox, the mark or
@@ -76,10 +77,11 @@ func skip(key []byte, found queuefmt.Keys) []byte {
 
 // Jobs are the counts of a queue at one time.
 type Jobs struct {
-	Ready    int `json:"ready"` // including those whose delay has ended
-	Delayed  int `json:"delayed"`
-	InFlight int `json:"in_flight"` // including those whose timeout has expired, until a claim takes them back
-	Dead     int `json:"dead"`
+	Ready    int  `json:"ready"` // including those whose delay has ended
+	Delayed  int  `json:"delayed"`
+	InFlight int  `json:"in_flight"` // including those whose timeout has expired, until a claim takes them back
+	Dead     int  `json:"dead"`
+	Paused   bool `json:"paused,omitempty"` // claims get nothing
 	// Partial means that a count has reached its limit, so there may be more jobs.
 	Partial bool `json:"partial,omitempty"`
 	// Oldest is the time since which a claim could have had a job, and NextDue the next time at which a job becomes
@@ -106,8 +108,8 @@ func (b *Budget) limit() int {
 
 // CountJobs counts the jobs of a queue at a time in Unix milliseconds. Ready jobs cost nothing once a claim has seen
 // them, and the others one record each.
-func CountJobs(scan Scanner, name string, now int64, budget *Budget) (_ Jobs, err error) {
-	j, keys := Jobs{Oldest: queuefmt.Never, NextDue: queuefmt.Never}, queuefmt.KeysOf(name)
+func CountJobs(scan Scanner, keys queuefmt.Keys, now int64, budget *Budget) (_ Jobs, err error) {
+	j := Jobs{Oldest: queuefmt.Never, NextDue: queuefmt.Never}
 	each := func(s Scan, visit func(value []byte, written int64) error) {
 		s.Limit = budget.limit()
 		records, damage := 0, error(nil)
@@ -137,8 +139,9 @@ func CountJobs(scan Scanner, name string, now int64, budget *Budget) (_ Jobs, er
 		*count++
 	}
 	var state queuefmt.State
-	each(Scan{Prefix: keys.State()}, func(value []byte, _ int64) (err error) {
-		state, _, err = queuefmt.Decode[queuefmt.State](value)
+	each(Scan{Prefix: keys.State()}, func(value []byte, _ int64) error {
+		stored, mode, err := queuefmt.Decode[queuefmt.State](value)
+		state, j.Paused = stored, queuefmt.Mode(mode) == queuefmt.Paused
 		return err
 	})
 	if j.Ready = int(state.Tail - state.Head); j.Ready > 0 {

@@ -50,7 +50,7 @@ func TestFindQueuesSkipsJobsAndOrdinaryRecords(t *testing.T) {
 	read := 0
 	names, more, err := FindQueues(r.scanner(&read), nil, MaxListed)
 	require.NoError(t, err)
-	require.Equal(t, []string{"claimed", "never/claimed", "zero"}, names)
+	require.Equal(t, []queuefmt.Keys{"claimed/", "never%2Fclaimed/", "zero/"}, names)
 	require.False(t, more)
 	require.Less(t, read, 3000)
 }
@@ -75,13 +75,13 @@ func TestCountJobsIsBounded(t *testing.T) {
 		r[string(keys.Timer(2000, idOf(i)))] = queuefmt.Encode(queuefmt.Timer{Due: 2000}, nil)
 	}
 	scan, budget := r.scanner(&read), new(Budget)
-	j, err := CountJobs(scan, "q", 1000, budget)
+	j, err := CountJobs(scan, keys, 1000, budget)
 	require.NoError(t, err)
 	require.Equal(t, Jobs{Ready: 1_000_000, Delayed: 300, Oldest: 400, NextDue: 2000}, j)
 	require.Equal(t, 302, read)
 
 	budget.used.Store(1 << 30)
-	j, err = CountJobs(scan, "q", 1000, budget)
+	j, err = CountJobs(scan, keys, 1000, budget)
 	require.NoError(t, err)
 	require.Equal(t, Jobs{Ready: 1_000_000, Delayed: 100, Partial: true, Oldest: 400, NextDue: 2000}, j)
 }

@@ -27,6 +27,18 @@ func Wrap(tx txn.Tx, hooks Hooks) Wrapper { return Wrapper{tx: tx, hooks: hooks}
 // Mutex returns the lock under which w calls its hooks. It is not a method, because public types embed a Wrapper.
 func Mutex(w *Wrapper) *sync.Mutex { return &w.mu }
 
+// Find returns the outermost transaction that implements T, among tx and those that it wraps. T must only describe the
+// transaction, because its methods bypass the hooks.
+func Find[T any](tx txn.Tx) (T, bool) {
+	found, ok := tx.(T)
+	if w, wraps := tx.(interface{ wrapped() txn.Tx }); wraps && !ok {
+		return Find[T](w.wrapped())
+	}
+	return found, ok
+}
+
+func (w *Wrapper) wrapped() txn.Tx { return w.tx }
+
 // Get implements txn.Tx.
 func (w *Wrapper) Get(keyspace string, key []byte) ([]byte, bool, error) {
 	w.mu.Lock()

@@ -1,10 +1,11 @@
 // Package queuefmt defines the stored form of a work queue, the messages of its built-in function, and the operations
 // that transactions perform on it. The public package queue and the function in udf/queue share it.
 //
-// A queue is one group, whose prefix is its escaped name and a slash. Numbers in keys are 16 hexadecimal digits.
+// A queue is one group, whose prefix is its escaped name and a slash. In an app, that prefix follows appfmt.Queues, and
+// the queue exists only while it has its mark. Numbers in keys are 16 hexadecimal digits.
 //
 //	opened           Mark, or no value if an earlier release wrote it: the keyspace was found suitable for the queue
-//	state            State
+//	state            State, followed by a Mode unless that is Active
 //	job/ID           the payload, which is written once
 //	in               a signal without a value, which wakes waiting workers
 //	in/ID            Incoming: enqueued by a transaction, and not yet seen by a claim
@@ -25,6 +26,8 @@ import (
 	"encoding/hex"
 	"fmt"
 	"strings"
+
+	"github.com/locuskv/locus/internal/structures/appfmt"
 )
 
 // Delimiter ends the group prefix of a queue.
@@ -44,13 +47,24 @@ func ParseID(s string) (ID, error) {
 	return ID(b), nil
 }
 
-// Keys is the group prefix of a queue. Its methods return the keys of the queue's records.
+// Keys is the prefix of a queue. Its methods return the keys of the queue's records.
 type Keys string
 
 var escaper, unescaper = strings.NewReplacer("%", "%25", "/", "%2F"), strings.NewReplacer("%25", "%", "%2F", "/")
 
 // KeysOf returns the keys of the queue with a name.
 func KeysOf(name string) Keys { return Keys(escaper.Replace(name) + string(Delimiter)) }
+
+// KeysInApp is KeysOf in a keyspace with partitions.
+func KeysInApp(name string) Keys { return appfmt.Queues + KeysOf(name) }
+
+// InApp reports whether the keys are a result of KeysInApp.
+func (k Keys) InApp() bool { return strings.HasPrefix(string(k), appfmt.Queues) }
+
+// Name returns the name of the queue.
+func (k Keys) Name() string {
+	return unescaper.Replace(strings.TrimSuffix(strings.TrimPrefix(string(k), appfmt.Queues), string(Delimiter)))
+}
 
 // Mark is the value at Keys.Opened.
 const Mark = "\x01locus.queue"
@@ -59,9 +73,11 @@ const Mark = "\x01locus.queue"
 // an Incoming record.
 func QueueOf(key, value []byte) (name string, ok bool) {
 	escaped, rest, _ := strings.Cut(string(key), string(Delimiter))
+	escaped, inApp := strings.CutPrefix(escaped, appfmt.Queues)
 	switch {
 	case rest == "opened":
 		ok = string(value) == Mark
+	case inApp: // a function that was running during a drop can leave a job behind
 	case rest == "state":
 		s, more, err := Decode[State](value)
 		ok = err == nil && len(more) == 0 && s.Head <= s.Tail
@@ -91,8 +107,11 @@ func (k Keys) Timers() []byte { return k.with("timer/") }
 // DeadLetters returns the prefix of the Dead records.
 func (k Keys) DeadLetters() []byte { return k.with("dead/") }
 
+// Payloads returns the prefix of the payloads.
+func (k Keys) Payloads() []byte { return k.with("job/") }
+
 // Payload returns the key of a job's payload.
-func (k Keys) Payload(id ID) []byte { return hex.AppendEncode(k.with("job/"), id[:]) }
+func (k Keys) Payload(id ID) []byte { return hex.AppendEncode(k.Payloads(), id[:]) }
 
 // Incoming returns the key of a job's Incoming record.
 func (k Keys) Incoming(id ID) []byte { return hex.AppendEncode(k.Inbox(), id[:]) }

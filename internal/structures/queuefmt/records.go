@@ -9,6 +9,12 @@ import (
 // Function is the name of the built-in function. Its argument is a Request, and its result a Response.
 const Function = "locus.queue"
 
+// CodeNoQueue is the code of the function's error for a queue that does not exist.
+const CodeNoQueue = 404
+
+// MaxBatch bounds the jobs that one request claims, extends or acknowledges.
+const MaxBatch = 256
+
 // Never is State.NextDue when there is no timer.
 const Never = math.MaxInt64
 
@@ -18,6 +24,12 @@ type State struct {
 	NextDue    int64  // no timer is due earlier
 	NextSweep  int64  // when a claim looks at the inbox and the timers even if jobs are ready
 }
+
+// Mode says whether a queue delivers its jobs.
+type Mode string
+
+// The modes.
+const Active, Paused, Dropped Mode = "", "paused", "dropped"
 
 // Incoming is a job that a transaction has enqueued. Its delay begins at the timestamp of the record.
 type Incoming struct {
@@ -63,9 +75,30 @@ const (
 	// if the call writes, so the half that has the key must not write while it finds no job.
 	Take  // like Claim, unless no job has a position; it omits a payload that is too large to be kept
 	Sweep // gives positions to the jobs that are due; Response.Wait is 0 if there are any
+
+	// The rest need cluster version 18.
+	Post  // an Enqueue in a message, with the length of the payload in Token; it is delivered only as a part of Posts
+	Posts // is followed by Post requests; a queue that does not exist ignores it
+	Purge // deletes some jobs; Response.Found says that there may be more
+	Drop  // makes the queue refuse all further requests
+	Clear // like Purge, but only if the queue does not exist; the last one removes its other records
+	Pause
+	Resume
 )
 
+// IsPost reports whether a message is the enqueue of an app's function.
+func IsPost(function string, argument []byte) bool {
+	if function != Function {
+		return false
+	}
+	r, payload, err := Decode[Request](argument)
+	return err == nil && r.Op == Post && r.Token == uint64(len(payload)) && r.Token <= MaxPayloadLen
+}
+
 // Request is followed by the payload for Enqueue, and by the reason for Release.
+//
+// A Claim asks for Token more jobs than one. An Ack or Extend can be followed by more of them, and its Response then by one
+// for each. Nodes of earlier releases ignore both, and handle one job.
 type Request struct {
 	Op            Op
 	ID            ID
@@ -81,6 +114,8 @@ type Response struct {
 	Ready // for Enqueue: the ID, which a repeated request must learn from the outcome of the first
 	Token uint64
 	// Wait is the number of milliseconds after which a claim that found nothing should be repeated, or Never.
+	// After a claim that found a job, it is the length of the further responses, which follow the payload. In each of
+	// those, it is the length of its own payload.
 	Wait int64
 }
 

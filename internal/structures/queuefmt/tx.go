@@ -5,9 +5,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -19,6 +21,9 @@ const (
 
 // ErrNotOwner means that a delivery has ended.
 var ErrNotOwner = errors.New("queue: this delivery does not own the job: it timed out, or was already acknowledged or released")
+
+// ErrNoQueue means that a queue was never created, or has been dropped.
+var ErrNoQueue = errors.New("queue: the queue does not exist")
 
 // InvalidError is the reason why an argument is invalid.
 type InvalidError string
@@ -48,28 +53,65 @@ func Check(name string, payload []byte) error {
 	return nil
 }
 
-// EnqueueTx adds a job from NewJob if the transaction commits. It fails unless the queue has been opened, because
-// otherwise a wrong name would leave the job where no worker can claim it. It writes nothing if it refuses the job.
+// AppTx is the transaction of an app's function.
+type AppTx interface {
+	// AppQueues returns the app, the queues in its manifest, and whether the call's home is the reserved partition.
+	AppQueues() (app string, queues []string, reserved bool)
+}
+
+// Layouts is a transaction that knows without a read whether a keyspace has the layout of package appfmt.
+type Layouts interface {
+	HasPartitions(keyspace string) (bool, error)
+}
+
+// locate returns the keys of a queue. Only in a guest or a test does it have to look for the mark.
+func locate(tx txn.Tx, keyspace, name string) (_ Keys, err error) {
+	_, inApp := fulltx.Find[AppTx](tx)
+	switch layouts, known := fulltx.Find[Layouts](tx); {
+	case inApp || keyspace == "":
+		inApp = true
+	case known:
+		inApp, err = layouts.HasPartitions(keyspace)
+	default:
+		if _, found, err := tx.Get(keyspace, KeysOf(name).Opened()); found || err != nil {
+			return KeysOf(name), err
+		}
+		_, inApp, err = tx.Get(keyspace, KeysInApp(name).Opened())
+	}
+	if inApp {
+		return KeysInApp(name), err
+	}
+	return KeysOf(name), err
+}
+
+// EnqueueTx adds a job from NewJob if the transaction commits. It fails unless the queue exists, or is declared by the app
+// whose function runs, because a wrong name would leave the job where no worker can claim it. It then writes nothing.
 func EnqueueTx(tx txn.Tx, keyspace, name string, job Incoming, payload []byte) error {
 	if err := Check(name, payload); err != nil {
 		return err
 	}
-	_, opened, err := tx.Get(keyspace, KeysOf(name).Opened())
+	keys, err := locate(tx, keyspace, name)
 	if err != nil {
 		return err
 	}
-	if !opened {
-		return InvalidError(fmt.Sprintf("the queue %q in keyspace %q has never been opened: check the names, or create it with \"locus queue create\" or queue.Open", name, keyspace))
+	if bound, ok := fulltx.Find[AppTx](tx); ok {
+		switch app, queues, reserved := bound.AppQueues(); {
+		case !slices.Contains(queues, name):
+			return InvalidError(fmt.Sprintf("the app %q declares no queue %q; its queues are %q", app, name, queues))
+		case !reserved: // the queue may be in another range
+			post := Request{Op: Post, ID: job.ID, Token: uint64(len(payload)), Millis: job.Delay}
+			return txn.Send(tx, txn.Message{Keyspace: keyspace, Key: []byte(keys), Function: Function, Argument: Encode(post, payload), Raw: true})
+		}
+	} else if _, opened, err := tx.Get(keyspace, keys.Opened()); err != nil {
+		return err
+	} else if !opened {
+		return InvalidError(fmt.Sprintf("the queue %q in keyspace %q has never been opened, or was dropped: check the names, or create it with \"locus queue create\" or queue.Create", name, keyspace))
 	}
-	return PutJob(tx, keyspace, name, job, payload)
+	return PutJob(tx, keyspace, keys, job, payload)
 }
 
-// PutJob is EnqueueTx for a queue that is known to exist. It reads nothing.
-func PutJob(tx txn.Tx, keyspace, name string, job Incoming, payload []byte) error {
-	if err := Check(name, payload); err != nil {
-		return err
-	}
-	keys := KeysOf(name)
+// PutJob is EnqueueTx for a queue that is known to exist, and a payload that has passed Check. It reads nothing.
+func PutJob(tx txn.Tx, keyspace string, keys Keys, job Incoming, payload []byte) error {
 	if err := tx.Put(keyspace, keys.Payload(job.ID), payload); err != nil {
 		return err
 	}
@@ -83,7 +125,10 @@ func AckTx(tx txn.Tx, keyspace, name, jobID string, token uint64) error {
 	if err != nil {
 		return InvalidError(err.Error())
 	}
-	keys := KeysOf(name)
+	keys, err := locate(tx, keyspace, name)
+	if err != nil {
+		return err
+	}
 	record, _, err := tx.Get(keyspace, keys.Position(token))
 	if err != nil {
 		return err

@@ -11,8 +11,10 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/inventory"
 	"github.com/locuskv/locus/internal/admin/tableclient"
 	"github.com/locuskv/locus/internal/structures/fulltx"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/txn"
@@ -58,7 +60,10 @@ func (t *typedOp) locate(err error) error {
 
 func (t *typedOp) run(tx txn.Tx, read *reads) ([]byte, error) {
 	// The wrapper hides the undo log. A client's dry runs leave out its earlier reads, so no result may depend on them.
-	result, err := t.Run(struct{ fulltx.Tx }{tx.(fulltx.Tx)})
+	result, err := t.Run(struct {
+		fulltx.Tx
+		queuefmt.Layouts
+	}{tx.(fulltx.Tx), tx.(queuefmt.Layouts)})
 	if err != nil {
 		return nil, t.locate(err)
 	}
@@ -93,6 +98,10 @@ func (t transaction) loneGet(ctx context.Context, db *client.DB) []byte {
 // home returns the key with which the outcome of an Idempotency-Key is kept.
 func (t *typedOp) home(ctx context.Context, db *client.DB) (client.Key, error) {
 	key, err := t.Home(func(table *tables.Table) (tables.Spec, error) { return tableclient.Describe(ctx, db, table) })
+	if err == nil && t.Queue != "" { // the queue may be an app's
+		keys, failed := inventory.QueueKeys(ctx, db.Keyspace(key.Keyspace), t.Queue)
+		key.Key, err = keys.Opened(), failed
+	}
 	return db.Keyspace(key.Keyspace).Key(key.Key), t.locate(err)
 }
 

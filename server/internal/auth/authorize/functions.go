@@ -164,6 +164,9 @@ func (s *scope) call(c *locuspb.CallRequest) {
 	}
 	for _, key := range append([][]byte{c.Key}, c.Keys...) {
 		group := s.groupOf(key)
+		if c.Function == queuefmt.Function { // it accesses only keys that begin with its own
+			group = group.Intersect(keys.PrefixSpan(key))
+		}
 		if s.execute(in, group); c.DryRun {
 			s.span(api.PermissionRead, group, "a dry run shows what the function would write")
 		}

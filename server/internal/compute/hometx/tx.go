@@ -222,6 +222,14 @@ func (t *Tx) Send(m txn.Message) error {
 	return raftstore.ErrLeftHome
 }
 
+// HasPartitions implements queuefmt.Layouts.
+func (t *Tx) HasPartitions(keyspace string) (bool, error) {
+	if keyspace != t.keyspace {
+		return false, t.home.Claim(nil) // no guard sees this error, so a key outside the range makes the range drop the run
+	}
+	return t.layout.Group.Elements == 1, nil
+}
+
 // encode returns the global key of a key, which is valid until the next call.
 func (t *Tx) encode(keyspace string, key []byte) ([]byte, error) {
 	switch {

@@ -20,7 +20,7 @@ func (c *call) describe(ctx context.Context, t *locuspb.TransactRequest) (failed
 	add := func(e *locuspb.Effect, key *[]byte) {
 		l, err := c.r.Layout(ctx, *key)
 		if err == nil && e.Write != nil && !e.Write.ByTable {
-			err = cluster.Protected(l.ID)
+			err = cluster.ProtectedKey(l.ID, *key)
 		}
 		failed = cmp.Or(failed, err)
 		e.Keyspace, *key, c.result.Effects = cluster.NameOf(l.ID), (*key)[l.HeaderLen():], append(c.result.Effects, e)

@@ -22,6 +22,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/record/packed"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/queuefmt"
 	"github.com/locuskv/locus/internal/text/recordtext"
 	"github.com/locuskv/locus/raftstore"
@@ -152,10 +153,10 @@ func (c *Collector) candidates() (list []*candidate) {
 	c.mu.ranges = make(map[ids.RangeID]*candidate)
 	for _, k := range c.cmap.Keyspaces() {
 		layout := message.Layout(k)
-		if k.Dropped || keys.ForRestores(k.Name) || layout.Group != (keys.GroupRule{Delimiter: queuefmt.Delimiter, Depth: 1}) {
+		if k.Dropped || keys.ForRestores(k.Name) || client.GroupRule(layout.Group) != inventory.QueueGroups && layout.Group.Elements != 1 {
 			continue
 		}
-		replicas := c.store.RangesIn(layout.All())
+		replicas := c.store.RangesIn(queueSpan(layout))
 		for _, info := range replicas {
 			if !info.Leaseholder {
 				continue
@@ -171,20 +172,28 @@ func (c *Collector) candidates() (list []*candidate) {
 	return list
 }
 
+// queueSpan returns the part of a keyspace that can have queues.
+func queueSpan(layout keys.Layout) keys.Span {
+	if layout.Group.Elements == 1 {
+		return keys.PrefixSpan(layout.Encode([]byte(appfmt.Queues)))
+	}
+	return layout.All()
+}
+
 // measure keeps the last measurement if the range can't be read, as during a split.
 func (c *Collector) measure(r *candidate, now int64) {
 	scan, budget, due := c.scanner(r), new(inventory.Budget), int64(queuefmt.Never)
-	names, more, err := inventory.FindQueues(scan, nil, inventory.MaxListed)
-	queues := make([]inventory.Queue, len(names))
-	for i := 0; i < len(names) && err == nil; i++ {
-		queues[i].Name = names[i]
-		queues[i].Jobs, err = inventory.CountJobs(scan, names[i], now, budget)
+	found, more, err := inventory.FindQueues(scan, nil, inventory.MaxListed)
+	queues := make([]inventory.Queue, len(found))
+	for i := 0; i < len(found) && err == nil; i++ {
+		queues[i].Name = found[i].Name()
+		queues[i].Jobs, err = inventory.CountJobs(scan, found[i], now, budget)
 		due = min(due, queues[i].NextDue)
 	}
 	if r.next = time.Now(); err == nil {
 		r.queues, r.measured, r.due = queues, r.Applied, due
 	}
-	if more && len(names) == 0 {
+	if more && len(found) == 0 {
 		r.next = r.next.Add(ordinaryRest)
 	}
 }
@@ -192,7 +201,7 @@ func (c *Collector) measure(r *candidate, now int64) {
 func (c *Collector) scanner(r *candidate) inventory.Scanner {
 	layout := message.Layout(r.keyspace)
 	return func(s inventory.Scan, visit func(client.Item) bool) error {
-		span := layout.All()
+		span := queueSpan(layout)
 		if s.Prefix != nil {
 			span = keys.PrefixSpan(layout.Encode(s.Prefix))
 		}

@@ -1,0 +1,103 @@
+// Package queueclient creates, pauses, empties and drops work queues, inside and outside apps. Each operation is safe
+// beside producers and workers, and repeating an interrupted one finishes it.
+package queueclient
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/inventory"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
+)
+
+var function = client.NewFunc[[]byte, []byte](queuefmt.Function, client.Raw)
+
+// Create creates a queue in a keyspace that exists. It leaves an existing queue as it is.
+func Create(ctx context.Context, db *client.DB, keyspace, name string) error {
+	ks := db.Keyspace(keyspace)
+	keys, err := inventory.QueueKeys(ctx, ks, name)
+	if err != nil {
+		return err
+	}
+	mark, err := ks.Get(ctx, keys.Opened())
+	if len(mark.Value) > 0 || err != nil && !errors.Is(err, client.ErrNotFound) {
+		return err
+	}
+	if keys.InApp() { // a drop was interrupted, or a function has enqueued after it
+		if err := repeat(ctx, ks, name, queuefmt.Clear); err != nil {
+			return err
+		}
+	}
+	_, err = ks.Put(ctx, keys.Opened(), []byte(queuefmt.Mark))
+	return err
+}
+
+// SetPaused stops or resumes the claims of a queue. A paused queue accepts jobs and acknowledgements.
+func SetPaused(ctx context.Context, db *client.DB, keyspace, name string, paused bool) error {
+	if paused {
+		return repeat(ctx, db.Keyspace(keyspace), name, queuefmt.Pause)
+	}
+	return repeat(ctx, db.Keyspace(keyspace), name, queuefmt.Resume)
+}
+
+// Purge deletes all jobs that a queue has when it begins. It may also delete later ones.
+func Purge(ctx context.Context, db *client.DB, keyspace, name string) error {
+	return repeat(ctx, db.Keyspace(keyspace), name, queuefmt.Purge)
+}
+
+// Drop closes a queue to producers and workers, and then deletes its records. It succeeds if there is no such queue.
+func Drop(ctx context.Context, db *client.DB, keyspace, name string) error {
+	if err := repeat(ctx, db.Keyspace(keyspace), name, queuefmt.Drop); err != nil {
+		return err
+	}
+	return repeat(ctx, db.Keyspace(keyspace), name, queuefmt.Clear)
+}
+
+// repeat performs an operation until it is complete, or until a round begins without any of the jobs that the first one has
+// left. IDs grow with time, so fast producers cannot keep it running.
+func repeat(ctx context.Context, ks *client.Keyspace, name string, op queuefmt.Op) error {
+	ctx = idempotency.Without(ctx)
+	keys, err := inventory.QueueKeys(ctx, ks, name)
+	if err != nil {
+		return err
+	}
+	for newest, last := "", false; ; {
+		r, _, err := Decode(function.Call(ctx, ks.Group([]byte(keys)), queuefmt.Encode(queuefmt.Request{Op: op}, nil)))
+		if err != nil || !r.Found || last {
+			return err
+		}
+		if newest == "" {
+			newest, err = firstJob(ctx, ks, keys, client.Reverse())
+		}
+		oldest, failed := firstJob(ctx, ks, keys)
+		if err = cmp.Or(err, failed); err != nil {
+			return err
+		}
+		last = oldest > newest
+	}
+}
+
+// firstJob returns the key of the first payload that a scan finds, or "".
+func firstJob(ctx context.Context, ks *client.Keyspace, keys queuefmt.Keys, opts ...client.ReadOption) (string, error) {
+	for item, err := range ks.Scan(ctx, ks.Prefix(keys.Payloads()), append(opts, client.Limit(1), client.KeysOnly())...) {
+		return string(item.Key), err
+	}
+	return "", nil
+}
+
+// Decode interprets the results of a call of the queue's function.
+func Decode(result []byte, err error) (queuefmt.Response, []byte, error) {
+	if f, ok := errors.AsType[*client.FunctionError](err); ok && f.Code == queuefmt.CodeNoQueue {
+		err = fmt.Errorf("%w: %s", queuefmt.ErrNoQueue, f.Message)
+	} else if errors.As(err, new(*client.FunctionNotFoundError)) {
+		err = fmt.Errorf("queue: a node runs a release without queues; upgrade all nodes: %w", err)
+	}
+	if err != nil {
+		return queuefmt.Response{}, nil, err
+	}
+	return queuefmt.Decode[queuefmt.Response](result)
+}

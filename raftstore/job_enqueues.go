@@ -1,0 +1,52 @@
+package raftstore
+
+import (
+	"time"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/record/keyrecord"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+)
+
+// An enqueue by an app's function waits for enqueueDelay, so that up to maxCombined of them share one call and one receipt.
+const (
+	enqueueDelay = 50 * time.Millisecond
+	maxCombined  = 500
+)
+
+// isEnqueue reports whether a message has to be combined before it is delivered.
+func isEnqueue(m *locuspb.Message) bool { return queuefmt.IsPost(m.Function, m.Argument) }
+
+// combine replaces the enqueues from one key to one queue by a message with the ID of the first. It begins a new chain.
+//
+// Rule Q11: Only messages that were never sent are combined.
+// An enqueue is never delivered by itself, and a combined message never changes. One entry makes the replacement.
+//
+// Without it: a job joins a message for which the queue's range already has a receipt, and is lost.
+//
+// Tests: TestQ11….
+func (e jobEval) combine(from []byte, enqueues []*locuspb.Message) error {
+	var first *keyrecord.Record
+	all := &locuspb.Message{Key: enqueues[0].Key, Function: queuefmt.Function, Codec: uint32(locuspb.Codec_RAW)}
+	all.Argument = queuefmt.Encode(queuefmt.Request{Op: queuefmt.Posts}, nil)
+	for _, seen := range enqueues {
+		rec := e.dueNow(&dueRecord{kind: keyrecord.Outbox, key: from, id: seen.Id, revision: 1})
+		if rec == nil {
+			break
+		}
+		if m, err := decodeMessageRecord(rec); err != nil || !isEnqueue(m) { // another leaseholder has combined it
+			break
+		}
+		if all.Argument = append(all.Argument, seen.Argument...); first == nil {
+			first = rec
+		} else {
+			e.DropRecord(rec)
+		}
+	}
+	if first != nil {
+		first.Body = storefmt.MustMarshal(all)
+		e.SetRecord(first)
+	}
+	return e.Failure()
+}

@@ -1,0 +1,54 @@
+package queuefunc
+
+import (
+	"time"
+
+	"github.com/locuskv/locus/internal/structures/queuefmt"
+)
+
+// rememberDrop is how long the handles that were open at a drop are refused. Outside an app they would otherwise create
+// the queue again, as they do after its keyspace was replaced.
+const rememberDrop = 24 * time.Hour
+
+// purge deletes up to sweepJobs jobs in each state, and reports whether there may be more. It deletes all records of a job
+// together, so the queue is valid between two calls, and a worker that holds a deleted job finds that its delivery has ended.
+func (c *call) purge() (more bool) {
+	jobs := 0
+	remove := func(key []byte, id queuefmt.ID) {
+		c.delete(key)
+		c.delete(c.keys.Payload(id))
+		jobs++
+	}
+	for ; !c.empty() && jobs < sweepJobs; c.state.Head++ {
+		job, _ := load[queuefmt.Ready](c, c.keys.Position(c.state.Head))
+		remove(c.keys.Position(c.state.Head), job.ID)
+	}
+	for _, job := range scan[queuefmt.Incoming](c, c.keys.Inbox(), c.keys.Inbox()) {
+		remove(c.keys.Incoming(job.record.ID), job.record.ID)
+	}
+	for _, job := range scan[queuefmt.Dead](c, c.keys.DeadLetters(), c.keys.DeadLetters()) {
+		remove(c.keys.Dead(job.record.ID), job.record.ID)
+	}
+	for _, job := range scan[queuefmt.Timer](c, c.keys.Timers(), c.keys.Timer(c.state.NextDue, queuefmt.ID{})) {
+		t := job.record
+		if remove(c.keys.Timer(t.Due, t.ID), t.ID); t.InFlight {
+			c.delete(c.keys.Position(t.Token))
+		}
+	}
+	return jobs >= sweepJobs
+}
+
+// clear is purge for a queue that does not exist. After the last job it removes the other records.
+func (c *call) clear() (more bool) {
+	if c.purge() {
+		return true
+	}
+	c.stored = c.state // so that run does not write it
+	c.delete(c.keys.Signal())
+	if c.keys.InApp() {
+		c.delete(c.keys.State())
+	} else if c.err == nil {
+		c.err = c.tx.Put(c.keys.State(), c.state.encode(), rememberDrop)
+	}
+	return false
+}
