@@ -152,14 +152,26 @@ func (p portableTx) UndoLog() *undolog.Log { return &p.tx.undo }
 
 // AdmitArrayIndex returns an error unless all nodes can maintain an index on an array, and otherwise can log a warning.
 func (p portableTx) AdmitArrayIndex(table, warning string, log bool) error {
-	status, err := p.db.Status(p.tx.ctx)
-	var gate version.Gate
-	gate.Raise(version.Number(status.Upgrade.Version))
-	if err = cmp.Or(err, gate.Refuse(version.Views)); err != nil {
-		return fmt.Errorf("adding an index on an array to %s: %w", table, public(err, nil))
+	if err := p.needVersion(version.Views, "adding an index on an array to "+table); err != nil {
+		return err
 	}
 	if log {
 		OnWarning(nil).report("table "+table, warning)
+	}
+	return nil
+}
+
+// AdmitAppsFormat returns an error unless all nodes know colocated tables and required fields.
+func (p portableTx) AdmitAppsFormat(table string) error {
+	return p.needVersion(version.Apps, "defining "+table+" as colocated or with required fields")
+}
+
+func (p portableTx) needVersion(n version.Number, purpose string) error {
+	status, err := p.db.Status(p.tx.ctx)
+	var gate version.Gate
+	gate.Raise(version.Number(status.Upgrade.Version))
+	if err = cmp.Or(err, gate.Refuse(n)); err != nil {
+		return fmt.Errorf("%s: %w", purpose, public(err, nil))
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/tuple"
 )
@@ -61,7 +62,8 @@ func (p *pass) resolve(ctx context.Context, first *change) error {
 		}
 		var rival *change
 		if d, ok := errors.AsType[*tables.DuplicateError](err); ok {
-			rival = p.waiting.byKey[string(first.table.Prefix(tuple.MustPack(d.Existing...)))]
+			layout := tables.Spec{Colocated: first.table.Partitioned() && first.key[0] == appfmt.Reserved[0]}
+			rival = p.waiting.byKey[string(first.table.Prefix(layout, tuple.MustPack(d.Existing...)))]
 		}
 		switch i := slices.IndexFunc(stack, func(group []*change) bool { return slices.Contains(group, rival) }); {
 		case rival != nil && i < 0:

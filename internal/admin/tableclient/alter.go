@@ -59,6 +59,16 @@ func SetTTL(ctx context.Context, db *client.DB, t *tables.Table, ttl string) err
 	return t.Alter(ctx, Runner(db), func(s *tables.Spec) { s.TTL = ttl })
 }
 
+// Require is tables.Table.Require.
+func Require(ctx context.Context, db *client.DB, t *tables.Table, fields []string) error {
+	return Explain(t, t.Require(ctx, Runner(db), fields))
+}
+
+// Partition is tables.Table.Partition.
+func Partition(ctx context.Context, db *client.DB, t *tables.Table) error {
+	return Explain(t, t.WithView(nil).Partition(ctx, Runner(db)))
+}
+
 // setProtected looks first, so that a user who is no administrator succeeds if nothing has to change.
 func setProtected(ctx context.Context, db *client.DB, keyspaces []string, protected bool) error {
 	for _, name := range keyspaces {

@@ -46,6 +46,9 @@ func (d Deletion) Check(ctx context.Context) (span client.Span, where string, er
 	if err != nil || absent != nil {
 		return span, "", cmp.Or(err, absent)
 	}
+	if spec.Colocated && d.Prefix != nil {
+		return span, "", d.Table.Errorf(tables.ErrInvalid, "it has no partitions; select the records by the condition alone")
+	}
 	const refused = "nothing was deleted, because the condition may be wrong: "
 	span, where = d.keyspace().Prefix(d.Prefix), Scope{Where: d.Table.Condition()}.And(where)
 	all, err := d.DB.Query(ctx, span, client.Query{Where: where})

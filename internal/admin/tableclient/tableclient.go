@@ -110,7 +110,8 @@ func Create(ctx context.Context, db *client.DB, t *tables.Table, s tables.Spec) 
 }
 
 // Define is Create, but also adds the indexes of s that an existing table lacks, or has not finished. It refuses other
-// settings than those of the table, because changing them affects its writers.
+// settings than those of the table, because changing them affects its writers. It leaves the layout and the required
+// fields of an existing table as they are.
 // It returns the warnings about the indexes that it has added.
 func Define(ctx context.Context, db *client.DB, run tables.Runner, t *tables.Table, s tables.Spec) (warnings []string, _ error) {
 	before, _ := stored(ctx, db, t) // Create reports the errors
@@ -131,6 +132,18 @@ func Define(ctx context.Context, db *client.DB, run tables.Runner, t *tables.Tab
 		return nil, err
 	}
 	return t.Warnings(ctx, run, s.Key, notReady(before, s.Indexes)...)
+}
+
+// Declare is Define, but also adds the required fields of s, and refuses to take a table with partitions for a colocated one.
+func Declare(ctx context.Context, db *client.DB, run tables.Runner, t *tables.Table, s tables.Spec) (warnings []string, _ error) {
+	before, err := stored(ctx, db, t)
+	if err == nil && s.Colocated && !before.Colocated {
+		return nil, t.Errorf(tables.ErrMismatch, "it exists, and is not colocated")
+	}
+	if warnings, err = Define(ctx, db, run, t, s); err != nil || len(s.Required) == 0 {
+		return warnings, err
+	}
+	return warnings, t.Require(ctx, run, slices.Concat(before.Required, s.Required))
 }
 
 // notReady returns those of the indexes that a definition lacks or has not finished.

@@ -30,19 +30,27 @@ func Write(ctx context.Context, db *client.DB, ops ...txops.Op) (results []json.
 	if err != nil {
 		return nil, err
 	}
-	if !t.Partitioned() {
+	if home = near(ctx, t, home); !t.Partitioned() {
 		results, err = transact(ctx, db.Keyspace(home.Keyspace).Key(home.Key), func(tx txn.Tx) ([]json.RawMessage, error) {
 			return txops.DoAll(tx, ops)
 		})
 	} else if results, err = do(ctx, db, home, ops); errors.As(err, new(*client.DeniedError)) {
-		// The home may follow from the key of an earlier table with this name, and only a read corrects that guess.
+		// The home may follow from an earlier definition, and only a read corrects that guess.
 		if _, failed := describe(t); failed == nil {
-			if actual, failed := ops[0].Home(describe); failed == nil && !bytes.Equal(actual.Key, home.Key) {
-				results, err = do(ctx, db, actual, ops)
+			if actual, failed := ops[0].Home(describe); failed == nil && !bytes.Equal(near(ctx, t, actual).Key, home.Key) {
+				results, err = do(ctx, db, near(ctx, t, actual), ops)
 			}
 		}
 	}
 	return results, txops.Refuse(Explain(t, err))
+}
+
+// near moves a home to the record of a table that is probably colocated, unless the write has an outcome to keep there.
+func near(ctx context.Context, t *tables.Table, home txn.Key) txn.Key {
+	if guess, _ := t.Guess(); guess.Colocated && idempotency.From(ctx) == nil {
+		home.Key = t.Prefix(guess, tuple.MustPack(t.KeyAt(home.Key)...))
+	}
+	return home
 }
 
 // transact is do in the client, which works at any cluster version.
@@ -143,7 +151,12 @@ func Insert(ctx context.Context, db *client.DB, t *tables.Table, rows []*tables.
 			ops[i].TTL = t.TTL().String()
 		}
 	}
-	_, err = do(ctx, db, home, ops)
+	tried := near(ctx, t, home)
+	_, err = do(ctx, db, tried, ops)
+	if errors.As(err, new(*client.DeniedError)) && !bytes.Equal(tried.Key, home.Key) { // the table may have got partitions
+		t.Forget()
+		_, err = do(ctx, db, home, ops)
+	}
 	if r, ok := errors.AsType[*txops.Refusal](err); ok && r.Code == txops.CodeInvalid && idempotency.From(ctx) == nil {
 		return inClient() // only the Go type knows that a key field which its JSON omits is zero
 	}

@@ -24,9 +24,32 @@ type area struct {
 	mark     []byte
 	local    bool
 	first    []byte // where a pass over the area begins
+	// boundary is set for the records of a table that is being moved. The logical keys below it are still in the reserved
+	// partition. That sorts first, so the stored keys have the order of the logical ones.
+	boundary []byte
 }
 
-func (t *Table) records() area {
+// recordsIn returns the area of the records if the table has a definition.
+func (t *Table) recordsIn(s Spec) area {
+	if !s.Colocated {
+		return t.spread()
+	}
+	reserved := t.reserved(t.member)
+	if s.boundary == nil {
+		return reserved
+	}
+	both := t.spread()
+	both.first, both.boundary = reserved.first, s.boundary
+	return both
+}
+
+// reserved returns an area in the reserved partition.
+func (t *Table) reserved(mark ...any) area {
+	return area{keyspace: t.keyspace, mark: noPartition}.within(mark...)
+}
+
+// spread returns the area of the records unless the table is colocated. It recognizes the stored keys of both layouts.
+func (t *Table) spread() area {
 	if t.Partitioned() {
 		return t.localArea(t.member)
 	}
@@ -36,7 +59,7 @@ func (t *Table) records() area {
 func (t *Table) copies() area { return t.localArea(copyTag, t.member) }
 
 func (t *Table) localArea(mark ...any) area {
-	return area{t.keyspace, tuple.MustPack(mark...), true, slices.Concat(noPartition, afterAll)}
+	return area{keyspace: t.keyspace, mark: tuple.MustPack(mark...), local: true, first: slices.Concat(noPartition, afterAll)}
 }
 
 // shared returns the table's part of its second keyspace.
@@ -67,21 +90,29 @@ func (a area) within(elements ...any) area {
 }
 
 // place returns where a logical key is stored. It also places a prefix of whole elements.
-func (a area) place(logical []byte) []byte {
+func (a area) place(logical []byte) []byte { return a.bound(logical, nil) }
+
+// bound is place for a bound of a span, whose elements may be followed by a suffix such as afterAll.
+func (a area) bound(logical, suffix []byte) []byte {
 	if !a.local {
-		return slices.Concat(a.mark, logical)
+		return slices.Concat(a.mark, logical, suffix)
+	}
+	if a.boundary != nil && bytes.Compare(slices.Concat(logical, suffix), a.boundary) < 0 {
+		return slices.Concat(a.first, logical, suffix)
 	}
 	partition, rest, ok := tuple.Cut(logical, 1)
 	if !ok {
-		return nil
+		return suffix
 	}
-	return slices.Concat(partition, a.mark, rest)
+	return slices.Concat(partition, a.mark, rest, suffix)
 }
 
 // split returns the parts of a stored key before and after the mark, and whether the key is in the area.
 func (a area) split(key []byte) (partition, rest []byte, ok bool) {
 	if a.local {
-		partition, key, _ = tuple.Cut(key, 1)
+		if partition, key, _ = tuple.Cut(key, 1); bytes.Equal(partition, noPartition) {
+			partition = nil // it is no part of the logical key
+		}
 	}
 	rest, ok = bytes.CutPrefix(key, a.mark)
 	return partition, rest, ok
@@ -113,29 +144,38 @@ func (a area) page(r txn.Reader, s txn.Span) (found []txn.Record, rest txn.Span,
 // from is page for a pass over the whole area. An empty start begins the pass. It returns where to continue, or nil at
 // the end.
 func (a area) from(r txn.Reader, start []byte, limit int) (found []txn.Record, next []byte, err error) {
-	s := txn.Span{Start: start, Limit: limit}
-	if len(start) == 0 {
-		s.Start = a.first
-	}
-	if !a.local {
-		s.End = txn.Prefix(a.mark).End
-	}
-	found, rest, more, err := a.page(r, s)
+	found, rest, more, err := a.page(r, a.rest(start, limit))
 	if more {
 		next = rest.Start
 	}
 	return found, next, err
 }
 
+// rest returns the span that a pass has yet to read from a key on.
+func (a area) rest(start []byte, limit int) txn.Span {
+	s := txn.Span{Start: later(start, a.first), Limit: limit}
+	if !a.local {
+		s.End = txn.Prefix(a.mark).End
+	}
+	return s
+}
+
+func later(a, b []byte) []byte { return slices.MaxFunc([][]byte{a, b}, bytes.Compare) }
+
 // beyond returns the part of a span that a scan of the area has yet to read after a key.
 func (a area) beyond(s txn.Span, key []byte) txn.Span {
 	partition, _, whole := tuple.Cut(key, 1)
 	own := slices.Concat(partition, a.mark)
+	between := a.boundary != nil && bytes.Compare(key, a.place(a.boundary)) < 0 // the two layouts
 	switch inside, below := !a.local || !whole || a.contains(key), bytes.Compare(key, own) < 0; {
 	case inside && s.Reverse:
 		s.End = key
 	case inside:
 		s.Start = slices.Concat(key, []byte{0})
+	case between && s.Reverse:
+		s.End = slices.Concat(a.first, afterAll)
+	case between:
+		s.Start = a.place(a.boundary)
 	case s.Reverse && below:
 		s.End = partition
 	case s.Reverse:

@@ -19,6 +19,7 @@ const ArrayWarning = "while the table has an index on an array, Go programs, Go 
 // admitter is the transaction of a client, which can find out the cluster's version.
 type admitter interface {
 	AdmitArrayIndex(table, warning string, log bool) error
+	AdmitAppsFormat(table string) error
 }
 
 // ArrayField returns the position of the field whose elements the index has, or -1. Such an index lacks the records

@@ -94,11 +94,11 @@ func (t *Table) backfill(ctx context.Context, run Runner, name string, id int64)
 		var page backfillPage
 		_, err := pace.Run(ctx, run, func(b Batch) (int, error) {
 			page = backfillPage{}
-			err := t.backfillStep(b.Tx, name, id, &page, func(start []byte) error {
+			err := t.backfillStep(b.Tx, name, id, &page, func(records area, start []byte) error {
 				if !b.Again || run.View == nil {
-					return page.scan(b.Tx, t.records(), start, b.Limit)
+					return page.scan(b.Tx, records, records.rest(start, b.Limit))
 				}
-				if err := run.View(ctx, func(r txn.Reader) error { return page.scan(r, t.records(), start, b.Limit) }); err != nil {
+				if err := run.View(ctx, func(r txn.Reader) error { return page.scan(r, records, records.rest(start, b.Limit)) }); err != nil {
 					return err
 				}
 				return page.get(b.Tx, t.keyspace)
@@ -115,7 +115,7 @@ func (t *Table) backfill(ctx context.Context, run Runner, name string, id int64)
 }
 
 // backfillStep indexes the records that read puts into page. It leaves the page empty if the index is ready.
-func (t *Table) backfillStep(tx txn.Tx, name string, id int64, page *backfillPage, read func(start []byte) error) error {
+func (t *Table) backfillStep(tx txn.Tx, name string, id int64, page *backfillPage, read func(records area, start []byte) error) error {
 	s, err := t.loadForWriting(tx)
 	if err != nil {
 		return err
@@ -130,7 +130,7 @@ func (t *Table) backfillStep(tx txn.Tx, name string, id int64, page *backfillPag
 	keyspace, key := t.backfillKey(id)
 	start, _, err := tx.GetForUpdate(keyspace, key)
 	if err == nil {
-		err = read(start)
+		err = read(s.records(), start)
 	}
 	if err == nil && s.expiring() { // a scan does not return the expiries
 		err = page.get(tx, t.keyspace)
@@ -201,19 +201,16 @@ type backfillPage struct {
 	next    []byte // where the next batch starts; nil after the last
 }
 
-// scan reads up to limit keys. It is area.from with a bound on the bytes too.
-func (p *backfillPage) scan(r txn.Reader, a area, start []byte, limit int) error {
-	if len(start) == 0 {
-		start = a.first
-	}
+// scan reads up to s.Limit keys. It is area.page with a bound on the bytes too.
+func (p *backfillPage) scan(r txn.Reader, a area, s txn.Span) error {
 	size := 0
-	return scanUntil(r, a.keyspace, txn.Span{Start: start, Limit: limit}, func(record txn.Record) bool {
+	return scanUntil(r, a.keyspace, s, func(record txn.Record) bool {
 		if a.contains(record.Key) {
 			p.records = append(p.records, record)
 		} else {
 			p.others++
 		}
-		if size += len(record.Key) + len(record.Value); size >= batchBytes || len(p.records)+p.others == limit {
+		if size += len(record.Key) + len(record.Value); size >= batchBytes || len(p.records)+p.others == s.Limit {
 			p.next = a.beyond(txn.Span{}, record.Key).Start
 		}
 		return p.next != nil

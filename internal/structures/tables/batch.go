@@ -86,8 +86,8 @@ func (p *Pace) Run(ctx context.Context, run Runner, f func(Batch) (int, error)) 
 func (t *Table) PrefetchCopies(tx txn.Tx, keys []txn.Key) error {
 	var copies []txn.Key
 	for i := 0; t.Partitioned() && i < len(keys); i++ {
-		partition, _, _ := t.records().split(keys[i].Key)
-		if key := t.copies().place(partition); len(key) <= maxKeyBytes {
+		partition, _, _ := t.spread().split(keys[i].Key)
+		if key := t.copies().place(partition); partition != nil && len(key) <= maxKeyBytes {
 			copies = append(copies, txn.Key{Keyspace: t.keyspace, Key: key})
 		}
 	}

@@ -157,12 +157,15 @@ func (c *checker) passEntries(tx txn.Reader, a area, start []byte, limit int) (n
 	if c.scope, err = c.loadForWriting(tx); err != nil {
 		return nil, err
 	}
+	if a.local && c.Colocated {
+		a = c.reserved(entryTag, c.member)
+	}
 	entries, next, err := a.from(tx, start, limit)
 	if err != nil {
 		return nil, err
 	}
 	indexOf := func(entry []byte) *index {
-		if i := slices.IndexFunc(c.indexes, func(x *index) bool { return x.Local == a.local && x.entries.contains(entry) }); i >= 0 {
+		if i := slices.IndexFunc(c.indexes, func(x *index) bool { return x.entries.keyspace == a.keyspace && x.entries.contains(entry) }); i >= 0 {
 			return c.indexes[i]
 		}
 		return nil

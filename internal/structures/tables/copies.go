@@ -10,7 +10,7 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// noPartition is the partition of the definitions. No record has it.
+// noPartition is the reserved partition, which has the definitions and the colocated tables.
 var noPartition = tuple.MustPack(nil)
 
 // copyLife is the least time to live of a copy in a table whose records expire, so that an empty partition disappears.
@@ -32,14 +32,14 @@ type locator func(Spec) []byte
 //
 // Tests: in internal/suites/tables, TestT45….
 func (t *Table) loadNear(r txn.Reader, locate locator) (d *definition, missingCopy []byte, err error) {
-	if guess, known := t.Guess(); known && t.Partitioned() {
+	if guess, known := t.Guess(); known && t.Partitioned() && !guess.Colocated {
 		if partition := locate(guess); partition != nil {
 			if d, err := t.loadCopy(r, partition); err != nil || d != nil && bytes.Equal(locate(d.spec), partition) {
 				return d, nil, err
 			}
 		}
 	}
-	if d, err = t.load(r); err != nil || !t.Partitioned() {
+	if d, err = t.load(r); err != nil || !t.Partitioned() || d.Colocated {
 		return d, nil, err
 	}
 	partition := locate(d.spec)
@@ -89,7 +89,7 @@ func (t *Table) refreshCopies(ctx context.Context, run Runner) error {
 // pruneCopies deletes the copies that are outdated, or whose partitions have no records.
 func (t *Table) pruneCopies(ctx context.Context, run Runner) error {
 	return t.sweepCopies(ctx, run, func(r txn.Reader, d *definition, copied txn.Record) (bool, error) {
-		span := txn.Prefix(t.records().place(t.copies().logical(copied.Key)))
+		span := txn.Prefix(d.records().place(t.copies().logical(copied.Key)))
 		span.Limit = 1
 		records, err := collect(r, t.keyspace, span)
 		return len(records) == 0 || !bytes.Equal(copied.Value, d.raw), err
@@ -104,6 +104,9 @@ func (t *Table) sweepCopies(ctx context.Context, run Runner,
 		var selected [][]byte
 		err := run.View(ctx, func(r txn.Reader) error {
 			d, err := t.load(r)
+			if err == nil && d.Colocated { // it has never had a copy
+				start = nil
+			}
 			for pages := 0; err == nil && start != nil && pages < stepKeys; pages++ {
 				var copies []txn.Record
 				copies, start, err = t.copies().from(r, start, stepKeys)

@@ -10,7 +10,11 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-const definitionFormat = 1
+// A definition has appsFormat only while it uses a feature that came with apps. Earlier releases refuse it then.
+const (
+	firstFormat = 1
+	appsFormat  = 2
+)
 
 // stored is the record of a definition. It is written rarely, because each write conflicts with all transactions that
 // are using the table. Released programs know only the first four fields, and cannot write to a protected table.
@@ -24,6 +28,13 @@ type stored struct {
 	Opaque    []string      `json:"opaque,omitempty"`
 	Dropping  bool          `json:"dropping,omitempty"` // the records of a partitioned table are being deleted
 	addsArray bool          // this edit adds an index on an array
+
+	// The other fields need appsFormat.
+	Required  []string `json:"required,omitempty"`
+	Unchecked []string `json:"unchecked,omitempty"` // fields that are becoming required
+	Colocated bool     `json:"colocated,omitempty"`
+	Moving    bool     `json:"moving,omitempty"`
+	Boundary  []byte   `json:"boundary,omitempty"` // the lowest primary key that has been moved
 }
 
 type storedIndex struct {
@@ -61,6 +72,7 @@ type definition struct {
 	stored
 	raw        []byte
 	spec       Spec
+	rows       area
 	defaultTTL time.Duration
 	indexes    []*index // in the order of stored.Indexes
 	live       []*index // those that writers maintain
@@ -71,7 +83,10 @@ type index struct {
 	Index
 	id      int64
 	entries area // has the keys (values..., primary key...)
+	spread  area // what entries is unless the table is colocated
 }
+
+func (d *definition) records() area { return d.rows }
 
 // edit returns a copy that can be changed and stored.
 func (d *definition) edit() *stored {
@@ -109,21 +124,29 @@ func (t *Table) parseAnew(raw []byte) *definition {
 	d := &definition{raw: raw}
 	err := json.Unmarshal(raw, &d.stored)
 	key, ok := parseShape(d.Key)
-	if err != nil || !ok || d.Format != definitionFormat {
+	if err != nil || !ok || d.Format != firstFormat && d.Format != appsFormat {
 		return nil
 	}
 	if d.defaultTTL, err = parseTTL(d.TTL); err != nil {
 		return nil
 	}
-	d.spec = Spec{Key: key.Fields, TTL: d.TTL, Protected: d.Protected, Opaque: d.Opaque}
+	d.spec = Spec{
+		Key: key.Fields, TTL: d.TTL, Protected: d.Protected, Opaque: d.Opaque, Required: d.Required,
+		Colocated: d.Colocated, Moving: d.Moving, boundary: d.Boundary,
+	}
+	d.rows = t.recordsIn(d.spec)
 	for _, s := range d.Indexes {
 		described, ok := parseShape(s.Shape)
 		if !ok {
 			return nil
 		}
 		described.Name, described.State, described.Local = s.Name, s.State, t.isLocal(key.Fields, &described)
-		x := &index{described, s.ID, t.entries(described.Local).within(s.ID)}
-		d.spec.Indexes, d.indexes = append(d.spec.Indexes, described), append(d.indexes, x)
+		spread := t.entries(described.Local).within(s.ID)
+		x := &index{described, s.ID, spread, spread}
+		if d.Colocated {
+			x.Local, x.entries = false, t.reserved(entryTag, t.member, s.ID)
+		}
+		d.spec.Indexes, d.indexes = append(d.spec.Indexes, x.Index), append(d.indexes, x)
 		if s.State != Dropping {
 			d.live = append(d.live, x)
 		}
@@ -169,7 +192,14 @@ func (t *Table) existing(d *definition, err error) (*definition, error) {
 }
 
 func (t *Table) store(tx txn.Tx, s *stored) error {
+	before := s.Format
+	if s.Format = firstFormat; s.Colocated || s.Moving || len(s.Required)+len(s.Unchecked) > 0 {
+		s.Format = appsFormat
+	}
 	raw, err := json.Marshal(s)
+	if client, ok := tx.(admitter); ok && err == nil && s.Format == appsFormat && before != appsFormat {
+		err = client.AdmitAppsFormat(t.name)
+	}
 	if client, ok := tx.(admitter); ok && err == nil && s.addsArray {
 		err = client.AdmitArrayIndex(t.name, ArrayWarning, t.view != nil) // other callers show Warnings
 	}
@@ -191,8 +221,8 @@ func specOf(d *definition, err error) (Spec, error) {
 }
 
 // Create stores the definition of a new table, whose keyspaces must exist. Its indexes are ready at once, unless there
-// are records already: then each needs AddIndex. If the table exists, Create only checks that s has the same key, and
-// that indexes with the same name are the same.
+// are records already: then each needs AddIndex, and its required fields need Require. If the table exists, Create only
+// checks that s has the same key, and that indexes with the same name are the same.
 func (t *Table) Create(tx txn.Tx, s Spec) error {
 	if err := t.Validate(s); err != nil {
 		return err
@@ -214,7 +244,10 @@ func (t *Table) Create(tx txn.Tx, s Spec) error {
 	if state == Building && s.Protected {
 		return t.Errorf(ErrInvalid, "the keyspace %s has records, so the table must be created unprotected, and be repaired first", t.keyspace)
 	}
-	created := &stored{Format: definitionFormat, Key: shapeOf(s.Key), TTL: s.TTL, Protected: s.Protected, Opaque: s.Opaque}
+	created := &stored{Key: shapeOf(s.Key), TTL: s.TTL, Protected: s.Protected, Opaque: s.Opaque, Colocated: s.Colocated}
+	if state == Ready {
+		created.Required = s.Required
+	}
 	for _, x := range s.Indexes {
 		created.add(x, state)
 	}

@@ -16,6 +16,12 @@
 //	                (null, 0, "seats")                        the definition
 //	box-indexes     ("seats", ...)                            the rest, as in a plain table
 //
+// A colocated table has such a name too, but lies in the reserved partition null, and needs no copies. Only the stored
+// definition tells the two layouts apart, so an operation takes its areas from there. move.go leads from one to the other.
+//
+//	box             (null, "seats", primary key...)           the record
+//	                (null, 1, "seats", index ID, ...)         an entry of any index
+//
 // A write changes the record and its entries in the caller's transaction. It reads the stored definition there too, so
 // it is ordered before or after the addition of an index: the backfill sees the earlier writes, and the later ones
 // maintain the index. copies.go explains how a partition gets by with its copy.

@@ -26,6 +26,9 @@ func (t *Table) dropIndexIf(ctx context.Context, run Runner, name string, unwant
 		if x == nil || x.State == Dropping {
 			return nil
 		}
+		if d.Moving {
+			return t.errMoving()
+		}
 		next := d.edit()
 		next.find(name).State = Dropping
 		return t.store(tx, next)
@@ -66,19 +69,22 @@ func (d *definition) usesBesides(id int64, name string) bool {
 // Drop deletes a partitioned table in small transactions, and leaves the others in its keyspaces. After an error, call
 // it again to continue. It is not an error if the table does not exist.
 func (t *Table) Drop(ctx context.Context, run Runner) error {
-	err := run.Transact(ctx, func(tx txn.Tx) error {
-		d, err := t.loadAny(tx)
-		if err != nil || d == nil || d.Dropping {
+	var d *definition
+	err := run.Transact(ctx, func(tx txn.Tx) (err error) {
+		if d, err = t.loadAny(tx); err != nil || d == nil || d.Dropping {
 			return err
 		}
 		next := d.edit()
 		next.Dropping = true
 		return t.store(tx, next)
 	})
-	if err != nil {
+	if err != nil || d == nil {
 		return err
 	}
-	areas := []area{t.copies(), t.records(), t.entries(true), t.shared()} // without its copy, a partition has no writers
+	areas := []area{t.reserved(t.member), t.reserved(entryTag, t.member), t.shared()}
+	if !d.Colocated || d.Moving {
+		areas = slices.Insert(areas, 0, t.copies(), t.spread(), t.entries(true)) // without its copy, a partition has no writers
+	}
 	return t.erase(ctx, run, func(d *definition) bool { return d.Dropping }, areas, func(tx txn.Tx, _ *definition) error {
 		keyspace, key := t.definitionKey()
 		return remove(tx, keyspace, key)

@@ -11,8 +11,8 @@ import (
 // Rule T48: An outcome that rests on a remembered definition counts only if that is still stored.
 // The operation goes on with the definition that the process has last seen, and passes it to Check. The reader's owner
 // compares it with the stored one, in the snapshot of the other reads and with the same permissions. Unless they are
-// equal, it discards the result or the error. The exception is a record that is found by its primary key in a table without
-// partitions: its fields have that key, and such a table ends together with the keyspace of its records.
+// equal, it discards the result or the error. The exception is a record that is found by its primary key in a plain
+// table: its fields have that key, and such a table ends together with the keyspace of its records.
 //
 // Without it: an index is dropped and added again, and a list scans the deleted entries. Or an error shows the fields of a
 // table to a user who may not read it.
@@ -35,11 +35,14 @@ func (t *Table) getDefinition(r txn.Reader, keyspace string, key []byte) (raw []
 }
 
 // Guess returns what the definition probably is. An operation needs that to find its partition.
-func (t *Table) Guess() (_ Spec, known bool) {
+func (t *Table) Guess() (s Spec, known bool) {
+	d := lastSeen.get(t.name)
 	if t.view != nil {
-		return t.view.Spec, true
+		s = t.view.Spec
+		s.Colocated = d != nil && d.Colocated // a program does not declare the layout
+		return s, true
 	}
-	if d := lastSeen.get(t.name); d != nil {
+	if d != nil {
 		return d.spec, true
 	}
 	return Spec{}, false

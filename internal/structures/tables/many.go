@@ -55,7 +55,7 @@ func (t *Table) GetMany(r txn.Reader, index string, keys [][]any) ([]*Row, error
 // several only if writes have bypassed the index.
 func (p plan) positionsOf(r txn.Reader, values []any) ([]txn.Record, error) {
 	if p.by == nil {
-		key, err := p.KeyOf(p.spec, values)
+		key, err := p.keyOf(values)
 		return []txn.Record{{Key: key}}, err
 	}
 	if err := p.checkLookup(values); err != nil {

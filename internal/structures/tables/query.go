@@ -55,6 +55,14 @@ func (p plan) area() area {
 	return p.by.entries
 }
 
+// cursorArea returns the area whose keys the cursors have. It does not depend on the layout, so they outlast Partition.
+func (p plan) cursorArea() area {
+	if p.by == nil {
+		return p.spread()
+	}
+	return p.by.spread
+}
+
 func (p plan) order() *Index {
 	if p.by == nil {
 		return &Index{Fields: p.spec.Key}
@@ -144,48 +152,51 @@ func (p *plan) narrow(q Query) error {
 			p.fixedAtZero = append(p.fixedAtZero, f)
 		}
 	}
-	a := p.area()
+	a, cursors := p.area(), p.cursorArea()
 	if p.equal = equal; lower || upper {
 		p.bounded = p.order().Fields[len(q.Equal)]
 		p.zeros = slices.Concat(equal, tuple.MustPack(p.bounded.Zero()))
 	}
-	at := func(suffix []byte, element ...any) []byte {
-		return slices.Concat(a.place(slices.Concat(equal, tuple.MustPack(element...))), suffix)
-	}
-	p.span = txn.Span{Start: at(nil), End: at(afterAll), Reverse: q.Reverse}
+	type bound struct{ logical, suffix []byte }
+	start, end := bound{equal, nil}, bound{equal, afterAll}
 	for _, b := range []struct {
 		value  any
-		key    *[]byte
+		key    *bound
 		suffix []byte
-	}{{q.From, &p.span.Start, nil}, {q.After, &p.span.Start, afterAll}, {q.Through, &p.span.End, afterAll}, {q.Before, &p.span.End, nil}} {
+	}{{q.From, &start, nil}, {q.After, &start, afterAll}, {q.Through, &end, afterAll}, {q.Before, &end, nil}} {
 		if given(b.value) {
 			v, err := p.convert(p.bounded, b.value)
 			if err != nil {
 				return err
 			}
-			*b.key = at(b.suffix, v)
+			*b.key = bound{slices.Concat(equal, tuple.MustPack(v)), b.suffix}
 		}
 	}
+	p.span = txn.Span{Start: later(a.bound(start.logical, start.suffix), a.first), End: a.bound(end.logical, end.suffix), Reverse: q.Reverse}
+	digest := sha256.Sum256(tuple.MustPack(cursors.keyspace,
+		cursors.bound(start.logical, start.suffix), cursors.bound(end.logical, end.suffix), q.Reverse))
+	p.digest = digest[:8]
 	p.whole, p.repeats = p.span, p.order().ArrayField() >= len(q.Equal)
 	if err := p.resume(q.Cursor); err != nil {
 		return err
 	}
-	if afterNull := at(afterAll, nil); upper && bytes.Compare(p.span.Start, afterNull) < 0 {
+	if afterNull := a.bound(slices.Concat(equal, tuple.MustPack(nil)), afterAll); upper && bytes.Compare(p.span.Start, afterNull) < 0 {
 		p.span.Start = afterNull // null sorts first, but is not less than a value
 	}
 	return nil
 }
 
-// resume sets the digest, and leaves out what precedes a cursor.
+// resume leaves out what precedes a cursor.
 func (p *plan) resume(text string) error {
-	digest := sha256.Sum256(tuple.MustPack(p.area().keyspace, p.span.Start, p.span.End, p.span.Reverse))
-	if p.digest = digest[:8]; text == "" {
+	if text == "" {
 		return nil
 	}
 	text, _, _ = strings.Cut(text, undolog.Separator)
 	cursor, err := base64.RawURLEncoding.DecodeString(text)
 	last, ok := bytes.CutPrefix(cursor, p.digest)
-	if err != nil || !ok || len(last) == 0 || !p.area().contains(last) || bytes.Compare(last, p.span.Start) < 0 || bytes.Compare(last, p.span.End) >= 0 {
+	ok = ok && p.cursorArea().contains(last)
+	last = p.area().place(p.cursorArea().logical(last))
+	if err != nil || !ok || len(last) == 0 || bytes.Compare(last, p.span.Start) < 0 || bytes.Compare(last, p.span.End) >= 0 {
 		return errors.New("the cursor does not belong to this query")
 	}
 	p.span = p.area().beyond(p.span, last)
@@ -193,21 +204,28 @@ func (p *plan) resume(text string) error {
 }
 
 // KeyOf returns where the record with a primary key is stored, if s is the table's definition.
-func (t *Table) KeyOf(s Spec, key []any) ([]byte, error) {
-	if len(key) != len(s.Key) {
-		return nil, t.Errorf(ErrInvalid, "the primary key is %s, but %d values are given", shapeOf(s.Key), len(key))
+func (t *Table) KeyOf(s Spec, key []any) ([]byte, error) { return t.assuming(s).keyOf(key) }
+
+// assuming returns a scope without indexes, for a definition that has not been read in the operation.
+func (t *Table) assuming(s Spec) scope {
+	return scope{Table: t, definition: &definition{spec: s, rows: t.recordsIn(s)}}
+}
+
+func (s scope) keyOf(key []any) ([]byte, error) {
+	if len(key) != len(s.spec.Key) {
+		return nil, s.Errorf(ErrInvalid, "the primary key is %s, but %d values are given", shapeOf(s.spec.Key), len(key))
 	}
-	packed, err := t.packValues(&Index{Fields: s.Key}, key)
+	packed, err := s.packValues(&Index{Fields: s.spec.Key}, key)
 	if err != nil {
-		return nil, t.Errorf(ErrInvalid, "%w", err)
+		return nil, s.Errorf(ErrInvalid, "%w", err)
 	}
-	return t.placeKey(packed)
+	return s.placeKey(s.records(), packed)
 }
 
 // KeyOfRow is KeyOf for the primary key in a row.
 func (t *Table) KeyOfRow(s Spec, r *Row) ([]byte, error) {
 	if t.view == nil {
-		if err := (scope{Table: t, definition: &definition{spec: s}}).checkGiven(r); err != nil {
+		if err := t.assuming(s).checkGiven(r); err != nil {
 			return nil, t.Errorf(ErrInvalid, "%w", err)
 		}
 	}
@@ -215,11 +233,11 @@ func (t *Table) KeyOfRow(s Spec, r *Row) ([]byte, error) {
 	if err != nil {
 		return nil, t.Errorf(ErrInvalid, "%w", err)
 	}
-	return t.placeKey(packed)
+	return t.placeKey(t.recordsIn(s), packed)
 }
 
-func (t *Table) placeKey(packed []byte) ([]byte, error) {
-	key := t.records().place(packed)
+func (t *Table) placeKey(records area, packed []byte) ([]byte, error) {
+	key := records.place(packed)
 	if err := checkKeyLen(key); err != nil {
 		return nil, t.Errorf(ErrInvalid, "%w", err)
 	}

@@ -3,6 +3,7 @@ package tables
 import (
 	"cmp"
 	"encoding/base64"
+	"errors"
 	"iter"
 	"slices"
 
@@ -29,28 +30,31 @@ func (t *Table) recordBatch() int {
 
 // Get returns the record with a primary key, or ErrNotFound.
 func (t *Table) Get(r txn.Reader, key []any) (*Row, error) {
-	load := func() (*definition, error) {
-		d, _, err := t.loadNear(r, func(s Spec) []byte { return t.partitionOfKey(s, key) })
-		return d, err
-	}
-	d, err := &definition{spec: t.Declared()}, error(nil) // a view needs the stored one only to explain a missing record
-	if t.view == nil {
-		if d, err = load(); err != nil {
-			return nil, err
+	var missing error
+	if guess, _ := t.Guess(); t.view != nil && !guess.Colocated { // a view needs no definition for a record that it finds
+		row, err := t.assuming(guess).get(r, key)
+		if !errors.Is(err, ErrNotFound) {
+			return row, err
 		}
+		missing = err
 	}
-	at, err := t.KeyOf(d.spec, key)
+	d, _, err := t.loadNear(r, func(s Spec) []byte { return t.partitionOfKey(s, key) })
+	if err != nil || missing != nil && !d.Colocated {
+		return nil, cmp.Or(err, missing)
+	}
+	return scope{Table: t, definition: d}.get(r, key)
+}
+
+func (s scope) get(r txn.Reader, key []any) (*Row, error) {
+	at, err := s.keyOf(key)
 	if err != nil {
 		return nil, err
 	}
-	value, found, err := r.Get(t.keyspace, at)
-	if err == nil && !found && t.view != nil {
-		_, err = load()
-	}
+	value, _, err := r.Get(s.keyspace, at)
 	if err != nil {
 		return nil, err
 	}
-	return scope{Table: t, definition: d}.decodeAt(at, value)
+	return s.decodeAt(at, value)
 }
 
 // GetBy returns the record that has the given values in a unique index, or in the primary key, or ErrNotFound.
@@ -103,7 +107,7 @@ func (t *Table) list(r txn.Reader, q Query, counts func(*Row) bool) (rows []*Row
 			return true
 		}
 		if count == q.Limit || t.view == nil && size > pageBytes {
-			next = p.began.Bind(base64.RawURLEncoding.EncodeToString(slices.Concat(p.digest, last)))
+			next = p.began.Bind(base64.RawURLEncoding.EncodeToString(slices.Concat(p.digest, p.cursorArea().place(p.area().logical(last)))))
 			return false
 		}
 		if count, last = count+1, position; row != nil {
@@ -153,7 +157,7 @@ func (t *Table) Keys(r txn.Reader, q Query) iter.Seq2[[]byte, error] {
 			found, p.span, more, err = p.area().page(r, p.span)
 			for _, record := range found {
 				if p.by != nil {
-					record.Key = t.recordKey(p.by, record.Key)
+					record.Key = p.recordKey(p.by, record.Key)
 				}
 				if record.Key != nil && !yield(record.Key, nil) {
 					return
@@ -179,7 +183,7 @@ func (t *Table) Spans(r txn.Reader, q Query, visit func(keyspace string, s txn.S
 		err = visit(p.area().keyspace, p.span)
 	}
 	if err == nil && p.by != nil && !p.by.Local {
-		err = visit(t.keyspace, txn.Span{})
+		err = visit(t.keyspace, p.records().rest(nil, 0))
 	}
 	return err
 }

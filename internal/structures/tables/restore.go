@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"bytes"
 	"time"
 
 	"github.com/locuskv/locus/txn"
@@ -13,7 +14,7 @@ type Embedder interface{ unwrap() *Table }
 // now. A nil value deletes the record, if there is one. Restore reserves no key. It writes nothing if it returns ErrInvalid,
 // a *RecordError or a *DuplicateError.
 func (t *Table) Restore(tx txn.Tx, key, value []byte, expires time.Time) error {
-	partition, _, _ := t.records().split(key)
+	partition, _, _ := t.spread().split(key)
 	w, err := t.begin(tx, func(Spec) []byte { return partition })
 	if err == nil {
 		w.before, _, err = tx.Get(t.keyspace, key)
@@ -59,8 +60,11 @@ func (s scope) restorable(key, value []byte, expires time.Time) (*Row, error) {
 	if err != nil {
 		return nil, err
 	}
+	if !bytes.Equal(key, s.records().place(r.key)) {
+		return nil, s.Errorf(ErrInvalid, "the record is from a time when the table had another layout")
+	}
 	if _, err := s.entriesOf(r, s.live); err != nil {
 		return nil, s.Errorf(ErrInvalid, "%w", err)
 	}
-	return r, nil
+	return r, s.checkRequired(nil, r)
 }

@@ -101,13 +101,13 @@ func hasEntry(sorted [][]byte, entry []byte) bool {
 }
 
 // entriesOf returns a row's entries in each index, after checking that the row and its entries can be stored.
-func (t *Table) entriesOf(r *Row, indexes []*index) (entries [][][]byte, err error) {
-	if err := checkKeyLen(t.records().place(r.key)); err != nil {
+func (s scope) entriesOf(r *Row, indexes []*index) (entries [][][]byte, err error) {
+	if err := checkKeyLen(s.records().place(r.key)); err != nil {
 		return nil, err
 	}
 	entries = make([][][]byte, len(indexes))
 	for i, x := range indexes {
-		if entries[i], err = t.rowEntries(r, x); err != nil {
+		if entries[i], err = s.rowEntries(r, x); err != nil {
 			return nil, err
 		}
 	}
@@ -122,9 +122,9 @@ func checkKeyLen(key []byte) error {
 }
 
 // recordKey returns the stored key of the record that an entry refers to, or nil if the entry is malformed.
-func (t *Table) recordKey(x *index, entry []byte) []byte {
+func (s scope) recordKey(x *index, entry []byte) []byte {
 	if _, key, _ := tuple.Cut(x.entries.logical(entry), len(x.Fields)); len(key) > 0 {
-		return t.records().place(key)
+		return s.records().place(key)
 	}
 	return nil
 }
@@ -139,8 +139,11 @@ func (s scope) opaqueField(fields []Field) string {
 	return ""
 }
 
-// checkWritable returns an error unless this handle can derive the key and all entries of a record.
+// checkWritable returns an error unless the table accepts writes, and this handle can derive the key and all entries of a record.
 func (s scope) checkWritable() error {
+	if s.Moving {
+		return s.errMoving()
+	}
 	name := s.opaqueField(s.spec.Key)
 	for i := 0; name == "" && i < len(s.live); i++ {
 		name = s.opaqueField(s.live[i].Fields)

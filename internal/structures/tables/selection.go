@@ -13,14 +13,15 @@ func (t *Table) Condition() string {
 	return "in_table('" + t.member + "')"
 }
 
-// Owns reports whether a key in the table's first keyspace is that of one of its records.
-func (t *Table) Owns(key []byte) bool { return t.records().contains(key) }
+// Owns reports whether a key in the table's first keyspace is that of one of its records, in any layout.
+func (t *Table) Owns(key []byte) bool { return t.spread().contains(key) }
 
 // KeyAt returns the primary key of the record with a stored key.
-func (t *Table) KeyAt(key []byte) []any { return unpacked(t.records().logical(key)) }
+func (t *Table) KeyAt(key []byte) []any { return unpacked(t.spread().logical(key)) }
 
-// Prefix returns the prefix of the stored keys whose primary keys begin with some packed elements.
-func (t *Table) Prefix(elements []byte) []byte { return t.records().place(elements) }
+// Prefix returns the prefix of the stored keys whose primary keys begin with some packed elements, if s is the table's
+// definition. While s.Moving is set, the elements must be a whole key.
+func (t *Table) Prefix(s Spec, elements []byte) []byte { return t.recordsIn(s).place(elements) }
 
 // PartitionPrefix returns the prefix of the partition with a value, or nil if none is given. REQUIRES: t has a view.
 func (t *Table) PartitionPrefix(value []any) ([]byte, error) {

@@ -32,6 +32,9 @@ type Spec struct {
 	// Colocated says that a table such as "tickets:seats" has no partitions. Its records and all its indexes are then in the
 	// reserved partition of the keyspace.
 	Colocated bool `json:"colocated,omitempty"`
+	// Moving is set by Describe while Partition is unfinished. The table can then only be read.
+	Moving   bool   `json:"moving,omitempty"`
+	boundary []byte // as in area
 }
 
 // Fields returns the fields of the key and of all indexes, each once.
@@ -184,9 +187,16 @@ func (s Spec) validate(partitioned bool) error {
 	case len(s.Indexes) > MaxIndexes:
 		return fmt.Errorf("%d indexes are declared, and the limit is %d", len(s.Indexes), MaxIndexes)
 	case partitioned && s.Key[0].Missing != Zero:
-		return fmt.Errorf("the field %q is the partition, and cannot be optional", s.Key[0].Name)
+		return fmt.Errorf("the field %q is the partition, and cannot be optional, even while the table is colocated", s.Key[0].Name)
 	case !s.Protected && (partitioned || s.TTL != ""):
 		return errors.New("a table with partitions or a time to live must be protected")
+	case s.Colocated && !partitioned:
+		return errors.New("only a table with a name such as APP:TABLE can be colocated")
+	}
+	for _, name := range s.Required {
+		if strings.ContainsAny(name, ":,[") || slices.Contains(strings.Split(name, "."), "") {
+			return fmt.Errorf("required: %q is not the name of a field, such as price or address.city", name)
+		}
 	}
 	for i, x := range s.Indexes {
 		if x.Name == Primary || findIndex(s.Indexes[:i], x.Name) != nil {

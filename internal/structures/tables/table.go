@@ -88,7 +88,7 @@ func (t *Table) Name() string { return t.name }
 // TTL returns the argument of WithTTL.
 func (t *Table) TTL() time.Duration { return t.ttl }
 
-// Partitioned reports whether the table is partitioned by the first field of its key.
+// Partitioned reports whether the table is in a keyspace with partitions. It has some itself unless Spec.Colocated is set.
 func (t *Table) Partitioned() bool { return t.member != "" }
 
 // Keyspaces returns the keyspace of the records, and that of the indexes that are not local.

@@ -30,8 +30,11 @@ func (t *Table) Warnings(ctx context.Context, run Runner, key []Field, indexes .
 	empty := true
 	for start := []byte{}; start != nil && len(unseen) > 0; {
 		var records []txn.Record
-		err := run.View(ctx, func(r txn.Reader) (err error) {
-			records, start, err = t.records().from(r, start, surveyBatch)
+		err := run.View(ctx, func(r txn.Reader) error {
+			d, err := t.load(r)
+			if err == nil {
+				records, start, err = d.records().from(r, start, surveyBatch)
+			}
 			return err
 		})
 		if err != nil {

@@ -81,7 +81,7 @@ func (t *Table) Delete(tx txn.Tx, key []any) error {
 		return err
 	}
 	if w.before == nil {
-		return t.Errorf(ErrNotFound, "%s", FormatKey(t.records().logical(w.key)))
+		return t.Errorf(ErrNotFound, "%s", FormatKey(w.records().logical(w.key)))
 	}
 	undolog.Of(tx).Note(t.keyspace, w.key, w.before)
 	if err := remove(tx, t.keyspace, w.key); err != nil {
@@ -109,7 +109,7 @@ func (t *Table) beginWithRow(tx txn.Tx, r *Row) (*writer, error) {
 		err = w.setKey(r)
 	}
 	if err == nil {
-		w.key, err = t.placeKey(r.key)
+		w.key, err = t.placeKey(w.records(), r.key)
 	}
 	if err == nil {
 		w.before, _, err = tx.GetForUpdate(t.keyspace, w.key)
@@ -120,7 +120,7 @@ func (t *Table) beginWithRow(tx txn.Tx, r *Row) (*writer, error) {
 func (t *Table) beginWithKey(tx txn.Tx, key []any) (*writer, error) {
 	w, err := t.begin(tx, func(s Spec) []byte { return t.partitionOfKey(s, key) })
 	if err == nil {
-		w.key, err = t.KeyOf(w.spec, key)
+		w.key, err = w.keyOf(key)
 	}
 	if err == nil {
 		w.before, _, err = tx.GetForUpdate(t.keyspace, w.key)
@@ -162,6 +162,9 @@ func (w *writer) setKey(r *Row) (err error) {
 
 // finish writes r in place of old, which may be nil.
 func (w *writer) finish(old, r *Row) error {
+	if err := w.checkRequired(old, r); err != nil {
+		return err
+	}
 	undolog.Of(w.tx).Note(w.keyspace, w.key, w.before)
 	if err := w.replace(w.tx, old, r, w.expiry); err != nil || w.missingCopy == nil || len(w.missingCopy) > maxKeyBytes {
 		return err
@@ -263,7 +266,7 @@ func (s scope) checkRival(tx txn.Reader, x *index, r *Row, entry []byte) error {
 	if key == nil {
 		return nil
 	}
-	if trusted := s.writing && s.Partitioned() && !x.Local; !trusted { // a partitioned table is protected
+	if trusted := s.writing && s.Partitioned() && !s.Colocated && !x.Local; !trusted { // a partitioned table is protected
 		value, _, err := tx.Get(s.keyspace, key)
 		if err != nil || !hasEntry(s.storedEntries(s.rowAt(key, value), x), entry) {
 			return err

@@ -10,6 +10,9 @@ import (
 // Home returns a key that depends only on the operation and on the primary key of its table: that of the record, or one
 // in the group of the queue or lock. The operation must not read several records or have an index. Home calls describe only
 // if this process has not yet seen a definition of the table that fits.
+//
+// A record's key is the one that it has with partitions, also in a colocated table. Outcomes are found only at the home
+// (rule B8), which must therefore change neither when the table gets partitions, nor with what a process knows of that.
 func (o *Op) Home(describe func(*tables.Table) (tables.Spec, error)) (txn.Key, error) {
 	switch err := o.Check(); {
 	case err != nil:
@@ -37,6 +40,7 @@ func (o *Op) Home(describe func(*tables.Table) (tables.Spec, error)) (txn.Key, e
 }
 
 func (o *Op) recordKey(t *tables.Table, spec tables.Spec) ([]byte, error) {
+	spec.Colocated = false
 	if o.Record == nil {
 		return t.KeyOf(spec, values(o.Key))
 	}

@@ -189,16 +189,20 @@ func defineTable(ctx context.Context, r tableRequest) error {
 	if err != nil {
 		return err
 	}
-	*r.warnings, err = tableclient.Define(ctx, r.db, tableclient.Runner(r.db), r.table, s)
+	*r.warnings, err = tableclient.Declare(ctx, r.db, tableclient.Runner(r.db), r.table, s)
 	return err
 }
 
 func alterTable(ctx context.Context, r tableRequest) error {
 	var change struct {
-		Protected *bool   `json:"protected"`
-		TTL       *string `json:"ttl"`
+		Protected *bool    `json:"protected"`
+		TTL       *string  `json:"ttl"`
+		Required  []string `json:"required"`
 	}
 	err := txops.Parse(r.body, &change)
+	if err == nil && change.Required != nil {
+		err = tableclient.Require(ctx, r.db, r.table, change.Required)
+	}
 	switch {
 	case err != nil || change.Protected == nil:
 	case *change.Protected:

@@ -63,7 +63,7 @@ func (s *source) keysOf(ctx context.Context, p path, q tables.Query) iter.Seq2[[
 		for q.Limit = wanted + 1; ; q.Limit = min(2*q.Limit, maxOrdered) {
 			rows, next, err := s.table.Step(tableclient.Reader(ctx, s.db, s.at), q)
 			for _, row := range rows {
-				key := s.table.Prefix(tuple.MustPack(row.Key()...))
+				key := s.table.Prefix(s.spec, tuple.MustPack(row.Key()...))
 				rank, selected := s.top.Rank(key, row.JSON, p.ordered)
 				if wanted == 0 && rank != nil && !bytes.Equal(rank, last) || !yield(key, nil) {
 					return

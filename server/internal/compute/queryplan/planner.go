@@ -102,6 +102,7 @@ type source struct {
 	span   keys.Span
 	layout keys.Layout
 	table  *tables.Table
+	spec   tables.Spec
 	db     *client.DB
 	at     client.ReadOption
 	top    *operators.Top
@@ -124,6 +125,9 @@ func (p *Planner) plan(ctx context.Context, name string, s *source, at hlc.Times
 	if err != nil {
 		return nil, err
 	}
+	if s.spec = spec; spec.Moving {
+		return nil, errors.New("the table is being partitioned")
+	}
 	if !spec.Protected {
 		return nil, errors.New("the indexes have not been checked; protect the table again")
 	}
@@ -132,7 +136,7 @@ func (p *Planner) plan(ctx context.Context, name string, s *source, at hlc.Times
 		return nil, err
 	}
 	shared, _ := s.layout.Decode(s.span.Prefix()) // nil if that is shorter than the header
-	if partition, _, ok := tuple.Cut(shared, 1); ok && s.table.Partitioned() {
+	if partition, _, ok := tuple.Cut(shared, 1); ok && s.table.Partitioned() && !spec.Colocated {
 		known.require(spec.Key[0], only(partition))
 	}
 	primary := known.path(tables.Index{Fields: spec.Key})
@@ -162,7 +166,7 @@ func (s *source) choose(spec tables.Spec, known intervals, primary path) (paths 
 	}
 	best, why := s.inOrder(primary, spec.Key), "the condition bounds the first field of no index"
 	partition := 0 // its score, if the span has only one, whichever index is used
-	if s.table.Partitioned() && primary.fixed > 0 && len(known[spec.Key[0].Name]) == 1 {
+	if s.table.Partitioned() && !spec.Colocated && primary.fixed > 0 && len(known[spec.Key[0].Name]) == 1 {
 		partition = 4
 	}
 	for _, x := range spec.Indexes {
@@ -211,7 +215,7 @@ func (s *source) within(p path) *gateway.Selection {
 	for _, m := range p.matches {
 		for _, b := range [][]byte{m.next.Start, m.next.End} {
 			element, suffix := cutBound(b)
-			bounds = append(bounds, s.layout.Encode(slices.Concat(s.table.Prefix(slices.Concat(m.equal, element)), suffix)))
+			bounds = append(bounds, s.layout.Encode(slices.Concat(s.table.Prefix(s.spec, slices.Concat(m.equal, element)), suffix)))
 		}
 	}
 	span := s.span.Intersect(keys.Span{Start: slices.MinFunc(bounds, bytes.Compare), End: slices.MaxFunc(bounds, bytes.Compare)})

@@ -52,9 +52,9 @@ func parseIndex(arg string, key []tables.Field) (x tables.Index, err error) {
 
 // definitionFlags are the flags of "table create".
 type definitionFlags struct {
-	key, indexes []string
-	ttl, file    string
-	unprotected  bool
+	key, indexes, required []string
+	ttl, file              string
+	unprotected            bool
 }
 
 func (f *definitionFlags) spec(env *cli.Env) (s tables.Spec, err error) {
@@ -65,7 +65,7 @@ func (f *definitionFlags) spec(env *cli.Env) (s tables.Spec, err error) {
 		}
 		return tables.ParseSpec(definition)
 	}
-	s = tables.Spec{TTL: f.ttl, Protected: !f.unprotected}
+	s = tables.Spec{TTL: f.ttl, Protected: !f.unprotected, Required: f.required}
 	s.Key, err = parseFields(f.key)
 	for i := 0; err == nil && i < len(f.indexes); i++ {
 		var x tables.Index
@@ -79,7 +79,7 @@ func createCommand(env *cli.Env) *cobra.Command {
 	var f definitionFlags
 	c := &cobra.Command{
 		Use: "create TABLE", Short: "Create a table", Args: cli.ExactArgs(1),
-		Long: "Create a table and its keyspaces. If the table exists with the same key, add the indexes that it lacks.\n" +
+		Long: "Create a table and its keyspaces. If the table exists with the same key, add the indexes and required fields that it lacks.\n" +
 			"A name such as box:seats creates a partitioned table: all tables of box keep the records with the same first key field\n" +
 			"in one range, together with the indexes that begin with that field.\n\n" + indexHelp,
 		Example: "  locus table create people --key id:integer --index by-email=email:string,unique\n" +
@@ -88,11 +88,12 @@ func createCommand(env *cli.Env) *cobra.Command {
 	}
 	c.Flags().StringSliceVar(&f.key, "key", nil, "the fields of the primary key: NAME:TYPE,...")
 	c.Flags().StringArrayVar(&f.indexes, "index", nil, "an index: NAME=FIELD,...[,unique][,sparse]; can be repeated")
+	c.Flags().StringSliceVar(&f.required, "required", nil, "the fields that must not be missing or null: NAME,...")
 	c.Flags().StringVar(&f.ttl, "ttl", "", ttlHelp)
 	c.Flags().BoolVar(&f.unprotected, "unprotected", false, "also accept plain writes, which bypass the indexes")
 	c.Flags().StringVar(&f.file, "file", "", `a file with the definition as "table show -o json" prints it, instead of the other flags`)
 	c.MarkFlagsOneRequired("key", "file")
-	for _, other := range []string{"key", "index", "ttl", "unprotected"} {
+	for _, other := range []string{"key", "index", "required", "ttl", "unprotected"} {
 		c.MarkFlagsMutuallyExclusive("file", other)
 	}
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
@@ -103,7 +104,7 @@ func createCommand(env *cli.Env) *cobra.Command {
 		return onTable(func(ctx context.Context, db *client.DB, t *tables.Table, _ []string) error {
 			t, run, done := indexing(env, db, t)
 			defer done()
-			warnings, err := tableclient.Define(ctx, db, run, t, s)
+			warnings, err := tableclient.Declare(ctx, db, run, t, s)
 			if err != nil {
 				return err
 			}
@@ -157,7 +158,7 @@ func addIndexCommand(env *cli.Env) *cobra.Command {
 			if err != nil {
 				return cli.Usage(err)
 			}
-			if t.Partitioned() && x.Fields[0] != s.Key[0] {
+			if t.Partitioned() && !s.Colocated && x.Fields[0] != s.Key[0] {
 				fmt.Fprintf(env.Err, "note: the index does not begin with %s, so it is global: writes span several ranges, and their users "+
 					"need read and write on the keyspace %s\n", text(s.Key[0].Name), t.Keyspaces()[1])
 			}
@@ -215,12 +216,18 @@ func unprotectCommand(env *cli.Env) *cobra.Command {
 
 func alterCommand(env *cli.Env) *cobra.Command {
 	var ttl string
-	c := changeCommand(env, "alter TABLE", "Change the time to live of later writes", "alter logins --ttl 24h",
+	var required []string // nil without the flag
+	c := changeCommand(env, "alter TABLE", "Change the required fields, or the time to live of later writes", "alter logins --ttl 24h",
 		func(ctx context.Context, db *client.DB, t *tables.Table, _ []string) error {
+			if required != nil {
+				return tableclient.Require(ctx, db, t, required)
+			}
 			return tableclient.SetTTL(ctx, db, t, ttl)
 		})
 	c.Flags().StringVar(&ttl, "ttl", "", ttlHelp)
-	c.MarkFlagsOneRequired("ttl")
+	c.Flags().StringSliceVar(&required, "required", nil, "all required fields: NAME,..., or '' for none")
+	c.MarkFlagsOneRequired("ttl", "required")
+	c.MarkFlagsMutuallyExclusive("ttl", "required")
 	return c
 }
 

@@ -103,15 +103,24 @@ func listCommand(env *cli.Env) *cobra.Command {
 }
 
 func settings(s tables.Spec) string {
+	all := "protected"
 	switch {
 	case s.Key == nil:
 		return "being dropped"
 	case !s.Protected:
-		return "not protected"
+		all = "not protected"
 	case s.TTL != "":
-		return "protected, ttl " + text(s.TTL)
+		all += ", ttl " + text(s.TTL)
 	}
-	return "protected"
+	if s.Moving {
+		all += ", being partitioned"
+	} else if s.Colocated {
+		all += ", colocated"
+	}
+	if len(s.Required) > 0 {
+		all += ", requires " + text(strings.Join(s.Required, ","))
+	}
+	return all
 }
 
 func showCommand(env *cli.Env) *cobra.Command {
@@ -143,7 +152,7 @@ func show(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table) err
 		if x.Sparse {
 			line += ",sparse"
 		}
-		if scope := map[bool]string{true: "local", false: "global"}[x.Local]; t.Partitioned() {
+		if scope := map[bool]string{true: "local", false: "global"}[x.Local]; t.Partitioned() && !s.Colocated {
 			line += "  " + scope
 		}
 		if x.State != tables.Ready {

@@ -1,0 +1,99 @@
+package tables
+
+import (
+	"context"
+	"slices"
+
+	"github.com/locuskv/locus/txn"
+)
+
+// Partition gives a colocated table its partitions. Until it has succeeded, the table can only be read. After an error, call
+// it again from any process. It does nothing if the table has partitions.
+//
+// Rule T61: A table that is being partitioned has each record exactly once.
+// A batch deletes the highest records in the reserved partition, puts them into their partitions, and lowers the boundary
+// in the definition, all in one transaction. The old indexes serve until the last record has moved, and are deleted then.
+//
+// Without it: a query, which knows a table's records only by their keys, counts some of them twice.
+//
+// Tests: in internal/suites/tables, TestT61….
+func (t *Table) Partition(ctx context.Context, run Runner) error {
+	var pace Pace
+	for colocated := true; colocated; {
+		_, err := pace.Run(ctx, run, func(b Batch) (int, error) {
+			d, err := t.load(b.Tx)
+			if colocated = err == nil && d.Colocated; !colocated {
+				return 0, err
+			}
+			s := scope{Table: t, definition: d}
+			if !d.Moving {
+				return 0, s.beginMove(b.Tx)
+			}
+			return s.moveBatch(b)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	moved := func(d *definition) bool { return d.Moving && !d.Colocated }
+	return t.erase(ctx, run, moved, []area{t.reserved(entryTag, t.member)}, func(tx txn.Tx, d *definition) error {
+		next := d.edit()
+		next.Moving = false
+		return t.store(tx, next)
+	})
+}
+
+func (t *Table) errMoving() error {
+	return t.Errorf(ErrMismatch, "it is read-only while it gets its partitions; if that was interrupted, run locus deploy again")
+}
+
+// beginMove stops the writers, which all read the definition because a colocated table has no copies.
+func (s scope) beginMove(tx txn.Tx) error {
+	if i := slices.IndexFunc(s.indexes, func(x *index) bool { return x.State != Ready }); i >= 0 {
+		return s.Errorf(ErrIndexNotReady, "finish or drop the index %q before the table gets partitions", s.indexes[i].Name)
+	}
+	if len(s.Opaque) > 0 {
+		return s.Errorf(ErrMismatch, "it cannot get partitions while it has an index on %q, which only a Go program can decode", s.Opaque[0])
+	}
+	next := s.edit()
+	next.Moving = true
+	return s.store(tx, next)
+}
+
+// moveBatch moves the highest n records. If none is left, it switches to the new indexes.
+func (s scope) moveBatch(b Batch) (n int, err error) {
+	from, next := s.reserved(s.member), s.edit()
+	span := from.rest(nil, b.Limit)
+	if span.Reverse = true; s.Boundary != nil {
+		span.End = from.place(s.Boundary)
+	}
+	var page backfillPage
+	if err = page.scan(b.Tx, from, span); len(page.records) == 0 {
+		next.Colocated, next.Boundary = false, nil
+	}
+	if err == nil && s.expiring() { // a scan does not return the expiries
+		err = page.get(b.Tx, s.keyspace)
+	}
+	for ; err == nil && n < len(page.records) && !b.Full(); n++ {
+		next.Boundary = from.logical(page.records[n].Key)
+		err = s.moveRecord(b.Tx, page.records[n], next.Boundary)
+	}
+	if err != nil {
+		return n, err
+	}
+	return n, s.store(b.Tx, next)
+}
+
+// moveRecord also moves a bad record, which gets no entries.
+func (s scope) moveRecord(tx txn.Tx, record txn.Record, key []byte) error {
+	expires, err := s.expiryOf(tx, record.Key)
+	expiry, row := txn.Write{Expires: expires}, s.rowAt(record.Key, record.Value)
+	writes := []txn.Write{{Keyspace: s.keyspace, Key: record.Key, Delete: true}, put(expiry, s.keyspace, s.spread().place(key), record.Value)}
+	for x, entry := range s.eachEntry(row, s.live) {
+		writes = append(writes, put(expiry, x.spread.keyspace, x.spread.place(x.entries.logical(entry)), []byte{}))
+	}
+	for i := 0; err == nil && i < len(writes); i++ {
+		err = write(tx, writes[i])
+	}
+	return err
+}
