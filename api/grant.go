@@ -44,6 +44,15 @@ type Grant struct {
 // ClusterAdmin is the grant that allows everything.
 func ClusterAdmin() Grant { return Grant{Permission: PermissionAdmin, Keyspace: AllKeyspaces} }
 
+// AppMark begins a Grant.Keyspace that names apps.
+const AppMark = "@"
+
+// AppGrant returns a grant on the apps with a name or pattern.
+func AppGrant(p Permission, app string) Grant { return Grant{Permission: p, Keyspace: AppMark + app} }
+
+// App returns the name or pattern of the grant's apps and true, or else its Keyspace and false.
+func (g Grant) App() (string, bool) { return strings.CutPrefix(g.Keyspace, AppMark) }
+
 // MonitorGrant is the grant to monitor the functions with a name or pattern, or the cluster if that is empty.
 func MonitorGrant(function string) Grant {
 	return Grant{Permission: PermissionMonitor, Keyspace: AllKeyspaces, Function: function}
@@ -74,6 +83,8 @@ func (g Grant) String() string {
 	}
 	if g.Keyspace == AllKeyspaces {
 		where = "all keyspaces"
+	} else if app, ok := g.App(); ok {
+		where = fmt.Sprintf("app %q", app)
 	}
 	if len(g.Prefix) > 0 {
 		where = "prefix " + Quote(g.Prefix) + " of " + where
@@ -93,7 +104,9 @@ func (g Grant) Command(user string) string {
 	if g.Function != "" {
 		words = append(words, g.Function)
 	}
-	if !g.clusterWide() {
+	if app, ok := g.App(); ok {
+		words = append(words, "--app", app)
+	} else if !g.clusterWide() {
 		words = append(words, "-k", g.Keyspace)
 	}
 	switch text, likely := recordtext.Tuple(g.Prefix); {

@@ -8,7 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 // usersVersion is the cluster version from which there are users, and patternsVersion that from which grants can have
@@ -96,7 +98,10 @@ func (s *restorer) chooseUsers(ctx context.Context) (err error) {
 	needs := uint32(usersVersion)
 	for _, u := range s.users {
 		if slices.ContainsFunc(u.Grants, needsPatterns) {
-			needs = patternsVersion
+			needs = max(needs, patternsVersion)
+		}
+		if slices.ContainsFunc(u.Grants, func(g client.Grant) bool { return strings.HasPrefix(g.Keyspace, api.AppMark) }) {
+			needs = uint32(version.Apps)
 		}
 	}
 	if s.version < needs {

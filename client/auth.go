@@ -38,6 +38,11 @@ const (
 // AllKeyspaces is the Grant.Keyspace that stands for every keyspace, present and future.
 const AllKeyspaces = api.AllKeyspaces
 
+// AppGrant returns a grant on both keyspaces of the apps with a name, or a pattern such as "shop-*". PermissionAdmin includes
+// deploying and calling. PermissionExecute allows all functions but the internal ones. It can be narrowed by a Function, named
+// without the app, and by a packed partition as its Prefix. Such grants need cluster version 18.
+func AppGrant(p Permission, app string) Grant { return api.AppGrant(p, app) }
+
 // User is a person, a service or a team. A client certificate belongs to the user whose name is its common name.
 type User struct {
 	Name   string

@@ -35,7 +35,7 @@ func readableBy(id client.Identity) []readable {
 		if g.Permission != client.PermissionRead && g.Permission != client.PermissionAdmin {
 			continue
 		}
-		if g.Keyspace == client.AllKeyspaces {
+		if g.Keyspace, _ = g.App(); g.Keyspace == client.AllKeyspaces {
 			g.Keyspace = ""
 		}
 		out = append(out, readable{g.Keyspace, recordtext.Readable(g.Prefix)})

@@ -1,12 +1,15 @@
 // Package namepattern matches the names of keyspaces and functions against those in grants. A pattern is a name, or the
-// beginning of names followed by "*".
+// beginning of names followed by "*". After api.AppMark, it matches the names of apps, and stands for both keyspaces of each.
 package namepattern
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/structures/tables"
 )
 
 // Cut returns the beginning of the names that a pattern matches, and whether it is more than a single name.
@@ -16,11 +19,24 @@ func Cut(pattern string) (prefix string, wildcard bool) { return strings.CutSuff
 //
 // The keyspaces of a restore can hold anybody's records, so "re*" does not match them.
 func Match(pattern, name string) bool {
+	if apps, ok := strings.CutPrefix(pattern, api.AppMark); ok {
+		return Match(apps, appOf(name))
+	}
 	prefix, wildcard := Cut(pattern)
 	if !wildcard {
 		return name == pattern
 	}
 	return strings.HasPrefix(name, prefix) && (prefix == "" || keys.ForRestores(prefix) || !keys.ForRestores(name))
+}
+
+// appOf returns the name of the app to which a keyspace would belong. So the apps "shop-*" do not include the indexes of
+// the app "shop". A pattern of keyspaces may include those, and belongs to no app.
+func appOf(keyspace string) string {
+	name, isApp := strings.CutPrefix(keyspace, api.AppMark)
+	if _, wildcard := Cut(name); wildcard && !isApp {
+		return ""
+	}
+	return strings.TrimSuffix(name, tables.IndexSuffix)
 }
 
 // Overlap reports whether some name matches both patterns.
@@ -31,7 +47,8 @@ func Overlap(a, b string) bool { return Match(a, b) || Match(b, a) }
 type Index[T any] struct {
 	names    map[string]*T
 	prefixes map[string]wildcard[T]
-	lengths  []int // of the prefixes
+	lengths  []int     // of the prefixes
+	apps     *Index[T] // the patterns that begin with api.AppMark, without it
 }
 
 type wildcard[T any] struct {
@@ -41,6 +58,10 @@ type wildcard[T any] struct {
 
 // At returns the value of a pattern, which it adds if necessary.
 func (x *Index[T]) At(pattern string) *T {
+	if apps, ok := strings.CutPrefix(pattern, api.AppMark); ok {
+		x.apps = cmp.Or(x.apps, new(Index[T]))
+		return x.apps.At(apps)
+	}
 	if x.names == nil {
 		x.names, x.prefixes = make(map[string]*T), make(map[string]wildcard[T])
 	}
@@ -62,6 +83,9 @@ func (x *Index[T]) At(pattern string) *T {
 
 // Each calls f with the value of each pattern that matches a name.
 func (x *Index[T]) Each(name string, f func(*T)) {
+	if x.apps != nil {
+		x.apps.Each(appOf(name), f)
+	}
 	if v := x.names[name]; v != nil {
 		f(v)
 	}

@@ -51,7 +51,7 @@ func (c *Checker) describe(req any) (keyspace, object string) {
 	case *locuspb.EndActivityRequest:
 		return "", fmt.Sprintf("%.48q", r.Ids[:min(len(r.Ids), api.MaxActivities)])
 	case *locuspb.RegisterModuleRequest:
-		return "", fmt.Sprintf("hash=%x inactive=%t", sha256.Sum256(r.Module), r.Inactive)
+		return r.App, fmt.Sprintf("hash=%x inactive=%t", sha256.Sum256(r.Module), r.Inactive)
 	case *locuspb.SplitRangeRequest:
 		return nameOf(r.Key), scalars(r, "retry")
 	case *locuspb.CreateKeyspaceRequest:

@@ -50,6 +50,8 @@ type scope struct {
 	restricted bool
 	// limit is the length to which the lists of the response are cut after they were filtered; 0: none.
 	limit int
+	// appVersion is the version of an app's function for which the request was allowed; 0: any.
+	appVersion uint32
 }
 
 // decide runs a check, and repeats it if it needs a keyspace that the node does not know yet.
@@ -115,6 +117,9 @@ func (s *scope) keyspaceByID(id ids.KeyspaceID) (policy.Keyspace, bool) {
 // key requires a permission on a global key.
 func (s *scope) key(p api.Permission, key []byte, reason string) {
 	if k, ok := s.keyspace(key); ok && !s.user.AllowsKey(p, k, key) {
+		if p == api.PermissionWrite && k.RecordsDeploy(key) {
+			s.administer(k.Name, reason)
+		}
 		s.deny(api.Grant{Permission: p, Keyspace: k.Name, Prefix: policy.PrefixOf(k, keys.KeySpan(key))}, reason)
 	}
 }

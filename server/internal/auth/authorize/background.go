@@ -22,6 +22,10 @@ func (s *scope) isProcedure(function string) bool {
 // restrictErrors hides the details of a procedure's errors, unless the user may read all that it can when it runs for a
 // caller (rule U15).
 func (s *scope) restrictErrors(function string, version uint32, caller string) {
+	if app := appOf(function); app != "" {
+		s.restricted = s.restricted || !s.user.AllowsApp(api.PermissionRead, app)
+		return
+	}
 	if active, ok := functions.Choose(s.Map.FunctionVersions(function), function, version); ok {
 		version = active.Version // Ready would need a lease to choose it
 	}

@@ -137,11 +137,12 @@ func (b *stream) procedure(ctx context.Context, s scope, req *locuspb.Request, d
 	execute := func(f functions.Function) {
 		defer f.Release()
 		isView := f.Runnable.Kind() == udf.KindView
-		if isView {
-			if s.view(call, f); s.err != nil {
-				b.refuse(req, s.err, done)
-				return
-			}
+		if s.checkResolved(f); isView {
+			s.view(call, f)
+		}
+		if s.err != nil {
+			b.refuse(req, s.err, done)
+			return
 		}
 		call.Version = f.Version
 		if isView || len(call.Key) == 0 || functions.AsCaller(f.Runnable) { // the runner of views redacts by itself

@@ -29,6 +29,7 @@ type invocation struct {
 	// argument is replaced if a grant fixes it. nil: the function gets other arguments than one that the user names.
 	argument *[]byte
 	readOnly bool // the request can't write, whatever the function does
+	atHome   bool // it is a call with a key, which runs at once
 }
 
 // builtins say whether an invocation of a built-in function may write. They all return records, so they need read on
@@ -66,6 +67,10 @@ func (s *scope) execute(in invocation, span keys.Span) {
 		s.builtin(in, span)
 		return
 	}
+	if app := appOf(in.function); app != "" {
+		s.executeInApp(in, app, k, span)
+		return
+	}
 	needs := api.Grant{Permission: api.PermissionExecute, Function: in.function, Keyspace: k.Name, Prefix: policy.PrefixOf(k, span)}
 	s.granted(in, needs, func(g api.Grant) bool { return policy.Covers(g, k, span) })
 	s.restricted = s.restricted || !s.user.AllowsSpan(api.PermissionRead, k, span)
@@ -93,6 +98,10 @@ func (s *scope) builtin(in invocation, span keys.Span) {
 
 // executeAnywhere requires what a function needs that is called on no key, and so can access no data.
 func (s *scope) executeAnywhere(in invocation) {
+	if app := appOf(in.function); app != "" {
+		s.executeInApp(in, app, policy.Keyspace{}, keys.Span{})
+		return
+	}
 	needs := api.Grant{Permission: api.PermissionExecute, Function: in.function, Keyspace: api.AllKeyspaces}
 	s.granted(in, needs, func(api.Grant) bool { return true })
 }
@@ -154,7 +163,7 @@ func (s *scope) dropsAsCaller(in invocation) bool {
 
 // call checks the call of a function or a procedure.
 func (s *scope) call(c *locuspb.CallRequest) {
-	in := invocation{function: c.GetFunction(), version: c.GetVersion()}
+	in := invocation{function: c.GetFunction(), version: c.GetVersion(), atHome: len(c.GetKey()) > 0}
 	if c != nil {
 		in.argument = &c.Argument
 	}
@@ -205,6 +214,7 @@ func (c *Checker) View(ctx context.Context, call *locuspb.CallRequest) error {
 		return err
 	}
 	defer f.Release()
+	s.checkResolved(f)
 	s.view(call, f)
 	return s.err
 }
@@ -214,7 +224,7 @@ func (c *Checker) View(ctx context.Context, call *locuspb.CallRequest) error {
 func (s *scope) view(call *locuspb.CallRequest, f functions.Function) {
 	in := invocation{function: call.Function, version: call.Version, argument: &call.Argument}
 	call.Version, call.Restricted = f.Version, !functions.AsCaller(f.Runnable) && !s.readsAll(functions.KeyspacesOf(f.Runnable))
-	if len(call.Key) > 0 || functions.AsCaller(f.Runnable) {
+	if len(call.Key) > 0 || functions.AsCaller(f.Runnable) || appOf(call.Function) != "" {
 		return
 	}
 	for _, name := range functions.MainKeyspacesOf(f.Runnable) {

@@ -78,9 +78,10 @@ var methods = map[string]rule{
 	locuspb.Locus_FinishUpgrade_FullMethodName:    administration,
 	locuspb.Locus_ApplyRecovery_FullMethodName:    administration,
 	locuspb.Locus_RegisterFunction_FullMethodName: administration,
-	locuspb.Locus_RegisterModule_FullMethodName:   administration,
-	locuspb.Locus_ActivateFunction_FullMethodName: administration,
-	locuspb.Locus_RemoveFunction_FullMethodName:   administration,
+
+	locuspb.Locus_RegisterModule_FullMethodName:   {check: on(checkRegisterModule), audited: true},
+	locuspb.Locus_ActivateFunction_FullMethodName: {check: on(checkFunctionChange), audited: true},
+	locuspb.Locus_RemoveFunction_FullMethodName:   {check: on(checkFunctionChange), audited: true},
 
 	locuspb.Locus_FunctionLog_FullMethodName:   {check: on(checkFunctionLog), filter: filterFunctionLog},
 	locuspb.Locus_FunctionStats_FullMethodName: {check: on(checkFunctionStats), filter: filterFunctionStats},
@@ -89,7 +90,7 @@ var methods = map[string]rule{
 	locuspb.Locus_ExplainRange_FullMethodName: inspection,
 	locuspb.Locus_PlacementLog_FullMethodName: inspection,
 	locuspb.Locus_PlanRecovery_FullMethodName: inspection,
-	locuspb.Locus_FetchModule_FullMethodName:  inspection,
+	locuspb.Locus_FetchModule_FullMethodName:  {check: on(checkFetchModule)},
 
 	locuspb.Locus_CreateJob_FullMethodName:  {check: on((*scope).createJob), filter: filterJobs, audited: true},
 	locuspb.Locus_ChangeJob_FullMethodName:  {check: checkChangeJob, filter: filterJobs, audited: true},

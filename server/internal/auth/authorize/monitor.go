@@ -48,7 +48,10 @@ func onlyMonitors(u *policy.User) error {
 }
 
 func checkFunctionStats(s *scope, r *locuspb.FunctionStatsRequest) {
-	some := r.Name == "" && slices.ContainsFunc(s.user.Grants, func(g api.Grant) bool { return g.Permission == api.PermissionMonitor })
+	some := r.Name == "" && slices.ContainsFunc(s.user.Grants, func(g api.Grant) bool {
+		_, onApp := g.App()
+		return g.Permission == api.PermissionMonitor || g.Permission == api.PermissionAdmin && (onApp || s.user.AdministersApp(g.Keyspace))
+	})
 	if !some && !s.user.MonitorsFunction(r.Name) {
 		s.deny(api.MonitorGrant(r.Name), "")
 	}

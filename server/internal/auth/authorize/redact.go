@@ -14,7 +14,7 @@ import (
 // If the user may not read all that a function can, the response is rebuilt from a list of harmless fields, so a new
 // field is hidden until it is listed here. The response has the result, and the kind and code of an error, but no
 // message, log, key, count, fuel or continuation. The outcome of a call is redacted before the range stores it (package
-// redact), because a retry can have the form of another request.
+// redact), because a retry can have the form of another request. Only an app's deliberate errors keep their text.
 //
 // Without it: a function fails on a record, and its error quotes the record.
 //
@@ -54,7 +54,7 @@ func (c *Checker) redactRun(m *locuspb.RunResponse, run *locuspb.RunRequest) *lo
 	}
 	out := &locuspb.RunResponse{
 		Restricted: true, Clock: m.Clock, Result: m.Result, Outputs: m.Outputs, Done: m.Done, Timestamp: m.Timestamp, Version: m.Version,
-		Error: c.misuse(redact.Error(m.Error, run.Function), run.Function, run.Version, as, run.Codec), Warnings: warning.Public(m.Warnings),
+		Error: c.misuse(redact.ForCaller(m.Error, run.Function), run.Function, run.Version, as, run.Codec), Warnings: warning.Public(m.Warnings),
 	}
 	if p := m.Progress; p != nil {
 		out.Progress = &locuspb.Progress{RangesDone: p.RangesDone, RangesTotal: p.RangesTotal}
@@ -62,10 +62,14 @@ func (c *Checker) redactRun(m *locuspb.RunResponse, run *locuspb.RunRequest) *lo
 	return out
 }
 
-func redactTask(t *locuspb.Task) *locuspb.Task {
+func redactTask(t *locuspb.Task, user string) *locuspb.Task {
+	hide := redact.Error
+	if t.Caller == user {
+		hide = redact.ForCaller
+	}
 	return &locuspb.Task{
 		Function: t.Function, Version: t.Version, Codec: t.Codec, Optimistic: t.Optimistic, KeepResult: t.KeepResult, Created: t.Created,
-		State: t.State, Attempts: t.Attempts, Result: t.Result, Error: redact.Error(t.Error, t.Function), Key: t.Key, Id: t.Id, Due: t.Due,
+		State: t.State, Attempts: t.Attempts, Result: t.Result, Error: hide(t.Error, t.Function), Key: t.Key, Id: t.Id, Due: t.Due,
 	}
 }
 

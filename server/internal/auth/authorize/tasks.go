@@ -74,7 +74,7 @@ func (s *scope) visibleTasks(resp *locuspb.Response, req *locuspb.TaskRequest) (
 			return nil, one.err
 		case one.err != nil:
 		case one.restricted:
-			out.Tasks = append(out.Tasks, redactTask(t))
+			out.Tasks = append(out.Tasks, redactTask(t, s.user.Name))
 		default:
 			out.Tasks = append(out.Tasks, t)
 		}

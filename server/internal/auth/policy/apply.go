@@ -41,16 +41,20 @@ func MaxBytes(at version.Number) int {
 
 // Needs returns the cluster version from which all nodes understand the result of a request.
 func Needs(req *authpb.ChangeRequest) version.Number {
+	needs := version.Users
 	for _, op := range req.Operations {
 		g := op.GetGrant()
+		if _, onApp := api.GrantFromProto(g).App(); onApp {
+			return version.Apps
+		}
 		_, keyspaces := namepattern.Cut(g.GetKeyspace())
 		_, functions := namepattern.Cut(g.GetFunction())
 		if op.GetCreateMonitorToken() != nil || g.GetPermission() == string(api.PermissionMonitor) ||
 			functions || keyspaces && g.GetKeyspace() != api.AllKeyspaces {
-			return version.Sharing
+			needs = version.Sharing
 		}
 	}
-	return version.Users
+	return needs
 }
 
 // Apply returns the policy that results from a request, or p itself if it has the request already. nodeName is the
@@ -235,8 +239,9 @@ func indexOf(u *authpb.User, g api.Grant) int {
 }
 
 func checkGrant(g api.Grant) error {
+	pattern, onApp := g.App()
 	if g.Keyspace != api.AllKeyspaces {
-		name, _ := namepattern.Cut(g.Keyspace) // so no pattern matches a keyspace of the cluster's own
+		name, _ := namepattern.Cut(pattern) // so no pattern matches a keyspace of the cluster's own
 		if err := keys.CheckName(name); err != nil {
 			return invalid(`%v; a pattern ends with "*", as in "shop-*", and %q stands for all keyspaces`, err, api.AllKeyspaces)
 		}
@@ -244,6 +249,11 @@ func checkGrant(g api.Grant) error {
 	switch {
 	case len(g.Prefix) > keys.MaxKeyLen:
 		return &api.LimitError{What: "length of a grant's prefix", Limit: keys.MaxKeyLen, Got: int64(len(g.Prefix))}
+	case onApp && strings.Contains(g.Function, ":"):
+		return invalid("a grant on an app names a function without the app, not as %q", g.Function)
+	case onApp && g.Permission != api.PermissionExecute && len(g.Prefix) > 0: // it would also apply to the global indexes
+		return invalid("a grant of %s on a part of an app must name its keyspace", g.Permission)
+	case onApp && g.Permission == api.PermissionExecute && g.Function == "" && g.Argument == nil:
 	case g.Permission == api.PermissionExecute:
 		return checkFunction(g)
 	case g.Permission == api.PermissionMonitor && !g.Equal(api.MonitorGrant(g.Function)):
@@ -268,7 +278,7 @@ func checkFunction(g api.Grant) error {
 		return invalid("the built-in function %q returns records, so it needs read instead of %s", g.Function, g.Permission)
 	case len(g.Argument) > maxArgument:
 		return &api.LimitError{What: "size of a grant's argument", Limit: maxArgument, Got: int64(len(g.Argument))}
-	case name == "" || strings.Contains(name, "*"): // a procedure can reach other keyspaces than that of the grant
+	case name == "" || strings.ContainsAny(name, "*"+api.AppMark): // a procedure can reach other keyspaces than that of the grant
 		return invalid(`a grant names one function, or the beginning of their names followed by "*", as in "shop-*"`)
 	case len(g.Function) > maxFunction:
 		return &api.LimitError{What: "length of a function's name", Limit: maxFunction, Got: int64(len(g.Function))}

@@ -9,7 +9,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb/authpb"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/namepattern"
-	"github.com/locuskv/locus/tuple"
+	"github.com/locuskv/locus/internal/structures/appfmt"
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -35,10 +36,16 @@ type Keyspace struct {
 	keys.Layout
 }
 
+// RecordsDeploy reports whether a global key is one that chooses the code of an app, so that writing it needs admin.
+func (k Keyspace) RecordsDeploy(key []byte) bool {
+	return k.Group.Elements == 1 && bytes.HasPrefix(userKey(k, key), []byte(appfmt.Deploys))
+}
+
 // access is what a user may do in one keyspace.
 type access struct {
 	read, write, admin prefixes
-	executes           bool // some function, on some keys
+	executes           bool        // some function, on some keys
+	functions          []api.Grant // the grants of execute on an app
 }
 
 // Unrestricted returns a user that may do everything.
@@ -80,7 +87,10 @@ func (u *User) add(g api.Grant) *access {
 	case api.PermissionAdmin:
 		a.read, a.write, a.admin = append(a.read, g.Prefix), append(a.write, g.Prefix), append(a.admin, g.Prefix)
 	case api.PermissionExecute:
-		grants := u.functions.At(g.Function)
+		grants := &a.functions
+		if _, onApp := g.App(); !onApp {
+			grants = u.functions.At(g.Function)
+		}
 		*grants, a.executes = append(*grants, g), true
 	case api.PermissionMonitor:
 		if g.Function == "" {
@@ -107,7 +117,8 @@ func (u *User) MayReadLog(function string) (ok bool) {
 	if !strings.HasPrefix(function, udf.ReservedPrefix) {
 		u.monitored.Each(function, func(*bool) { ok = true })
 	}
-	return ok || u.admin
+	app, _, _ := appfmt.Split(function)
+	return ok || u.admin || u.AdministersApp(app)
 }
 
 // Monitoring returns the user as its tokens for monitoring see it: with no other permission than monitor.
@@ -135,10 +146,24 @@ func (u *User) AllowsKeyspace(p api.Permission, name string) bool {
 	return ok
 }
 
+// AllowsApp is AllowsKeyspace for both keyspaces of an app.
+func (u *User) AllowsApp(p api.Permission, app string) bool {
+	return u.AllowsKeyspace(p, app) && u.AllowsKeyspace(p, app+tables.IndexSuffix)
+}
+
+// AdministersApp reports whether the user may do everything with an app, which need not exist, and with its functions.
+func (u *User) AdministersApp(app string) bool {
+	return app != "" && u.AllowsApp(api.PermissionAdmin, app)
+}
+
 // Executable returns the grants by which the user may execute a function, anywhere. No pattern matches a built-in one.
 func (u *User) Executable(function string) (grants []api.Grant) {
 	if strings.HasPrefix(function, udf.ReservedPrefix) {
 		return nil
+	}
+	if app, member, inApp := appfmt.Split(function); inApp {
+		u.keyspaces.Each(app, func(a *access) { grants = append(grants, a.functions...) })
+		grants = slices.DeleteFunc(grants, func(g api.Grant) bool { return g.Function != "" && !namepattern.Match(g.Function, member) })
 	}
 	u.functions.Each(function, func(more *[]api.Grant) {
 		if grants == nil {
@@ -156,12 +181,15 @@ func (u *User) Keeps(earlier *User) bool {
 }
 
 // definitions is the prefix of the keys with the definitions of partitioned tables.
-var definitions = tuple.MustPack(nil)
+var definitions = []byte(appfmt.Definitions)
 
 // prefixIn is shortestPrefix for a global key. In a keyspace with groups of tuple elements, whoever has a grant on any
 // key may also read the definitions, so that one grant covers all that the user of a partition needs.
 func (u *User) prefixIn(p api.Permission, k Keyspace, global []byte) (prefix []byte, ok bool) {
 	key := userKey(k, global)
+	if p == api.PermissionWrite && k.RecordsDeploy(global) {
+		p = api.PermissionAdmin
+	}
 	if prefix, ok = u.shortestPrefix(p, k.Name, key); p != api.PermissionRead || k.Group.Elements == 0 ||
 		!bytes.HasPrefix(key, definitions) || ok && len(prefix) <= len(definitions) {
 		return prefix, ok
@@ -235,6 +263,9 @@ func userKey(k Keyspace, global []byte) []byte { return global[min(len(global), 
 // all of it, because its records, entries and definitions belong together.
 func PrefixOf(k Keyspace, span keys.Span) []byte {
 	prefix := userKey(k, span.Prefix())
+	if end := bytes.IndexByte(prefix, '/'); end > 0 && k.Group.Elements == 1 && bytes.HasPrefix(prefix, []byte(appfmt.Queues)) {
+		return prefix[:end+1] // one queue of an app
+	}
 	if k.Group.Elements > 0 {
 		return k.Group.Of(prefix)
 	}

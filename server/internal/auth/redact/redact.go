@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/protocol/warning"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 )
 
 const hidden = "the details are hidden, because the user may not read the data; an administrator can see them with locus fn logs"
@@ -21,10 +22,20 @@ func Outcome(call *locuspb.CallRequest, result *locuspb.CallResponse, err *locus
 	if result != nil {
 		result = &locuspb.CallResponse{Result: result.Result, Version: result.Version, Warnings: warning.Public(result.Warnings)}
 	}
-	if err = Error(err, call.Function); api.Code(err.GetCode()) == api.CodeConflict {
+	if err = ForCaller(err, call.Function); api.Code(err.GetCode()) == api.CodeConflict {
 		err.Key = call.Key
 	}
 	return result, err
+}
+
+// ForCaller is Error for the user who has called the function. An error to which an app's function has given a code is a part
+// of its interface, like its result, and so keeps its message and its data.
+func ForCaller(m *locuspb.Error, function string) *locuspb.Error {
+	out := Error(m, function)
+	if _, _, inApp := appfmt.Split(function); inApp && out.GetFunctionCode() > 0 {
+		out.Message, out.Data = m.Message, m.Data
+	}
+	return out
 }
 
 // Error keeps the kind of an error, and what a client needs to retry. Fields that it does not list are left out.

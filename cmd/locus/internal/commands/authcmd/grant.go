@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/internal/protocol/namepattern"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/tuple"
 )
@@ -27,7 +28,7 @@ var permissions = []string{"read", "write", "execute", "monitor", "admin"}
 // GrantCommand returns "locus grant". It accepts every command line that api.Grant.Command returns.
 func GrantCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "grant PERMISSIONS [FUNCTION]", Short: "Give a user permissions on a keyspace or a prefix",
+		Use: "grant PERMISSIONS [FUNCTION]", Short: "Give a user permissions on an app, a keyspace or a prefix",
 		Long: `Give a user permissions. PERMISSIONS is one of these, or several with commas between them:
 
   read     get, scan, query, watch, export and back up
@@ -38,8 +39,13 @@ func GrantCommand(env *cli.Env) *cobra.Command {
 
 -k is required except for monitor, and '*' stands for all keyspaces. LOCUS_KEYSPACE and the shell's keyspace are ignored.
 A keyspace or FUNCTION can be a pattern such as 'shop-*'. "admin" alone, without -k, is the permission to do everything
-in the cluster.`,
-		Example: "  locus grant read,write -k orders --prefix eu/ --to shop\n" +
+in the cluster.
+
+With --app in place of -k, admin allows everything for that app, including deploys. execute then needs no FUNCTION, and
+allows all but the internal ones; with --partition, only the calls that are confined to that partition.`,
+		Example: "  locus grant admin --app tickets --to team\n  locus grant execute --app tickets --partition acme --to ann\n" +
+			"  locus grant read,write --app tickets --queue mail --to mailer\n" +
+			"  locus grant read,write -k orders --prefix eu/ --to shop\n" +
 			"  locus grant read,write -k box --partition acme --to ann\n  locus grant read --table orders --to shop\n" +
 			"  locus grant execute mean-salary -k staff --exact --arg '{\"min_group\":5}' --to ann\n" +
 			"  locus grant admin -k 'shop-*' --to shop\n  locus grant monitor 'shop-*' --to shop\n  locus grant admin --to ops",
@@ -109,9 +115,11 @@ func givesPartOf(kept, g client.Grant) bool {
 	if kept.Equal(api.ClusterAdmin()) {
 		return true
 	}
+	_, onApp := g.App()
 	permission := kept.Permission == g.Permission ||
-		kept.Permission == client.PermissionAdmin && (g.Permission == client.PermissionRead || g.Permission == client.PermissionWrite)
-	names := namepattern.Overlap(kept.Keyspace, g.Keyspace) && (kept.Function == "" || namepattern.Overlap(kept.Function, g.Function))
+		kept.Permission == client.PermissionAdmin && (onApp || g.Permission == client.PermissionRead || g.Permission == client.PermissionWrite)
+	names := namepattern.Overlap(kept.Keyspace, g.Keyspace) &&
+		(kept.Function == "" || onApp && g.Function == "" || namepattern.Overlap(kept.Function, g.Function))
 	keys := bytes.HasPrefix(g.Prefix, kept.Prefix) || bytes.HasPrefix(kept.Prefix, g.Prefix)
 	argument := kept.Argument == nil || g.Argument == nil || bytes.Equal(kept.Argument, g.Argument)
 	return permission && names && keys && argument
@@ -123,7 +131,7 @@ type grantFlags struct {
 	cmd                              *cobra.Command
 	userFlag                         string
 	user, keyspace, prefix, argument string
-	table, partition                 string
+	table, partition, app, queue     string
 	exact                            bool
 }
 
@@ -135,9 +143,11 @@ func newGrantFlags(env *cli.Env, c *cobra.Command, flag, usage string) *grantFla
 	c.Flags().StringVar(&f.prefix, "prefix", "", "only the keys that begin with this")
 	c.Flags().StringVar(&f.partition, "partition", "", "only the partition with this value, with all its tables and local indexes")
 	c.Flags().StringVar(&f.table, "table", "", "instead of -k: a table, or a keyspace of partitioned tables, with its keyspace of indexes")
-	c.MarkFlagsMutuallyExclusive("prefix", "partition")
+	c.Flags().StringVar(&f.app, "app", "", "instead of -k: an app, or a pattern such as 'shop-*'")
+	c.Flags().StringVar(&f.queue, "queue", "", "with --app: only this queue; a worker needs read,write")
+	c.MarkFlagsMutuallyExclusive("prefix", "partition", "queue")
 	c.MarkFlagsMutuallyExclusive("prefix", "table")
-	c.MarkFlagsMutuallyExclusive("keyspace", "table")
+	c.MarkFlagsMutuallyExclusive("keyspace", "table", "app")
 	c.Flags().BoolVar(&f.exact, "exact", false, "with execute: a run must cover the whole keyspace or prefix, not a part of it")
 	c.Flags().StringVar(&f.argument, "arg", "", "with execute: the only argument that is allowed, usually `JSON`")
 	c.Args = func(cmd *cobra.Command, args []string) error {
@@ -168,7 +178,7 @@ func (f *grantFlags) grants(args []string) ([]client.Grant, error) {
 		}
 	}
 	if slices.Contains(names, "monitor") {
-		if len(names) > 1 || slices.ContainsFunc([]string{"keyspace", "prefix", "partition", "table", "exact", "arg"}, changed) {
+		if len(names) > 1 || slices.ContainsFunc([]string{"keyspace", "prefix", "partition", "table", "app", "queue", "exact", "arg"}, changed) {
 			return nil, fmt.Errorf("monitor takes no other permission, and no keyspace or keys: %s monitor [FUNCTION]", f.cmd.CommandPath())
 		}
 		if slices.Contains(args, "") { // probably an unset variable
@@ -177,19 +187,23 @@ func (f *grantFlags) grants(args []string) ([]client.Grant, error) {
 		return []client.Grant{api.MonitorGrant(strings.Join(args[1:], ""))}, required("--"+f.userFlag+" USER", f.user)
 	}
 	prefix, err := f.keys()
-	keyspace, execute := cmp.Or(f.table, f.keyspace), slices.Contains(names, "execute")
+	keyspace, execute := cmp.Or(f.table, f.keyspace, f.app), slices.Contains(names, "execute")
 	switch {
 	case err != nil:
 		return nil, err
 	case changed("prefix") && len(prefix) == 0: // probably an unset variable
 		return nil, errors.New("--prefix is empty: leave it out to cover all keys")
-	case execute && len(args) == 1:
+	case changed("app") && (f.app == "" || f.app == client.AllKeyspaces || slices.Contains(args, "")):
+		return nil, errors.New("--app and FUNCTION need a name, or a pattern such as 'shop-*'")
+	case changed("queue") && (f.app == "" || f.queue == "" || execute):
+		return nil, errors.New("--queue needs a name and --app, and is not for execute")
+	case execute && len(args) == 1 && f.app == "":
 		return nil, fmt.Errorf("execute needs the name of a function: %s execute FUNCTION", f.cmd.CommandPath())
 	case !execute && len(args) == 2:
 		return nil, fmt.Errorf("only execute and monitor take a function, and %q is no flag; write several permissions as read,write", args[1])
 	case !execute && (f.exact || changed("arg")):
 		return nil, errors.New("--exact and --arg are only for execute")
-	case args[0] == "admin" && !slices.ContainsFunc([]string{"keyspace", "prefix", "partition", "table"}, changed):
+	case args[0] == "admin" && !slices.ContainsFunc([]string{"keyspace", "prefix", "partition", "table", "app"}, changed):
 		keyspace = client.AllKeyspaces
 	case keyspace == "":
 		return nil, errors.New("-k KEYSPACE is required, or -k '*' for all keyspaces; LOCUS_KEYSPACE and the shell's keyspace do not apply")
@@ -200,8 +214,11 @@ func (f *grantFlags) grants(args []string) ([]client.Grant, error) {
 			continue
 		}
 		g := client.Grant{Permission: client.Permission(name), Keyspace: keyspace, Prefix: prefix}
+		if f.app != "" && (g.Permission == client.PermissionExecute || len(prefix) == 0) {
+			g.Keyspace = api.AppMark + f.app
+		}
 		if g.Permission == client.PermissionExecute {
-			if g.Function, g.Exact = args[1], f.exact; changed("arg") {
+			if g.Function, g.Exact = strings.Join(args[1:], ""), f.exact; changed("arg") {
 				g.Argument = append([]byte{}, f.argument...) // an empty argument is not nil
 			}
 		}
@@ -213,18 +230,21 @@ func (f *grantFlags) grants(args []string) ([]client.Grant, error) {
 	return grants, required("--"+f.userFlag+" USER", f.user)
 }
 
-// keys returns the prefix that --prefix or --partition gives.
+// keys returns the prefix that --prefix, --partition or --queue gives.
 func (f *grantFlags) keys() ([]byte, error) {
+	name := cmp.Or(f.keyspace, f.app)
 	switch keyspace, _, shared := strings.Cut(f.table, ":"); {
 	case shared:
-		return nil, fmt.Errorf("a grant covers all tables in %s: use --table %[1]s, or -k %[1]s --partition VALUE", keyspace)
-	case f.cmd.Flags().Changed("partition") && (f.partition == "" || f.keyspace == "" || strings.ContainsAny(f.keyspace, ":*")):
-		return nil, errors.New("--partition needs a value, and -k with the name of a keyspace")
+		return nil, fmt.Errorf("a grant covers all tables in %s: use --app %[1]s, --table %[1]s, or -k %[1]s --partition VALUE", keyspace)
+	case f.cmd.Flags().Changed("partition") && (f.partition == "" || name == "" || strings.ContainsAny(name, ":*")):
+		return nil, errors.New("--partition needs a value, and -k with the name of a keyspace, or --app with that of an app")
+	case f.queue != "":
+		return []byte(appfmt.Queues + f.queue + "/"), nil
 	case f.partition != "":
-		scope, err := f.env.Scope(f.keyspace, f.partition)
+		scope, err := f.env.Scope(name, f.partition)
 		return scope.Prefix, err
 	}
-	prefix, err := f.env.KeysIn(f.keyspace).Parse(f.prefix)
+	prefix, err := f.env.KeysIn(name).Parse(f.prefix)
 	if err != nil {
 		return nil, fmt.Errorf("--prefix: %w", err)
 	}
@@ -234,18 +254,19 @@ func (f *grantFlags) keys() ([]byte, error) {
 // warnOfGrants names what may be a mistake in the grants of one command. They have been given, so a failed lookup only
 // costs its warning.
 func warnOfGrants(ctx context.Context, env *cli.Env, db *client.DB, user string, grants []client.Grant) {
-	if name := grants[0].Keyspace; !strings.HasSuffix(name, "*") {
+	if name, _ := grants[0].App(); !strings.HasSuffix(name, "*") {
 		spaces, err := db.Keyspaces(ctx)
 		i := slices.IndexFunc(spaces, func(k client.KeyspaceInfo) bool { return k.Name == name })
 		if err == nil && i < 0 {
 			warn(env, "keyspace %q does not exist yet; the grant applies when it does", name)
 		}
-		if _, err := tuple.Unpack(grants[0].Prefix); err != nil && i >= 0 && spaces[i].Group.Elements > 0 {
+		isQueue := appfmt.Unprotected(grants[0].Prefix)
+		if _, err := tuple.Unpack(grants[0].Prefix); err != nil && !isQueue && i >= 0 && spaces[i].Group.Elements > 0 {
 			warn(env, "the keys of %q are tuples, but the prefix %q is not; for a partition, revoke this grant and use --partition", name, grants[0].Prefix)
 		}
 	}
 	i := slices.IndexFunc(grants, func(g client.Grant) bool { return g.Permission == client.PermissionExecute })
-	if i < 0 {
+	if i < 0 || strings.HasPrefix(grants[i].Keyspace, api.AppMark) {
 		return
 	}
 	g := grants[i]

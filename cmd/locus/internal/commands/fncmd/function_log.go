@@ -47,10 +47,13 @@ func functionLogs(env *cli.Env) *cobra.Command {
 	return c
 }
 
-// withLog prints the log of a failed call, if err has one, and returns err.
+// withLog prints the log of a failed call, if err has one, and returns err with the data that the function has attached.
 func withLog(env *cli.Env, err error) error {
 	if log := logOf(err); log != "" {
 		printLog(env, strings.Split(log, "\n"))
+	}
+	if failed, ok := errors.AsType[*client.FunctionError](err); ok && failed.Data != "" {
+		return fmt.Errorf("%w; data: %s", err, output.Printable([]byte(failed.Data)))
 	}
 	return err
 }
