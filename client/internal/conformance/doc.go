@@ -17,7 +17,7 @@
 //
 //	{"id":7, "op":"get", "on":"db1", "keyspace":"k", "key":"a"}     (the request)
 //	{"id":7, "result":...}
-//	{"id":7, "error":{"code":..., "outcome":..., "message":..., "idempotency_key":..., "function_code":...}}
+//	{"id":7, "error":{"code":..., "outcome":..., "message":..., "idempotency_key":..., "function_code":..., "data":...}}
 //
 // An exception that is not an error of the client has the code "thrown". A missing field is the same as null, and the
 // runner ignores additional fields. Anywhere in a line, {"$hex":"00ff"} stands for bytes, and {"$int":"9007199254740993"}
@@ -70,7 +70,8 @@
 //
 // A query or a watch also takes "table", which replaces its keyspace, "partition" and "params". The
 // operation subscribe takes function and argument, and result returns its next result. Drivers read and write their lines
-// with the JSON functions of their clients, so a number keeps its value, though not always its spelling.
+// with the JSON functions of their clients, so a number keeps its value, though not always its spelling. With "app", call
+// and subscribe go through the client's handle of that app.
 //
 // # Callbacks
 //

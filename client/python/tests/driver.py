@@ -81,6 +81,10 @@ async def perform(request_id: int, op: str, name: str, args: dict[str, Any]) -> 
             limit = args.pop("limit", None)
             scan = on.table(args.pop("table")).scan(start=args.pop("from", None), **args)
             return scan if op == "table.scan" else (await collect(scan))[:limit]
+        case "call" | "subscribe" if "app" in args:
+            function = getattr(on.app(args.pop("app")), args.pop("function"))
+            args.pop("keyspace", None)
+            return await call(function, **args) if op == "call" else (iter if SYNC else aiter)(function.subscribe(**args))
         case "subscribe":
             subscription = on.subscribe(args.pop("function"), **args)
             return iter(subscription) if SYNC else aiter(subscription)
@@ -141,7 +145,7 @@ async def serve(request: dict[str, Any]) -> None:
         emit(id=request_id, result=result)
     except Exception as error:
         last_errors[on] = error
-        fields = {field: getattr(error, field, None) for field in ("outcome", "idempotency_key", "function_code")}
+        fields = {key: getattr(error, key, None) for key in ("outcome", "idempotency_key", "function_code", "data")}
         emit(id=request_id, error={"code": getattr(error, "code", "thrown"), "message": str(error)} | fields)
 
 

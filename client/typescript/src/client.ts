@@ -1,5 +1,5 @@
 import type { LocusOptions } from "./config.js";
-import { type CallOptions, type Functions, functionsOf, type RunOptions } from "./functions.js";
+import { type App, type CallOptions, type Functions, functionsOf, type RunOptions } from "./functions.js";
 import { Keyspace } from "./keyspace.js";
 import { Lease, type LockOptions } from "./lock.js";
 import { Queue } from "./queue.js";
@@ -71,19 +71,29 @@ export class Locus implements AsyncDisposable {
    * await db.functions<typeof app>().reserve(order, { keyspace: "box", partition: "acme" });
    */
   functions<Module>(): Functions<Module> {
-    return functionsOf(this);
+    return functionsOf(this, "") as Functions<Module>;
+  }
+
+  /**
+   * Returns the functions of an app, with the types that its source gives them. Without a type, they take and return anything.
+   *
+   * @example
+   * await db.app<typeof tickets>("tickets").reserve({ id: 7, buyer: "ann" });
+   */
+  app<Module = any>(name: string): App<Module> {
+    return functionsOf(this, `${name}:`) as App<Module>;
   }
 
   /** Calls a function, a procedure or a view whose argument and result are JSON. */
   async call<Result = unknown>(name: string, argument?: unknown, options: CallOptions = {}): Promise<Result> {
-    return this.#transport.json({ path: pathOf("call", name, options), write: !!options.keyspace }, argument, options);
+    return this.#transport.json({ path: pathOf("call", name, options), write: mayWrite(name, options) }, argument, options);
   }
 
   /** Calls a function or a procedure that takes and returns raw bytes. */
   async callRaw(name: string, argument: Value, options: CallOptions = {}): Promise<Uint8Array> {
     const content = { headers: { "content-type": "application/octet-stream" }, body: valueBytes(argument) };
     const path = pathOf("call", name, options);
-    return (await this.#transport.send({ method: "POST", path, write: !!options.keyspace, ...content }, options)).body;
+    return (await this.#transport.send({ method: "POST", path, write: mayWrite(name, options), ...content }, options)).body;
   }
 
   /** Yields the result of a view function, and again whenever it changes. A slow loop skips to the latest result. */
@@ -114,6 +124,11 @@ export class Locus implements AsyncDisposable {
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
+}
+
+/** Only the node knows whether an app's function is a view. If so, it ignores the idempotency key. */
+function mayWrite(name: string, options: CallOptions): boolean {
+  return !!options.keyspace || name.includes(":");
 }
 
 function pathOf(verb: "call" | "run" | "subscribe", name: string, options: object): string {

@@ -12,6 +12,7 @@ export interface ErrorBody {
   operation?: string;
   index?: string;
   function_code?: number | bigint;
+  data?: unknown;
   log?: string;
 }
 
@@ -61,12 +62,15 @@ export class DuplicateError extends LocusError {
 export class FunctionError extends LocusError {
   /** The code that the function gave its error, or 0. */
   readonly functionCode: number | bigint;
+  /** The value that the function attached to its error, or the `issues` that its validator has found. */
+  readonly data: unknown;
   /** What the function has logged. */
   readonly log: string;
 
   constructor(body: ErrorBody) {
     super(body);
     this.functionCode = body.function_code ?? 0;
+    this.data = body.data;
     this.log = body.log ?? "";
   }
 }

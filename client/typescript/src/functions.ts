@@ -55,12 +55,33 @@ export type Functions<Module> = {
       : never;
 };
 
+type InApp<Options> = Omit<Options, "keyspace" | "key" | "home" | "partition">;
+
+interface AppSignatures<Argument, Result> extends Pick<Signatures<Argument, Result>, "pure" | "range" | "map"> {
+  procedure: (argument: Argument, options?: InApp<CallOptions>) => Promise<Result>;
+  view: {
+    (argument: Argument, options?: InApp<ViewOptions>): Promise<Result>;
+    subscribe: (argument: Argument, options?: InApp<SubscribeOptions>) => Subscription<Result>;
+  };
+}
+
+type AppKind = keyof AppSignatures<unknown, unknown>;
+
+/** The functions of an app that clients can call: all but its triggers, schedules and internal functions. */
+export type App<Module> = string extends keyof Module ? any : {
+  readonly [Name in keyof Functions<Module> & keyof Module as Module[Name] extends { internal: true } ? never : Name]:
+    Module[Name] extends Definition<infer K extends AppKind, infer Argument, infer Result>
+      ? AppSignatures<Argument, Result>[K]
+      : never;
+};
+
 /** @internal The kind of a function is known only to the compiler, so every name gets all the ways to call it. */
-export function functionsOf<Module>(db: Locus): Functions<Module> {
-  return new Proxy({} as Functions<Module>, {
-    get(_, name) {
+export function functionsOf(db: Locus, prefix: string): object {
+  return new Proxy({}, {
+    get(_, member) {
       // The language calls these by itself, in await and in JSON.stringify.
-      if (typeof name !== "string" || name === "then" || name === "toJSON") return undefined;
+      if (typeof member !== "string" || member === "then" || member === "toJSON") return undefined;
+      const name = prefix + member;
       const others = { run: db.run.bind(db, name), map: db.map.bind(db, name), subscribe: db.subscribe.bind(db, name) };
       return Object.assign(db.call.bind(db, name), others);
     },

@@ -9,7 +9,7 @@ export { Decimal } from "./decimal.js";
 export type { Content, Entry } from "./entry.js";
 export { AbortError, ConditionError, DuplicateError, FunctionError, LocusError, UnavailableError } from "./errors.js";
 export type { Outcome } from "./errors.js";
-export type { CallOptions, Definition, Functions, RunOptions, ViewOptions } from "./functions.js";
+export type { App, CallOptions, Definition, Functions, RunOptions, ViewOptions } from "./functions.js";
 export { parseJSON, stringifyJSON } from "./json.js";
 export type { DeleteOptions, Keyspace, KeyspaceOptions, PutOptions, ScanOptions } from "./keyspace.js";
 export type { Lease, LockOptions } from "./lock.js";

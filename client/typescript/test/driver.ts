@@ -44,7 +44,8 @@ const operations: Record<string, (target: never, args: Arguments, request: { id:
       : s.enqueue(clients.get(s)!.queue(queue, { keyspace }), payload, rest),
   ack: (tx: Transaction, a) => tx.ack(objects.get(a.job) as Job),
   require: (tx: Transaction, a) => tx.require(objects.get(a.lock) as Lease),
-  call: (db: Locus, { function: name, argument, ...rest }) => db.call(name, argument, rest),
+  call: (db: Locus, { app, function: name, argument, keyspace, ...rest }) =>
+    app ? db.app(app)[name](argument, rest) : db.call(name, argument, { keyspace, ...rest }),
   run: (db: Locus, a) => db.run(a.function, a.argument, { keyspace: a.keyspace, prefix: a.prefix }),
   map: (db: Locus, a) => all(db.map(a.function, a.argument, { keyspace: a.keyspace, prefix: a.prefix })),
   async query(db: Locus, { keyspace, table, partition, ...rest }) {
@@ -57,7 +58,8 @@ const operations: Record<string, (target: never, args: Arguments, request: { id:
       return announce(tx, { id });
     }),
   view: (db: Locus, _, { id }) => db.view((view) => announce(view, { id })),
-  subscribe: (db: Locus, a) => db.subscribe(a.function, a.argument)[Symbol.asyncIterator](),
+  subscribe: (db: Locus, a) =>
+    (a.app ? db.app(a.app)[a.function].subscribe(a.argument) : db.subscribe(a.function, a.argument))[Symbol.asyncIterator](),
   result: async (results: AsyncIterator<unknown>) => (await results.next()).value,
   work: (db: Locus, { keyspace, queue, ...rest }, { id }) =>
     db
@@ -93,9 +95,9 @@ async function serve({ id, op, on, as, ...rest }: Arguments): Promise<void> {
   } catch (error) {
     lastErrors.set(on, error);
     const { code = "thrown", outcome, idempotencyKey } = error instanceof LocusError ? error : {};
-    const function_code = error instanceof FunctionError ? error.functionCode : undefined;
+    const { functionCode: function_code, data } = error instanceof FunctionError ? error : {};
     const { message } = error as Error;
-    write({ id, error: { code, outcome, message, idempotency_key: idempotencyKey, function_code } });
+    write({ id, error: { code, outcome, message, idempotency_key: idempotencyKey, function_code, data } });
   }
 }
 

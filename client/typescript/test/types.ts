@@ -65,3 +65,24 @@ export async function views(db: Locus): Promise<void> {
   // @ts-expect-error Nor can it write a key.
   await db.view((view) => view.keyspace().delete("k"));
 }
+
+interface Tickets extends Omit<App, "bump"> {
+  mine: Definition<"view", string, Seat[]>;
+  release: Definition<"procedure", number, null> & { internal: true };
+  then: Definition<"procedure", number, null>;
+}
+
+export async function apps(db: Locus): Promise<void> {
+  const app = await db.app<Tickets>("tickets");
+  typeOf(null! as keyof typeof app).is<"reserve" | "ping" | "total" | "words" | "mine">(true);
+  typeOf(await app.reserve({ id: 1 }, { idempotencyKey: "k" })).is<Seat>(true);
+  typeOf(await app.mine("ann")).is<Seat[]>(true);
+  for await (const seats of app.mine.subscribe("ann", { onError() {} })) typeOf(seats).is<Seat[]>(true);
+  await db.app("untyped").anything(1);
+  // @ts-expect-error The argument has the wrong type.
+  await app.reserve({ id: "1" });
+  // @ts-expect-error The argument names the partition.
+  await app.reserve({ id: 1 }, { partition: "acme" });
+  // @ts-expect-error Only a view has subscriptions.
+  app.reserve.subscribe({ id: 1 });
+}

@@ -13,7 +13,8 @@ var guest []byte
 
 // Module returns a module with the JSON of an appdef.App. Its functions are procedures, or views if their names begin with
 // "view". Each runs the tx_do operations in the array "ops" of its argument, and returns their results. A script such as
-// `tally=[{"op": ...}]` gives a function fixed operations, in which $ stands for the argument.
+// `tally=[{"op": ...}]` gives a function fixed operations, in which $ stands for the argument. The script "f=!7sold out"
+// fails with that code and message, and with the argument as its data.
 func Module(definition string, scripts ...string) []byte {
 	var app struct{ Functions []struct{ Name string } }
 	if err := json.Unmarshal([]byte(definition), &app); err != nil {

@@ -40,9 +40,9 @@ function nameOf(member: { readonly name: string } | undefined): string {
 /** The triggers and schedules of the app. Nothing else refers to them, so a missing export would go unnoticed. */
 export const automatic: Defined<Kind>[] = [];
 
-function defineAutomatic(inApp: object, options: Options, body: AnyBody): Defined<"procedure"> {
+function defineAutomatic(inApp: object, options: Options, body: AnyBody): Defined<"procedure"> & Internal {
   checkOptions(options, ["limits"]);
-  const defined = Object.assign(define("procedure", options, body), { inApp });
+  const defined = Object.assign(define("procedure", options, body), { inApp, internal: true as const });
   automatic.push(defined);
   return defined;
 }
@@ -67,8 +67,13 @@ export function readWrite(first: object, second?: AnyBody): object {
   return define("read-write", ...split(first, second));
 }
 
+/** Marks a function that the types of clients leave out. */
+type Internal = { readonly internal: true };
+
 interface Definer<K extends Kind, T, O> {
   <A = void, R = void>(body: Body<T, A, R>): Definition<K, A, R>;
+  <In, A, R = void>(options: O & Internal & { args: Schema<In, A> }, body: Body<T, NoInfer<A>, R>): Definition<K, In, R> & Internal;
+  <A = void, R = void>(options: O & Internal, body: Body<T, A, R>): Definition<K, A, R> & Internal;
   /** An argument that `args` refuses fails the call with the code 400, and with `{ issues: [{ path, message }] }` as data. */
   <In, A, R = void>(options: O & { args: Schema<In, A> }, body: Body<T, NoInfer<A>, R>): Definition<K, In, R>;
   <A = void, R = void>(options: O, body: Body<T, A, R>): Definition<K, A, R>;
@@ -76,14 +81,14 @@ interface Definer<K extends Kind, T, O> {
 
 /** Defines a transaction over its app, or over the tables and keyspaces in its options. */
 export const procedure: Definer<"procedure", Tx, ProcedureOptions & AppOptions> = (first: object, second?: AnyBody) =>
-  define("procedure", ...split(first, second));
+  define("procedure", ...split(first, second)) as never;
 
 /** Defines a function that reads one snapshot of its app, or of the tables and keyspaces in its options. Clients can subscribe to it. */
 export const view: Definer<"view", ViewTx, ViewOptions & AppOptions> = (first: object, second?: AnyBody) =>
-  define("view", ...split(first, second));
+  define("view", ...split(first, second)) as never;
 
 /** Defines a procedure of an app that is called at the times of a cron expression. */
-export function schedule(cron: string, body: Body<Tx, void, unknown>): Definition<"procedure", void, unknown> {
+export function schedule(cron: string, body: Body<Tx, void, unknown>): Definition<"procedure", void, unknown> & Internal {
   if (!cron) throw new TypeError(`schedule takes a cron expression, such as "0 3 * * *"`);
   return defineAutomatic({ schedule: cron }, {}, body);
 }
@@ -92,7 +97,7 @@ export function schedule(cron: string, body: Body<Tx, void, unknown>): Definitio
 type TriggerOptions<T> = Pick<Options, "limits"> & { on: Table<T>; existing?: boolean };
 
 /** Defines a procedure of an app that is called after each change of a table, with the new and the previous record. */
-export function trigger<T>(options: TriggerOptions<T>, body: Body<Tx, Change<T>, void>): Definition<"procedure", never, void>;
+export function trigger<T>(options: TriggerOptions<T>, body: Body<Tx, Change<T>, void>): Definition<"procedure", never, void> & Internal;
 /** Defines the function of a trigger, which can access the group of the changed key and send messages. */
 export function trigger<T>(body: Body<WriteTx, Change<T>, void>): Definition<"read-write", never, void>;
 /** Defines the function of a trigger as a procedure. */

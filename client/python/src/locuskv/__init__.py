@@ -4,6 +4,7 @@ Both fail over between nodes, and repeat writes under an idempotency key, so tha
 """
 
 from . import tuples
+from ._async.app import AsyncApp
 from ._async.client import AsyncLocus
 from ._async.keyspace import AsyncKeyspace, AsyncSource
 from ._async.lock import AsyncLease, AsyncLock
@@ -15,6 +16,7 @@ from ._async.watch import AsyncSubscription, AsyncWatch
 from ._json import dumps, loads
 from ._models import Change, Entry, Index, Page, QueueCounts
 from ._query import Join, Query, QueryResult, from_pandas
+from ._sync.app import App
 from ._sync.client import Locus
 from ._sync.keyspace import Keyspace, Source
 from ._sync.lock import Lease, Lock
@@ -41,12 +43,12 @@ from .errors import (
 )
 
 __all__ = [
-    "AsyncJob", "AsyncKeyspace", "AsyncLease", "AsyncLock", "AsyncLocus", "AsyncQueue", "AsyncReadKeyspace",
-    "AsyncReadRecords", "AsyncRecords", "AsyncSource", "AsyncSubscription", "AsyncTable", "AsyncTransaction",
-    "AsyncTransactionKeyspace", "AsyncView", "AsyncWatch", "AuthError", "Change", "ConditionFailedError",
-    "ConflictError", "DuplicateError", "Duration", "Entry", "FunctionError", "Index", "InvalidRequestError", "Job",
-    "Join", "Key", "Keyspace", "Lease", "Lock", "LockedError", "Locus", "LocusError", "NotFoundError", "NotOwnerError",
-    "OutcomeUnknownError", "Page", "Query", "QueryResult", "Queue", "QueueCounts", "ReadKeyspace", "ReadRecords",
-    "Records", "ResultNotKeptError", "Source", "Subscription", "Table", "Transaction", "TransactionKeyspace",
-    "UnavailableError", "Value", "View", "Watch", "dumps", "from_pandas", "loads", "tuples",
+    "App", "AsyncApp", "AsyncJob", "AsyncKeyspace", "AsyncLease", "AsyncLock", "AsyncLocus", "AsyncQueue",
+    "AsyncReadKeyspace", "AsyncReadRecords", "AsyncRecords", "AsyncSource", "AsyncSubscription", "AsyncTable",
+    "AsyncTransaction", "AsyncTransactionKeyspace", "AsyncView", "AsyncWatch", "AuthError", "Change",
+    "ConditionFailedError", "ConflictError", "DuplicateError", "Duration", "Entry", "FunctionError", "Index",
+    "InvalidRequestError", "Job", "Join", "Key", "Keyspace", "Lease", "Lock", "LockedError", "Locus", "LocusError",
+    "NotFoundError", "NotOwnerError", "OutcomeUnknownError", "Page", "Query", "QueryResult", "Queue", "QueueCounts",
+    "ReadKeyspace", "ReadRecords", "Records", "ResultNotKeptError", "Source", "Subscription", "Table", "Transaction",
+    "TransactionKeyspace", "UnavailableError", "Value", "View", "Watch", "dumps", "from_pandas", "loads", "tuples",
 ]  # fmt: skip

@@ -86,6 +86,11 @@ class FunctionError(LocusError):
         return int(self.details.get("function_code", 0))
 
     @property
+    def data(self) -> Any:
+        """The value that the function attached to its error, or None."""
+        return self.details.get("data")
+
+    @property
     def log(self) -> str:
         """What the function has logged."""
         return str(self.details.get("log", ""))

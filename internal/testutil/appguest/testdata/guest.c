@@ -64,6 +64,11 @@ EXPORT("locus_call") long long call(int function, char *unused, int len) {
   argument[len] = 0;
   const char *script = first_text;
   for (int i = 0; i <= function; i++) script += length(script) + 1;
+  if (*script == '!') {
+    fail(-100, argument, len);
+    fail(script[1] - '0', script + 2, length(script + 2));
+    return 0;
+  }
   if (!*script) script = after(argument, "\"ops\"");
   int end = 0;
   results[end++] = '[';

@@ -13,6 +13,7 @@ from .._retry import Request, Timeouts
 from .._wire import Duration, Key, Time, Value
 from ..errors import LocusError
 from ..tuples import Element
+from .app import AsyncApp
 from .contention import AsyncContender, Lines
 from .keyspace import AsyncKeyspace
 from .lock import AsyncLock
@@ -82,6 +83,10 @@ class AsyncLocus:
         other._transport = self._transport.within(wire.seconds(timeout))
         return other
 
+    def app(self, name: str) -> AsyncApp:
+        """Returns an app, without checking that it exists. Call its functions as in `db.app("shop").buy(order)`."""
+        return AsyncApp(self, name)
+
     def keyspace(self, name: str = "default") -> AsyncKeyspace:
         """Returns a keyspace, without checking that it exists."""
         return AsyncKeyspace(self._transport, name)
@@ -148,13 +153,14 @@ class AsyncLocus:
     ) -> Any:
         """Calls a function once: by itself, on a `key`, or as a procedure at a `home` key or a table's `partition`.
 
-        A view needs no home. The argument and the result are JSON. If the argument is bytes, both are raw bytes.
+        A view needs no home, nor does an app's function such as "shop:buy". The argument and the result are JSON.
+        If the argument is bytes, both are raw bytes.
         """
         target = wire.keys(key=key, home=home)
         request = _request(
             "call", function, argument, keyspace=keyspace, partition=partition, version=version, **target
         )
-        reply = await self._transport.send(request.once(idempotency_key) if keyspace else request)
+        reply = await self._transport.send(request.once(idempotency_key) if keyspace or ":" in function else request)
         return reply.body if isinstance(argument, bytes) else reply.json()
 
     def subscribe(

@@ -14,6 +14,7 @@ from .._retry import Request, Timeouts
 from .._wire import Duration, Key, Time, Value
 from ..errors import LocusError
 from ..tuples import Element
+from .app import App
 from .contention import Contender, Lines
 from .keyspace import Keyspace
 from .lock import Lock
@@ -83,6 +84,10 @@ class Locus:
         other._transport = self._transport.within(wire.seconds(timeout))
         return other
 
+    def app(self, name: str) -> App:
+        """Returns an app, without checking that it exists. Call its functions as in `db.app("shop").buy(order)`."""
+        return App(self, name)
+
     def keyspace(self, name: str = "default") -> Keyspace:
         """Returns a keyspace, without checking that it exists."""
         return Keyspace(self._transport, name)
@@ -149,13 +154,14 @@ class Locus:
     ) -> Any:
         """Calls a function once: by itself, on a `key`, or as a procedure at a `home` key or a table's `partition`.
 
-        A view needs no home. The argument and the result are JSON. If the argument is bytes, both are raw bytes.
+        A view needs no home, nor does an app's function such as "shop:buy". The argument and the result are JSON.
+        If the argument is bytes, both are raw bytes.
         """
         target = wire.keys(key=key, home=home)
         request = _request(
             "call", function, argument, keyspace=keyspace, partition=partition, version=version, **target
         )
-        reply = self._transport.send(request.once(idempotency_key) if keyspace else request)
+        reply = self._transport.send(request.once(idempotency_key) if keyspace or ":" in function else request)
         return reply.body if isinstance(argument, bytes) else reply.json()
 
     def subscribe(
