@@ -82,7 +82,7 @@ func (db *DB) FunctionLog(ctx context.Context, name string, after *FunctionLog) 
 // FunctionStats are the counters of one version of a function, added up over all nodes. Each node counts from its
 // start.
 type FunctionStats struct {
-	Name    string // "(other)": functions that a node counts together, because it has run more than 200 versions
+	Name    string // "(other)": functions that a node counts together, because it has run more than 1,000 versions
 	Version uint32 // 0: native
 	// Range is only set with ByRange. 0: work on no range (calls without a key, merging of results), or on ranges
 	// that a node counts together because there are more than 1,024.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/message"
 )
 
 // Send calls the function's active version on a key, shortly after tx has committed and exactly once. If tx does not
@@ -30,7 +31,7 @@ func (f Func[In, Out]) Send(tx *Tx, to Key, in In) {
 // addMessage sets the key of a message, and adds it to the commit.
 func (tx *Tx) addMessage(to Key, m *locuspb.Message) (err error) {
 	m.Key, err = tx.encode(to)
-	if err = cmp.Or(err, checkFunction(m.Function), checkArgument(m.Function, m.Argument)); err != nil {
+	if err = cmp.Or(err, checkFunction(m.Function), checkArgument(m.Function, m.Argument), message.CheckLater(m)); err != nil {
 		return err
 	}
 	tx.request.Messages = append(tx.request.Messages, m)

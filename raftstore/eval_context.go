@@ -151,14 +151,20 @@ func (b jobBatch) Emit(out jobeval.Effects, from []byte, by jobeval.Cause) {
 }
 
 // post writes the messages of a successful call to the outbox. from is the key that it was called on, depth the number
-// of calls that led to it by messages.
+// of calls that led to it by messages. A later call begins a new chain.
 func (b *batch) post(sent []*locuspb.Message, from []byte, depth uint32) {
 	for _, m := range sent {
 		b.posted++
 		id := binary.BigEndian.AppendUint64(nil, uint64(b.entry.TS))
 		id = binary.BigEndian.AppendUint64(id, b.posted)
 		id = binary.BigEndian.AppendUint64(id, uint64(b.q.r.id))
-		m.Depth = depth + 1
+		if !m.Later {
+			m.Depth = depth + 1
+		} else if b.desc.Span.Contains(m.Key) && b.q.r.roomToAdopt(0) == nil { // it needs no delivery
+			m.Id, m.Procedure = id, true
+			b.jobs().adopt(m.Key, m, nil, false)
+			continue
+		}
 		due := b.entry.TS
 		if isEnqueue(m) {
 			due = due.Add(enqueueDelay)

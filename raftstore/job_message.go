@@ -400,6 +400,9 @@ func (e jobEval) adopt(key []byte, m *locuspb.Message, err error, missing bool) 
 	if err != nil {
 		task.Attempts, task.Error, due = 1, jobeval.ShortError(err), e.TS.Add(firstTaskPause)
 	}
+	if m.Later {
+		due = max(due, e.TS.AddMillis(max(m.DelayMs, 0)))
+	}
 	if missing {
 		task.Attempts = 0
 	}

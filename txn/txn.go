@@ -96,7 +96,7 @@ type Message struct {
 	Function string
 	Argument []byte // JSON, unless Raw is set
 	Raw      bool
-	// Later makes the call a task that is due after Delay, and that begins a new chain of messages. It needs cluster version 18.
+	// Later makes the call a task that is due after Delay, and that begins a new chain of messages. Function must be in an app.
 	Later bool
 	Delay time.Duration
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -125,6 +126,14 @@ func Of(m txn.Message, global []byte) *locuspb.Message {
 		Key: global, Function: m.Function, Argument: bytes.Clone(m.Argument), Codec: uint32(codec),
 		Later: m.Later, DelayMs: max(m.Delay.Milliseconds(), 0),
 	}
+}
+
+// CheckLater refuses a later call of a function outside an app, which a node of an earlier release would run at once.
+func CheckLater(m *locuspb.Message) error {
+	if m.Later && !strings.Contains(m.Function, ":") {
+		return &api.InvalidArgumentError{Reason: "only a procedure of an app can get a later call from a transaction"}
+	}
+	return nil
 }
 
 // WriteKey is the RoutingKey of a write.

@@ -45,7 +45,7 @@ func (d *Dispatcher) admitCall(ctx context.Context, req *locuspb.Request, call *
 	if l.ID == kvclient.SystemKeyspace || d.c.Map.Own(l.ID) {
 		return f, false, api.ErrPermission
 	}
-	if err := cmp.Or(l.CheckGlobalKey(call.Key), checkCallKeys(req, call, l)); err != nil {
+	if err := cmp.Or(l.CheckGlobalKey(call.Key), checkCallKeys(req, call, l), d.c.Functions.CheckKey(call.Function, call.Key)); err != nil {
 		return f, false, err
 	}
 	f, ready = d.c.Functions.Ready(call.Function, call.Version)
@@ -97,6 +97,7 @@ func (d *Dispatcher) AdmitOwnCall(req *locuspb.Request, done func(release func()
 		held.Release()
 		done(nil, api.FromProto(resp.Error))
 	}, func(ctx context.Context, wait bool) (ready bool, err error) {
+		d.c.Functions.Localize(req.GetCall())
 		held, ready, err = d.admitBackground(ctx, req, req.GetCall(), wait)
 		return ready, err
 	}, func() {

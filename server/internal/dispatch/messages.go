@@ -36,6 +36,7 @@ func (d *Dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locus
 		var f functions.Function
 		var err error
 		if len(x.Parts) == 0 {
+			d.c.Functions.Localize(call)
 			f, _, err = d.admitBackground(ctx, admitted, call, true)
 		} else {
 			_, err = d.Layout(ctx, m.Key)
@@ -47,7 +48,7 @@ func (d *Dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locus
 		code := api.CodeOf(err)
 		switch {
 		case err == nil:
-			x.Version, x.Procedure = call.Version, f.IsProcedure()
+			x.Function, x.Version, x.Procedure = call.Function, call.Version, f.IsProcedure()
 		case code == api.CodeKeyspaceNotFound, message.Retryable(err), code == api.CodeDiskFull, ctx.Err() != nil:
 			if i == 0 {
 				end(kvclient.ErrorResponse(err))

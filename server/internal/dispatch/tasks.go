@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
+	"github.com/locuskv/locus/server/internal/compute/functions"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
 )
 
@@ -54,7 +55,10 @@ func (d *Dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.
 			}, wait)
 			f.Release()
 			if err == nil && ready {
-				err = d.c.Disk.Check(ids.RangeID(req.RangeId))
+				err = cmp.Or(d.c.Functions.CheckHome(f.Runnable, t.Key, task.Argument), d.c.Disk.Check(ids.RangeID(req.RangeId)))
+			}
+			if task.GetVersion() != 0 && functions.InApp(task.Function) {
+				err = &api.InvalidArgumentError{Reason: "the task of an app runs the active version of its function, and cannot name one"}
 			}
 			if err != nil || !ready {
 				return false, err

@@ -32,6 +32,7 @@ func (d *Dispatcher) transact(ctx context.Context, req *locuspb.Request, t *locu
 	}
 	for i, m := range t.Messages { // only nodes may set the other fields
 		t.Messages[i] = &locuspb.Message{Key: m.Key, Function: m.Function, Argument: m.Argument, Codec: m.Codec, Caller: authorize.ClaimantOf(ctx).Owner}
+		t.Messages[i].Later, t.Messages[i].DelayMs = m.Later, m.DelayMs
 	}
 	switch {
 	case err != nil:
@@ -93,8 +94,9 @@ func (d *Dispatcher) admitKeys(ctx context.Context, t *locuspb.TransactRequest, 
 		admit(a.GetKey(), nil)
 	}
 	for _, m := range t.Messages {
-		admit(m.GetKey(), nil)
-		err = cmp.Or(err, d.c.Gate.Refuse(version.Applications))
+		if admit(m.GetKey(), nil); ready {
+			err = cmp.Or(err, d.c.Gate.Refuse(version.Applications), d.c.Functions.CheckMessage(m))
+		}
 	}
 	if len(t.Anchor) > 0 {
 		admit(t.Anchor, nil)

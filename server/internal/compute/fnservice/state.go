@@ -111,12 +111,17 @@ func addStats(to, f *locuspb.FunctionStats) {
 	to.BytesRead += f.BytesRead
 	to.RecordsWritten += f.RecordsWritten
 	to.BytesWritten += f.BytesWritten
-	for kind, n := range f.Errors {
-		if to.Errors == nil {
-			to.Errors = make(map[string]uint64)
-		}
-		to.Errors[kind] += n
+	to.Errors, to.LeftHome = addCounts(to.Errors, f.Errors), addCounts(to.LeftHome, f.LeftHome)
+}
+
+func addCounts(to, from map[string]uint64) map[string]uint64 {
+	if to == nil {
+		return from
 	}
+	for kind, n := range from {
+		to[kind] += n
+	}
+	return to
 }
 
 const (

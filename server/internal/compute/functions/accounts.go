@@ -15,7 +15,7 @@ import (
 const (
 	// maxAccounts bounds the function versions with an account of their own, and so the metrics' labels. All others
 	// share one.
-	maxAccounts = 200
+	maxAccounts = 1000
 	// maxRangeAccounts bounds the ranges with an account of their own for one version. All others are counted as range
 	// 0.
 	maxRangeAccounts = 1024
@@ -76,6 +76,7 @@ type Usage struct {
 	RangeID                      ids.RangeID // 0: it ran on no range
 	Part                         bool        // a part of a run; the run itself is counted by its gateway
 	Discarded                    bool        // the work is repeated: its resources count, but not as a call or a part
+	LeftHome                     string      // why the call of a procedure or a view has not finished at home
 	Err                          error
 	Fuel                         uint64
 	Time                         time.Duration
@@ -88,6 +89,7 @@ type account struct {
 	calls, parts, fuel, nanoseconds                      atomic.Uint64
 	recordsRead, bytesRead, recordsWritten, bytesWritten atomic.Uint64
 	errors                                               [failures]atomic.Uint64
+	leftHome                                             sync.Map // Usage.LeftHome to *atomic.Uint64
 }
 
 func (a *account) add(u *Usage) {
@@ -96,7 +98,10 @@ func (a *account) add(u *Usage) {
 	case u.Part:
 		a.parts.Add(1)
 	default:
-		a.calls.Add(1)
+		if a.calls.Add(1); u.LeftHome != "" {
+			n, _ := a.leftHome.LoadOrStore(u.LeftHome, new(atomic.Uint64))
+			n.(*atomic.Uint64).Add(1)
+		}
 	}
 	if u.Err != nil && !u.Discarded {
 		a.errors[failureOf(u.Err)].Add(1)
@@ -113,7 +118,10 @@ func (a *account) stats(v functionVersion, id ids.RangeID) *locuspb.FunctionStat
 	out := &locuspb.FunctionStats{
 		Name: v.name, Version: v.version, RangeId: uint64(id), Calls: a.calls.Load(), Parts: a.parts.Load(), Fuel: a.fuel.Load(),
 		Nanoseconds: a.nanoseconds.Load(), RecordsRead: a.recordsRead.Load(), BytesRead: a.bytesRead.Load(),
-		RecordsWritten: a.recordsWritten.Load(), BytesWritten: a.bytesWritten.Load(),
+		RecordsWritten: a.recordsWritten.Load(), BytesWritten: a.bytesWritten.Load(), LeftHome: map[string]uint64{},
+	}
+	for reason, n := range a.leftHome.Range {
+		out.LeftHome[reason.(string)] = n.(*atomic.Uint64).Load()
 	}
 	for kind := range a.errors {
 		if n := a.errors[kind].Load(); n > 0 {
@@ -191,6 +199,8 @@ func (a *accounts) of(v functionVersion) *functionAccount {
 		}
 		if len(a.by) >= maxAccounts {
 			v = functionVersion{name: otherFunctions}
+		} else {
+			a.misses = 0
 		}
 	}
 	if a.by[v] == nil {

@@ -1,7 +1,9 @@
 package functions
 
 import (
+	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,6 +11,9 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/structures/appdef"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/udf"
@@ -24,6 +29,49 @@ func Declaration(r udf.Runnable) *appdef.Function {
 		return f.App().Function
 	}
 	return nil
+}
+
+// CheckKey refuses a function of an app on a global key outside that app. REQUIRES: the node knows the key's keyspace.
+func (f *Manager) CheckKey(name string, key []byte) error {
+	id, _ := keys.KeyspaceOf(key)
+	if app, _, ok := appfmt.Split(name); ok && app != f.Map.NameOf(id) {
+		return &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q runs only on the keys of its app, and not in another keyspace", name)}
+	}
+	return nil
+}
+
+// CheckHome is CheckKey for the home of a procedure or a view, which in an app must be the one that its argument names.
+// Otherwise a repeated call would not find its outcome, and a caller could name a partition on which it has no grant.
+func (f *Manager) CheckHome(r udf.Runnable, key, argument []byte) error {
+	d := Declaration(r)
+	if d == nil {
+		return nil
+	}
+	home, err := appdef.Home(d.Partition, argument)
+	if err == nil && !bytes.Equal(key[keys.Layout{}.HeaderLen():], home) {
+		err = errors.New("its home follows from its argument, and is not this key: call it on its app, without a key")
+	}
+	if err != nil {
+		return &api.InvalidArgumentError{Reason: fmt.Sprintf("function %q: %v", r.Name(), err)}
+	}
+	return f.CheckKey(r.Name(), key)
+}
+
+// CheckMessage is CheckKey for a message that is being sent. It also checks a later call.
+func (f *Manager) CheckMessage(m *locuspb.Message) error {
+	if !m.Later && !InApp(m.Function) {
+		return nil
+	}
+	return cmp.Or(message.CheckLater(m), f.Gate.Refuse(version.Apps), f.CheckKey(m.Function, m.Key))
+}
+
+// Localize lets the stored call of an app's function run the active version in the app that now has its key. That is
+// another app if the key is in a restored copy.
+func (f *Manager) Localize(call *locuspb.CallRequest) {
+	if _, name, ok := appfmt.Split(call.Function); ok {
+		id, _ := keys.KeyspaceOf(call.Key)
+		call.Function, call.Version = appfmt.Name(f.Map.NameOf(id), name), 0
+	}
 }
 
 // checkApp refuses the registry if the version that was just added has changed the home of its function's calls, or if its

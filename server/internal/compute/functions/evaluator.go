@@ -2,6 +2,7 @@ package functions
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -134,7 +135,7 @@ func (e *evaluator) Send(from host.Store, keyspace string, key []byte, function 
 		return e.absences.of(keyspace)
 	}
 	l := message.Layout(ks)
-	if err := l.CheckUserKey(key); err != nil {
+	if err := cmp.Or(l.CheckUserKey(key), e.functions.CheckKey(function, l.All().Start)); err != nil {
 		return err
 	}
 	return s.Send(&locuspb.Message{Key: l.Encode(key), Function: function, Argument: bytes.Clone(argument), Codec: uint32(codec)})

@@ -62,8 +62,7 @@ func (f *Manager) Inspect(ctx context.Context, name string, module []byte, check
 	return info, nil
 }
 
-// InspectAll is Inspect for all functions that a module declares, ordered by name. They share one compilation.
-// Unless app is empty, they become the functions of that app.
+// InspectAll is Inspect for all functions that a module declares, ordered by name. They share one compilation. app may be empty.
 func (f *Manager) InspectAll(ctx context.Context, app string, module []byte) (all []*locuspb.NewVersion, err error) {
 	if app != "" && (keys.CheckName(app+keys.IndexSuffix) != nil || strings.HasSuffix(app, keys.IndexSuffix)) {
 		return nil, &api.InvalidArgumentError{Reason: fmt.Sprintf("%.64q cannot be the name of an app's keyspace", app)}

@@ -162,8 +162,11 @@ func (f *Manager) Pinned(name string, version uint32) (Function, bool) {
 	return f.use(c, version), true
 }
 
-// ResolvePinned is like Pinned, but fetches and compiles the function if necessary.
-func (f *Manager) ResolvePinned(ctx context.Context, name string, version uint32) (Function, error) {
+// ResolvePinned is like Pinned, but fetches and compiles the function if necessary. It is going to run on key.
+func (f *Manager) ResolvePinned(ctx context.Context, name string, version uint32, key []byte) (Function, error) {
+	if err := f.CheckKey(name, key); err != nil {
+		return Function{}, err
+	}
 	if fn, ok := f.Pinned(name, version); ok {
 		return fn, nil
 	}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -177,7 +178,17 @@ func (f *Manager) maxCompiled() int { return cmp.Or(f.Limit, maxCompiled) }
 func (f *Manager) CacheSize() (modules, versions int) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return len(f.mu.compiled), len(f.mu.versions)
+	return f.modules(), len(f.mu.versions)
+}
+
+// modules counts what is compiled. The functions of an app share their code, and count as one. REQUIRES: mu.
+func (f *Manager) modules() int {
+	seen := make(map[string]bool)
+	for key, c := range f.mu.compiled {
+		app, _, _ := strings.Cut(key, ":")
+		seen[app+c.hash] = true
+	}
+	return len(seen)
 }
 
 func (f *Manager) IsCompiled(info *locuspb.FunctionInfo) bool {
@@ -195,7 +206,7 @@ func (f *Manager) forget(c *compiled) {
 
 // evict evicts the least recently used modules until at most limit are left. REQUIRES: mu.
 func (f *Manager) evict(limit int) {
-	for len(f.mu.compiled) > limit {
+	for f.modules() > limit {
 		var oldest *compiled
 		for _, c := range f.mu.compiled {
 			if oldest == nil || c.used.Load() < oldest.used.Load() {

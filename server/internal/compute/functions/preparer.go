@@ -233,12 +233,14 @@ func (f *Manager) full() bool {
 	return modules >= f.maxCompiled()
 }
 
-// forgetUnused evicts the functions that were compiled in advance and never called, unless they are wanted.
+// forgetUnused evicts the functions that were compiled in advance and never called, unless they are wanted. It also evicts
+// the versions of apps that have been pruned.
 func (f *Manager) forgetUnused(wanted map[string]bool) {
+	registered := cacheKeys(f.Map.Functions())
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for key, c := range f.mu.compiled {
-		if c.used.Load() == 0 && !wanted[key] {
+		if (c.used.Load() == 0 || InApp(key) && !registered[key]) && !wanted[key] {
 			f.forget(c)
 		}
 	}

@@ -243,6 +243,9 @@ func (t *Tx) encode(keyspace string, key []byte) ([]byte, error) {
 	return t.scratch, nil
 }
 
+// Full reports whether the run has exceeded MaxBytes.
+func (t *Tx) Full() bool { return t.left < 0 }
+
 func (t *Tx) charge(key, value []byte) error {
 	if t.left -= accessBytes + len(key) + len(value); t.left < 0 {
 		return raftstore.ErrLeftHome

@@ -247,7 +247,7 @@ func (h *Host) checkJobFunction(ctx context.Context, w *locuspb.JobWork, wanted 
 	default:
 		err = h.Gate.Refuse(version.Applications)
 	}
-	err = cmp.Or(err, udf.CheckCall(f.Runnable, kind, udf.Codec(w.Codec)))
+	err = cmp.Or(err, udf.CheckCall(f.Runnable, kind, udf.Codec(w.Codec)), h.Functions.CheckKey(api.JobFunction(w), w.Span.Start))
 	if err == nil && api.Standing(w) { // its tasks name the version, and can outlive it
 		err = h.Functions.Keep(ctx, api.JobFunction(w), wanted)
 	}

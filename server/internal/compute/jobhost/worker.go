@@ -568,7 +568,7 @@ func (r *jobRun) fetch() (release func(), err error) {
 	if name == "" {
 		return func() {}, nil
 	}
-	r.function, err = r.w.Functions.ResolvePinned(r.ctx, name, r.job.Version)
+	r.function, err = r.w.Functions.ResolvePinned(r.ctx, name, r.job.Version, r.span.Start)
 	return r.function.Release, err
 }
 

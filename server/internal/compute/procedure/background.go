@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/compute/functions"
+	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -168,6 +169,12 @@ func (b *batch) run(ctx context.Context, tx *client.Tx, pending *locuspb.Transac
 		c := b.callOf(b.r, next)
 		b.made = append(b.made, c)
 		c.prepare(next.Key[header:], udf.Timestamp(b.r.Clock()))
+		if d := functions.Declaration(c.function); d != nil && d.Partition.Name != "" && d.Trigger == "" {
+			partition, _, _ := tuple.Cut(next.Key[header:], 1) // a job runs on the keys of records
+			if err := b.r.Functions.CheckHome(c.function, next.Key[:header+len(partition)], next.Argument); err != nil {
+				return err
+			}
+		}
 		if c.asCaller && b.ShowsRecords {
 			if err := c.caller.MayRead(next.Key); err != nil {
 				return err
@@ -216,7 +223,7 @@ func (b *batch) commit(ctx context.Context, t *locuspb.TransactRequest) (*locusp
 // settle lets the calls of the last run count, with an outcome.
 func (b *batch) settle(err error) {
 	for _, c := range b.made {
-		c.usage.Discarded, c.usage.Err = false, err
+		c.usage.Discarded, c.usage.Err, c.usage.LeftHome = false, err, "in the background"
 	}
 }
 

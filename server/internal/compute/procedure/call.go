@@ -47,6 +47,7 @@ type call struct {
 	deadline time.Time
 	memory   Account
 	habit    *Habit // nil unless the call may run at home
+	left     string // why it does not finish there
 	// asked is set if the home has just found that the call has no outcome.
 	asked bool
 
@@ -169,7 +170,7 @@ func (c *call) run(ctx context.Context, tx *client.Tx, home []byte) error {
 	timeline.From(ctx).Enter(timeline.Function)
 	c.prepare(home, udf.Timestamp(c.r.Clock()))
 	err := c.runOn(ctx, c.memory.Meter(tx.Portable()), c.r.Refetch)
-	c.runs++
+	c.runs, c.usage.LeftHome = c.runs+1, c.left
 	if err != nil && ctx.Err() != nil {
 		return ctx.Err() // the interruption may have caused the error (rule T25)
 	}

@@ -27,7 +27,7 @@ import (
 // triesHome reports whether a call should first run in the sequencer of its home range.
 func (c *call) triesHome() bool {
 	f, ok := c.function.(interface{ IsInline() bool })
-	if !ok || !f.IsInline() || c.req.GetProcedure().DryRun || c.memory.limit < hometx.MaxBytes {
+	if c.left = "not tried"; !ok || !f.IsInline() || c.req.GetProcedure().DryRun || c.memory.limit < hometx.MaxBytes {
 		return false
 	}
 	// The check also moves the clock above the time at which the keyspace got its name, as that of a read does.
@@ -36,7 +36,12 @@ func (c *call) triesHome() bool {
 		return false
 	}
 	c.habit = c.r.habits.Of(q)
-	return c.habit.WorthTrying()
+	if !c.habit.WorthTrying() {
+		c.left, _ = c.habit.reason.Load().(string)
+		return false
+	}
+	c.left = "waiting for a lock" // unless Run finds another reason
+	return true
 }
 
 // startAtHome submits the call as one command, and continues in the transaction loop if it leaves the range.
@@ -79,12 +84,15 @@ func (p *atHome) Run(home *raftstore.Home) (*locuspb.CallResponse, error) {
 	if f, ok := p.function.(interface{ SharesVersions() bool }); ok && f.SharesVersions() && q.Function != txops.Procedure {
 		home.ShareVersions() // the users of a guest or a table have not asked for this, so each call stays a change of its own
 	}
-	err := p.runOn(p.ctx, hometx.New(home, name, layout, p.address), func(context.Context) error { return raftstore.ErrLeftHome })
+	tx := hometx.New(home, name, layout, p.address)
+	err := p.runOn(p.ctx, tx, func(context.Context) error { return raftstore.ErrLeftHome })
 	p.r.Loads.Spend(ids.RangeID(p.req.RangeId), q.Key, load.CallCost(p.usage.Time, p.last.Used.BytesWritten))
 	if errors.Is(err, raftstore.ErrLocked) {
 		return nil, raftstore.ErrLocked
 	}
 	if err != nil && (!IsOutcome(err) || api.CodeOf(err) == api.CodeFuelExhausted) {
+		p.left = whyLeft(tx, err)
+		p.habit.reason.Store(p.left)
 		p.habit.Note(Left)
 		return nil, raftstore.ErrLeftHome
 	}
@@ -93,6 +101,19 @@ func (p *atHome) Run(home *raftstore.Home) (*locuspb.CallResponse, error) {
 		return nil, api.FromProto(failure)
 	}
 	return p.result, nil
+}
+
+// whyLeft returns the reason for FunctionStats.left_home of a run that was dropped with an error.
+func whyLeft(tx *hometx.Tx, err error) string {
+	switch exhausted, ok := errors.AsType[*api.FuelError](err); {
+	case tx.Full():
+		return "size"
+	case ok && exhausted.Bound == 0:
+		return "fuel"
+	case ok || errors.Is(err, context.DeadlineExceeded):
+		return "time"
+	}
+	return "another range or keyspace"
 }
 
 // address implements hometx.Address.
@@ -104,7 +125,9 @@ func (p *atHome) address(m txn.Message) *locuspb.Message {
 		return nil
 	}
 	sent := message.Of(m, l.Encode(m.Key))
-	sent.Caller = p.req.GetProcedure().Caller
+	if sent.Caller = p.req.GetProcedure().Caller; p.r.Functions.CheckMessage(sent) != nil {
+		return nil
+	}
 	return sent
 }
 
@@ -123,6 +146,7 @@ const (
 type Habit struct {
 	score   atomic.Int32 // from 0 to maxScore
 	skipped atomic.Uint32
+	reason  atomic.Value // the latest result of whyLeft
 }
 
 // Note records how a run has ended: Left or Stayed.

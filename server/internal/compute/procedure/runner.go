@@ -1,6 +1,7 @@
 package procedure
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 
@@ -69,11 +70,12 @@ func New(c Config) *Runner {
 
 // Start begins an admitted call of f, and does not wait for it. Unless it returns an error, it calls done once.
 func (r *Runner) Start(ctx context.Context, req *locuspb.Request, f functions.Function, done func(*locuspb.Response)) error {
-	if err := r.CheckHome(req); err != nil {
+	q := req.GetProcedure()
+	if err := cmp.Or(r.CheckHome(req), r.Functions.CheckHome(f.Runnable, q.Key, q.Argument)); err != nil {
 		return err
 	}
 	c := &call{r: r, req: req, function: f.Runnable, deadline: DeadlineOf(req), memory: r.Account(r.claimant(ctx))}
-	if c.caller, c.asCaller = r.Principal(req.GetProcedure().Caller), functions.AsCaller(f.Runnable); c.asCaller {
+	if c.caller, c.asCaller = r.Principal(q.Caller), functions.AsCaller(f.Runnable); c.asCaller {
 		// An older node may still have a build of a native procedure without the option.
 		if err := r.Gate.Refuse(version.Applications); err != nil {
 			return err

@@ -40,7 +40,7 @@ func (r *Runner) Read(ctx context.Context, req *locuspb.RunRangeRequest, sink Si
 	if req.Function == "" {
 		return w.resp, w.readPart(ctx, sink, func(b raftstore.Batch) error { return addBatch(ctx, sink, b) })
 	}
-	f, err := r.functions.ResolvePinned(ctx, req.Function, req.Version)
+	f, err := r.functions.ResolvePinned(ctx, req.Function, req.Version, req.GetSpan().GetStart())
 	if err != nil {
 		return nil, err
 	}

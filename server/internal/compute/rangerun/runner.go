@@ -307,7 +307,7 @@ func (r *Runner) prepare(ctx context.Context, req *locuspb.RunRangeRequest, span
 	}
 	// All ranges run the version that the gateway has resolved. 0 is the native function, and not the version that is
 	// active here.
-	f, err := r.functions.ResolvePinned(ctx, req.Function, req.Version)
+	f, err := r.functions.ResolvePinned(ctx, req.Function, req.Version, span.Start)
 	return l, f, err
 }
 

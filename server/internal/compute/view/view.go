@@ -24,6 +24,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/rawclient"
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/structures/appdef"
 	"github.com/locuskv/locus/internal/structures/fulltx"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/auth/redact"
@@ -122,15 +123,22 @@ type call struct {
 	q        *locuspb.CallRequest // names the version that runs
 	function udf.Runnable
 	home     []byte // the user key, if there is one
+	left     string // why it runs on a snapshot
 }
 
 func (c *call) decodeHome(ctx context.Context) error {
 	if len(c.q.Key) == 0 {
+		if d := functions.Declaration(c.function); d != nil {
+			c.home, _ = appdef.Home(d.Partition, c.q.Argument) // without a partition, a confined view reads none
+		}
 		return nil
 	}
 	l, err := c.r.c.Layout(ctx, c.q.Key)
 	if err == nil {
 		c.home, err = l.Decode(c.q.Key)
+	}
+	if err == nil {
+		err = c.r.c.Functions.CheckHome(c.function, c.q.Key, c.q.Argument)
 	}
 	return err
 }
@@ -203,6 +211,9 @@ func (c *call) runOnSnapshot(ctx context.Context, atLeast hlc.Timestamp, read ob
 	if err != nil {
 		return c.respond(nil, 0, err)
 	}
+	if c.left = "subscription"; read == nil {
+		c.left = "another range or keyspace, a lock, or size"
+	}
 	var result *locuspb.CallResponse
 	o := rawclient.ViewOptions{Keyspaces: functions.KeyspacesOf(c.function), Read: read}
 	at, err := rawclient.Of(db).View(client.WithToken(ctx, client.Token(atLeast)), o, func(tx *client.ReadTx) (err error) {
@@ -228,7 +239,8 @@ func (c *call) run(ctx context.Context, from txn.Reader, in ids.RangeID) (*locus
 	if err != nil && ctx.Err() != nil {
 		err = ctx.Err() // the interruption may have caused the error
 	}
-	usage := functions.Usage{RangeID: in, Fuel: out.Fuel, Time: time.Since(began), Err: err, Discarded: err != nil && !procedure.IsOutcome(err)}
+	usage := functions.Usage{RangeID: in, Fuel: out.Fuel, Time: time.Since(began), Err: err, LeftHome: c.left}
+	usage.Discarded = err != nil && !procedure.IsOutcome(err)
 	fuel.Charge(ctx, out.Fuel)
 	c.r.c.Functions.AccountProcedure(c.q, p, usage)
 	return &locuspb.CallResponse{Result: out.Result, Fuel: out.Fuel, Version: c.q.Version, Warnings: p.Log.Warnings()}, functions.WithLog(err, &p.Log)
