@@ -29,13 +29,16 @@
 package locustest
 
 import (
+	"context"
 	"fmt"
 	"testing"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/appclient"
 	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/wasm"
 )
 
 // Option configures a cluster.
@@ -74,6 +77,15 @@ func New(t testing.TB, options ...Option) *Cluster {
 		}
 	})
 	return c
+}
+
+// Deploy deploys the module of an app, as "locus deploy" does. It takes any client, such as [Cluster.DB].
+func Deploy(ctx context.Context, db *client.DB, app string, module []byte) error {
+	definition, err := wasm.Definition(ctx, module)
+	if err == nil {
+		_, err = appclient.Deploy(ctx, db, app, appclient.Module{Code: module, Definition: definition}, appclient.Options{})
+	}
+	return err
 }
 
 // Keyspace creates an empty keyspace with a unique name, split into ranges at the given keys. The keyspace exists until

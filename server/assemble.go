@@ -250,6 +250,7 @@ func assembleServices(n *node) {
 		Ident: n.ident, Functions: n.functions, Catalog: n.catalog, Map: n.cmap, Gate: &n.gate, Guard: n.guard,
 		Peers: n.peers, DriverHost: n.driverHost, Reporter: n.reporter, Log: n.log,
 	}
+	n.catalog.Admit = n.fnService.AdmitDeployed
 	n.views = views.Service{
 		Ident: n.ident, Self: n.self, Store: n.store, Clock: n.clock, Map: n.cmap, Loads: n.loads,
 		Peers: n.peers, Finder: n.finder, Reporter: n.reporter, Log: n.log,

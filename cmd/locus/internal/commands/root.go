@@ -61,6 +61,7 @@ func NewRoot(env *cli.Env) *cobra.Command {
 		root.AddCommand(commands...)
 	}
 	group("Getting started", startcmd.DemoCommand(env), startcmd.StartCommand(env), shell.Command(env, NewRoot))
+	group("Apps", fncmd.DeployCommand(env), fncmd.AppCommand(env))
 	group("Reading and writing", kvcmd.GetCommand(env), kvcmd.PutCommand(env), kvcmd.DeleteCommand(env), kvcmd.ScanCommand(env),
 		kvcmd.TxnCommand(env), jobcmd.ExpireCommand(env), admincmd.KeyspaceCommand(env))
 	group("Tables, queues and locks", tablecmd.Command(env, importcmd.TableCommand(env)), queuecmd.Command(env), lockcmd.Command(env), lockcmd.LocksCommand(env))

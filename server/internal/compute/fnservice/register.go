@@ -2,6 +2,7 @@ package fnservice
 
 import (
 	"context"
+	"encoding/json"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -10,7 +11,10 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/internal/compute/functions"
 	"github.com/locuskv/locus/server/internal/member/heartbeat"
@@ -102,6 +106,27 @@ func (s *Service) AddVersions(ctx context.Context, req *locuspb.AddVersionsReque
 		err = &api.AmbiguousError{Cause: err} // the driver has moved to an earlier release after an attempt that may have succeeded
 	}
 	return resp, err
+}
+
+// AdmitDeployed lets a registration activate only the module that the record of its app names. A deploy writes that record
+// under its lease, so one that has stalled cannot replace the functions of its successor.
+func (s *Service) AdmitDeployed(ctx context.Context, req *locuspb.AddVersionsRequest) error {
+	app, _, _ := appfmt.Split(req.Versions[0].Info.Name)
+	k, _ := s.Map.Keyspace(app)
+	layout, exists := s.Map.Layout(ids.KeyspaceID(k.GetId()))
+	if k == nil || !exists || req.Inactive {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, functionStateTimeout) // other registrations wait meanwhile
+	defer cancel()
+	var record struct{ Hash string }
+	found, err := s.Jobs.KV.Scan(ctx, keys.KeySpan(layout.Encode([]byte(appfmt.Deploys))))
+	if err != nil {
+		return &api.UnavailableError{Reason: "the record of the app cannot be read: " + err.Error()}
+	} else if len(found) > 0 && json.Unmarshal(found[0].Value, &record) == nil && record.Hash != req.Versions[0].Info.Hash {
+		return &api.InvalidArgumentError{Reason: "the app " + app + ` was deployed with another module: use "locus deploy"`}
+	}
+	return nil
 }
 
 // forwardVersions sends versions to the driver's node. Every release can add a single one. The records are the same for

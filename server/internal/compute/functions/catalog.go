@@ -46,6 +46,8 @@ type Catalog struct {
 	epoch    *locuspb.Condition
 	swept    bool // every stored module belongs to a version
 
+	// Admit, if set, can refuse new versions. No other change comes between its call and theirs.
+	Admit     func(context.Context, *locuspb.AddVersionsRequest) error
 	Monotonic func() time.Duration // boottime.Now: it goes on while the machine sleeps
 	// life is the context of work that goes on after its caller has gone, because others wait for it too. working
 	// counts that work. It grows only under mu, and not once closed is set.
@@ -369,6 +371,11 @@ func (c *Catalog) Add(ctx context.Context, term *locuspb.Condition, req *locuspb
 	err = c.withLock(ctx, term, func() error {
 		if err := c.sweep(ctx); err != nil {
 			return err
+		}
+		if c.Admit != nil {
+			if err := c.Admit(ctx, req); err != nil {
+				return err
+			}
 		}
 		if _, err := plan(c.registry.clone()); err != nil {
 			return err // a version would be refused, so the module is not stored

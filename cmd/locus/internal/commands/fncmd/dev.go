@@ -17,7 +17,9 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/build/project"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/internal/admin/appclient"
 	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/udf/wasm"
 )
 
 // keptDevVersions is how many of a function's latest versions "fn dev" keeps, as the cluster's own pruning does.
@@ -27,13 +29,14 @@ func functionDev(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "dev [DIR|FILE]", Short: "Build, test and register a project on each save, and follow its logs",
 		Long: `Whenever a source file is saved, build and test the project as "locus fn test" does, and register its module if the tests
-pass. The logs of its functions go to standard output. Errors do not end the command; Ctrl-C does.
+pass. An app is deployed. The logs of its functions go to standard output. Errors do not end the command; Ctrl-C does.
 
 Use it with a cluster for development: it removes the versions that it has added itself once there are ten newer ones,
 unless an unfinished job, a trigger or a schedule runs them.`,
 		Example: "  locus fn dev\n  locus fn dev shop --addr 127.0.0.1:7400",
 		Args:    oneProject,
 	}
+	name := appFlag(c)
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		shared, mu := *env, new(sync.Mutex)
 		shared.Out, shared.Err = lockedWriter{mu, env.Out}, lockedWriter{mu, env.Err}
@@ -42,7 +45,7 @@ unless an unfinished job, a trigger or a schedule runs them.`,
 			ctx, stop := signal.NotifyContext(ctx, cli.EndingSignals()...) // also when the terminal is closed
 			defer stop()
 			d := &devLoop{
-				env: &shared, db: db, project: p, began: time.Now(),
+				env: &shared, db: db, project: p, app: *name, began: time.Now(),
 				added: make(map[versionID]bool), followed: make(map[string]context.CancelFunc),
 			}
 			p.Watch(ctx, func(round context.Context) { d.round(ctx, round) })
@@ -57,6 +60,7 @@ type devLoop struct {
 	env       *cli.Env
 	db        *client.DB
 	project   *project.Project
+	app       string // the flag
 	began     time.Time
 	added     map[versionID]bool            // for each version in the cluster, whether this command has added it
 	followed  map[string]context.CancelFunc // ends the follower of a function's log
@@ -104,6 +108,11 @@ func (d *devLoop) register(ctx context.Context, module []byte, began time.Time) 
 	if err := d.env.Reach(ctx); err != nil {
 		return err
 	}
+	if definition, err := wasm.Definition(ctx, module); err != nil {
+		return err
+	} else if definition != "" {
+		return d.deploy(ctx, appclient.Module{Code: module, Definition: definition})
+	}
 	before, err := d.db.Functions(ctx)
 	if err != nil {
 		return err
@@ -126,6 +135,15 @@ func (d *devLoop) register(ctx context.Context, module []byte, began time.Time) 
 		fmt.Fprintf(d.env.Err, "warning: old versions stay until the next registration: %s\n", cli.ErrorLine(err))
 	}
 	return nil
+}
+
+func (d *devLoop) deploy(ctx context.Context, m appclient.Module) error {
+	name := appName(d.app, d.project.Output)
+	err := deploy(ctx, toStderr(d.env), d.db, name, m, appclient.Options{})
+	if app, err := appclient.Describe(ctx, d.db, name); err == nil {
+		d.follow(ctx, app.Functions)
+	}
+	return err
 }
 
 // follow prints the logs of these functions from now on, and of no others.

@@ -1,0 +1,146 @@
+// Package appclient deploys, describes and drops apps. A deploy compares a module's definition with the cluster, and so
+// needs no log of its progress: the next plan has whatever an interrupted one has left. Start reading at Deploy.
+package appclient
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/inventory"
+	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/structures/appfmt"
+	"github.com/locuskv/locus/internal/structures/tables"
+)
+
+// ErrNoApp says that nothing has been deployed under a name.
+var ErrNoApp = errors.New("there is no such app")
+
+var groups = client.GroupRule{Elements: 1}
+
+// Record is the value of the key appfmt.Deploys. It does not contain the app's name, which a restore can change.
+type Record struct {
+	Hash       string `json:"hash"` // of the module, as in client.FunctionInfo
+	Definition string `json:"definition"`
+	// Unfinished says that a deploy is under way or has stopped early. The module is stored, but may not be active.
+	Unfinished bool `json:"unfinished,omitempty"`
+	// Held has the triggers and schedules that deploys have paused. A deploy resumes no others.
+	Held     []string `json:"held,omitempty"`
+	Counters []string `json:"counters,omitempty"` // those that were declared, and have not been pruned
+}
+
+// Read returns the record of an app, or an error that wraps ErrNoApp.
+func Read(ctx context.Context, db *client.DB, app string) (r Record, _ error) {
+	item, err := db.Keyspace(app).Get(ctx, []byte(appfmt.Deploys))
+	if errors.Is(err, client.ErrNotFound) || missing(err) {
+		return r, fmt.Errorf("%w: %q", ErrNoApp, app)
+	} else if err == nil {
+		err = json.Unmarshal(item.Value, &r)
+	}
+	return r, err
+}
+
+func missing(err error) bool { return errors.As(err, new(*client.KeyspaceNotFoundError)) }
+
+// List returns the records of the apps that the user may read, by name.
+func List(ctx context.Context, db *client.DB) (map[string]Record, error) {
+	apps := make(map[string]Record)
+	keyspaces, err := db.Keyspaces(ctx)
+	for _, k := range slices.DeleteFunc(keyspaces, func(k client.KeyspaceInfo) bool { return k.Group != groups }) {
+		if r, err := Read(ctx, db, k.Name); err == nil {
+			apps[k.Name] = r
+		} else if !errors.Is(err, ErrNoApp) && !errors.As(err, new(*client.DeniedError)) {
+			return nil, err
+		}
+	}
+	return apps, err
+}
+
+// App is what a cluster has of an app, including what its code does not declare.
+type App struct {
+	Record
+	Tables    map[string]tables.Spec // by their names in the code; empty while a table is being dropped
+	Queues    []inventory.Queue
+	Functions []client.FunctionInfo // all versions
+	Jobs      []client.JobStatus    // all unfinished jobs in the keyspace
+}
+
+// Describe returns an app. With ErrNoApp, it still returns what the cluster has under the name.
+func Describe(ctx context.Context, db *client.DB, app string) (a App, err error) {
+	if a.Functions, err = db.Functions(ctx); err != nil {
+		return a, err
+	}
+	a.Functions = slices.DeleteFunc(a.Functions, func(f client.FunctionInfo) bool { return !strings.HasPrefix(f.Name, app+":") })
+	if a.Jobs, err = db.ListJobs(ctx, client.JobFilter{Unfinished: true, Brief: true}); err != nil {
+		return a, err
+	}
+	a.Jobs = slices.DeleteFunc(a.Jobs, func(j client.JobStatus) bool { return j.Keyspace != app })
+	a.Tables = make(map[string]tables.Spec)
+	listed, err := tables.PartitionedTables(tableclient.Reader(ctx, db), app)
+	for _, t := range listed {
+		spec, err := t.Describe(nil)
+		if err != nil && !errors.Is(err, tables.ErrNotCreated) {
+			return a, err
+		}
+		a.Tables[member(t.Name())] = spec
+	}
+	if err == nil {
+		a.Queues, _, err = inventory.Queues(ctx, db, inventory.Filter{Keyspace: app, Limit: inventory.MaxListed})
+	}
+	if err == nil || missing(err) {
+		a.Record, err = Read(ctx, db, app)
+	}
+	return a, err
+}
+
+func member(name string) string { return name[strings.IndexByte(name, ':')+1:] }
+
+// Drop deletes an app with its data, functions and jobs. After an error, call it again to continue.
+func Drop(ctx context.Context, db *client.DB, app string) (err error) {
+	d := &deploy{db: db, name: app}
+	if d.App, err = Describe(ctx, db, app); err != nil && (!errors.Is(err, ErrNoApp) || len(d.Functions) == 0) {
+		return err
+	}
+	if err := d.checkGrants(ctx); err != nil {
+		return err
+	}
+	drop := func(ctx context.Context) (err error) {
+		for _, j := range d.Jobs {
+			err = cmp.Or(err, db.Job(j.ID).Cancel(ctx))
+		}
+		for _, name := range d.functionNames() {
+			err = cmp.Or(err, errorOf(db.RemoveFunction(ctx, name)))
+		}
+		if err != nil || d.Hash == "" {
+			return err
+		}
+		return tableclient.DropNamed(ctx, db, app+":*")
+	}
+	if d.Hash == "" { // only functions are left
+		return drop(ctx)
+	}
+	return d.exclusively(ctx, drop)
+}
+
+func (a *App) functionNames() (names []string) {
+	for _, f := range a.Functions {
+		names = with(names, f.Name)
+	}
+	return names
+}
+
+// with returns the union of two sets, in order.
+func with(set []string, more ...string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(set, more))))
+}
+
+func without(set []string, others ...string) []string {
+	return slices.DeleteFunc(slices.Clone(set), func(s string) bool { return slices.Contains(others, s) })
+}
+
+func errorOf[T any](_ T, err error) error { return err }

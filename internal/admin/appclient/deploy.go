@@ -1,0 +1,192 @@
+package appclient
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/namepattern"
+	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/structures/appdef"
+	"github.com/locuskv/locus/internal/structures/appfmt"
+	"github.com/locuskv/locus/internal/structures/tables"
+)
+
+// Module is the WebAssembly of an app, with the definition in its manifest.
+type Module struct {
+	Code       []byte
+	Definition string
+}
+
+// Options are those of Deploy.
+type Options struct {
+	DryRun bool         // only make the plan
+	Prune  bool         // remove what the code does not declare
+	OnStep func(string) // is called before each step; it may be nil
+}
+
+// Plan describes a deploy in words for people. It has no steps if the app is up to date.
+type Plan struct {
+	Steps    []string `json:"steps"`
+	Unused   []string `json:"unused,omitempty"` // what the code does not declare, and Options.Prune would remove
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// The phases of a deploy, in their order.
+const (
+	adding   = iota // what the old code does not notice
+	altering        // what the new code needs, once no unique index can fail any more
+	activating
+	enforcing // what the old code may violate
+	pruning
+	phases
+)
+
+type step struct {
+	text string
+	do   func(context.Context) error
+}
+
+// deploy is one plan and its execution.
+type deploy struct {
+	Options
+	App  // as the plan has found it; the steps keep its Record up to date
+	Plan // of steps
+
+	db     *client.DB
+	run    tables.Runner // its transactions need the lease
+	name   string
+	module Module
+	hash   string
+	code   *appdef.App
+	steps  [phases][]step
+}
+
+// Deploy makes a module the code of an app, which it creates if necessary. A definition that is invalid or conflicts with
+// the cluster changes nothing. After a later error the app serves the old or the new code, and either can be deployed.
+func Deploy(ctx context.Context, db *client.DB, app string, m Module, o Options) (_ Plan, err error) {
+	d := &deploy{Options: o, db: db, name: app, module: m, hash: fmt.Sprintf("%x", sha256.Sum256(m.Code))}
+	if m.Definition == "" {
+		return Plan{}, errors.New(`the module is not that of an app: declare its tables in the code, or use "locus fn register"`)
+	}
+	if d.code, err = appdef.Parse(m.Definition); err != nil {
+		return Plan{}, err
+	}
+	absent, err := d.checkCluster(ctx)
+	if err == nil {
+		err = d.plan(ctx)
+	}
+	if err != nil || o.DryRun || len(d.Steps) == 0 {
+		return d.Plan, err
+	}
+	for _, k := range absent {
+		err := db.CreateKeyspace(ctx, k.Name, client.KeyspaceOptions{Protected: true, Group: k.Group})
+		if err != nil && !errors.As(err, new(*client.KeyspaceExistsError)) {
+			return d.Plan, err
+		}
+	}
+	err = d.exclusively(ctx, d.apply)
+	return d.Plan, err
+}
+
+// checkCluster refuses a name, a user or a cluster that cannot have the app. It returns the keyspaces to create, in order.
+func (d *deploy) checkCluster(ctx context.Context) (absent []client.KeyspaceInfo, _ error) {
+	if d.name == "" || keys.CheckName(d.name+tables.IndexSuffix) != nil || strings.HasSuffix(d.name, tables.IndexSuffix) {
+		return nil, fmt.Errorf("the app name %q must have 1 to %d letters, digits, '-', '_' or '.', and not end with %q",
+			d.name, keys.MaxNameLen-len(tables.IndexSuffix), tables.IndexSuffix)
+	}
+	status, err := d.db.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var gate version.Gate
+	gate.Raise(version.Number(status.Upgrade.Version))
+	for _, want := range []client.KeyspaceInfo{{Name: d.name + tables.IndexSuffix}, {Name: d.name, Group: groups}} {
+		switch k, failed := d.db.Keyspace(want.Name).Info(ctx); {
+		case missing(failed):
+			absent = append(absent, want)
+		case failed != nil:
+			err = failed
+		case k.Group != want.Group || k.Partition != client.PartitionRange || !k.Protected:
+			err = fmt.Errorf("the keyspace %s exists, and is not the protected keyspace of an app; choose another name", k.Name)
+		case len(absent) > 0:
+			err = fmt.Errorf("the keyspace %s is missing; restore it, or drop the app", absent[0].Name)
+		}
+	}
+	return absent, cmp.Or(gate.Refuse(version.Apps), d.checkGrants(ctx), err)
+}
+
+func (d *deploy) checkGrants(ctx context.Context) error {
+	id, err := d.db.Auth().WhoAmI(ctx)
+	for _, name := range []string{d.name, d.name + tables.IndexSuffix} {
+		if id.Enabled && !slices.ContainsFunc(id.User.Grants, func(g client.Grant) bool {
+			return g.Permission == client.PermissionAdmin && len(g.Prefix) == 0 && namepattern.Match(g.Keyspace, name)
+		}) {
+			cure := fmt.Sprintf("locus grant admin --app %s --to %s", d.name, id.User.Name)
+			return &client.DeniedError{User: id.User.Name, Reason: "only the app's administrators may change it: " + cure}
+		}
+	}
+	return err
+}
+
+func (d *deploy) add(phase int, text string, do func(context.Context) error) {
+	d.steps[phase] = append(d.steps[phase], step{text, do})
+}
+
+// apply plans again, because another deploy may have ended since, and runs the steps. REQUIRES: the lease.
+func (d *deploy) apply(ctx context.Context) error {
+	if err := d.plan(ctx); err != nil {
+		return err
+	}
+	if err := d.register(ctx, client.Inactive()); err != nil {
+		return err
+	}
+	d.Unfinished = true
+	if !slices.ContainsFunc(d.Functions, func(f client.FunctionInfo) bool { return f.Active && f.Hash == d.Hash }) {
+		d.Hash, d.Definition = d.hash, d.module.Definition // the cluster does not keep a module that has never been active
+	}
+	for _, s := range slices.Concat(d.steps[:]...) {
+		if d.OnStep != nil {
+			d.OnStep(s.text)
+		}
+		err := d.save(ctx)
+		if err == nil {
+			err = s.do(ctx)
+		}
+		if err != nil {
+			return fmt.Errorf("the deploy has stopped at %q, and the next one continues there: %w", s.text, err)
+		}
+	}
+	d.Unfinished = false
+	return d.save(ctx)
+}
+
+// save writes the record, and so also checks the lease.
+func (d *deploy) save(ctx context.Context) error {
+	value, _ := json.Marshal(d.Record) // strings always have an encoding
+	return d.run.Transact(ctx, d.set(value, appfmt.Deploys))
+}
+
+func (d *deploy) register(ctx context.Context, opts ...client.RegisterOption) error {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute) // compiling can take longer than the client's timeout
+	defer cancel()
+	registered, err := d.db.RegisterApp(ctx, d.name, d.module.Code, opts...)
+	d.Functions = append(d.Functions, registered...)
+	return err
+}
+
+func (d *deploy) activate(ctx context.Context) error {
+	d.Hash, d.Definition, d.Counters = d.hash, d.module.Definition, with(d.Counters, d.code.Counters...)
+	if err := d.save(ctx); err != nil {
+		return err
+	}
+	return d.register(ctx)
+}

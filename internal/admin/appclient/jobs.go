@@ -1,0 +1,159 @@
+package appclient
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/queueclient"
+	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/structures/appdef"
+	"github.com/locuskv/locus/internal/structures/appfmt"
+	"github.com/locuskv/locus/internal/text/cron"
+)
+
+// Resume resumes an app's queues, and the triggers and schedules that its code declares, whoever has paused them.
+func Resume(ctx context.Context, db *client.DB, app string) (_ Plan, err error) {
+	d := &deploy{db: db, name: app, Plan: Plan{Steps: []string{}}}
+	if d.App, err = Describe(ctx, db, app); err == nil {
+		d.code, err = appdef.Parse(d.Definition)
+	}
+	if err != nil {
+		return Plan{}, err
+	}
+	for _, q := range d.Queues {
+		if q.Paused {
+			d.Steps, err = append(d.Steps, "resume queue "+q.Name), cmp.Or(err, queueclient.SetPaused(ctx, db, app, q.Name, false))
+		}
+	}
+	for _, f := range d.code.Functions {
+		d.hash, d.Held = d.Hash, with(d.Held, f.Name)
+		err = cmp.Or(err, d.planJob(f))
+	}
+	for _, s := range slices.Concat(d.steps[:]...) {
+		d.Steps, err = append(d.Steps, s.text), cmp.Or(err, s.do(ctx))
+	}
+	return d.Plan, err
+}
+
+// manages reports whether a job comes from a declaration. It then has the name of its function, whichever user owns it.
+func (d *deploy) manages(j client.JobStatus) bool {
+	name, _, _ := strings.Cut(j.ID, "/")
+	return name == j.Work && strings.HasPrefix(name, d.name+":") && (j.Kind == client.JobTrigger || j.Kind == client.JobSchedule)
+}
+
+func titleOf(j client.JobStatus) string { return string(j.Kind) + " " + member(j.Work) }
+
+func kindOf(f appdef.Function) client.JobKind {
+	if f.Trigger != "" {
+		return client.JobTrigger
+	} else if f.Schedule != "" {
+		return client.JobSchedule
+	}
+	return ""
+}
+
+// planJob lets the trigger or schedule of a function run the module's version. An existing job keeps its position.
+func (d *deploy) planJob(f appdef.Function) error {
+	if kindOf(f) == "" {
+		return nil
+	} else if err := cmp.Or(errorOf(cron.Parse(f.Schedule)), cron.CheckDialect(f.Schedule)); err != nil && f.Schedule != "" {
+		return fmt.Errorf("schedule: %w", err)
+	}
+	ks, name := d.db.Keyspace(d.name), appfmt.Name(d.name, f.Name)
+	j := client.JobStatus{ID: name, Work: name, Kind: kindOf(f)}
+	i := slices.IndexFunc(d.Jobs, func(j client.JobStatus) bool { return d.manages(j) && j.Work == name })
+	if i >= 0 {
+		j = d.Jobs[i]
+	}
+	job := d.db.Job(j.ID)
+	switch {
+	case j.Kind != kindOf(f), i >= 0 && f.Trigger != "" && !strings.HasPrefix(j.Where, d.table(f.Trigger).Condition()):
+		return fmt.Errorf("%s: a deployed %s cannot change its table or kind; give the function a new name", kindOf(f), j.Kind)
+	case j.State == client.JobPaused && (hasLostChanges(j) || !slices.Contains(d.Held, f.Name)):
+		d.warnOfPause(j)
+		return nil
+	case j.Cron != f.Schedule:
+		if i >= 0 {
+			d.add(activating, fmt.Sprintf("cancel schedule %s at %q", f.Name, j.Cron), job.Cancel)
+		}
+		d.add(activating, fmt.Sprintf("create schedule %s at %q", f.Name, f.Schedule), func(ctx context.Context) error {
+			d.Held = without(d.Held, f.Name)
+			return errorOf(d.db.CreateSchedule(ctx, name, client.Schedule{Cron: f.Schedule, Run: name, Key: ks.Key([]byte(appfmt.Reserved))}))
+		})
+		return nil
+	case i < 0:
+		d.add(altering, "create "+titleOf(j), func(ctx context.Context) (err error) {
+			job, err = d.db.CreateTrigger(ctx, name, client.Trigger{
+				On: ks.All(), Where: d.table(f.Trigger).Condition(), Previous: true, Existing: f.Existing,
+				Run: name, Version: d.versionOf(f).Version,
+			})
+			if err != nil {
+				return err
+			}
+			return job.Pause(ctx)
+		})
+	case j.Version == d.versionOf(f).Version && j.State == client.JobRunning && !d.Unfinished:
+		return nil
+	}
+	d.Held = with(d.Held, f.Name)
+	d.add(activating, "run "+titleOf(j)+" with this code", func(ctx context.Context) error {
+		err := job.Pause(ctx)
+		if err == nil {
+			err = job.Resume(ctx, client.Version(d.versionOf(f).Version))
+		}
+		if d.Held = without(d.Held, f.Name); err != nil || j.State != client.JobPaused {
+			return err
+		}
+		return d.catchUp(ctx, job) // only a running trigger notices that it has lost changes
+	})
+	return nil
+}
+
+// planPauses pauses all triggers and schedules, whose calls would fail while a table cannot be written.
+func (d *deploy) planPauses(phase int) {
+	for i := range d.Jobs {
+		d.planPause(phase, &d.Jobs[i])
+	}
+}
+
+func (d *deploy) planPause(phase int, j *client.JobStatus) {
+	if job := d.db.Job(j.ID); d.manages(*j) && j.State == client.JobRunning {
+		j.State, d.Held = client.JobPaused, with(d.Held, member(j.Work))
+		d.add(phase, "pause "+titleOf(*j), func(ctx context.Context) error { return cmp.Or(d.catchUp(ctx, job), job.Pause(ctx)) })
+	}
+}
+
+// catchUp gives a trigger ten seconds to handle the changes up to now, and warns if it pauses instead.
+func (d *deploy) catchUp(ctx context.Context, job *client.Job) error {
+	ks := d.db.Keyspace(d.name)
+	now, err := ks.Fresh(ctx, ks.All())
+	for began := time.Now(); err == nil && time.Since(began) < 10*time.Second; err = retry.Sleep(ctx, 100*time.Millisecond) {
+		j, err := job.Status(ctx)
+		if j.State == client.JobPaused {
+			d.warnOfPause(j)
+		}
+		if j.State != client.JobRunning || j.Kind != client.JobTrigger || j.Frontier >= now {
+			return err
+		}
+	}
+	return err
+}
+
+func hasLostChanges(j client.JobStatus) bool {
+	return errors.As(j.Err, new(*client.TimestampUnavailableError))
+}
+
+func (d *deploy) warnOfPause(j client.JobStatus) {
+	text := fmt.Sprintf(`%s stays paused until "locus app resume %s"`, titleOf(j), d.name)
+	if hasLostChanges(j) {
+		text = fmt.Sprintf(`%s is paused, because it has missed changes that are no longer kept; `+
+			`run "locus job resume %s" with --existing or --from-now, and deploy again`, titleOf(j), j.ID)
+	}
+	d.Warnings = append(d.Warnings, text)
+}
