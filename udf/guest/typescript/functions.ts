@@ -73,10 +73,10 @@ type Internal = { readonly internal: true };
 interface Definer<K extends Kind, T, O> {
   <A = void, R = void>(body: Body<T, A, R>): Definition<K, A, R>;
   <In, A, R = void>(options: O & Internal & { args: Schema<In, A> }, body: Body<T, NoInfer<A>, R>): Definition<K, In, R> & Internal;
-  <A = void, R = void>(options: O & Internal, body: Body<T, A, R>): Definition<K, A, R> & Internal;
+  <A = void, R = void>(options: O & Internal & { args?: undefined }, body: Body<T, A, R>): Definition<K, A, R> & Internal;
   /** An argument that `args` refuses fails the call with the code 400, and with `{ issues: [{ path, message }] }` as data. */
   <In, A, R = void>(options: O & { args: Schema<In, A> }, body: Body<T, NoInfer<A>, R>): Definition<K, In, R>;
-  <A = void, R = void>(options: O, body: Body<T, A, R>): Definition<K, A, R>;
+  <A = void, R = void>(options: O & { args?: undefined }, body: Body<T, A, R>): Definition<K, A, R>;
 }
 
 /** Defines a transaction over its app, or over the tables and keyspaces in its options. */
