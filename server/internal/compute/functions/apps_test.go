@@ -1,0 +1,35 @@
+package functions
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/api/locuspb"
+)
+
+func TestAppsHaveAShareOfTheCatalog(t *testing.T) {
+	g, err := readRegistry(nil)
+	require.NoError(t, err)
+	add := func(g *registry, name string) error {
+		_, _, err := g.add(&locuspb.FunctionInfo{Name: name, Hash: name, Size: maxStoredBytes / 8}, false)
+		return err
+	}
+	for i := range 7 {
+		require.NoError(t, add(g, fmt.Sprint(i, ":f")))
+	}
+	require.ErrorContains(t, add(g.clone(), "0:g"), "of the app 0")
+	require.ErrorContains(t, add(g.clone(), "7:f"), "of all apps")
+	require.NoError(t, add(g, "plain"))
+}
+
+func TestAnAppTakesOnePlaceInTheCache(t *testing.T) {
+	f := NewManager(Config{Limit: 2})
+	for _, name := range []string{"a:f", "a:g", "a:h", "b:f", "b:g"} {
+		f.keep(&locuspb.FunctionInfo{Name: name, Hash: "1"}, nil, f.nextUse())
+	}
+	require.Len(t, f.mu.compiled, 5)
+	f.keep(&locuspb.FunctionInfo{Name: "plain", Hash: "2"}, nil, f.nextUse())
+	require.Len(t, f.mu.compiled, 3)
+}
