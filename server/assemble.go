@@ -248,7 +248,7 @@ func (n *node) connectStore(s *raftstore.Store) {
 func assembleServices(n *node) {
 	n.fnService = fnservice.Service{
 		Ident: n.ident, Functions: n.functions, Catalog: n.catalog, Map: n.cmap, Gate: &n.gate, Guard: n.guard,
-		Peers: n.peers, DriverHost: n.driverHost, Reporter: n.reporter, Log: n.log,
+		KV: n.system, Peers: n.peers, DriverHost: n.driverHost, Reporter: n.reporter, Log: n.log,
 	}
 	n.catalog.Admit = n.fnService.AdmitDeployed
 	n.views = views.Service{

@@ -115,13 +115,6 @@ func (d *deploy) planJob(f appdef.Function) error {
 	return nil
 }
 
-// planPauses pauses all triggers and schedules, whose calls would fail while a table cannot be written.
-func (d *deploy) planPauses(phase int) {
-	for i := range d.Jobs {
-		d.planPause(phase, &d.Jobs[i])
-	}
-}
-
 func (d *deploy) planPause(phase int, j *client.JobStatus) {
 	if job := d.db.Job(j.ID); d.manages(*j) && j.State == client.JobRunning {
 		j.State, d.Held = client.JobPaused, with(d.Held, member(j.Work))

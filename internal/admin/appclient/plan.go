@@ -103,7 +103,13 @@ func (d *deploy) planTable(declared appdef.Table) error {
 		return err
 	}
 	partition := func(phase int) {
-		d.planPauses(phase)
+		// Calls that write the table would fail meanwhile. Its own triggers go on, so that they handle a record's changes in
+		// the old range before those in the new one.
+		for i, j := range d.Jobs {
+			if !strings.HasPrefix(j.Where, t.Condition()) {
+				d.planPause(phase, &d.Jobs[i])
+			}
+		}
 		d.add(phase, "partition table "+name, func(ctx context.Context) error { return tableclient.Partition(ctx, d.db, t) })
 	}
 	switch {
@@ -125,19 +131,21 @@ func (d *deploy) planTable(declared appdef.Table) error {
 	if ttl == "" && has.TTL != "" {
 		ttl = tables.PerRecord
 	}
-	alter := func(ctx context.Context) error { return t.Alter(ctx, d.run, func(s *tables.Spec) { s.TTL = ttl }) }
 	if ttl != has.TTL {
-		d.add(altering, "set the ttl of "+name+" to "+ttl, alter)
-	} else if d.Unfinished && !has.Colocated {
-		d.add(altering, "renew the definition of "+name+" in its partitions", alter)
+		d.add(altering, "set the ttl of "+name+" to "+ttl, func(ctx context.Context) error {
+			return t.Alter(ctx, d.run, func(s *tables.Spec) { s.TTL = ttl })
+		})
 	}
 	require := func(fields []string) func(context.Context) error {
-		return func(ctx context.Context) error { return tableclient.Require(ctx, d.db, t, fields) }
+		return func(ctx context.Context) error { return t.Require(ctx, d.run, fields) }
 	}
-	// An interrupted deploy may enforce fields that it has not checked, and that has.Required therefore lacks.
+	// An interrupted deploy can leave unchecked requirements, and outdated copies of the definition. Require clears both.
 	if dropped := without(has.Required, want.Required...); len(dropped) > 0 || d.Unfinished {
-		kept := without(has.Required, dropped...)
-		d.add(altering, fmt.Sprintf("require only %v in %s", kept, name), require(kept))
+		text := "renew the definition of " + name
+		if len(dropped) > 0 {
+			text = fmt.Sprintf("stop requiring %v in %s", dropped, name)
+		}
+		d.add(altering, text, require(without(has.Required, dropped...)))
 	}
 	if added := without(want.Required, has.Required...); len(added) > 0 {
 		d.add(enforcing, fmt.Sprintf("require %v in %s", added, name), require(want.Required))

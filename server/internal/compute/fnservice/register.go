@@ -120,7 +120,7 @@ func (s *Service) AdmitDeployed(ctx context.Context, req *locuspb.AddVersionsReq
 	ctx, cancel := context.WithTimeout(ctx, functionStateTimeout) // other registrations wait meanwhile
 	defer cancel()
 	var record struct{ Hash string }
-	found, err := s.Jobs.KV.Scan(ctx, keys.KeySpan(layout.Encode([]byte(appfmt.Deploys))))
+	found, err := s.KV.Scan(ctx, keys.KeySpan(layout.Encode([]byte(appfmt.Deploys))))
 	if err != nil {
 		return &api.UnavailableError{Reason: "the record of the app cannot be read: " + err.Error()}
 	} else if len(found) > 0 && json.Unmarshal(found[0].Value, &record) == nil && record.Hash != req.Versions[0].Info.Hash {

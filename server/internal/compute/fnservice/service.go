@@ -35,6 +35,7 @@ type Service struct {
 	Map        *clustermap.Map
 	Gate       *version.Gate
 	Guard      *rpc.Guard
+	KV         *kvclient.Client
 	Peers      *kvclient.Peers
 	DriverHost *heartbeat.DriverHost
 	Reporter   *heartbeat.Reporter

@@ -1,0 +1,31 @@
+package features
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/appclient"
+	"github.com/locuskv/locus/internal/testutil/appguest"
+	"github.com/locuskv/locus/locustest"
+)
+
+func TestTheTriggerOfAnAppFollowsItsDeploys(t *testing.T) {
+	const definition = `{"tables": [{"name": "seats", "key": ["id:integer"]}], "queues": ["first", "second"],
+		"functions": [{"name": "add"}, {"name": "tell", "trigger": "seats"}]}`
+	inWorld(t, func(t *testing.T, w *world) {
+		for id, queue := range []string{"first", "second"} {
+			require.NoError(t, locustest.Deploy(w.ctx, w.DB, "shop", appguest.Module(definition,
+				`add=[{"op": "table.insert", "table": ":seats", "record": {"id": $}}]`,
+				`tell=[{"op": "queue.enqueue", "keyspace": "", "queue": "`+queue+`", "payload": "added"}]`)))
+			_, err := client.NewFunc[int, any]("add").Call(w.ctx, w.DB.App("shop"), id)
+			require.NoError(t, err)
+			time.Sleep(time.Second)
+		}
+		app, err := appclient.Describe(w.ctx, w.DB, "shop")
+		require.NoError(t, err)
+		require.Equal(t, []int{1, 1}, []int{app.Queues[0].Ready, app.Queues[1].Ready})
+	})
+}
