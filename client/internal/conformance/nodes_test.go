@@ -17,6 +17,7 @@ import (
 
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/cluster/clustertest"
+	"github.com/locuskv/locus/internal/testutil/appguest"
 	"github.com/locuskv/locus/internal/testutil/goguest"
 )
 
@@ -36,10 +37,14 @@ func startNodes(t *testing.T) *nodes {
 	n.SetArgs(append(n.tlsFlags("node-127.0.0.1"), "--insecure=false", "--tls-node-name", "node.locus.internal")...)
 	require.NoError(t, n.Start(t.Context(), 3))
 	n.awaitReplicas(t)
+	shop := filepath.Join(t.TempDir(), "shop.wasm")
+	require.NoError(t, os.WriteFile(shop, appguest.Module(`{"tables": [{"name": "orders", "key": ["tenant:string"], "partition": "tenant"}],
+		"functions": [{"name": "insert", "partition": "tenant"}, {"name": "view", "partition": "tenant"}, {"name": "refuse"}]}`,
+		`insert=[{"op": "table.insert", "table": ":orders", "record": $}]`, "refuse=!7sold out"), 0o600))
 	for _, command := range []string{
 		"auth enable --admin root", "user create reader", "grant read -k * --to reader", "keyspace create mirror",
 		"fn register fieldsum ../../../examples/guests/c/fieldsum.wasm", "fn register mirror ../../../udf/wasm/testdata/tickets_c.wasm",
-		"fn register " + goguest.File(t, "client/internal/conformance/testdata/balance"),
+		"fn register " + goguest.File(t, "client/internal/conformance/testdata/balance"), "deploy --app shop " + shop,
 	} {
 		n.locus(t, command)
 	}

@@ -29,3 +29,22 @@ func TestMatching(t *testing.T) {
 	require.True(t, Overlap("shop-*", "shop-eu-*") && Overlap("shop-eu", "s*"))
 	require.False(t, Overlap("shop-*", "shop") || Overlap("a*", "b*"))
 }
+
+func TestApps(t *testing.T) {
+	patterns := []string{"@shop", "@shop-*", "@re*"}
+	var index Index[string]
+	for _, p := range patterns {
+		*index.At(p) = p
+	}
+	for name, want := range map[string]string{
+		"shop": "@shop", "shop-indexes": "@shop", "shop-eu": "@shop-*", "shop-eu-indexes": "@shop-*", "@shop-e*": "@shop-*",
+		"shop-*": "", "shops": "", "restoring-1-a": "",
+	} {
+		got := ""
+		index.Each(name, func(p *string) { got += *p })
+		require.Equal(t, want, got, name)
+		for _, p := range patterns {
+			require.Equal(t, p == want, Match(p, name), "%s and %s", p, name)
+		}
+	}
+}

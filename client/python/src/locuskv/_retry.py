@@ -1,6 +1,5 @@
 """The rules for repeating a request, and for the outcome of a write. This module performs no I/O."""
 
-import json
 import math
 import random
 import ssl
@@ -16,6 +15,7 @@ import httpx
 
 from . import errors
 from ._config import header_text
+from ._json import loads
 from ._wire import Fields
 from .errors import AuthError, LocusError, OutcomeUnknownError, UnavailableError
 
@@ -127,7 +127,7 @@ class Failure(Exception):
         status, header = response.status_code, response.headers.get("Retry-After", "")
         retry_after = int(header) if header.isdecimal() else 0
         try:
-            error = errors.from_json(json.loads(body), status)
+            error = errors.from_json(loads(body), status)
         except (ValueError, KeyError, TypeError, AttributeError):  # A proxy may have passed the request on.
             code = "unavailable" if status in _TEMPORARY_STATUSES else "invalid"
             message = f"{url} answered with status {status}: {body[:200].decode(errors='replace').strip()}"

@@ -32,8 +32,11 @@ func Outcome(call *locuspb.CallRequest, result *locuspb.CallResponse, err *locus
 // of its interface, like its result, and so keeps its message and its data.
 func ForCaller(m *locuspb.Error, function string) *locuspb.Error {
 	out := Error(m, function)
-	if _, _, inApp := appfmt.Split(function); inApp && out.GetFunctionCode() > 0 {
+	switch _, _, inApp := appfmt.Split(function); {
+	case inApp && out.GetFunctionCode() > 0:
 		out.Message, out.Data = m.Message, m.Data
+	case inApp && api.Code(m.GetCode()) == api.CodePermission && m.Data != "": // the reason names declarations, but no keys
+		out.What, out.Data = function, m.Data
 	}
 	return out
 }
