@@ -164,18 +164,8 @@ func ReadWrite[In, Out any](name string, f func(context.Context, Tx, In) (Out, e
 
 func handle[In, Out any](name string, kind shape.Kind, options []Option, f func(*bare.Tx, In) (Out, error)) {
 	codec := shape.Collect(options).Codec
-	in, out := argumentOf[In](name, codec), resultOf[Out](name, codec)
-	bare.Handle(name, kind, codec, func(tx *bare.Tx, arg []byte) ([]byte, error) {
-		v, err := decodeArgument(name, in, arg)
-		if err != nil {
-			return nil, err
-		}
-		r, err := f(tx, v)
-		if err != nil {
-			return nil, err
-		}
-		return out.Encode(r)
-	}, options...)
+	call := withCodec(name, codec, func(_ context.Context, tx *bare.Tx, in In) (Out, error) { return f(tx, in) })
+	bare.Handle(name, kind, codec, func(tx *bare.Tx, arg []byte) ([]byte, error) { return call(context.Background(), tx, arg) }, options...)
 }
 
 // Range registers a function that aggregates the records of a span. Accumulators are sent as Acc's MarshalBinary

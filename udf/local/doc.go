@@ -12,5 +12,5 @@
 // What it never does: it does not modify the given records, and does not simulate a cluster: there are no leader
 // changes, splits or concurrent calls.
 //
-// Start reading at Run.
+// Start reading at Run, or at App for calls that share data and a clock.
 package local

@@ -5,7 +5,6 @@ import (
 	"runtime"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/locuskv/locus/udf/wasm"
 )
@@ -38,8 +37,8 @@ type keptModule struct {
 	compiled *wasm.Function
 }
 
-// use returns the module for one run, and whether it has been compiled. The caller must call done.
-func (m *modules) use(code []byte, dir string) (x *keptModule, compiled bool, err error) {
+// use returns the module for one run. The caller must call done.
+func (m *modules) use(code []byte, dir string) (x *keptModule, err error) {
 	id := moduleID{sha256.Sum256(code), dir}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -50,13 +49,13 @@ func (m *modules) use(code []byte, dir string) (x *keptModule, compiled bool, er
 		// Nothing else uses this runtime, so it may have all processors.
 		r, err := wasm.NewRuntime(wasm.Options{Workers: runtime.GOMAXPROCS(0), CacheDir: dir})
 		if err != nil {
-			return nil, false, err
+			return nil, err
 		}
 		x = &keptModule{id: id, runtime: r}
 		m.list = append(m.list, x)
 	}
 	x.users++
-	return x, x.compiled != nil, nil
+	return x, nil
 }
 
 // done ends a run. f is the function that the run has compiled, or nil.
@@ -80,20 +79,4 @@ func (m *modules) done(x *keptModule, f *wasm.Function) {
 			}
 		}
 	}
-}
-
-// inspect calls use with a function that serves only to read its manifest. The module is interpreted and not compiled,
-// which takes about an eighth of the time.
-func inspect(compile func(*wasm.Runtime) (*wasm.Function, error), use func(*wasm.Function) error) error {
-	r, err := wasm.NewRuntime(wasm.Options{Interpreter: true, CallTimeout: 20 * time.Second})
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	f, err := compile(r)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	return use(f)
 }

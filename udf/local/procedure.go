@@ -3,6 +3,7 @@ package local
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"maps"
 	"slices"
@@ -45,12 +46,21 @@ func (r *runner) procedure(ctx context.Context) error {
 		Function: r.f, Info: udf.Info{Timestamp: udf.Timestamp(r.now()), Key: r.o.Home, Caller: r.o.Caller},
 		Codec: r.f.Codec(), Argument: r.o.Argument,
 	}
+	if r.o.app != nil {
+		binary.BigEndian.PutUint64(p.Info.ID[:], r.o.app.calls) // each call draws other random numbers
+		if p.Info.Key, err = r.f.App().Home(r.o.Argument); err != nil {
+			return invalid(err)
+		}
+	}
 	limited := fulltx.ReadOnly(tx)
 	if r.f.Kind() == udf.KindProcedure {
 		limited = new(fulltx.Wrap(tx, &limitHooks{got: make(map[[2]string]bool)}))
 	}
 	out, err := p.Run(ctx, limited)
 	r.report.Result, r.report.Fuel, r.report.Logs, r.report.Sent = out.Result, out.Fuel, p.Log.Lines(), tx.Sent
+	if r.o.app != nil && err == nil {
+		return r.o.app.commit(tx, r.o.Caller)
+	}
 	for _, keyspace := range slices.Sorted(maps.Keys(tx.Writes)) {
 		for _, key := range slices.Sorted(maps.Keys(tx.Writes[keyspace])) {
 			value, ttl := tx.Writes[keyspace][key], tx.TTL[memstore.ID{Keyspace: keyspace, Key: key}]
@@ -62,6 +72,9 @@ func (r *runner) procedure(ctx context.Context) error {
 
 // begin returns a transaction on the records, tables and queues of the options.
 func (r *runner) begin() (*memstore.Txn, error) {
+	if r.o.app != nil {
+		return r.o.app.state.Next(0), nil
+	}
 	data := memstore.Keyspaces{}
 	tx := data.Begin()
 	tx.Now, tx.Protected = r.o.Now, make(map[string]bool)
@@ -104,13 +117,17 @@ func (t Table) create(tx *memstore.Txn, name string) error {
 	if err := table.Create(tx, spec); err != nil {
 		return err
 	}
-	for i, record := range t.Records {
-		row, err := table.NewRow(record)
+	return fill(tx, table, t.Records)
+}
+
+func fill[JSON string | []byte](tx *memstore.Txn, table *tables.Table, records []JSON) error {
+	for i, record := range records {
+		row, err := table.NewRow([]byte(record))
 		if err == nil {
 			err = table.Put(tx, row)
 		}
 		if err != nil {
-			return fmt.Errorf("record %d of %s: %w", i+1, name, err)
+			return fmt.Errorf("record %d of %s: %w", i+1, table.Name(), err)
 		}
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/text/cron"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/host"
 	"github.com/locuskv/locus/udf/wasm"
@@ -50,6 +51,9 @@ type Options struct {
 	Queues []Queue
 	// Caller is the name of the user who calls a procedure. No grants are checked.
 	Caller string
+
+	app    *App           // has the data, if the function is in an app
+	repeat *cron.Schedule // of a pending call of an app
 }
 
 // Report is the outcome of a run.
@@ -103,35 +107,25 @@ func Run(ctx context.Context, module []byte, o Options) (*Report, error) {
 		return report, err
 	}
 	o.Parts = max(1, min(o.Parts, len(t)))
-	m, compiled, err := compiledModules.use(module, o.CompiledDir)
+	m, err := compiledModules.use(module, o.CompiledDir)
 	if err != nil {
 		return report, err
 	}
 	var f *wasm.Function
 	defer func() { compiledModules.done(m, f) }()
-	compile := func(r *wasm.Runtime) (*wasm.Function, error) { return r.Compile(ctx, o.Function, module) }
-	check := func(f *wasm.Function) error {
-		report.Function, report.Kind, report.Codec, report.Capabilities = f.Name(), f.Kind(), f.Codec(), f.Capabilities()
-		return o.checkFor(f)
-	}
-	if !compiled && o.CompiledDir == "" { // with a directory, the next run can use the module even if this one fails
-		if err := inspect(compile, check); err != nil {
-			return report, err
-		}
-	}
-	if f, err = compile(m.runtime); err != nil {
+	if f, err = m.runtime.Compile(ctx, o.Function, module); err != nil {
 		return report, err
 	}
 	if own := f.Declared(); unnamed && own != o.Function {
-		o.Function = own
-		named, err := compile(m.runtime) // its code is there already
+		named, err := m.runtime.Compile(ctx, own, module) // its code is there already
 		if err != nil {
 			return report, err
 		}
 		f.Close()
 		f = named
 	}
-	if err := check(f); err != nil {
+	report.Function, report.Kind, report.Codec, report.Capabilities = f.Name(), f.Kind(), f.Codec(), f.Capabilities()
+	if err := o.checkFor(f); err != nil {
 		return report, err
 	}
 	if f.Codec() == udf.CodecJSON && o.Argument == nil {
@@ -176,7 +170,9 @@ func (o Options) checkFor(f *wasm.Function) error {
 	kind := f.Kind()
 	onKey := kind == udf.KindReadOnly || kind == udf.KindReadWrite
 	switch named := len(o.Key)+len(o.Group)+len(o.Keys) > 0; {
-	case kind == udf.KindProcedure && (named || len(o.Home) == 0):
+	case o.app != nil && kind.HasKeyspaces() && len(o.Home)+len(o.Records)+len(o.Tables)+len(o.Queues) > 0:
+		return &api.InvalidArgumentError{Reason: `a function of an app takes no home, tables, queues or data; add records with ".put" in tests.txt`}
+	case o.app == nil && kind == udf.KindProcedure && (named || len(o.Home) == 0):
 		return &api.InvalidArgumentError{Reason: "the function is a procedure: it needs a home key, and no other key or group"}
 	case kind.HasKeyspaces() && len(o.Records) > 0:
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the function is a %s: its records belong in Options.Keyspaces", kind)}

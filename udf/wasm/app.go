@@ -37,8 +37,11 @@ func (f *Function) bind(entries []shape.Entry) (err error) {
 		return moduleError(`it defines no app: register it with "locus fn register", under names without a colon`)
 	case !inApp && name != "" && f.entry.App != "":
 		return moduleError(`it defines an app: deploy it with "locus deploy"`)
-	case !inApp:
+	case f.entry.App == "":
 		return nil
+	case !inApp: // CompileFirst only checks the definition
+		_, err = appbind.Bind("", f.entry.Name, entries)
+		return err
 	}
 	if f.app, err = appbind.Bind(app, name, entries); err == nil && f.Kind().HasKeyspaces() {
 		f.entry.Keyspaces = f.app.Keyspaces(f.Kind())

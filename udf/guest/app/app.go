@@ -13,8 +13,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
+	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf/guest"
 	"github.com/locuskv/locus/udf/guest/bare"
@@ -116,4 +121,186 @@ func Schedule(name, cron string, f func(context.Context, txn.Tx) error) {
 // Later calls a procedure of the app exactly once, a delay after the commit. A procedure can name itself.
 func Later(tx txn.Tx, procedure string, argument any, delay time.Duration) error {
 	return exec(operation{"op": "call.later", "function": ":" + procedure, "argument": argument, "delay": max(delay, 0).String()})
+}
+
+// Definition defines a table. A field is a JSON name with a type, such as "id:integer", "buyer:string?" or "tags[]:string".
+type Definition struct {
+	Key       []string `json:"key"`
+	Partition string   `json:"partition"` // the name of the key's first field; without it, the table stays in one range
+	Indexes   []Index  `json:"indexes"`
+	Required  []string `json:"required"` // the names of the fields that a write must not leave missing or null
+	TTL       string   `json:"ttl"`      // the default time to live, such as "30d", or "per-record"
+}
+
+// Index defines a secondary index.
+type Index struct {
+	Name   string   `json:"name"`
+	Fields []string `json:"fields"`
+	Unique bool     `json:"unique"`
+	Sparse bool     `json:"sparse"` // leaves out the records in which one of the fields is missing
+}
+
+// Table is a table with records of type T. Its writes also update its indexes, and return a *Refusal for a duplicate.
+type Table[T any] struct{ name, ttl string }
+
+// NewTable declares a table.
+func NewTable[T any](name string, d Definition) Table[T] {
+	fields := slices.Concat(d.Key, d.Required)
+	for _, x := range d.Indexes {
+		fields = append(fields, x.Fields...)
+	}
+	for _, field := range fields {
+		if path, _, _ := strings.Cut(field, ":"); !coder.HasField(reflect.TypeFor[T](), strings.TrimSuffix(path, "[]")) {
+			panic("locus guest: table " + name + ": " + coder.TypeName[T]() + " has no field with the JSON name " + path)
+		}
+	}
+	declared["tables"] = append(declared["tables"], struct {
+		Name string `json:"name"`
+		Definition
+	}{name, d})
+	return Table[T]{name: ":" + name}
+}
+
+// WithTTL returns a handle whose writes give records a time to live.
+func (t Table[T]) WithTTL(ttl time.Duration) Table[T] { return Table[T]{t.name, ttl.String()} }
+
+// Get returns the record with a primary key, or nil.
+func (t Table[T]) Get(tx txn.Reader, key ...any) (*T, error) {
+	return do[*T](operation{"op": "table.get", "table": t.name, "key": key})
+}
+
+// GetMany returns what Get does for each key.
+func (t Table[T]) GetMany(tx txn.Reader, keys ...[]any) ([]*T, error) {
+	return do[[]*T](operation{"op": "table.get_many", "table": t.name, "keys": append([][]any{}, keys...)})
+}
+
+// Insert adds a record whose primary key is not taken.
+func (t Table[T]) Insert(tx txn.Tx, record T) error {
+	return exec(operation{"op": "table.insert", "table": t.name, "record": &record, "ttl": t.ttl})
+}
+
+// Put adds or replaces a record. Stored fields that T lacks are lost.
+func (t Table[T]) Put(tx txn.Tx, record T) error {
+	return exec(operation{"op": "table.put", "table": t.name, "record": &record, "ttl": t.ttl})
+}
+
+// Update applies a JSON merge patch, in which nil removes a field. It returns the new record, or a *Refusal if there is none.
+func (t Table[T]) Update(tx txn.Tx, set map[string]any, key ...any) (T, error) {
+	return do[T](operation{"op": "table.update", "table": t.name, "key": key, "set": set, "ttl": t.ttl})
+}
+
+// Delete removes a record, and reports whether there was one.
+func (t Table[T]) Delete(tx txn.Tx, key ...any) (bool, error) {
+	return do[bool](operation{"op": "table.delete", "table": t.name, "key": key})
+}
+
+// Query selects records in the order of the primary key or an index. The bounds apply to the field after those in Equal.
+type Query struct {
+	Index                        string
+	Equal                        []any
+	From, After, Through, Before any
+	Reverse                      bool
+	Limit, Offset                int
+	Cursor                       string // the Next of the previous page
+}
+
+func (q Query) operation(op, table string) operation {
+	return operation{
+		"op": op, "table": table, "index": q.Index, "equal": q.Equal, "from": q.From, "after": q.After, "through": q.Through,
+		"before": q.Before, "reverse": q.Reverse, "limit": q.Limit, "offset": q.Offset, "cursor": q.Cursor,
+	}
+}
+
+// Page is a part of the records that a query selects.
+type Page[T any] struct {
+	Records []T    `json:"records"`
+	Next    string `json:"next,omitempty"` // is set if more records may follow
+}
+
+// List returns one page.
+func (t Table[T]) List(tx txn.Reader, q Query) (Page[T], error) {
+	return do[Page[T]](q.operation("table.list", t.name))
+}
+
+// Count returns the number of records that a query selects.
+func (t Table[T]) Count(tx txn.Reader, q Query) (int, error) {
+	return do[int](q.operation("table.count", t.name))
+}
+
+// Queue is a queue with payloads of type T. A payload that is not a string or a []byte is stored as JSON.
+type Queue[T any] struct{ name string }
+
+// NewQueue declares a queue.
+func NewQueue[T any](name string) Queue[T] {
+	declared["queues"] = append(declared["queues"], name)
+	return Queue[T]{name}
+}
+
+// Enqueue adds a job that is due after a delay.
+func (q Queue[T]) Enqueue(tx txn.Tx, payload T, delay time.Duration) error {
+	field := "payload"
+	if _, ok := any(payload).([]byte); ok {
+		field = "payload_base64"
+	}
+	return exec(operation{"op": "queue.enqueue", "queue": q.name, field: &payload, "delay": max(delay, 0).String()})
+}
+
+// Ack deletes a job, or returns a *Refusal if its delivery has ended.
+func (q Queue[T]) Ack(tx txn.Tx, receipt string) error {
+	return exec(operation{"op": "queue.ack", "queue": q.name, "receipt": receipt})
+}
+
+// Counter is an integer, or one for each key. It starts at 0. The elements of a key have the types of package tuple.
+type Counter struct{ prefix []byte }
+
+// NewCounter declares a counter.
+func NewCounter(name string) Counter {
+	declared["counters"] = append(declared["counters"], name)
+	return Counter{tuple.MustPack(nil, 3, name)}
+}
+
+// Add adds to the counter at the commit, without a conflict.
+func (c Counter) Add(tx txn.Tx, n int64, key ...any) error {
+	return tx.Add("", slices.Concat(c.prefix, tuple.MustPack(key...)), n)
+}
+
+// Get returns the value of the counter.
+func (c Counter) Get(tx txn.Reader, key ...any) (int64, error) {
+	value, found, err := tx.Get("", slices.Concat(c.prefix, tuple.MustPack(key...)))
+	if !found {
+		return 0, err
+	}
+	return strconv.ParseInt(string(value), 10, 64)
+}
+
+// Refusal says why an operation was refused. It has written nothing, so the procedure can go on.
+type Refusal struct {
+	Code    string // a code of the HTTP API, such as "duplicate", "record_not_found" or "not_owner"
+	Message string
+	Index   string // the unique index that has a duplicate, unless that is the primary key
+}
+
+func (r *Refusal) Error() string { return r.Message }
+
+// operation is an argument of the import tx_do. A guest has one transaction at a time, which the host knows.
+type operation map[string]any
+
+func do[R any](op operation) (result R, err error) {
+	text, err := coder.JSON[operation]().Encode(op)
+	if err != nil {
+		return result, err
+	}
+	answer, refused, err := bare.Do(text)
+	if err != nil {
+		return result, err
+	} else if refused {
+		refusal, err := coder.JSON[Refusal]().Decode(answer)
+		return result, cmp.Or[error](err, &refusal)
+	}
+	return coder.JSON[R]().Decode(answer)
+}
+
+func exec(op operation) error {
+	_, err := do[struct{}](op)
+	return err
 }

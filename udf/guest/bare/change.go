@@ -10,20 +10,20 @@ import (
 // Change is the argument of a trigger's function: one write of one key. Such a function has CodecJSON, and calls
 // DecodeChange.
 type Change struct {
-	Key []byte
+	Key []byte `json:"key"`
 	// Value is nil for a delete. An empty value is empty and not nil.
-	Value   []byte
-	Deleted bool
+	Value   []byte `json:"value"`
+	Deleted bool   `json:"deleted,omitempty"`
 	// Previous is the value before the change, if the trigger asks for it. It is nil if there was no record.
-	Previous []byte
+	Previous []byte `json:"previous"`
 	// Timestamp is when the change was written.
-	Timestamp shape.Timestamp
+	Timestamp shape.Timestamp `json:"timestamp"`
 	// Expires is when the value expires; 0 means never.
-	Expires shape.Timestamp
+	Expires shape.Timestamp `json:"expires,omitempty"`
 	// Retried says that the change had become a dead task and was retried. Later changes of the key may have been handled since.
-	Retried bool
+	Retried bool `json:"retried,omitempty"`
 	// Truncated says that Previous of a retried change is nil because it was not kept: with Value it had more than 512 KiB.
-	Truncated bool
+	Truncated bool `json:"truncated,omitempty"`
 }
 
 // DecodeChange reads the argument of a trigger's function (docs/reference/abi.md) without encoding/json. The change does not alias arg.

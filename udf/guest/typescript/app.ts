@@ -25,20 +25,6 @@ export interface TableDefinition<T> {
   ttl?: string;
 }
 
-export interface AppQueue<T> {
-  /** Adds a job, and returns its ID. A payload that is not a string or bytes is stored as JSON. `delay` is in milliseconds. */
-  enqueue(tx: Tx, payload: T, options?: { delay?: number }): string;
-  /** Deletes a job, or throws a Refusal if its delivery has ended. */
-  ack(tx: Tx, receipt: string): void;
-}
-
-/** An integer, or one for each key. It starts at 0, and adds do not conflict. */
-export interface Counter {
-  readonly name: string;
-  add(tx: Tx, n: number, ...key: Tuple): void;
-  get(tx: ViewTx, ...key: Tuple): number;
-}
-
 const declared = { tables: [] as object[], queues: [] as string[], counters: [] as string[] };
 let undefinedTable: string | undefined;
 
@@ -57,23 +43,25 @@ export function table<T extends object = Record<string, unknown>>(name: string, 
 }
 
 /** Declares a queue of the app. */
-export function queue<T = unknown>(name: string): AppQueue<T> {
+export function queue<T = unknown>(name: string) {
   declared.queues.push(name);
   return {
-    enqueue: (tx, payload, options) => tx.queue(name, "").enqueue(payload, options),
-    ack: (tx, receipt) => tx.queue(name, "").ack(receipt),
+    /** Adds a job, and returns its ID. A payload that is not a string or bytes is stored as JSON. `delay` is in milliseconds. */
+    enqueue: (tx: Tx, payload: T, options?: { delay?: number }): string => tx.queue(name, "").enqueue(payload, options),
+    /** Deletes a job, or throws a Refusal if its delivery has ended. */
+    ack: (tx: Tx, receipt: string): void => tx.queue(name, "").ack(receipt),
   };
 }
 
-/** Declares a counter of the app. */
-export function counter(name: string): Counter {
+/** Declares a counter of the app: an integer, or one for each key. It starts at 0, and adds do not conflict. */
+export function counter(name: string) {
   declared.counters.push(name);
   const prefix = pack([null, 3, name]);
   const keyOf = (key: Tuple): Uint8Array => (key.length === 0 ? prefix : new Uint8Array([...prefix, ...pack(key)]));
   return {
     name: `:${name}`,
-    add: (tx, n, ...key) => tx.keyspace("").add(keyOf(key), n),
-    get: (tx, ...key) => tx.keyspace("").get<number>(keyOf(key)) ?? 0,
+    add: (tx: Tx, n: number, ...key: Tuple): void => tx.keyspace("").add(keyOf(key), n),
+    get: (tx: ViewTx, ...key: Tuple): number => tx.keyspace("").get<number>(keyOf(key)) ?? 0,
   };
 }
 

@@ -10,8 +10,7 @@ export type { Entry, Keys, PutOptions, ReadKeys, ReadTx, Span, WriteTx } from ".
 export type { Keyspace, Queue, ReadKeyspace, Tx, ViewTx } from "./procedure.js";
 export { map, range } from "./span.js";
 export type { Columns, Reducer, Row } from "./span.js";
-export { counter, queue, table } from "./app.js";
-export type { AppQueue, Counter, TableDefinition } from "./app.js";
+export { counter, queue, table, type TableDefinition } from "./app.js";
 export type { ListOptions, Table } from "./table.js";
 export { pack, unpack } from "./tuple.js";
 export type { Key, Tuple } from "./tuple.js";

@@ -48,6 +48,20 @@ func (k Keyspaces) Begin() *Txn {
 	return &Txn{data: k, Writes: make(map[string]map[string][]byte), TTL: make(map[ID]time.Duration), Now: time.Now()}
 }
 
+// Next returns a transaction that begins a while after t has committed. It deletes the records that have expired by then.
+func (t *Txn) Next(after time.Duration) *Txn {
+	next := t.data.Begin()
+	next.Now = t.Now.Add(after)
+	for id, ttl := range t.TTL {
+		if ttl > after {
+			next.TTL[id] = ttl - after
+		} else {
+			delete(t.data[id.Keyspace], id.Key)
+		}
+	}
+	return next
+}
+
 // UndoLog lets the scans of tables ignore the writes of their loops.
 func (t *Txn) UndoLog() *undolog.Log { return &t.undo }
 
@@ -167,7 +181,7 @@ func (t *Txn) Send(m txn.Message) error {
 	if m.Raw {
 		codec = shape.CodecRaw
 	}
-	t.Sent = append(t.Sent, shape.Message{Keyspace: m.Keyspace, Key: slices.Clone(m.Key), Function: m.Function, Codec: codec, Argument: slices.Clone(m.Argument)})
+	t.Sent = append(t.Sent, shape.Message{Keyspace: m.Keyspace, Key: slices.Clone(m.Key), Function: m.Function, Codec: codec, Argument: slices.Clone(m.Argument), Delay: m.Delay})
 	return nil
 }
 

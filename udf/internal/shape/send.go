@@ -1,5 +1,7 @@
 package shape
 
+import "time"
+
 // Sender is an optional part of a transaction: a function can send calls to other keys by it.
 type Sender interface {
 	// Send sends a call to a key of a keyspace. It takes effect if the sending call does.
@@ -13,6 +15,7 @@ type Message struct {
 	Function string
 	Codec    Codec
 	Argument []byte
+	Delay    time.Duration // of a later call
 }
 
 // Targets are the functions that a function may call by Send.

@@ -40,13 +40,13 @@ func copyScript(t *testing.T, module string, n int) string {
 
 // newProject creates a project that is ready to be built.
 func newProject(t testing.TB, language string) string {
-	for _, program := range map[string][]string{"ts": {"npm"}, "c": {"clang", "wasm-ld"}, "rust": {"rustc"}}[language] {
+	for _, program := range map[string][]string{"ts": {"npm"}, "ts-app": {"npm"}, "c": {"clang", "wasm-ld"}, "rust": {"rustc"}}[language] {
 		testflag.Program(t, program)
 	}
 	dir := filepath.Join(t.TempDir(), "renamed [1]")
 	_, err := scaffold.Write(dir, language, "my-adder")
 	require.NoError(t, err)
-	if language == "ts" {
+	if strings.HasPrefix(language, "ts") {
 		install := exec.Command("npm", "install", "--prefer-offline", "--no-audit")
 		install.Dir = dir
 		out, err := install.CombinedOutput()
@@ -57,7 +57,7 @@ func newProject(t testing.TB, language string) string {
 
 func TestNewProjectsPassTheirTests(t *testing.T) {
 	t.Parallel()
-	for _, language := range scaffold.Languages {
+	for _, language := range append([]string{"ts-app"}, scaffold.Languages...) {
 		t.Run(language, func(t *testing.T) {
 			dir := newProject(t, language)
 			a := locus(t, nil, "fn", "test", dir)
@@ -70,6 +70,9 @@ func TestNewProjectsPassTheirTests(t *testing.T) {
 			case "go":
 				save(t, dir, "main_test.go", "package main\nimport \"testing\"\nfunc TestNo(t *testing.T) { t.Fail() }")
 				require.Contains(t, locus(t, nil, "fn", "test", dir).err, "go test failed")
+			case "ts-app":
+				save(t, dir, "main.ts", `import * as sdk from "@locuskv/functions"; export const f = sdk.schedule("0 25 * * *", () => {})`)
+				locus(t, nil, "fn", "build", dir).fails(t, `function "f": schedule: `)
 			case "ts":
 				save(t, dir, "package.json", `{"scripts":{"test":"exit 3"}}`)
 				require.Contains(t, locus(t, nil, "fn", "test", dir).err, "npm test failed: exit status 3")

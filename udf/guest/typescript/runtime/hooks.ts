@@ -5,6 +5,7 @@ import { Defined, type Kind } from "../definition.js";
 import { automatic } from "../functions.js";
 import { host } from "../host.js";
 import { current } from "../keys.js";
+import { warmSchemas } from "../schema.js";
 import type { Run } from "../span.js";
 import { bytesOf } from "../tuple.js";
 import { endBuild, installGlobals } from "./globals.js";
@@ -70,5 +71,8 @@ export function register(exports: { default?: unknown }): void {
   const stray = automatic.find((f) => functions.filter((exported) => exported === f).length !== 1);
   if (stray) throw new Error(`the main file must export the function of ${JSON.stringify(stray.inApp)}, under one name`);
   if (functions.length === 0) throw new Error("the file exports no function, such as `export const NAME = readWrite(...)`");
+  warmSchemas();
+  host.runJobs();
+  unhandled.clear(); // a validator may have thrown
   endBuild();
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/local"
 	"github.com/locuskv/locus/udf/wasm"
@@ -79,14 +80,16 @@ func TestBuildErrors(t *testing.T) {
 		f + `import "node:fs"`:    `cannot use the modules of Node.js`,
 		f + "\nnull.x":            `main.js:3: TypeError`,
 		f + "console.log(/(?<a/)": `in a regular expression`,
-		f + "console.log(" + strings.Repeat("1,", 70_000) + ")":    `main.js:2: SyntaxError`,
-		f + `crypto.randomUUID()`:                                  `main.js:2: TypeError: the top level runs once`,
-		f + `for (;;);`:                                            `the top level of the script did not end`,
-		f + `self.a = new ArrayBuffer(7e6)`:                        `leaves too little memory`,
-		`export function f() {}`:                                   `exports no function`,
-		`export const f = sdk.procedure({keyspace: "a"}, () => 1)`: `main.js:1: TypeError: the option "keyspace" is none of`,
-		`export const f = sdk.procedure({}, () => 1)`:              `must have tables, keyspaces`,
-		`export const f = sdk.readOnly({writes: []}, () => 1)`:     `manifest`,
+		f + "console.log(" + strings.Repeat("1,", 70_000) + ")":               `main.js:2: SyntaxError`,
+		f + `crypto.randomUUID()`:                                             `main.js:2: TypeError: the top level runs once`,
+		f + `for (;;);`:                                                       `the top level of the script did not end`,
+		f + `self.a = new ArrayBuffer(7e6)`:                                   `leaves too little memory`,
+		`export function f() {}`:                                              `exports no function`,
+		`export const f = sdk.procedure({keyspace: "a"}, () => 1)`:            `main.js:1: TypeError: the option "keyspace" is none of`,
+		`sdk.table("t"); export const f = sdk.view(() => 1)`:                  `because f lists no tables or keyspaces, so table("t") needs a definition`,
+		`sdk.queue("q"); export const f = sdk.view({tables: ["t"]}, () => 1)`: `f cannot list tables or keyspaces`,
+		f + `sdk.schedule("@daily", () => 1)`:                                 `must export the function of {"schedule":"@daily"}`,
+		`export const f = sdk.readOnly({writes: []}, () => 1)`:                `manifest`,
 	} {
 		_, _, err := buildSource(t, source)
 		assert.ErrorContains(t, err, want, source)
@@ -125,6 +128,37 @@ func TestLibrary(t *testing.T) {
 	}
 	t.Log("bytes:", len(module), "fuel:", fuel)
 	assert.Less(t, fuel["warm"], min(1_000_000, fuel["cold"]/2))
+}
+
+// Without the warm-up in the build, each call compiles the code of every object in the schema.
+func TestValidatedArguments(t *testing.T) {
+	module, log, err := buildSource(t, `import * as z from "zod";
+		const args = z.object({
+			email: z.email(), at: z.number().default(() => Date.now()), id: z.string().default(() => crypto.randomUUID()),
+			lines: z.array(z.lazy(() => line)), note: z.preprocess((s) => s.trim(), z.string()),
+		});
+		const line = z.object({n: z.int().min(1), get parts() { return z.array(line).optional() }});
+		export const order = sdk.procedure({args}, (tx, o) => [o.at, o.note]);
+		export const slow = sdk.view({args: z.string().refine(async (s) => s === "a", "not a").optional()}, (tx, s) => s);
+		export const large = sdk.view(() => { throw new sdk.FunctionError(7, "no", "x".repeat(17000)) })`)
+	require.NoError(t, err)
+	assert.NotContains(t, log, "warning")
+	app, err := local.OpenApp(t.Context(), module, cacheDir())
+	require.NoError(t, err)
+	call := func(name, argument string) (*local.Report, error) {
+		return app.Call(t.Context(), local.Options{Function: name, Argument: []byte(argument)})
+	}
+	report, err := call("order", `{"email":"b@example.com","lines":[{"n":1}],"note":" a "}`)
+	assert.Equal(t, `[1893456000000,"a"]`, outcome(report, err))
+	assert.Less(t, report.Fuel, uint64(2_000_000))
+	_, err = call("order", `{"email":"b@example.com","lines":[{"n":0}],"note":""}`)
+	var failed *api.FunctionError
+	require.ErrorAs(t, err, &failed)
+	assert.ErrorContains(t, err, "(400): invalid argument: lines.0.n: Too small")
+	assert.JSONEq(t, `{"issues":[{"path":"lines.0.n","message":"Too small: expected number to be >=1"}]}`, failed.Data)
+	assert.Equal(t, "null", outcome(call("slow", "null")))
+	assert.Contains(t, outcome(call("slow", `"b"`)), "invalid argument: not a")
+	assert.Contains(t, outcome(call("large", "null")), "(7): no (its data is left out")
 }
 
 func TestLinkerChecksTypes(t *testing.T) {

@@ -23,6 +23,9 @@ var templates embed.FS
 // Languages lists the languages with an SDK.
 var Languages = []string{"ts", "go", "rust", "c"}
 
+// settings are the files that an app takes from the template of its language.
+var settings = []string{".gitignore", "package.json", "tsconfig.json", "go.mod", "locus/go.mod"}
+
 // maxName is the maximum length of a function's name in bytes.
 const maxName = 100
 
@@ -43,9 +46,10 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Write creates a project in a directory that does not exist yet or is empty, and returns the names of its files.
+// Write creates a project in a directory that does not exist yet or is empty, and returns the names of its files. With "ts-app" or
+// "go-app" as language, the project is an app.
 func Write(dir, language, name string) (files []string, err error) {
-	if !slices.Contains(Languages, language) {
+	if !slices.Contains(Languages, language) && language != "ts-app" && language != "go-app" {
 		return nil, fmt.Errorf("unknown language %q: must be one of %s", language, strings.Join(Languages, ", "))
 	}
 	if err := CheckName(name); err != nil {
@@ -86,20 +90,21 @@ func Write(dir, language, name string) (files []string, err error) {
 // contents returns the files of a project by their names.
 func contents(language, name string) (map[string][]byte, error) {
 	out := make(map[string][]byte)
-	root := "templates/" + language
-	err := fs.WalkDir(templates, root, func(p string, e fs.DirEntry, err error) error {
-		if err != nil || e.IsDir() {
+	base, app := strings.CutSuffix(language, "-app")
+	err := fs.WalkDir(templates, "templates", func(p string, e fs.DirEntry, err error) error {
+		dir, file, _ := strings.Cut(strings.TrimSuffix(strings.TrimPrefix(p, "templates/"), ".txt"), "/")
+		wanted := dir == language || dir == base && slices.Contains(settings, file) || dir == "app" && app
+		if err != nil || e.IsDir() || !wanted {
 			return err
 		}
 		text, err := fs.ReadFile(templates, p)
-		file := strings.TrimSuffix(strings.TrimPrefix(p, root+"/"), ".txt")
 		out[strings.ReplaceAll(file, "NAME", name)] = []byte(strings.ReplaceAll(string(text), "NAME", name))
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return out, addSDK(out, language)
+	return out, addSDK(out, base)
 }
 
 // sdk maps the directories of an SDK in udf.GuestSources to their places in a project.

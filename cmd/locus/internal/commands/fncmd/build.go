@@ -1,6 +1,7 @@
 package fncmd
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/build/project"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/udf/local"
 )
 
 func functionBuild(env *cli.Env) *cobra.Command {
@@ -74,6 +76,9 @@ func openProject(env *cli.Env, args []string) (*project.Project, error) {
 // build builds a project. It prints an error itself, because a compiler's message must keep its lines.
 func build(ctx context.Context, env *cli.Env, p *project.Project) ([]byte, error) {
 	module, err := p.Build(ctx)
+	if err == nil && bytes.Contains(module, []byte("tx_")) { // without the imports of procedures, it is not worth compiling
+		_, err = local.OpenApp(ctx, module, p.CacheDir) // this checks the definition
+	}
 	if err != nil && ctx.Err() == nil {
 		fmt.Fprintln(env.Err, err)
 		return nil, cli.Printed(err)

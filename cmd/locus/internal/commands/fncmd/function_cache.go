@@ -15,16 +15,21 @@ const MaxUserCompiledBytes = 512 << 20
 
 // runTrial runs a function. Compiling a guest written in Go takes seconds, so the compiled module is kept for the next
 // run: in the directory that LOCUS_COMPILED_DIR names, or else in the user's cache.
-func runTrial(ctx context.Context, env *cli.Env, module []byte, o local.Options) (*local.Report, error) {
-	if o.CompiledDir = env.Getenv(cli.CompiledDirVariable); o.CompiledDir != "" {
-		return local.Run(ctx, module, o)
+func runTrial(ctx context.Context, env *cli.Env, app *local.App, module []byte, o local.Options) (*local.Report, error) {
+	chosen := env.Getenv(cli.CompiledDirVariable)
+	if o.CompiledDir = chosen; chosen == "" {
+		if o.CompiledDir = userCompiledDir(); o.CompiledDir != "" {
+			defer codecache.Trim(MaxUserCompiledBytes, o.CompiledDir)
+		}
 	}
-	if o.CompiledDir = userCompiledDir(); o.CompiledDir == "" {
-		return local.Run(ctx, module, o)
+	if app == nil {
+		app, _ = local.OpenApp(ctx, module, o.CompiledDir) // Run returns the error
 	}
-	defer codecache.Trim(MaxUserCompiledBytes, o.CompiledDir)
+	if app != nil {
+		return app.Call(ctx, o)
+	}
 	report, err := local.Run(ctx, module, o)
-	if err == nil || report.Function != "" || ctx.Err() != nil {
+	if err == nil || report.Function != "" || ctx.Err() != nil || o.CompiledDir == chosen {
 		return report, err
 	}
 	if kept, _ := filepath.Glob(filepath.Join(o.CompiledDir, "wazero-*", "*")); len(kept) > 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/build/project"
 	"github.com/locuskv/locus/cmd/locus/internal/build/scaffold"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
@@ -28,16 +29,22 @@ func functionNew(env *cli.Env) *cobra.Command {
 		Use: "new NAME", Short: "Create a project that builds a WebAssembly function",
 		Long: "Create a folder NAME with the source of a function in TypeScript, Go, Rust or C, its tests, the SDK, and a README.\n" +
 			"A TypeScript project needs \"npm install\" once. Apart from that, \"locus fn build\" needs no network.",
-		Example: "  locus fn new --lang ts shop\n  locus fn new --lang c counter && locus fn test counter",
+		Example: "  locus fn new --app --lang ts shop\n  locus fn new --lang c counter && locus fn test counter",
 		Args:    cli.ExactArgs(1),
 	}
 	c.Flags().StringVar(&language, "lang", "", "ts, go, rust or c (required)")
+	app := c.Flags().Bool("app", false, "create an app in TypeScript or Go, with a table and a queue")
 	c.RunE = func(_ *cobra.Command, args []string) error {
 		if language == "" {
 			return errors.New("--lang is required: ts, go, rust or c")
 		}
 		if language == "typescript" {
 			language = "ts"
+		}
+		if *app && language != "ts" && language != "go" {
+			return errors.New("--app needs --lang ts or --lang go")
+		} else if *app {
+			language += "-app"
 		}
 		files, err := scaffold.Write(args[0], language, args[0])
 		if err != nil {
@@ -50,7 +57,7 @@ func functionNew(env *cli.Env) *cobra.Command {
 			}{args[0], files})
 		}
 		steps := "  locus fn test\n  locus fn dev\n"
-		if language == "ts" {
+		if strings.HasPrefix(language, "ts") {
 			steps = "  npm install\n" + steps
 		}
 		_, err = fmt.Fprintf(env.Out, "made %s: %d files; see %[1]s/README.md\n  cd %[1]s\n%[3]s", args[0], len(files), steps)
@@ -68,6 +75,7 @@ type Trial struct {
 	group, home, caller                 string
 	ranges                              int
 	dir                                 string // the directory that the names of files are relative to, if not the current one
+	app                                 *local.App
 }
 
 func FunctionTest(env *cli.Env) *cobra.Command {
@@ -82,6 +90,10 @@ after it must be in its output. It must succeed, unless a line has "error" and a
   result 42
   $ add --key visits '"five"'
   error must be a number
+
+The calls of an app share data and a clock, which starts at 2030-01-01T00:00Z. Triggers run after each step. The line "data JSON"
+expects the data of an error. Further steps are "$ .put TABLE RECORD...", "$ .rows TABLE", "$ .jobs QUEUE", "$ .reset", and
+"$ .advance 10m", which runs later calls and schedules, and expires records.
 
 With FUNCTION or FILE.wasm, run one function with the same limits and capabilities as on a node. The command prints
 the function's result, its writes and log lines, and the fuel that it used. Nothing is stored.
@@ -210,17 +222,20 @@ func tryFunction(ctx context.Context, env *cli.Env, cmd *cobra.Command, o Trial,
 		defer cancel()
 		ctx = limited
 	}
-	report, err := runTrial(ctx, env, module, local.Options{
+	report, err := runTrial(ctx, env, o.app, module, local.Options{
 		Function: o.function, Key: key, Keys: list, Group: group, Argument: argument,
 		Records: data.Records, Expires: data.expires, Parts: o.ranges, Home: home, Keyspaces: data.keyspaces,
 		Tables: data.tables, Queues: data.queues, Caller: o.caller,
 	})
 	if err != nil {
 		printLog(env, report.Logs)
+		if failed, ok := errors.AsType[*client.FunctionError](err); ok && failed.Data != "" {
+			fmt.Fprintln(env.Err, "data    ", shown(udf.CodecJSON, []byte(failed.Data)))
+		}
 		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
 			return fmt.Errorf("%s did not finish within --timeout %s", cmd.CommandPath(), env.Timeout)
 		}
-		if report.Kind == udf.KindProcedure && o.home == "" {
+		if report.Kind == udf.KindProcedure && o.home == "" && !strings.Contains(report.Function, ":") {
 			return fmt.Errorf("%w; use --home", err)
 		}
 		return err
@@ -318,12 +333,8 @@ func printTrial(env *cli.Env, r *local.Report) error {
 		line("records", "%s (%s)", output.Count(r.Records), output.Bytes(r.Bytes))
 	}
 	line("fuel", "%s", output.Count(r.Fuel))
-	for _, l := range lines {
-		if _, err := fmt.Fprintln(env.Out, l); err != nil {
-			return err
-		}
-	}
-	return nil
+	_, err := fmt.Fprintln(env.Out, strings.Join(lines, "\n"))
+	return err
 }
 
 // shown formats a result as one line.

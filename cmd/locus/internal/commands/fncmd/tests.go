@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/prompt"
+	"github.com/locuskv/locus/udf/local"
 )
 
 // tryProject builds a project, and calls the function that the arguments name, or else runs the project's tests.
@@ -54,9 +55,10 @@ func testProject(ctx context.Context, env *cli.Env, p *project.Project, module [
 	if err != nil {
 		return nil, err
 	}
+	app, _ := local.OpenApp(ctx, module, p.CacheDir) // after an error, each call fails
 	failed := 0
 	for _, c := range calls {
-		got := c.output(ctx, env, p.Dir, module)
+		got := c.output(ctx, env, Trial{dir: p.Dir, app: app}, module)
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
@@ -108,21 +110,25 @@ func readCalls(file string) (calls []testCall, err error) {
 }
 
 // output returns the lines that "fn test" prints for the call. An error is the last one.
-func (c testCall) output(ctx context.Context, env *cli.Env, dir string, module []byte) []string {
+func (c testCall) output(ctx context.Context, env *cli.Env, o Trial, module []byte) []string {
 	var out strings.Builder
 	streams := cli.Streams{In: strings.NewReader(""), Out: &out, Err: &out, Getenv: env.Getenv}
-	if err := c.run(ctx, &cli.Env{Streams: streams, Output: "text"}, dir, module); err != nil {
+	if err := c.run(ctx, &cli.Env{Streams: streams, Output: "text"}, o, module); err != nil {
 		out.WriteString("error    " + cli.ErrorLine(err))
 	}
 	return strings.Split(strings.TrimSuffix(out.String(), "\n"), "\n")
 }
 
-func (c testCall) run(ctx context.Context, env *cli.Env, dir string, module []byte) error {
+func (c testCall) run(ctx context.Context, env *cli.Env, o Trial, module []byte) error {
 	line := prompt.Split(c.command)
 	if line.Open || line.HasPipe || line.Operator != "" {
 		return errors.New("the call has an unclosed quote, or an operator of a shell")
 	}
-	o, cmd := Trial{dir: dir}, &cobra.Command{Use: "test"}
+	if o.app != nil && strings.HasPrefix(c.command, ".") {
+		report, err := o.app.Step(ctx, line.Words[0], line.Words[1:]...)
+		return errors.Join(err, printTrial(env, report))
+	}
+	cmd := &cobra.Command{Use: "test"}
 	o.addFlags(cmd)
 	cmd.Flags().StringVarP(&env.Keyspace, "keyspace", "k", "default", "")
 	cmd.Flags().BoolVar(&env.Hex, "hex", false, "")

@@ -1,0 +1,171 @@
+package local
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/locuskv/locus/internal/structures/appdef"
+	"github.com/locuskv/locus/internal/structures/appfmt"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
+	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/internal/structures/txops"
+	"github.com/locuskv/locus/internal/text/cron"
+	"github.com/locuskv/locus/internal/text/duration"
+	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/udf"
+	"github.com/locuskv/locus/udf/internal/memstore"
+)
+
+const (
+	appName     = "app"
+	maxDueCalls = 2000 // of one step; it ends functions that cause each other forever
+)
+
+// App is an app in memory, whose calls share data and a clock. The clock starts at 2030-01-01T00:00Z, and moves only on request.
+type App struct {
+	module      []byte
+	compiledDir string
+	definition  *appdef.App
+	tables      map[string]*tables.Table
+	state       *memstore.Txn // has no writes of its own, but the data, its expiries and the clock
+	calls       uint64
+	pending     []Options // the calls of triggers and schedules, and later calls; Now is when each is due
+}
+
+// OpenApp checks the definition of a module's app, and creates its tables. It returns nil for a module without an app.
+func OpenApp(ctx context.Context, module []byte, compiledDir string) (*App, error) {
+	m, err := compiledModules.use(module, compiledDir)
+	if err != nil {
+		return nil, err
+	}
+	f, err := m.runtime.CompileFirst(ctx, module)
+	defer compiledModules.done(m, f)
+	if err != nil || f.Definition() == "" {
+		return nil, err
+	}
+	a := &App{module: module, compiledDir: compiledDir, tables: make(map[string]*tables.Table)}
+	if a.definition, err = appdef.Parse(f.Definition()); err != nil {
+		return nil, err
+	}
+	return a, a.reset()
+}
+
+func (a *App) reset() (err error) {
+	tx := memstore.Keyspaces{}.Begin()
+	tx.Now, a.pending, a.calls = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), nil, 0
+	for _, t := range a.definition.Tables {
+		a.tables[t.Name], _ = tables.Open(appfmt.Name(appName, t.Name)) // Parse has checked the name
+		err = cmp.Or(err, a.tables[t.Name].Create(tx, t.Spec()))
+	}
+	for _, f := range a.definition.Functions {
+		if s, bad := cron.Parse(f.Schedule); bad == nil {
+			a.pending = append(a.pending, Options{Function: f.Name, Now: s.Next(tx.Now), repeat: s})
+		} else if f.Schedule != "" {
+			return fmt.Errorf("function %q: schedule: %w", f.Name, bad)
+		}
+	}
+	return cmp.Or(err, a.commit(tx, ""))
+}
+
+// Call is Run for a function of the app, and then makes the calls that are due. If one of those fails, so does Call.
+func (a *App) Call(ctx context.Context, o Options) (*Report, error) {
+	report, err := a.run(ctx, o)
+	return report, cmp.Or(err, a.advance(ctx, 0, report))
+}
+
+func (a *App) run(ctx context.Context, o Options) (*Report, error) {
+	a.calls++
+	o.Function, o.CompiledDir, o.Now, o.app = appfmt.Name(appName, o.Function), a.compiledDir, a.state.Now, a
+	return Run(ctx, a.module, o)
+}
+
+// Step runs one of ".put TABLE RECORD...", ".rows TABLE", ".jobs QUEUE", ".advance DURATION" and ".reset".
+func (a *App) Step(ctx context.Context, step string, args ...string) (r *Report, err error) {
+	r = &Report{Codec: udf.CodecJSON}
+	switch all := strings.Join(args, " "); {
+	case step == ".put" && len(args) > 1 && a.tables[args[0]] != nil:
+		tx := a.state.Next(0)
+		if err = fill(tx, a.tables[args[0]], args[1:]); err == nil {
+			err = cmp.Or(a.commit(tx, ""), a.advance(ctx, 0, r))
+		}
+	case step == ".rows" && a.tables[all] != nil:
+		r.Result, err = a.values(a.tables[all].Owns)
+	case step == ".jobs" && slices.Contains(a.definition.Queues, all):
+		prefix := strings.TrimRight(string(queuefmt.KeysInApp(all).Payload(queuefmt.ID{})), "0")
+		r.Result, err = a.values(func(key []byte) bool { return strings.HasPrefix(string(key), prefix) })
+	case step == ".advance" && !strings.HasPrefix(all, "-"):
+		d, err := duration.Parse(all)
+		return r, cmp.Or(err, a.advance(ctx, d, r))
+	case step == ".reset" && all == "":
+		err = a.reset()
+	default:
+		err = fmt.Errorf("the steps are .put TABLE RECORD..., .rows TABLE, .jobs QUEUE, .advance DURATION and .reset; "+
+			"the tables are %q, and the queues %q", slices.Sorted(maps.Keys(a.tables)), a.definition.Queues)
+	}
+	return r, err
+}
+
+// values returns a JSON array of the values of some keys. Those that are not JSON become strings.
+func (a *App) values(selects func(key []byte) bool) ([]byte, error) {
+	all := []any{}
+	for r := range a.state.Scan(appName, txn.Span{}) {
+		if selects(r.Key) && json.Valid(r.Value) {
+			all = append(all, json.RawMessage(r.Value))
+		} else if selects(r.Key) {
+			all = append(all, string(r.Value))
+		}
+	}
+	return txops.Marshal(all)
+}
+
+// commit applies a transaction, and notes the calls that follow from it.
+func (a *App) commit(tx *memstore.Txn, caller string) error {
+	for _, key := range slices.Sorted(maps.Keys(tx.Writes[appName])) {
+		for _, f := range a.definition.Functions {
+			if f.Trigger != "" && a.tables[f.Trigger].Owns([]byte(key)) {
+				c := udf.Change{Key: []byte(key), Value: tx.Writes[appName][key], Timestamp: udf.Timestamp(timestamp(tx.Now))}
+				c.Previous, _, _ = a.state.Get(appName, c.Key)
+				c.Deleted = c.Value == nil
+				a.pending = append(a.pending, Options{Function: f.Name, Argument: c.AppendJSON(nil), Now: tx.Now})
+			}
+		}
+	}
+	for _, m := range tx.Sent {
+		if _, name, later := appfmt.Split(m.Function); later {
+			a.pending = append(a.pending, Options{Function: name, Argument: m.Argument, Caller: caller, Now: tx.Now.Add(m.Delay)})
+		} else if post, payload, err := queuefmt.Decode[queuefmt.Request](m.Argument); err == nil { // an enqueue from a partition
+			_ = tx.Put(appName, queuefmt.Keys(m.Key).Payload(post.ID), payload) // Commit returns its error
+		}
+	}
+	err := tx.Commit()
+	a.state = tx.Next(0)
+	return err
+}
+
+// advance moves the clock, and makes each pending call at its time. It adds their logs to a report.
+func (a *App) advance(ctx context.Context, d time.Duration, r *Report) error {
+	end := a.state.Now.Add(d)
+	for range maxDueCalls {
+		slices.SortStableFunc(a.pending, func(x, y Options) int { return x.Now.Compare(y.Now) })
+		if len(a.pending) == 0 || a.pending[0].Now.After(end) {
+			a.state = a.state.Next(end.Sub(a.state.Now))
+			return nil
+		}
+		due := a.pending[0]
+		a.pending, a.state = a.pending[1:], a.state.Next(due.Now.Sub(a.state.Now))
+		if due.repeat != nil {
+			a.pending = append(a.pending, Options{Function: due.Function, Now: due.repeat.Next(due.Now), repeat: due.repeat})
+		}
+		report, err := a.run(ctx, due)
+		if r.Logs = append(r.Logs, report.Logs...); err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("one step has caused %d calls: advance the clock by less, or end the cycle of calls", maxDueCalls)
+}

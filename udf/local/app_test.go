@@ -1,0 +1,85 @@
+//go:build integration
+
+package local
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/testutil/appguest"
+	"github.com/locuskv/locus/internal/testutil/goguest"
+	"github.com/locuskv/locus/udf/guestcache"
+)
+
+// play runs lines such as "STEP -> RESULT" and "STEP -> error: PART".
+func play(t *testing.T, module []byte, story string) {
+	app, err := OpenApp(t.Context(), module, guestcache.Dir())
+	require.NoError(t, err)
+	for line := range strings.Lines(strings.TrimSpace(story)) {
+		step, want, _ := strings.Cut(strings.TrimSpace(line), " -> ")
+		words := strings.Fields(step)
+		var report *Report
+		if step[0] == '.' {
+			report, err = app.Step(t.Context(), words[0], words[1:]...)
+		} else {
+			report, err = app.Call(t.Context(), Options{Function: words[0], Argument: []byte(words[1]), Caller: "ann"})
+		}
+		if failed, ok := errors.AsType[*api.FunctionError](err); ok {
+			err = errors.New(err.Error() + " " + failed.Data)
+		}
+		if part, fails := strings.CutPrefix(want, "error: "); fails {
+			assert.ErrorContains(t, err, part, step)
+		} else if assert.NoError(t, err, step) && want != "" {
+			assert.JSONEq(t, want, string(report.Result), step)
+		}
+	}
+}
+
+func TestAppInGo(t *testing.T) {
+	play(t, goguest.Module(t, "udf/guest/app/testdata/tickets"), `
+		.put seats {"id":6,"price":1} {"id":7} -> error: price
+		.put stools {} -> error: the tables are ["orders" "seats"]
+		.rows seats -> []
+		.put seats {"id":7,"price":30}
+		reserve {"id":0} -> error: (400): invalid argument: id: it must be positive {"issues":[
+		reserve {"id":7,"buyer":"ann"} -> {"id":7,"price":30,"buyer":"ann"}
+		reserve {"id":7,"buyer":"bob"} -> error: (1): the seat is not free {"id":7}
+		.jobs mail -> ["To ann"]
+		count "sold" -> 1
+		.advance 599s
+		mine null -> [7]
+		.advance 1s
+		.rows seats -> [{"id":7,"price":30}]
+		count "sold" -> 0
+		tick 20
+		.advance 18s
+		count "ticks" -> 19
+		buy {"id":"1"} -> error: the field "tenant"
+		buy {"tenant":"a","id":"1","to":"b"} -> error: confined
+		buy {"tenant":"a","id":"1"}
+		.advance 29d
+		count "nights" -> 29
+		.rows orders -> [{"tenant":"a","id":"1"}]
+		.advance 1d
+		.rows orders -> []
+		tour null -> ["duplicate",[{"tenant":"t","id":"1"},null],1,true]
+		.reset
+		count "nights" -> 0`)
+}
+
+func TestWhatFollowsACall(t *testing.T) {
+	play(t, appguest.Module(`{"tables":[{"name":"t","key":["p:string"],"partition":"p"}],"queues":["q"],`+
+		`"functions":[{"name":"post","partition":"p"},{"name":"do"},{"name":"fail"},{"name":"spin"}]}`,
+		`post=[{"op":"queue.enqueue","queue":"q","payload":$}]`,
+		`fail=[{"op":"queue.enqueue","queue":"q","payload":1},{"op":"table.update","table":":t","key":["a"],"set":{}}]`,
+		`spin=[{"op":"call.later","function":":spin"}]`), `
+		post {"p":"a"}
+		do {"ops":[{"op":"call.later","function":":fail"}]} -> error: "app:fail" failed
+		.jobs q -> [{"p":"a"}]
+		spin null -> error: end the cycle`)
+}
