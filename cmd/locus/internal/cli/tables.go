@@ -90,7 +90,7 @@ func (f *SpanFlags) ExactSpan(env *Env) (func(*client.Keyspace) client.Span, err
 	}
 	partition, err1 := f.resolveTable(env)
 	t, err2 := tables.Open(f.Table())
-	return func(ks *client.Keyspace) client.Span { return ks.Prefix(t.Prefix(partition)) }, cmp.Or(err1, err2)
+	return func(ks *client.Keyspace) client.Span { return ks.Prefix(t.Prefix(tables.Spec{}, partition)) }, cmp.Or(err1, err2)
 }
 
 // NoteSharedKeyspace warns if Env.Keyspace holds partitioned tables, for a command that has not selected one of them.
