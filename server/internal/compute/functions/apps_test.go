@@ -7,6 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/server/clustermap"
 )
 
 func TestAppsHaveAShareOfTheCatalog(t *testing.T) {
@@ -32,4 +34,15 @@ func TestAnAppTakesOnePlaceInTheCache(t *testing.T) {
 	require.Len(t, f.mu.compiled, 5)
 	f.keep(&locuspb.FunctionInfo{Name: "plain", Hash: "2"}, nil, f.nextUse())
 	require.Len(t, f.mu.compiled, 3)
+}
+
+func TestU27AStoredCallRunsTheFunctionOfItsKeysApp(t *testing.T) {
+	f := NewManager(Config{Map: &clustermap.Map{}})
+	f.Map.Apply(&locuspb.HeartbeatResponse{MapVersion: 1, Keyspaces: []*locuspb.Keyspace{{Name: "copy", Id: 2}}})
+	call := &locuspb.CallRequest{Function: "shop:f", Version: 7, Key: keys.Layout{ID: 2}.Encode([]byte{1})}
+	_, err := f.ResolvePinned(t.Context(), call.Function, call.Version, call.Key)
+	require.ErrorContains(t, err, "only on the keys of its app")
+	f.Localize(call)
+	require.Equal(t, "copy:f", call.Function)
+	require.Zero(t, call.Version)
 }
