@@ -27,6 +27,8 @@ type Measure struct {
 	Records uint64 // records that have not expired
 	// Middle is a key with about half of the data below it; nil if the range has fewer than two records.
 	Middle []byte
+	// Sample has up to measureKeys keys, with about equally many bytes between them.
+	Sample [][]byte
 }
 
 const (
@@ -254,6 +256,7 @@ func (m *measuring) finish() {
 	half := m.data / 2
 	best := uint64(1) << 63
 	for _, k := range m.marks {
+		m.found.Sample = append(m.found.Sample, k.key)
 		if d := max(k.below, half) - min(k.below, half); d < best {
 			best, m.found.Middle = d, k.key
 		}

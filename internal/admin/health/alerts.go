@@ -94,6 +94,9 @@ func limits(nodes []client.NodeInfo) (lines []string) {
 		if l.TopUsed > 0 {
 			line += fmt.Sprintf(`; one owner has %s and is refused above %s; "locus activity" shows the owners`, number(l.TopUsed), number(l.TopMax))
 		}
+		if l.Name == share.ReservedBytes {
+			line += `; it cannot split: give a large table a partition in the app's code and run "locus deploy", or empty a long queue`
+		}
 		lines = append(lines, line)
 	}
 	return lines

@@ -141,6 +141,9 @@ type Usage struct {
 // HeldBytes is the Name of the limit on a range's tasks and messages. It is reported only while the range refuses some.
 const HeldBytes = "bytes of tasks and messages"
 
+// ReservedBytes is the Name of the limit on an app's reserved partition. It is reported from half of it.
+const ReservedBytes = "bytes of a reserved partition"
+
 // NearlyFull is the Fullness from which a limit is reported.
 const NearlyFull = 0.8
 

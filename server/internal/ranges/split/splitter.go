@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/share"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/ranges/load"
 	"github.com/locuskv/locus/tuple"
@@ -63,6 +64,7 @@ type oversizedRange struct {
 	// indivisible says that the range is too large and holds a single group. middle is a key of that group; nil: unknown.
 	indivisible bool
 	middle      []byte
+	sample      [][]byte // raftstore.Measure.Sample of an indivisible range
 }
 
 func New(s Store, layout func(ids.KeyspaceID) (keys.Layout, bool), limit Limit, l *load.Tracker, onProposal func(), log *slog.Logger) *Splitter {
@@ -99,7 +101,7 @@ func (s *Splitter) due(ranges []raftstore.RangeInfo) (pick raftstore.RangeInfo, 
 	kept := make(map[ids.RangeID]*oversizedRange)
 	limits := make(map[ids.KeyspaceID]uint64)
 	for _, i := range ranges {
-		if !i.Leaseholder || i.Bytes <= s.limit.Least || kept[i.Descriptor.ID] != nil {
+		if !i.Leaseholder || i.Bytes <= min(s.limit.Least, s.limit.Group/2) || kept[i.Descriptor.ID] != nil {
 			continue
 		}
 		l, ok := s.divisible(i)
@@ -107,6 +109,9 @@ func (s *Splitter) due(ranges []raftstore.RangeInfo) (pick raftstore.RangeInfo, 
 			limits[l.ID] = s.limit.Of(l.ID)
 		}
 		limit := limits[l.ID]
+		if hasReserved(l, i.Descriptor.Span) {
+			limit = min(limit, s.limit.Group/2)
+		}
 		if !ok || i.Bytes <= limit {
 			continue
 		}
@@ -210,7 +215,7 @@ func (s *Splitter) finishMeasure(i raftstore.RangeInfo, m raftstore.Measure, key
 	default:
 		w.next = m.Bytes + m.Bytes/10
 		one := m.Bytes > limit
-		news, w.indivisible, w.middle = one && !w.indivisible, one, m.Middle
+		news, w.indivisible, w.middle, w.sample = one && !w.indivisible, one, m.Middle, m.Sample
 	}
 	s.mu.Unlock()
 	switch {
@@ -249,22 +254,27 @@ func (s *Splitter) tooLarge(i raftstore.RangeInfo) *locuspb.SplitWish {
 // Usage returns the sizes of the groups that are too large to share a range. named is clustermap.Map.Named. All users see
 // the names of these groups, as they see the boundaries of ranges.
 func (s *Splitter) Usage(named func(ids.KeyspaceID) (string, keys.Layout, bool)) (out []share.Usage) {
-	middles := make(map[ids.RangeID][]byte)
+	groups := make(map[ids.RangeID]oversizedRange)
 	s.mu.Lock()
 	for id, w := range s.mu.ranges {
 		if w.indivisible && w.middle != nil {
-			middles[id] = w.middle
+			groups[id] = *w
 		}
 	}
 	s.mu.Unlock()
-	for id, middle := range middles {
-		keyspace, _ := keys.KeyspaceOf(middle)
+	for id, w := range groups {
+		keyspace, _ := keys.KeyspaceOf(w.middle)
 		name, l, known := named(keyspace)
 		info, _ := s.store.Range(id)
 		if !known || !info.Leaseholder {
 			continue
 		}
-		group := l.Group.Of(middle[l.HeaderLen():])
+		group := l.Group.Of(w.middle[l.HeaderLen():])
+		if l.Group.Elements == 1 && string(group) == appfmt.Reserved {
+			object := fmt.Sprintf("%s, where the largest part is %.100s", name, api.Text(largestMember(l, w.sample)))
+			out = append(out, share.Usage{Name: share.ReservedBytes, Object: object, Used: int64(info.Bytes), Max: int64(s.limit.Group)})
+			continue
+		}
 		text := "group " + api.Quote(group)
 		if elements, err := tuple.Unpack(group); err == nil && l.Group.Elements > 0 {
 			text = fmt.Sprintf("partition %.100s", elements)

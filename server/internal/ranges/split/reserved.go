@@ -1,0 +1,43 @@
+package split
+
+import (
+	"bytes"
+
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/structures/appfmt"
+	"github.com/locuskv/locus/tuple"
+)
+
+// hasReserved reports whether a range has the reserved partition of an app. That is reported from half the limit of a
+// group, because its cure is a change to the app's code.
+func hasReserved(l keys.Layout, span keys.Span) bool {
+	return l.Group.Elements == 1 && span.Contains(l.Encode([]byte(appfmt.Reserved)))
+}
+
+// largestMember names what has the most keys in a sample of a reserved partition. A table includes its indexes.
+func largestMember(l keys.Layout, sample [][]byte) (largest string) {
+	counts := make(map[string]int)
+	for _, key := range sample {
+		member := memberAt(key[l.HeaderLen():])
+		if counts[member]++; counts[member] > counts[largest] {
+			largest = member
+		}
+	}
+	return largest
+}
+
+func memberAt(key []byte) string {
+	if rest, ok := bytes.CutPrefix(key, []byte(appfmt.Queues)); ok {
+		name, _, _ := bytes.Cut(rest, []byte("/"))
+		return "queue " + string(name)
+	}
+	elements, _ := tuple.Unpack(key)
+	for _, element := range elements {
+		if name, ok := element.(string); ok && bytes.HasPrefix(key, []byte(appfmt.Counters)) {
+			return "counter " + name
+		} else if ok {
+			return "table " + name
+		}
+	}
+	return "other keys"
+}
