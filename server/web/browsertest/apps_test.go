@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/testutil/appguest"
 	"github.com/locuskv/locus/lock"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/queue"
@@ -39,7 +41,20 @@ func TestQueuesAndLocksInBrowser(t *testing.T) {
 	p.AwaitText(`#queues [data-label="dead"]`, "1")
 	require.Equal(t, []string{markup, "mail"}, p.Texts(`#queues [data-label="name"]`))
 	require.Equal(t, []string{"0", "2"}, p.Texts(`#queues [data-label="ready"]`))
+
+	locustest.Deploy(t, c.DB, "shop", appguest.Module(`{"tables": [{"name": "seats", "key": ["id:integer"]}], "queues": ["post"], "functions": [{"name": "sell"}]}`,
+		`sell=[{"op":"table.put","table":":seats","record":{"id":$}},{"op":"queue.enqueue","keyspace":"","queue":"post","payload":"`+markup+`"}]`))
+	for id := range 51 {
+		_, err := client.NewFunc[int, any]("shop:sell").Call(ctx, c.DB, id)
+		require.NoError(t, err)
+	}
+	p.AwaitText("#code", "shop:sell")
+	p.Click(`[data-name="post"]`)
+	p.AwaitText("#contents", markup)
 	require.Empty(t, p.Texts("#apps img"))
+	p.Click(`[data-name="shop:seats"]`)
+	p.Click("[data-cursor]")
+	p.AwaitText("#contents", `{"id":50}`)
 	p.Look("apps")
 	p.Resize(browsertest.Phone.Width, browsertest.Phone.Height)
 	p.Look("apps-phone")

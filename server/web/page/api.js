@@ -119,5 +119,14 @@ export async function runQuery(scope, query, signal) {
 /** @type {(limit: number) => Promise<{owners: Owner[], activities: Activity[], truncated: boolean, missing: string[]}>} */
 export const listActivity = async (limit) => (await request(`activity?limit=${limit}`, { signal: AbortSignal.timeout(15000) })).json();
 
-/** @type {(what: string, limit: number) => Promise<Record<string, any>>} */
-export const listAll = async (what, limit) => (await request(`${what}?limit=${limit}`, { signal: AbortSignal.timeout(15000) })).json();
+/** @type {(what: string, limit?: number) => Promise<Record<string, any>>} */
+export const listAll = async (what, limit) => (await request(limit ? `${what}?limit=${limit}` : what, { signal: AbortSignal.timeout(15000) })).json();
+
+/**
+ * tablePage returns the JSON text of some records of a table, and the cursor of the next page.
+ * @type {(name: string, cursor: string, signal: AbortSignal) => Promise<string>}
+ */
+export async function tablePage(name, cursor, signal) {
+  const parameters = new URLSearchParams({ limit: "50", ...(cursor && { cursor }) });
+  return (await request(`tables/${encodeURIComponent(name)}/records?${parameters}`, { signal })).text();
+}

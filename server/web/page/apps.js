@@ -1,30 +1,36 @@
-// The tab Applications: the tables, queues and locks that the viewer may read.
+// The tab Applications: the tables, queues, functions of apps and locks that the viewer may read.
 
-import { listAll } from "./api.js";
-import { $, failure, h, show, table, userText } from "./dom.js";
+import { Requests, listAll, scanRecords, tablePage } from "./api.js";
+import { encode, printable, visible } from "./bytes.js";
+import { $, failure, h, onButton, show, table, userText } from "./dom.js";
+import { elementsOf, memberOf } from "./json.js";
 import { count, duration, messageOf } from "./text.js";
 
 /**
- * Each panel shows the list at /v1/NAME in the section with the id NAME. Its rows begin with the keyspace and the name.
- * @type {{name: string, title: string, empty: string, command: string, cells: (item: any) => import("./dom.js").Cell[]}[]}
+ * Each panel shows the list at /v1/NAME in the section with its id, or NAME. Its rows begin with the keyspace and the name.
+ * @type {{name: string, id?: string, title: string, empty: string, command: string, cells: (item: any) => import("./dom.js").Cell[]}[]}
  */
 const panels = [{
   name: "tables", title: "Tables", empty: "There are no tables that you may read.", command: "locus table list",
   cells: (t) => [
     { label: "key", of: t.key ? userText(t.key.join(", ")) : "being dropped" },
     { label: "indexes", of: userText((t.indexes ?? []).map((/** @type {any} */ x) => x.name + (x.state === "ready" ? "" : ` (${x.state})`)).join(", ") || "–") },
+    { label: "partition", class: "more", of: userText(t.key && t.name.includes(":") && !t.colocated ? t.key[0].split(":")[0] : "–") },
     { label: "ttl", class: "more", of: userText(t.ttl ?? "–") },
     { label: "protected", class: "more", of: t.protected ? "yes" : "no" },
   ],
 }, {
   name: "queues", title: "Queues", empty: "There are no queues that you may read.", command: "locus queue list",
   cells: (q) => [
-    { label: "ready", class: "number", of: count(q.ready) + (q.partial ? "+" : "") },
+    { label: "ready", class: "number", of: count(q.ready) + (q.partial ? "+" : "") + (q.paused ? ", paused" : "") },
     { label: "delayed", class: "number more", of: count(q.delayed) },
     { label: "in flight", class: "number more", of: count(q.in_flight) },
     { label: "dead", class: "number", of: q.dead > 0 ? h("b", { class: "dead" }, count(q.dead)) : "0" },
     { label: "oldest ready", class: "number", of: q.oldest_ready_seconds > 0 ? duration(q.oldest_ready_seconds) : "–" },
   ],
+}, {
+  name: "functions", id: "code", title: "Functions", empty: "No app that you may see is deployed.", command: "locus app list",
+  cells: (f) => [{ label: "kind", of: f.kind }, { label: "version", class: "number", of: count(f.version) }],
 }, {
   name: "locks", title: "Locks", empty: "No lock that you may read is held.", command: "locus locks list",
   cells: ({ holder, waiting }) => [
@@ -39,13 +45,49 @@ const panels = [{
 export async function refreshApps() {
   if ($("apps").hidden) return;
   await Promise.all(panels.map(async (p) => {
-    const content = await listAll(p.name, 200).then((answer) => [
+    const content = await (p.name === "functions" ? appFunctions() : listAll(p.name, 200)).then((answer) => [
       answer[p.name].length === 0 ? h("p", { class: "hint" }, p.empty) : table(p.name, answer[p.name].map((/** @type {any} */ item) => ({
         key: `${p.name} ${item.keyspace} ${item.name}`,
-        cells: [{ label: "keyspace", class: "more", of: userText(item.keyspace ?? item.name.split(":")[0]) }, { label: "name", of: userText(item.name) }, ...p.cells(item)],
+        cells: [{ label: "keyspace", class: "more", of: userText(item.keyspace ?? item.name.split(":")[0]) }, { label: "name", of: nameCell(p.name, item) }, ...p.cells(item)],
       })), "compact"),
       answer.truncated && h("p", { class: "hint" }, "There may be more; ", h("code", {}, p.command), " lists them."),
     ], (e) => failure(messageOf(e)));
-    show($(p.name), h("h2", {}, p.title), content);
+    show($(p.id ?? p.name), h("h2", {}, p.title), content);
   }));
 }
+
+const appFunctions = () => listAll("functions").then((answer) =>
+  Object.assign(answer, { functions: answer.functions.filter((/** @type {any} */ f) => f.active && f.name.includes(":")) }));
+
+/** @type {(panel: string, item: {name: string, keyspace?: string}) => HTMLElement} */
+const nameCell = (panel, { name, keyspace }) => panel !== "tables" && panel !== "queues" ? userText(name)
+  : h("button", { class: "link", "data-name": name, "data-keyspace": panel === "queues" && keyspace }, userText(name));
+
+/**
+ * payloadsOf returns those of a queue's first jobs. Package queuefmt describes their keys, inside and outside an app.
+ * @type {(keyspace: string, name: string, signal: AbortSignal) => Promise<string[]>}
+ */
+async function payloadsOf(keyspace, name, signal) {
+  const jobs = `${name.replace(/[%/]/g, encodeURIComponent)}/job/`;
+  const scan = (/** @type {string} */ prefix) => scanRecords({ keyspace, prefix: encode(prefix) }, undefined, 50, signal);
+  const answers = await Promise.allSettled([scan(`\x01\x19\x02${jobs}`), scan(jobs)]); // a grant may cover only one
+  if (answers[0].status === "rejected" && answers[1].status === "rejected") throw answers[0].reason;
+  return answers.flatMap((a) => a.status === "fulfilled" ? a.value.items.map((item) => printable(item.value.subarray(0, 2000))) : []);
+}
+
+const contents = new Requests();
+
+// A button names a page of a table or, with a keyspace, a queue.
+onButton($("apps"), async ({ name = "", keyspace, cursor = "" }) => {
+  const signal = contents.next(), title = h("h2", {}, keyspace ? "The oldest jobs of " : "Records of ", userText(name));
+  try {
+    const page = keyspace ? "{}" : await tablePage(name, cursor, signal), { next } = JSON.parse(page);
+    const rows = keyspace ? await payloadsOf(keyspace, name, signal) : elementsOf(memberOf(page, "records")).map((r) => visible(r.slice(0, 2000)));
+    show($("contents"), h("div", { class: "title" }, title, next && h("button", { "data-name": name, "data-cursor": next }, "Next ›")),
+      rows.length === 0 ? h("p", { class: "hint" }, "There are none.")
+        : table("records", rows.map((row) => ({ cells: [{ label: "value", of: h("code", {}, userText(row)) }] })), "compact"));
+  } catch (e) {
+    if (!signal.aborted) show($("contents"), title, failure(messageOf(e)));
+  }
+  $("contents").scrollIntoView({ block: "nearest" });
+});
