@@ -76,7 +76,7 @@ func (s *restorer) continueJob(ctx context.Context, j job, d client.JobDefinitio
 		return nil
 	}
 	partial := len(s.o.Keyspaces)+len(s.o.Exclude)+len(s.o.As)+len(s.manifest.Selected)+len(s.manifest.Excluded) > 0
-	if done.Continues = err == nil; done.Continues && partial && j.Kind == client.JobTrigger {
+	if done.Continues = err == nil; done.Continues && partial && j.Kind == client.JobTrigger && !strings.Contains(j.Function, ":") {
 		done.Notes = append(done.Notes, "if it writes to a keyspace that was not restored under its own name, that one keeps the effects "+
 			"of later changes, and may get those of the backlog twice")
 	}
@@ -128,14 +128,14 @@ func (s *restorer) noteOtherTriggers(jobs []job) {
 	}
 }
 
-// resumeJobs resumes the jobs that were running and continue exactly, if the options ask for that.
+// resumeJobs resumes the jobs that restoreJob has chosen.
 func (s *restorer) resumeJobs(ctx context.Context) (failed error) {
-	if !s.o.ResumeJobs {
-		return nil
-	}
 	for _, i := range s.resumable {
-		j := &s.done.Jobs[i]
-		err := s.db.Job(j.ID).Resume(ctx)
+		j, from := &s.done.Jobs[i], []client.FuncOption(nil)
+		if !j.Continues { // the copy of an app is about to get its first writes
+			from = append(from, client.FromNow())
+		}
+		err := s.db.Job(j.ID).Resume(ctx, from...)
 		if j.Resumed = err == nil; err != nil {
 			failed = errors.Join(failed, fmt.Errorf("%s %s is restored, but could not be resumed: %w", j.Kind, j.ID, err))
 		}

@@ -214,7 +214,9 @@ func (f *follower) poll(ctx context.Context) (_ *definitions, err error) {
 		d.Keyspaces = append(d.Keyspaces, loggedKeyspace{keyspace: k, Expiries: expiries[k.ID]})
 	}
 	slices.SortFunc(d.Keyspaces, func(a, b loggedKeyspace) int { return int(a.ID) - int(b.ID) })
-	d.Functions, d.Omitted = activeFunctions(cluster.functions, f.restricted)
+	if d.Functions, d.Omitted, err = activeFunctions(ctx, f.db, cluster.functions, f.restricted, found.chosen); err != nil {
+		return nil, err
+	}
 	if !f.o.NoJobs {
 		d.Jobs = new(savedJobs)
 		for _, j := range cluster.jobs {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -65,6 +66,7 @@ type RestoredKeyspace struct {
 
 	Tasks    int64 // that were waiting or dead
 	Messages int64 // to the keyspace that had not been delivered
+	Paused   bool  // it is the copy of an app, whose queues and schedules wait for "locus app resume"
 }
 
 // Restore writes the keyspaces of a backup to the original cluster or another one. An empty id selects the last
@@ -84,6 +86,9 @@ type RestoredKeyspace struct {
 // Tasks and undelivered messages continue as soon as their keyspace has its name, and the tasks' tickets stay valid. A keyspace
 // that gets a new name by RestoreOptions.As has neither.
 //
+// An app always gets the code that it had. Under a new name, it gets functions, jobs, tasks and messages of its own. Its
+// queues and schedules are then paused, and its triggers continue.
+//
 // Finally the triggers, schedules and window jobs of the keyspaces are created, paused (see RestoredJob.Continues). Each
 // replaces a job with its id whose keyspace is gone. If any other job has the id, "." and the keyspace's name are appended.
 func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o RestoreOptions) (Restored, error) {
@@ -99,6 +104,9 @@ func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o Res
 	if err == nil && len(o.Keyspaces) == 0 {
 		err = s.register(ctx)
 	}
+	for i := 0; i < len(s.targets) && err == nil; i++ {
+		err = s.targets[i].named(s.prepareApp(ctx, s.targets[i]))
+	}
 	if err == nil {
 		err = s.restoreTasks(ctx)
 	}
@@ -108,7 +116,7 @@ func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o Res
 	if err != nil {
 		return s.done, s.abandon(ctx, err)
 	}
-	err = errors.Join(s.rename(ctx), s.restoreJobs(ctx), s.restoreUsers(ctx), s.resumeJobs(ctx))
+	err = errors.Join(s.rename(ctx), s.activateApps(ctx), s.restoreJobs(ctx), s.restoreUsers(ctx), s.resumeJobs(ctx))
 	return s.done, err
 }
 
@@ -161,7 +169,7 @@ type restorer struct {
 	targets []*target
 	users   []client.User
 	done    Restored
-	// resumable has the indexes of those done.Jobs that RestoreOptions.ResumeJobs applies to.
+	// resumable has the indexes of those done.Jobs that are to be resumed.
 	resumable []int
 }
 
@@ -177,16 +185,18 @@ type target struct {
 	result   RestoredKeyspace
 	// beginning is the timestamp above which its triggers and window jobs read its changes.
 	beginning client.Timestamp
+	app       bool
+	code      *function // the app's module; nil if the backup lacks it
 }
 
-// register registers the functions that the cluster lacks.
+// register registers the functions that the cluster lacks, except those of apps.
 func (s *restorer) register(ctx context.Context) error {
 	existing, err := s.db.Functions(ctx)
 	if err != nil {
 		return err
 	}
 	for _, f := range s.manifest.Functions {
-		if slices.ContainsFunc(existing, func(other client.FunctionInfo) bool { return other.Name == f.Name }) {
+		if strings.Contains(f.Name, ":") || slices.ContainsFunc(existing, func(other client.FunctionInfo) bool { return other.Name == f.Name }) {
 			continue
 		}
 		module, err := s.repo.module(ctx, s.place, f)

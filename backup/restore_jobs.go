@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +24,7 @@ type RestoredJob struct {
 	// had not handled.
 	Continues bool  `json:"continues"`
 	Backlog   int64 `json:"backlog,omitempty"`
-	Resumed   bool  `json:"resumed,omitempty"` // because of RestoreOptions.ResumeJobs
+	Resumed   bool  `json:"resumed,omitempty"` // because of RestoreOptions.ResumeJobs, or as a trigger of an app's copy
 }
 
 // skipped is why a job does not fit into this restore. It is reported, and the restore succeeds.
@@ -82,17 +83,24 @@ func (s *restorer) restoreJob(ctx context.Context, j job, cluster catalog) error
 	if err == nil && j.Kind == client.JobWindow {
 		into, err = s.counterpart(j.Into, j.On, cluster)
 	}
+	from, copied := j.ID, s.targetOf(j.On).isAppCopy() && j.Function != ""
+	if err == nil && copied {
+		t := s.targetOf(j.On)
+		if j.ID, j.Function = cmp.Or(t.inCopy(j.ID), j.ID), t.inCopy(j.Function); j.Function == "" {
+			err = skipped("its function is not part of the app, and might act on the original")
+		}
+	}
 	if err != nil {
 		return err
 	}
-	d := client.JobDefinition{Owner: j.Owner, Keyspace: on.ID, Into: into.ID, Rate: j.Rate, Work: j.Work, Names: j.Names}
-	done := RestoredJob{From: j.ID, Owner: j.Owner, Kind: j.Kind, Keyspace: on.Name}
+	d := client.JobDefinition{Owner: j.Owner, Keyspace: on.ID, Into: into.ID, Rate: j.Rate, Function: j.Function, Work: j.Work, Names: j.Names}
+	done := RestoredJob{From: from, Owner: j.Owner, Kind: j.Kind, Keyspace: on.Name}
 	if j.Function != "" {
 		f, ok := cluster.functionOf(j)
 		if !ok {
 			return skipped(fmt.Sprintf("the cluster has no function %q", j.Function))
 		}
-		if f.Kind == "procedure" && on.Name != j.On.Name {
+		if f.Kind == "procedure" && on.Name != j.On.Name && !copied {
 			return skipped(fmt.Sprintf("the procedure %q names its keyspaces itself, and would write to %s instead of %s", f.Name, j.On.Name, on.Name))
 		}
 		if d.Version = f.Version; f.Hash != j.Module {
@@ -116,7 +124,7 @@ func (s *restorer) restoreJob(ctx context.Context, j job, cluster catalog) error
 	done.ID = created.ID()
 	resumable := len(done.Notes) == 0 // it was running, with the same code
 	err = s.continueJob(ctx, j, d, created, &done)
-	if resumable && done.Continues {
+	if resumable && err == nil && (copied && j.Kind == client.JobTrigger || !copied && done.Continues && s.o.ResumeJobs) {
 		s.resumable = append(s.resumable, len(s.done.Jobs))
 	}
 	s.done.Jobs = append(s.done.Jobs, done)

@@ -20,7 +20,7 @@ func (s *restorer) whyNoTasks(t *target) string {
 		return "--no-jobs (RestoreOptions.NoJobs) was given"
 	case s.version < uint32(version.Restores):
 		return fmt.Sprintf("restoring them needs cluster version %d: see locus upgrade", version.Restores)
-	case t.name != t.Name:
+	case t.name != t.Name && !t.app:
 		return "a copy under another name must not act on other data"
 	}
 	return ""
@@ -63,6 +63,9 @@ func (s *restorer) restoreTasks(ctx context.Context) error {
 		if byID[t.ID].Selected = true; s.whyNoTasks(t) == "" {
 			byID[t.ID].To = ids.KeyspaceID(named[t.filling]) // if it was dropped, markComplete fails
 		}
+		if t.isAppCopy() {
+			byID[t.ID].Rename = t.inCopy
+		}
 	}
 	err = pending.Restore(ctx, s.db, s.index.Records, all, func(function string, version uint32) bool {
 		is := func(f client.FunctionInfo) bool { return f.Name == function && f.Version == version }
@@ -91,5 +94,6 @@ func (s *restorer) countTasks(t *target, k *pending.Keyspace) {
 		t.result.Tasks, t.result.Messages = k.Tasks, k.Messages
 	}
 	omit("messages", k.Unsent, "on their way to keyspaces that are not restored")
+	omit("tasks", k.Foreign, "tasks and messages are not the app's own, and a copy must not act on other data")
 	omit("versions", k.Unpinned, "of its tasks will run the active version of their function, because the cluster lacks the one that they named")
 }

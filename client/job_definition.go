@@ -63,7 +63,7 @@ func (db *DB) JobDefinitions(ctx context.Context) ([]JobDefinition, error) {
 }
 
 // RestoreJob creates a paused trigger, schedule or window job from a definition of this or another cluster. The caller sets
-// ID, Keyspace, Into and Version to their values in this cluster. The keyspace must have the partitioning and the groups of
+// ID, Keyspace, Into, Function and Version to their values in this cluster. The keyspace must have the partitioning and the groups of
 // the original one. Owner counts only if the caller administers the cluster; other users own what they restore.
 //
 // The first Job.Resume of a trigger or a window job needs FromNow or FromExisting. Errors are as for CreateTrigger, but the
@@ -75,6 +75,9 @@ func (db *DB) RestoreJob(ctx context.Context, d JobDefinition) (*Job, error) {
 	}
 	if window := w.Options.GetWindow(); window != nil {
 		window.Into = d.Into
+	}
+	if w.Options != nil && d.Function != "" {
+		w.Options.Function = d.Function
 	}
 	if w.Version != 0 { // otherwise it stays 0, so that a program that creates the job at each start finds its own definition
 		w.Version = d.Version

@@ -17,6 +17,9 @@ type Keyspace struct {
 	// Selected says that its records are restored. To is then its new id, or 0 if its pending work must be left out.
 	Selected bool
 	To       ids.KeyspaceID
+	// Rename is set for the copy of an app. It returns a function's name there, or "" for the calls that Foreign counts instead.
+	Rename  func(function string) string
+	Foreign int64
 
 	// Tasks counts those that wait or are dead, and Messages those to the keyspace. They were restored if To is set.
 	Tasks, Messages int64
@@ -62,6 +65,12 @@ func restoreTask(ctx context.Context, w *Writer, rec *keyrecord.Record, k *Keysp
 	if err := task.UnmarshalVT(rec.Body); err != nil {
 		return fmt.Errorf("task %x: %w", rec.ID, err)
 	}
+	if k.Rename != nil {
+		if task.Function, task.Version = k.Rename(task.Function), 0; task.Function == "" {
+			k.Foreign++
+			return nil
+		}
+	}
 	open := task.State != locuspb.Task_DONE
 	if open {
 		k.Tasks++
@@ -71,9 +80,9 @@ func restoreTask(ctx context.Context, w *Writer, rec *keyrecord.Record, k *Keysp
 	}
 	if open && task.Version != 0 && !hasVersion(task.Function, task.Version) {
 		k.Unpinned, task.Version = k.Unpinned+1, 0
-		if rec.Body, err = task.MarshalVT(); err != nil {
-			return err
-		}
+	}
+	if rec.Body, err = task.MarshalVT(); err != nil {
+		return err
 	}
 	rec.Key = keys.Rekey(rec.Key, k.To)
 	return w.Put(ctx, rec)
@@ -88,12 +97,17 @@ func restoreMessage(ctx context.Context, w *Writer, m Message, from, to *Keyspac
 	case to == nil || !to.Selected:
 		from.Unsent++
 		return nil
+	case to.Rename != nil:
+		if m.Function = to.Rename(m.Function); m.Function == "" {
+			to.Foreign++
+			return nil
+		}
 	}
 	if to.Messages++; to.To == 0 {
 		return nil
 	}
 	m.Key = keys.Rekey(m.Key, to.To)
-	if from.To != 0 {
+	if from.To != 0 && (from == to || from.Rename == nil) {
 		m.Record.Key = keys.Rekey(m.Record.Key, from.To)
 	} else { // the restored receiver lacks the effect all the same, so it sends the message to itself
 		m.Record.Key = m.Key

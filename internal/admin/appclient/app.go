@@ -35,8 +35,8 @@ type Record struct {
 }
 
 // Read returns the record of an app, or an error that wraps ErrNoApp.
-func Read(ctx context.Context, db *client.DB, app string) (r Record, _ error) {
-	item, err := db.Keyspace(app).Get(ctx, []byte(appfmt.Deploys))
+func Read(ctx context.Context, db *client.DB, app string, opts ...client.ReadOption) (r Record, _ error) {
+	item, err := db.Keyspace(app).Get(ctx, []byte(appfmt.Deploys), opts...)
 	if errors.Is(err, client.ErrNotFound) || missing(err) {
 		return r, fmt.Errorf("%w: %q", ErrNoApp, app)
 	} else if err == nil {
@@ -106,7 +106,7 @@ func Drop(ctx context.Context, db *client.DB, app string) (err error) {
 	if d.App, err = Describe(ctx, db, app); err != nil && (!errors.Is(err, ErrNoApp) || len(d.Functions) == 0) {
 		return err
 	}
-	if err := d.checkGrants(ctx); err != nil {
+	if err := CheckGrants(ctx, d.db, d.name); err != nil {
 		return err
 	}
 	drop := func(ctx context.Context) (err error) {

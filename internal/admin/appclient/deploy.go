@@ -121,16 +121,17 @@ func (d *deploy) checkCluster(ctx context.Context) (absent []client.KeyspaceInfo
 			err = fmt.Errorf("the keyspace %s is missing; restore it, or drop the app", absent[0].Name)
 		}
 	}
-	return absent, cmp.Or(gate.Refuse(version.Apps), d.checkGrants(ctx), err)
+	return absent, cmp.Or(gate.Refuse(version.Apps), CheckGrants(ctx, d.db, d.name), err)
 }
 
-func (d *deploy) checkGrants(ctx context.Context) error {
-	id, err := d.db.Auth().WhoAmI(ctx)
-	for _, name := range []string{d.name, d.name + tables.IndexSuffix} {
+// CheckGrants returns a *client.DeniedError unless the user administers an app.
+func CheckGrants(ctx context.Context, db *client.DB, app string) error {
+	id, err := db.Auth().WhoAmI(ctx)
+	for _, name := range []string{app, app + tables.IndexSuffix} {
 		if id.Enabled && !slices.ContainsFunc(id.User.Grants, func(g client.Grant) bool {
 			return g.Permission == client.PermissionAdmin && len(g.Prefix) == 0 && namepattern.Match(g.Keyspace, name)
 		}) {
-			cure := fmt.Sprintf("locus grant admin --app %s --to %s", d.name, id.User.Name)
+			cure := fmt.Sprintf("locus grant admin --app %s --to %s", app, id.User.Name)
 			return &client.DeniedError{User: id.User.Name, Reason: "only the app's administrators may change it: " + cure}
 		}
 	}

@@ -145,6 +145,7 @@ type RestoredKeyspaceJSON struct {
 
 	Tasks    int64 `json:"tasks,omitempty"`    // that were waiting or dead
 	Messages int64 `json:"messages,omitempty"` // to the keyspace that had not been delivered
+	Paused   bool  `json:"paused,omitempty"`
 }
 
 func restore(ctx context.Context, env *cli.Env, db *client.DB, repo *backup.Repository, id string, o backup.RestoreOptions) error {
@@ -210,6 +211,9 @@ func printRestored(env *cli.Env, r backup.Restored, took time.Duration) error {
 		if k.Tasks+k.Messages > 0 {
 			text += fmt.Sprintf("; brought back %s and %s", output.Quantity(k.Tasks, "task"), output.Quantity(k.Messages, "undelivered message"))
 		}
+		if k.Paused {
+			text += `; its queues and schedules are paused until "locus app resume ` + k.Name + `"`
+		}
 		if _, err := fmt.Fprintln(env.Out, text); err != nil {
 			return err
 		}
@@ -248,6 +252,8 @@ func jobText(j backup.RestoredJob) string {
 	text, from := fmt.Sprintf("restored %s %s on %s, ", j.Kind, j.ID, j.Keyspace), "where it was"
 	if j.Backlog > 0 {
 		from += ", with a backlog of " + output.Quantity(j.Backlog, "change")
+	} else if !j.Continues {
+		from = "from now"
 	}
 	switch {
 	case j.Resumed:

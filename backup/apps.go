@@ -1,0 +1,128 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/appclient"
+	"github.com/locuskv/locus/internal/admin/inventory"
+	"github.com/locuskv/locus/internal/admin/queueclient"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/structures/appfmt"
+	"github.com/locuskv/locus/internal/structures/queuefmt"
+)
+
+// appModules returns the modules that a restore of a keyspace may need, as functions with the names APP:HASH. The restored
+// record of the deploy chooses among them. Only those with an active function have the time of their registration.
+func appModules(ctx context.Context, db *client.DB, app string, all []client.FunctionInfo, at ...client.ReadOption) (modules []function, _ error) {
+	record, err := appclient.Read(ctx, db, app, at...)
+	if err == nil {
+		err = appclient.CheckGrants(ctx, db, app)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range all {
+		if !strings.HasPrefix(f.Name, appfmt.Name(app, "")) || !f.Active && !f.Previous && f.Hash != record.Hash {
+			continue
+		}
+		i := slices.IndexFunc(modules, func(m function) bool { return m.Hash == f.Hash })
+		if i < 0 {
+			i, modules = len(modules), append(modules, function{Name: appfmt.Name(app, f.Hash), Hash: f.Hash})
+		}
+		if f.Active {
+			modules[i].Registered = client.Timestamp(hlc.FromTime(f.Registered))
+		}
+	}
+	return modules, nil
+}
+
+// prepareApp registers the code of a filled keyspace, if that is an app, and pauses the queues of a copy. Restored tasks run
+// from the rename on, so the code is activated now, unless a live app has the name.
+func (s *restorer) prepareApp(ctx context.Context, t *target) error {
+	if t.Elements != 1 {
+		return nil
+	}
+	record, err := appclient.Read(ctx, s.db, t.filling)
+	if errors.Is(err, appclient.ErrNoApp) {
+		return nil
+	} else if t.app = true; err != nil {
+		return err
+	} else if s.version < uint32(version.Apps) {
+		return fmt.Errorf("an app needs cluster version %d: see locus upgrade", version.Apps)
+	}
+	byAge := func(a, b function) int { return cmp.Compare(a.Registered, b.Registered) }
+	for _, f := range slices.SortedFunc(slices.Values(s.manifest.Functions), byAge) {
+		switch {
+		case f.Name != appfmt.Name(t.Name, f.Hash):
+		case f.Hash == record.Hash:
+			t.code = &f
+		case f.Registered != 0 && f.Registered <= s.at: // it has functions that the code has lost, but tasks may need
+			err = cmp.Or(err, s.registerApp(ctx, t, f, t.replaces == 0))
+		}
+	}
+	if t.code == nil {
+		s.done.Omitted = append(s.done.Omitted, Omission{Kind: "function", Keyspace: t.Name,
+			Reason: "the backup lacks the code that the app had at that time: run locus deploy --app " + t.name})
+	} else if err == nil {
+		err = s.registerApp(ctx, t, *t.code, t.replaces == 0)
+	}
+	if err != nil || !t.isAppCopy() {
+		return err
+	}
+	t.result.Paused = true
+	queues, _, err := inventory.Queues(ctx, s.db, inventory.Filter{Keyspace: t.filling, Limit: inventory.MaxListed})
+	for _, q := range queues {
+		err = cmp.Or(err, queueclient.SetPaused(ctx, s.db, t.filling, q.Name, true))
+	}
+	return err
+}
+
+func (s *restorer) registerApp(ctx context.Context, t *target, f function, activate bool) error {
+	module, err := s.repo.module(ctx, s.place, f)
+	if err != nil {
+		return err
+	}
+	var opts []client.RegisterOption
+	if !activate {
+		opts = append(opts, client.Inactive())
+	}
+	registered, err := s.db.RegisterApp(ctx, t.name, module, opts...)
+	for _, info := range registered {
+		s.done.Functions = append(s.done.Functions, info.Name)
+	}
+	s.done.Functions = slices.Compact(slices.Sorted(slices.Values(s.done.Functions)))
+	return err
+}
+
+// activateApps activates the code of the apps that have replaced others.
+func (s *restorer) activateApps(ctx context.Context) (failed error) {
+	for _, t := range s.targets {
+		if t.code == nil || t.replaces == 0 || !slices.Contains(s.done.Keyspaces, t.result) {
+			continue
+		}
+		if err := s.registerApp(ctx, t, *t.code, true); err != nil {
+			failed = errors.Join(failed, fmt.Errorf("app %s has its restored data, but not that code; restore or deploy it again: %w", t.name, err))
+		}
+	}
+	return failed
+}
+
+// isAppCopy reports whether an app is restored under another name. t may be nil.
+func (t *target) isAppCopy() bool { return t != nil && t.app && t.name != t.Name }
+
+// inCopy returns the name that a function has in the copy of an app, or "" if it might act on the original.
+func (t *target) inCopy(function string) string {
+	if app, member, _ := appfmt.Split(function); app == t.Name {
+		return appfmt.Name(t.name, member)
+	} else if function == queuefmt.Function {
+		return function
+	}
+	return ""
+}
