@@ -1,6 +1,7 @@
 package rewind
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/inventory"
 	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/queuefmt"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/tuple"
@@ -57,6 +59,29 @@ func (r *run) findTables(ctx context.Context) (err error) {
 	return t.refusal
 }
 
+// checkLayouts refuses the rewind if a selected table has got a partition since then, or is getting one. Its records have
+// other keys on the two sides, so all present ones would be deleted.
+func (r *run) checkLayouts(ctx context.Context) error {
+	listed, err := tables.PartitionedTables(tableclient.Reader(ctx, r.db), r.Keyspace)
+	for _, t := range listed {
+		if r.Table != "" && r.Table != t.Name() {
+			continue
+		}
+		now, _ := t.Describe(nil) // open reports a table without a valid definition
+		then, err := t.SpecBy(func(keyspace string, key []byte) ([]byte, bool, error) {
+			value, err := r.get(ctx, r.then, keyspace, r.position(key))
+			return value, value != nil, err
+		})
+		if err != nil {
+			return err
+		} else if then.Moving || now.Moving || then.Key != nil && now.Key != nil && then.Colocated != now.Colocated {
+			return invalid(`the partition of the table %s has changed since that time, or is changing: choose a later time or another `+
+				`table, or use "locus restore REPO --at TIME -k %s --replace"`, t.Name(), r.Keyspace)
+		}
+	}
+	return err
+}
+
 // hasTables reports whether a keyspace is protected, or has a stored definition that the user may read.
 func (r *run) hasTables(ctx context.Context, k client.KeyspaceInfo) (found bool, err error) {
 	switch {
@@ -93,13 +118,16 @@ func (r *run) refuseIndexes(ctx context.Context, name string) error {
 }
 
 // tableOf returns the name of the table that has a record at a key, if any. It does not select the records of other tables
-// than Options.Table, nor the definitions and local index entries in a partition.
+// than Options.Table, nor the definitions and local index entries in a partition, nor an app's queues and deploys.
 func (r *run) tableOf(key []byte) (name string, selected bool) {
 	if !r.owners.ofTables {
 		return "", true
 	}
 	if !partitioned(r.keyspace) {
 		return r.Keyspace, true
+	}
+	if bytes.HasPrefix(key, []byte(appfmt.Counters)) {
+		return "", r.Table == ""
 	}
 	head, _, _ := tuple.Cut(key, 2)
 	if elements, _ := tuple.Unpack(head); len(elements) == 2 {

@@ -41,6 +41,15 @@ func (f Field) Element(value any) (any, error) { return f.convert(value) }
 // Zero returns the tuple element for the zero value of the field's type.
 func (f Field) Zero() any { return zeros[f.Type] }
 
+// SpecBy is Describe for a caller that has only the Get of a txn.Reader. It returns the zero Spec if there is no such table.
+func (t *Table) SpecBy(get func(keyspace string, key []byte) ([]byte, bool, error)) (Spec, error) {
+	raw, found, err := get(t.definitionKey())
+	if err != nil || !found {
+		return Spec{}, err
+	}
+	return specOf(t.parse(raw))
+}
+
 // TypesOf returns the types of the fields of a table's key and its ready indexes, by their names. It leaves out arrays and
 // opaque fields, and returns nil if there is no such table. get is as in txn.Reader.
 func TypesOf(name string, get func(keyspace string, key []byte) ([]byte, bool, error)) (map[string]string, error) {
@@ -48,18 +57,14 @@ func TypesOf(name string, get func(keyspace string, key []byte) ([]byte, bool, e
 	if err != nil {
 		return nil, nil
 	}
-	raw, found, err := get(t.definitionKey())
-	if err != nil || !found {
-		return nil, err
-	}
-	d, err := t.parse(raw)
-	if err != nil {
+	spec, err := t.SpecBy(get)
+	if spec.Key == nil {
 		return nil, err
 	}
 	types := map[string]string{}
-	for _, x := range append([]Index{{Fields: d.spec.Key, State: Ready}}, d.spec.Indexes...) {
+	for _, x := range append([]Index{{Fields: spec.Key, State: Ready}}, spec.Indexes...) {
 		for _, f := range x.Fields {
-			if x.State == Ready && !f.Array && !slices.Contains(d.Opaque, f.Name) {
+			if x.State == Ready && !f.Array && !slices.Contains(spec.Opaque, f.Name) {
 				types[f.Name] = f.Type
 			}
 		}
