@@ -14,6 +14,8 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/locustest"
+	"github.com/locuskv/locus/table"
+	"github.com/locuskv/locus/table/tabledb"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf"
 )
@@ -426,4 +428,20 @@ func ExampleFunc_Send() {
 		time.Sleep(10 * time.Millisecond)
 	}
 	// Output: welcome, Ann <nil>
+}
+
+// A function over a table sees neither the index entries nor the other tables of its keyspace.
+func ExampleRangeFunc_InTable() {
+	type Seat struct {
+		Hall string `json:"hall"`
+		ID   int    `json:"id"`
+	}
+	db, _ := newKeyspace("intable", client.KeyspaceOptions{})
+	seats := table.MustDefine[Seat]("theater:seats", []string{"hall", "id"})
+	done(tabledb.Create(ctx, db, seats))
+	done(tabledb.Insert(ctx, db, seats, Seat{"large", 1}, Seat{"small", 1}))
+
+	count := client.NewRangeFunc[any, Count]("count").InTable("seats")
+	fmt.Println(must(count.Run(ctx, db.Keyspace("theater").All(), nil)).Records)
+	// Output: 2
 }

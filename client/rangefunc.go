@@ -21,6 +21,7 @@ import (
 	"github.com/locuskv/locus/internal/base/traceparent"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/protocol/warning"
 )
 
@@ -28,14 +29,22 @@ import (
 // and at one timestamp. A range function merges what it finds into one result (Run). A map function produces outputs
 // from the records (Stream). Making a RangeFunc does no I/O, so it can be a package variable.
 type RangeFunc[In, Out any] struct {
-	name string
-	o    funcOptions
+	name  string
+	o     funcOptions
+	table string
 }
 
 // NewRangeFunc returns a handle to the range or map function with the given name. Without a Codec among the options,
 // argument and results are JSON.
 func NewRangeFunc[In, Out any](name string, opts ...FuncOption) RangeFunc[In, Out] {
-	return RangeFunc[In, Out]{name, funcOptionsOf(opts)}
+	return RangeFunc[In, Out]{name: name, o: funcOptionsOf(opts)}
+}
+
+// InTable returns a handle whose function sees only the records of one table in its span: "seats" for the table
+// "tickets:seats". It sees neither other tables nor index entries and queues. It needs cluster version 18.
+func (f RangeFunc[In, Out]) InTable(name string) RangeFunc[In, Out] {
+	f.table = name
+	return f
 }
 
 // RunOption is an option of RangeFunc.Run, Do and Stream, and of DB.Query, DB.Select and DB.QueryRows: AtTimestamp, Hold,
@@ -148,7 +157,7 @@ func (f RangeFunc[In, Out]) request(l *keys.Layout, span Span, argument []byte) 
 	global, err := span.in(l)
 	return &locuspb.RunRequest{
 		Function: f.name, Version: f.o.version, Argument: argument, Codec: wireCodecs[f.o.codec],
-		Span: &locuspb.Span{Start: global.Start, End: global.End},
+		Span: &locuspb.Span{Start: global.Start, End: global.End}, Table: f.table,
 	}, global, err
 }
 
@@ -188,6 +197,11 @@ func runWithFailover(ctx context.Context, ks *Keyspace, req *locuspb.RunRequest,
 	}
 	if span.Empty() {
 		return &InvalidArgumentError{Reason: "the span is empty"}
+	}
+	if req.Table != "" { // an earlier release would pass all keys to the function
+		if err := db.needVersion(ctx, version.Apps, "running a function on a table"); err != nil {
+			return err
+		}
 	}
 	if len(o.from) > 0 {
 		at, ok := api.ContinuationTimestamp(o.from)

@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"fmt"
 	"iter"
 	"time"
@@ -152,7 +153,7 @@ func (p portableTx) UndoLog() *undolog.Log { return &p.tx.undo }
 
 // AdmitArrayIndex returns an error unless all nodes can maintain an index on an array, and otherwise can log a warning.
 func (p portableTx) AdmitArrayIndex(table, warning string, log bool) error {
-	if err := p.needVersion(version.Views, "adding an index on an array to "+table); err != nil {
+	if err := p.db.needVersion(p.tx.ctx, version.Views, "adding an index on an array to "+table); err != nil {
 		return err
 	}
 	if log {
@@ -163,11 +164,11 @@ func (p portableTx) AdmitArrayIndex(table, warning string, log bool) error {
 
 // AdmitAppsFormat returns an error unless all nodes know colocated tables and required fields.
 func (p portableTx) AdmitAppsFormat(table string) error {
-	return p.needVersion(version.Apps, "defining "+table+" as colocated or with required fields")
+	return p.db.needVersion(p.tx.ctx, version.Apps, "defining "+table+" as colocated or with required fields")
 }
 
-func (p portableTx) needVersion(n version.Number, purpose string) error {
-	status, err := p.db.Status(p.tx.ctx)
+func (db *DB) needVersion(ctx context.Context, n version.Number, purpose string) error {
+	status, err := db.Status(ctx)
 	var gate version.Gate
 	gate.Raise(version.Number(status.Upgrade.Version))
 	if err = cmp.Or(err, gate.Refuse(n)); err != nil {

@@ -207,7 +207,7 @@ func (n *node) connectStore(s *raftstore.Store) {
 	n.viewRunner = view.New(forViews, s, n.peers)
 	planner := &queryplan.Planner{Map: n.cmap, Gate: &n.gate, Do: n.system.Do, Client: n.clientOfCaller}
 	n.dispatcher = dispatch.New(dispatch.Config{
-		Store: s, Clock: n.clock, Map: n.cmap, Gate: &n.gate, Refetch: n.refetchKeyspaces, Types: planner.UsedTypes,
+		Store: s, Clock: n.clock, Map: n.cmap, Gate: &n.gate, Refetch: n.refetchKeyspaces, Types: planner.Admit,
 		Functions: n.functions, Procedures: n.procedures, Views: n.viewRunner.Serve, Disk: n.diskAdmission, Loads: n.loads, Tracker: n.tracker,
 		CommandBytes: n.o.memoryPlan().Commands, WatchBytes: share.Each(n.o.memoryPlan().Waiting),
 	})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/admin/tableclient"
 	"github.com/locuskv/locus/internal/base/timeline"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/protocol/message"
@@ -117,18 +118,21 @@ func (s *locusService) run(req *locuspb.RunRequest, stream grpc.ServerStreamingS
 	return stream.Send(&locuspb.RunResponse{Clock: uint64(s.n.clock.Hint()), Error: api.ToProto(err)})
 }
 
-// planQuery adds the declared types to the argument of a run that is a query, and returns its selector, if it has one.
+// planQuery adds the declared types to the argument of a run that is a query, and returns the selector of any run.
 func (s *locusService) planQuery(ctx context.Context, req *locuspb.RunRequest) (gateway.Selector, error) {
 	q, span := operators.QueryOf(req.Function, req.Argument), api.SpanFromProto(req.Span)
 	if q == nil {
-		return nil, nil
+		return s.n.jobs.Planner.RunSelector(req, nil), nil
+	}
+	if req.Table != "" { // the planner finds types and indexes by the condition
+		q.Where = tableclient.Scope{Where: fmt.Sprintf("in_table(%q)", req.Table)}.And(q.Where)
 	}
 	types, err := s.n.jobs.Planner.UsedTypes(ctx, span, q)
 	if err == nil && (len(types) > 0 || q.Types != nil) {
 		q.Types = types
 		req.Argument, err = json.Marshal(q)
 	}
-	return s.n.jobs.Planner.Selector(span, q, nil, req.Explain), err
+	return s.n.jobs.Planner.RunSelector(req, q), err
 }
 
 func (s *locusService) StoreClock(_ context.Context, req *locuspb.StoreClockRequest) (*locuspb.StoreClockResponse, error) {

@@ -29,7 +29,7 @@ const (
 type tokenPace struct {
 	next     time.Time
 	asked    bool   // the cluster's key was asked for
-	argument []byte // SHA-256 of the request's argument, computed when first needed
+	argument []byte // inputOf the request, computed when first needed
 }
 
 // keyTimeout is how long a run waits for the cluster's key.
@@ -80,8 +80,7 @@ func (r *run) key(ctx context.Context) (Key, bool) {
 // all have the same size. They are repeated after a resume, so only their work is lost.
 func (r *run) state() *locuspb.RunState {
 	if r.token.argument == nil {
-		sum := sha256.Sum256(r.req.Argument)
-		r.token.argument = sum[:]
+		r.token.argument = inputOf(r.req)
 	}
 	m := &locuspb.RunState{
 		Function: r.req.Function, Version: r.reducer.Version(), Hash: r.reducer.Hash(), ArgumentSha256: r.token.argument,
@@ -103,6 +102,12 @@ func (r *run) state() *locuspb.RunState {
 		}
 	}
 	return m
+}
+
+// inputOf returns the SHA-256 of a request's argument, followed by its table.
+func inputOf(req *locuspb.RunRequest) []byte {
+	sum := sha256.Sum256(req.Argument)
+	return append(sum[:], req.Table...)
 }
 
 // tokenBytes bounds the continuation: a client that resumes the run sends it in one message with the argument.
@@ -142,14 +147,13 @@ func (g *Gateway) resume(ctx context.Context, req *locuspb.RunRequest) (*continu
 
 // checkRequest refuses a continuation of a run that is not the request's.
 func checkRequest(m *locuspb.RunState, ts hlc.Timestamp, req *locuspb.RunRequest) error {
-	sum := sha256.Sum256(req.Argument)
 	switch {
 	case m.Function != req.Function:
 		return refuse("it was created for function %q, not %q", m.Function, req.Function)
 	case req.Version != 0 && m.Version != req.Version:
 		return refuse("it was created for version %d of the function, not %d", m.Version, req.Version)
-	case !bytes.Equal(m.ArgumentSha256, sum[:]) || m.Codec != uint32(req.Codec):
-		return refuse("it was created for a different function argument")
+	case !bytes.Equal(m.ArgumentSha256, inputOf(req)) || m.Codec != uint32(req.Codec):
+		return refuse("it was created for a different function argument or table")
 	case !api.SpanFromProto(m.Span).Equal(api.SpanFromProto(req.Span)):
 		return refuse("it was created for a different span, or its keyspace has been replaced")
 	case m.Stream != req.Stream || m.KeyOrder != req.KeyOrder:

@@ -120,7 +120,7 @@ func (g *Gateway) Run(ctx context.Context, req *locuspb.RunRequest, resolve Reso
 	return g.RunSelected(ctx, req, nil, resolve, emit)
 }
 
-// RunSelected is Run for a query that reads only what a selector selects, unless that is nil. Pages and continuations cover
+// RunSelected is Run for a function that reads only what a selector selects, unless that is nil. Pages and continuations cover
 // the rest of the span too, so a run can be resumed with another selection.
 func (g *Gateway) RunSelected(ctx context.Context, req *locuspb.RunRequest, selector Selector, resolve Resolve, emit func(*locuspb.RunResponse) error) error {
 	span := api.SpanFromProto(req.Span)
@@ -165,7 +165,9 @@ func (g *Gateway) RunSelected(ctx context.Context, req *locuspb.RunRequest, sele
 		r.fuel, r.warnings = from.state.Fuel, from.state.Warnings
 	}
 	if selector != nil {
-		r.selection = selector(ctx, ts)
+		if r.selection, err = selector(ctx, ts); err != nil {
+			return err
+		}
 	}
 	if err := r.announce(ctx, from); err != nil {
 		return err

@@ -266,7 +266,7 @@ func (r *run) request(ctx context.Context, p clustermap.Piece, span keys.Span) *
 		Function: r.req.Function, Version: r.reducer.Version(), Argument: r.req.Argument, Codec: r.req.Codec,
 		RangeId: uint64(p.Route.Descriptor.ID), BoundsEpoch: p.Route.Descriptor.Epoch.Bounds,
 		Span: api.SpanToProto(span), Timestamp: uint64(r.ts), Clock: uint64(r.g.o.Clock.Hint()),
-		WorkBytes: uint64(r.g.o.WorkBytes), Traceparent: traceparent.From(ctx),
+		WorkBytes: uint64(r.g.o.WorkBytes), Traceparent: traceparent.From(ctx), Table: r.req.Table,
 	}
 	if deadline, ok := ctx.Deadline(); ok {
 		req.TimeoutMs = max(1, time.Until(deadline).Milliseconds())

@@ -138,7 +138,7 @@ func (r *run) join(ctx context.Context, parts []*segment) (*segment, error) {
 func (r *run) accumulators(parts []*segment) [][]byte {
 	accs := make([][]byte, 0, len(parts))
 	for _, p := range parts {
-		if len(p.acc) > 0 || r.req.Function != api.FunctionQuery { // a query has an empty one only for a part that it has skipped
+		if len(p.acc) > 0 || p.usage.records > 0 || r.req.Function != api.FunctionQuery && r.req.Table == "" { // otherwise it was skipped
 			accs = append(accs, p.acc)
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 )
 
-// Selector returns the records that a query has to read at a timestamp.
-type Selector func(ctx context.Context, at hlc.Timestamp) *Selection
+// Selector returns the records that a run has to read at a timestamp.
+type Selector func(ctx context.Context, at hlc.Timestamp) (*Selection, error)
 
 // Selection is a part of a query's span that has all records for which its condition is true.
 type Selection struct {

@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/warning"
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/shuffle"
+	"github.com/locuskv/locus/udf/operators"
 )
 
 const (
@@ -84,6 +85,9 @@ func (r *Run) read(ctx context.Context, s *stage, how reading) error {
 	for _, span := range s.open() {
 		before.Reset()
 		req := &locuspb.RunRequest{Span: api.SpanToProto(span), Timestamp: uint64(r.ts), Stream: true, KeyOrder: how.keyOrder}
+		if r.def.Map != "" && !slices.Contains(r.joined, s) {
+			req.Table = operators.SourceTable(r.def, r.def.Source)
+		}
 		if err := g.Run(ctx, req, func(context.Context, uint32) (gateway.Reducer, error) { return noFunction{}, nil }, take); err != nil {
 			return err
 		}

@@ -12,7 +12,8 @@ import (
 )
 
 // inTable is the function that tells the records of a partitioned table from the other keys of their keyspace. It reads
-// only the key, so it is also true of a deleted record, and it is never null.
+// only the key, so it is also true of a deleted record, and it is never null. The outputs of a map function have no
+// key. It is true of them, because the function gets only the table's records.
 const inTable = "in_table"
 
 func (k *compiler) inTable(n ast.Node, args []ast.Node) (expr, types) {
@@ -21,7 +22,26 @@ func (k *compiler) inTable(n ast.Node, args []ast.Node) (expr, types) {
 		k.fail(n, "%s() takes the name of a partitioned table without its keyspace, as in %[1]s('seats')", inTable)
 	}
 	k.read, k.tables = k.read|ownRecord, true
-	return unaryOf(k.input(columns.WholeKey()), func(_ *evalState, key, _ value) value { return boolean(t.Owns(key.text)) }), tBool
+	return unaryOf(k.input(columns.WholeKey()), func(_ *evalState, key, _ value) value {
+		return boolean(len(key.text) == 0 || t.Owns(key.text))
+	}), tBool
+}
+
+// TableOf returns RequirementsOf(q, joins...).Table, and compiles nothing if the condition cannot name a table. q may be nil.
+func TableOf(q *Query, joins ...string) string {
+	if q == nil || !strings.Contains(strings.ToLower(q.Where), inTable) {
+		return ""
+	}
+	return RequirementsOf(q, joins...).Table
+}
+
+// SourceTable is TableOf for a source of a pipeline.
+func SourceTable(m *locuspb.Pipeline, s *locuspb.Source) string {
+	var joins []string
+	for _, j := range m.Joins {
+		joins = append(joins, j.As)
+	}
+	return TableOf(queryOf(s), joins...)
 }
 
 // tableTest returns the call of in_table that the condition of a query with joins requires, or nil.

@@ -94,9 +94,6 @@ func (g Gate) AdmitPipeline(m *locuspb.Pipeline) error {
 	if err := g.refuse(p.usage); err != nil {
 		return err
 	}
-	if m.Map != "" && RequirementsOf(queryOf(m.Source)).Table != "" {
-		return &api.InvalidArgumentError{Reason: "the outputs of a map function have no keys, so they belong to no table"}
-	}
 	if m.ExactDecimals = p.usage.decimals && g.Queries == nil; p.usage.decimals && g.Queries != nil && m.Source != nil {
 		m.Source.Where = withFoldedDecimals(m.Source.Where)
 		for _, j := range m.Joins {

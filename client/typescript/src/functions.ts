@@ -17,7 +17,9 @@ export type ViewOptions = Omit<CallOptions, "key" | "idempotencyKey">;
 
 /** The records over which a range or map function runs. */
 export interface RunOptions extends ReadOptions {
+  /** A keyspace, or a table such as `tickets:seats`. */
   keyspace: string;
+  partition?: Partition | undefined;
   prefix?: Key | undefined;
   /** The default is the active version. */
   version?: number | undefined;

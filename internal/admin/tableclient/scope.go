@@ -21,6 +21,9 @@ type Scope struct {
 	Keyspace string
 	Prefix   []byte // nil: the whole keyspace
 	Where    string // empty: all records with the prefix
+	Table    string // the argument of in_table in Where
+	// Colocated says that the table has no partitions. Prefix is then nil, because a deploy can move the records.
+	Colocated bool
 }
 
 // And returns the condition that both that of the scope and another one hold. Either may be empty.
@@ -32,6 +35,15 @@ func (s Scope) And(where string) string {
 		return where
 	}
 	return s.Where + " and (" + where + ")"
+}
+
+// ForRun returns the prefix of a run of a range function, and the argument of its InTable. That is empty within one partition,
+// where the prefix selects the table at every cluster version.
+func (s Scope) ForRun() (prefix []byte, table string) {
+	if s.Prefix == nil || s.Table == "" {
+		return s.Prefix, s.Table
+	}
+	return slices.Concat(s.Prefix, tuple.MustPack(s.Table)), ""
 }
 
 // parenthesis also matches strings and comments, so that the parentheses in them do not count.
@@ -48,9 +60,10 @@ func closesTooMany(where string) bool {
 
 // ScopeOf returns the scope of a keyspace, or of a table such as "box:seats". Unless partition is empty, it is limited to
 // the partition with that value, which has the type that the definitions give it. For a whole keyspace it does no I/O.
+// A partition of a colocated table is an error, which comes with the scope of the whole table.
 func ScopeOf(ctx context.Context, db *client.DB, name, partition string) (Scope, error) {
-	keyspace, _, isTable := strings.Cut(name, ":")
-	s, r := Scope{Keyspace: keyspace}, Reader(ctx, db)
+	keyspace, member, isTable := strings.Cut(name, ":")
+	s, r := Scope{Keyspace: keyspace, Table: member}, Reader(ctx, db)
 	if !isTable && partition == "" {
 		return s, nil
 	}
@@ -70,9 +83,12 @@ func ScopeOf(ctx context.Context, db *client.DB, name, partition string) (Scope,
 			return s, Explain(t.Table, err)
 		}
 		if isTable {
-			s.Where = t.Condition()
+			s.Where, s.Colocated = t.Condition(), spec.Colocated
 		}
-		if partition == "" {
+		if partition != "" && s.Colocated {
+			return s, t.Errorf(tables.ErrInvalid, "it is not partitioned: select its records by a condition instead")
+		}
+		if partition == "" || spec.Colocated {
 			continue
 		}
 		value, err := spec.Key[0].Element(partition)

@@ -8,7 +8,7 @@ import "slices"
 const (
 	Clock  = "it reads the clock, which is always 0 (the year 1970) in pure, range and map functions; pass the time in the argument"
 	Tables = "the span also holds the index entries and definitions of its tables; " +
-		"select one table in one partition, or check the table's name in the second element of each key"
+		"select one table, as with --table or RangeFunc.InTable"
 )
 
 // limit keeps the warnings within the 4 KiB that proxies allow for the headers of a response.

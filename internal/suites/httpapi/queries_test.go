@@ -120,6 +120,9 @@ func TestQueryOfATable(t *testing.T) {
 		for _, request := range []string{"GET /v1/watch/box:seats?partition=x", "POST /v1/call/f?keyspace=box&partition=x"} {
 			require.Equal(t, 400, node.ask(t, node.HTTPAddr(), request, "").code, request)
 		}
+		for more, rows := range map[string]string{"": "[[3]]", "&partition=7": "[[2]]"} {
+			require.Contains(t, node.ask(t, node.HTTPAddr(), "POST /v1/run/locus.query?keyspace=box:seats"+more, `{"aggregates":["count()"]}`).body, rows)
+		}
 		require.Equal(t, 404, node.ask(t, node.HTTPAddr(), "GET /v1/watch/box:seat", "").code)
 		changes := node.watch(t, node.HTTPAddr(), "box:seats?partition=8&existing=true&tuple_keys=true")
 		require.Equal(t, `(8, "seats", 3)`, changes.change().KeyTuple)

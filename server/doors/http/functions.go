@@ -34,12 +34,12 @@ func callOf(r *http.Request, version client.FuncOption, target client.Target, ar
 }
 
 // runOf runs a range function in the encoding of the request.
-func runOf(r *http.Request, version client.FuncOption, span client.Span, argument []byte, opts ...client.RunOption) ([]byte, error) {
+func runOf(r *http.Request, version client.FuncOption, span client.Span, table string, argument []byte, opts ...client.RunOption) ([]byte, error) {
 	name := r.PathValue("function")
 	if isRaw(r.Header) {
-		return client.NewRangeFunc[[]byte, []byte](name, version, client.Raw).Run(r.Context(), span, argument, opts...)
+		return client.NewRangeFunc[[]byte, []byte](name, version, client.Raw).InTable(table).Run(r.Context(), span, argument, opts...)
 	}
-	f := client.NewRangeFunc[json.RawMessage, json.RawMessage](name, version)
+	f := client.NewRangeFunc[json.RawMessage, json.RawMessage](name, version).InTable(table)
 	if name == queryFunction {
 		if noted := withNotes(argument); noted != nil {
 			if result, err := f.Run(r.Context(), span, noted, opts...); !failsWithNotes(err) {
@@ -146,18 +146,22 @@ func (d *Door) call(db *client.DB, w http.ResponseWriter, r *http.Request) (err 
 	return err
 }
 
-// run runs a function over a keyspace, or over the keys with a prefix. A map function has many results, which are sent
+// run runs a function over a keyspace or a table, or over a part of it. A map function has many results, which are sent
 // as lines if the request asks for them.
 func (d *Door) run(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 	p := parametersOf(r)
 	name, given := p.text("keyspace")
-	prefix, _ := p.bytes("prefix")
+	scope, err := scopeOf(r.Context(), db, name, p)
+	prefix, table := scope.ForRun()
+	if prefix == nil { // beside a partition, it is left over and refused
+		prefix, _ = p.bytes("prefix")
+	}
 	stream, version := p.flag("stream"), client.Version(p.version())
 	at := client.AtTimestamp(timeOf(r.Context(), db, p, "at"))
 	if !given {
 		p.fail("a run needs the parameter keyspace")
 	}
-	if err := p.end(); err != nil {
+	if err := cmp.Or(p.end(), err); err != nil {
 		return err
 	}
 	argument, release, err := d.argument(w, r)
@@ -165,9 +169,9 @@ func (d *Door) run(db *client.DB, w http.ResponseWriter, r *http.Request) error 
 	if err != nil {
 		return err
 	}
-	span := db.Keyspace(name).Prefix(prefix)
+	span := db.Keyspace(scope.Keyspace).Prefix(prefix)
 	if !stream {
-		result, err := runOf(r, version, span, argument, at, warnInHeader(w))
+		result, err := runOf(r, version, span, table, argument, at, warnInHeader(w))
 		if err == nil {
 			writeResult(w, r, result)
 		}
@@ -176,7 +180,7 @@ func (d *Door) run(db *client.DB, w http.ResponseWriter, r *http.Request) error 
 	if isRaw(r.Header) {
 		return invalid("stream=true sends JSON lines and does not support raw outputs")
 	}
-	f := client.NewRangeFunc[json.RawMessage, json.RawMessage](r.PathValue("function"), version)
+	f := client.NewRangeFunc[json.RawMessage, json.RawMessage](r.PathValue("function"), version).InTable(table)
 	out := &lines{w: w, r: r}
 	for result, err := range f.Stream(r.Context(), span, argument, at, client.OnWarning(out.warn)) {
 		if err != nil {

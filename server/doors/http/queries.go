@@ -59,10 +59,10 @@ func (d *Door) query(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 }
 
 // sourceOf takes what chooses the records of a query, or of a join in a query with the scope outer. A joined table of
-// the same keyspace is limited to the query's partition, unless it has bounds of its own.
+// the same keyspace is limited to the query's partition, unless it has no partitions, or bounds of its own.
 func sourceOf(ctx context.Context, db *client.DB, name string, o *object, outer tableclient.Scope) (client.Span, tableclient.Scope) {
 	scope, err := scopeOf(ctx, db, name, o)
-	if scope.Prefix == nil && strings.HasPrefix(name, outer.Keyspace+":") && !o.has(spanFields...) {
+	if scope.Prefix == nil && !scope.Colocated && strings.HasPrefix(name, outer.Keyspace+":") && !o.has(spanFields...) {
 		scope.Prefix = outer.Prefix
 	}
 	if o.refuse(err); scope.Prefix != nil { // other bounds are left over and refused

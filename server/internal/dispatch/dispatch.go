@@ -52,7 +52,7 @@ type Config struct {
 	Views func(ctx context.Context, req *locuspb.Request, f functions.Function) *locuspb.Response
 	// Refetch adds the placement driver's keyspaces to Map.
 	Refetch func(ctx context.Context) error
-	// Types is queryplan.Planner.UsedTypes.
+	// Types is queryplan.Planner.Admit.
 	Types func(ctx context.Context, span keys.Span, q *api.Query) (map[string]string, error)
 	// Gate refuses tasks, procedures and adds until the cluster's version has them.
 	Gate *version.Gate

@@ -28,7 +28,7 @@ func (f *nameFlag) Set(text string) error {
 }
 
 // RegisterWithTable is Register for a command that also takes --table and --partition. Parsing the flags then sets
-// Env.Keyspace to that of the table, and the command must pass its condition through Where, or use ExactSpan.
+// Env.Keyspace to that of the table, and the command must pass its condition through Where, or use RunSpan.
 func (f *SpanFlags) RegisterWithTable(c *cobra.Command) {
 	f.Register(c)
 	c.Flags().Var(&f.table, "table", "only the records of this table, such as orders or box:seats; replaces --keyspace")
@@ -78,19 +78,15 @@ func (f *SpanFlags) Selects() func(key []byte) bool {
 	return func([]byte) bool { return true }
 }
 
-// ExactSpan is Span for a command that can apply no condition. Only within one partition are the records of a partitioned
-// table a span.
-func (f *SpanFlags) ExactSpan(env *Env) (func(*client.Keyspace) client.Span, error) {
-	if !strings.Contains(f.Table(), ":") {
-		return f.Span(env)
+// RunSpan is Span for a run of a function, which has no condition. It also returns the argument of RangeFunc.InTable.
+func (f *SpanFlags) RunSpan(env *Env) (_ func(*client.Keyspace) client.Span, table string, _ error) {
+	if _, table, _ = strings.Cut(f.Table(), ":"); f.partition == "" {
+		span, err := f.Span(env)
+		return span, table, err
 	}
-	if f.partition == "" {
-		return nil, errors.New("a partitioned table needs --partition here; for all partitions, use \"locus query --table\", " +
-			"or -k with a function that checks the table's name in the second element of each key")
-	}
-	partition, err1 := f.resolveTable(env)
-	t, err2 := tables.Open(f.Table())
-	return func(ks *client.Keyspace) client.Span { return ks.Prefix(t.Prefix(tables.Spec{}, partition)) }, cmp.Or(err1, err2)
+	partition, err := f.resolveTable(env)
+	prefix, table := tableclient.Scope{Prefix: partition, Table: table}.ForRun()
+	return func(ks *client.Keyspace) client.Span { return ks.Prefix(prefix) }, table, err
 }
 
 // NoteSharedKeyspace warns if Env.Keyspace holds partitioned tables, for a command that has not selected one of them.

@@ -72,7 +72,9 @@ func TestTableFlags(t *testing.T) {
 		require.Equal(t, []int{2, 2}, []int{strings.Count(a.out, "\n"), strings.Count(a.out, "seats")}, a.out)
 		require.NotContains(t, a.err, "warning")
 		require.Contains(t, succeeds(t, s.root, `fn run find "" --stream -k box`).err, "also holds the index entries")
-		locus(t, s.root, "fn", "run", "find", "--stream", "--table", "box:seats").fails(t, "needs --partition")
+		a = succeeds(t, s.root, `fn run find "" --stream --table box:seats`)
+		require.Empty(t, a.err)
+		require.Equal(t, strings.Count(succeeds(t, s.root, "scan --table box:seats").out, "\n"), strings.Count(a.out, "\n"))
 
 		// A watch gets the deletes of its table, and not those of index entries or other tables.
 		span, where, err := tabledb.Select(s.DB, seats, "", 7)

@@ -47,7 +47,7 @@ func (f *Manager) Reducer(ctx context.Context, req *locuspb.RunRequest, version 
 		return nil, err
 	}
 	r := &Reducer{Function: fn, codec: udf.Codec(req.Codec), arg: req.Argument, span: req.Span, accounts: f.accounts, logs: &f.Logs, name: req.Function}
-	if !strings.HasPrefix(req.Function, "locus.") && f.mixesTables(api.SpanFromProto(req.Span)) { // queries select a table by a condition
+	if req.Table == "" && !strings.HasPrefix(req.Function, "locus.") && f.mixesTables(api.SpanFromProto(req.Span)) { // queries select a table by a condition
 		r.Warnings = []string{warning.Tables}
 	}
 	return r, nil

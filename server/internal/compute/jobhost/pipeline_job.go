@@ -64,6 +64,9 @@ type jobPipeline struct {
 func (c jobCluster) Pipeline(job *locuspb.Job) (jobs.Pipeline, error) {
 	def := proto.CloneOf(api.JobPipeline(job.Work))
 	def.MapVersion = job.Version
+	if err := c.host.Pipelines.locate(c.host.life, def, hlc.Timestamp(job.Created)); err != nil {
+		return nil, err
+	}
 	run, err := pipeline.NewRun(c.host.Pipelines.options(job.Owner), api.JobName(job), def, hlc.Timestamp(job.Created))
 	if err != nil {
 		return nil, err

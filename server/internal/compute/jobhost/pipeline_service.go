@@ -49,6 +49,9 @@ func (p *Pipelines) QueryRows(ctx context.Context, by share.Claimant, req *locus
 			return err
 		}
 	}
+	if err := p.locate(ctx, def, ts); err != nil {
+		return err
+	}
 	name := uuid.NewString()
 	run, err := pipeline.NewRun(p.options(by.Owner), name, def, ts)
 	if err != nil {
@@ -68,6 +71,22 @@ func (p *Pipelines) QueryRows(ctx context.Context, by share.Claimant, req *locus
 	return out.summary(run, true)
 }
 
+// locate narrows the spans of a pipeline to its tables. All runs at a timestamp get the same spans.
+func (p *Pipelines) locate(ctx context.Context, def *locuspb.Pipeline, ts hlc.Timestamp) error {
+	sources, _ := recordSources(def)
+	if def.Map != "" {
+		sources = append(sources, def.Source)
+	}
+	for _, s := range sources {
+		span, _, err := p.host.Planner.Locate(ctx, api.SpanFromProto(s.Span), operators.SourceTable(def, s), ts)
+		if err != nil {
+			return err
+		}
+		s.Span = api.SpanToProto(span)
+	}
+	return nil
+}
+
 // selections returns the argument of pipeline.Run.Select and, if the request asks for that, how they were made.
 func (p *Pipelines) selections(ctx context.Context, req *locuspb.QueryRowsRequest, ts hlc.Timestamp) (all map[*locuspb.Source]*gateway.Selection, access []string) {
 	sources, joins := recordSources(req.Pipeline)
@@ -77,7 +96,7 @@ func (p *Pipelines) selections(ctx context.Context, req *locuspb.QueryRowsReques
 	}
 	for _, s := range sources {
 		if selector := p.host.Planner.Selector(api.SpanFromProto(s.Span), queryOf(req.Pipeline, s), top, req.Explain, joins...); selector != nil {
-			if all[s] = selector(ctx, ts); req.Explain {
+			if all[s], _ = selector(ctx, ts); req.Explain { // it scans instead of failing
 				access = append(access, all[s].Access)
 			}
 		}
@@ -148,6 +167,9 @@ func (p *Pipelines) check(ctx context.Context, def *locuspb.Pipeline) (mapVersio
 	}
 	if def.Map == "" {
 		return 0, nil
+	}
+	if err := p.host.Gate.Refuse(version.Apps); err != nil && operators.SourceTable(def, def.Source) != "" {
+		return 0, err
 	}
 	f, err := p.host.Functions.Resolve(ctx, def.Map, def.MapVersion)
 	if err != nil {

@@ -208,7 +208,7 @@ func (h *Host) admitExpressions(ctx context.Context, req *locuspb.CreateJobReque
 		return h.Gate.Refuse(version.Answers)
 	}
 	q := api.Query{Where: o.Where, GroupBy: append([]string{o.Window.GetTime()}, o.Window.GetGroupBy()...), Aggregates: o.Window.GetAggregates()}
-	types, err := h.Planner.UsedTypes(ctx, api.SpanFromProto(req.Work.Span), &q)
+	types, err := h.Planner.Admit(ctx, api.SpanFromProto(req.Work.Span), &q)
 	o.Where = operators.WithTypes(o.Where, types)
 	return err
 }

@@ -1,7 +1,7 @@
 // Package queryplan narrows a query on a protected table to the records that its condition can select: to a span, by the
 // primary key, or to a list of keys, by an index. The node that coordinates the query does this once it has the timestamp.
 // If either has the order of a query with a limit and without a total, the list has only the first records (order.go).
-// It also gives a query on any table the declared types of its fields (types.go).
+// It also gives a query on any table the declared types of its fields (types.go), and finds a table in an app (locate.go).
 //
 // Rule H7: An index only narrows what a query reads.
 // The index is read at the query's timestamp, and the ranges evaluate the whole condition on each selected record. So a
@@ -59,12 +59,12 @@ type Planner struct {
 }
 
 // Selector returns the selector for a query on a span of global keys. It returns nil if there is nothing to select or to
-// explain, as in every keyspace without a table. It does no I/O. joins is as for operators.RequirementsOf. top may be nil.
+// explain, as in every keyspace without a table. It does no I/O. joins is as for operators.RequirementsOf. q and top may be nil.
 func (p *Planner) Selector(span keys.Span, q *api.Query, top *operators.Top, explain bool, joins ...string) gateway.Selector {
 	id, _ := keys.KeyspaceOf(span.Start)
 	name, layout, _ := p.Map.Named(id)
 	records, _ := p.Map.Keyspace(name)
-	if _, paired := p.Map.Keyspace(name + tables.IndexSuffix); !paired || !explain && !records.GetProtected() {
+	if _, paired := p.Map.Keyspace(name + tables.IndexSuffix); q == nil || !paired || !explain && !records.GetProtected() {
 		return nil
 	}
 	s := &source{span: span, layout: layout, top: top, types: q.Types, Requirements: operators.RequirementsOf(q, joins...)}
@@ -82,17 +82,17 @@ func (p *Planner) Selector(span keys.Span, q *api.Query, top *operators.Top, exp
 	if why != "" && !explain {
 		return nil
 	}
-	return func(ctx context.Context, at hlc.Timestamp) *gateway.Selection {
+	return func(ctx context.Context, at hlc.Timestamp) (*gateway.Selection, error) {
 		var selection *gateway.Selection
 		if why == "" {
 			var err error
 			if selection, err = p.plan(ctx, name, s, at); err == nil {
 				selection.Access = name + ": " + selection.Access
-				return selection
+				return selection, nil
 			}
 			why = strings.TrimPrefix(err.Error(), "locus: ")
 		}
-		return &gateway.Selection{Span: span, Access: name + ": a scan; no index is used: " + why}
+		return &gateway.Selection{Span: span, Access: name + ": a scan; no index is used: " + why}, nil
 	}
 }
 
@@ -130,6 +130,9 @@ func (p *Planner) plan(ctx context.Context, name string, s *source, at hlc.Times
 	}
 	if !spec.Protected {
 		return nil, errors.New("the indexes have not been checked; protect the table again")
+	}
+	if spec.Moving {
+		return nil, errors.New("the table is getting a partition")
 	}
 	known, err := intervalsOf(spec, s.Requirements)
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/version"
@@ -26,21 +27,30 @@ func (p *Planner) Types(ctx context.Context, span keys.Span, q *api.Query, joins
 			name += ":" + member
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, maxReadTime)
-	defer cancel()
-	return tables.TypesOf(name, func(keyspace string, key []byte) ([]byte, bool, error) {
+	return tables.TypesOf(name, p.getter(ctx, 0))
+}
+
+// getter returns a function that reads definitions with the permissions of the node, at a timestamp or else at present.
+func (p *Planner) getter(ctx context.Context, at hlc.Timestamp) func(string, []byte) ([]byte, bool, error) {
+	return func(keyspace string, key []byte) ([]byte, bool, error) {
+		ctx, cancel := context.WithTimeout(ctx, maxReadTime)
+		defer cancel()
 		k, _ := p.Map.Keyspace(keyspace)
 		layout, known := p.Map.Layout(ids.KeyspaceID(k.GetId()))
 		if k == nil || !known { // it has just been dropped
 			return nil, false, nil
 		}
 		key = layout.Encode(key)
-		resp, err := p.Do(ctx, key, &locuspb.Request{Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}}})
+		req := &locuspb.Request{Token: uint64(at), Op: &locuspb.Request_Get{Get: &locuspb.GetRequest{Key: key}}}
+		if at != 0 {
+			req.Consistency = &locuspb.Consistency{Level: locuspb.ConsistencyLevel_SNAPSHOT, Timestamp: uint64(at)}
+		}
+		resp, err := p.Do(ctx, key, req)
 		if err != nil && ctx.Err() != nil {
-			err = &api.UnavailableError{Reason: "timeout reading the definition of the table " + name}
+			err = &api.UnavailableError{Reason: "timeout reading the definition of a table in " + keyspace}
 		}
 		return resp.GetGet().GetValue(), resp.GetGet().GetFound(), err
-	})
+	}
 }
 
 // UsedTypes is Types for only the fields that a query without joins names.

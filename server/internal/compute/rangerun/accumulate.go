@@ -81,7 +81,7 @@ func resultName(f functions.Function, req *locuspb.RunRangeRequest) string {
 		argument = operators.GroupsOf(argument)
 	}
 	name := sha256.New()
-	for _, s := range []string{req.Function, f.Hash} {
+	for _, s := range []string{req.Function, f.Hash, req.Table} {
 		_, _ = name.Write(append(binary.AppendUvarint(nil, uint64(len(s))), s...)) // a hash returns no errors
 	}
 	_, _ = name.Write(append([]byte{byte(req.Codec)}, argument...))

@@ -35,6 +35,7 @@ func TestResultName(t *testing.T) {
 		resultName(functions.Function{Runnable: same, Hash: "bh"}, req(func(r *locuspb.RunRangeRequest) { r.Function = "a" })),
 		resultName(functions.Function{Runnable: same, Hash: "h"}, req(func(r *locuspb.RunRangeRequest) { r.Argument = []byte("d") })),
 		resultName(functions.Function{Runnable: same, Hash: "h"}, req(func(r *locuspb.RunRangeRequest) { r.Codec = locuspb.Codec_PROTO })),
+		resultName(functions.Function{Runnable: same, Hash: "h"}, req(func(r *locuspb.RunRangeRequest) { r.Table = "seats" })),
 	} {
 		require.NotEmpty(t, name)
 		require.False(t, names[name], "two functions or arguments have the same name")

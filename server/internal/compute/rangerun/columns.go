@@ -19,10 +19,10 @@ type Sink interface {
 }
 
 // needsOf returns the fields that an accumulator, mapping or sink reads. It returns false if it only takes packed
-// batches, or if the request asks for less than a cell.
+// batches, if the request asks for less than a cell, or if cells have more than the request's table.
 func (w *work) needsOf(consumer any) (columns.Needs, bool) {
 	c, ok := consumer.(columns.Consumer)
-	if !ok || w.req.WorkBytes > 0 && w.req.WorkBytes < MinRemembered {
+	if !ok || w.mixed() || w.req.WorkBytes > 0 && w.req.WorkBytes < MinRemembered {
 		return columns.Needs{}, false
 	}
 	return c.Needs()
@@ -79,7 +79,7 @@ func (w *work) scanFor(consumer any) func(func(raftstore.Batch) bool) error {
 func addBatch(ctx context.Context, to Sink, b raftstore.Batch) (err error) {
 	if b.Block != nil {
 		err = to.(columns.Accumulator).AddBlock(ctx, b.Block)
-	} else {
+	} else if len(b.Packed) > 0 {
 		err = to.Add(ctx, b.Packed)
 	}
 	if err != nil {
@@ -92,6 +92,8 @@ func addBatch(ctx context.Context, to Sink, b raftstore.Batch) (err error) {
 func mapBatch(ctx context.Context, m udf.Mapping, b raftstore.Batch) ([][]byte, error) {
 	if b.Block != nil {
 		return m.(columns.Mapping).MapBlock(ctx, b.Block)
+	} else if len(b.Packed) == 0 {
+		return nil, nil
 	}
 	return m.Map(ctx, b.Packed)
 }

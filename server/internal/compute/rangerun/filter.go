@@ -2,6 +2,9 @@ package rangerun
 
 import (
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/record/packed"
+	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/udf/operators"
 )
 
@@ -16,4 +19,33 @@ func CompileFilter(where string, l keys.Layout) (func(key, value []byte) (bool, 
 		return nil, err
 	}
 	return func(key, value []byte) (bool, error) { return f.Match(key[l.HeaderLen():], value) }, nil
+}
+
+// owner returns the test for the keys of the request's table. An invalid name has none.
+func (w *work) owner() func(key []byte) bool {
+	if t, err := tables.Open("keyspace:" + w.req.Table); err == nil {
+		return t.Owns
+	}
+	return func([]byte) bool { return false }
+}
+
+// mixed reports whether the request is for a table, and its span may have other keys too.
+func (w *work) mixed() bool {
+	shared, _ := w.layout.Decode(w.span.Prefix())
+	return w.req.Table != "" && !w.owner()(shared)
+}
+
+// ofTable returns the records of a batch that the function may see, which can be none. The result has the size and the end of
+// the whole batch, so that the work advances.
+func (w *work) ofTable(b raftstore.Batch) raftstore.Batch {
+	if !w.mixed() {
+		return b
+	}
+	kept, owns := raftstore.Batch{Bytes: b.Bytes, End: keys.Next(w.layout.Encode(lastKey(b.Packed)))}, w.owner()
+	for r := packed.NewReader(b.Packed); r.Next(); {
+		if owns(r.Key()) {
+			kept.Packed, kept.Records = append(kept.Packed, r.Record()...), kept.Records+1
+		}
+	}
+	return kept
 }

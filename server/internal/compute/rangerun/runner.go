@@ -441,7 +441,7 @@ func (w *work) eachBatch(ctx context.Context, scan func(func(raftstore.Batch) bo
 		if stopped = w.admit(ctx, b); stopped != nil {
 			return false
 		}
-		if more, stopped = f(b); stopped != nil {
+		if more, stopped = f(w.ofTable(b)); stopped != nil {
 			return false
 		}
 		var t tally

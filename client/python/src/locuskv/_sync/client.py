@@ -188,12 +188,13 @@ class Locus:
         argument: object = None,
         *,
         keyspace: str,
+        partition: Element = None,
         prefix: Key | None = None,
         at: Time | None = None,
         version: int | None = None,
     ) -> Any:
-        """Runs a range function over a keyspace or a prefix. The argument and the result are as for `call`."""
-        span = wire.keys(prefix=prefix)
+        """Runs a range function over a keyspace or a table. The argument and the result are as for `call`."""
+        span = {"partition": partition} | wire.keys(prefix=prefix)
         request = _request("run", function, argument, keyspace=keyspace, at=at, version=version, **span)
         reply = self._transport.send(request)
         return reply.body if isinstance(argument, bytes) else reply.json()
@@ -204,12 +205,13 @@ class Locus:
         argument: object = None,
         *,
         keyspace: str,
+        partition: Element = None,
         prefix: Key | None = None,
         at: Time | None = None,
         version: int | None = None,
     ) -> Iterator[Any]:
         """Yields the outputs of a map function. If the node fails after the first one, it raises UnavailableError."""
-        span = wire.keys(prefix=prefix)
+        span = {"partition": partition} | wire.keys(prefix=prefix)
         request = _request("run", function, argument, keyspace=keyspace, at=at, version=version, stream=True, **span)
         request.headers["Locus-Late-Warnings"] = "inline"
         stream = Stream(self._transport, request)

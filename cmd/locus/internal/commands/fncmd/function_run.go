@@ -24,6 +24,7 @@ import (
 type runFlags struct {
 	cli.FunctionFlags
 	part    cli.SpanFlags
+	table   string // as RunSpan returns it
 	stream  bool
 	ordered bool
 	hold    time.Duration
@@ -59,7 +60,8 @@ func functionRun(env *cli.Env) *cobra.Command {
 	c.RunE = env.WithChosenDeadline(func(args []string) (cli.Action, error) {
 		name, err0 := f.Name(args[0])
 		argument, err1 := f.Argument(env, args[1:])
-		span, err2 := f.part.ExactSpan(env)
+		span, table, err2 := f.part.RunSpan(env)
+		f.table = table
 		from, err3 := readContinuation(f.resume)
 		var err4 error
 		if f.ordered && !f.stream {
@@ -92,12 +94,12 @@ func runFunction(ctx context.Context, env *cli.Env, f *runFlags, name string, sp
 		if f.ordered {
 			opts = append(opts, client.KeyOrder())
 		}
-		err = streamOver(ctx, env, &f.FunctionFlags, name, span, argument, opts...)
+		err = streamOver(ctx, env, f, name, span, argument, opts...)
 	} else {
 		var result []byte
 		step := reporter.Step("running "+name, 0, progress.Things)
 		opts = append(opts, client.OnProgress(func(p client.Progress) { step.Set(int64(p.Records)) }))
-		result, err = runOver(ctx, &f.FunctionFlags, name, span, argument, opts...)
+		result, err = runOver(ctx, f, name, span, argument, opts...)
 		step.Done()
 		if err == nil {
 			err = printResult(env, result, f.Raw)
@@ -149,19 +151,19 @@ func writeContinuation(name string, c client.Continuation) error {
 }
 
 // runOver runs a range function whose argument and result types are known only at run time.
-func runOver(ctx context.Context, f *cli.FunctionFlags, name string, span client.Span, arg []byte, opts ...client.RunOption) ([]byte, error) {
+func runOver(ctx context.Context, f *runFlags, name string, span client.Span, arg []byte, opts ...client.RunOption) ([]byte, error) {
 	if f.Raw {
-		return client.NewRangeFunc[[]byte, []byte](name, f.Options()...).Run(ctx, span, arg, opts...)
+		return client.NewRangeFunc[[]byte, []byte](name, f.Options()...).InTable(f.table).Run(ctx, span, arg, opts...)
 	}
-	return client.NewRangeFunc[json.RawMessage, json.RawMessage](name, f.Options()...).Run(ctx, span, arg, opts...)
+	return client.NewRangeFunc[json.RawMessage, json.RawMessage](name, f.Options()...).InTable(f.table).Run(ctx, span, arg, opts...)
 }
 
 // streamOver runs a map function whose types are known only at run time, and prints its outputs as they arrive.
-func streamOver(ctx context.Context, env *cli.Env, f *cli.FunctionFlags, name string, span client.Span, arg []byte, opts ...client.RunOption) error {
+func streamOver(ctx context.Context, env *cli.Env, f *runFlags, name string, span client.Span, arg []byte, opts ...client.RunOption) error {
 	if f.Raw {
-		return printLines(env.Out, client.NewRangeFunc[[]byte, []byte](name, f.Options()...).Stream(ctx, span, arg, opts...))
+		return printLines(env.Out, client.NewRangeFunc[[]byte, []byte](name, f.Options()...).InTable(f.table).Stream(ctx, span, arg, opts...))
 	}
-	return printLines(env.Out, client.NewRangeFunc[json.RawMessage, json.RawMessage](name, f.Options()...).Stream(ctx, span, arg, opts...))
+	return printLines(env.Out, client.NewRangeFunc[json.RawMessage, json.RawMessage](name, f.Options()...).InTable(f.table).Stream(ctx, span, arg, opts...))
 }
 
 func printLines[T ~[]byte](w io.Writer, outputs iter.Seq2[T, error]) error {

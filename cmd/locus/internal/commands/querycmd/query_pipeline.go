@@ -127,7 +127,7 @@ func pipeline(ctx context.Context, env *cli.Env, db *client.DB, f *queryFlags, s
 			partition = f.part.Partition()
 		}
 		scope, err := tableclient.ScopeOf(ctx, db, j.keyspace, partition)
-		if err != nil {
+		if err != nil && !scope.Colocated { // all partitions share a colocated table
 			return err
 		}
 		if partition == "" {
