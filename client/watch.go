@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client/internal/transport"
 	"github.com/locuskv/locus/internal/hlc"
@@ -18,6 +19,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/clientcore"
 	"github.com/locuskv/locus/internal/protocol/frontier"
 	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 )
 
 // ChangeKind says what a Change is.
@@ -140,7 +142,8 @@ var errWatcherClosed = errors.New("the watcher was closed")
 // Watch itself waits for Options.Timeout at most. A watch that has begun waits for ranges that are unavailable as long as it
 // takes. It may be slower than the writers, at no cost to them, until it is a whole retention window behind (see Hold). It
 // ends with *KeyspaceNotFoundError if the keyspace is dropped or replaced, and with *ClusterReplacedError if the cluster
-// is rebuilt. DB.EndActivities ends it with *EndedError.
+// is rebuilt. DB.EndActivities ends it with *EndedError, and a deploy that gives partitions to a watched table with
+// *TimestampUnavailableError.
 func (k *Keyspace) Watch(ctx context.Context, span Span, opts ...WatchOption) (w *Watcher, err error) {
 	if err := k.owns("span", span.ks); err != nil {
 		return nil, err
@@ -174,6 +177,7 @@ func (w *Watcher) begin(span Span, o *watchOptions) error {
 	defer cancel()
 	fo := clientcore.FeedOptions{
 		ID: rand.Uint64() | 1<<63, Previous: o.previous, Expiries: o.expiries, Bytes: o.readAhead, PositionBytes: o.positionBytes,
+		Causes: w.layout.Group.Elements == 1, // its tables may get partitions
 	}
 	whole, err := span.in(w.layout)
 	if err == nil {
@@ -265,6 +269,13 @@ func (w *Watcher) exchange(left time.Duration) {
 func (w *Watcher) take(a feedAnswer) error {
 	feed, err := w.mu.feed, a.done.Err
 	if err == nil {
+		for _, c := range a.done.Response.GetChanges().GetChanges() {
+			if string(c.GetJob()) == appfmt.MoveCause { // rule T61
+				const reason = "a table has got partitions, so its records have new keys; begin again with the existing records"
+				at := hlc.Timestamp(c.Timestamp)
+				return &api.TimestampUnavailableError{Timestamp: at.Prev(), Oldest: at, Reason: reason}
+			}
+		}
 		return feed.Answered(a.part, a.done)
 	}
 	waited := errors.As(err, new(*DeadlineError))

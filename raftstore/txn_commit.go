@@ -81,9 +81,8 @@ func (b *batch) commit(a *try) (*locuspb.Response, []entry.DataWrite, error) {
 		}
 		m := p.unlock()
 		m.Granted, m.Commit = p.grant.Granted, uint64(b.entry.TS)
-		if a.rider != nil {
-			m.Job, m.Depth = []byte(a.rider.by.Job), a.rider.by.Depth
-		}
+		by := causeOfCommit(a.req, a.rider)
+		m.Job, m.Depth = []byte(by.Job), by.Depth
 		for _, w := range writes[i+1] {
 			m.Writes = append(m.Writes, &locuspb.UnlockWrite{Key: w.Key, Value: w.Value, Delete: w.Delete, Expires: uint64(w.Expires)})
 		}

@@ -5,6 +5,8 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/timeline"
 	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
@@ -126,10 +128,23 @@ func (r *Replica) admitWithRider(req *locuspb.Request, rider *Rider, tl *timelin
 	r.admit(r.snapshot().desc, req, attached{rider: rider}, size, tl, reply)
 }
 
-// cause returns that of a command's writes, as far as a rider gives them one.
+// cause returns that of a command's writes.
 func (c *command) cause() jobeval.Cause {
-	if c.try == nil || c.try.rider == nil {
-		return jobeval.Cause{}
+	if c.try == nil {
+		return causeOfCommit(c.req, nil)
 	}
-	return c.try.rider.by
+	return causeOfCommit(c.try.req, c.try.rider)
+}
+
+// causeOfCommit returns the cause that a rider gives the writes of a request, or that of a table's move (rule T61).
+func causeOfCommit(req *locuspb.Request, rider *Rider) jobeval.Cause {
+	if rider != nil {
+		return rider.by
+	}
+	for _, m := range req.GetTransact().GetMutations() {
+		if m.Delete && m.ByTable && string(m.Key[min(len(m.Key), keys.Layout{}.HeaderLen()):]) == appfmt.MoveKey {
+			return jobeval.Cause{Job: appfmt.MoveCause}
+		}
+	}
+	return jobeval.Cause{}
 }

@@ -33,6 +33,9 @@ func TestReleasesRefuseArrayIndexes(t *testing.T) {
 		for _, name := range []string{"plain", "box:seats"} {
 			require.NoError(t, locus("table create "+name+" --key tenant:string,seat:string"))
 			require.Equal(t, accepted, run(t, ".", program, c.Addrs()[0], name))
+			require.NoError(t, locus("table alter "+name+" --required seat")) // they could not enforce that either
+			require.Equal(t, 4, strings.Count(run(t, ".", program, c.Addrs()[0], name), refusal))
+			require.NoError(t, locus("table alter "+name+" --required="))
 			require.NoError(t, locus("table add-index "+name+" by-tag=tenant,tags[]:string"))
 			require.Equal(t, 4, strings.Count(run(t, ".", program, c.Addrs()[0], name), refusal))
 			require.NoError(t, locus("table check "+name))
@@ -63,6 +66,7 @@ func TestArrayIndexesNeedTheirVersion(t *testing.T) {
 		require.Contains(t, locus("table create t --key id:integer --index by-tag=tags[]:string"), "needs cluster version 17")
 		locus("table create t --key id:integer")
 		require.Contains(t, locus("table add-index t by-tag=tags[]:string"), "needs cluster version 17")
+		require.Contains(t, locus("table alter t --required name"), "needs cluster version 18")
 		require.Equal(t, "0\n", locus("table count t"))
 	})
 }

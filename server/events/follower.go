@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/protocol/frontier"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/raftstore"
 )
 
@@ -121,15 +122,17 @@ func Read(ctx context.Context, r Reader, job *locuspb.Job, done frontier.Frontie
 	// The wait is rounded up, or the caller would spin until its time is over.
 	req.WaitMs = (wait + time.Millisecond - 1).Milliseconds()
 	if t != nil { // a window job has no use for the deletes that a condition makes of puts, and applies it by itself
-		req.Where, req.Previous, req.Expiries, req.Causes = job.Work.Options.Where, t.Previous, t.Expiries, true
+		req.Where, req.Previous, req.Expiries = job.Work.Options.Where, t.Previous, t.Expiries
 	}
+	req.Causes = true
 	page, err := r.Changes(ctx, req)
-	if err != nil || t == nil || t.Recursive {
+	if err != nil {
 		return page, err
 	}
 	name, others := api.JobName(job), page.Changes[:0]
 	for _, c := range page.Changes {
-		if string(c.Job) != name && !slices.Contains(job.FormerNames, string(c.Job)) { // rule Y6
+		own := t != nil && !t.Recursive && (string(c.Job) == name || slices.Contains(job.FormerNames, string(c.Job)))
+		if !own && string(c.Job) != appfmt.MoveCause { // rules Y6 and T61
 			others = append(others, c)
 		}
 	}

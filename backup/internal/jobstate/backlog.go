@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/backlog"
 	"github.com/locuskv/locus/internal/protocol/frontier"
 	"github.com/locuskv/locus/internal/record/keyrecord"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/udf/operators"
 )
 
@@ -227,6 +228,7 @@ func (r *replay) put(ctx context.Context, c, before *locuspb.Change) error {
 	replaces := before != nil && (expiry || !expired(before, hlc.Timestamp(c.Timestamp))) && r.selects(before.Value)
 	switch {
 	case !r.trigger.GetRecursive() && slices.Contains(r.Names, string(c.Job)),
+		string(c.Job) == appfmt.MoveCause,
 		seen.Deleted && r.trigger == nil,
 		seen.Deleted && !replaces && (expiry || r.filter != nil),
 		expiry && !r.trigger.Expiries:

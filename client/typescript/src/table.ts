@@ -21,6 +21,8 @@ export interface TableDefinition {
   key: readonly string[];
   /** A field such as "tags[]:string" indexes each element of an array, which `equal` then selects by. */
   indexes?: readonly { name: string; fields: readonly string[]; unique?: boolean; sparse?: boolean }[];
+  /** The fields that must not be missing or null. */
+  required?: readonly string[];
   /** The time to live of records in milliseconds. With "per-record", only writes with a `ttl` expire. */
   ttl?: number | "per-record";
   /** Whether writes that would bypass the indexes are refused. The default is true. */

@@ -28,6 +28,7 @@ type FeedOptions struct {
 	Types    map[string]string // of the fields of Where
 	Previous bool
 	Expiries bool
+	Causes   bool
 	// Progress is about how often the position of a range without changes advances. 0: only when others write to the range.
 	Progress time.Duration
 	// PageBytes bounds a page. 0: as the nodes do.
@@ -126,7 +127,7 @@ func (f *Feed) ask(p *FeedPart, done frontier.Frontier) {
 // send adds the options to a request, whose page gets one of several equal shares of FeedOptions.Bytes.
 func (f *Feed) send(p *FeedPart, r *locuspb.ChangesRequest, shares int) {
 	r.Where, r.Previous, r.MaxBytes = f.o.Where, f.o.Previous, uint64(max(leastPage, cmp.Or(f.o.Bytes, feedBytes)/shares))
-	r.Expiries, r.Watch, r.Types = f.o.Expiries, f.o.ID, f.o.Types
+	r.Expiries, r.Watch, r.Types, r.Causes = f.o.Expiries, f.o.ID, f.o.Types, f.o.Causes
 	if f.o.PageBytes > 0 {
 		r.MaxBytes = f.o.PageBytes
 	}

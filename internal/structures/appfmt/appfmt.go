@@ -25,6 +25,13 @@ const (
 	Deploys     = Reserved + "\x19\x04"
 )
 
+// A transaction that moves records into their partitions also deletes MoveKey, which is no tuple and never has a value.
+// Its changes then name MoveCause in place of a trigger (rule T61).
+const (
+	MoveKey   = Definitions + "\xff"
+	MoveCause = "(move)"
+)
+
 // Unprotected reports whether a key belongs to a queue or a counter. No index depends on those, so the keyspace's protection
 // does not apply to them.
 func Unprotected(key []byte) bool {

@@ -184,7 +184,7 @@ func (t *Table) existing(d *definition, err error) (*definition, error) {
 	case err != nil:
 		return nil, err
 	case d == nil:
-		return nil, t.Errorf(ErrNotCreated, "the keyspace %s has no definition of it; run locus table create, or call tabledb.Create", keyspace)
+		return nil, t.Errorf(ErrNotCreated, "the keyspace %s has no definition of it; run locus table create or locus deploy, or call tabledb.Create", keyspace)
 	case d.Dropping:
 		return nil, t.Errorf(ErrNotCreated, "it is being dropped; if that was interrupted, run locus table drop again")
 	}

@@ -1,9 +1,11 @@
 package tables
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -13,8 +15,12 @@ import (
 // Rule T61: A table that is being partitioned has each record exactly once.
 // A batch deletes the highest records in the reserved partition, puts them into their partitions, and lowers the boundary
 // in the definition, all in one transaction. The old indexes serve until the last record has moved, and are deleted then.
+// The changes of a batch have a cause of their own. Triggers and window jobs skip them, and a watch ends before them.
 //
-// Without it: a query, which knows a table's records only by their keys, counts some of them twice.
+// Without it: a query, which knows a table's records only by their keys, counts some of them twice. Or a trigger takes
+// the move for the deletion of all records.
+//
+// Also enforced in raftstore/txn_rider.go (causeOfCommit), server/events/follower.go (Read) and client/watch.go (take).
 //
 // Tests: in internal/suites/tables, TestT61….
 func (t *Table) Partition(ctx context.Context, run Runner) error {
@@ -81,7 +87,7 @@ func (s scope) moveBatch(b Batch) (n int, err error) {
 	if err != nil {
 		return n, err
 	}
-	return n, s.store(b.Tx, next)
+	return n, cmp.Or(remove(b.Tx, s.keyspace, []byte(appfmt.MoveKey)), s.store(b.Tx, next))
 }
 
 // moveRecord also moves a bad record, which gets no entries.

@@ -155,20 +155,28 @@ func randomQuery(rng *rand.Rand) table.Query {
 // TestModel compares random writes and queries with a table in memory. Refused writes share their transactions with
 // others, which commit.
 func TestModel(t *testing.T) {
-	t.Run("plain", func(t *testing.T) { testModel(t, newName()) })
-	t.Run("partitioned", func(t *testing.T) { testModel(t, "shops:items") })
+	t.Run("plain", func(t *testing.T) { testModel(t, newName(), false) })
+	t.Run("partitioned", func(t *testing.T) { testModel(t, "shops:items", false) })
+	t.Run("colocated", func(t *testing.T) { testModel(t, "shops:items", true) })
 }
 
-func testModel(t *testing.T, name string) {
+func defineItems(name string) *table.Table[item] {
+	return table.MustDefine[item](name, []string{"shop", "n"},
+		table.Index{Name: "code", Fields: []string{"code"}, Unique: true, Sparse: true},
+		table.Index{Name: "price", Fields: []string{"shop", "price"}},
+		table.Index{Name: "since", Fields: []string{"stock.since"}})
+}
+
+func testModel(t *testing.T, name string, colocated bool) {
 	synctest.Test(t, func(t *testing.T) {
 		db, run := start(t)
 		seed := rand.Uint64()
 		t.Log("seed", seed)
 		rng, m := rand.New(rand.NewPCG(seed, 0)), model{}
-		items := table.MustDefine[item](name, []string{"shop", "n"},
-			table.Index{Name: "code", Fields: []string{"code"}, Unique: true, Sparse: true},
-			table.Index{Name: "price", Fields: []string{"shop", "price"}},
-			table.Index{Name: "since", Fields: []string{"stock.since"}})
+		items := defineItems(name)
+		if colocated {
+			createColocated(db, items)
+		}
 		require.NoError(t, tabledb.Create(ctx, db, items))
 		for _, other := range []string{"shops:a", "shops:items2"} { // their keys lie between those of a partitioned table
 			neighbor := table.MustDefine[item](other, []string{"shop", "n"}, table.Index{Name: "price", Fields: []string{"shop", "price"}})

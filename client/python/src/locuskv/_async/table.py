@@ -121,6 +121,7 @@ class AsyncTable(AsyncSource, AsyncRecords[R]):
         key: str | Sequence[str],
         *,
         indexes: Sequence[Index] = (),
+        required: str | Sequence[str] = (),
         ttl: Duration | Literal["per-record"] | None = None,
     ) -> None:
         """Creates the table, or adds the indexes that it lacks. The key's fields have types, as in "id:integer"."""
@@ -129,6 +130,7 @@ class AsyncTable(AsyncSource, AsyncRecords[R]):
             wire.path("tables", self.name),
             key=wire.strings(key),
             indexes=[vars(index) | {"fields": wire.strings(index.fields)} for index in indexes],
+            required=wire.strings(required) or None,
             ttl=ttl if isinstance(ttl, str) else wire.duration(ttl),
         )
         for warning in reply.json().get("warnings", ()):
