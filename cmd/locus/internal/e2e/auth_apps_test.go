@@ -39,10 +39,11 @@ func TestGrantsOnApps(t *testing.T) {
 		for _, line := range []string{
 			"deploy --app shop-eu DIR/2.wasm", "deploy --app shop-eu DIR/1.wasm --prune", "app list", "app show shop-eu", "fn stats",
 			"job pause shop-eu:tally", "job resume shop-eu:tally", "task list -k shop-eu", "fn call shop-eu:nightly",
-			"backup DIR/backup -k shop-eu",
 		} {
-			t.Log(line, succeeds(t, eve, strings.ReplaceAll(line, "DIR", dir)))
+			succeeds(t, eve, strings.ReplaceAll(line, "DIR", dir))
 		}
+		saved := succeeds(t, eve, "backup create --init -k shop-eu "+dir+"/backup")
+		require.NotContains(t, saved.out+saved.err, "its code")
 
 		ann := user("ann", "execute --app shop-eu --partition acme")
 		locus(t, ann, "fn", "call", "shop-eu:buy", `{"tenant":"acme"}`).fails(t, `sold out; data: {"tenant":"acme"}`)
