@@ -79,6 +79,7 @@ type (
 	//	Code int64 // chosen by the function, by convention above 0; -1: it crashed
 	//	Message string
 	//	Log string // the last lines that the call logged, up to 2 KiB
+	//	Data string // JSON that the function has attached, or empty
 	FunctionError = api.FunctionError
 	// FuelError says which function reached which limit. errors.Is(err, ErrFuelExhausted) holds.
 	//
@@ -98,6 +99,7 @@ type (
 	//	Prefixes [][]byte // prefixes of the keys that it may read, or write, or the functions that it may call; empty: none
 	//	Log string        // as in FunctionError
 	//	Keyspace string   // of Key, if the function is a procedure
+	//	Reason string // what a function of an app may not do
 	PermissionError = api.PermissionError
 	// DeniedError says that the user lacks a permission. Its text has the command that grants it. Nothing was done.
 	// errors.Is(err, ErrPermission) holds.

@@ -85,6 +85,7 @@ func (h *Host) Transact(f func(txn.Tx) error) error {
 //	Function string
 //	Codec    Codec
 //	Argument []byte
+//	Delay    time.Duration // of a later call
 type Message = shape.Message
 
 // Sent returns the calls that functions have sent to other keys, in order. They are not run: pass them to Call.

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -36,12 +37,8 @@ func CheckName(name string) error {
 		return errors.New("the name is empty")
 	case len(name) > maxName:
 		return fmt.Errorf("the name has %d bytes, more than the limit of %d", len(name), maxName)
-	}
-	for i := range len(name) {
-		c := name[i]
-		if !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || i > 0 && (c == '-' || c == '_')) {
-			return fmt.Errorf("the name %q may contain only letters, digits, '-' and '_', and must begin with a letter or digit", name)
-		}
+	case !regexp.MustCompile(`^[a-zA-Z0-9][\w-]*$`).MatchString(name):
+		return fmt.Errorf("the name %q may contain only letters, digits, '-' and '_', and must begin with a letter or digit", name)
 	}
 	return nil
 }
