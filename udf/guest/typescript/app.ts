@@ -2,7 +2,7 @@
 
 import type { Defined, Kind } from "./definition.js";
 import { checkOptions } from "./errors.js";
-import type { Tx, ViewTx } from "./procedure.js";
+import { enqueue, type Tx, type ViewTx } from "./procedure.js";
 import { Table } from "./table.js";
 import { pack, type Tuple } from "./tuple.js";
 
@@ -47,7 +47,7 @@ export function queue<T = unknown>(name: string) {
   declared.queues.push(name);
   return {
     /** Adds a job, and returns its ID. A payload that is not a string or bytes is stored as JSON. `delay` is in milliseconds. */
-    enqueue: (tx: Tx, payload: T, options?: { delay?: number }): string => tx.queue(name, "").enqueue(payload, options),
+    enqueue: (tx: Tx, payload: T, options?: { delay?: number }): string => enqueue(tx, "", name, payload, options),
     /** Deletes a job, or throws a Refusal if its delivery has ended. */
     ack: (tx: Tx, receipt: string): void => tx.queue(name, "").ack(receipt),
   };

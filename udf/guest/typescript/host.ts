@@ -31,9 +31,9 @@ interface Host {
   txDelete(keyspace: string, key: Key): void;
   txExpiry(keyspace: string, key: Key): number;
   txSend(keyspace: string, key: Key, name: string, argument: unknown): void;
-  /** Returns a negative number after a refusal. txResult then returns that refusal, and otherwise the result. */
-  txDo(operation: object): number;
-  txResult<T>(): T;
+  /** Returns the result of an operation, or throws its Refusal. */
+  txDo<T>(operation: object): T;
+  txDoPairs: <T>(...namesAndValues: unknown[]) => T;
   caller(format: typeof Format.text): string;
 
   /** Encodes a value in one format, and decodes the bytes in another. */

@@ -1,7 +1,7 @@
 // The transaction of a procedure or a view.
 
 import type { Definition } from "./definition.js";
-import { checkOptions, duration, Refusal } from "./errors.js";
+import { checkOptions, duration } from "./errors.js";
 import { Format, host, toBase64 } from "./host.js";
 import { keepTTL, scan, ttlOf, withCall, type Call, type Entry, type Keys, type PutOptions, type Span } from "./keys.js";
 import type { Key } from "./tuple.js";
@@ -98,9 +98,21 @@ export class Keyspace<V = unknown> implements Keys<V> {
   }
 }
 
-function run<T>(operation: object): T {
-  if (host.txDo(operation) < 0) throw new Refusal(host.txResult());
-  return host.txResult();
+const run = <T>(operation: object): T => host.txDo(operation);
+
+/** Returns tx.run for an operation's names and values in turn. Building and encoding an object costs four times the fuel. */
+export function operate(tx: ViewTx): typeof host.txDoPairs {
+  return tx.run === run ? host.txDoPairs : operateOnOwn(tx);
+}
+
+function operateOnOwn(tx: ViewTx): typeof host.txDoPairs {
+  return (...pairs) => tx.run(Object.fromEntries(pairs.flatMap((name, i) => (i % 2 ? [] : [[name, pairs[i + 1]]]))) as { op: string });
+}
+
+export function enqueue(tx: Tx, keyspace: string, queue: string, payload: unknown, options: { delay?: number } | undefined): string {
+  const binary = typeof payload === "object" && payload instanceof Uint8Array;
+  const field = binary ? "payload_base64" : "payload", content = binary ? toBase64(payload) : payload;
+  return operate(tx)<{ id: string }>("op", "queue.enqueue", "keyspace", keyspace, "queue", queue, "delay", delayOf(options), field, content).id;
 }
 
 function delayOf(options: { delay?: number } | undefined): string | undefined {
@@ -109,16 +121,13 @@ function delayOf(options: { delay?: number } | undefined): string | undefined {
   return (options.delay ?? 0) <= 0 ? undefined : `${duration("delay", options.delay!)}ms`;
 }
 
-export const procedureTx = withCall<Tx>({
+export const procedureTx: Tx = withCall<Tx>({
   get caller() {
     return host.caller(Format.text);
   },
   keyspace: (name) => new Keyspace(name, Format.json),
   queue: (queue, keyspace = "queues") => ({
-    enqueue(payload, options) {
-      const content = payload instanceof Uint8Array ? { payload_base64: toBase64(payload) } : { payload };
-      return run<{ id: string }>({ op: "queue.enqueue", keyspace, queue, delay: delayOf(options), ...content }).id;
-    },
+    enqueue: (payload, options) => enqueue(procedureTx, keyspace, queue, payload, options),
     ack: (receipt) => void run({ op: "queue.ack", keyspace, queue, receipt }),
   }),
   requireLock: (lock, token, keyspace = "default") => void run({ op: "lock.require", keyspace, lock, token: `${token}` }),

@@ -1,5 +1,5 @@
 import { checkOptions, duration } from "./errors.js";
-import type { Tx, ViewTx } from "./procedure.js";
+import { operate, type Tx, type ViewTx } from "./procedure.js";
 
 type Field = string | number | bigint | boolean | Date | null;
 
@@ -31,13 +31,15 @@ export interface ListOptions {
 }
 
 function fields(key: Fields): readonly Field[] {
+  if (typeof key !== "object" && key !== undefined) return [key];
   const all = (Array.isArray(key) ? key : [key]) as Field[];
   const missing = all.indexOf(undefined as never);
   if (missing >= 0) throw new TypeError(`field ${missing + 1} of the key is undefined`);
   return all;
 }
 
-function ttl(options: WriteOptions = {}): string | undefined {
+function ttl(options: WriteOptions | undefined): string | undefined {
+  if (options === undefined) return undefined;
   checkOptions(options, ["ttl"]);
   return options.ttl === undefined ? undefined : `${duration("ttl", options.ttl)}ms`;
 }
@@ -51,9 +53,9 @@ export class Table<T> {
   }
 
   /** Returns the record with a primary key or, with `index`, with these values in a unique index. */
-  get(tx: ViewTx, key: Fields, options: { index?: string } = {}): T | undefined {
-    checkOptions(options, ["index"]);
-    return tx.run<T | null>({ op: "table.get", table: this.name, key: fields(key), index: options.index }) ?? undefined;
+  get(tx: ViewTx, key: Fields, options?: { index?: string }): T | undefined {
+    if (options !== undefined) checkOptions(options, ["index"]);
+    return operate(tx)<T | null>("op", "table.get", "table", this.name, "key", fields(key), "index", options?.index) ?? undefined;
   }
 
   /** Returns what `get` does for each key. Primary keys are read together. */
@@ -71,22 +73,22 @@ export class Table<T> {
 
   /** Adds a record whose primary key is not taken. */
   insert(tx: Tx, record: T, options?: WriteOptions): void {
-    tx.run({ op: "table.insert", table: this.name, record, ttl: ttl(options) });
+    operate(tx)("op", "table.insert", "table", this.name, "record", record, "ttl", ttl(options));
   }
 
   /** Adds or replaces a record. */
   put(tx: Tx, record: T, options?: WriteOptions): void {
-    tx.run({ op: "table.put", table: this.name, record, ttl: ttl(options) });
+    operate(tx)("op", "table.put", "table", this.name, "record", record, "ttl", ttl(options));
   }
 
   /** Changes some fields, and returns the new record. It throws a Refusal if there is none. */
   update(tx: Tx, key: Fields, set: Patch<T>, options?: WriteOptions): T {
-    return tx.run({ op: "table.update", table: this.name, key: fields(key), set, ttl: ttl(options) });
+    return operate(tx)("op", "table.update", "table", this.name, "key", fields(key), "set", set, "ttl", ttl(options));
   }
 
   /** Returns whether there was a record. */
   delete(tx: Tx, key: Fields): boolean {
-    return tx.run({ op: "table.delete", table: this.name, key: fields(key) });
+    return operate(tx)("op", "table.delete", "table", this.name, "key", fields(key));
   }
 
   /** Returns one page. `next` is set if more records may follow. */

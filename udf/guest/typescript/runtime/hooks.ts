@@ -3,6 +3,7 @@
 import { appLine } from "../app.js";
 import { Defined, type Kind } from "../definition.js";
 import { automatic } from "../functions.js";
+import { Refusal } from "../errors.js";
 import { host } from "../host.js";
 import { current } from "../keys.js";
 import { warmSchemas } from "../schema.js";
@@ -45,6 +46,9 @@ Object.assign((globalThis as unknown as { $hooks: object }).$hooks, {
   result: (): unknown => settle(run.result!()),
   rejected: (promise: unknown, reason: unknown, handled: boolean): unknown =>
     handled ? unhandled.delete(promise) : unhandled.set(promise, reason),
+  refused(refusal: never): never {
+    throw new Refusal(refusal);
+  },
   tuple: bytesOf,
   fail,
   exact,

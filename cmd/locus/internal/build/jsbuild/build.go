@@ -99,7 +99,7 @@ func projectOf(file string) string {
 }
 
 func assemble(ctx context.Context, runtime *wasm.Runtime, engine []byte, script *script, log io.Writer) ([]byte, error) {
-	linked, err := link(engine, adapterCode, anyImport)
+	linked, err := link(engine, adapterCode, anyImport, false)
 	if err != nil {
 		return nil, err
 	}
@@ -112,16 +112,19 @@ func assemble(ctx context.Context, runtime *wasm.Runtime, engine []byte, script 
 		return nil, fmt.Errorf("the code and the top level need %.1f MB, which leaves too little memory for calls: "+
 			"import less, or keep large constants in a keyspace", heap)
 	} else if len(image) > largeImage {
-		fmt.Fprintf(log, "note: each call starts from a copy of %.1f MB; if a library prepares itself on first use, "+
+		fmt.Fprintf(log, "note: the code and the top level need %.1f MB; if a library prepares itself on first use, "+
 			"use it once at the top level, or every call pays for that\n", heap)
 	}
 	unused := image[pageSize:engineStackTop]
 	manifest, _, _ := bytes.Cut(unused, []byte{0})
 	// Without the imports of transactions, a module runs in earlier cluster versions.
 	if !bytes.Contains(manifest, []byte(" procedure json\n")) && !bytes.Contains(manifest, []byte(" view json\n")) {
-		if linked, err = link(engine, adapterCode, notOfProcedures); err != nil {
-			return nil, err
-		}
+		linked, err = link(engine, adapterCode, notOfProcedures, false)
+	} else if bytes.Contains(manifest, []byte("\napp ")) { // barriers cost fuel, which a released function may not have
+		linked, err = link(engine, adapterCode, anyImport, true)
+	}
+	if err != nil {
+		return nil, err
 	}
 	clear(unused)
 	linked.setMemory(image)

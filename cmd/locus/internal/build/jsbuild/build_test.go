@@ -164,7 +164,7 @@ func TestValidatedArguments(t *testing.T) {
 func TestLinkerChecksTypes(t *testing.T) {
 	engine, err := readEngine(project(t))
 	require.NoError(t, err)
-	_, err = link(engine, bytes.Replace(adapterCode, []byte("JS_RunGC"), []byte("JS_Throw"), 1), anyImport)
+	_, err = link(engine, bytes.Replace(adapterCode, []byte("JS_RunGC"), []byte("JS_Throw"), 1), anyImport, false)
 	require.ErrorContains(t, err, "does not export JS_Throw with the type")
 }
 

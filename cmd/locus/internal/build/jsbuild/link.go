@@ -42,7 +42,7 @@ type part struct {
 
 // link joins the engine and the adapter. They share the stack pointer and the memory, in whose first page the adapter has
 // its data. The result has those imports of the host that keep accepts.
-func link(engineCode, adapterCode []byte, keep func(name string) bool) (*module, error) {
+func link(engineCode, adapterCode []byte, keep func(name string) bool, barriers bool) (*module, error) {
 	e, err := decode(engineCode)
 	a, err2 := decode(adapterCode)
 	if err != nil || err2 != nil || len(a.table) > 0 {
@@ -74,7 +74,13 @@ func link(engineCode, adapterCode []byte, keep func(name string) bool) (*module,
 		}
 	}
 	memory := map[byte]uint32{opMemorySize: own["memory_size"], opMemoryGrow: own["memory_grow"]}
-	return out, errors.Join(engine.relocate(out, memory), adapter.relocate(out, nil))
+	err = errors.Join(engine.relocate(out, memory), adapter.relocate(out, nil))
+	if barriers && err == nil {
+		out.addBarriers(own)
+		flag := slices.IndexFunc(a.imports, func(i imported) bool { return i.name == "has_barriers" })
+		out.function(adapter.indexes[flag]).body = []byte{0, opI32Const, 1, opEnd}
+	}
+	return out, err
 }
 
 func (p *part) addImports(out *module, stays func(imported) bool) {
@@ -122,7 +128,7 @@ func (p *part) resolve(out *module, engine *part, stays func(imported) bool) err
 				return fmt.Errorf("jsbuild: the engine does not export %s with the type that the adapter expects", i.name)
 			}
 			p.indexes[n] = index
-		case returnsZero[i.name]:
+		case returnsZero[i.name], i.name == "has_barriers":
 			p.indexes[n] = out.add(function{p.firstType + i.signature, []byte{0, opI32Const, 0, opEnd}})
 		default: // it belongs to a feature that is not used
 			p.indexes[n] = out.add(function{p.firstType + i.signature, []byte{0, opUnreachable, opEnd}})

@@ -158,10 +158,7 @@ func (m *module) encode() []byte {
 	section(sectionElement, append([]byte{1, 0, opI32Const, 1, opEnd}, list(m.table, appendNumber)...))
 	section(sectionCode, list(m.functions, func(b []byte, f function) []byte { return appendVector(b, f.body) }))
 	section(sectionData, list(m.data, func(b []byte, s segment) []byte {
-		b = appendNumber(append(b, 0, opI32Const), s.offset)
-		if last := len(b) - 1; b[last]&0x40 != 0 { // the constant is signed, and this bit would make it negative
-			b = append(b[:last], b[last]|0x80, 0)
-		}
+		b = appendConstant(append(b, 0), s.offset)
 		return appendVector(append(b, opEnd), s.bytes)
 	}))
 	return out
@@ -179,4 +176,13 @@ func appendNumber(b []byte, n uint32) []byte { return binary.AppendUvarint(b, ui
 
 func appendVector(b, content []byte) []byte {
 	return append(appendNumber(b, uint32(len(content))), content...)
+}
+
+// appendConstant appends i32.const.
+func appendConstant(b []byte, n uint32) []byte {
+	b = appendNumber(append(b, opI32Const), n)
+	if last := len(b) - 1; b[last]&0x40 != 0 { // the constant is signed, and this bit would make it negative
+		b = append(b[:last], b[last]|0x80, 0)
+	}
+	return b
 }

@@ -24,7 +24,7 @@ typedef struct { Byte *p; uint32_t n; } Slice;
 /* entry.c: the exports of the ABI, and the calls of the SDK. */
 extern Context *js;
 extern Atom to_json, to_precision, decimal_text, decimal_mark;
-typedef enum { MANIFEST, CALL, INIT, BATCH, MERGE, ENCODE, RESULT, FAIL, REJECTED, EXACT, SPECIAL, TUPLE, HOOKS } Hook;
+typedef enum { MANIFEST, CALL, INIT, BATCH, MERGE, ENCODE, RESULT, FAIL, REJECTED, EXACT, SPECIAL, TUPLE, REFUSED, HOOKS } Hook;
 /* hook calls a function of the SDK. It borrows the arguments. */
 Value hook(Hook, Value, Value, Value);
 static inline void release(Value v) { if (TAG(v) < 0) JS_FreeValue(js, v); }
@@ -33,6 +33,8 @@ static inline void release(Value v) { if (TAG(v) < 0) JS_FreeValue(js, v); }
 extern bool starved; /* an allocation has failed */
 extern Slice source_map;
 Byte *argument_buffer(uint32_t n);
+/* mark_written returns p. It must be called for memory in the heap that the host writes to. */
+void *mark_written(void *p, uint32_t n);
 Byte *restore_heap(Byte *argument, uint32_t n);
 uint32_t save_heap(Slice map);
 
@@ -67,6 +69,7 @@ bool write_float(Buffer *, Value, const Place *, Format);
 /* json_read.c and json_write.c */
 Value read_json(Slice);
 bool write_json(Buffer *, Value, Format);
+bool write_pairs(Buffer *, const Value *names_and_values, int count);
 
 /* batch.c */
 Value read_record(Slice batch, uint32_t offset, Format);

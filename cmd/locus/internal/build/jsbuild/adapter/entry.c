@@ -6,7 +6,7 @@ Context *js;
 Atom to_json, to_precision, decimal_text, decimal_mark;
 
 static const char *const hook_names[HOOKS] = {"manifest", "call", "init", "batch", "merge", "encode", "result", "fail",
-                                              "rejected", "exact", "special", "tuple"};
+                                              "rejected", "exact", "special", "tuple", "refused"};
 static Value hooks;
 static Atom hook_atoms[HOOKS];
 static bool loaded;
@@ -120,7 +120,7 @@ uint64_t EXPORT(locus_describe)(void) {
 Byte *EXPORT(locus_alloc)(uint32_t n) {
     if (running) {
         free(input);
-        if ((input = malloc(n))) return input;
+        if ((input = malloc(n))) return mark_written(input, n);
         running = false;
     }
     return argument_buffer(n);

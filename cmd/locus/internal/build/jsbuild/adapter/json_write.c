@@ -41,13 +41,17 @@ static bool write_array(Writer *w, Value array, Atom name) {
     return ok && append_byte(w->b, ']');
 }
 
-static bool write_field(Writer *w, Value object, Atom name) {
+static bool write_pair(Writer *w, Value name, Value v, const Place *at) {
     Buffer *b = w->b;
     uint32_t start = b->n;
-    Value string = JS_AtomToString(js, name), v = JS_GetProperty(js, object, name);
-    bool ok = (b->p[start - 1] == '{' || append_byte(b, ',')) && write_string(b, string) && append_byte(b, ':') &&
-              write_value(w, v, &(Place){object, name, name});
+    bool ok = (b->p[start - 1] == '{' || append_byte(b, ',')) && write_string(b, name) && append_byte(b, ':') && write_value(w, v, at);
     if (b->p[b->n - 1] == ':') b->n = start;
+    return ok;
+}
+
+static bool write_field(Writer *w, Value object, Atom name) {
+    Value string = JS_AtomToString(js, name), v = JS_GetProperty(js, object, name);
+    bool ok = write_pair(w, string, v, &(Place){object, name, name});
     release(string);
     release(v);
     return ok;
@@ -116,6 +120,18 @@ static bool write_value(Writer *w, Value v, const Place *at) {
     }
     bool finite = __builtin_isfinite(__builtin_bit_cast(double, v + FLOAT_OFFSET));
     return finite ? write_float(w->b, v, at, w->format) : write_special(w, v, at);
+}
+
+/* write_pairs writes an object that the engine never has to build. */
+bool write_pairs(Buffer *b, const Value *pair, int count) {
+    bool ok = append_byte(b, '{');
+    for (; ok && count >= 2; pair += 2, count -= 2) {
+        if (pair[1] == UNDEFINED) continue;
+        Atom name = JS_ValueToAtom(js, pair[0]);
+        ok = write_pair(&(Writer){b, JSON, 1}, pair[0], pair[1], &(Place){TOP_LEVEL.holder, name, name});
+        JS_FreeAtom(js, name);
+    }
+    return ok && append_byte(b, '}');
 }
 
 bool write_json(Buffer *b, Value v, Format format) {

@@ -13,14 +13,14 @@ typedef enum { NUMBER, ONE, MANY, LOCAL } Returns;
  *   f  the format of the values and the reply; without it, JSON     i  an integer
  *   k  a key or a name: a string, bytes or a tuple                  l  an array of keys, which is packed
  *   v  a value in the format                                        b  a Uint8Array, which is not copied
- *   o  anything else */
+ *   o  anything else                                                p  all arguments, as names and values in turn */
 #define NATIVES(X)                                                                                                     \
     X(get, "fk", ONE) X(getMany, "fl", MANY) X(scanOpen, "kk", NUMBER) X(scanNext, "fi", ONE) X(scanClose, "i", NUMBER) \
     X(put, "fkvi", NUMBER) X(delete, "k", NUMBER) X(send, "kkkv", NUMBER) X(emit, "v", NUMBER) X(key, "f", ONE)        \
     X(timestamp, "", NUMBER) X(callID, "f", ONE) X(random, "b", NUMBER) X(error, "ik", NUMBER) X(log, "k", NUMBER)     \
     X(txGet, "fkki", ONE) X(txGetMany, "fl", MANY) X(txScanOpen, "kkkii", NUMBER) X(txWrite, "fkkvii", NUMBER)         \
     X(txAdd, "kki", NUMBER) X(txDelete, "kk", NUMBER) X(txExpiry, "kk", NUMBER) X(txSend, "kkkv", NUMBER)              \
-    X(txDo, "v", NUMBER) X(txResult, "", ONE) X(caller, "f", ONE)                                                      \
+    X(txDo, "v", ONE) X(txDoPairs, "p", ONE) X(txResult, "", ONE) X(caller, "f", ONE)                                  \
     X(convert, "fvi", LOCAL) X(record, "fbi", LOCAL) X(rows, "bok", LOCAL) X(runJobs, "", LOCAL) X(sourceMap, "", LOCAL)
 
 #define AS_ENUM(name, parameters, returns) N_##name,
@@ -95,7 +95,7 @@ static int64_t call_import(Native native, const Arguments *a, Byte *reply, uint3
     case N_key: return locus_key(reply, size);
     case N_timestamp: return locus_timestamp();
     case N_callID: locus_call_id(reply); return 24;
-    case N_random: locus_random(a->bytes.p, a->bytes.n); return 0;
+    case N_random: locus_random(mark_written(a->bytes.p, a->bytes.n), a->bytes.n); return 0;
     case N_error: locus_error(I(0), S(1)); return 0;
     case N_log: locus_log(S(0)); return 0;
     case N_txGet: return locus_tx_get(S(1), S(2), I(3), reply, size);
@@ -106,7 +106,6 @@ static int64_t call_import(Native native, const Arguments *a, Byte *reply, uint3
     case N_txDelete: return locus_tx_delete(S(0), S(1));
     case N_txExpiry: return locus_tx_expiry(S(0), S(1));
     case N_txSend: return locus_tx_send(S(0), S(1), S(2), CODEC_JSON, S(3));
-    case N_txDo: return locus_tx_do(S(0), 0, 0);
     case N_txResult: return locus_tx_do(0, 0, reply, size);
     case N_caller: return locus_caller(reply, size);
     default: __builtin_trap();
@@ -120,6 +119,7 @@ static Value ask_host(Native native, const Arguments *a) {
     for (uint32_t size = REPLY_SIZE; returns != NUMBER && n > size; n = call_import(native, a, large, size)) {
         free(large);
         if (!(large = malloc(size = n))) return JS_ThrowOutOfMemory(js);
+        mark_written(large, size);
     }
     Slice reply = {large ? large : REPLY, n};
     Value v = UNDEFINED;
@@ -129,6 +129,17 @@ static Value ask_host(Native native, const Arguments *a) {
     else if (n != ABSENT) v = decode(reply, a->format);
     free(large);
     return v;
+}
+
+/* operate runs an operation of tx_do, and throws its refusal. A result that fits needs no second call of the host. */
+static Value operate(const Arguments *a) {
+    int64_t n = locus_tx_do(S(0), REPLY, REPLY_SIZE);
+    if (n >= 0 && n <= REPLY_SIZE) return read_json((Slice){REPLY, n});
+    Value v = ask_host(N_txResult, a);
+    if (n >= 0) return v;
+    hook(REFUSED, v, UNDEFINED, UNDEFINED);
+    release(v);
+    return EXCEPTION;
 }
 
 static Value run_jobs(void) {
@@ -143,6 +154,7 @@ static Value run(Native native, const Arguments *a, const Value *values) {
     case N_convert: return decode((Slice){S(1)}, I(2));
     case N_record: return read_record(a->bytes, I(2), a->format);
     case N_rows: return read_rows(a->bytes, values[1], a->buffer.p);
+    case N_txDo: case N_txDoPairs: return operate(a);
     case N_runJobs: return run_jobs();
     case N_sourceMap: return decode(source_map, BYTES);
     default: return ask_host(native, a);
@@ -155,7 +167,8 @@ Value EXPORT(slot_native)(Context *context, Value self, int count, Value *values
     const char *parameters = natives[native].parameters;
     bool ok = true;
     for (int i = 0; ok && parameters[i]; i++) {
-        ok = take(&a, i, parameters[i], i < count ? values[i] : UNDEFINED);
+        if (parameters[i] == 'p') ok = write_pairs(&a.buffer, values, count);
+        else ok = take(&a, i, parameters[i], i < count ? values[i] : UNDEFINED);
         a.offsets[i + 1] = a.buffer.n;
     }
     Value result = ok ? run(native, &a, values) : EXCEPTION;
