@@ -87,7 +87,7 @@ func (n *node) assemble(context.Context) error {
 		compiler = n.o.watchCompiler(compiler)
 	}
 	n.functions = functions.NewManager(functions.Config{
-		Node: n.ident.NodeID, Native: n.o.Functions.With(append(operators.Functions(), redisfunc.Function(), queuefunc.Function(&n.gate), lockfunc.Function(), procedure.Do())...),
+		Node: n.ident.NodeID, Native: n.o.Functions.With(append(operators.Functions(), redisfunc.Function(), queuefunc.Function(&n.gate), lockfunc.Function(), procedure.Do(), procedure.List())...),
 		Compiler: compiler, Limit: n.o.maxCompiled, Map: n.cmap, Store: n.ident.StoreID,
 		FS: n.dir.FS, Dir: n.dir.File(datadir.ModuleDir),
 		Gate: &n.gate, List: n.fnService.VersionsOf, Clock: boottime.Now, Refresh: n.refreshMap,

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/locuskv/locus/internal/text/rawjson"
 	"github.com/locuskv/locus/tuple"
 )
 
@@ -40,8 +41,8 @@ func (t *Table) UniqueValues(s Spec, record []byte) (values []string) {
 func (s Spec) Adapt(record []byte) []byte {
 	for _, f := range s.Fields() {
 		at, _ := lookup(record, f.Name)
-		if f.Array && bytes.HasPrefix(at.raw, []byte(`"[`)) && json.Valid(unquote(at.raw)) { // as in a cell of a CSV file
-			record = Field{}.rewrite(record, at.raw, unquote)
+		if f.Array && bytes.HasPrefix(at.raw, []byte(`"[`)) && json.Valid(rawjson.Unquote(at.raw)) { // as in a cell of a CSV file
+			record = Field{}.rewrite(record, at.raw, rawjson.Unquote)
 			at, _ = lookup(record, f.Name)
 		}
 		if at.raw != nil {
@@ -71,7 +72,7 @@ func (f Field) textOf(raw []byte) (text string, ok bool) {
 	case raw[0] != '{' && f.Type == "bytes": // a number or an ObjectId only looks like base64
 		return "", false
 	case raw[0] == '"':
-		return string(unquote(raw)), true
+		return string(rawjson.Unquote(raw)), true
 	case raw[0] != '{':
 		return string(raw), raw[0] != '[' && string(raw) != "null"
 	}

@@ -160,7 +160,8 @@ func (t *Table) isLocal(key []Field, x *Index) bool { return t.Partitioned() && 
 // with a grant on one partition can read it.
 func (t *Table) definitionKey() (keyspace string, key []byte) {
 	if t.Partitioned() {
-		return t.keyspace, t.copies().place(noPartition)
+		key, _ = tuple.Append(make([]byte, 0, usualKeyBytes), nil, copyTag, t.member)
+		return t.keyspace, key
 	}
 	return t.keyspace + IndexSuffix, tuple.MustPack(0, "definition")
 }

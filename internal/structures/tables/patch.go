@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/locuskv/locus/internal/text/rawjson"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -26,22 +27,21 @@ func (t *Table) Patch(tx txn.Tx, key []any, patch *Row) (*Row, error) {
 // maxPatchDepth bounds the work of mergePatch, which decodes a nested object again at each level.
 const maxPatchDepth = 32
 
-type object = map[string]json.RawMessage
+type object map[string]json.RawMessage
 
 // mergePatch applies a compact patch to the value at a path in a record. Numbers keep their text.
 func (s *Spec) mergePatch(target, patch json.RawMessage, path []string) (json.RawMessage, error) {
-	var changes, members object
 	if patch[0] != '{' {
 		return patch, nil
 	}
-	if json.Unmarshal(patch, &changes) != nil || len(path) == maxPatchDepth {
+	if len(path) == maxPatchDepth {
 		return nil, fmt.Errorf(`the field "set" has more than %d levels of objects`, maxPatchDepth)
 	}
-	if json.Unmarshal(target, &members) != nil || members == nil { // the patch replaces what is not an object
-		members = make(object)
-	}
+	changes, members := object{}, object{}
+	changes.read(patch)
+	members.read(target) // the patch replaces what is not an object
 	for name, change := range changes {
-		if members[name] == nil {
+		if members[name] == nil && members.hasFolded(name) {
 			name = s.spelling(path, name, members, changes)
 		}
 		merged, err := s.mergePatch(members[name], change, append(path, name))
@@ -52,11 +52,41 @@ func (s *Spec) mergePatch(target, patch json.RawMessage, path []string) (json.Ra
 			delete(members, name)
 		}
 	}
-	var b bytes.Buffer
-	encoder := json.NewEncoder(&b)
-	encoder.SetEscapeHTML(false) // the escapes would change the text of the record
-	err := encoder.Encode(members)
-	return b.Bytes(), err
+	return members.appendTo(make([]byte, 0, len(target)+len(patch))), nil
+}
+
+// read adds the members of a valid JSON value, if that is an object.
+func (o object) read(value []byte) {
+	if bytes.HasPrefix(bytes.TrimSpace(value), []byte("{")) {
+		for name, member := range rawjson.Members(value) {
+			o[string(name)] = member
+		}
+	}
+}
+
+func (o object) hasFolded(name string) bool {
+	for member := range o {
+		if strings.EqualFold(member, name) {
+			return true
+		}
+	}
+	return false
+}
+
+func (o object) names() []string {
+	names := slices.AppendSeq(make([]string, 0, len(o)), maps.Keys(o))
+	slices.Sort(names)
+	return names
+}
+
+// appendTo appends the object's JSON, with its members sorted by name.
+func (o object) appendTo(b []byte) []byte {
+	b = append(b, '{')
+	for _, name := range o.names() {
+		b = append(rawjson.AppendQuoted(b, name), ':')
+		b = append(append(b, o[name]...), ',')
+	}
+	return append(bytes.TrimSuffix(b, []byte(",")), '}')
 }
 
 // spelling returns the member that a name in a patch stands for. That is the name itself, unless it matches one declared
@@ -70,7 +100,7 @@ func (s *Spec) spelling(path []string, name string, members, changes object) str
 		}
 	}
 	if declared = slices.Compact(declared); len(declared) == 1 {
-		for _, member := range append(declared, slices.Sorted(maps.Keys(members))...) {
+		for _, member := range append(declared, members.names()...) {
 			if strings.EqualFold(member, name) && members[member] != nil && changes[member] == nil {
 				return member
 			}

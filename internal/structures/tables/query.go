@@ -265,7 +265,7 @@ func (t *Table) packValues(x *Index, values []any) (packed []byte, _ error) {
 		switch {
 		case err != nil:
 			return nil, err
-		case x.Name == Primary && !sameElement(given, stored):
+		case x.Name == Primary && t.view != nil && !sameElement(given, stored):
 			return nil, fmt.Errorf("JSON changes the key field %q from %#v to %#v", f.Name, given, stored)
 		case x.Sparse && f.empty(stored):
 			return nil, fmt.Errorf("the sparse index %q leaves out records whose field %q is %#v", x.Name, f.Name, stored)

@@ -54,8 +54,12 @@ func (t *Table) valueOf(r *Row, f Field) (any, error) {
 	return f.in(r.JSON)
 }
 
+// usualKeyBytes is room for most keys, so that they are built without growing.
+const usualKeyBytes = 48
+
 // pack returns the packed values of fields of a row, and whether a sparse index leaves them out.
 func (t *Table) pack(r *Row, fields []Field, sparse bool) (packed []byte, omitted bool, _ error) {
+	packed = make([]byte, 0, usualKeyBytes)
 	for _, f := range fields {
 		v, err := t.valueOf(r, f)
 		if err != nil {

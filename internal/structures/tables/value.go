@@ -5,13 +5,12 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"iter"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
+	"github.com/locuskv/locus/internal/text/rawjson"
 	"github.com/locuskv/locus/tuple"
 )
 
@@ -38,7 +37,7 @@ func lookup(object []byte, name string) (f found, _ error) {
 		}
 		var value []byte
 		exact := false
-		for member, v := range members(f.raw) {
+		for member, v := range rawjson.Members(f.raw) {
 			if same := string(member) == part; same || bytes.EqualFold(member, []byte(part)) {
 				if f.ambiguous = f.ambiguous || value != nil; same || !exact {
 					value, exact = v, same
@@ -66,7 +65,7 @@ func (f Field) settle(record []byte) []byte {
 	offset := func(part []byte) int { return cap(record) - cap(part) }
 	var others, exact [][]byte
 	start := offset(parent.raw) + len("{")
-	for member, value := range members(parent.raw) {
+	for member, value := range rawjson.Members(parent.raw) {
 		end := offset(value) + len(value)
 		switch {
 		case string(member) != name:
@@ -82,48 +81,6 @@ func (f Field) settle(record []byte) []byte {
 		return nil
 	}
 	return slices.Concat(record[:offset(parent.raw)+len("{")], bytes.Join(append(others, exact...), []byte(",")), record[start-len("}"):])
-}
-
-// members yields the names and values of a valid JSON object.
-func members(object []byte) iter.Seq2[[]byte, []byte] {
-	return func(yield func(name, value []byte) bool) {
-		var name []byte
-		for i, depth, start := 0, 0, 0; i < len(object); i++ {
-			switch c := object[i]; {
-			case c == '"':
-				begin := i
-				for i++; object[i] != '"'; i++ {
-					if object[i] == '\\' {
-						i++
-					}
-				}
-				if name == nil {
-					name = unquote(object[begin : i+1])
-				}
-			case c == '{' || c == '[':
-				depth++
-			case depth == 1 && c == ':':
-				start = i + 1
-			case depth == 1 && (c == ',' || c == '}'):
-				if name == nil || !yield(name, bytes.TrimSpace(object[start:i])) {
-					return
-				}
-				name = nil
-			case c == '}' || c == ']':
-				depth--
-			}
-		}
-	}
-}
-
-// unquote decodes a valid JSON string. The result is never nil.
-func unquote(quoted []byte) []byte {
-	if inner := quoted[1 : len(quoted)-1]; bytes.IndexByte(inner, '\\') < 0 && utf8.Valid(inner) {
-		return inner
-	}
-	var s string
-	_ = json.Unmarshal(quoted, &s)
-	return append([]byte{}, s...)
 }
 
 // in returns the field's value in a valid JSON object.
@@ -170,7 +127,7 @@ var expected = map[string]string{
 func (f Field) decode(raw []byte) (v any, err error) {
 	switch quoted := raw[0] == '"'; {
 	case f.Type == "string" && quoted:
-		v = string(unquote(raw))
+		v = string(rawjson.Unquote(raw))
 	case f.Type == "integer" && raw[0] == '-':
 		v, err = strconv.ParseInt(string(raw), 10, 64)
 	case f.Type == "integer":
@@ -186,7 +143,7 @@ func (f Field) decode(raw []byte) (v any, err error) {
 	case f.Type == "bytes":
 		v, err = unmarshal[[]byte](raw)
 	case f.Type == "uuid" && quoted:
-		v = parseUUID(string(unquote(raw)))
+		v = parseUUID(string(rawjson.Unquote(raw)))
 	case f.Type == "uuid": // as encoding/json writes a [16]byte
 		if b, _ := unmarshal[[]byte](raw); len(b) == len(tuple.UUID{}) {
 			v = tuple.UUID(b)
@@ -233,10 +190,13 @@ const quotedDate = `"` + time.DateOnly + `"`
 
 // convert returns the tuple element for a value of a lookup, which is anything that encodes as suitable JSON. A number or
 // a bool can also be a string, as it is in a URL or on a command line. A date stands for its midnight in UTC.
-func (f Field) convert(value any) (any, error) {
-	raw, err := json.Marshal(value)
+func (f Field) convert(value any) (_ any, err error) {
+	raw, _ := value.(json.RawMessage)
+	if raw = bytes.TrimSpace(raw); len(raw) == 0 || !json.Valid(raw) {
+		raw, err = json.Marshal(value)
+	}
 	if unquoted := f.Type == "integer" || f.Type == "bool" || strings.HasPrefix(f.Type, "float"); err == nil && unquoted && raw[0] == '"' {
-		if text := unquote(raw); json.Valid(text) {
+		if text := rawjson.Unquote(raw); json.Valid(text) {
 			raw = text
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -24,8 +25,48 @@ func DoList(tx txn.Tx, list []byte) ([]byte, error) {
 	return joined(results), nil
 }
 
+// ListView is the name of the built-in view that runs ListColocated.
+const ListView = "locus.list"
+
+// EncodeList returns the operation table.list for a query without an offset.
+func EncodeList(table string, q tables.Query) ([]byte, error) {
+	return json.Marshal(struct {
+		Table   string `json:"table"`
+		Index   string `json:"index,omitempty"`
+		Equal   []any  `json:"equal,omitempty"`
+		From    any    `json:"from,omitempty"`
+		After   any    `json:"after,omitempty"`
+		Through any    `json:"through,omitempty"`
+		Before  any    `json:"before,omitempty"`
+		Reverse bool   `json:"reverse,omitempty"`
+		Limit   int    `json:"limit,omitempty"`
+		Cursor  string `json:"cursor,omitempty"`
+	}{table, q.Index, q.Equal, q.From, q.After, q.Through, q.Before, q.Reverse, q.Limit, q.Cursor})
+}
+
+// ListColocated runs the result of EncodeList. It returns nothing if the page has a warning or the table has partitions.
+func ListColocated(r txn.Reader, text []byte) ([]byte, error) {
+	var o Op
+	if err := Parse(text, &o); err != nil {
+		return nil, err
+	}
+	t, err := tables.Open(o.Table)
+	if err != nil {
+		return nil, err
+	}
+	page, err := List(r, t, o.query())
+	if seen, _ := t.Guess(); err != nil || page.Warning != "" || !seen.Colocated {
+		return nil, err
+	}
+	return page.JSON(), nil
+}
+
 func joined(values []json.RawMessage) []byte {
-	list := append(make([]byte, 0, 8), '[')
+	size := len("[]")
+	for _, v := range values {
+		size += len(v) + len(",")
+	}
+	list := append(make([]byte, 0, size), '[')
 	for _, v := range values {
 		list = append(append(list, v...), ',')
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/internal/structures/queuefmt"
 	"github.com/locuskv/locus/internal/text/duration"
 	"github.com/locuskv/locus/internal/text/exactjson"
+	"github.com/locuskv/locus/internal/text/rawjson"
 	"github.com/locuskv/locus/txn"
 )
 
@@ -20,6 +21,10 @@ func enqueue(tx txn.Tx, o *Op) (json.RawMessage, error) {
 	case o.Payload == nil:
 		payload = o.PayloadBase64
 	case o.Payload[0] == '"':
+		if text, ok := rawjson.Verbatim(o.Payload); ok {
+			payload = text
+			break
+		}
 		var text string
 		if err := exactjson.Unmarshal(o.Payload, &text); err != nil {
 			return nil, invalid(`the field "payload": %v`, err)

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"slices"
 	"strconv"
 
 	"github.com/locuskv/locus/internal/structures/tables"
@@ -114,6 +115,15 @@ type Page struct {
 	Warning string            `json:"-"`              // that of a row
 }
 
+// JSON encodes the page, whose records are known to be valid.
+func (p Page) JSON() []byte {
+	end := "}"
+	if p.Next != "" {
+		end = `,"next":"` + p.Next + `"}`
+	}
+	return slices.Concat([]byte(`{"records":`), joined(p.Records), []byte(end))
+}
+
 // List returns a page of a table.
 func List(r txn.Reader, t *tables.Table, q tables.Query) (Page, error) {
 	rows, next, err := t.List(r, q)
@@ -129,7 +139,7 @@ func list(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
 	if err != nil {
 		return nil, err
 	}
-	return Marshal(page)
+	return page.JSON(), nil
 }
 
 func count(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {

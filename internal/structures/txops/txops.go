@@ -20,7 +20,6 @@
 package txops
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -99,19 +98,6 @@ func Known(name string) bool { return kinds[name].run != nil }
 // Writes reports whether the operation can write.
 func (o *Op) Writes() bool { return kinds[o.Op].writes }
 
-// Parse decodes JSON, such as an Op or a list of them, and refuses unknown fields. Its error is a *Refusal.
-func Parse(text []byte, v any) error {
-	decoder := json.NewDecoder(bytes.NewReader(text))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(v); err != nil {
-		return invalid("the JSON is not as expected: %s", strings.TrimPrefix(err.Error(), "json: "))
-	}
-	if decoder.More() {
-		return invalid("the JSON is followed by more text")
-	}
-	return nil
-}
-
 // arguments has the JSON name of each field of Op.
 var arguments = func() (names []string) {
 	for f := range reflect.TypeFor[Op]().Fields() {
@@ -127,8 +113,9 @@ func (o *Op) Check() error {
 	if !ok {
 		return invalid("the operation %q is none of %s", o.Op, strings.Join(slices.Sorted(maps.Keys(kinds)), ", "))
 	}
+	fields := reflect.ValueOf(o).Elem()
 	for i, name := range arguments[1:] {
-		switch given, needed := !reflect.ValueOf(o).Elem().Field(1+i).IsZero(), slices.Contains(k.needs, name); {
+		switch given, needed := !fields.Field(1+i).IsZero(), slices.Contains(k.needs, name); {
 		case needed && !given:
 			return invalid("%s needs the field %q", o.Op, name)
 		case given && !needed && !slices.Contains(k.allows, name):

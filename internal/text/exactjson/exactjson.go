@@ -59,6 +59,10 @@ func Marshal(v any) ([]byte, error) {
 // Unmarshal is json.Unmarshal, but returns a *TextError if data is not UTF-8 and a text in v has lost bytes by that, and
 // stores an integer that a float64 would change as a json.Number where v has an any. v is a pointer to a zero value.
 func Unmarshal(data []byte, v any) error {
+	if raw, ok := v.(*json.RawMessage); ok && json.Valid(data) {
+		*raw = bytes.Clone(bytes.TrimSpace(data))
+		return nil
+	}
 	err := json.Unmarshal(data, v)
 	if err == nil && holdsAny(reflect.TypeOf(v), nil) && hasLongInteger(data) {
 		target := reflect.ValueOf(v).Elem()

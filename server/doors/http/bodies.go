@@ -81,18 +81,25 @@ func checkWhole(h http.Header) error {
 	if h.Get("Content-Range") != "" {
 		return invalid("partial updates are not supported: a PUT writes the whole value")
 	}
-	if kind, _, _ := mime.ParseMediaType(h.Get("Content-Type")); strings.HasPrefix(kind, "multipart/") {
+	if kind, _ := mediaType(h); strings.HasPrefix(kind, "multipart/") {
 		return &problem{http.StatusUnsupportedMediaType, "unsupported_type", "the body is a form: send the value alone, with curl by --data-binary @FILE or -T FILE"}
 	}
 	return nil
+}
+
+func mediaType(h http.Header) (kind, charset string) {
+	if kind = h.Get("Content-Type"); kind == "" || kind == "application/json" {
+		return kind, ""
+	}
+	kind, parameters, _ := mime.ParseMediaType(kind)
+	return kind, parameters["charset"]
 }
 
 // jsonTypes are the types that a body in JSON may have. curl sends the one of forms if it is told nothing.
 var jsonTypes = []string{"", "application/json", "application/x-www-form-urlencoded", "text/plain"}
 
 func checkJSON(h http.Header) error {
-	kind, parameters, _ := mime.ParseMediaType(h.Get("Content-Type"))
-	charset := parameters["charset"]
+	kind, charset := mediaType(h)
 	if !slices.Contains(jsonTypes, kind) && !strings.HasSuffix(kind, "+json") || charset != "" && !strings.EqualFold(charset, "utf-8") {
 		return &problem{http.StatusUnsupportedMediaType, "unsupported_type", "the body must be JSON in UTF-8: send it as application/json"}
 	}

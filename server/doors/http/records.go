@@ -71,11 +71,18 @@ func openArray(dst []byte, object any, name string) []byte {
 
 // writeJSON answers with a short value.
 func writeJSON(w http.ResponseWriter, value any) {
-	text := append(appendJSON(nil, value), '\n')
+	text, ready := value.(encoded)
+	if !ready {
+		text = appendJSON(nil, value)
+	}
+	text = append(text, '\n')
 	w.Header().Set("Content-Type", jsonType)
 	w.Header().Set("Content-Length", strconv.Itoa(len(text)))
 	_, _ = w.Write(text) // a client that has gone needs no answer
 }
+
+// encoded is valid JSON, which writeJSON sends as it is.
+type encoded []byte
 
 // recordOrNull returns the record of an item, or nil if it has no value.
 func recordOrNull(item client.Item) any {

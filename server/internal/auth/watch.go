@@ -39,13 +39,18 @@ func (c *Caller) Watch(ctx context.Context) (_ context.Context, stop func()) {
 	defer a.mu.Unlock()
 	a.mu.watches[w] = struct{}{}
 	w.review(a.current.Load())
-	context.AfterFunc(ctx, func() {
+	forget := func() {
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		delete(a.mu.watches, w)
 		w.stopTimer()
-	})
-	return ctx, func() { cancel(nil) }
+	}
+	unhook := context.AfterFunc(ctx, forget)
+	return ctx, func() {
+		unhook() // this saves a goroutine for each HTTP request
+		cancel(nil)
+		forget()
+	}
 }
 
 // Revoked returns the error for a request whose context from Watch was ended by the Authority; otherwise nil.

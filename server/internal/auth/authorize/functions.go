@@ -182,10 +182,10 @@ func (s *scope) call(c *locuspb.CallRequest) {
 	}
 }
 
-// callProcedure checks the call of a procedure. The built-in one has only the caller's grants, so it needs no grant of execute.
+// callProcedure checks the call of a procedure. The built-in ones have only the caller's grants, so they need no grant of execute.
 func (s *scope) callProcedure(req *locuspb.Request) {
 	switch c := req.GetProcedure(); {
-	case c.GetFunction() != txops.Procedure:
+	case c.GetFunction() != txops.Procedure && c.GetFunction() != txops.ListView:
 		s.call(c)
 	case req.Idempotency != nil:
 		s.key(api.PermissionWrite, c.Key, "it keeps the outcome of the idempotency key")

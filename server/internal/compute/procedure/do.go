@@ -20,3 +20,10 @@ func Do() udf.Function {
 		return results, err
 	}, udf.Raw(), udf.Keyspaces("*"), udf.AsCaller()))
 }
+
+// List returns the built-in view that reads a page of a colocated table with its caller's grants.
+func List() udf.Function {
+	return udf.View(txops.ListView, func(_ context.Context, r txn.Reader, op []byte) ([]byte, error) {
+		return txops.ListColocated(r, op)
+	}, udf.Raw(), udf.Keyspaces("*"), udf.AsCaller())
+}

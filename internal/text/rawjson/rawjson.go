@@ -1,0 +1,96 @@
+// Package rawjson takes valid JSON apart without decoding or copying it. Its functions may panic on other input.
+package rawjson
+
+import (
+	"bytes"
+	"encoding/json"
+	"iter"
+	"strings"
+	"unicode/utf8"
+)
+
+// Members yields the decoded names and the values of an object.
+func Members(object []byte) iter.Seq2[[]byte, []byte] {
+	return func(yield func(name, value []byte) bool) {
+		for name, rest := next(object); name != nil; name, rest = next(rest) {
+			var value []byte
+			if value, rest = next(rest); !yield(Unquote(name), value) {
+				return
+			}
+		}
+	}
+}
+
+// Elements returns the elements of an array. The result is never nil.
+func Elements(array []byte) []json.RawMessage {
+	all := make([]json.RawMessage, 0, 2)
+	for value, rest := next(array); value != nil; value, rest = next(rest) {
+		all = append(all, value)
+	}
+	return all
+}
+
+// next returns the value after an opening bracket, a colon or a comma, or nil at the end of the enclosing value.
+func next(b []byte) (value, rest []byte) {
+	if b = skipSpace(b); closes(b[0]) {
+		return nil, nil
+	}
+	if b = skipSpace(b[1:]); closes(b[0]) {
+		return nil, nil
+	}
+	for i, depth := 0, 0; ; i++ {
+		switch c := b[i]; {
+		case c == '"':
+			for i++; b[i] != '"'; i++ {
+				if b[i] == '\\' {
+					i++
+				}
+			}
+		case depth == 0 && (c == ',' || c == ':' || c <= ' ' || closes(c)):
+			return b[:i], b[i:]
+		case c == '{' || c == '[':
+			depth++
+		case closes(c):
+			depth--
+		}
+	}
+}
+
+func closes(c byte) bool { return c == '}' || c == ']' }
+
+func skipSpace(b []byte) []byte {
+	for b[0] <= ' ' {
+		b = b[1:]
+	}
+	return b
+}
+
+// Verbatim returns the text of a value if that is a string of valid UTF-8 without escapes.
+func Verbatim(value []byte) (text []byte, ok bool) {
+	if value[0] != '"' || bytes.IndexByte(value, '\\') >= 0 || !utf8.Valid(value) {
+		return nil, false
+	}
+	return value[1 : len(value)-1], true
+}
+
+// Unquote decodes a string. The result is never nil.
+func Unquote(quoted []byte) []byte {
+	if text, ok := Verbatim(quoted); ok {
+		return text
+	}
+	var s string
+	_ = json.Unmarshal(quoted, &s)
+	return append([]byte{}, s...)
+}
+
+// AppendQuoted appends a string as encoding/json does, but without the escapes for HTML.
+func AppendQuoted(b []byte, s string) []byte {
+	if !strings.ContainsFunc(s, func(c rune) bool { return c < ' ' || c > '~' || c == '"' || c == '\\' }) {
+		return append(append(append(b, '"'), s...), '"')
+	}
+	out := bytes.NewBuffer(b)
+	encoder := json.NewEncoder(out)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(s)
+	return bytes.TrimSuffix(out.Bytes(), []byte("\n"))
+}
