@@ -6,9 +6,11 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"math"
 	"net"
 	"os"
 	"regexp"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -22,6 +24,7 @@ import (
 	"github.com/locuskv/locus/internal/base/child"
 	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/internal/tableload"
+	"github.com/locuskv/locus/queue"
 )
 
 const tableSize tableload.Size = 20_000
@@ -51,7 +54,7 @@ func runTables(ctx context.Context, args []string) (err error) {
 			return err
 		}
 		defer r.postgres.Stop()
-		if r.pool, err = openPool(ctx, r.postgres.URL, 64); err != nil {
+		if r.pool, err = openPool(ctx, r.postgres.URL, 64+1); err != nil {
 			return err
 		}
 		defer r.pool.Close()
@@ -70,7 +73,7 @@ func runTables(ctx context.Context, args []string) (err error) {
 func (r *tableRun) report(ctx context.Context, rows *regexp.Regexp) error {
 	fmt.Fprintf(os.Stderr, "%-22s %12s %12s  %-22s  %s\n", "row", "median ops/s", "of postgres", "rounds", "servers' CPU µs/op")
 	for _, clients := range []int{64, 1} {
-		for _, workload := range []string{"key", "get", "list", "page", "reserve", "partition"} {
+		for _, workload := range []string{"key", "get", "list", "applist", "page", "reserve", "sale", "sale+worker", "tenants"} {
 			base, ratio := 0.0, "-"
 			for _, via := range []string{"postgres", "http", "go"} {
 				name := fmt.Sprintf("%s/%d/%s", workload, clients, via)
@@ -96,6 +99,7 @@ func (r *tableRun) report(ctx context.Context, rows *regexp.Regexp) error {
 // row frees all seats, and measures a round for each node, which gets all HTTP requests. A round has a third of the seats,
 // and ends early when they are sold. Its first fifth is the warm-up.
 func (r *tableRun) row(ctx context.Context, workload string, clients int, via string) (rates, cpu []float64, err error) {
+	workload, drains := strings.CutSuffix(workload, "+worker")
 	do, servers, sells := tableload.FromGo(r.locus.DB), r.locus.PIDs(), tableSize.Answer(workload, 0)[0].Buyer != nil
 	if via == "postgres" {
 		do, servers = r.query, r.postgres.PIDs
@@ -103,11 +107,15 @@ func (r *tableRun) row(ctx context.Context, workload string, clients int, via st
 			_, err = r.pool.Exec(ctx, "VACUUM ANALYZE articles, authors, seats, mail")
 		}
 	} else if sells {
-		err = tableSize.FreeSeats(ctx, r.locus.DB, workload)
+		err = cmp.Or(queue.Purge(ctx, r.locus.DB, "tickets", "mail"), tableSize.FreeSeats(ctx, r.locus.DB, workload))
 	}
 	var issued atomic.Int64
 	run := func(node *cluster.Node, duration time.Duration, seats int) (ops float64) {
 		first, end := int(issued.Load()), time.Now().Add(duration)
+		sold, drained := make(chan int, 1), make(chan error, 1)
+		if drains {
+			go func() { drained <- r.drain(ctx, via, sold) }()
+		}
 		err = cmp.Or(err, parallel.Each(ctx, clients, func(ctx context.Context, _ int) error {
 			do := do
 			if via == "http" {
@@ -126,6 +134,9 @@ func (r *tableRun) row(ctx context.Context, workload string, clients int, via st
 				}
 			}
 		}))
+		if sold <- int(issued.Load()) - first; drains && err == nil {
+			err = <-drained
+		}
 		return float64(int(issued.Load()) - first)
 	}
 	for _, node := range r.locus.Nodes() {
@@ -138,6 +149,39 @@ func (r *tableRun) row(ctx context.Context, workload string, clients int, via st
 	return rates, cpu, err
 }
 
+// drain is a worker that takes mails in batches, until it has taken as many as were sold.
+func (r *tableRun) drain(ctx context.Context, via string, sold <-chan int) error {
+	const batch = 256
+	q, err := queue.Open(ctx, r.locus.DB, "tickets", "mail", queue.Options{})
+	if err != nil {
+		return err
+	}
+	defer q.Close()
+	for taken, total := 0, math.MaxInt; taken < total && err == nil; {
+		var mails []string
+		if via == "postgres" {
+			err = pgx.BeginFunc(ctx, r.pool, func(tx pgx.Tx) (err error) {
+				rows, _ := tx.Query(ctx, "DELETE FROM mail WHERE id = ANY (ARRAY (SELECT id FROM mail ORDER BY id FOR UPDATE SKIP LOCKED LIMIT $1)) RETURNING body", batch)
+				mails, err = pgx.CollectRows(rows, pgx.RowTo[string])
+				return err
+			})
+		} else if jobs, failed := q.PollBatch(ctx, batch, 0); failed != queue.ErrNoJob {
+			for _, job := range jobs {
+				mails = append(mails, job.Text())
+			}
+			_, err = q.AckBatch(ctx, mails)
+			err = cmp.Or(failed, err)
+		}
+		if taken += len(mails); len(mails) < batch {
+			select {
+			case total = <-sold:
+			case <-time.After(20 * time.Millisecond):
+			}
+		}
+	}
+	return err
+}
+
 const tablesSchema = `DROP TABLE IF EXISTS articles, authors, seats, mail;
 CREATE TABLE authors (id int PRIMARY KEY, name text NOT NULL);
 CREATE TABLE articles (id int PRIMARY KEY, author int NOT NULL, title text NOT NULL);
@@ -145,7 +189,7 @@ CREATE TABLE seats (id int PRIMARY KEY, hall text NOT NULL, price int NOT NULL, 
 CREATE TABLE mail (id bigserial PRIMARY KEY, body text NOT NULL);
 INSERT INTO authors SELECT i, 'author ' || i FROM generate_series(1, %[1]d / 10) i;
 INSERT INTO articles SELECT i, 1 + mod(i, %[1]d / 10), 'What every programmer should know about the number ' || i FROM generate_series(0, %[1]d - 1) i;
-INSERT INTO seats SELECT i, 'main', 40 FROM generate_series(0, %[1]d - 1) i;
+INSERT INTO seats SELECT i, 'hall ' || mod(i, 12), 40 FROM generate_series(0, %[1]d - 1) i;
 CREATE INDEX ON articles (author, id);
 CREATE INDEX ON seats (buyer) WHERE buyer IS NOT NULL`
 
@@ -155,11 +199,11 @@ func (r *tableRun) query(ctx context.Context, workload string, want []tableload.
 	switch workload {
 	case "get":
 		rows, _ = r.pool.Query(ctx, "SELECT * FROM articles WHERE id = $1", want[0].ID)
-	case "list":
+	case "list", "applist":
 		rows, _ = r.pool.Query(ctx, "SELECT * FROM articles WHERE author = $1 ORDER BY id LIMIT 10", want[0].Author)
 	case "page":
 		rows, _ = r.pool.Query(ctx, "SELECT a.*, name FROM articles a JOIN authors ON authors.id = author ORDER BY a.id DESC LIMIT 20")
-	case "reserve", "partition":
+	case "reserve", "sale", "tenants":
 		rows, _ = r.pool.Query(ctx, `WITH sold AS (UPDATE seats SET buyer = $2 WHERE id = $1 AND buyer IS NULL RETURNING *),
 			sent AS (INSERT INTO mail (body) SELECT 'To ' || buyer || ': seat ' || id || ' is yours.' FROM sold)
 			SELECT * FROM sold`, want[0].ID, want[0].Buyer)

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/table"
 	"github.com/locuskv/locus/table/tabledb"
 	"github.com/locuskv/locus/tuple"
@@ -41,12 +42,14 @@ func FromGo(db *client.DB) Client {
 		switch workload {
 		case "reserve":
 			got.Records[0], err = sell.Call(ctx, db.Keyspace("seats").Home(tuple.MustPack(r.ID)), order)
-		case "partition":
-			got.Records[0], err = sell.Call(ctx, db.Keyspace("box").Home(tuple.MustPack(r.Hall)), order)
+		case "sale":
+			got.Records[0], err = client.NewFunc[Record, Record]("reserve").Call(ctx, db.App("tickets"), order)
+		case "tenants":
+			got.Records[0], err = sell.Call(ctx, db.App("tickets"), r)
 		case "get":
 			got.Records[0], err = tabledb.Get(ctx, db, articles, r.ID)
-		case "list":
-			got, err = tabledb.List(ctx, db, articles, table.Query{Index: "by-author", Equal: []any{r.Author}, Limit: 10})
+		case "list", "applist":
+			got, err = tabledb.List(ctx, db, listed[workload], table.Query{Index: "by-author", Equal: []any{r.Author}, Limit: 10})
 		default:
 			got.Records, err = client.NewFunc[any, []Record](workload).Call(ctx, db, nil)
 		}
@@ -81,21 +84,23 @@ func ByHTTP(conn net.Conn) Client {
 // request returns the HTTP request for r. A sale gets an automatic idempotency key that lasts until the given time.
 func request(workload string, r Record, until time.Time) []byte {
 	const protocol = " HTTP/1.1\r\nHost: localhost\r\nConnection: keep-alive\r\n"
-	path, body, key := "/v1/call/"+workload+"?", "null", ""
+	path, body, key, tenant := "/v1/call/"+workload+"?", "null", "", ""
 	switch workload {
 	case "key":
 		return fmt.Appendf(nil, "GET /v1/kv/default?key=%d"+protocol+"\r\n", r.ID)
 	case "get":
 		path, body = "/v1/txn", fmt.Sprintf(`{"then":[{"op":"table.get","table":"articles","key":[%d]}]}`, r.ID)
-	case "list":
-		return fmt.Appendf(nil, "GET /v1/tables/articles/records?index=by-author&limit=10&equal=%d"+protocol+"\r\n", r.Author)
+	case "list", "applist":
+		return fmt.Appendf(nil, "GET /v1/tables/%s/records?index=by-author&limit=10&equal=%d"+protocol+"\r\n", tables.Of(listed[workload]).Name(), r.Author)
 	case "reserve":
 		path += "keyspace=seats&home_base64=" + url.QueryEscape(base64.StdEncoding.EncodeToString(tuple.MustPack(r.ID)))
-	case "partition":
-		path += "keyspace=box&partition=" + r.Hall
+	case "sale":
+		path = "/v1/call/tickets:reserve"
+	case "tenants":
+		path, tenant = "/v1/call/tickets:tenants", `"hall":"`+r.Hall+`",`
 	}
 	if r.Buyer != nil {
-		body = fmt.Sprintf(`{"id":%d,"buyer":%q}`, r.ID, *r.Buyer)
+		body = fmt.Sprintf(`{%s"id":%d,"buyer":%q}`, tenant, r.ID, *r.Buyer)
 		key = fmt.Sprintf("idempotency-key: locus-until-%d-%08x-0000-4000-8000-%012x\r\n", until.UnixMilli(), rand.Uint32(), rand.Uint64()>>16)
 	}
 	return fmt.Appendf(nil, "POST %s"+protocol+"content-type: application/json\r\n%sContent-Length: %d\r\n\r\n%s", path, key, len(body), body)

@@ -17,11 +17,11 @@ func TestReserveIsThatOfTheREADME(t *testing.T) {
 	require.NoError(t, err)
 	reserve := regexp.MustCompile(`(?s)export const reserve = .*?\n}\);`).Find(readme)
 	require.NotEmpty(t, reserve)
-	require.Contains(t, Source, string(reserve))
+	require.Contains(t, appSource, string(reserve))
 }
 
 func TestWrongAnswersFail(t *testing.T) {
-	for _, workload := range []string{"key", "get", "list", "page", "reserve", "partition"} {
+	for _, workload := range []string{"key", "get", "list", "page", "reserve", "sale", "tenants"} {
 		answer, other := Size(200).Answer(workload, 1), Size(300).Answer(workload, 2)
 		require.NoError(t, Check(Size(200).Answer(workload, 1), answer, nil))
 		require.Error(t, Check(other, answer, nil), workload)

@@ -12,11 +12,14 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/appclient"
 	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/queue"
 	"github.com/locuskv/locus/table"
 	"github.com/locuskv/locus/table/tabledb"
+	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/udf/wasm"
 )
 
 // Source has the functions, which are named after their workloads.
@@ -24,13 +27,25 @@ import (
 //go:embed main.ts
 var Source string
 
+// appSource is the README's app, with two more tables.
+//
+//go:embed app.ts
+var appSource string
+
+// halls is the number of tenants, each of which has a range.
+const halls = 12
+
+func hall(seat int) string { return fmt.Sprint("hall ", seat%halls) }
+
 var (
 	articles = table.MustDefine[Record]("articles", []string{"id"}, table.Index{Name: "by-author", Fields: []string{"author"}})
 	authors  = table.MustDefine[Record]("authors", []string{"id"})
-	mail     = table.MustDefine[Record]("box:mail", []string{"hall", "id"})
+	inApp    = table.MustDefine[Record]("tickets:articles", []string{"id"}, table.Index{Name: "by-author", Fields: []string{"author"}})
+	listed   = map[string]*table.Table[Record]{"list": articles, "applist": inApp}
 	seats    = map[string]*table.Table[Record]{ // by workload
-		"reserve":   table.MustDefine[Record]("seats", []string{"id"}, table.Index{Name: "by-buyer", Fields: []string{"buyer"}, Sparse: true}),
-		"partition": table.MustDefine[Record]("box:seats", []string{"hall", "id"}, table.Index{Name: "by-buyer", Fields: []string{"hall", "buyer"}, Sparse: true}),
+		"reserve": table.MustDefine[Record]("seats", []string{"id"}, table.Index{Name: "by-buyer", Fields: []string{"buyer"}, Sparse: true}),
+		"sale":    table.MustDefine[Record]("tickets:seats", []string{"id"}),
+		"tenants": table.MustDefine[Record]("tickets:hallSeats", []string{"hall", "id"}),
 	}
 )
 
@@ -56,11 +71,11 @@ func (s Size) article(id int) Record {
 func (s Size) Answer(workload string, n int) (records []Record) {
 	scattered := n * 7919 % int(s)
 	switch workload {
-	case "reserve", "partition":
-		return []Record{{Buyer: new(fmt.Sprint("buyer ", scattered)), Hall: "main", ID: n, Price: 40}}
+	case "reserve", "sale", "tenants":
+		return []Record{{Buyer: new(fmt.Sprint("buyer ", scattered)), Hall: hall(n), ID: n, Price: 40}}
 	case "get", "key":
 		return []Record{s.article(scattered)}
-	case "list":
+	case "list", "applist":
 		for id := scattered % int(s/10); id < int(s); id += int(s / 10) {
 			records = append(records, s.article(id))
 		}
@@ -76,28 +91,55 @@ func (s Size) Answer(workload string, n int) (records []Record) {
 // Load builds and registers functions as a user does, with a locus binary and npm in dir. It then creates all data except
 // the seats' records. Each article is also stored under a plain key.
 func (s Size) Load(ctx context.Context, db *client.DB, locus, dir, source string) error {
-	const script = `{ "$0" fn new --lang ts app; cd app; cat >main.ts; npm install --omit=dev --no-audit; "$0" fn build; } >&2; cat app.wasm`
-	cmd := exec.CommandContext(ctx, "sh", "-ec", script, locus)
-	cmd.Dir, cmd.Stdin, cmd.Stderr = dir, strings.NewReader(source), new(strings.Builder)
-	module, err := cmd.Output()
+	module, err := build(ctx, locus, dir, source)
 	if err != nil {
-		return fmt.Errorf("building the functions: %w: %s", err, cmd.Stderr)
+		return err
+	}
+	if err := deploy(ctx, db, locus, dir); err != nil {
+		return err
 	}
 	_, err = db.RegisterModule(ctx, module)
-	for _, t := range []*table.Table[Record]{articles, authors, mail, seats["reserve"], seats["partition"]} {
+	for _, t := range []*table.Table[Record]{articles, authors, seats["reserve"]} {
 		err = errors.Join(err, tabledb.Create(ctx, db, t))
 	}
 	return errors.Join(err, queue.Create(ctx, db, "queues", "mail"), inBatches(ctx, db, int(s), func(tx txn.Tx, id int) error {
 		a := s.article(id)
 		value, err := json.Marshal(a)
 		author := Record{ID: a.Author, Name: fmt.Sprint("author ", a.Author)}
-		return errors.Join(err, articles.Put(tx, a), authors.Put(tx, author), tx.Put("default", fmt.Append(nil, id), value))
+		return errors.Join(err, articles.Put(tx, a), inApp.Put(tx, a), authors.Put(tx, author), tx.Put("default", fmt.Append(nil, id), value))
 	}))
+}
+
+func build(ctx context.Context, locus, dir, source string) ([]byte, error) {
+	const script = `{ [ -d app ] || "$0" fn new --lang ts app; cd app; cat >main.ts; npm install --omit=dev --no-audit; "$0" fn build; } >&2; cat app.wasm`
+	cmd := exec.CommandContext(ctx, "sh", "-ec", script, locus)
+	cmd.Dir, cmd.Stdin, cmd.Stderr = dir, strings.NewReader(source), new(strings.Builder)
+	module, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("building the functions: %w: %s", err, cmd.Stderr)
+	}
+	return module, nil
+}
+
+func deploy(ctx context.Context, db *client.DB, locus, dir string) (err error) {
+	var m appclient.Module
+	if m.Code, err = build(ctx, locus, dir, appSource); err == nil {
+		m.Definition, err = wasm.Definition(ctx, m.Code)
+	}
+	if err == nil {
+		_, err = appclient.Deploy(ctx, db, "tickets", m, appclient.Options{})
+	}
+	for i := 0; i < halls && err == nil; i++ {
+		_, err = db.Keyspace("tickets").Split(ctx, tuple.MustPack(hall(i)))
+	}
+	return err
 }
 
 // FreeSeats writes all seats of a workload, without buyers.
 func (s Size) FreeSeats(ctx context.Context, db *client.DB, workload string) error {
-	return inBatches(ctx, db, int(s), func(tx txn.Tx, id int) error { return seats[workload].Put(tx, Record{Hall: "main", ID: id, Price: 40}) })
+	return inBatches(ctx, db, int(s), func(tx txn.Tx, id int) error {
+		return seats[workload].Put(tx, Record{Hall: hall(id), ID: id, Price: 40})
+	})
 }
 
 func inBatches(ctx context.Context, db *client.DB, n int, write func(tx txn.Tx, id int) error) error {

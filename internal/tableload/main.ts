@@ -1,7 +1,7 @@
 import { FunctionError, procedure, table, view } from "@locuskv/functions";
 
 type Seat = { id: number; price: number; buyer?: string };
-const seats = table<Seat>("seats"), hallSeats = table<Seat>("box:seats"), hallMail = table("box:mail");
+const seats = table<Seat>("seats");
 const articles = table<{ author: number }>("articles"), authors = table<{ name: string }>("authors");
 
 export const reserve = procedure({ tables: [seats], keyspaces: ["queues"] }, (tx, order: { id: number; buyer: string }) => {
@@ -9,13 +9,6 @@ export const reserve = procedure({ tables: [seats], keyspaces: ["queues"] }, (tx
   if (!seat || seat.buyer) throw new FunctionError(1, "the seat is not free");
   tx.queue("mail").enqueue(`To ${order.buyer}: seat ${seat.id} is yours.`);
   return seats.update(tx, seat.id, { buyer: order.buyer });
-});
-
-export const partition = procedure({ tables: [hallSeats, hallMail] }, (tx, order: { id: number; buyer: string }) => {
-  const seat = hallSeats.get(tx, ["main", order.id]);
-  if (!seat || seat.buyer) throw new FunctionError(1, "the seat is not free");
-  hallMail.put(tx, { hall: "main", id: seat.id, body: `To ${order.buyer}: seat ${seat.id} is yours.` });
-  return hallSeats.update(tx, ["main", seat.id], { buyer: order.buyer });
 });
 
 export const page = view({ tables: [articles, authors] }, (tx) => {

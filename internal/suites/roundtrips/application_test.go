@@ -56,7 +56,9 @@ var workloads = []struct {
 
 	{"page with two related tables, across ranges", "widePage", cost{8, 8, 8, 0, 11}},
 
-	{"reserve in one partition", "partition", cost{2, 4, 2, 1, 1}},
+	{"ten rows by an index in an app", "applist", cost{1, 2, 2, 0, 0}},
+
+	{"sale in an app", "sale", cost{2, 3, 2, 1, 1}},
 
 	{"reserve", "reserve", cost{6, 7, 6, 5, 5}},
 }
@@ -120,7 +122,7 @@ func newApplication(t *testing.T, locus string) *world {
 	w := &world{ctx: t.Context(), cluster: c, db: c.DB}
 	require.NoError(t, size.Load(w.ctx, w.db, locus, t.TempDir(), tableload.Source+widePage))
 	require.NoError(t, size.FreeSeats(w.ctx, w.db, "reserve"))
-	require.NoError(t, size.FreeSeats(w.ctx, w.db, "partition"))
+	require.NoError(t, size.FreeSeats(w.ctx, w.db, "sale"))
 
 	// The page's posts are in two ranges, and their titles and authors in three each.
 	type record = tableload.Record

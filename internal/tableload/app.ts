@@ -1,0 +1,24 @@
+import { FunctionError, procedure, queue, table } from "@locuskv/functions";
+
+type Seat = { id: number; price: number; buyer?: string };
+const seats = table<Seat>("seats", { key: ["id:integer"], indexes: { byBuyer: ["buyer:string?"] }, required: ["price"] });
+const mail = queue<string>("mail");
+
+export const reserve = procedure((tx, order: { id: number; buyer: string }) => {
+  const seat = seats.get(tx, order.id);
+  if (!seat || seat.buyer) throw new FunctionError(1, "the seat is not free");
+  mail.enqueue(tx, `To ${order.buyer}: seat ${order.id} is yours.`);
+  return seats.update(tx, order.id, { buyer: order.buyer });
+});
+
+table("articles", { key: ["id:integer"], indexes: { "by-author": ["author:integer"] } });
+const hallSeats = table<Seat & { hall: string }>("hallSeats", {
+  key: ["hall:string", "id:integer"], partition: "hall", indexes: { byBuyer: ["hall", "buyer:string?"] }, required: ["price"],
+});
+
+export const tenants = procedure({ partition: "hall" }, (tx, order: { hall: string; id: number; buyer: string }) => {
+  const seat = hallSeats.get(tx, [order.hall, order.id]);
+  if (!seat || seat.buyer) throw new FunctionError(1, "the seat is not free");
+  mail.enqueue(tx, `To ${order.buyer}: seat ${order.id} is yours.`);
+  return hallSeats.update(tx, [order.hall, order.id], { buyer: order.buyer });
+});
