@@ -97,10 +97,13 @@ func (q *Queue) Poll(ctx context.Context, d time.Duration) (*Job, error) {
 			err = nil
 		}
 	}
-	if job != nil && ctx.Err() != nil && idempotency.From(ctx) == nil {
+	if job != nil && ctx.Err() != nil && (idempotency.From(ctx) == nil || q.extra > 0) {
 		returning, cancel := retry.Outlast(ctx, grace)
 		defer cancel()
-		job, _ = nil, job.Return(returning) // otherwise it returns after its timeout
+		for _, j := range job.batch {
+			_ = j.Return(returning) // otherwise it returns after its timeout
+		}
+		job = nil
 	}
 	if job == nil {
 		return nil, cmp.Or(err, ctx.Err(), ErrNoJob)
@@ -113,7 +116,7 @@ func (q *Queue) claim(ctx context.Context) (*Job, time.Duration, error) {
 	calls, cancel := retry.Outlast(ctx, grace)
 	defer cancel()
 	request := queuefmt.Request{
-		Op: queuefmt.Claim, Millis: queuefmt.Millis(q.options.VisibilityTimeout), MaxDeliveries: uint32(q.options.MaxDeliveries),
+		Op: queuefmt.Claim, Millis: queuefmt.Millis(q.options.VisibilityTimeout), MaxDeliveries: uint32(q.options.MaxDeliveries), Token: q.extra,
 	}
 	for ctx.Err() == nil {
 		if q.waiters.isClosed() {
@@ -127,7 +130,8 @@ func (q *Queue) claim(ctx context.Context) (*Job, time.Duration, error) {
 		case err != nil:
 			return nil, 0, err
 		case r.Found:
-			return &Job{Receipt: Receipt{q.ref, r.ID.String(), r.Token}, Payload: payload, Deliveries: int(r.Deliveries), q: q}, 0, nil
+			job, err := q.jobsOf(r, payload)
+			return job, 0, err
 		case r.Wait > 0:
 			return nil, time.Duration(min(r.Wait, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond, nil
 		}
@@ -137,8 +141,8 @@ func (q *Queue) claim(ctx context.Context) (*Job, time.Duration, error) {
 
 // attempt makes one claim. With an idempotency key, only a claim that delivers a job has its outcome kept.
 func (q *Queue) attempt(ctx context.Context, request queuefmt.Request) (queuefmt.Response, []byte, error) {
-	if idempotency.From(ctx) == nil {
-		return q.call(ctx, request, nil)
+	if idempotency.From(ctx) == nil || q.extra > 0 {
+		return q.call(idempotency.Without(ctx), request, nil)
 	}
 	request.Op = queuefmt.Take
 	r, payload, err := q.call(idempotency.OnlyWrites(ctx), request, nil)

@@ -18,7 +18,8 @@ type Job struct {
 	// Deliveries counts the deliveries of the job, including this one.
 	Deliveries int
 
-	q *Queue
+	q     *Queue
+	batch []*Job // in the first job of a claim: all its jobs
 }
 
 // Delivery returns the delivery that a result of Receipt.Text names, without its Payload and Deliveries. It sends no request.

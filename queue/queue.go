@@ -8,12 +8,15 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/appclient"
 	"github.com/locuskv/locus/internal/admin/inventory"
 	"github.com/locuskv/locus/internal/admin/queueclient"
 	"github.com/locuskv/locus/internal/protocol/idempotency"
+	"github.com/locuskv/locus/internal/structures/appdef"
 	"github.com/locuskv/locus/internal/structures/queuefmt"
 	"github.com/locuskv/locus/txn"
 )
@@ -37,6 +40,7 @@ type Queue struct {
 	keys    queuefmt.Keys
 	options Options
 	waiters *waiters
+	extra   uint64 // the jobs that a claim asks for after the first
 }
 
 // CreateKeyspace creates a keyspace for any number of queues. It succeeds if a suitable one already has the name.
@@ -75,14 +79,33 @@ func Create(ctx context.Context, db *client.DB, keyspace, name string) error {
 	return queueclient.Create(ctx, db, keyspace, name)
 }
 
+// Purge deletes jobs until the queue is empty, including dead letters, jobs in flight, and those that are added meanwhile.
+func Purge(ctx context.Context, db *client.DB, keyspace, name string) error {
+	return queueclient.Purge(ctx, db, keyspace, name)
+}
+
+// Drop deletes a queue with its jobs. Its producers and workers then get ErrNoQueue. If Drop is interrupted, call it again.
+// It refuses a queue that the code of an app declares, because functions would go on enqueuing.
+func Drop(ctx context.Context, db *client.DB, keyspace, name string) error {
+	if keys, err := inventory.QueueKeys(ctx, db.Keyspace(keyspace), name); err != nil || keys.InApp() {
+		deployed, err := appclient.Read(ctx, db, keyspace)
+		if err != nil && !errors.Is(err, appclient.ErrNoApp) {
+			return err
+		}
+		if app, err := appdef.Parse(deployed.Definition); err == nil && slices.Contains(app.Queues, name) {
+			return invalid(`the app %q declares the queue %q: purge it, or remove it from the code and run "locus deploy --prune"`, keyspace, name)
+		}
+	}
+	return queueclient.Drop(ctx, db, keyspace, name)
+}
+
 // Open returns a handle to a queue, and checks that the keyspace is suitable. The queue itself need not be created, except
 // in an app, where Open is like OpenExisting. The caller must call Close.
 func Open(ctx context.Context, db *client.DB, keyspace, name string, o Options) (*Queue, error) {
-	return open(db, Ref{keyspace, name}, o, func(q *Queue) error {
+	return open(db, Ref{keyspace, name}, o, func(q *Queue) (err error) {
 		if err := checkKeyspace(ctx, q.ks); err != nil {
 			return err
 		}
-		var err error
 		if q.keys, err = inventory.QueueKeys(ctx, q.ks, name); err != nil || q.keys.InApp() {
 			return q.find(ctx)
 		}

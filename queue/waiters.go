@@ -22,6 +22,9 @@ type waiters struct {
 	watch  *watch        // guarded by turn; nil until somebody waits, and after it has failed
 }
 
+// maxUnheard is the number of puts after which a watch ends if nobody waits, so that busy workers cost producers nothing.
+const maxUnheard = 256
+
 // watch reports the puts in a span.
 type watch struct {
 	cancel context.CancelFunc
@@ -113,12 +116,12 @@ func startWatch(ks *client.Keyspace, span client.Span) *watch {
 	return w
 }
 
-// lostItsPlace reports whether a watch has ended only because it fell behind, was ended by somebody, or its keyspace is
-// gone. A new watch then begins in the keyspace that has the name, or fails if there is none. Otherwise, ending the watch
-// that all workers share would stop just one of them.
+// lostItsPlace reports whether a watch has ended only because it fell behind, was not needed, was ended by somebody, or its
+// keyspace is gone. A new watch then begins in the keyspace that has the name, or fails if there is none. Otherwise, ending
+// the watch that all workers share would stop just one of them.
 func (w *watch) lostItsPlace() bool {
 	return errors.As(w.err, new(*client.TimestampUnavailableError)) || errors.As(w.err, new(*client.EndedError)) ||
-		isClosed(w.begun) && isMissing(w.err)
+		w.err == nil || isClosed(w.begun) && isMissing(w.err)
 }
 
 func (w *watch) run(ctx context.Context, ks *client.Keyspace, span client.Span) error {
@@ -128,6 +131,7 @@ func (w *watch) run(ctx context.Context, ks *client.Keyspace, span client.Span) 
 	}
 	defer watcher.Close()
 	close(w.begun)
+	unheard := 0
 	for change, err := range watcher.Changes() {
 		if err != nil {
 			return err
@@ -135,7 +139,11 @@ func (w *watch) run(ctx context.Context, ks *client.Keyspace, span client.Span) 
 		if change.Kind == client.Put {
 			select {
 			case w.wake <- struct{}{}:
+				unheard = 0
 			default:
+				if unheard++; unheard == maxUnheard {
+					return nil
+				}
 			}
 		}
 	}

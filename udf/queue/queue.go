@@ -34,13 +34,11 @@ func Function(gate *version.Gate) udf.Function {
 		if err != nil || r.Millis < 0 || r.Millis > maxMillis {
 			return nil, &api.InvalidArgumentError{Reason: "the argument is not a request of the queue package"}
 		}
-		if r.Op >= queuefmt.Post {
-			if err := gate.Refuse(version.Apps); err != nil {
-				return nil, err
-			}
+		if r.Op >= queuefmt.Post && gate.Version() < version.Apps {
+			return nil, gate.Refuse(version.Apps)
 		}
 		c := call{tx: tx, keys: queuefmt.Keys(info.Key), now: info.Timestamp.Time().UnixMilli()}
-		result := c.run(r, data)
+		result := queuefmt.Encode(c.run(r, data))
 		return result, c.err
 	})
 	return udf.WithUpkeep(f, addsNoJob)
@@ -65,21 +63,19 @@ type call struct {
 
 type state struct {
 	queuefmt.State
-	mode queuefmt.Mode
+	mode string
 }
 
 func (s state) encode() []byte { return queuefmt.Encode(s.State, []byte(s.mode)) }
 
-func (c *call) run(r queuefmt.Request, data []byte) []byte {
-	var response queuefmt.Response
-	var rest []byte
+func (c *call) run(r queuefmt.Request, data []byte) (response queuefmt.Response, rest []byte) {
 	switch exists := c.open(r.Op); {
 	case r.Op == queuefmt.Clear:
 		response.Found = !exists && c.clear()
-	case !exists && r.Op != queuefmt.Posts && r.Op != queuefmt.Drop && c.err == nil:
-		c.err = &api.FunctionError{Function: queuefmt.Function, Code: queuefmt.CodeNoQueue, Message: fmt.Sprintf("%q was dropped", c.keys.Name())}
+	case !exists && r.Op != queuefmt.Posts && (r.Op != queuefmt.Drop || c.state.mode != queuefmt.Dropped) && c.err == nil:
+		c.err = &api.FunctionError{Function: queuefmt.Function, Code: queuefmt.CodeNoQueue, Message: fmt.Sprintf("%q", c.keys.Name())}
 	case !exists || r.Op == queuefmt.Take && (c.empty() || c.state.mode == queuefmt.Paused):
-		return queuefmt.Encode(response, nil)
+		return response, nil
 	default:
 		response, rest = c.perform(r, data)
 	}
@@ -92,7 +88,7 @@ func (c *call) run(r queuefmt.Request, data []byte) []byte {
 	if c.stored.Head == c.stored.Tail && !c.empty() || c.state.NextDue < c.stored.NextDue || c.state.mode != c.stored.mode {
 		c.put(c.keys.Signal(), nil)
 	}
-	return queuefmt.Encode(response, rest)
+	return response, rest
 }
 
 // open reads the state, and reports whether the queue exists.
@@ -103,16 +99,16 @@ func (c *call) open(op queuefmt.Op) bool {
 	if found {
 		c.stored.State, mode, c.err = queuefmt.Decode[queuefmt.State](value)
 	}
-	c.stored.mode = queuefmt.Mode(mode)
+	c.stored.mode = string(mode)
 	if c.state = c.stored; found && c.state.mode != queuefmt.Dropped {
 		return true
 	}
 	switch _, marked := c.get(c.keys.Opened()); {
 	case marked:
 		c.state.mode = queuefmt.Active
-	case found || c.keys.InApp():
+	case found || c.keys.InApp() || op >= queuefmt.Post:
 		return false
-	case op < queuefmt.Post && op != queuefmt.Take: // the keyspace was replaced while the queue was open
+	case op != queuefmt.Take: // the keyspace was replaced while the queue was open
 		c.put(c.keys.Opened(), []byte(queuefmt.Mark))
 	}
 	return true

@@ -47,6 +47,16 @@ export class Queue {
     await this.#transport.send({ method: "PUT", path: this.#path, write: true }, options);
   }
 
+  /** Deletes jobs until the queue is empty, including dead letters and jobs in flight. */
+  async purge(options?: WriteOptions): Promise<void> {
+    await this.#transport.send({ method: "POST", path: `${this.#path}/purge`, write: true, slow: true }, options);
+  }
+
+  /** Deletes the queue with its jobs. */
+  async drop(options?: WriteOptions): Promise<void> {
+    await this.#transport.send({ method: "DELETE", path: this.#path, write: true, slow: true }, options);
+  }
+
   /** Adds a job of up to 256 KiB, which becomes ready after `delay` milliseconds, and returns its ID. */
   async enqueue(payload: Payload, options?: WriteOptions & { delay?: number }): Promise<string> {
     return (await this.post<{ id: string }>("enqueue", { ...options, payload: payloadOf(payload) })).id;
@@ -62,6 +72,11 @@ export class Queue {
 
   /** Returns the next job, or undefined after `wait` milliseconds. The caller must extend and acknowledge it. */
   async claim(options: DeliveryOptions & WriteOptions & { wait?: number } = {}): Promise<Job | undefined> {
+    return (await this.claimBatch(options))[0];
+  }
+
+  /** @internal */
+  async claimBatch(options: DeliveryOptions & WriteOptions & { wait?: number }): Promise<Job[]> {
     const total = Math.min(atLeast(0, "wait", options.wait ?? 0), Number.MAX_SAFE_INTEGER);
     const parts = Math.ceil(total / maxWait) || 1;
     const wait = options.wait && total / parts; // The requests under one idempotency key must be equal.
@@ -69,9 +84,9 @@ export class Queue {
       const claim = this.post<Fields | undefined>("claim", { ...options, wait }, { wait });
       // A suspended process can outlast an automatic key. A job that it has claimed under that is delivered again.
       const job = await (options.idempotencyKey ? claim : claim.catch(ignore("request_id_expired")));
-      if (job) return new Job(this, job);
+      if (job) return ((job.jobs ?? [job]) as Fields[]).map((each) => new Job(this, each));
     }
-    return undefined;
+    return [];
   }
 
   /** Counts the jobs in each state. It reads a record for each job that is not ready. */

@@ -1,3 +1,4 @@
+import { setImmediate } from "node:timers/promises";
 import { inspect } from "node:util";
 import { errorOf, hasCode, UnavailableError } from "./errors.js";
 import type { DeliveryOptions, Job, Queue } from "./queue.js";
@@ -11,6 +12,8 @@ export type Handler = (job: Job, signal: AbortSignal) => unknown;
 export interface WorkerOptions extends DeliveryOptions {
   /** How many jobs are handled at a time, from 1 to 512. The default is 1. */
   concurrency?: number | undefined;
+  /** Claims up to so many jobs (at most 256) together, and handles them at once. `concurrency` then counts batches. */
+  batch?: number | undefined;
   /** Stops the worker, as `close` does. */
   signal?: AbortSignal | undefined;
   /** Gets the errors of handlers, and others that the worker survives. The default writes them to standard error. */
@@ -38,9 +41,10 @@ export class Worker implements AsyncDisposable {
   readonly done: Promise<void>;
   readonly #stopping = new AbortController();
   readonly #graceOver = new AbortController();
-  readonly #delivery: DeliveryOptions & { visibilityTimeout: number };
+  readonly #delivery: DeliveryOptions & { visibilityTimeout: number; batch?: number | undefined };
   readonly #report: (error: unknown, job?: Job) => void;
   #failure: { error: unknown } | undefined;
+  #acks: { receipts: string[]; sent: Promise<{ ended: string[] }> } | undefined;
 
   /** @internal */
   constructor(transport: Transport, queue: Queue, handler: Handler, options: WorkerOptions) {
@@ -87,10 +91,10 @@ export class Worker implements AsyncDisposable {
     const stopping = this.#stopping.signal;
     for (let empty = false, lastClaim = -Infinity; !stopping.aborted; ) {
       const sent = performance.now();
-      let job: Job | undefined;
+      let jobs: Job[];
       try {
         const timing = empty ? { wait: pollTime, signal: stopping } : { signal: this.#graceOver.signal };
-        job = await queue.claim({ ...this.#delivery, ...timing });
+        jobs = await queue.claimBatch({ ...this.#delivery, ...timing });
       } catch (error) {
         if (stopping.aborted) return;
         if (hasCode(error, "not_owner")) continue; // The job of a retried claim has already timed out.
@@ -100,8 +104,8 @@ export class Worker implements AsyncDisposable {
         await sleep(1000, stopping);
         continue;
       }
-      if (job) await this.#process(job, sent, handler);
-      empty = !job;
+      await Promise.all(jobs.map((job) => this.#process(job, sent, handler)));
+      empty = jobs.length === 0;
       lastClaim = performance.now();
     }
   }
@@ -110,7 +114,7 @@ export class Worker implements AsyncDisposable {
     const finished = new AbortController();
     const hold = { job, until: performance.now() + this.#delivery.visibilityTimeout, lost: new AbortController() };
     const extending = this.#extend(hold, claimed, finished.signal);
-    let settle = () => job.ack();
+    let settle = () => (this.#delivery.batch ? this.#ackTogether(job) : job.ack());
     try {
       await handler(job, hold.lost.signal);
     } catch (error) {
@@ -124,8 +128,21 @@ export class Worker implements AsyncDisposable {
       }
     }
     if (!job.settled) await settle().catch((error: unknown) => this.#refused(hold, error));
-    finished.abort();
+    finished.abort(null); // The default reason would capture a stack trace for each job.
     await extending;
+  }
+
+  /** Acknowledges a job in one request with the others that finish in this turn of the event loop. */
+  async #ackTogether(job: Job): Promise<void> {
+    if (!this.#acks || this.#acks.receipts.length === 256) {
+      const receipts: string[] = [];
+      const closed = setImmediate().then(() => (this.#acks = undefined));
+      this.#acks = { receipts, sent: closed.then(() => job.queue.post("ack", { receipts })) };
+    }
+    this.#acks.receipts.push(job.receipt);
+    const { ended } = await this.#acks.sent;
+    if (ended.includes(job.receipt)) throw errorOf({ code: "not_owner", message: "the delivery has ended" });
+    job.settle();
   }
 
   /** Counts from when the claim was sent, because a retried claim returns a job whose timeout began earlier. */

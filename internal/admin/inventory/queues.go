@@ -141,7 +141,7 @@ func CountJobs(scan Scanner, keys queuefmt.Keys, now int64, budget *Budget) (_ J
 	var state queuefmt.State
 	each(Scan{Prefix: keys.State()}, func(value []byte, _ int64) error {
 		stored, mode, err := queuefmt.Decode[queuefmt.State](value)
-		state, j.Paused = stored, queuefmt.Mode(mode) == queuefmt.Paused
+		state, j.Paused = stored, string(mode) == queuefmt.Paused
 		return err
 	})
 	if j.Ready = int(state.Tail - state.Head); j.Ready > 0 {

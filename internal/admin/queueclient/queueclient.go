@@ -3,7 +3,6 @@
 package queueclient
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,12 +43,12 @@ func SetPaused(ctx context.Context, db *client.DB, keyspace, name string, paused
 	return repeat(ctx, db.Keyspace(keyspace), name, queuefmt.Resume)
 }
 
-// Purge deletes all jobs that a queue has when it begins. It may also delete later ones.
+// Purge deletes jobs until the queue is empty.
 func Purge(ctx context.Context, db *client.DB, keyspace, name string) error {
 	return repeat(ctx, db.Keyspace(keyspace), name, queuefmt.Purge)
 }
 
-// Drop closes a queue to producers and workers, and then deletes its records. It succeeds if there is no such queue.
+// Drop closes a queue to producers and workers, and then deletes its records. It returns queuefmt.ErrNoQueue if there are none.
 func Drop(ctx context.Context, db *client.DB, keyspace, name string) error {
 	if err := repeat(ctx, db.Keyspace(keyspace), name, queuefmt.Drop); err != nil {
 		return err
@@ -57,36 +56,14 @@ func Drop(ctx context.Context, db *client.DB, keyspace, name string) error {
 	return repeat(ctx, db.Keyspace(keyspace), name, queuefmt.Clear)
 }
 
-// repeat performs an operation until it is complete, or until a round begins without any of the jobs that the first one has
-// left. IDs grow with time, so fast producers cannot keep it running.
+// repeat performs an operation until it is complete.
 func repeat(ctx context.Context, ks *client.Keyspace, name string, op queuefmt.Op) error {
-	ctx = idempotency.Without(ctx)
+	request := queuefmt.Encode(queuefmt.Request{Op: op}, nil)
 	keys, err := inventory.QueueKeys(ctx, ks, name)
-	if err != nil {
-		return err
+	for r := (queuefmt.Response{Found: true}); r.Found && err == nil; {
+		r, _, err = Decode(function.Call(idempotency.Without(ctx), ks.Group([]byte(keys)), request))
 	}
-	for newest, last := "", false; ; {
-		r, _, err := Decode(function.Call(ctx, ks.Group([]byte(keys)), queuefmt.Encode(queuefmt.Request{Op: op}, nil)))
-		if err != nil || !r.Found || last {
-			return err
-		}
-		if newest == "" {
-			newest, err = firstJob(ctx, ks, keys, client.Reverse())
-		}
-		oldest, failed := firstJob(ctx, ks, keys)
-		if err = cmp.Or(err, failed); err != nil {
-			return err
-		}
-		last = oldest > newest
-	}
-}
-
-// firstJob returns the key of the first payload that a scan finds, or "".
-func firstJob(ctx context.Context, ks *client.Keyspace, keys queuefmt.Keys, opts ...client.ReadOption) (string, error) {
-	for item, err := range ks.Scan(ctx, ks.Prefix(keys.Payloads()), append(opts, client.Limit(1), client.KeysOnly())...) {
-		return string(item.Key), err
-	}
-	return "", nil
+	return err
 }
 
 // Decode interprets the results of a call of the queue's function.

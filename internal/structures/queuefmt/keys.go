@@ -5,7 +5,7 @@
 // the queue exists only while it has its mark. Numbers in keys are 16 hexadecimal digits.
 //
 //	opened           Mark, or no value if an earlier release wrote it: the keyspace was found suitable for the queue
-//	state            State, followed by a Mode unless that is Active
+//	state            State, followed by the queue's mode
 //	job/ID           the payload, which is written once
 //	in               a signal without a value, which wakes waiting workers
 //	in/ID            Incoming: enqueued by a transaction, and not yet seen by a claim

@@ -25,11 +25,8 @@ type State struct {
 	NextSweep  int64  // when a claim looks at the inbox and the timers even if jobs are ready
 }
 
-// Mode says whether a queue delivers its jobs.
-type Mode string
-
-// The modes.
-const Active, Paused, Dropped Mode = "", "paused", "dropped"
+// A queue's mode, which follows its State, says whether it delivers jobs.
+const Active, Paused, Dropped = "", "paused", "dropped"
 
 // Incoming is a job that a transaction has enqueued. Its delay begins at the timestamp of the record.
 type Incoming struct {

@@ -229,3 +229,26 @@ func TestUncountedRelease(t *testing.T) {
 		}
 	})
 }
+
+func TestQueueOfAnAppInBatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const path = " /v1/queues/shop/mail"
+		node := start(t)
+		require.NoError(t, node.db.CreateKeyspace(t.Context(), "shop", client.KeyspaceOptions{Group: client.GroupRule{Elements: 1}, Protected: true}))
+		node.expect(t, 204, "PUT"+path, "")
+		for _, key := range []string{"a", "a", "b", "c"} {
+			node.ask(t, node.HTTPAddr(), "POST /v1/txn", `{"then":[{"op":"queue.enqueue","keyspace":"shop","queue":"mail","payload":"x"}]}`, "Idempotency-Key: "+key)
+		}
+		var claimed struct{ Jobs []struct{ Receipt string } }
+		require.NoError(t, json.Unmarshal([]byte(node.ask(t, node.HTTPAddr(), "POST"+path+"/claim", `{"batch":9}`, "Idempotency-Key: d").body), &claimed))
+		require.Len(t, claimed.Jobs, 3)
+		node.expect(t, 204, "POST"+path+"/claim", `{"batch":9}`)
+		both := fmt.Sprintf("[%q,%q]", claimed.Jobs[0].Receipt, claimed.Jobs[1].Receipt)
+		require.JSONEq(t, `{"ended":[]}`, node.expect(t, 200, "POST"+path+"/ack", `{"receipts":`+both+`}`))
+		require.JSONEq(t, `{"ended":`+both+`}`, node.expect(t, 200, "POST"+path+"/ack", `{"receipts":`+both+`}`))
+		node.expect(t, 204, "POST"+path+"/purge", "")
+		require.Contains(t, node.expect(t, 200, "GET"+path, ""), `"in_flight":0`)
+		node.expect(t, 204, "DELETE"+path, "")
+		require.Contains(t, node.expect(t, 404, "POST"+path+"/purge", ""), "queue_not_found")
+	})
+}

@@ -16,10 +16,12 @@ import (
 func (d *Door) handleQueues() {
 	const path = "/v1/queues/{keyspace}/{queue}"
 	d.handle("/v1/queues", map[string]operation{http.MethodGet: listOperation("queues", inventory.Queues)})
-	d.handle(path, map[string]operation{http.MethodGet: reading(showQueue), http.MethodPut: d.withBody(createQueue)})
+	d.handle(path, map[string]operation{
+		http.MethodGet: reading(showQueue), http.MethodPut: d.withBody(onName(queue.Create)), http.MethodDelete: d.withBody(onName(queue.Drop)),
+	})
 	d.handle(path+"/dead", map[string]operation{http.MethodGet: reading(listDeadLetters)})
 	for verb, parse := range map[string]bodyOperation{
-		"enqueue": enqueue, "claim": d.claim, "extend": extend, "ack": ack, "release": releaseJob,
+		"enqueue": enqueue, "claim": d.claim, "extend": extend, "ack": ack, "release": releaseJob, "purge": onName(queue.Purge),
 		"retry": onDeadLetter((*queue.Queue).Retry), "discard": onDeadLetter((*queue.Queue).Discard),
 	} {
 		d.handle(path+"/"+verb, map[string]operation{http.MethodPost: d.withBody(parse)})
@@ -109,9 +111,12 @@ func onQueue(act func(context.Context, *queue.Queue) (any, error)) action {
 	}
 }
 
-func createQueue(*object) action {
-	return func(db *client.DB, r *http.Request) (any, error) {
-		return nil, queue.Create(r.Context(), db, r.PathValue("keyspace"), r.PathValue("queue"))
+// onName returns an operation that needs no handle to its queue.
+func onName(act func(ctx context.Context, db *client.DB, keyspace, name string) error) bodyOperation {
+	return func(*object) action {
+		return func(db *client.DB, r *http.Request) (any, error) {
+			return nil, act(r.Context(), db, r.PathValue("keyspace"), r.PathValue("queue"))
+		}
 	}
 }
 
@@ -145,24 +150,30 @@ func enqueue(o *object) action {
 }
 
 func (d *Door) claim(o *object) action {
+	batch := o.count("batch", 1)
 	wait, options := o.wait(), queue.Options{VisibilityTimeout: o.duration("visibility_timeout"), MaxDeliveries: o.count("max_deliveries", 1)}
-	return func(db *client.DB, r *http.Request) (answer any, _ error) {
+	return func(db *client.DB, r *http.Request) (any, error) {
 		q, err := openQueue(db, r, options)
 		if err != nil {
 			return nil, err
 		}
 		q, leave := d.polls.join(db, q)
 		defer leave()
+		var list []inventory.Job
 		err = d.longPoll(r, wait, func(ctx context.Context) error {
-			job, err := q.Poll(ctx, wait)
-			if err == nil {
-				answer = inventory.Job{ID: job.ID, Receipt: job.Text(), Deliveries: job.Deliveries}.With(job.Payload)
-			} else if err != queue.ErrNoJob {
-				return err
+			jobs, err := q.PollBatch(ctx, batch, wait)
+			for _, job := range jobs {
+				list = append(list, inventory.Job{ID: job.ID, Receipt: job.Text(), Deliveries: job.Deliveries}.With(job.Payload))
 			}
-			return nil
+			return err
 		})
-		return answer, err
+		switch {
+		case err == queue.ErrNoJob:
+			return nil, nil
+		case err == nil && batch == 0:
+			return list[0], nil
+		}
+		return map[string]any{"jobs": list}, err
 	}
 }
 
@@ -181,7 +192,16 @@ func onDelivery(o *object, act func(*queue.Job, context.Context) error) action {
 	})
 }
 
-func ack(o *object) action { return onDelivery(o, (*queue.Job).Ack) }
+func ack(o *object) action {
+	if o.has("receipts") {
+		receipts := o.texts("receipts")
+		return onQueue(func(ctx context.Context, q *queue.Queue) (any, error) {
+			ended, err := q.AckBatch(ctx, receipts)
+			return map[string]any{"ended": append([]string{}, ended...)}, err
+		})
+	}
+	return onDelivery(o, (*queue.Job).Ack)
+}
 
 func extend(o *object) action {
 	timeout := o.duration("visibility_timeout")

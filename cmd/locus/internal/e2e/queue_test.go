@@ -35,6 +35,13 @@ func TestQueueCommands(t *testing.T) {
 		receipt, _, _ = strings.Cut(run("claim", "mail").out, "\t")
 		run("ack", "mail", receipt).is(t, "")
 		require.Contains(t, run("list", "mail", "-o", "json").out, `"ready": 600,`)
+
+		require.Contains(t, run("purge", "mail", "--dry-run").out, "would delete 601 records")
+		run("purge", "mail").is(t, "")
+		require.Regexp(t, `\nqueues +mail +0 +0 +0 +0 `, run("list").out)
+		run("drop", "mial").fails(t, "does not exist")
+		run("drop", "mail").is(t, "")
+		require.NotContains(t, run("list").out, "mail")
 	})
 }
 

@@ -30,8 +30,16 @@ class AsyncQueue:
         self._path = wire.path("queues", keyspace, name)
 
     async def create(self) -> None:
-        """Creates the queue and its keyspace, unless they exist. Dropping that keyspace removes all its queues."""
+        """Creates the queue and its keyspace, unless they exist."""
         await self._transport.define("PUT", self._path)
+
+    async def purge(self) -> None:
+        """Deletes jobs until the queue is empty, including dead letters and jobs in flight."""
+        await self._transport.define("POST", f"{self._path}/purge")
+
+    async def drop(self) -> None:
+        """Deletes the queue with its jobs."""
+        await self._transport.define("DELETE", self._path)
 
     async def enqueue(self, payload: object, *, delay: Duration = 0, idempotency_key: str | None = None) -> str:
         """Adds a job, and returns its ID. A payload other than text or bytes is stored as JSON."""

@@ -31,8 +31,16 @@ class Queue:
         self._path = wire.path("queues", keyspace, name)
 
     def create(self) -> None:
-        """Creates the queue and its keyspace, unless they exist. Dropping that keyspace removes all its queues."""
+        """Creates the queue and its keyspace, unless they exist."""
         self._transport.define("PUT", self._path)
+
+    def purge(self) -> None:
+        """Deletes jobs until the queue is empty, including dead letters and jobs in flight."""
+        self._transport.define("POST", f"{self._path}/purge")
+
+    def drop(self) -> None:
+        """Deletes the queue with its jobs."""
+        self._transport.define("DELETE", self._path)
 
     def enqueue(self, payload: object, *, delay: Duration = 0, idempotency_key: str | None = None) -> str:
         """Adds a job, and returns its ID. A payload other than text or bytes is stored as JSON."""

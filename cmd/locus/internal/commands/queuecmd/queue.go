@@ -23,6 +23,8 @@ func Command(env *cli.Env) *cobra.Command {
 		"  locus queue create mail\n  locus queue enqueue mail ann@example.com\n  locus queue work mail -- ./send.sh",
 		createCommand(env), listCommand(env), enqueueCommand(env), claimCommand(env), extendCommand(env), ackCommand(env), releaseCommand(env),
 		workCommand(env), deadCommand(env),
+		deleteCommand(env, "purge", "Delete all jobs of a queue, including those in flight and dead letters", queue.Purge),
+		deleteCommand(env, "drop", "Delete a queue with its jobs", queue.Drop),
 		removeCommand(env, "retry", "Make dead letters ready again", (*queue.Queue).Retry),
 		removeCommand(env, "discard", "Delete dead letters", (*queue.Queue).Discard))
 	c.Long = c.Short + `. Queues are in the keyspace "queues", unless --keyspace names another one.`
@@ -65,6 +67,19 @@ func createCommand(env *cli.Env) *cobra.Command {
 			return func(ctx context.Context, db *client.DB) error { return queue.Create(ctx, db, keyspace(env), args[0]) }, nil
 		}),
 	}
+}
+
+func deleteCommand(env *cli.Env, verb, short string, act func(ctx context.Context, db *client.DB, keyspace, name string) error) *cobra.Command {
+	c := &cobra.Command{Use: verb + " QUEUE", Short: short, Args: cli.ExactArgs(1), Example: "  locus queue " + verb + " mail --dry-run"}
+	describe := func(ctx context.Context, db *client.DB, args []string) (cli.Removal, error) {
+		ks := db.Keyspace(keyspace(env))
+		keys, err := inventory.QueueKeys(ctx, ks, args[0])
+		return cli.Removal{Action: "delete", Keyspace: ks.Name(), Span: ks.Prefix(keys.Payloads())}, err // one record for each job
+	}
+	c.RunE = env.Guard(c, describe, env.WithoutDeadline, func(args []string) (cli.Action, error) {
+		return func(ctx context.Context, db *client.DB) error { return act(ctx, db, keyspace(env), args[0]) }, nil
+	})
+	return c
 }
 
 func listCommand(env *cli.Env) *cobra.Command {
@@ -112,6 +127,9 @@ func writeQueues(env *cli.Env, list []inventory.Queue) error {
 		ready, age := output.Count(q.Ready), "-"
 		if q.Partial {
 			ready += "+"
+		}
+		if q.Paused {
+			ready += " (paused)"
 		}
 		if q.Ready > 0 || q.OldestReadySeconds > 0 {
 			age = output.Duration(time.Duration(q.OldestReadySeconds * float64(time.Second)))
