@@ -131,9 +131,6 @@ func (p *Planner) plan(ctx context.Context, name string, s *source, at hlc.Times
 	if !spec.Protected {
 		return nil, errors.New("the indexes have not been checked; protect the table again")
 	}
-	if spec.Moving {
-		return nil, errors.New("the table is getting a partition")
-	}
 	known, err := intervalsOf(spec, s.Requirements)
 	if err != nil {
 		return nil, err
