@@ -109,6 +109,7 @@ type Summary struct {
 	Verdict        Verdict           `json:"verdict"`
 	Transactions   TransactionCounts `json:"transactions"`
 	Backups        BackupCounts      `json:"backups"`
+	App            AppCounts         `json:"app"`
 	// RTTMS is Options.RTT, and MeasuredRTTMS a round trip through a proxy before the nodes have started.
 	RTTMS         float64 `json:"rtt_ms,omitempty"`
 	MeasuredRTTMS float64 `json:"measured_rtt_ms,omitempty"`
@@ -179,6 +180,11 @@ func startWorkloads(ctx context.Context, l *Load, o Options) error {
 			return err
 		}
 	}
+	if l.hasApps && !o.NoEvents && !o.NoTransactions {
+		if err := l.startApp(ctx, o); err != nil {
+			return err
+		}
+	}
 	if !o.NoBackups { // last, so that its first backup has all keyspaces
 		return l.startBackups(ctx, o)
 	}
@@ -220,6 +226,9 @@ func run(ctx context.Context, c *cluster.Cluster, o Options, s *Summary) (err er
 		return err
 	}
 	if s.Verdict, err = l.Judge(ctx); err != nil {
+		return err
+	}
+	if s.App, err = l.app.judge(ctx); err != nil {
 		return err
 	}
 	if s.Backups, err = l.backups.judge(ctx); err != nil {

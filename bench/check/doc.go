@@ -29,6 +29,7 @@
 //   - Each ready index of a table matches its records in every snapshot, and no unique value occurs twice.
 //   - A webhook's receiver gets the same changes as the watchers, apart from duplicates.
 //   - Counters in ranges that merge and split are exact in every read, and their snapshots never change (merges.go).
+//   - Each sale of an app has one row, index entry, job, later call and trigger call, and its views are fresh (app.go).
 //   - A restore to a random moment equals a snapshot of that moment, and continues its work exactly once (backups.go).
 //   - The cluster recovers: a range that accepts no write for Pace.Patience after a fault is over is an error too.
 //

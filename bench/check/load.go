@@ -59,6 +59,8 @@ type Load struct {
 	transactions   *transactions // nil: there are no workloads for transactions
 	noTransactions string        // why the cluster can't have them
 
+	app       *appLoad      // nil: there is no workload for an app
+	hasApps   bool          // the cluster supports apps
 	backups   *backups      // nil: there is no continuous backup
 	merges    *merges       // nil: there is no workload for merges
 	retention time.Duration // the nodes' retention window
@@ -124,6 +126,7 @@ func (l *Load) connect(ctx context.Context, clients int) error {
 		return err
 	}
 	l.retention = cmp.Or(status.Retention, l.retention)
+	l.hasApps = version.Number(status.Upgrade.Version) >= version.Apps
 	l.register.versioned = version.Number(status.Upgrade.Version) >= version.Expiry
 	for i := range l.counters {
 		l.counters[i] = &counterLog{}

@@ -336,6 +336,9 @@ func (n *Nemesis) split(ctx context.Context, rng *rand.Rand) error {
 	if t := n.Load.transactions; t != nil {
 		defer t.split(ctx, rng)
 	}
+	if a := n.Load.app; a != nil {
+		defer a.split(ctx, 1+rng.IntN(restingTenant-1))
+	}
 	if b := n.Load.backups; b != nil {
 		defer b.orders.split(ctx, rng)
 	}

@@ -18,6 +18,7 @@ var rows = []*row{
 	queueRow,
 	tableRow,
 	tenantRow,
+	appRow,
 	procedureRow,
 	viewRow,
 	idempotencyRow,

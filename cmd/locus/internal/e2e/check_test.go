@@ -40,6 +40,7 @@ func TestCheck(t *testing.T) {
 	require.Positive(t, s.Verdict.Registers)
 	e := s.Verdict.Events
 	require.Positive(t, min(e.Changes, e.Deliveries, e.Marks, e.Runs, e.Windows), "%+v", e)
+	require.Positive(t, s.App.Sales)
 	x := s.Transactions
 	require.Positive(t, min(x.Transfers, x.Sums, x.Appends, x.ListReads, x.Procedures), "%+v", x)
 	require.Positive(t, min(s.Backups.Restores, s.Backups.Records, s.Backups.Effects), "%+v", s.Backups)

@@ -104,7 +104,7 @@ func TestDemoKept(t *testing.T) {
 	require.NotNil(t, addr, text)
 	env := map[string]string{"LOCUS_ADDR": addr[1]}
 	locus(t, env, "get", "visits").is(t, "3200\n")
-	sold := strings.Count(locus(t, env, "table", "scan", "tickets").out, `"buyer"`)
+	sold := strings.Count(locus(t, env, "table", "scan", "tickets:seats").out, `"buyer"`)
 	require.Positive(t, sold)
 	require.Contains(t, text, fmt.Sprintf("; %d seats, each sold once; %[1]d mails in the queue", sold))
 	require.Contains(t, locus(t, env, "status", "--wait").out, "3 live")

@@ -44,6 +44,7 @@ that
 - transfers between accounts keep their sum, and transactions that append to lists are strictly serializable
 - the indexes of a table match its records, also while one is added or dropped, and unique values stay unique
 - no fenced write of a former lock holder succeeds, and no job of a work queue is lost or takes effect twice
+- each sale of an app has all its effects once, and its views are fresh, while it is deployed again and again
 - restores of a continuous backup equal snapshots of their moments, and continue triggers, tasks and messages exactly once
 - all replicas are equal
 - every range accepts writes again after each fault
@@ -71,8 +72,8 @@ Partitions need every address of 127.0.0.0/8 to belong to this machine, as on Li
 	f.IntVar(&o.Nodes, "nodes", d.Nodes, "nodes to start")
 	f.Uint64Var(&o.Seed, "seed", 0, "random seed for choosing faults; 0 picks one")
 	rttFlag(c, &o.RTT)
-	f.BoolVar(&o.NoEvents, "no-events", false, "leave out watchers, triggers, schedules, windows and the webhook")
-	f.BoolVar(&o.NoTransactions, "no-transactions", false, "leave out the transactions on accounts and lists")
+	f.BoolVar(&o.NoEvents, "no-events", false, "leave out watchers, triggers, schedules, windows, the webhook and the app")
+	f.BoolVar(&o.NoTransactions, "no-transactions", false, "leave out the transactions on accounts and lists, and the app")
 	f.BoolVar(&o.NoBackups, "no-backups", false, "leave out the continuous backup and its restores")
 	f.BoolVar(&o.Keep, "keep", false, "keep logs and data, and print their directory, even without a violation")
 	f.BoolVar(&o.verbose, "verbose", false, "print each fault when it is over")
@@ -200,6 +201,7 @@ func printCheck(w io.Writer, s check.Summary, ok bool) {
 	}
 	if ok {
 		printEvents(w, s.Verdict.Events)
+		fmt.Fprintf(w, "app            %s sales, %d deploys, %d merges\n", output.Count(s.App.Sales), s.App.Deploys, s.App.Merges)
 		printBackups(w, s.Backups)
 		fmt.Fprintf(w, "nothing wrong: %s operations on %s registers, %s timestamps in order, equal replicas\n",
 			output.Count(int64(s.Verdict.Operations)), output.Count(int64(s.Verdict.Registers)), output.Count(int64(s.Verdict.Timestamps)))

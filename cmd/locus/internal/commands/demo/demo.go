@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/cluster"
+	"github.com/locuskv/locus/bench/salesapp"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
@@ -74,7 +75,6 @@ func Run(ctx context.Context, o Options) (err error) {
 	c.SetArgs(
 		"--compiled-dir", cmp.Or(o.CompiledDir, filepath.Join(c.Dir(), "compiled")), // each function is compiled once
 		"--min-free-bytes", "268435456", "--small-files", // the demo is short, so it may use a disk that is too full for a server
-		"--"+FunctionsFlag,
 	)
 	d := &demo{
 		o: o, out: o.Out, progress: o.Progress, cluster: c, source: source{path: o.File, rows: o.Rows},
@@ -114,7 +114,7 @@ func (d *demo) runSections(ctx context.Context) error {
 		{"Real data", []func(context.Context) error{d.makeKeyspace, d.load, d.prepareSale}},
 		{"A function that runs where the data lies", []func(context.Context) error{d.awaitRegistered, d.compare}},
 		{"Functions on no key and on one, and a transaction", []func(context.Context) error{d.callSquare, d.raiseCounter, d.bookSeat}},
-		{"A node is killed while a procedure sells tickets", []func(context.Context) error{d.failure}},
+		{"A node is killed while an app sells tickets", []func(context.Context) error{d.failure}},
 	}
 	for i, section := range sections {
 		d.printf("\n%d. %s\n", i+1, section.title)
@@ -218,7 +218,7 @@ func (d *demo) advice() {
 		"export LOCUS_ADDR=" + addr,
 		d.o.Command + " scan -k " + keyspace + " --prefix LAS/2001-01-01/ --limit 3",
 		d.o.Command + " fn run " + flights.FunctionName + " -k " + keyspace + " --prefix LAS/",
-		d.o.Command + " table scan " + ticketsTable,
+		d.o.Command + " app show " + salesapp.Name,
 		d.o.Command + " range list -k " + keyspace,
 	} {
 		d.say("  %s", line)

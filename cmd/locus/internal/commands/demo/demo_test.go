@@ -63,19 +63,6 @@ func TestProberTurnsPanicsIntoErrors(t *testing.T) {
 	require.ErrorContains(t, w.awaitAcks(t.Context()), "panic: boom")
 }
 
-func TestSaleIsChecked(t *testing.T) {
-	s := &sale{orders: [...]orders{{bought: []int{1}}, {bought: []int{2}}, {}}}
-	stored := map[int]string{1: "ann", 2: "bob"}
-	require.NoError(t, s.check(stored, 2))
-	require.ErrorContains(t, s.check(stored, 3), "3 mails for 2 tickets")
-	require.ErrorContains(t, s.check(map[int]string{1: "ann"}, 1), "the buyers were told")
-	require.ErrorContains(t, s.check(map[int]string{1: "ann", 2: "bob", 3: "eve"}, 3), "the buyers were told")
-	s.orders[2].bought = []int{2}
-	require.ErrorContains(t, s.check(stored, 2), "seat 2 was sold to both bob and eve")
-	s.orders[2].err = context.DeadlineExceeded
-	require.ErrorIs(t, s.check(stored, 2), context.DeadlineExceeded)
-}
-
 func TestMemoryOfThisProcess(t *testing.T) {
 	if _, ok := child.UsageOf(os.Getpid()); !ok {
 		t.Skip("the system does not tell")

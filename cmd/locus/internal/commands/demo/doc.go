@@ -6,7 +6,7 @@
 //	  ├─ job      the function over the whole keyspace at one timestamp
 //	  ├─ pull     the same by bringing every record here; the answers must be equal
 //	  ├─ calls    square (touches no key), and a counter from many goroutines
-//	  ├─ sale     buyers compete through a procedure that writes a table and a queue, across the failure
+//	  ├─ sale     buyers compete through an app's procedure that writes a table and a queue, across the failure
 //	  └─ failure  SIGKILL to the node that leads most, the job again, the length of the pause, the return
 //
 // Guarantees: however Run ends (success, an error, a cancelled context, a panic), none of its processes and files

@@ -21,7 +21,6 @@ import (
 	benchnative "github.com/locuskv/locus/bench/functions/native"
 	"github.com/locuskv/locus/bench/tpcc/locustpcc"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/commands/demo"
 	"github.com/locuskv/locus/cmd/locus/internal/commands/startcmd/nodelog"
 	"github.com/locuskv/locus/cmd/locus/internal/commands/startcmd/otlp"
 	"github.com/locuskv/locus/cmd/locus/internal/commands/startcmd/readiness"
@@ -37,7 +36,7 @@ func StartCommand(env *cli.Env) *cobra.Command {
 		o             server.Options
 		level, format string
 		collector     string
-		bench, inDemo bool
+		bench         bool
 	)
 	c := &cobra.Command{
 		Use: "start", Short: "Run a node",
@@ -90,8 +89,8 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	f.Int64Var(&o.ScanCacheBytes, "scan-cache-bytes", 0, "bytes of memory for caching the scanned data and results of functions (default: a share of --memory; negative disables the cache)")
 	f.BoolVar(&bench, "bench-functions", false, "also register the native functions of \"locus bench\"")
 	_ = f.MarkHidden("bench-functions")
-	f.BoolVar(&inDemo, demo.FunctionsFlag, false, "also register the procedure of \"locus demo\"")
-	_ = f.MarkHidden(demo.FunctionsFlag)
+	f.Bool("demo-functions", false, "has no effect; released scripts may pass it")
+	_ = f.MarkHidden("demo-functions")
 	f.StringVar(&level, "log-level", "warn", "level of the log on standard error: debug, info, warn or error")
 	f.StringVar(&format, "log-format", "text", "text, or json: each line on standard error and standard output is a JSON object")
 	f.DurationVar(&o.SlowRequestThreshold, "slow-request-threshold", server.DefaultSlowRequestThreshold, "log requests that take at least this long, with the time of each stage; 0 or negative turns this off")
@@ -114,9 +113,6 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 		native := functions.All()
 		if bench {
 			native = slices.Concat(native, benchnative.All(), locustpcc.Procedures())
-		}
-		if inDemo {
-			native = append(native, demo.Procedure())
 		}
 		err := setFunctions(&o, native)
 		if err == nil {

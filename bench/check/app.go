@@ -1,0 +1,139 @@
+package check
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/locuskv/locus/bench/salesapp"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/tuple"
+)
+
+// The tenants below restingTenant sell all the time. That tenant and the next one pause, so that their ranges can merge.
+const restingTenant = 4
+
+// AppCounts counts the acknowledged operations of the workload for an app.
+type AppCounts struct {
+	Sales   int64 `json:"sales"`
+	Deploys int64 `json:"deploys"`
+	Merges  int64 `json:"merges"`
+}
+
+// appLoad sells seats through an app while it splits, merges and is deployed again. Each tenant and each count belongs
+// to one goroutine.
+type appLoad struct {
+	load    *Load
+	pause   time.Duration // between two sales of a tenant
+	counts  AppCounts
+	tenants [restingTenant + 2]struct {
+		told        map[salesapp.Sale]bool // as salesapp.Effects.Check takes it
+		tried, sold int64
+	}
+}
+
+// startApp adds the workload. REQUIRES: no fault has been injected yet.
+func (l *Load) startApp(ctx context.Context, o Options) error {
+	if err := salesapp.Deploy(ctx, l.admin, 0); err != nil {
+		return fmt.Errorf("deploying the app: %w", err)
+	}
+	a := &appLoad{load: l, pause: max(100*time.Millisecond, o.Time/2000)}
+	for i := range a.tenants {
+		a.tenants[i].told = map[salesapp.Sale]bool{}
+	}
+	for tenant := range restingTenant {
+		l.run(a.sell, tenant)
+	}
+	if slices.Contains(o.Faults, Merge) {
+		l.run(a.splitAndMerge, 0)
+	}
+	l.run(a.deploy, 0)
+	l.app = a
+	return nil
+}
+
+// sell sells a new seat through one client, and checks a view through another.
+func (a *appLoad) sell(ctx context.Context, tenant, _ int, rng *rand.Rand) {
+	l, t := a.load, &a.tenants[tenant]
+	defer l.sleep(a.pause)
+	t.tried++
+	sale := salesapp.Sale{Tenant: int64(tenant), Seat: t.tried, Buyer: fmt.Sprint("buyer", rng.IntN(10))}
+	free, err := salesapp.Sell(ctx, l.clients[rng.IntN(len(l.clients))].db, sale)
+	switch o := l.outcomeOf("sale", err); {
+	case o == ambiguous:
+		t.told[sale] = false
+	case o == acknowledged && !free:
+		l.violation(nil, "the sale %+v has run twice: its seat was taken", sale)
+	case o == acknowledged:
+		t.told[sale], t.sold = true, t.sold+1
+	}
+	if n, err := salesapp.Count(ctx, l.clients[rng.IntN(len(l.clients))].db, sale.Tenant); err != nil {
+		l.errors.add("view of the app", err)
+	} else if n < t.sold || n > int64(len(t.told)) {
+		l.violation(nil, "a view counts %d sales of tenant %d, which has at least %d and at most %d", n, tenant, t.sold, len(t.told))
+	}
+}
+
+// deploy deploys the next edition, whether or not the previous deploy has finished.
+func (a *appLoad) deploy(ctx context.Context, _, n int, rng *rand.Rand) {
+	if a.load.outcomeOf("deploy", salesapp.Deploy(ctx, a.load.admin, n+1)) == acknowledged {
+		a.counts.Deploys++
+	}
+	a.load.sleep(time.Duration(rng.IntN(60)) * a.pause)
+}
+
+// split lets a range begin with a tenant. That fails while nodes are down.
+func (a *appLoad) split(ctx context.Context, tenant int) {
+	_, err := a.load.admin.Keyspace(salesapp.Name).Split(ctx, tuple.MustPack(tenant))
+	a.load.outcomeOf("split of the app", err)
+}
+
+// splitAndMerge tries to merge the ranges of the resting tenants. When they share one, it sells and separates them.
+func (a *appLoad) splitAndMerge(ctx context.Context, _, n int, rng *rand.Rand) {
+	defer a.load.sleep(time.Second)
+	ranges, err := a.load.admin.Keyspace(salesapp.Name).Ranges(ctx)
+	if err != nil {
+		return
+	}
+	if last := len(ranges) - 1; last < 1 || !slices.Equal(ranges[last-1].Start, tuple.MustPack(restingTenant)) {
+		for tenant := restingTenant; tenant < len(a.tenants); tenant++ {
+			a.sell(ctx, tenant, n, rng)
+			a.split(ctx, tenant)
+		}
+		a.load.sleep(a.load.retention)
+	} else if a.load.outcomeOf("merge of the app", a.load.admin.MergeRange(ctx, ranges[last-1].ID)) == acknowledged {
+		a.counts.Merges++
+	}
+}
+
+// judge deploys once more, and checks the effects of all sales when none is pending. a may be nil.
+func (a *appLoad) judge(ctx context.Context) (AppCounts, error) {
+	if a == nil {
+		return AppCounts{}, nil
+	}
+	told := map[salesapp.Sale]bool{}
+	for _, t := range a.tenants {
+		maps.Copy(told, t.told)
+		a.counts.Sales += t.sold
+	}
+	var wrong error
+	err := Poll(ctx, eventsPatience, func() (bool, error) {
+		if err := salesapp.Deploy(ctx, a.load.admin, 0); err != nil { // it is refused until a failed deploy's lease ends
+			return false, err
+		}
+		effects, err := salesapp.Read(ctx, a.load.admin)
+		if err == nil {
+			wrong = effects.Check(told)
+		}
+		return err == nil && wrong == nil, err
+	})
+	if wrong != nil {
+		err = &Violation{Reason: wrong}
+	} else if err == nil {
+		_, err = a.load.scanEqualReplicas(ctx, salesapp.Name)
+	}
+	return a.counts, err
+}

@@ -1,0 +1,120 @@
+// Package salesapp is the app that "locus demo", "locus check" and the tests of seams run, and an audit of its records.
+//
+// A sale inserts a row with an index entry, enqueues a job, and makes a later call. That call and a trigger on the table
+// each add 1 to a counter of the sale, so every lost or repeated effect shows. The module is written in C, because a
+// node then compiles it in milliseconds.
+package salesapp
+
+import (
+	"bytes"
+	"context"
+	_ "embed"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/appclient"
+	"github.com/locuskv/locus/internal/structures/appfmt"
+	"github.com/locuskv/locus/tuple"
+)
+
+// Name is the name of the app.
+const Name = "tickets"
+
+//go:embed guest/sales.wasm
+var module []byte
+
+// Sale is a row of the colocated table seats if its tenant is 0, and otherwise of the partitioned table orders.
+type Sale struct {
+	Tenant int64  `json:"tenant"`
+	Seat   int64  `json:"seat"`
+	Buyer  string `json:"buyer"`
+}
+
+func (s Sale) table() string {
+	if s.Tenant == 0 {
+		return "seats"
+	}
+	return "orders"
+}
+
+// Deploy deploys an edition of the app. Successive editions have different code, and replace the index of seats.
+func Deploy(ctx context.Context, db *client.DB, edition int) error {
+	code := bytes.ReplaceAll(module, []byte("edition0"), fmt.Append(nil, "edition", edition%10))
+	_, manifest, _ := bytes.Cut(code, []byte("\napp "))
+	definition, _, _ := bytes.Cut(manifest, []byte("\n"))
+	_, err := appclient.Deploy(ctx, db, Name, appclient.Module{Code: code, Definition: string(definition)}, appclient.Options{Prune: true})
+	return err
+}
+
+// Sell calls the procedure, and reports whether the seat was free.
+func Sell(ctx context.Context, db *client.DB, s Sale) (bool, error) {
+	return client.NewFunc[Sale, bool]("sell-"+s.table()).Call(ctx, db.App(Name), s)
+}
+
+// Count calls the view that counts a tenant's sales in an index.
+func Count(ctx context.Context, db *client.DB, tenant int64) (int64, error) {
+	s := Sale{Tenant: tenant}
+	return client.NewFunc[Sale, int64]("count-"+s.table()).Call(ctx, db.App(Name), s)
+}
+
+// Effects is what the app has stored for each sale.
+type Effects map[Sale]Counts
+
+// Counts says how often each effect of a sale has happened.
+type Counts struct{ Rows, Entries, Jobs, Reminders, Tallies int }
+
+// Read reads one snapshot of the app as plain records, so that it does not rely on the code of tables and queues.
+func Read(ctx context.Context, db *client.DB) (Effects, error) {
+	ks, e := db.Keyspace(Name), Effects{}
+	for item, err := range ks.Scan(ctx, ks.All()) {
+		if err != nil {
+			return nil, err
+		}
+		if err := e.add(item); err != nil {
+			return nil, fmt.Errorf("the record %q: %w", item.Key, err)
+		}
+	}
+	return e, nil
+}
+
+func (e Effects) add(item client.Item) (err error) {
+	var sale Sale
+	var rows, entries, jobs int
+	counters := map[any]int{}
+	switch key, _ := tuple.Unpack(item.Key); { // the keys of queues are not tuples
+	case bytes.HasPrefix(item.Key, []byte(appfmt.Queues+"mail/job/")):
+		jobs, err = 1, json.Unmarshal(item.Value, &sale)
+	case len(key) > 2 && (key[1] == "seats" || key[1] == "orders"):
+		rows, err = 1, json.Unmarshal(item.Value, &sale)
+	case len(key) > 6 && key[1] == int64(1): // (partition, 1, table, index ID, ..., buyer, tenant, seat)
+		end := key[len(key)-3:]
+		entries, sale = 1, Sale{end[1].(int64), end[2].(int64), end[0].(string)}
+	case len(key) == 4 && key[1] == int64(3):
+		counters[key[2]], err = strconv.Atoi(string(item.Value))
+		err = errors.Join(err, json.Unmarshal([]byte(key[3].(string)), &sale))
+	default:
+		return nil
+	}
+	n := e[sale]
+	e[sale] = Counts{n.Rows + rows, n.Entries + entries, n.Jobs + jobs, n.Reminders + counters["reminded"], n.Tallies + counters["tallied"]}
+	return err
+}
+
+// Check returns an error unless each sale has all its effects once, or none. told has true for the sales that were
+// acknowledged, and false for those with an unknown outcome. It also fails while effects are pending or a deploy runs.
+func (e Effects) Check(told map[Sale]bool) error {
+	for sale, n := range e {
+		if _, ok := told[sale]; !ok {
+			return fmt.Errorf("the sale %+v was refused or never made, but has %+v", sale, n)
+		}
+	}
+	for sale, acknowledged := range told {
+		if n, found := e[sale]; (found || acknowledged) && n != (Counts{1, 1, 1, 1, 1}) {
+			return fmt.Errorf("the sale %+v has %+v instead of one of each", sale, n)
+		}
+	}
+	return nil
+}
