@@ -1,6 +1,5 @@
-"""Sends the mails of one tenant of the ticketing service, until it is interrupted."""
+"""Sends the mails of the ticketing service, until it is interrupted."""
 
-import argparse
 import contextlib
 import signal
 
@@ -17,10 +16,6 @@ def send(job: Job) -> None:
 
 
 if __name__ == "__main__":
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("tenant")
-    tenant = parser.parse_args().tenant
-
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # finish the current mail, as after Ctrl-C
     with contextlib.suppress(KeyboardInterrupt), Locus() as db:  # reads LOCUS_URL and LOCUS_TOKEN
-        db.queue(tenant, keyspace="mail").work(send)
+        db.queue("mail", keyspace="tickets").work(send)

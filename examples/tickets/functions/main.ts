@@ -1,47 +1,37 @@
-import { type Change, FunctionError, procedure, table, trigger, type Tx } from "@locuskv/functions";
+import { FunctionError, procedure, queue, table, trigger, type Tx, view } from "@locuskv/functions";
 
+type Show = { tenant: string; event: string };
 /** A seat at one event. It is free while it has no buyer. */
-export interface Seat {
-  tenant: string;
-  event: string;
-  seat: string;
-  price: number;
-  buyer?: string;
-  seller?: string;
-}
+type Seat = Show & { seat: string; price: number; buyer?: string; seller?: string };
 
-export interface Order {
-  tenant: string;
-  event: string;
-  seat: string;
-  buyer: string;
-}
+const seats = table<Seat>("seats", {
+  key: ["tenant:string", "event:string", "seat:string"],
+  partition: "tenant",
+  indexes: { byBuyer: ["tenant", "buyer:string?"] },
+  required: ["price"],
+});
+const sales = table<Show & { sold: number; revenue: number }>("sales", { key: ["tenant:string", "event:string"], partition: "tenant" });
+const mail = queue<string>("mail");
 
-// Both tables are in the keyspace box, and are partitioned by tenant.
-const seats = table<Seat>("box:seats");
-const sales = table<{ tenant: string; event: string; sold: number; revenue: number }>("box:sales");
-
-const codeInvalid = 1;
-const codeTaken = 2;
-
-/**
- * Sells a seat and enqueues a mail to its buyer, or does neither. With asCaller, an order can name only a tenant that its
- * caller has a grant for.
- */
-export const reserve = procedure({ tables: [seats], keyspaces: ["mail"], asCaller: true }, (tx, order: Order): Seat => {
-  if (!order.buyer) throw new FunctionError(codeInvalid, "the order has no buyer");
-  const seat = seats.get(tx, [order.tenant, order.event, order.seat]);
-  if (!seat) throw new FunctionError(codeInvalid, "there is no such seat");
-  if (seat.buyer) throw new FunctionError(codeTaken, "the seat is taken");
-  seat.buyer = order.buyer;
-  seat.seller = tx.caller;
-  seats.put(tx, seat);
-  tx.queue(seat.tenant, "mail").enqueue(`To ${seat.buyer}: seat ${seat.seat} for ${seat.event} is yours.`);
-  return seat;
+/** Sells a seat and enqueues a mail to its buyer, or does neither. It can reach only the tenant that the order names. */
+export const reserve = procedure({ partition: "tenant" }, (tx, order: Show & { seat: string; buyer: string }) => {
+  const key = [order.tenant, order.event, order.seat];
+  const seat = seats.get(tx, key);
+  if (!seat) throw new FunctionError(1, "there is no such seat");
+  if (seat.buyer) throw new FunctionError(2, "the seat is taken");
+  if (!order.buyer) throw new FunctionError(3, "the order has no buyer");
+  mail.enqueue(tx, `To ${order.buyer}: seat ${seat.seat} for ${seat.event} is yours.`);
+  return seats.update(tx, key, { buyer: order.buyer, seller: tx.caller });
 });
 
+/** Returns all that the page shows. */
+export const seatMap = view({ partition: "tenant" }, (tx, { tenant, event }: Show) => ({
+  ...(sales.get(tx, [tenant, event]) ?? { tenant, event, sold: 0, revenue: 0 }),
+  seats: [...seats.scan(tx, { equal: [tenant, event] })].map(({ seat, price, buyer }) => ({ seat, price, buyer })),
+}));
+
 /** Takes a seat's previous state out of the totals and adds the new one, so it also follows refunds and deletes. */
-export const tally = trigger({ tables: [sales] }, (tx, change: Change<Seat>) => {
+export const tally = trigger({ on: seats }, (tx, change) => {
   count(tx, change.previous, -1);
   count(tx, change.value, +1);
 });

@@ -80,6 +80,14 @@ var Laptop, Phone = Screen{1280, 800, "light"}, Screen{360, 740, "dark"}
 // Open opens the dashboard, and waits until it shows the cluster.
 func Open(t *testing.T, browser context.Context, url string, s Screen) *Tab {
 	t.Helper()
+	p := Visit(t, browser, url, s)
+	p.AwaitText("#cluster", "node s")
+	return p
+}
+
+// Visit opens any page.
+func Visit(t *testing.T, browser context.Context, url string, s Screen) *Tab {
+	t.Helper()
 	ctx, cancel := chromedp.NewContext(browser)
 	t.Cleanup(cancel)
 	p := &Tab{t: t, Context: ctx}
@@ -98,7 +106,6 @@ func Open(t *testing.T, browser context.Context, url string, s Screen) *Tab {
 		}
 	}()
 	p.check(chromedp.Do(ctx, chromedp.Navigate(url)))
-	p.AwaitText("#cluster", "node s")
 	return p
 }
 
