@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/salesapp"
-	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/tuple"
 )
 

@@ -18,6 +18,8 @@ import (
 	"github.com/locuskv/locus/server/web/browsertest"
 )
 
+func TestMain(m *testing.M) { os.Exit(clustertest.Main(m)) }
+
 // TestSeatMapInBrowser buys seats on the page of examples/tickets, and sees them change in a second browser.
 func TestSeatMapInBrowser(t *testing.T) {
 	first, second, url := browsertest.Start(t), browsertest.Start(t), serveTickets(t)

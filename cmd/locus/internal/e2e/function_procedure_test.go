@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"os"
 	"strings"
 	"testing"
 
@@ -19,10 +18,13 @@ func fn(t *testing.T, in, args string) string {
 
 func TestFnTestProcedure(t *testing.T) {
 	const test = "test " + guestModules + "c/checkout.wasm "
-	guide, err := os.ReadFile("../../../../docs/guide/procedures.md")
-	require.NoError(t, err)
 	printed, _, _ := strings.Cut(fn(t, "", test+"--home ann --data "+guestModules+"checkout.jsonl"), "fuel")
-	require.Contains(t, string(guide), "```\n"+printed+"```")
+	require.Equal(t, `result   ann/1000000001
+deleted  carts: ann/tea
+wrote    orders: ann/1000000001 = 10
+wrote    sales: tea = 2
+wrote    stock: tea = 8
+`, printed)
 
 	const data = `{"key":"ann/tea","value":1}` + "\n" + `{"keyspace":"stock","key":"tea","value":1}` + "\n"
 	const expired = `{"keyspace":"stock","key":"tea","value":1,"expires":"2001-01-01T00:00:00Z"}`

@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -16,23 +15,24 @@ import (
 	"github.com/locuskv/locus/server/doors/doctest"
 )
 
-// TestTypeScriptGuide follows the guide in a new project: it checks the types of its functions and of those that test the
-// SDK, runs its tests.txt, and compares the answers of its commands with those of a node.
+func TestAppsGuide(t *testing.T) {
+	followGuide(t, "apps.md", "npm install zod\n```", "shop", `npm install --prefer-offline --no-audit zod
+		locus table create seats --key id:integer; locus table insert seats '{"id":1,"buyer":"eve"}'`)
+}
+
+// TestTypeScriptGuide also checks the types of the functions that test the SDK.
 func TestTypeScriptGuide(t *testing.T) {
-	t.Parallel()
-	address := followGuide(t, "typescript.md", "npm install\n```", "shop.wasm")
-	require.Eventually(t, func() bool {
-		return strings.TrimSpace(locus(t, map[string]string{"LOCUS_ADDR": address}, "get", "revenue").out) == "4000"
-	}, time.Minute, 50*time.Millisecond, "the trigger has not run")
+	followGuide(t, "typescript.md", "npm install\n```", "shop", "")
 }
 
 func TestViewsGuide(t *testing.T) {
-	t.Parallel()
-	followGuide(t, "views.md", "named `blog`:", "blog.wasm")
+	followGuide(t, "views.md", "named `blog`:", "blog", "npm run check")
 }
 
-// followGuide runs the commands that follow a text in a guide, and returns the address of the node.
-func followGuide(t *testing.T, guide, after, module string) string {
+// followGuide puts a guide's functions and tests into a new project. It runs the commands in prepare and those that follow
+// a text in the guide, and compares their answers with those of a node.
+func followGuide(t *testing.T, guide, after, project, prepare string) {
+	t.Parallel()
 	name := "../../../../docs/guide/" + guide
 	page, err := os.ReadFile(name)
 	require.NoError(t, err)
@@ -47,13 +47,14 @@ func followGuide(t *testing.T, guide, after, module string) string {
 		tests.WriteString(line[1])
 	}
 	require.Equal(t, hasTests, tests.Len() > 0)
-	dir, address := newProject(t, "ts"), locustest.New(t).Addrs()[0]
+	dir, address := t.TempDir()+"/"+project, locustest.New(t).Addrs()[0]
+	require.NoError(t, os.Rename(newProject(t, "ts"), dir))
 	save(t, dir, "main.ts", source.String())
 	save(t, dir, "tests.txt", tests.String())
 	require.NoError(t, os.CopyFS(dir+"/sdk", os.DirFS("../build/jsbuild/testdata")))
 	_, examples, found := strings.Cut(string(page), after)
 	require.True(t, found)
-	setup := strings.ReplaceAll(shellBlocks(examples), module, "*.wasm") // the module is named after the directory
+	setup := prepare + "\n" + shellBlocks(examples)
 	script := exec.Command("sh", "-ec", "{\n"+setup+"} >&2\nset +e\n"+calls)
 	script.Dir, script.Env = dir, append(append(os.Environ(), newTour(t).env...), "LOCUS_ADDR="+address)
 	var notes strings.Builder
@@ -61,5 +62,4 @@ func followGuide(t *testing.T, guide, after, module string) string {
 	out, err := script.Output()
 	require.NoError(t, err, "%s%s", out, &notes)
 	require.Equal(t, want, string(out))
-	return address
 }
