@@ -70,7 +70,7 @@ func TestGrantsOnApps(t *testing.T) {
 			locus(t, s.root, strings.Fields("grant "+line+" --to ann")...).fails(t, want)
 		}
 		succeeds(t, s.root, "revoke admin --app shop-* --from bob")
-		denied(t, bob, "app drop shop-eu --yes", "locus grant")
-		succeeds(t, eve, "app drop shop-eu --yes")
+		denied(t, bob, "app drop shop-eu", "locus grant")
+		succeeds(t, eve, "app drop shop-eu")
 	})
 }
