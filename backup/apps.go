@@ -25,11 +25,8 @@ func appModules(ctx context.Context, db *client.DB, app string, all []client.Fun
 	if err == nil {
 		err = appclient.CheckGrants(ctx, db, app)
 	}
-	if err != nil {
-		return nil, err
-	}
 	for _, f := range all {
-		if !strings.HasPrefix(f.Name, appfmt.Name(app, "")) || !f.Active && !f.Previous && f.Hash != record.Hash {
+		if err != nil || !strings.HasPrefix(f.Name, appfmt.Name(app, "")) || !f.Active && !f.Previous && f.Hash != record.Hash {
 			continue
 		}
 		i := slices.IndexFunc(modules, func(m function) bool { return m.Hash == f.Hash })
@@ -40,7 +37,7 @@ func appModules(ctx context.Context, db *client.DB, app string, all []client.Fun
 			modules[i].Registered = client.Timestamp(hlc.FromTime(f.Registered))
 		}
 	}
-	return modules, nil
+	return modules, err
 }
 
 // prepareApp registers the code of a filled keyspace, if that is an app, and pauses the queues of a copy. Restored tasks run

@@ -83,9 +83,12 @@ func (s *restorer) restoreJob(ctx context.Context, j job, cluster catalog) error
 	if err == nil && j.Kind == client.JobWindow {
 		into, err = s.counterpart(j.Into, j.On, cluster)
 	}
-	from, copied := j.ID, s.targetOf(j.On).isAppCopy() && j.Function != ""
+	t := s.targetOf(j.On)
+	if t != nil && t.code != nil && strings.Contains(j.Function, ":") {
+		j.Module = t.code.Hash // the job may have been listed after a later deploy
+	}
+	from, copied := j.ID, t.isAppCopy() && j.Function != ""
 	if err == nil && copied {
-		t := s.targetOf(j.On)
 		if j.ID, j.Function = cmp.Or(t.inCopy(j.ID), j.ID), t.inCopy(j.Function); j.Function == "" {
 			err = skipped("its function is not part of the app, and might act on the original")
 		}

@@ -87,7 +87,7 @@ var venueFunctions = locustest.Functions(
 		},
 		Merge:  func(a, b int) (int, error) { return a + b, nil },
 		Result: func(n int) (int, error) { return n, nil },
-	}),
+	}, udf.Deterministic()),
 	udf.Map("values", func(_ context.Context, _ any, b udf.Batch, emit func(json.RawMessage) error) error {
 		for _, value := range b.All() {
 			if err := emit(value); err != nil {
@@ -95,7 +95,7 @@ var venueFunctions = locustest.Functions(
 			}
 		}
 		return nil
-	}),
+	}, udf.Deterministic()),
 )
 
 func TestQueriesAndRunsReadOnlyTheirTable(t *testing.T) {
