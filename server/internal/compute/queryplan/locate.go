@@ -31,6 +31,8 @@ func (p *Planner) Locate(ctx context.Context, span keys.Span, table string, at h
 	partition, _, inOne := tuple.Cut(shared, 1)
 	rows := keys.Span{Start: keys.PrefixSpan(layout.Encode([]byte(appfmt.Reserved))).End}
 	switch spec, err = t.SpecBy(p.getter(ctx, at)); {
+	case api.CodeOf(err) == api.CodeTimestampUnavailable: // the run also asks other replicas, so the table counts as existing
+		return span, tables.Spec{Key: []tables.Field{}}, nil
 	case (spec.Colocated || spec.Moving) && inOne && string(partition) != appfmt.Reserved:
 		return span, spec, invalid("the table %s is not partitioned: select its records by a condition instead", t.Name())
 	case spec.Key == nil || spec.Moving:
