@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -135,22 +136,13 @@ func (h hold) release(ctx context.Context) error {
 func (db *DB) releaseLater(h hold) {
 	released := make(chan struct{})
 	db.life.Lock()
-	db.life.releases = append(slices.DeleteFunc(db.life.releases, isClosed), released)
+	db.life.releases = append(slices.DeleteFunc(db.life.releases, mailbox.Closed), released)
 	db.life.Unlock()
 	if !db.spawn(func(ctx context.Context) {
 		defer close(released)
 		_ = h.release(ctx)
 	}) {
 		close(released)
-	}
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client/internal/transport"
+	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/clientcore"
@@ -124,10 +125,7 @@ func (c feedCompleter) Complete(d clientcore.Done) {
 }
 
 func (w *Watcher) rouse() {
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
+	mailbox.Signal(w.wake)
 }
 
 var errWatcherClosed = errors.New("the watcher was closed")

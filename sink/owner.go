@@ -8,6 +8,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/base/machine"
+	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/base/retry"
 )
 
@@ -131,10 +132,7 @@ func (o *owner) learn(status client.SinkStatus) {
 	case held && !wasHeld:
 		o.notes.say("holds its position again")
 	}
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
+	mailbox.Signal(o.wake)
 }
 
 // mayWork waits until the job is not paused, and no other process can have taken over.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/base/child"
+	"github.com/locuskv/locus/internal/base/mailbox"
 )
 
 // Timeouts for a busy machine. On two cores shared by eight test runs, a start with recovery takes under 10 s, and an
@@ -57,12 +58,7 @@ func (p *process) running() bool {
 	if p == nil {
 		return false
 	}
-	select {
-	case <-p.ended:
-		return false
-	default:
-		return true
-	}
+	return !mailbox.Closed(p.ended)
 }
 
 // Block is what a node prints when it serves ("locus start --output json").

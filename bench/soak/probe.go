@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/base/retry"
 )
 
@@ -72,10 +73,7 @@ func (p *probe) round(ctx context.Context, value []byte) {
 // timed records one request, and reports whether it succeeded. A request that the end of the run cancels is not recorded.
 func (p *probe) timed(ctx context.Context, do func() error) bool {
 	defer time.AfterFunc(slowAfter, func() {
-		select {
-		case p.slow <- struct{}{}:
-		default:
-		}
+		mailbox.Signal(p.slow)
 	}).Stop()
 	begun := time.Now()
 	err := do()

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/serf/serf"
 
 	"github.com/locuskv/locus/internal/base/machine"
+	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/ids"
 )
 
@@ -245,10 +246,7 @@ func (g *Gossip) Abort() error {
 }
 
 func (g *Gossip) touch() {
-	select {
-	case g.dirty <- struct{}{}:
-	default:
-	}
+	mailbox.Signal(g.dirty)
 }
 
 // drain empties the event channel and does nothing else (see the package comment).

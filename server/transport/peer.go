@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/ids"
 )
@@ -69,10 +70,7 @@ func (p *peer) enqueue(envelopes []*locuspb.RaftEnvelope) {
 }
 
 func (p *peer) signal() {
-	select {
-	case p.wake <- struct{}{}:
-	default:
-	}
+	mailbox.Signal(p.wake)
 }
 
 // take removes a frame's worth from the front of the queue.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/load"
+	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/base/retry"
 )
 
@@ -66,10 +67,7 @@ func (t *turn) watch(ctx context.Context, s Selection, observe func(value []byte
 				observe(value)
 			}
 			if t.delivered.Add(1) == t.awaited.Load() {
-				select {
-				case t.reached <- struct{}{}:
-				default:
-				}
+				mailbox.Signal(t.reached)
 			}
 		})
 		t.fail(fmt.Errorf("a watch has ended: %w", err)) // without effect if the measurement has ended first

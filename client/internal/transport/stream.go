@@ -13,6 +13,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/protocol/rawclient"
@@ -179,10 +180,7 @@ func (l *link) flush() {
 	l.mu.Lock()
 	l.mu.paused = false
 	l.mu.Unlock()
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
+	mailbox.Signal(l.wake)
 }
 
 // run opens the stream, serves it until it ends, and reports the end to the driver.

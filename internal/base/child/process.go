@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/locuskv/locus/internal/base/mailbox"
 )
 
 // Spec says what to run.
@@ -160,12 +162,7 @@ func (p *Process) Running() bool {
 	if p == nil {
 		return false
 	}
-	select {
-	case <-p.exited:
-		return false
-	default:
-		return true
-	}
+	return !mailbox.Closed(p.exited)
 }
 
 // Status waits for the end. Its error is nil if the process ended with status 0, an *exec.ExitError otherwise.

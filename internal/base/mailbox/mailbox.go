@@ -1,4 +1,5 @@
-// Package mailbox uses a channel of capacity 1 to pass the newest of some values to a receiver that may be slow.
+// Package mailbox has operations on channels that never wait. A channel of capacity 1 passes a signal, or the newest of
+// some values, to a receiver that may be slow.
 package mailbox
 
 // Put replaces the value in a channel, and never waits. REQUIRES: nobody else sends at the same time.
@@ -12,5 +13,23 @@ func Clear[T any](c chan T) {
 	select {
 	case <-c:
 	default:
+	}
+}
+
+// Signal wakes the receiver of a channel, and never waits. Signals that the receiver has not taken yet count as one.
+func Signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// Closed reports whether a channel is closed. REQUIRES: nobody sends on it.
+func Closed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/boottime"
+	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/protocol/share"
@@ -235,10 +236,7 @@ func (b *batchStream) cork(corked bool) {
 }
 
 func (b *batchStream) wakeSender() {
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
+	mailbox.Signal(b.wake)
 }
 
 // weightOf estimates the memory that a request occupies until it is answered.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/base/vfs"
 )
 
@@ -70,11 +71,7 @@ func (p *Preparer) Update(list []*locuspb.FunctionInfo) {
 	if p.last = list; sameList(last, list) || slices.EqualFunc(last, list, sameVersion) {
 		return
 	}
-	select {
-	case <-p.lists:
-	default:
-	}
-	p.lists <- list
+	mailbox.Put(p.lists, list)
 }
 
 // sameVersion reports whether two infos are the same for the preparer. Only the marks of a version can change.

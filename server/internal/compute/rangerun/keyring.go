@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/machine"
+	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/server/gateway"
@@ -93,10 +94,7 @@ func (k *Keyring) Current(ctx context.Context) (gateway.Key, bool) {
 	if key, ok := k.current(); ok {
 		return key, true
 	}
-	select {
-	case k.wanted <- struct{}{}:
-	default:
-	}
+	mailbox.Signal(k.wanted)
 	select {
 	case <-k.ready:
 	case <-ctx.Done():

@@ -3,6 +3,7 @@ package rangerun
 import (
 	"time"
 
+	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/record/columns"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/udf"
@@ -236,10 +237,5 @@ func (p *fanOut) discard() {
 }
 
 func (t *task) finished() bool {
-	select {
-	case <-t.done:
-		return true
-	default:
-		return t.done == nil
-	}
+	return t.done == nil || mailbox.Closed(t.done)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
@@ -103,10 +104,7 @@ func (d *Drainer) Set(ctx context.Context, on bool) {
 		d.Log.Info("draining", "on", on)
 	}
 	d.Reporter.AwaitReport(ctx, announceWait)
-	select {
-	case d.wake <- struct{}{}:
-	default:
-	}
+	mailbox.Signal(d.wake)
 }
 
 // passDrainOn sends a request to the node that it is about.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/share"
@@ -143,10 +144,7 @@ func (h *DriverHost) Open(number ids.Term) *term {
 
 // AskForHeartbeats signals Awaited. It does not block.
 func (h *DriverHost) AskForHeartbeats() {
-	select {
-	case h.Awaited <- struct{}{}:
-	default:
-	}
+	mailbox.Signal(h.Awaited)
 }
 
 func (t *term) End() {

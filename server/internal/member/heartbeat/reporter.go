@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/boottime"
+	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
@@ -143,20 +144,12 @@ func (r *Reporter) AwaitReport(ctx context.Context, limit time.Duration) {
 
 // HasLeft reports whether the driver has said that the store was decommissioned.
 func (r *Reporter) HasLeft() bool {
-	select {
-	case <-r.Left:
-		return true
-	default:
-		return false
-	}
+	return mailbox.Closed(r.Left)
 }
 
 // Refresh requests a heartbeat soon, and with it a new map.
 func (r *Reporter) Refresh() {
-	select {
-	case r.kick <- struct{}{}:
-	default:
-	}
+	mailbox.Signal(r.kick)
 }
 
 // CheckChanges adds the changes of this node's replicas to its map, and keeps them for the next heartbeats. Clients wait

@@ -9,6 +9,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/placement"
@@ -50,10 +51,7 @@ func (s *stream) add(req *locuspb.Request, done func(*locuspb.Response)) bool {
 		s.waiting = make(map[uint64]func(*locuspb.Response))
 	}
 	s.unsent, s.waiting[req.Id] = append(s.unsent, req), done
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	mailbox.Signal(s.wake)
 	return true
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/base/retry"
 )
 
@@ -70,10 +71,7 @@ func (w *prober) note(i int, err error) bool {
 		s.last = now
 	}
 	w.mu.Unlock()
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
+	mailbox.Signal(w.wake)
 	return err != nil
 }
 

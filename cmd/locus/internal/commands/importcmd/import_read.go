@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/files/dump"
 	"github.com/locuskv/locus/cmd/locus/internal/files/importer"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
+	"github.com/locuskv/locus/internal/base/mailbox"
 )
 
 const (
@@ -63,7 +64,7 @@ func readFiles(ctx context.Context, env *cli.Env, l *load) *reading {
 		r.mu.Lock()
 		r.mu.over, r.mu.err = true, err
 		r.mu.Unlock()
-		notify(r.ready)
+		mailbox.Signal(r.ready)
 	}()
 	return r
 }
@@ -84,7 +85,7 @@ func (r *reading) next() ([]keyed, error) {
 			old := r.taken
 			r.taken, r.mu.page = r.mu.page, page{old.records[:0], old.values[:0]}
 			r.mu.Unlock()
-			notify(r.room)
+			mailbox.Signal(r.room)
 			return r.taken.records, nil
 		}
 		over, err := r.mu.over, r.mu.err
@@ -107,7 +108,7 @@ func (r *reading) add(ctx context.Context, rec keyed) error {
 			rec.value = p.values[begin:len(p.values):len(p.values)]
 			p.records = append(p.records, rec)
 			r.mu.Unlock()
-			notify(r.ready)
+			mailbox.Signal(r.ready)
 			return nil
 		}
 		r.mu.Unlock()
@@ -116,13 +117,6 @@ func (r *reading) add(ctx context.Context, rec keyed) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-	}
-}
-
-func notify(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/peterh/liner"
+
+	"github.com/locuskv/locus/internal/base/mailbox"
 )
 
 // ErrAborted reports that the user abandoned a line with Ctrl-C.
@@ -104,10 +106,7 @@ func (in *Input) Line(ctx context.Context, prompt string) (string, error) {
 	if err := ctx.Err(); err != nil { // a read would outlive this call, and keep its prompt
 		return "", err
 	}
-	select {
-	case <-in.signals: // a signal for the previous command
-	default:
-	}
+	mailbox.Clear(in.signals) // a signal for the previous command
 	if in.prompts != nil {
 		if _, err := io.WriteString(in.prompts, prompt); err != nil {
 			return "", err

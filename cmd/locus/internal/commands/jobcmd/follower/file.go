@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/base/vfs"
 )
 
@@ -136,11 +137,7 @@ func syncRegular(out io.Writer) error {
 
 // offer replaces the position that waits to be written. Only one goroutine may call it.
 func (s *saver) offer(p client.Position) {
-	select {
-	case <-s.newest:
-	default:
-	}
-	s.newest <- p
+	mailbox.Put(s.newest, p)
 }
 
 // close writes the last position.
