@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/locuskv/locus/backup/internal/changelog"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // fullEntries is the size at which a file of entries ends. It bounds the memory of the process that writes them.
@@ -64,10 +65,7 @@ func (w *entryWriter) flushLocked(ctx context.Context) error {
 
 // discard removes the files, if it can. Otherwise they are deleted with their folder.
 func (w *entryWriter) discard(ctx context.Context) {
-	var names []string
-	for _, f := range w.files {
-		names = append(names, w.folder+"/"+f.Name)
-	}
+	names := lists.Map(w.files, func(f entryFile) string { return w.folder + "/" + f.Name })
 	if len(names) > 0 {
 		_ = w.repo.files.Remove(ctx, names)
 	}

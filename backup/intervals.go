@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/text/moment"
 )
@@ -219,10 +220,7 @@ func (e *NotRestorableError) Error() string {
 		return text + "; no continuous backup covers any time, and locus backup list shows the full backups"
 	}
 	const most = 3
-	var some []string
-	for _, i := range e.Intervals[:min(len(e.Intervals), most)] {
-		some = append(some, i.String())
-	}
+	some := lists.Map(e.Intervals[:min(len(e.Intervals), most)], Interval.String)
 	if len(e.Intervals) > most {
 		some = append(some, "more in locus backup list")
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/rawclient"
@@ -105,11 +106,8 @@ type file struct {
 }
 
 // sizeOfFiles returns the size of the keys and values in files.
-func sizeOfFiles(files []file) (n int64) {
-	for _, f := range files {
-		n += f.Bytes
-	}
-	return n
+func sizeOfFiles(files []file) int64 {
+	return lists.Sum(files, func(f file) int64 { return f.Bytes })
 }
 
 // stored says which content a file has.
@@ -230,11 +228,8 @@ func (p *plan) partsOf(id uint32) []part {
 }
 
 // size is the approximate size of the keys and values.
-func (p *plan) size() (n int64) {
-	for _, part := range p.Parts {
-		n += int64(part.Bytes)
-	}
-	return n
+func (p *plan) size() int64 {
+	return lists.Sum(p.Parts, func(part part) int64 { return int64(part.Bytes) })
 }
 
 // end returns the position where a part ends; nil: the end of the keyspace.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // watch renews the hold on the backup's timestamp, and stops the backup when that is not possible any more.
@@ -71,10 +72,7 @@ func resumable(err error) bool {
 type StoreFullError struct{ Stores []client.StoreID }
 
 func (e *StoreFullError) Error() string {
-	ids := make([]string, len(e.Stores))
-	for i, id := range e.Stores {
-		ids[i] = fmt.Sprint(id)
-	}
+	ids := lists.Map(e.Stores, func(id client.StoreID) string { return fmt.Sprint(id) })
 	return fmt.Sprintf("the disk of store %s is nearly full, and a backup retains overwritten data while it runs: free disk space, or add a node", strings.Join(ids, ", "))
 }
 

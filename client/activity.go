@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/parallel"
 )
 
@@ -105,10 +106,8 @@ func (db *DB) Activities(ctx context.Context, f ActivityFilter) (ActivityReport,
 	if err != nil {
 		return ActivityReport{}, public(err, nil)
 	}
-	r := ActivityReport{Owners: []ActivityOwner{}, Activities: []Activity{}, Truncated: m.Truncated, Missing: []string{}}
-	for _, a := range m.Activities {
-		r.Activities = append(r.Activities, activityOf(a))
-	}
+	r := ActivityReport{Owners: []ActivityOwner{}, Truncated: m.Truncated, Missing: []string{}}
+	r.Activities = lists.Map(m.Activities, activityOf)
 	for _, o := range m.Owners {
 		r.Owners = append(r.Owners, ActivityOwner{o.Name, o.Connections, o.RequestsPerSecond, o.Queries, o.Calls, o.Watches, o.Holds, 0})
 	}

@@ -187,9 +187,7 @@ func (a Auth) Policy(ctx context.Context) (AuthPolicy, error) {
 		return c.GetPolicy(ctx, &authpb.GetPolicyRequest{})
 	})
 	p := AuthPolicy{Enabled: resp.GetPolicy().GetEnabled()}
-	for _, u := range resp.GetPolicy().GetUsers() {
-		p.Users = append(p.Users, userOf(u))
-	}
+	p.Users = convert(resp.GetPolicy().GetUsers(), userOf)
 	return p, err
 }
 
@@ -244,9 +242,7 @@ func userOf(m *authpb.User) User {
 	for _, g := range m.GetGrants() {
 		u.Grants = append(u.Grants, api.GrantFromProto(g))
 	}
-	for _, t := range m.GetTokens() {
-		u.Tokens = append(u.Tokens, tokenInfoOf(t))
-	}
+	u.Tokens = convert(m.GetTokens(), tokenInfoOf)
 	return u
 }
 

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/record/profile"
 )
@@ -359,12 +360,7 @@ func (s *sampler) describe(ctx context.Context, places []place, delimiter byte) 
 // delimiterOf is the first of the usual delimiters that occurs in more than half of the keys; '/' if there is none.
 func delimiterOf(sample [][]byte) byte {
 	for _, c := range []byte("/:|#,;") {
-		n := 0
-		for _, key := range sample {
-			if bytes.IndexByte(key, c) >= 0 {
-				n++
-			}
-		}
+		n := lists.Count(sample, func(key []byte) bool { return bytes.IndexByte(key, c) >= 0 })
 		if 2*n > len(sample) {
 			return c
 		}

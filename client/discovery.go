@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client/internal/transport"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/retry"
 )
 
@@ -86,12 +87,7 @@ func (db *DB) findNamed(ctx context.Context) (*locuspb.RoutesResponse, error) {
 
 // members counts the nodes of a cluster. A cluster that was just started may not have listed its only node yet.
 func members(m *locuspb.RoutesResponse) int {
-	n := 0
-	for _, node := range m.GetNodes() {
-		if node.State != "left" {
-			n++
-		}
-	}
+	n := lists.Count(m.GetNodes(), func(node *locuspb.NodeInfo) bool { return node.State != "left" })
 	return max(n, 1)
 }
 

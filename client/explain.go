@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // Plan describes the work of a run before it begins. Explain reports it.
@@ -32,11 +33,8 @@ type Sample struct {
 }
 
 // Records estimates how many records the run will read. A range that is only partly in the span counts fully.
-func (p Plan) Records() (n uint64) {
-	for _, r := range p.Ranges {
-		n += r.Records
-	}
-	return n
+func (p Plan) Records() uint64 {
+	return lists.Sum(p.Ranges, func(r PlannedRange) uint64 { return r.Records })
 }
 
 // Fuel estimates the fuel that the run will use, from the sample; 0 if the sample has no records.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/clientcore"
@@ -58,10 +59,7 @@ type getter struct {
 
 func (g *getter) run(ctx context.Context, l *keys.Layout) error {
 	db := g.ks.db
-	global := make([][]byte, len(g.keys))
-	for i, key := range g.keys {
-		global[i] = l.Encode(key)
-	}
+	global := lists.Map(g.keys, l.Encode)
 	var (
 		answers []*locuspb.Response
 		err     error

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // jobsPerPage bounds a page of jobs. Nodes also bound its bytes.
@@ -40,11 +41,7 @@ func (db *DB) ListJobs(ctx context.Context, f JobFilter) ([]JobStatus, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := make([]JobStatus, len(list))
-	for i, j := range list {
-		out[i] = jobStatus(j)
-	}
-	return out, nil
+	return lists.Map(list, jobStatus), nil
 }
 
 func (db *DB) listJobs(ctx context.Context, f JobFilter) (list []*locuspb.Job, _ error) {

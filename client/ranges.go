@@ -62,11 +62,7 @@ func (db *DB) Ranges(ctx context.Context) ([]RangeInfo, error) {
 	if err != nil {
 		return nil, public(err, nil)
 	}
-	var out []RangeInfo
-	for _, r := range m.routes {
-		out = append(out, m.info(r, r.Descriptor.Span))
-	}
-	return out, nil
+	return convert(m.routes, func(r api.Route) RangeInfo { return m.info(r, r.Descriptor.Span) }), nil
 }
 
 // TransferRange makes the replica on the given store the leaseholder of a range.

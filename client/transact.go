@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client/internal/transport"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
@@ -405,10 +406,7 @@ func (tx *Tx) check(refused bool) (at Timestamp, changed []byte, err error) {
 	if reads == 0 || reads == 1 && !refused && !tx.mustCheck {
 		return tx.readAt, nil, nil
 	}
-	got := make([][]byte, 0, len(tx.got))
-	for _, key := range slices.Sorted(maps.Keys(tx.got)) {
-		got = append(got, []byte(key))
-	}
+	got := lists.Map(slices.Sorted(maps.Keys(tx.got)), func(key string) []byte { return []byte(key) })
 	now, at, err := tx.readAgain(got)
 	if err != nil {
 		return 0, nil, tx.public(err)

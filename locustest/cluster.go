@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/admin/health"
 	"github.com/locuskv/locus/internal/base/boottime"
 	"github.com/locuskv/locus/internal/base/child"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/server"
@@ -149,11 +150,7 @@ func (c *Cluster) Dial(ctx context.Context, addr string) (net.Conn, error) {
 
 // Addrs returns the gRPC addresses of all nodes, including stopped ones, for client.Options.
 func (c *Cluster) Addrs() []string {
-	var addrs []string
-	for _, n := range c.Nodes {
-		addrs = append(addrs, n.Addr())
-	}
-	return addrs
+	return lists.Map(c.Nodes, (*Node).Addr)
 }
 
 // WaitHealthy waits until all nodes are up, and every range has its replicas and a leaseholder. In fake time it

@@ -10,6 +10,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/ids"
 )
 
@@ -36,11 +37,7 @@ func Explain(v *View, limits Limits, which func(*RangeView) bool) []Explanation 
 		}
 	}
 	p.plan()
-	out := make([]Explanation, len(asked))
-	for i, r := range asked {
-		out[i] = *r.explanation
-	}
-	return out
+	return lists.Map(asked, func(r *plannedRange) Explanation { return *r.explanation })
 }
 
 // explainBusy notes why nothing is planned for a range that is not free.
@@ -96,12 +93,7 @@ func (r *plannedRange) waitsForHistory(step string) {
 
 func (p *planner) wantedText(r *plannedRange) string {
 	text := english.Plural(r.wanted, "replica", "")
-	zones := 0
-	for _, z := range p.zones[1:] {
-		if len(z.stores) > 0 {
-			zones++
-		}
-	}
+	zones := lists.Count(p.zones[1:], func(z zone) bool { return len(z.stores) > 0 })
 	switch {
 	case len(r.Zones) == 1:
 		text += " in zone " + r.Zones[0]

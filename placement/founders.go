@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
@@ -139,12 +140,7 @@ func (r *plannedRange) ledByFounder() bool {
 // keepFounders keeps balancing from removing founders that the range may need: the last one, and all of them while
 // another replica leads. The leaseholder may refuse their removal, and the range would not be balanced for a long time.
 func (p *planner) keepFounders(r *plannedRange) {
-	founders := 0
-	for _, m := range r.voters {
-		if m.founder {
-			founders++
-		}
-	}
+	founders := lists.Count(r.voters, func(m member) bool { return m.founder })
 	safe := founders > 1 && r.ledByFounder()
 	for i := range r.voters {
 		switch m := &r.voters[i]; {

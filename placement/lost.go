@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
@@ -53,10 +54,7 @@ func (d *core) findLost(now time.Duration) {
 		return
 	}
 	d.lost.due = now + d.o.SuspectAfter
-	var spans []keys.Span
-	for _, r := range d.cl.list(listUnknown).all() {
-		spans = append(spans, r.desc.Span)
-	}
+	spans := lists.Map(d.cl.list(listUnknown).all(), func(r *rangeState) keys.Span { return r.desc.Span })
 	isNew := func(s keys.Span) bool { return d.unused(s) && !slices.ContainsFunc(d.lost.spans, s.Equal) }
 	if slices.ContainsFunc(spans, isNew) && !d.cl.knowsAllHeld() {
 		spans = nil
@@ -88,13 +86,8 @@ func (c *cluster) knowsAllHeld() bool {
 }
 
 // among counts the tiles that are lost.
-func (l *lostRanges) among(t *tiling) (n int) {
-	for _, s := range l.spans {
-		if t.find(s.Start).desc.Span.Equal(s) {
-			n++
-		}
-	}
-	return n
+func (l *lostRanges) among(t *tiling) int {
+	return lists.Count(l.spans, func(s keys.Span) bool { return t.find(s.Start).desc.Span.Equal(s) })
 }
 
 func (l *lostRanges) wire() (spans []*locuspb.Span) {

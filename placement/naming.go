@@ -10,6 +10,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
@@ -93,10 +94,7 @@ func (d *core) namedAtOfNew(name string) (uint64, error) {
 // renameInSteps renames keyspaces in the three steps above.
 func (d *core) renameInSteps(all []*locuspb.RenameKeyspaceRequest, done func(error)) {
 	third := d.then(done, func() {
-		var named []*locuspb.Keyspace
-		for _, req := range all {
-			named = append(named, d.cat.spaces[req.To])
-		}
+		named := lists.Map(all, func(req *locuspb.RenameKeyspaceRequest) *locuspb.Keyspace { return d.cat.spaces[req.To] })
 		d.settleNames(named, done)
 	})
 	second := d.then(done, func() { d.changeNames(all, third) })

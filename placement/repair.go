@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -53,13 +54,8 @@ func (r *plannedRange) hasItsVoters() bool {
 }
 
 // healthy counts the voters whose data is not known to be lost.
-func (r *plannedRange) healthy() (n int) {
-	for _, m := range r.voters {
-		if m.state != Dead && !m.damaged {
-			n++
-		}
-	}
-	return n
+func (r *plannedRange) healthy() int {
+	return lists.Count(r.voters, func(m member) bool { return m.state != Dead && !m.damaged })
 }
 
 // repair plans the most urgent step of one range.
@@ -146,12 +142,7 @@ func (p *planner) addLearner(r *plannedRange) bool {
 
 // lack says why the range needs another voter.
 func (r *plannedRange) lack() string {
-	dead := 0
-	for _, m := range r.voters {
-		if m.state == Dead {
-			dead++
-		}
-	}
+	dead := lists.Count(r.voters, func(m member) bool { return m.state == Dead })
 	if dead > 0 {
 		return fmt.Sprintf("%d of %d voters are on dead stores", dead, len(r.voters))
 	}

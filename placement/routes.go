@@ -2,6 +2,7 @@ package placement
 
 import (
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -17,11 +18,7 @@ func (c *cluster) route(r *rangeState) *locuspb.Route {
 
 func (c *cluster) routes(span keys.Span) []*locuspb.Route {
 	tiles := c.tile().in(span)
-	out := make([]*locuspb.Route, len(tiles))
-	for i, r := range tiles {
-		out[i] = c.route(r)
-	}
-	return out
+	return lists.Map(tiles, c.route)
 }
 
 // routesSince lists the routes that have changed since a version of the map. Sending the whole map to every node whenever

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/txn"
@@ -119,10 +120,7 @@ func (p *pass) commit(ctx context.Context, changes []*change, write writer) erro
 	}
 	open, ks := slices.Clone(changes), p.db.Keyspace(p.Keyspace)
 	attempt := func(tx *client.Tx) error {
-		keys := make([]client.Key, len(open))
-		for i, c := range open {
-			keys[i] = ks.Key(c.key)
-		}
+		keys := lists.Map(open, func(c *change) client.Key { return ks.Key(c.key) })
 		items, err := tx.GetMany(keys...)
 		if err != nil {
 			return err

@@ -5,6 +5,7 @@ import (
 	"iter"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // reader reads in a transaction, at a timestamp, or the newest data.
@@ -28,10 +29,7 @@ func readerIn(db *client.DB, tx readingTx) reader {
 		db:  db,
 		get: func(p place) (client.Item, error) { return tx.Get(p.in(db)) },
 		many: func(places []place) ([]client.Item, error) {
-			var keys []client.Key
-			for _, p := range places {
-				keys = append(keys, p.in(db))
-			}
+			keys := lists.Map(places, func(p place) client.Key { return p.in(db) })
 			return tx.GetMany(keys...)
 		},
 		scan: func(_ *client.Keyspace, s client.Span) iter.Seq2[client.Item, error] { return tx.Scan(s) },

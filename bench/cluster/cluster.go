@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/base/child"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/parallel"
 )
 
@@ -185,11 +186,7 @@ func (c *Cluster) args() []string {
 
 // Addrs returns the gRPC addresses of all nodes.
 func (c *Cluster) Addrs() []string {
-	var out []string
-	for _, n := range c.Nodes() {
-		out = append(out, n.Addr())
-	}
-	return out
+	return lists.Map(c.Nodes(), (*Node).Addr)
 }
 
 // Links returns the proxies between the nodes; nil without Options.Links and Options.RTT.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // cellBytes is about the size of a cell, the part of the data for which a node remembers a function's result.
@@ -20,10 +21,7 @@ func (b *bench) afterWrites(ctx context.Context, row *Row, ks *client.Keyspace, 
 	if _, err := again.turn(ctx); err != nil { // caches the results again, in case they were evicted
 		return err
 	}
-	cells := 0
-	for _, r := range ranges {
-		cells += int(r.Bytes/cellBytes) + 1
-	}
+	cells := lists.Sum(ranges, func(r client.RangeInfo) int { return int(r.Bytes/cellBytes) + 1 })
 	writes, next := min((cells+99)/100, len(ranges)), 0
 	c := &contender{
 		state: again.state, scenario: again.scenario,

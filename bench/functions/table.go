@@ -1,6 +1,10 @@
 package functions
 
-import "context"
+import (
+	"context"
+
+	"github.com/locuskv/locus/internal/base/lists"
+)
 
 // spec defines a row of the table, with the function that measures it in each stage. Nil: nothing.
 type spec struct {
@@ -65,9 +69,5 @@ var table = []spec{
 
 // Names returns the names of all rows.
 func Names() []string {
-	var out []string
-	for _, s := range table {
-		out = append(out, s.name)
-	}
-	return out
+	return lists.Map(table, func(s spec) string { return s.name })
 }

@@ -3,6 +3,8 @@ package load
 import (
 	"fmt"
 	"strings"
+
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // Kind is a kind of operation, as it appears in reports.
@@ -85,11 +87,7 @@ var workloads = []workload{
 
 // Workloads returns the names of the workloads.
 func Workloads() []string {
-	var out []string
-	for _, w := range workloads {
-		out = append(out, w.name)
-	}
-	return out
+	return lists.Map(workloads, func(w workload) string { return w.name })
 }
 
 func workloadNamed(name string) (workload, error) {

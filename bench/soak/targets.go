@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/load"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/text/units"
 )
 
@@ -75,10 +76,7 @@ func (r *Report) latencyTarget() Target {
 
 func (r *Report) steadinessTarget(o Options) Target {
 	name := fmt.Sprintf("slowest %s of the load at least half the median", o.Interval)
-	var rates []float64
-	for _, s := range r.samplesOf(phaseLoad, o.Interval) {
-		rates = append(rates, s.Rate())
-	}
+	rates := lists.Map(r.samplesOf(phaseLoad, o.Interval), Sample.Rate)
 	if len(rates) < 3 {
 		return Target{name, tooShort, NotJudged}
 	}

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // Form is a way to run the transactions.
@@ -52,11 +54,7 @@ func (r Row) Basic() Row {
 type Rows []Row
 
 func (r *Rows) String() string {
-	var parts []string
-	for _, row := range *r {
-		parts = append(parts, row.String())
-	}
-	return strings.Join(parts, ",")
+	return strings.Join(lists.Map(*r, Row.String), ",")
 }
 
 // Type names the value in the help of the flag.

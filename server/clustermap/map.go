@@ -13,6 +13,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/ordered"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
@@ -259,11 +260,7 @@ func (m *Map) Node(id ids.StoreID) (*locuspb.NodeInfo, bool) {
 // Nodes lists the nodes by store id.
 func (m *Map) Nodes() []*locuspb.NodeInfo {
 	s := m.load()
-	out := make([]*locuspb.NodeInfo, 0, len(s.nodes))
-	for _, id := range slices.Sorted(maps.Keys(s.nodes)) {
-		out = append(out, s.nodes[id])
-	}
-	return out
+	return lists.Map(slices.Sorted(maps.Keys(s.nodes)), func(id ids.StoreID) *locuspb.NodeInfo { return s.nodes[id] })
 }
 
 // NearlyFull returns the nodes whose disks are nearly full, according to the driver's last answer: almost always

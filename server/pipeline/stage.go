@@ -6,6 +6,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/server/gateway"
 )
@@ -88,11 +89,8 @@ func (s *stage) divided() []*locuspb.Output {
 
 func (s *stage) done() bool { return len(s.open()) == 0 }
 
-func (s *stage) bytes() (sum uint64) {
-	for _, o := range s.outputs {
-		sum += o.Bytes
-	}
-	return sum
+func (s *stage) bytes() uint64 {
+	return lists.Sum(s.outputs, func(o *locuspb.Output) uint64 { return o.Bytes })
 }
 
 func (s *stage) summaries() (list [][]byte) {

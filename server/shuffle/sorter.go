@@ -9,6 +9,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -161,10 +162,7 @@ func (s *Sorter) Finish(ctx context.Context, run string, info *locuspb.Output) (
 
 // mergeRuns replaces as many runs by one as can be read at a time.
 func (s *Sorter) mergeRuns(ctx context.Context) error {
-	var lanes []*lane
-	for _, o := range s.runs {
-		lanes = append(lanes, o.lane())
-	}
+	lanes := lists.Map(s.runs, (*output).lane)
 	n := min(len(lanes), fanIn(lanes, PartMemory/2))
 	merged, err := s.store.write(newReader(ctx, lanes[:n], keys.Span{}, PartMemory/2), s.limit)
 	if err == nil {

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/server/history"
 )
 
@@ -27,10 +28,7 @@ type series struct {
 // History returns the handler of "/history.json", which has the data of the graphs. It is the same for all users.
 func History(collect func(context.Context) []history.Series) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		out := []series{}
-		for _, s := range collect(r.Context()) {
-			out = append(out, seriesOf(s, time.Now()))
-		}
+		out := lists.Map(collect(r.Context()), func(s history.Series) series { return seriesOf(s, time.Now()) })
 		writeJSON(w, r, out)
 	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/health"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/text/recordtext"
 )
 
@@ -115,12 +116,7 @@ func (k *keyspace) add(r client.RangeInfo, start string, placed, state int) {
 }
 
 func stateOf(r client.RangeInfo, wanted int, dead map[client.StoreID]bool, differs bool) int {
-	voters := 0
-	for _, rep := range r.Replicas {
-		if rep.Role == "voter" && !dead[rep.Store] {
-			voters++
-		}
-	}
+	voters := lists.Count(r.Replicas, func(rep client.ReplicaInfo) bool { return rep.Role == "voter" && !dead[rep.Store] })
 	switch {
 	case r.Leaseholder == 0:
 		return unserved

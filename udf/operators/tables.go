@@ -7,6 +7,7 @@ import (
 	"github.com/expr-lang/expr/ast"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/record/columns"
 	"github.com/locuskv/locus/internal/structures/tables"
 )
@@ -37,19 +38,13 @@ func TableOf(q *Query, joins ...string) string {
 
 // SourceTable is TableOf for a source of a pipeline.
 func SourceTable(m *locuspb.Pipeline, s *locuspb.Source) string {
-	var joins []string
-	for _, j := range m.Joins {
-		joins = append(joins, j.As)
-	}
+	joins := lists.Map(m.Joins, func(j *locuspb.Join) string { return j.As })
 	return TableOf(queryOf(s), joins...)
 }
 
 // tableTest returns the call of in_table that the condition of a query with joins requires, or nil.
 func (s *schema) tableTest(q *Query) (expr, error) {
-	var joins []string
-	for _, j := range s.joins {
-		joins = append(joins, j.name)
-	}
+	joins := lists.Map(s.joins, func(j *join) string { return j.name })
 	if len(joins) == 0 || !s.usage.tables {
 		return nil, nil
 	}

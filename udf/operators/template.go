@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -118,10 +119,7 @@ func (part *templatePart) refuse(v value) string {
 // describeRow returns the beginning of a row, for a message.
 func describeRow(row []value) string {
 	const most = 4
-	var cells []string
-	for _, v := range row[:min(len(row), most)] {
-		cells = append(cells, v.example())
-	}
+	cells := lists.Map(row[:min(len(row), most)], value.example)
 	if len(row) > most {
 		cells = append(cells, "...")
 	}

@@ -7,6 +7,8 @@ import (
 
 	"github.com/tetratelabs/wazero"
 	"github.com/tetratelabs/wazero/api"
+
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // Names of the modules that guests may import from.
@@ -71,10 +73,7 @@ func (s signature) of(d api.FunctionDefinition) bool {
 func (s signature) String() string { return typeNames(s.params) + " -> " + typeNames(s.results) }
 
 func typeNames(types []api.ValueType) string {
-	names := make([]string, len(types))
-	for i, t := range types {
-		names[i] = api.ValueTypeName(t)
-	}
+	names := lists.Map(types, api.ValueTypeName)
 	return "(" + strings.Join(names, ", ") + ")"
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // The placement driver balances the leases of a cluster. It evens out the number of ranges that each store leads, over
@@ -132,10 +133,7 @@ func (l leases) placed() (n int) {
 
 // minDifference returns the smallest difference between two stores that is worth a move, by the driver's rule.
 func minDifference(counts map[client.StoreID]int, stores []client.StoreID) int {
-	sum := 0
-	for _, s := range stores {
-		sum += counts[s]
-	}
+	sum := lists.Sum(stores, func(s client.StoreID) int { return counts[s] })
 	return max(2, sum*tolerance/(100*max(1, len(stores))))
 }
 

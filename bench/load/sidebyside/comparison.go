@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/load"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // Comparison is the result, also in JSON.
@@ -137,13 +138,7 @@ func (m *measurement) rows() []Result {
 // side summarizes a contestant's rounds in a row.
 func side(rounds []*turnResult) Side {
 	s := Side{Failed: []load.Failed{}}
-	of := func(value func(*turnResult) float64) []float64 {
-		var out []float64
-		for _, p := range rounds {
-			out = append(out, value(p))
-		}
-		return out
-	}
+	of := func(value func(*turnResult) float64) []float64 { return lists.Map(rounds, value) }
 	s.Rates = of(func(p *turnResult) float64 { return p.report.All.Rate })
 	s.Rate, s.RateMin, s.RateMax = load.Median(s.Rates), slices.Min(s.Rates), slices.Max(s.Rates)
 	s.P50 = load.Micros(load.Median(of(func(p *turnResult) float64 { return float64(p.report.All.P50) })))

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // every is the time between two requests for the status. Nodes report once a second, so a shorter time would show
@@ -63,10 +64,7 @@ func Join(reasons ...string) string {
 
 // stores lists the names of stores. REQUIRES: at least one.
 func stores(list []client.StoreID) string {
-	names := make([]string, 0, len(list))
-	for _, id := range list {
-		names = append(names, fmt.Sprintf("s%d", id))
-	}
+	names := lists.Map(list, func(id client.StoreID) string { return fmt.Sprintf("s%d", id) })
 	return strings.Join(names, " and ")
 }
 

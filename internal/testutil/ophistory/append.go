@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // Step is one operation of a transaction on a key that holds a list of numbers. Every list begins empty.
@@ -52,10 +54,7 @@ func (t Transaction) String() string {
 	if t.Outcome == Indeterminate {
 		until = "?"
 	}
-	steps := make([]string, len(t.Steps))
-	for i, s := range t.Steps {
-		steps[i] = s.String()
-	}
+	steps := lists.Map(t.Steps, Step.String)
 	return fmt.Sprintf("[%d, %s] client %d, %s: %s", t.Call, until, t.Client, t.Outcome, strings.Join(steps, "; "))
 }
 

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/protocol/idempotency"
 	"github.com/locuskv/locus/server/doors"
 )
@@ -62,7 +63,7 @@ func listKeyspaces(db *client.DB, w http.ResponseWriter, r *http.Request) error 
 	}
 	all, err := db.KeyspaceSizes(r.Context())
 	if err == nil {
-		writeJSON(w, map[string]any{"keyspaces": convert(all, keyspaceInfoOf)})
+		writeJSON(w, map[string]any{"keyspaces": lists.Map(all, keyspaceInfoOf)})
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/text/recordtext"
 )
 
@@ -50,7 +51,7 @@ func (d *Door) query(db *client.DB, w http.ResponseWriter, r *http.Request) erro
 		if err != nil {
 			return out.fail(err)
 		}
-		out.part, separator = appendJSON(append(out.part, separator...), convert(row, cell)), ","
+		out.part, separator = appendJSON(append(out.part, separator...), lists.Map(row, cell)), ","
 		out.send(partBytes)
 	}
 	out.part = append(out.part, '\n')
@@ -153,7 +154,7 @@ type (
 )
 
 func headOf(r *client.QueryResult, access []string) queryHead {
-	return queryHead{r.Timestamp.String(), access, convert(r.Columns, func(c client.Column) column {
+	return queryHead{r.Timestamp.String(), access, lists.Map(r.Columns, func(c client.Column) column {
 		return column{c.Name, c.Group, c.RelativeError, c.StandardError, c.CountError}
 	})}
 }
@@ -165,8 +166,8 @@ func tailOf(q client.Query, r *client.QueryResult) queryTail {
 	}
 	return queryTail{
 		Records: r.Records, Matched: matched, Groups: r.Groups, Notes: r.Notes,
-		Skipped: convert(r.Skipped, func(s client.Skipped) skipped { return skipped(s) }),
-		Missing: convert(r.Missing, func(m client.MissingField) missingField { return missingField(m) }),
+		Skipped: lists.Map(r.Skipped, func(s client.Skipped) skipped { return skipped(s) }),
+		Missing: lists.Map(r.Missing, func(m client.MissingField) missingField { return missingField(m) }),
 	}
 }
 
@@ -175,7 +176,7 @@ func cellOf(value any) any {
 	case []byte:
 		return map[string][]byte{"base64": v}
 	case client.TopValues:
-		return topValues{convert(v.Values, func(f client.Frequency) frequency { return frequency{cellOf(f.Value), f.Count} }), v.Error}
+		return topValues{lists.Map(v.Values, func(f client.Frequency) frequency { return frequency{cellOf(f.Value), f.Count} }), v.Error}
 	}
 	return value
 }
@@ -190,13 +191,4 @@ func tupleOrCell(value any) any {
 		return text
 	}
 	return cellOf(value)
-}
-
-// convert applies f to each element of a list. The result is never nil, which JSON would write as null.
-func convert[From, To any](list []From, f func(From) To) []To {
-	out := make([]To, len(list))
-	for i, x := range list {
-		out[i] = f(x)
-	}
-	return out
 }

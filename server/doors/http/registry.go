@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/protocol/idempotency"
 )
 
@@ -40,7 +41,7 @@ func listFunctions(db *client.DB, w http.ResponseWriter, r *http.Request) error 
 	}
 	all, err := db.Functions(r.Context())
 	if err == nil {
-		writeJSON(w, map[string]any{"functions": convert(all, functionInfoOf)})
+		writeJSON(w, map[string]any{"functions": lists.Map(all, functionInfoOf)})
 	}
 	return err
 }
@@ -51,7 +52,7 @@ func showFunction(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 	}
 	details, err := db.DescribeFunction(r.Context(), r.PathValue("function"))
 	if err == nil {
-		writeJSON(w, map[string]any{"versions": convert(details.Versions, functionInfoOf)})
+		writeJSON(w, map[string]any{"versions": lists.Map(details.Versions, functionInfoOf)})
 	}
 	return err
 }
@@ -74,7 +75,7 @@ func (d *Door) register(db *client.DB, w http.ResponseWriter, r *http.Request) e
 	if r.PathValue("function") == "" {
 		all, err := db.RegisterModule(r.Context(), module, opts...)
 		if err == nil {
-			writeJSON(w, map[string]any{"functions": convert(all, functionInfoOf)})
+			writeJSON(w, map[string]any{"functions": lists.Map(all, functionInfoOf)})
 		}
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/protocol/idempotency"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/internal/structures/txops"
@@ -269,7 +270,7 @@ func selectionOf(p *parameters) tables.Query {
 		if json.Unmarshal([]byte(text), &values) != nil || q.Equal != nil {
 			p.fail("equal_json must be a JSON array, and cannot be combined with equal")
 		}
-		q.Equal = convert(values, func(value json.RawMessage) any { return value })
+		q.Equal = lists.Map(values, func(value json.RawMessage) any { return value })
 	}
 	q.Index, _ = p.text("index")
 	q.Cursor, _ = p.text("cursor")

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // condition is about the state before a transaction. One on a key has holds, so that all keys can be read together. Any
@@ -24,7 +25,7 @@ type check func(context.Context, *client.Tx, *reads) (bool, error)
 // allHold evaluates the conditions of a transaction.
 func allHold(ctx context.Context, tx *client.Tx, read *reads, conditions []condition) (bool, error) {
 	onKeys := slices.DeleteFunc(slices.Clone(conditions), func(c condition) bool { return c.holds == nil })
-	items, err := getAll(tx, read, convert(onKeys, func(c condition) client.Key { return c.key }))
+	items, err := getAll(tx, read, lists.Map(onKeys, func(c condition) client.Key { return c.key }))
 	all := err == nil
 	for i, item := range items {
 		all = all && onKeys[i].holds(item)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/idempotency"
 	"github.com/locuskv/locus/internal/structures/txops"
@@ -118,7 +119,7 @@ func writeResults(w http.ResponseWriter, r *http.Request, head any, results []re
 			return json.RawMessage(each.JSON)
 		}
 		if each.Scan != nil {
-			return map[string]any{"records": convert(each.Scan, shown)}
+			return map[string]any{"records": lists.Map(each.Scan, shown)}
 		}
 		return shown(each.Item)
 	})

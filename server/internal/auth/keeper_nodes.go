@@ -9,6 +9,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/server/internal/auth/policy"
 )
@@ -70,10 +71,7 @@ func (k *Keeper) checkMembers(ctx context.Context, d Driver) error {
 	if err != nil || len(late) == 0 {
 		return err
 	}
-	var stores []string
-	for _, n := range late {
-		stores = append(stores, fmt.Sprintf("s%d (%s)", n.StoreId, n.Address))
-	}
+	stores := lists.Map(late, func(n *locuspb.NodeInfo) string { return fmt.Sprintf("s%d (%s)", n.StoreId, n.Address) })
 	return &api.InvalidArgumentError{Reason: "permissions can be enabled only while every node is up, and runs with TLS and the same --tls-node-name " +
 		"(certificates from locus cert have the name node.locus.internal); check " + strings.Join(stores, ", ")}
 }

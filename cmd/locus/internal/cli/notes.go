@@ -8,6 +8,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // ExplainQuery prints which fields of a query no record has, and which values it takes for missing because of their type. It is only
@@ -121,9 +122,5 @@ func StoreList(stores []client.StoreID, line string) (list []uint64, text string
 
 // Numbers returns ids for JSON, never nil.
 func Numbers[ID ~uint64](ids []ID) []uint64 {
-	list := make([]uint64, 0, len(ids))
-	for _, id := range ids {
-		list = append(list, uint64(id))
-	}
-	return list
+	return lists.Map(ids, func(id ID) uint64 { return uint64(id) })
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/authpb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/internal/auth/audit"
@@ -37,10 +38,7 @@ func (c *Checker) describe(req any) (keyspace, object string) {
 	}
 	switch r := req.(type) {
 	case *authpb.ChangeRequest:
-		var ops []string
-		for _, op := range r.Operations {
-			ops = append(ops, describeOperation(op))
-		}
+		ops := lists.Map(r.Operations, describeOperation)
 		return "", strings.Join(ops, "; ")
 	case *locuspb.CreateJobRequest:
 		w := r.Work

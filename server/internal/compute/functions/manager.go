@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/invariant"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/vfs"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/protocol/version"
@@ -274,10 +275,7 @@ func (f *Manager) compiledVersions(list []*locuspb.FunctionInfo) (out []uint32) 
 
 // Infos returns the native functions and the given registered ones.
 func (f *Manager) Infos(registered []*locuspb.FunctionInfo) []*locuspb.FunctionInfo {
-	var out []*locuspb.FunctionInfo
-	for _, name := range f.Native.Names() {
-		out = append(out, f.NativeInfo(name))
-	}
+	out := lists.Map(f.Native.Names(), f.NativeInfo)
 	for _, i := range registered {
 		if _, shadowed := f.Native.Lookup(i.Name); !shadowed {
 			out = append(out, i)

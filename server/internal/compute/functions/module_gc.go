@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/udf/codecache"
 )
 
@@ -39,10 +40,7 @@ func (t *ModuleGC) Collect(list []*locuspb.FunctionInfo, spawn func(func())) {
 	if sameList(t.last, list) {
 		return
 	}
-	hashes := make([]string, len(list))
-	for i, f := range list {
-		hashes[i] = f.Hash
-	}
+	hashes := lists.Map(list, func(f *locuspb.FunctionInfo) string { return f.Hash })
 	now := strings.Join(hashes, " ")
 	if now == t.seen {
 		t.last = list

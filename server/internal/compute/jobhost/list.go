@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/server/internal/compute/jobcatalog"
@@ -85,10 +86,8 @@ func (p *page) sizeOf(e *jobcatalog.Entry) int {
 }
 
 // dropOldest removes finished jobs until the page fits in one response, and returns its size.
-func (p *page) dropOldest() (bytes int) {
-	for _, e := range p.entries {
-		bytes += p.sizeOf(e)
-	}
+func (p *page) dropOldest() int {
+	bytes := lists.Sum(p.entries, p.sizeOf)
 	slices.SortStableFunc(p.entries, func(a, b *jobcatalog.Entry) int { return cmp.Compare(a.Job.EndedMs, b.Job.EndedMs) })
 	p.entries = slices.DeleteFunc(p.entries, func(e *jobcatalog.Entry) bool {
 		drop := bytes > wholeListBytes && jobs.Ended(e.Job.State)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/server/internal/compute/jobcatalog"
@@ -76,10 +77,7 @@ func (h *Host) find(ctx context.Context, by jobcatalog.Caller, id string, create
 		case 1:
 			named = meant
 		default:
-			var ids []string
-			for _, j := range meant {
-				ids = append(ids, jobcatalog.LongID(name, j.Owner))
-			}
+			ids := lists.Map(meant, func(j *locuspb.Job) string { return jobcatalog.LongID(name, j.Owner) })
 			return nil, nil, invalid("several users have a job %q: name one of %s", name, strings.Join(ids, ", "))
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/placement"
 )
@@ -53,10 +54,7 @@ func logNotice(log *slog.Logger, n placement.Notice) {
 }
 
 func storeNames(stores []*locuspb.NodeInfo, more int) string {
-	names := make([]string, 0, len(stores))
-	for _, s := range stores {
-		names = append(names, storeName(s))
-	}
+	names := lists.Map(stores, storeName)
 	out := strings.Join(names, ", ")
 	if more > 0 {
 		out += fmt.Sprintf(" and %d more", more)

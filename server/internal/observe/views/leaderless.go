@@ -8,6 +8,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/topology"
@@ -23,11 +24,7 @@ const askRangesWait = 2 * time.Second
 func (s *Service) KnownRanges(span keys.Span) []*topology.Descriptor {
 	s.Reporter.CheckChanges()
 	routes := s.Map.Routes(span, 0)
-	out := make([]*topology.Descriptor, 0, len(routes))
-	for _, r := range routes {
-		out = append(out, r.Descriptor)
-	}
-	return out
+	return lists.Map(routes, func(r api.Route) *topology.Descriptor { return r.Descriptor })
 }
 
 // AskForRanges adds the ranges in some spans that the other nodes know to this node's map.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
@@ -121,10 +122,7 @@ func (s *Service) RangeLocks(ctx context.Context, req *locuspb.RangeLocksRequest
 // LogLostWrites logs the keys that a lock with a lost anchor has held for writing.
 func (s *Service) LogLostWrites(lock []byte) {
 	for _, p := range s.Store.LocksWithID(lock) {
-		var names []string
-		for _, key := range p.Writes[:min(len(p.Writes), explainedKeys)] {
-			names = append(names, NameKey(s.Map, key))
-		}
+		names := lists.Map(p.Writes[:min(len(p.Writes), explainedKeys)], func(key []byte) string { return NameKey(s.Map, key) })
 		if len(names) > 0 {
 			s.Log.Warn("a lock is released without applying its transaction's writes, because the anchor's range is permanently lost; other ranges may have applied theirs",
 				"transaction", hex.EncodeToString(p.Attempt), "writes", len(p.Writes), "keys", strings.Join(names, ", "))

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // filterFlags registers --user and --kind.
@@ -131,10 +132,7 @@ func endAll(ctx context.Context, env *cli.Env, db *client.DB, f client.ActivityF
 	if err != nil {
 		return err
 	}
-	var ids []string
-	for _, a := range r.Activities {
-		ids = append(ids, a.ID)
-	}
+	ids := lists.Map(r.Activities, func(a client.Activity) string { return a.ID })
 	if _, err = end(ctx, env, db, ids); err == nil && (r.Truncated || len(r.Missing) > 0) {
 		err = errors.New("the list was not complete, so some may be left: run the command again")
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/commands/querycmd"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/internal/admin/health"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/text/units"
 )
 
@@ -186,11 +187,7 @@ func keyspaceList(env *cli.Env) *cobra.Command {
 			return err
 		}
 		if env.JSON() {
-			out := make([]keyspaceJSON, 0, len(spaces))
-			for _, k := range spaces {
-				out = append(out, toKeyspaceJSON(k))
-			}
-			return output.JSON(env.Out, out)
+			return output.JSON(env.Out, lists.Map(spaces, toKeyspaceJSON))
 		}
 		headings := []string{"name", "partition", "group"}
 		if slices.ContainsFunc(spaces, func(k client.KeyspaceSize) bool { return hasRules(k.KeyspaceInfo) }) {

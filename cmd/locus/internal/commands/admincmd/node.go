@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // NodeCommand returns "locus node".
@@ -85,11 +86,7 @@ func clockOf(n client.NodeInfo) string {
 
 func printNodes(env *cli.Env, nodes []client.NodeInfo) error {
 	if env.JSON() {
-		out := make([]nodeJSON, 0, len(nodes))
-		for _, n := range nodes {
-			out = append(out, toNodeJSON(n))
-		}
-		return output.JSON(env.Out, out)
+		return output.JSON(env.Out, lists.Map(nodes, toNodeJSON))
 	}
 	if len(nodes) > 0 {
 		noteLocalView(env, nodes[0].LocalView)

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // explainedSteps is how many earlier steps "range explain" shows.
@@ -139,10 +140,7 @@ func explanationText(env *cli.Env, e client.RangeExplanation, last []client.Plac
 	if r.End != nil {
 		text += ", to " + env.Keys().Text(r.End)
 	}
-	var replicas []string
-	for _, rep := range r.Replicas {
-		replicas = append(replicas, replicaText(e, rep))
-	}
+	replicas := lists.Map(r.Replicas, func(rep client.ReplicaInfo) string { return replicaText(e, rep) })
 	next := cmp.Or(e.Next, "nothing")
 	if e.Waits != "" {
 		next += ": waits, because " + e.Waits

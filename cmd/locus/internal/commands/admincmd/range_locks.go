@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // locksJSON has the locks and the undelivered writes of a range, in --output json.
@@ -53,10 +54,7 @@ func toPartsJSON(env *cli.Env, parts []client.TransactionPart) []partJSON {
 	}
 	out := []partJSON{}
 	for _, p := range parts {
-		j := partJSON{p.Transaction, p.Age.Seconds(), key(p.Anchor), p.AnchorRange, p.Range, []lockedKeyJSON{}, p.KeyCount}
-		for _, k := range p.Keys {
-			j.Keys = append(j.Keys, key(k))
-		}
+		j := partJSON{p.Transaction, p.Age.Seconds(), key(p.Anchor), p.AnchorRange, p.Range, lists.Map(p.Keys, key), p.KeyCount}
 		out = append(out, j)
 	}
 	return out
@@ -96,10 +94,7 @@ func headedLines(heading string, lines []string, count uint64) (text string) {
 }
 
 func partKeys(env *cli.Env, p client.TransactionPart) string {
-	var names []string
-	for _, k := range p.Keys {
-		names = append(names, lockedKey(env, k))
-	}
+	names := lists.Map(p.Keys, func(k client.TransactionKey) string { return lockedKey(env, k) })
 	text := strings.Join(names, ", ")
 	if shown := uint64(len(p.Keys)); p.KeyCount > shown {
 		text += fmt.Sprintf(" and %s more", output.Count(p.KeyCount-shown))

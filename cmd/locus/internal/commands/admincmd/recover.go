@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 const recoverExample = "  locus recover plan --lost 2,3 > plan.json\n  locus recover apply plan.json"
@@ -171,9 +172,6 @@ func applyRecovery(ctx context.Context, env *cli.Env, db *client.DB, plan client
 }
 
 func lostStores(plan client.RecoveryPlan) string {
-	var names []string
-	for _, id := range plan.LostStores {
-		names = append(names, fmt.Sprintf("s%d", id))
-	}
+	names := lists.Map(plan.LostStores, func(id client.StoreID) string { return fmt.Sprintf("s%d", id) })
 	return strings.Join(names, ", ")
 }

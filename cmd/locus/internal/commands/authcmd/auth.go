@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // AuthCommand returns "locus auth".
@@ -131,10 +132,7 @@ func printChange(env *cli.Env, change client.AuthChange, format string, args ...
 }
 
 func warnOfPending(env *cli.Env, change client.AuthChange) {
-	var stores []string
-	for _, id := range change.Pending {
-		stores = append(stores, fmt.Sprintf("s%d", uint64(id)))
-	}
+	stores := lists.Map(change.Pending, func(id client.StoreID) string { return fmt.Sprintf("s%d", uint64(id)) })
 	if len(stores) > 0 {
 		warn(env, "the change is pending on %s: a node applies the permissions that it knew until it reaches the placement driver",
 			strings.Join(stores, ", "))

@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/protocol/namepattern"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/tables"
@@ -291,11 +292,7 @@ func reads(r, g client.Grant) bool {
 }
 
 func grantsText(grants []client.Grant) string {
-	var parts []string
-	for _, g := range grants {
-		parts = append(parts, g.String())
-	}
-	return strings.Join(parts, " and ")
+	return strings.Join(lists.Map(grants, client.Grant.String), " and ")
 }
 
 // grantJSON is a grant in --output json. Bytes that are not UTF-8 are in the fields that end in _hex.

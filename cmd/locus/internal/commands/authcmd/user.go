@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // UserCommand returns "locus user".
@@ -64,10 +65,7 @@ func userRemove(env *cli.Env) *cobra.Command {
 func warnOfJobs(ctx context.Context, env *cli.Env, db *client.DB, user string) {
 	const named = 20
 	jobs, err := db.ListJobs(ctx, client.JobFilter{Owner: user, Unfinished: true, Brief: true})
-	var ids []string
-	for _, j := range jobs[:min(len(jobs), named)] {
-		ids = append(ids, j.ID)
-	}
+	ids := lists.Map(jobs[:min(len(jobs), named)], func(j client.JobStatus) string { return j.ID })
 	if len(jobs) > named {
 		ids = append(ids, fmt.Sprintf("and %d more", len(jobs)-named))
 	}

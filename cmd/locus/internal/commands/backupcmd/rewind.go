@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
 	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/internal/text/moment"
@@ -235,10 +236,7 @@ func (f *rewindFlags) print(env *cli.Env, r rewind.Report) error {
 		{r.Expired, "expired", tense("leave out", "left out"), " that would have expired by now"},
 		{r.Locks, "locks", tense("leave", "left"), " of locks alone"},
 	} {
-		examples := []string{}
-		for _, key := range row.Examples {
-			examples = append(examples, env.Keys().Text(key))
-		}
+		examples := lists.Map(row.Examples, env.Keys().Text)
 		if out[row.field] = (TallyJSON{row.Records, examples}); row.Records > int64(len(examples)) {
 			examples = append(examples, "...")
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
 	"github.com/locuskv/locus/examples/flights"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/parallel"
 )
 
@@ -219,10 +220,7 @@ func (d *demo) check(airports []flights.Airport) error {
 	if !reflect.DeepEqual(airports, d.truth) {
 		return errors.New("the answer differs from the function's: this must not happen, please report it")
 	}
-	var sum int64
-	for _, x := range airports {
-		sum += x.Flights
-	}
+	sum := lists.Sum(airports, func(x flights.Airport) int64 { return x.Flights })
 	if sum != d.rows {
 		return fmt.Errorf("the answer counts %d flights, and %d were loaded", sum, d.rows)
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/mailbox"
 	"github.com/locuskv/locus/internal/base/retry"
 )
@@ -99,11 +100,7 @@ func (w *prober) awaitAcks(ctx context.Context) error {
 func (w *prober) counts() []int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	out := make([]int64, len(w.mu.writers))
-	for i, s := range w.mu.writers {
-		out[i] = s.acks
-	}
-	return out
+	return lists.Map(w.mu.writers, func(s writer) int64 { return s.acks })
 }
 
 func (w *prober) err() error {

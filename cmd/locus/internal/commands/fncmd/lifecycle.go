@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/commands/jobcmd"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // functionJSON is a version of a function, in --output json.
@@ -39,11 +40,7 @@ func toFunctionJSON(f client.FunctionInfo) functionJSON {
 }
 
 func toFunctionsJSON(list []client.FunctionInfo) []functionJSON {
-	out := make([]functionJSON, 0, len(list))
-	for _, f := range list {
-		out = append(out, toFunctionJSON(f))
-	}
-	return out
+	return lists.Map(list, toFunctionJSON)
 }
 
 // functionVersions returns the versions of a registered function, for warnings: if they can't be read, there are none.
@@ -179,10 +176,7 @@ func readyText(n client.FunctionNode) string {
 	case len(n.Compiled) == 0:
 		return "nothing compiled yet"
 	}
-	var versions []string
-	for _, v := range n.Compiled {
-		versions = append(versions, strconv.FormatUint(uint64(v), 10))
-	}
+	versions := lists.Map(n.Compiled, func(v uint32) string { return strconv.FormatUint(uint64(v), 10) })
 	return "version " + strings.Join(versions, ", ") + " compiled"
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // statsJSON is what a version of a function has done, in --output json.
@@ -118,10 +119,7 @@ func orDash(n uint64) string {
 
 // errorCounts lists errors by kind.
 func errorCounts(by map[string]uint64) string {
-	var out []string
-	for _, kind := range slices.Sorted(maps.Keys(by)) {
-		out = append(out, fmt.Sprintf("%d %s", by[kind], kind))
-	}
+	out := lists.Map(slices.Sorted(maps.Keys(by)), func(kind string) string { return fmt.Sprintf("%d %s", by[kind], kind) })
 	if len(out) == 0 {
 		return "-"
 	}

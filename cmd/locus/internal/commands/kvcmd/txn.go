@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // maxTxnInput bounds the text of a transaction. It leaves room for flags and comments around the most that one can write.
@@ -114,10 +115,7 @@ func checkExisting(db *client.DB, tx *client.Tx, writes []txnWrite) error {
 	if len(writes) == 0 {
 		return nil
 	}
-	var list []client.Key
-	for _, w := range writes {
-		list = append(list, db.Keyspace(w.keyspace).Key(w.key))
-	}
+	list := lists.Map(writes, func(w txnWrite) client.Key { return db.Keyspace(w.keyspace).Key(w.key) })
 	items, err := tx.GetMany(list...)
 	for i, item := range items {
 		if item.Value == nil {

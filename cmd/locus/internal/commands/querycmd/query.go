@@ -22,6 +22,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
 	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/udf/operators"
 )
@@ -502,32 +503,18 @@ type SkippedJSON struct {
 }
 
 func toQueryJSON(r *client.QueryResult) QueryJSON {
-	out := QueryJSON{
-		Columns: []ColumnJSON{}, Rows: [][]any{}, Skipped: []SkippedJSON{},
+	return QueryJSON{
+		Columns: lists.Map(r.Columns, func(c client.Column) ColumnJSON { return ColumnJSON(c) }),
+		Rows:    lists.Map(r.Rows, jsonRow),
+		Skipped: lists.Map(r.Skipped, func(s client.Skipped) SkippedJSON { return SkippedJSON(s) }),
+		Missing: lists.Map(r.Missing, func(m client.MissingField) MissingJSON { return MissingJSON(m) }),
 		Records: r.Records, Matched: r.Matched, Groups: r.Groups, Notes: r.Notes, Timestamp: r.Timestamp.String(),
 	}
-	for _, m := range r.Missing {
-		out.Missing = append(out.Missing, MissingJSON(m))
-	}
-	for _, c := range r.Columns {
-		out.Columns = append(out.Columns, ColumnJSON(c))
-	}
-	for _, x := range r.Skipped {
-		out.Skipped = append(out.Skipped, SkippedJSON(x))
-	}
-	for _, row := range r.Rows {
-		out.Rows = append(out.Rows, jsonRow(row))
-	}
-	return out
 }
 
 // jsonRow formats a row for JSON. Bytes are written as "scan" writes them.
 func jsonRow(row []any) []any {
-	out := make([]any, len(row))
-	for i, v := range row {
-		out[i] = jsonCell(v)
-	}
-	return out
+	return lists.Map(row, jsonCell)
 }
 
 func jsonCell(v any) any {

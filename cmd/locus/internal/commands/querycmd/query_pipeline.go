@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
 	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/udf/operators"
 )
 
@@ -226,10 +227,7 @@ func resultWriter(env *cli.Env, f *queryFlags, begin *client.QueryResult, end **
 				return nil
 			}
 			lines = newRowWriter(env, nil)
-			heads := make([]any, len(begin.Columns))
-			for i, c := range begin.Columns {
-				heads[i] = c.Name
-			}
+			heads := lists.Map(begin.Columns, func(c client.Column) any { return c.Name })
 			for _, row := range slices.Insert(begin.Rows, 0, heads) {
 				err = cmp.Or(err, lines.row(row))
 			}

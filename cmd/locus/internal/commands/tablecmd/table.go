@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/internal/structures/txops"
 )
@@ -75,10 +76,7 @@ func withStatus(err error) error {
 func text(s string) string { return output.Printable([]byte(s)) }
 
 func fieldsText(fields []tables.Field) string {
-	parts := make([]string, len(fields))
-	for i, f := range fields {
-		parts[i] = f.String()
-	}
+	parts := lists.Map(fields, tables.Field.String)
 	return text(strings.Join(parts, ","))
 }
 

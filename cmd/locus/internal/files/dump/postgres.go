@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // examinePostgres chooses the table of a plain dump, and finds its columns and its primary key.
@@ -45,10 +46,7 @@ func (p *Plan) examinePostgres(in io.Reader) error {
 	for _, part := range parts {
 		chosen[part] = true
 	}
-	copies := make([]bool, len(c.owners))
-	for i, owner := range c.owners {
-		copies[i] = chosen[owner]
-	}
+	copies := lists.Map(c.owners, func(owner *table) bool { return chosen[owner] })
 	p.open = func(in io.Reader) next {
 		r := &copyReader{script: newScript(in, p.options), table: t, copies: copies, options: p.options, identity: p.Identity}
 		return r.next
@@ -115,10 +113,7 @@ func (c *catalog) label(t *table) string {
 // list names some tables, with their sizes.
 func (c *catalog) list(tables []*table) string {
 	const most = 100
-	var words []string
-	for _, t := range tables[:min(len(tables), most)] {
-		words = append(words, c.sized(t))
-	}
+	words := lists.Map(tables[:min(len(tables), most)], c.sized)
 	if len(tables) > most {
 		words = append(words, fmt.Sprintf("and %d more", len(tables)-most))
 	}

@@ -3,6 +3,8 @@ package importer
 import (
 	"bytes"
 	"fmt"
+
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // Databases write tables without quotes around fields, and escape what would end one by a backslash: mysql -B, MySQL's
@@ -35,12 +37,7 @@ func (o *Options) parseEscapes() {
 // encloses says whether quotes surround fields in a table with escapes. mysql -B and COPY write tabs and leave quotes in
 // a text as they are, so with tabs most rows must have a field in quotes.
 func (v *view) encloses() bool {
-	quoted := 0
-	for _, r := range v.rows {
-		if r.quoted {
-			quoted++
-		}
-	}
+	quoted := lists.Count(v.rows, func(r viewRow) bool { return r.quoted })
 	return quoted > 0 && v.separator != '\t' || 2*quoted > len(v.rows)
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -101,11 +102,8 @@ func Open(in *io.SectionReader, o Options) (_ *Reader, err error) {
 }
 
 // Rows returns the number of rows of the file.
-func (r *Reader) Rows() (n int64) {
-	for _, g := range r.footer.RowGroups {
-		n += g.NumRows
-	}
-	return n
+func (r *Reader) Rows() int64 {
+	return lists.Sum(r.footer.RowGroups, func(g rowGroup) int64 { return g.NumRows })
 }
 
 // Columns returns the number of top-level columns of the file. An index of pandas counts as one.
