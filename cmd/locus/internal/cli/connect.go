@@ -95,6 +95,13 @@ func (p Prepare) read(ctx context.Context, args []string) (f Action, err error) 
 // Plain is the prepare of a command without arguments.
 func Plain(f Action) Prepare { return func([]string) (Action, error) { return f, nil } }
 
+// Named is the prepare of a command whose only argument is a name, which the cluster checks.
+func Named(f func(ctx context.Context, db *client.DB, name string) error) Prepare {
+	return func(args []string) (Action, error) {
+		return func(ctx context.Context, db *client.DB) error { return f(ctx, db, args[0]) }, nil
+	}
+}
+
 // WithTimeout returns a context that ends after --timeout.
 func (env *Env) WithTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if env.Timeout == 0 {

@@ -167,6 +167,20 @@ func (env *Env) Validate(cmd *cobra.Command) error {
 // JSON says whether --output json is given.
 func (env *Env) JSON() bool { return env.Output == "json" }
 
+// Printf writes to the standard output.
+func (env *Env) Printf(format string, args ...any) error {
+	_, err := fmt.Fprintf(env.Out, format, args...)
+	return err
+}
+
+// PrintResult writes a value with --output json, and else a text.
+func (env *Env) PrintResult(value any, format string, args ...any) error {
+	if env.JSON() {
+		return output.JSON(env.Out, value)
+	}
+	return env.Printf(format, args...)
+}
+
 // CSV says whether --output csv is given. validate refuses it for commands that are not marked by WithCSV.
 func (env *Env) CSV() bool { return env.Output == "csv" }
 

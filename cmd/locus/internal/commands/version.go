@@ -1,14 +1,12 @@
 package commands
 
 import (
-	"fmt"
 	"runtime"
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
 
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 )
 
 // release is the version of a released binary. Main sets it before any command runs.
@@ -55,11 +53,7 @@ func versionCommand(env *cli.Env) *cobra.Command {
 		Example: "  locus version\n  locus version --output json", Args: cli.ExactArgs(0),
 		RunE: func(*cobra.Command, []string) error {
 			v := version()
-			if env.JSON() {
-				return output.JSON(env.Out, v)
-			}
-			_, err := fmt.Fprintf(env.Out, "locus %s\n", v.line())
-			return err
+			return env.PrintResult(v, "locus %s\n", v.line())
 		},
 	}
 }

@@ -3,7 +3,6 @@ package admincmd
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -30,8 +29,7 @@ To merge all small ranges of a keyspace, use "locus keyspace alter NAME --merge 
 			if env.JSON() {
 				return output.JSONLine(env.Out, mergeJSON{id})
 			}
-			_, err := fmt.Fprintf(env.Out, "range %d has taken over the keys of its right neighbour\n", id)
-			return err
+			return env.Printf("range %d has taken over the keys of its right neighbour\n", id)
 		}, err
 	})
 	return c

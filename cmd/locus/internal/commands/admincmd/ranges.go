@@ -158,8 +158,7 @@ func rangeSplit(env *cli.Env) *cobra.Command {
 			if env.JSON() {
 				return output.JSONLine(env.Out, splitJSON{uint64(made.Left), uint64(made.Right), key})
 			}
-			_, err = fmt.Fprintf(env.Out, "range %d ends at %s, where range %d begins\n", made.Left, key, made.Right)
-			return err
+			return env.Printf("range %d ends at %s, where range %d begins\n", made.Left, key, made.Right)
 		}, err
 	})
 	return c
@@ -204,8 +203,7 @@ func rangeTransfer(env *cli.Env) *cobra.Command {
 			if env.JSON() {
 				return output.JSONLine(env.Out, transferJSON{id, store})
 			}
-			_, err := fmt.Fprintf(env.Out, "range %d is led by store %d\n", id, store)
-			return err
+			return env.Printf("range %d is led by store %d\n", id, store)
 		}, cmp.Or(err1, err2)
 	})
 	return c

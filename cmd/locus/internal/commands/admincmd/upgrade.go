@@ -95,6 +95,5 @@ func showUpgrade(ctx context.Context, env *cli.Env, db *client.DB) error {
 	if todo == "" {
 		todo = "nothing to do: no node supports a later one"
 	}
-	_, err = fmt.Fprintf(env.Out, "version    %d\nnext       %s\n", u.Version, todo)
-	return err
+	return env.Printf("version    %d\nnext       %s\n", u.Version, todo)
 }

@@ -124,11 +124,7 @@ type changeJSON struct {
 // printChange reports a change that the cluster has made.
 func printChange(env *cli.Env, change client.AuthChange, format string, args ...any) error {
 	warnOfPending(env, change)
-	if env.JSON() {
-		return output.JSON(env.Out, changeJSON{change.Pending})
-	}
-	_, err := fmt.Fprintf(env.Out, format+"\n", args...)
-	return err
+	return env.PrintResult(changeJSON{change.Pending}, format+"\n", args...)
 }
 
 func warnOfPending(env *cli.Env, change client.AuthChange) {

@@ -31,15 +31,13 @@ func userCreate(env *cli.Env) *cobra.Command {
 		Use: "create NAME", Short: "Create a user without permissions",
 		Long:    "Create a user without permissions. The user connects with a token, or with a client certificate whose common name is NAME.",
 		Example: "  locus user create ann", Args: cli.ExactArgs(1),
-		RunE: env.WithDeadline(func(args []string) (cli.Action, error) {
-			return func(ctx context.Context, db *client.DB) error {
-				change, err := db.Auth().CreateUser(ctx, args[0])
-				if err != nil {
-					return err
-				}
-				return printChange(env, change, "created user %q", args[0])
-			}, nil
-		}),
+		RunE: env.WithDeadline(cli.Named(func(ctx context.Context, db *client.DB, name string) error {
+			change, err := db.Auth().CreateUser(ctx, name)
+			if err != nil {
+				return err
+			}
+			return printChange(env, change, "created user %q", name)
+		})),
 	}
 }
 
@@ -48,16 +46,14 @@ func userRemove(env *cli.Env) *cobra.Command {
 		Use: "remove NAME", Short: "Remove a user with its grants and tokens",
 		Long:    "Remove a user with its grants and tokens, and end its connections. The user's jobs go on, and the command names them.",
 		Example: "  locus user remove ann", Args: cli.ExactArgs(1),
-		RunE: env.WithDeadline(func(args []string) (cli.Action, error) {
-			return func(ctx context.Context, db *client.DB) error {
-				change, err := db.Auth().RemoveUser(ctx, args[0])
-				if err != nil {
-					return err
-				}
-				warnOfJobs(ctx, env, db, args[0])
-				return printChange(env, change, "removed user %q", args[0])
-			}, nil
-		}),
+		RunE: env.WithDeadline(cli.Named(func(ctx context.Context, db *client.DB, name string) error {
+			change, err := db.Auth().RemoveUser(ctx, name)
+			if err != nil {
+				return err
+			}
+			warnOfJobs(ctx, env, db, name)
+			return printChange(env, change, "removed user %q", name)
+		})),
 	}
 }
 
@@ -100,18 +96,16 @@ func userList(env *cli.Env) *cobra.Command {
 func userShow(env *cli.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "show NAME", Short: "Print the grants, tokens and limits of a user", Example: "  locus user show ann", Args: cli.ExactArgs(1),
-		RunE: env.WithDeadline(func(args []string) (cli.Action, error) {
-			return func(ctx context.Context, db *client.DB) error {
-				u, err := findUser(ctx, db, args[0])
-				if err != nil {
-					return err
-				}
-				if env.JSON() {
-					return output.JSON(env.Out, toUserJSON(u))
-				}
-				return printUser(env, u, "")
-			}, nil
-		}),
+		RunE: env.WithDeadline(cli.Named(func(ctx context.Context, db *client.DB, name string) error {
+			u, err := findUser(ctx, db, name)
+			if err != nil {
+				return err
+			}
+			if env.JSON() {
+				return output.JSON(env.Out, toUserJSON(u))
+			}
+			return printUser(env, u, "")
+		})),
 	}
 }
 

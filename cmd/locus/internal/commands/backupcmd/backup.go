@@ -214,10 +214,9 @@ func printBackup(env *cli.Env, repo *backup.Repository, i backup.Info, deleted [
 	if len(deleted) > 0 {
 		fmt.Fprintf(env.Err, "deleted %s: %s\n", output.Quantity(int64(len(deleted)), "older backup"), strings.Join(deleted, ", "))
 	}
-	_, err := fmt.Fprintf(env.Out, "backup %s of %s is complete: %s (%s) at timestamp %s, %s in %s, in %s: %s\n",
+	return env.Printf("backup %s of %s is complete: %s (%s) at timestamp %s, %s in %s, in %s: %s\n",
 		i.ID, strings.Join(i.Keyspaces, ", "), output.Quantity(i.Records, "record"), output.Bytes(i.Bytes), i.Timestamp,
 		output.Bytes(i.Stored), repo.Name(), output.Duration(took), speed(i.Bytes, took))
-	return err
 }
 
 func printOmitted(env *cli.Env, all []backup.Omission) {

@@ -237,8 +237,7 @@ func printRestored(env *cli.Env, r backup.Restored, took time.Duration) error {
 	if r.At > r.Backup.Timestamp {
 		out.Time, from = moment.Format(r.At), from+" and the changes since"
 	}
-	_, err := fmt.Fprintf(env.Out, "the data is of %s, from backup %s; took %s\n", out.Time, from, output.Duration(took))
-	return err
+	return env.Printf("the data is of %s, from backup %s; took %s\n", out.Time, from, output.Duration(took))
 }
 
 // resumeAdvice says how a restored job of each kind is resumed if it can't continue, and what it then misses.

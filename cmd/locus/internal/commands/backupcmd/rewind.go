@@ -256,6 +256,5 @@ func (f *rewindFlags) print(env *cli.Env, r rewind.Report) error {
 	if out["problems"] = problems; env.JSON() {
 		return output.JSON(env.Out, out)
 	}
-	_, err := fmt.Fprintf(env.Out, "%s%s unchanged\n", text, output.Quantity(r.Unchanged, "record"))
-	return err
+	return env.Printf("%s%s unchanged\n", text, output.Quantity(r.Unchanged, "record"))
 }

@@ -91,7 +91,6 @@ func printLoaded(env *cli.Env, l loadgen.Loaded, where string) error {
 		return output.JSON(env.Out, l)
 	}
 	took := time.Duration(l.Seconds * float64(time.Second))
-	_, err := fmt.Fprintf(env.Out, "loaded %s keys with values of %s into %s in %s: %s\n", output.Count(l.Keys), output.Bytes(l.ValueSize),
+	return env.Printf("loaded %s keys with values of %s into %s in %s: %s\n", output.Count(l.Keys), output.Bytes(l.ValueSize),
 		where, output.Duration(took), output.Rate(int64(l.Keys), took))
-	return err
 }

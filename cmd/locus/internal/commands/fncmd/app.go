@@ -104,15 +104,7 @@ func reportPlan(env *cli.Env, plan appclient.Plan, err error, lines ...string) e
 	} else if len(plan.Unused) > 0 {
 		lines = append(lines, `not in the code, and kept until "locus deploy --prune": `+strings.Join(plan.Unused, ", "))
 	}
-	return printEither(env, plan, strings.Join(lines, "\n")+"\n")
-}
-
-func printEither(env *cli.Env, forJSON any, text string) error {
-	if env.JSON() {
-		return output.JSON(env.Out, forJSON)
-	}
-	_, err := fmt.Fprint(env.Out, text)
-	return err
+	return env.PrintResult(plan, "%s\n", strings.Join(lines, "\n"))
 }
 
 // AppCommand returns "locus app".
@@ -147,7 +139,7 @@ func dropApp(ctx context.Context, env *cli.Env, db *client.DB, name string) erro
 	if err := appclient.Drop(ctx, db, name); err != nil {
 		return err
 	}
-	return printEither(env, map[string]string{"dropped": name}, "dropped "+name+"\n")
+	return env.PrintResult(map[string]string{"dropped": name}, "dropped %s\n", name)
 }
 
 // listing has rows both as a table and as JSON objects, whose members are named after the columns.
@@ -184,7 +176,7 @@ func listApps(ctx context.Context, env *cli.Env, db *client.DB) error {
 	for _, name := range slices.Sorted(maps.Keys(apps)) {
 		l.add(name, appStates[apps[name].Unfinished], apps[name].Hash)
 	}
-	return printEither(env, l.objects, l.Text(""))
+	return env.PrintResult(l.objects, "%s", l.Text(""))
 }
 
 func showApp(ctx context.Context, env *cli.Env, db *client.DB, name string) error {
@@ -219,7 +211,7 @@ func showApp(ctx context.Context, env *cli.Env, db *client.DB, name string) erro
 			text += "\n" + l.Text("")
 		}
 	}
-	return printEither(env, object, text)
+	return env.PrintResult(object, "%s", text)
 }
 
 // listCalls says how the calls of the active versions have run.

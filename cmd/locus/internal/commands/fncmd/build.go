@@ -40,11 +40,7 @@ func functionBuild(env *cli.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if env.JSON() {
-				return output.JSON(env.Out, map[string]any{"file": p.Output, "size": len(module)})
-			}
-			_, err = fmt.Fprintf(env.Out, "built %s (%s)\n", p.Output, output.Bytes(len(module)))
-			return err
+			return env.PrintResult(map[string]any{"file": p.Output, "size": len(module)}, "built %s (%s)\n", p.Output, output.Bytes(len(module)))
 		})
 	}
 	return c

@@ -227,6 +227,5 @@ func printResult(env *cli.Env, result []byte, raw bool) error {
 		_, err := env.Out.Write(result)
 		return err
 	}
-	_, err := fmt.Fprintf(env.Out, "%s\n", output.PlainJSON(result))
-	return err
+	return env.Printf("%s\n", output.PlainJSON(result))
 }

@@ -60,8 +60,7 @@ func functionNew(env *cli.Env) *cobra.Command {
 		if strings.HasPrefix(language, "ts") {
 			steps = "  npm install\n" + steps
 		}
-		_, err = fmt.Fprintf(env.Out, "made %s: %d files; see %[1]s/README.md\n  cd %[1]s\n%[3]s", args[0], len(files), steps)
-		return err
+		return env.Printf("made %s: %d files; see %[1]s/README.md\n  cd %[1]s\n%[3]s", args[0], len(files), steps)
 	}
 	return c
 }

@@ -199,8 +199,7 @@ func reportActivation(ctx context.Context, env *cli.Env, db *client.DB, a activa
 	default:
 		instead = fmt.Sprintf(" instead of %d", a.Before)
 	}
-	_, err := fmt.Fprintf(env.Out, "version %d of %s is active%s\n", a.Active, a.Name, instead)
-	return err
+	return env.Printf("version %d of %s is active%s\n", a.Active, a.Name, instead)
 }
 
 func functionActivate(env *cli.Env) *cobra.Command {
@@ -233,15 +232,13 @@ func functionRollback(env *cli.Env) *cobra.Command {
 		Long:    "Activate the version that was active before the current one. A second rollback undoes the first.",
 		Example: "  locus fn rollback flights-delays", Args: cli.ExactArgs(1),
 	}
-	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
-		return func(ctx context.Context, db *client.DB) error {
-			now, before, err := db.RollbackFunction(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			return reportActivation(ctx, env, db, activationJSON{args[0], now.Version, before})
-		}, nil
-	})
+	c.RunE = env.WithDeadline(cli.Named(func(ctx context.Context, db *client.DB, name string) error {
+		now, before, err := db.RollbackFunction(ctx, name)
+		if err != nil {
+			return err
+		}
+		return reportActivation(ctx, env, db, activationJSON{name, now.Version, before})
+	}))
 	return c
 }
 

@@ -246,11 +246,7 @@ func WatchJob(ctx context.Context, env *cli.Env, db *client.DB, f *Flags, begin 
 		if j, err := job.Status(ctx); err == nil && !j.Ended.IsZero() && j.State != client.JobSucceeded {
 			return job.Wait(ctx) // the id is that of a job that was canceled or has failed
 		}
-		if env.JSON() {
-			return output.JSON(env.Out, map[string]string{"id": job.ID()})
-		}
-		_, err := fmt.Fprintln(env.Out, job.ID())
-		return err
+		return env.PrintResult(map[string]string{"id": job.ID()}, "%s\n", job.ID())
 	}
 	if err = awaitJob(ctx, env, job); err == nil {
 		return showJob(ctx, env, job)

@@ -162,9 +162,5 @@ func changeAllTasks(ctx context.Context, env *cli.Env, db *client.DB, span func(
 			count++
 		}
 	}
-	if env.JSON() {
-		return output.JSON(env.Out, map[string]int64{"tasks": count})
-	}
-	_, err := fmt.Fprintln(env.Out, output.Quantity(count, "task"))
-	return err
+	return env.PrintResult(map[string]int64{"tasks": count}, "%s\n", output.Quantity(count, "task"))
 }

@@ -95,8 +95,7 @@ func printDescription(env *cli.Env, name string, d *client.Description) error {
 	if len(notes) == 0 {
 		return nil
 	}
-	_, err := fmt.Fprintf(env.Out, "\n%s\n", strings.Join(notes, "\n"))
-	return err
+	return env.Printf("\n%s\n", strings.Join(notes, "\n"))
 }
 
 // isParent says whether a field is only the object that holds the fields after it.

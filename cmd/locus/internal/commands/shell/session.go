@@ -261,14 +261,12 @@ func (p *session) useCommand(env *cli.Env) *cobra.Command {
 		Use: "use KEYSPACE", Short: "Choose the keyspace of the next commands", Example: "  use flights", Args: cli.ExactArgs(1),
 		ValidArgsFunction: env.CompleteNames(cli.KeyspaceNames),
 	}
-	c.RunE = changingSettings(env.WithDeadline(func(args []string) (cli.Action, error) {
-		return func(ctx context.Context, db *client.DB) error {
-			if _, err := db.Keyspace(args[0]).Info(ctx); err != nil {
-				return err
-			}
-			return p.flags.Set("keyspace", args[0])
-		}, nil
-	}))
+	c.RunE = changingSettings(env.WithDeadline(cli.Named(func(ctx context.Context, db *client.DB, name string) error {
+		if _, err := db.Keyspace(name).Info(ctx); err != nil {
+			return err
+		}
+		return p.flags.Set("keyspace", name)
+	})))
 	return c
 }
 

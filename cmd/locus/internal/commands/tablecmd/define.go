@@ -237,14 +237,12 @@ func dropCommand(env *cli.Env) *cobra.Command {
 		Long: "Delete a table with its records. After an error, run the command again to continue. A partitioned table is deleted\n" +
 			"record by record. The name box:* stands for all tables of box, which are deleted at once with their keyspaces.",
 		Example: "  locus table drop people\n  locus table drop 'box:*'",
-		RunE: env.WithoutDeadline(func(args []string) (cli.Action, error) {
-			return func(ctx context.Context, db *client.DB) error {
-				if err := confirm(ctx, env, "would drop "+text(args[0])+" with all its records"); err != nil {
-					return err
-				}
-				return tableclient.DropNamed(ctx, db, args[0])
-			}, nil
-		}),
+		RunE: env.WithoutDeadline(cli.Named(func(ctx context.Context, db *client.DB, name string) error {
+			if err := confirm(ctx, env, "would drop "+text(name)+" with all its records"); err != nil {
+				return err
+			}
+			return tableclient.DropNamed(ctx, db, name)
+		})),
 	}
 }
 

@@ -305,9 +305,5 @@ func deleteMany(ctx context.Context, env *cli.Env, run func(context.Context, fun
 	if step.Done(); err != nil {
 		return fmt.Errorf("after %s: %w", output.Quantity(deleted, "record"), err)
 	}
-	if env.JSON() {
-		return output.JSON(env.Out, map[string]int64{"deleted": deleted})
-	}
-	_, err = fmt.Fprintln(env.Out, "deleted", output.Quantity(deleted, "record"))
-	return err
+	return env.PrintResult(map[string]int64{"deleted": deleted}, "deleted %s\n", output.Quantity(deleted, "record"))
 }
