@@ -526,3 +526,24 @@ func (e *DeadlineError) Is(target error) bool {
 	}
 	return target == context.DeadlineExceeded
 }
+
+// LogOf returns what a function logged before it failed, or before it reached a limit.
+func LogOf(err error) string {
+	var (
+		failed    *FunctionError
+		fuel      *FuelError
+		limit     *LimitError
+		forbidden *PermissionError
+	)
+	switch {
+	case errors.As(err, &failed):
+		return failed.Log
+	case errors.As(err, &fuel):
+		return fuel.Log
+	case errors.As(err, &limit):
+		return limit.Log
+	case errors.As(err, &forbidden):
+		return forbidden.Log
+	}
+	return ""
+}

@@ -95,10 +95,7 @@ func (s *mapStream[Out]) run(ctx context.Context, ks *Keyspace, req *locuspb.Run
 	if bad == nil && err == nil && !s.left && !s.restricted && len(s.rest) > 0 {
 		bad = badStream(fmt.Sprintf("an end before %s was covered", s.rest[0]))
 	}
-	if bad != nil {
-		return bad
-	}
-	return err
+	return cmp.Or(bad, err)
 }
 
 // take yields the outputs of a response; false if the stream has to end.

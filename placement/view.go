@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
@@ -191,7 +192,5 @@ func (l Limits) forStores(stores []StoreView) Limits {
 
 // def sets a field that was left at its zero value.
 func def[T int | uint64 | time.Duration](field *T, value T) {
-	if *field == 0 {
-		*field = value
-	}
+	*field = cmp.Or(*field, value)
 }

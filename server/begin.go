@@ -63,15 +63,13 @@ func (n *node) listenForOldCluster(ctx context.Context) error {
 	go func() { served <- s.Serve(l) }()
 	n.log.Info("listening for an old cluster before creating a new one", "address", n.address, "time", bootstrapListenTime)
 
-	t := time.NewTimer(bootstrapListenTime)
-	defer t.Stop()
 	select {
 	case err = <-others:
 	case err = <-served:
 		return &ListenError{Address: n.o.Listen, Use: "gRPC", Cause: err}
 	case <-ctx.Done():
 		err = ctx.Err()
-	case <-t.C:
+	case <-time.After(bootstrapListenTime):
 	}
 	s.Stop()
 	<-served

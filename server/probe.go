@@ -84,8 +84,7 @@ func (s *storeProber) probe(n *locuspb.NodeInfo) {
 	if err == nil {
 		_, err = stream.CloseAndRecv()
 	}
-	var other *api.ClusterMismatchError
-	if errors.As(api.FromStatus(err), &other) {
+	if other, ok := errors.AsType[*api.ClusterMismatchError](api.FromStatus(err)); ok {
 		s.logOtherCluster(n, other.Want)
 	}
 }

@@ -96,12 +96,10 @@ func (n *node) closeStore(ctx context.Context) error {
 	n.engine.EndReclaim() // otherwise the checkpoint would wait for it
 	done := make(chan struct{})
 	n.store.Stop(func() { close(done) })
-	timer := time.NewTimer(closeTime)
-	defer timer.Stop()
 	select {
 	case <-done:
 	case <-n.failed:
-	case <-timer.C:
+	case <-time.After(closeTime):
 		return errors.New("server: the store's last checkpoint took too long; the next start recovers from an older one")
 	case <-ctx.Done():
 		return ctx.Err()

@@ -138,10 +138,8 @@ func (w *worker) checkFreshSpan(ctx context.Context, id int) {
 
 // sleep waits for d, or until the load stops.
 func (l *Load) sleep(d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 	case <-l.quit:
 	case <-l.ctx.Done():
 	}

@@ -17,7 +17,7 @@ var CounterKey = []byte("counter")
 
 // AppendKey appends the key with the given number: the prefix, and 16 hexadecimal digits of the scrambled number. So
 // keys with neighbouring numbers are spread over the key space. Different numbers have different keys.
-func AppendKey(b []byte, number uint64) []byte { return appendKey(b, mix(number)) }
+func AppendKey(b []byte, number uint64) []byte { return appendKey(b, Scramble(number)) }
 
 func appendKey(b []byte, place uint64) []byte {
 	var raw [8]byte
@@ -27,9 +27,9 @@ func appendKey(b []byte, place uint64) []byte {
 	return hex.AppendEncode(append(b, KeyPrefix...), raw[:])
 }
 
-// mix is the finalizer of SplitMix64 (Steele, Lea, Flood: "Fast Splittable Pseudorandom Number Generators",
-// OOPSLA 2014): a bijection.
-func mix(x uint64) uint64 {
+// Scramble is the finalizer of SplitMix64 (Steele, Lea, Flood: "Fast Splittable Pseudorandom Number Generators",
+// OOPSLA 2014): a bijection, so different numbers give different keys.
+func Scramble(x uint64) uint64 {
 	x += 0x9e3779b97f4a7c15
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb
@@ -87,4 +87,6 @@ func (v *Values) Next() []byte { return v.noise.cut(v.rng, v.size) }
 const loader = 1 << 63
 
 // newRand returns one of many random number streams of a seed.
-func newRand(seed, stream uint64) *rand.Rand { return rand.New(rand.NewPCG(mix(seed), mix(stream))) }
+func newRand(seed, stream uint64) *rand.Rand {
+	return rand.New(rand.NewPCG(Scramble(seed), Scramble(stream)))
+}

@@ -136,7 +136,7 @@ func (w *worker) choose() uint64 { return w.chooser.next() }
 // then it returns the next key.
 func (w *worker) chooseOpposite(n uint64) uint64 {
 	for range 64 {
-		if other := w.choose(); mix(other)>>63 != mix(n)>>63 {
+		if other := w.choose(); Scramble(other)>>63 != Scramble(n)>>63 {
 			return other
 		}
 	}

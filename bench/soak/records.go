@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/client"
 )
 
@@ -19,14 +20,6 @@ const (
 	queryWithin = 6 * time.Hour
 )
 
-// mix is the output function of SplitMix64. It is a bijection, so different numbers give different keys.
-func mix(x uint64) uint64 {
-	x += 0x9e3779b97f4a7c15
-	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
-	x = (x ^ x>>27) * 0x94d049bb133111eb
-	return x ^ x>>31
-}
-
 func appendHex(dst []byte, x uint64) []byte {
 	var b [8]byte
 	binary.BigEndian.PutUint64(b[:], x)
@@ -34,7 +27,7 @@ func appendHex(dst []byte, x uint64) []byte {
 }
 
 // amount is the field that tells the revisions of record n apart.
-func amount(n, revision int64) int64 { return int64(mix(uint64(n))%1000) + 1000*revision }
+func amount(n, revision int64) int64 { return int64(load.Scramble(uint64(n))%1000) + 1000*revision }
 
 // generator derives records from their numbers. A key or value is valid until the next one is made.
 type generator struct {
@@ -45,13 +38,13 @@ type generator struct {
 func newGenerator() *generator {
 	g := &generator{}
 	for i := range uint64(1 << 16) {
-		g.text = appendHex(g.text, mix(i))
+		g.text = appendHex(g.text, load.Scramble(i))
 	}
 	return g
 }
 
 func (g *generator) key(n int64) []byte {
-	g.k = appendHex(g.k[:0], mix(uint64(n)))
+	g.k = appendHex(g.k[:0], load.Scramble(uint64(n)))
 	return g.k
 }
 
@@ -59,7 +52,7 @@ func (g *generator) value(n, revision int64) []byte {
 	v := strconv.AppendInt(append(g.v[:0], `{"n":`...), n, 10)
 	v = strconv.AppendInt(append(v, `,"amount":`...), amount(n, revision), 10)
 	v = append(v, `,"text":"`...)
-	text := g.text[mix(uint64(n+revision))%uint64(len(g.text)-recordBytes):]
+	text := g.text[load.Scramble(uint64(n+revision))%uint64(len(g.text)-recordBytes):]
 	g.v = append(append(v, text[:recordBytes-keyBytes-len(v)-2]...), `"}`...)
 	return g.v
 }

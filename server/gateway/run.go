@@ -293,8 +293,7 @@ func (r *run) handle(ctx context.Context, o outcome) error {
 	}
 	s.running = false
 	r.accounts.note(s, o)
-	var old *api.TimestampUnavailableError
-	if errors.As(o.err, &old) {
+	if old, ok := errors.AsType[*api.TimestampUnavailableError](o.err); ok {
 		r.g.failed.Add(1)
 		return s.tooOld(old)
 	}

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -231,10 +232,7 @@ func (g *Gossip) Stop() error {
 	shutdown := g.serf.Shutdown()
 	g.cancel()
 	g.wg.Wait()
-	if leave != nil {
-		return leave
-	}
-	return shutdown
+	return cmp.Or(leave, shutdown)
 }
 
 // Abort ends every goroutine without an announcement, as if the process were killed.

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -90,9 +91,7 @@ func Stuck(j *locuspb.Job) bool {
 
 // Saved tells that the record of an action was written.
 func (c *Coordinator) Saved(job *locuspb.Job) {
-	if c.run == 0 {
-		c.run = job.Run
-	}
+	c.run = cmp.Or(c.run, job.Run)
 	if job.Deadline > c.job.Deadline {
 		c.asked = false
 	}

@@ -239,11 +239,9 @@ func (s *shell) take(rec record) {
 
 // wait waits for some time, or until the record changes.
 func (s *shell) wait(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
 	case <-ctx.Done():
-	case <-timer.C:
+	case <-time.After(d):
 	case rec := <-s.changed:
 		s.take(rec)
 	}

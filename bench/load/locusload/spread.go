@@ -7,11 +7,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/base/lists"
+	"github.com/locuskv/locus/internal/base/parallel"
 )
 
 // The placement driver balances the leases of a cluster. It evens out the number of ranges that each store leads, over
@@ -226,13 +226,7 @@ const systemKeyspace = "(system)"
 func transferAll(ctx context.Context, db *client.DB, moves []move) error {
 	ctx, cancel := context.WithTimeout(ctx, moveWithin)
 	defer cancel()
-	var wg sync.WaitGroup
-	errs := make([]error, len(moves))
-	for i, m := range moves {
-		wg.Go(func() { errs[i] = db.TransferRange(ctx, m.id, m.to) })
-	}
-	wg.Wait()
-	return errors.Join(errs...)
+	return parallel.All(len(moves), func(i int) error { return db.TransferRange(ctx, moves[i].id, moves[i].to) })
 }
 
 // String says how many ranges each store leads, of the keyspace and in total.

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/server/doors"
@@ -133,7 +134,7 @@ type failure struct {
 
 func failureOf(err error) failure {
 	p := problemOf(err)
-	body := failure{Code: p.code, Message: p.message, Log: logOf(err)}
+	body := failure{Code: p.code, Message: p.message, Log: api.LogOf(err)}
 	if refused, ok := errors.AsType[*refusedOp](err); ok {
 		body.Operation = refused.Path
 	}
@@ -193,25 +194,4 @@ func retryAfter(err error) int {
 		return int(math.Ceil(full.RetryAfter.Seconds()))
 	}
 	return 1
-}
-
-// logOf returns what the function that failed has logged.
-func logOf(err error) string {
-	var (
-		failed  *client.FunctionError
-		denied  *client.PermissionError
-		stopped *client.FuelError
-		limit   *client.LimitError
-	)
-	switch {
-	case errors.As(err, &failed):
-		return failed.Log
-	case errors.As(err, &denied):
-		return denied.Log
-	case errors.As(err, &stopped):
-		return stopped.Log
-	case errors.As(err, &limit):
-		return limit.Log
-	}
-	return ""
 }

@@ -127,14 +127,6 @@ func (w *World) RunUntil(t time.Duration, stop func() bool) {
 	}
 }
 
-// Skip lets d pass without any event: all events to come are delayed by d.
-func (w *World) Skip(d time.Duration) {
-	w.now += d
-	for i := range w.due {
-		w.due[i].at += d
-	}
-}
-
 // Between is a random duration in [lo, hi).
 func (w *World) Between(lo, hi time.Duration) time.Duration {
 	if hi <= lo {

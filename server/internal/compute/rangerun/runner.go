@@ -1,6 +1,7 @@
 package rangerun
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -449,8 +450,5 @@ func (w *work) eachBatch(ctx context.Context, scan func(func(raftstore.Batch) bo
 		w.report(t)
 		return more
 	})
-	if stopped != nil {
-		return stopped
-	}
-	return err
+	return cmp.Or(stopped, err)
 }

@@ -1,6 +1,7 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -92,8 +93,6 @@ func showUpgrade(ctx context.Context, env *cli.Env, db *client.DB) error {
 	}
 	nodes, _ := db.Nodes(ctx) // without them the stores have no addresses
 	todo := health.Upgrade(u, nodes)
-	if todo == "" {
-		todo = "nothing to do: no node supports a later one"
-	}
+	todo = cmp.Or(todo, "nothing to do: no node supports a later one")
 	return env.Printf("version    %d\nnext       %s\n", u.Version, todo)
 }

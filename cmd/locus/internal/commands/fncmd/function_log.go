@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
@@ -49,34 +50,13 @@ func functionLogs(env *cli.Env) *cobra.Command {
 
 // withLog prints the log of a failed call, if err has one, and returns err with the data that the function has attached.
 func withLog(env *cli.Env, err error) error {
-	if log := logOf(err); log != "" {
+	if log := api.LogOf(err); log != "" {
 		printLog(env, strings.Split(log, "\n"))
 	}
 	if failed, ok := errors.AsType[*client.FunctionError](err); ok && failed.Data != "" {
 		return fmt.Errorf("%w; data: %s", err, output.Printable([]byte(failed.Data)))
 	}
 	return err
-}
-
-// logOf returns what a function logged before it failed, or before it reached a limit.
-func logOf(err error) string {
-	var (
-		failed    *client.FunctionError
-		fuel      *client.FuelError
-		limit     *client.LimitError
-		forbidden *client.PermissionError
-	)
-	switch {
-	case errors.As(err, &failed):
-		return failed.Log
-	case errors.As(err, &fuel):
-		return fuel.Log
-	case errors.As(err, &limit):
-		return limit.Log
-	case errors.As(err, &forbidden):
-		return forbidden.Log
-	}
-	return ""
 }
 
 // printLog prints log lines on the error stream.
