@@ -59,7 +59,7 @@ type step struct {
 type deploy struct {
 	Options
 	App  // as the plan has found it; the steps keep its Record up to date
-	Plan // of steps
+	Plan // the result
 
 	db     *client.DB
 	run    tables.Runner // its transactions need the lease

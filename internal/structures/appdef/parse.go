@@ -30,19 +30,19 @@ func Parse(text string) (*App, error) {
 // UnmarshalJSON names the table in its errors.
 func (t *Table) UnmarshalJSON(text []byte) error {
 	type plain Table
-	return within("table", nameIn(text), decode(text, (*plain)(t)))
+	return decodeNamed("table", text, (*plain)(t))
 }
 
 // UnmarshalJSON names the function in its errors.
 func (f *Function) UnmarshalJSON(text []byte) error {
 	type plain Function
-	return within("function", nameIn(text), decode(text, (*plain)(f)))
+	return decodeNamed("function", text, (*plain)(f))
 }
 
-func nameIn(text []byte) string {
+func decodeNamed(kind string, text []byte, into any) error {
 	var object struct{ Name string }
 	_ = json.Unmarshal(text, &object) // decode reports the error
-	return object.Name
+	return within(kind, object.Name, decode(text, into))
 }
 
 func decode(text []byte, into any) error {

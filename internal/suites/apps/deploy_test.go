@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/internal/admin/queueclient"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/locustest"
+	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"
 )
@@ -270,12 +271,20 @@ func TestDeployReportsPausedTriggers(t *testing.T) {
 		require.Empty(t, d.must("notes", "other").Steps)
 
 		d.must(deployTrigger, "")
-		for id := range 4 {
-			require.NoError(t, d.insert(10+id))
-			time.Sleep(4 * time.Minute)
+		require.NoError(t, d.insert(2))
+		require.NoError(t, d.do(`{"op": "table.delete", "table": ":seats", "key": [2]}`))
+		unread := client.AtTimestamp(client.Timestamp(c.DB.Token()))
+		c.Nodes[0].Crash() // the range forgets the changes that it has in memory
+		require.NoError(t, c.Nodes[0].Restart(t.Context()))
+		time.Sleep(time.Hour) // for so long, unread changes are kept
+		for id := 10; err == nil && id < 70; id++ {
+			time.Sleep(15 * time.Second)
+			require.NoError(t, d.insert(id))
+			_, err = c.DB.Keyspace("shop").Get(t.Context(), []byte(appfmt.Deploys), unread)
 		}
+		require.ErrorAs(t, err, new(*client.TimestampUnavailableError))
 		for range 2 {
 			require.Contains(t, fmt.Sprint(d.must().Warnings), "it has missed changes")
 		}
-	})
+	}, locustest.Configure(func(_ int, o *server.Options) { o.Retention = time.Minute }))
 }
