@@ -42,8 +42,8 @@ func TestQueuesAndLocksInBrowser(t *testing.T) {
 	require.Equal(t, []string{markup, "mail"}, p.Texts(`#queues [data-label="name"]`))
 	require.Equal(t, []string{"0", "2"}, p.Texts(`#queues [data-label="ready"]`))
 
-	locustest.Deploy(t, c.DB, "shop", appguest.Module(`{"tables": [{"name": "seats", "key": ["id:integer"]}], "queues": ["post"], "functions": [{"name": "sell"}]}`,
-		`sell=[{"op":"table.put","table":":seats","record":{"id":$}},{"op":"queue.enqueue","keyspace":"","queue":"post","payload":"`+markup+`"}]`))
+	require.NoError(t, locustest.Deploy(ctx, c.DB, "shop", appguest.Module(`{"tables": [{"name": "seats", "key": ["id:integer"]}], "queues": ["post"], "functions": [{"name": "sell"}]}`,
+		`sell=[{"op":"table.put","table":":seats","record":{"id":$}},{"op":"queue.enqueue","keyspace":"","queue":"post","payload":"`+markup+`"}]`)))
 	for id := range 51 {
 		_, err := client.NewFunc[int, any]("shop:sell").Call(ctx, c.DB, id)
 		require.NoError(t, err)
