@@ -22,9 +22,11 @@ import (
 
 // mayBypass returns an error if only tables may write a key.
 func (b *batch) mayBypass(key []byte) error {
-	protected := b.q.r.store.opts.Protected
-	if id, ok := keys.KeyspaceOf(key); ok && protected != nil {
-		return protected(id, key)
+	o := &b.q.r.store.opts
+	if id, ok := keys.KeyspaceOf(key); ok && o.ProtectedKey != nil {
+		return o.ProtectedKey(id, key)
+	} else if ok && o.Protected != nil {
+		return o.Protected(id)
 	}
 	return nil
 }

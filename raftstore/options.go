@@ -190,9 +190,11 @@ type Options struct {
 	Disks Disks
 	// HasQuota reports whether the bytes of a keyspace must be counted exactly (rule A11). It must not wait. Default: none.
 	HasQuota func(ids.KeyspaceID) bool
-	// Protected returns the error for a write that bypasses the tables of a keyspace; nil if the global key is not protected
+	// Protected returns the error for a write that bypasses the tables of a keyspace; nil if the keyspace is not protected
 	// (rule A12). It must not wait. Default: none is.
-	Protected func(id ids.KeyspaceID, key []byte) error
+	Protected func(ids.KeyspaceID) error
+	// ProtectedKey, if set, replaces Protected, and judges one global key.
+	ProtectedKey func(id ids.KeyspaceID, key []byte) error
 	// Dormant reports whether the tasks, messages and windows of a keyspace have to wait (rule Q7). It must not wait.
 	// Default: none has to.
 	Dormant func(ids.KeyspaceID) bool

@@ -87,7 +87,7 @@ func (n *node) assemble(context.Context) error {
 		compiler = n.o.watchCompiler(compiler)
 	}
 	n.functions = functions.NewManager(functions.Config{
-		Node: n.ident.NodeID, Native: n.o.Functions.With(append(operators.Functions(), redisfunc.Function(), queuefunc.Function(&n.gate), lockfunc.Function(), procedure.Do(), procedure.List())...),
+		Node: n.ident.NodeID, Native: n.o.Functions.With(append(operators.Functions(), redisfunc.Function(), queuefunc.Gated(&n.gate), lockfunc.Function(), procedure.Do(), procedure.List())...),
 		Compiler: compiler, Limit: n.o.maxCompiled, Map: n.cmap, Store: n.ident.StoreID,
 		FS: n.dir.FS, Dir: n.dir.File(datadir.ModuleDir),
 		Gate: &n.gate, List: n.fnService.VersionsOf, Clock: boottime.Now, Refresh: n.refreshMap,
@@ -138,7 +138,7 @@ func (n *node) storeOptions() raftstore.Options {
 		Clock: n.clock, Monotonic: n.o.machine.Monotonic, Stopwatch: n.executor.Elapsed, TickInterval: n.o.TickInterval, Reads: n.o.readMode(), Executor: n.executor, Transport: n.raft, Logger: n.log, OnFatal: n.fail,
 		Retention: n.o.Retention, UnreadKept: n.o.unreadKept, CheckpointTicks: n.o.checkpointTicks,
 		ScanCacheBytes: n.o.ScanCacheBytes, DiskNearlyFull: func() bool { return n.disk.State().NearlyFull },
-		Disks: storeDisks{n.diskAdmission, n.functions}, HasQuota: n.cmap.HasQuota, Protected: n.cmap.ProtectedKey,
+		Disks: storeDisks{n.diskAdmission, n.functions}, HasQuota: n.cmap.HasQuota, ProtectedKey: n.cmap.ProtectedKey,
 		Dormant: naming.Guard{Map: n.cmap}.Dormant,
 		Rand:    rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		// One range may fill a quarter of the commands' memory, and a sixteenth of that of the tails.

@@ -165,8 +165,8 @@ func (g *Gateway) RunSelected(ctx context.Context, req *locuspb.RunRequest, sele
 		r.fuel, r.warnings = from.state.Fuel, from.state.Warnings
 	}
 	if selector != nil {
-		if r.selection, err = selector(ctx, ts); err != nil {
-			return err
+		if r.selection = selector(ctx, ts); r.selection != nil && r.selection.Err != nil {
+			return r.selection.Err
 		}
 	}
 	if err := r.announce(ctx, from); err != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 // Selector returns the records that a run has to read at a timestamp.
-type Selector func(ctx context.Context, at hlc.Timestamp) (*Selection, error)
+type Selector func(ctx context.Context, at hlc.Timestamp) *Selection
 
 // Selection is a part of a query's span that has all records for which its condition is true.
 type Selection struct {
@@ -21,6 +21,7 @@ type Selection struct {
 	Keys [][]byte
 	// Access says in a sentence how the selection was made.
 	Access string
+	Err    error // if set, the run fails with it
 }
 
 // KeysIn returns the keys in a span.

@@ -9,4 +9,4 @@ import "github.com/locuskv/locus/udf/guest/bare"
 //
 // Its fields, which bare.Change describes, are Key []byte, Value []byte, Deleted bool, Previous []byte,
 // Timestamp shape.Timestamp, Expires shape.Timestamp, Retried bool and Truncated bool.
-type Change = bare.Change
+type Change bare.Change

@@ -28,7 +28,10 @@ const maxMillis = 1 << 44
 // Function returns the function. It is called on the prefix of a queue.
 //
 // Invariant: it accesses only keys that begin with the key of the call. Its callers need no grant on the rest of the group.
-func Function(gate *version.Gate) udf.Function {
+func Function() udf.Function { return Gated(nil) }
+
+// Gated is Function for a node. Unless gate is nil, it refuses the operations that the cluster's version lacks.
+func Gated(gate *version.Gate) udf.Function {
 	f := udf.ReadWriteOf(queuefmt.Function, func(_ context.Context, tx udf.StoreTx, info udf.Info, arg []byte) ([]byte, error) {
 		r, data, err := queuefmt.Decode[queuefmt.Request](arg)
 		if err != nil || r.Millis < 0 || r.Millis > maxMillis {

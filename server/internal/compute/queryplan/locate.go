@@ -52,7 +52,7 @@ func (p *Planner) RunSelector(req *locuspb.RunRequest, q *api.Query) gateway.Sel
 	if table == "" {
 		return p.Selector(span, q, nil, req.Explain)
 	}
-	return func(ctx context.Context, at hlc.Timestamp) (*gateway.Selection, error) {
+	return func(ctx context.Context, at hlc.Timestamp) *gateway.Selection {
 		located, spec, err := p.Locate(ctx, span, table, at)
 		if err == nil && req.Table != "" && spec.Key == nil {
 			err = invalid(`the keyspace has no table %q; give only the part of a name such as "tickets:seats" after the colon`, table)
@@ -60,7 +60,7 @@ func (p *Planner) RunSelector(req *locuspb.RunRequest, q *api.Query) gateway.Sel
 		if selector := p.Selector(located, q, nil, req.Explain); err == nil && selector != nil {
 			return selector(ctx, at)
 		}
-		return &gateway.Selection{Span: located, Access: "a scan of the table " + table}, err
+		return &gateway.Selection{Span: located, Access: "a scan of the table " + table, Err: err}
 	}
 }
 

@@ -82,17 +82,17 @@ func (p *Planner) Selector(span keys.Span, q *api.Query, top *operators.Top, exp
 	if why != "" && !explain {
 		return nil
 	}
-	return func(ctx context.Context, at hlc.Timestamp) (*gateway.Selection, error) {
+	return func(ctx context.Context, at hlc.Timestamp) *gateway.Selection {
 		var selection *gateway.Selection
 		if why == "" {
 			var err error
 			if selection, err = p.plan(ctx, name, s, at); err == nil {
 				selection.Access = name + ": " + selection.Access
-				return selection, nil
+				return selection
 			}
 			why = strings.TrimPrefix(err.Error(), "locus: ")
 		}
-		return &gateway.Selection{Span: span, Access: name + ": a scan; no index is used: " + why}, nil
+		return &gateway.Selection{Span: span, Access: name + ": a scan; no index is used: " + why}
 	}
 }
 
