@@ -40,8 +40,9 @@ func (s *Spec) mergePatch(target, patch json.RawMessage, path []string) (json.Ra
 	changes, members := object{}, object{}
 	changes.read(patch)
 	members.read(target) // the patch replaces what is not an object
+	const few = 32       // searching more members for each new name would take quadratic time
 	for name, change := range changes {
-		if members[name] == nil && members.hasFolded(name) {
+		if members[name] == nil && (len(members) > few || members.hasFolded(name)) {
 			name = s.spelling(path, name, members, changes)
 		}
 		merged, err := s.mergePatch(members[name], change, append(path, name))
