@@ -127,14 +127,7 @@ func (a *App) values(selects func(key []byte) bool) ([]byte, error) {
 // commit applies a transaction, and notes the calls that follow from it.
 func (a *App) commit(tx *memstore.Txn, caller string) error {
 	for _, key := range slices.Sorted(maps.Keys(tx.Writes[appName])) {
-		for _, f := range a.definition.Functions {
-			if f.Trigger != "" && a.tables[f.Trigger].Owns([]byte(key)) {
-				c := udf.Change{Key: []byte(key), Value: tx.Writes[appName][key], Timestamp: udf.Timestamp(timestamp(tx.Now))}
-				c.Previous, _, _ = a.state.Get(appName, c.Key)
-				c.Deleted = c.Value == nil
-				a.pending = append(a.pending, Options{Function: f.Name, Argument: c.AppendJSON(nil), Now: tx.Now})
-			}
-		}
+		a.trigger(udf.Change{Key: []byte(key), Value: tx.Writes[appName][key]}, tx.Now)
 	}
 	for _, m := range tx.Sent {
 		if _, name, later := appfmt.Split(m.Function); later {
@@ -148,17 +141,47 @@ func (a *App) commit(tx *memstore.Txn, caller string) error {
 	return err
 }
 
+// trigger notes the calls for a change that is about to be applied.
+func (a *App) trigger(c udf.Change, at time.Time) {
+	c.Previous, _, _ = a.state.Get(appName, c.Key)
+	c.Deleted, c.Timestamp = c.Value == nil, udf.Timestamp(timestamp(at))
+	for _, f := range a.definition.Functions {
+		if f.Trigger != "" && a.tables[f.Trigger].Owns(c.Key) {
+			a.pending = append(a.pending, Options{Function: f.Name, Argument: c.AppendJSON(nil), Now: at})
+		}
+	}
+}
+
+// wait moves the clock until a call is due, but not beyond end. It stops at each expiry, which can cause a call.
+func (a *App) wait(end time.Time) (due bool) {
+	for {
+		slices.SortStableFunc(a.pending, func(x, y Options) int { return x.Now.Compare(y.Now) })
+		step := end.Sub(a.state.Now)
+		if due = len(a.pending) > 0 && !a.pending[0].Now.After(end); due {
+			step = a.pending[0].Now.Sub(a.state.Now)
+		}
+		if step <= 0 {
+			return due
+		}
+		step = slices.Min(slices.AppendSeq([]time.Duration{step}, maps.Values(a.state.TTL)))
+		for r := range a.state.Scan(appName, txn.Span{}) {
+			if at := a.state.Now.Add(step); a.state.TTL[memstore.ID{Keyspace: appName, Key: string(r.Key)}] == step {
+				a.trigger(udf.Change{Key: r.Key, Expires: udf.Timestamp(timestamp(at))}, at)
+			}
+		}
+		a.state = a.state.Next(step)
+	}
+}
+
 // advance moves the clock, and makes each pending call at its time. It adds their logs to a report.
 func (a *App) advance(ctx context.Context, d time.Duration, r *Report) error {
 	end := a.state.Now.Add(d)
 	for range maxDueCalls {
-		slices.SortStableFunc(a.pending, func(x, y Options) int { return x.Now.Compare(y.Now) })
-		if len(a.pending) == 0 || a.pending[0].Now.After(end) {
-			a.state = a.state.Next(end.Sub(a.state.Now))
+		if !a.wait(end) {
 			return nil
 		}
 		due := a.pending[0]
-		a.pending, a.state = a.pending[1:], a.state.Next(due.Now.Sub(a.state.Now))
+		a.pending = a.pending[1:]
 		if due.repeat != nil {
 			a.pending = append(a.pending, Options{Function: due.Function, Now: due.repeat.Next(due.Now), repeat: due.repeat})
 		}

@@ -83,3 +83,16 @@ func TestWhatFollowsACall(t *testing.T) {
 		.jobs q -> [{"p":"a"}]
 		spin null -> error: end the cycle`)
 }
+
+func TestAnExpiryCallsTriggers(t *testing.T) {
+	play(t, appguest.Module(`{"tables":[{"name":"t","key":["p:string"],"ttl":"1m"}],"queues":["q"],`+
+		`"functions":[{"name":"tally","trigger":"t"}]}`, `tally=[{"op":"queue.enqueue","queue":"q","payload":1}]`), `
+		.put t {"p":"a"}
+		.advance 59s
+		.put t {"p":"b"}
+		.jobs q -> [1,1]
+		.advance 1s
+		.jobs q -> [1,1,1]
+		.advance 1h
+		.jobs q -> [1,1,1,1]`)
+}

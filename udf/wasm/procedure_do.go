@@ -37,7 +37,9 @@ func hostTxDo(e *env, m memory, stack []uint64) {
 		if p.answer, err = hooks.do(op); hooks.err == (exhausted{}) {
 			panic(exhausted{})
 		}
-		if refusal, ok := err.(*txops.Refusal); ok && e.failed == nil {
+		if refusal, ok := err.(*txops.Refusal); ok && refusal.Moving { // it must not use up a task's attempts (rule Q1)
+			err = &api.UnavailableError{Reason: refusal.Message}
+		} else if ok && e.failed == nil {
 			stack[0] = uint64(p.refuse(refusal))
 			return
 		}

@@ -90,7 +90,7 @@ func (d *deploy) planJob(f appdef.Function) error {
 	case i < 0:
 		d.add(altering, "create "+titleOf(j), func(ctx context.Context) (err error) {
 			job, err = d.db.CreateTrigger(ctx, name, client.Trigger{
-				On: ks.All(), Where: d.table(f.Trigger).Condition(), Previous: true, Existing: f.Existing,
+				On: ks.All(), Where: d.table(f.Trigger).Condition(), Previous: true, Expiries: true, Existing: f.Existing,
 				Run: name, Version: d.versionOf(f).Version,
 			})
 			if err != nil {

@@ -132,6 +132,8 @@ func Of(m txn.Message, global []byte) *locuspb.Message {
 func CheckLater(m *locuspb.Message) error {
 	if m.Later && !strings.Contains(m.Function, ":") {
 		return &api.InvalidArgumentError{Reason: "only a procedure of an app can get a later call from a transaction"}
+	} else if !m.Later && m.DelayMs != 0 {
+		return &api.InvalidArgumentError{Reason: "a message with a Delay must also have Later"}
 	}
 	return nil
 }

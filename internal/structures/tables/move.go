@@ -3,6 +3,7 @@ package tables
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/locuskv/locus/internal/structures/appfmt"
@@ -49,9 +50,10 @@ func (t *Table) Partition(ctx context.Context, run Runner) error {
 	})
 }
 
-func (t *Table) errMoving() error {
-	return t.Errorf(ErrMismatch, "it is read-only while it gets its partitions; if that was interrupted, run locus deploy again")
-}
+// ErrMoving is the kind of ErrMismatch that ends when Partition does.
+var ErrMoving = errors.New("it is read-only while it gets its partitions; if that was interrupted, run locus deploy again")
+
+func (t *Table) errMoving() error { return t.Errorf(ErrMismatch, "%w", ErrMoving) }
 
 // beginMove stops the writers, which all read the definition because a colocated table has no copies.
 func (s scope) beginMove(tx txn.Tx) error {

@@ -40,7 +40,8 @@ type Refusal struct {
 	Key      string `json:"key,omitempty"`
 	Existing string `json:"existing,omitempty"`
 	// Position is that of the operation in DoAll, from 0.
-	Position int `json:"position,omitempty"`
+	Position int  `json:"position,omitempty"`
+	Moving   bool `json:"-"` // the cause is tables.ErrMoving
 }
 
 func (r *Refusal) Error() string { return r.Message }
@@ -60,7 +61,7 @@ func Refuse(err error) error {
 	if _, ok := err.(*Refusal); ok || err == nil {
 		return err
 	}
-	r := &Refusal{Message: strings.TrimPrefix(err.Error(), "table: ")}
+	r := &Refusal{Message: strings.TrimPrefix(err.Error(), "table: "), Moving: errors.Is(err, tables.ErrMoving)}
 	for code, sentinel := range sentinels {
 		if errors.Is(err, sentinel) {
 			r.Code = code

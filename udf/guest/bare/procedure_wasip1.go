@@ -199,6 +199,9 @@ func (t wasmTx) Send(m txn.Message) error {
 	if t.call.failed != nil {
 		return t.call.failed
 	}
+	if m.Later || m.Delay != 0 {
+		return Error(0, "a guest cannot send a message with Later or Delay: in an app, use app.Later")
+	}
 	codec := CodecJSON
 	if m.Raw {
 		codec = CodecRaw

@@ -59,7 +59,7 @@ func (f *Manager) CheckHome(r udf.Runnable, key, argument []byte) error {
 
 // CheckMessage is CheckKey for a message that is being sent. It also checks a later call.
 func (f *Manager) CheckMessage(m *locuspb.Message) error {
-	if !m.Later && !InApp(m.Function) {
+	if !m.Later && m.DelayMs == 0 && !InApp(m.Function) {
 		return nil
 	}
 	return cmp.Or(message.CheckLater(m), f.Gate.Refuse(version.Apps), f.CheckKey(m.Function, m.Key))
