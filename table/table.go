@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/internal/text/rawjson"
 )
 
 // Primary stands for the primary key where the name of an index is expected.
@@ -113,6 +114,10 @@ func codecsOf(record reflect.Type) func(tables.Field) tables.Codec {
 		}
 		return nil
 	}
+}
+
+func keepUnknown[T any](old, r *tables.Row) []byte {
+	return rawjson.KeepUnknown[T](old.JSON, old.Record, r.JSON)
 }
 
 func decode[T any](value []byte) (any, error) {

@@ -45,7 +45,7 @@ func TestAppInGo(t *testing.T) {
 		.put seats {"id":6,"price":1} {"id":7} -> error: price
 		.put stools {} -> error: the tables are ["orders" "seats"]
 		.rows seats -> []
-		.put seats {"id":7,"price":30}
+		.put seats {"id":7,"price":30,"unknown":1}
 		reserve {"id":0} -> error: (400): invalid argument: id: it must be positive {"issues":[
 		reserve {"id":7,"buyer":"ann"} -> {"id":7,"price":30,"buyer":"ann"}
 		reserve {"id":7,"buyer":"bob"} -> error: (1): the seat is not free {"id":7}
@@ -54,7 +54,7 @@ func TestAppInGo(t *testing.T) {
 		.advance 599s
 		mine null -> [7]
 		.advance 1s
-		.rows seats -> [{"id":7,"price":30}]
+		.rows seats -> [{"id":7,"price":30,"unknown":1}]
 		count "sold" -> 0
 		tick 20
 		.advance 18s

@@ -45,7 +45,7 @@ var components = []component{
 
 	// These are compiled into WebAssembly modules.
 	{"table", upTo("internal/structures"), "the same tables work in clients, nodes and guests"},
-	{"udf/guest", []string{"internal/record/packed", "internal/structures/undolog", "tuple", "txn", "udf/internal"}, "the SDK must stay small"},
+	{"udf/guest", []string{"internal/record/packed", "internal/structures/undolog", "internal/text/rawjson", "tuple", "txn", "udf/internal"}, "the SDK must stay small"},
 	{"udf/guest/guesttest", upTo("internal/structures", "lock", "queue", "table", "udf/guest", "udf/internal"), "it is copied into new projects"},
 
 	// These are clients. With a node's own connections, every user of the HTTP API would have the rights of a node (U2).

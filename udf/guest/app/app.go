@@ -19,6 +19,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/locuskv/locus/internal/text/rawjson"
 	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"
 	"github.com/locuskv/locus/udf/guest"
@@ -141,7 +142,10 @@ type Index struct {
 }
 
 // Table is a table with records of type T. Its writes also update its indexes, and return a *Refusal for a duplicate.
-type Table[T any] struct{ name, ttl string }
+type Table[T any] struct {
+	name, ttl string
+	key       []string
+}
 
 // NewTable declares a table.
 func NewTable[T any](name string, d Definition) Table[T] {
@@ -158,11 +162,11 @@ func NewTable[T any](name string, d Definition) Table[T] {
 		Name string `json:"name"`
 		Definition
 	}{name, d})
-	return Table[T]{name: ":" + name}
+	return Table[T]{name: ":" + name, key: d.Key}
 }
 
 // WithTTL returns a handle whose writes give records a time to live.
-func (t Table[T]) WithTTL(ttl time.Duration) Table[T] { return Table[T]{t.name, ttl.String()} }
+func (t Table[T]) WithTTL(ttl time.Duration) Table[T] { return Table[T]{t.name, ttl.String(), t.key} }
 
 // Get returns the record with a primary key, or nil.
 func (t Table[T]) Get(tx txn.Reader, key ...any) (*T, error) {
@@ -179,9 +183,25 @@ func (t Table[T]) Insert(tx txn.Tx, record T) error {
 	return exec(operation{"op": "table.insert", "table": t.name, "record": &record, "ttl": t.ttl})
 }
 
-// Put adds or replaces a record. Stored fields that T lacks are lost.
+// Put adds or replaces a record. It keeps the stored fields that T lacks, which other code may have added.
 func (t Table[T]) Put(tx txn.Tx, record T) error {
-	return exec(operation{"op": "table.put", "table": t.name, "record": &record, "ttl": t.ttl})
+	text, err := coder.JSON[*T]().Encode(&record)
+	if err != nil {
+		return err
+	}
+	var key []json.RawMessage
+	for _, field := range t.key {
+		value := text
+		for name := range strings.SplitSeq(strings.Split(field, ":")[0], ".") {
+			value = rawjson.ObjectOf(value)[name]
+		}
+		key = append(key, value)
+	}
+	stored, _ := do[json.RawMessage](operation{"op": "table.get", "table": t.name, "key": key}) // the put reports the errors
+	if old, err := coder.JSON[*T]().Decode(stored); err == nil && old != nil {
+		text = rawjson.KeepUnknown[T](stored, old, text)
+	}
+	return exec(operation{"op": "table.put", "table": t.name, "record": json.RawMessage(text), "ttl": t.ttl})
 }
 
 // Update applies a JSON merge patch, in which nil removes a field. It returns the new record, or a *Refusal if there is none.

@@ -1,35 +1,33 @@
-package table
+package rawjson
 
 import (
 	"bytes"
 	"encoding/json"
 	"slices"
 	"strings"
-
-	"github.com/locuskv/locus/internal/structures/tables"
 )
 
-// keepUnknown returns the JSON of an updated row, with the fields of the old row that T does not have. Otherwise an
-// older program would erase the fields that a newer one has added.
-func keepUnknown[T any](old, updated *tables.Row) []byte {
-	known, err := json.Marshal(old.Record)
+// KeepUnknown returns an updated record, with the fields of the stored one that T does not have. Otherwise an
+// older program would erase the fields that a newer one has added. decoded is the *T of the stored record.
+func KeepUnknown[T any](stored []byte, decoded any, updated []byte) []byte {
+	known, err := json.Marshal(decoded)
 	if err != nil {
-		return updated.JSON
+		return updated
 	}
-	merged := mergeJSON(old.JSON, known, updated.JSON)
-	if bytes.Equal(merged, updated.JSON) {
+	merged := mergeJSON(stored, known, updated)
+	if bytes.Equal(merged, updated) {
 		return merged
 	}
 	// An UnmarshalJSON method may read fields that are never written, such as former names. They must not undo the update.
-	if record, err := decode[T](merged); err == nil {
-		if again, err := json.Marshal(record); err == nil && bytes.Equal(again, updated.JSON) {
+	if record := new(T); json.Unmarshal(merged, record) == nil {
+		if again, err := json.Marshal(record); err == nil && bytes.Equal(again, updated) {
 			return merged
 		}
 	}
-	return updated.JSON
+	return updated
 }
 
-type object map[string]json.RawMessage
+type object = map[string]json.RawMessage
 
 // mergeJSON applies the difference between known and updated to stored, of which known is the part that a program sees.
 func mergeJSON(stored, known, updated []byte) []byte {
@@ -39,7 +37,7 @@ func mergeJSON(stored, known, updated []byte) []byte {
 	if bytes.Equal(known, updated) {
 		return stored
 	}
-	s, k, u := objectOf(stored), objectOf(known), objectOf(updated)
+	s, k, u := ObjectOf(stored), ObjectOf(known), ObjectOf(updated)
 	if s == nil || k == nil || u == nil {
 		return updated
 	}
@@ -71,8 +69,8 @@ func mergeJSON(stored, known, updated []byte) []byte {
 	return merged
 }
 
-// objectOf returns nil for other kinds of values.
-func objectOf(value []byte) (o object) {
+// ObjectOf returns nil for other kinds of values.
+func ObjectOf(value []byte) (o object) {
 	if json.Unmarshal(value, &o) != nil {
 		return nil
 	}
