@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/prompt"
+	"github.com/locuskv/locus/internal/text/exactjson"
 	"github.com/locuskv/locus/udf/local"
 )
 
@@ -164,5 +166,8 @@ func matches(line, want string) bool {
 	label, text, _ := strings.Cut(line, " ")
 	wantLabel, wantText, _ := strings.Cut(want, " ")
 	text, wantText = strings.TrimSpace(text), strings.TrimSpace(wantText)
-	return label == wantLabel && (text == wantText || label == "error" && strings.Contains(text, wantText))
+	var got, wanted any // the order of an object's fields does not matter
+	isJSON := exactjson.Unmarshal([]byte(text), &got) == nil && exactjson.Unmarshal([]byte(wantText), &wanted) == nil
+	same := text == wantText || isJSON && strings.Contains(text, "{") && reflect.DeepEqual(got, wanted)
+	return label == wantLabel && (same || label == "error" && strings.Contains(text, wantText))
 }
