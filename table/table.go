@@ -64,7 +64,7 @@ func Define[T any](name string, key []string, indexes ...Index) (*Table[T], erro
 	if err := t.Validate(spec); err != nil {
 		return nil, err
 	}
-	view := &tables.View{Spec: spec, Decode: decode[T], Codec: codecsOf(record), KeepUnknown: keepUnknown[T]}
+	view := &tables.View{Spec: spec, Decode: decode[T], Codec: codecsOf(record), KeepUnknown: rawjson.KeepUnknown[T]}
 	return &Table[T]{tables.NewHandle(t.WithView(view))}, nil
 }
 
@@ -114,10 +114,6 @@ func codecsOf(record reflect.Type) func(tables.Field) tables.Codec {
 		}
 		return nil
 	}
-}
-
-func keepUnknown[T any](old, r *tables.Row) []byte {
-	return rawjson.KeepUnknown[T](old.JSON, old.Record, r.JSON)
 }
 
 func decode[T any](value []byte) (any, error) {

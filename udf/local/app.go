@@ -181,8 +181,7 @@ func (a *App) advance(ctx context.Context, d time.Duration, r *Report) error {
 			return nil
 		}
 		due := a.pending[0]
-		a.pending = a.pending[1:]
-		if due.repeat != nil {
+		if a.pending = a.pending[1:]; due.repeat != nil {
 			a.pending = append(a.pending, Options{Function: due.Function, Now: due.repeat.Next(due.Now), repeat: due.repeat})
 		}
 		report, err := a.run(ctx, due)

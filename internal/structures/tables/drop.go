@@ -27,7 +27,7 @@ func (t *Table) dropIndexIf(ctx context.Context, run Runner, name string, unwant
 			return nil
 		}
 		if d.Moving {
-			return t.errMoving()
+			return t.Errorf(ErrMismatch, "%w", ErrMoving)
 		}
 		next := d.edit()
 		next.find(name).State = Dropping

@@ -53,8 +53,6 @@ func (t *Table) Partition(ctx context.Context, run Runner) error {
 // ErrMoving is the kind of ErrMismatch that ends when Partition does.
 var ErrMoving = errors.New("it is read-only while it gets its partitions; if that was interrupted, run locus deploy again")
 
-func (t *Table) errMoving() error { return t.Errorf(ErrMismatch, "%w", ErrMoving) }
-
 // beginMove stops the writers, which all read the definition because a colocated table has no copies.
 func (s scope) beginMove(tx txn.Tx) error {
 	if i := slices.IndexFunc(s.indexes, func(x *index) bool { return x.State != Ready }); i >= 0 {

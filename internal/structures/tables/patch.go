@@ -42,7 +42,7 @@ func (s *Spec) mergePatch(target, patch json.RawMessage, path []string) (json.Ra
 	members.read(target) // the patch replaces what is not an object
 	const few = 32       // searching more members for each new name would take quadratic time
 	for name, change := range changes {
-		if members[name] == nil && (len(members) > few || members.hasFolded(name)) {
+		if members[name] == nil && (len(members) > 32 || members.hasFolded(name)) { // longer searches would take quadratic time
 			name = s.spelling(path, name, members, changes)
 		}
 		merged, err := s.mergePatch(members[name], change, append(path, name))

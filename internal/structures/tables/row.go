@@ -146,7 +146,7 @@ func (s scope) opaqueField(fields []Field) string {
 // checkWritable returns an error unless the table accepts writes, and this handle can derive the key and all entries of a record.
 func (s scope) checkWritable() error {
 	if s.Moving {
-		return s.errMoving()
+		return s.Errorf(ErrMismatch, "%w", ErrMoving)
 	}
 	name := s.opaqueField(s.spec.Key)
 	for i := 0; name == "" && i < len(s.live); i++ {

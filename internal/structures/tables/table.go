@@ -35,7 +35,7 @@ type View struct {
 	// Codec returns how the program reads a field, or nil if its records lack the field or give it another type.
 	Codec func(Field) Codec
 	// KeepUnknown returns the JSON of updated, with the fields of old that the program does not know.
-	KeepUnknown func(old, updated *Row) []byte
+	KeepUnknown func(stored []byte, decoded any, updated []byte) []byte
 }
 
 // Codec reads one field as a Go program does.

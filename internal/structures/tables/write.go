@@ -31,7 +31,7 @@ func (t *Table) Put(tx txn.Tx, r *Row) error {
 	}
 	old := w.rowAt(w.key, w.before) // a bad record can be replaced, although its entries stay until Repair
 	if old != nil && old.Record != nil && w.keepsUnknown() {
-		r.JSON = t.view.KeepUnknown(old, r)
+		r.JSON = t.view.KeepUnknown(old.JSON, old.Record, r.JSON)
 	}
 	return w.finish(old, r)
 }
@@ -64,7 +64,7 @@ func (t *Table) Update(tx txn.Tx, key []any, change func(old *Row) (*Row, error)
 		return nil, t.Errorf(ErrInvalid, "an update cannot change the primary key from %s to %s", FormatKey(old.key), FormatKey(r.key))
 	}
 	if t.view != nil {
-		r.JSON = t.view.KeepUnknown(old, r)
+		r.JSON = t.view.KeepUnknown(old.JSON, old.Record, r.JSON)
 	}
 	if w.expiry.TTL == 0 {
 		if w.expiry.Expires, err = w.expiryOf(tx, w.key); err != nil {

@@ -37,7 +37,7 @@ func TestListsAtTheLeaseholder(t *testing.T) {
 		pem, _ := os.ReadFile(c.CA())
 		require.True(t, roots.AppendCertsFromPEM(pem))
 		transport := &http.Transport{
-			TLSClientConfig: &tls.Config{RootCAs: roots},
+			TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: "localhost"},
 			DialContext:     func(ctx context.Context, _, address string) (net.Conn, error) { return c.Dial(ctx, address) },
 		}
 		defer transport.CloseIdleConnections()

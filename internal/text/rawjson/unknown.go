@@ -71,8 +71,6 @@ func mergeJSON(stored, known, updated []byte) []byte {
 
 // ObjectOf returns nil for other kinds of values.
 func ObjectOf(value []byte) (o object) {
-	if json.Unmarshal(value, &o) != nil {
-		return nil
-	}
+	_ = json.Unmarshal(value, &o)
 	return o
 }
