@@ -143,10 +143,10 @@ func (a *App) commit(tx *memstore.Txn, caller string) error {
 
 // trigger notes the calls for a change that is about to be applied.
 func (a *App) trigger(c udf.Change, at time.Time) {
-	c.Previous, _, _ = a.state.Get(appName, c.Key)
 	c.Deleted, c.Timestamp = c.Value == nil, udf.Timestamp(timestamp(at))
 	for _, f := range a.definition.Functions {
 		if f.Trigger != "" && a.tables[f.Trigger].Owns(c.Key) {
+			c.Previous, _, _ = a.state.Get(appName, c.Key)
 			a.pending = append(a.pending, Options{Function: f.Name, Argument: c.AppendJSON(nil), Now: at})
 		}
 	}

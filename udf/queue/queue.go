@@ -37,7 +37,7 @@ func Gated(gate *version.Gate) udf.Function {
 		if err != nil || r.Millis < 0 || r.Millis > maxMillis {
 			return nil, &api.InvalidArgumentError{Reason: "the argument is not a request of the queue package"}
 		}
-		if r.Op >= queuefmt.Post && gate.Version() < version.Apps {
+		if r.Op >= queuefmt.Post && gate != nil && gate.Version() < version.Apps {
 			return nil, gate.Refuse(version.Apps)
 		}
 		c := call{tx: tx, keys: queuefmt.Keys(info.Key), now: info.Timestamp.Time().UnixMilli()}

@@ -40,7 +40,6 @@ func (s *Spec) mergePatch(target, patch json.RawMessage, path []string) (json.Ra
 	changes, members := object{}, object{}
 	changes.read(patch)
 	members.read(target) // the patch replaces what is not an object
-	const few = 32       // searching more members for each new name would take quadratic time
 	for name, change := range changes {
 		if members[name] == nil && (len(members) > 32 || members.hasFolded(name)) { // longer searches would take quadratic time
 			name = s.spelling(path, name, members, changes)

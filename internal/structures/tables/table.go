@@ -34,7 +34,7 @@ type View struct {
 	Decode func(json []byte) (any, error)
 	// Codec returns how the program reads a field, or nil if its records lack the field or give it another type.
 	Codec func(Field) Codec
-	// KeepUnknown returns the JSON of updated, with the fields of old that the program does not know.
+	// KeepUnknown returns updated, with the fields of stored that the program does not know.
 	KeepUnknown func(stored []byte, decoded any, updated []byte) []byte
 }
 

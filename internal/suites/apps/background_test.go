@@ -42,7 +42,6 @@ func TestALaterCallOutlastsAnInterruptedMove(t *testing.T) {
 		require.NoError(t, d.do(`{"op": "call.later", "function": ":do", "argument":
 			{"ops": [{"op": "table.insert", "table": ":seats", "record": {"id": 1, "code": 1}}]}}`))
 		err := d.insert(2)
-		t.Logf("%T %v", err, err)
 		require.ErrorContains(t, err, "while it gets its partitions")
 		time.Sleep(9 * time.Minute) // longer than all attempts of a task
 		require.NoError(t, seats.Partition(t.Context(), run))

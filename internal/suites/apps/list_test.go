@@ -4,13 +4,10 @@ package apps
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -33,16 +30,12 @@ func TestListsAtTheLeaseholder(t *testing.T) {
 			_, err := call(t, c.DB, "lists:do", `{"ops": [{"op": "table.put", "table": ":t", "record": {"k": "`+k+`"}}]}`)
 			require.NoError(t, err)
 		}
-		roots := x509.NewCertPool()
-		pem, _ := os.ReadFile(c.CA())
-		require.True(t, roots.AppendCertsFromPEM(pem))
 		transport := &http.Transport{
-			TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: "localhost"},
-			DialContext:     func(ctx context.Context, _, address string) (net.Conn, error) { return c.Dial(ctx, address) },
+			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return c.Dial(ctx, address) },
 		}
 		defer transport.CloseIdleConnections()
 		get := func(token, query string, status int) (records, next string) {
-			request, _ := http.NewRequest(http.MethodGet, "https://"+c.Nodes[0].HTTPAddr()+"/v1/tables/lists:t/records?"+query, nil)
+			request, _ := http.NewRequest(http.MethodGet, "http://"+c.Nodes[0].HTTPAddr()+"/v1/tables/lists:t/records?"+query, nil)
 			request.Header.Set("Authorization", "Bearer "+token)
 			response, err := transport.RoundTrip(request)
 			require.NoError(t, err)
