@@ -88,6 +88,10 @@ func (d *deploy) planJob(f appdef.Function) error {
 		})
 		return nil
 	case i < 0:
+		if _, exists := d.Tables[f.Trigger]; exists && !f.Existing {
+			d.Warnings = append(d.Warnings, fmt.Sprintf(`the new %s sees only later changes of %s; if it keeps a count or a copy, `+
+				`it needs the option "existing" in its first deploy`, titleOf(j), f.Trigger))
+		}
 		d.add(altering, "create "+titleOf(j), func(ctx context.Context) (err error) {
 			job, err = d.db.CreateTrigger(ctx, name, client.Trigger{
 				On: ks.All(), Where: d.table(f.Trigger).Condition(), Previous: true, Expiries: true, Existing: f.Existing,

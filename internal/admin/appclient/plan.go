@@ -168,7 +168,10 @@ func (d *deploy) planIndexes(t *tables.Table, has, want tables.Spec, define func
 			d.add(adding, "remove the unfinished "+what, drop)
 		case i < 0:
 			want.Indexes = append(want.Indexes, x)
-			d.unused(what, drop)
+			if d.unused(what, drop); x.Unique && !d.Prune {
+				d.Warnings = append(d.Warnings, fmt.Sprintf(`the unique %s is not in the code, but refuses duplicates, also of a missing `+
+					`field, until "locus table drop-index %s %s"`, what, t.Name(), x.Name))
+			}
 		case !same:
 			return fmt.Errorf("index %q: it cannot change from %s to %s; give it a new name, or %s",
 				x.Name, x.Shape(), want.Indexes[i].Shape(), cure)

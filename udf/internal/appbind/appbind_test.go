@@ -35,7 +35,9 @@ func get(keyspace string, key ...any) func(*Run) error {
 func TestU27AccessesOfTheGuest(t *testing.T) {
 	acme := tuple.MustPack("acme")
 	write := func(key ...any) func(*Run) error {
-		return func(r *Run) error { return r.Write(txn.Write{Key: tuple.MustPack(key...), Value: []byte("1"), ByTable: true}) }
+		return func(r *Run) error {
+			return r.Write(txn.Write{Key: tuple.MustPack(key...), Value: []byte("1"), ByTable: true})
+		}
 	}
 	scan := func(span txn.Span) func(*Run) error {
 		return func(r *Run) (err error) {

@@ -78,7 +78,8 @@ func (t *confinedTx) After(_ *fulltx.Access, err error) error { return err }
 func (t *confinedTx) admit(a *fulltx.Access) error {
 	if maintains := t.writes && a.Keyspace == t.run.b.indexes; !maintains && !t.run.mayTouch(a) {
 		t.denial = denied(`it is confined to the partition in its argument's field %q, but uses the table %q beyond it; `+
-			`begin the key or the index with that partition, or declare the table in "shared"`, t.run.b.Partition.Name, t.table)
+			`begin the key or the index with that partition, or declare the table in "shared", which opens all its rows to every tenant's call`,
+			t.run.b.Partition.Name, t.table)
 	}
 	return t.denial
 }

@@ -107,20 +107,21 @@ func assemble(ctx context.Context, runtime *wasm.Runtime, engine []byte, script 
 	if err != nil {
 		return nil, err
 	}
+	unused := image[pageSize:engineStackTop]
+	manifest, _, _ := bytes.Cut(unused, []byte{0})
+	isApp := bytes.Contains(manifest, []byte("\napp "))
 	heap := float64(len(image)-engineStackTop) / 2e6 // the image has room for a second copy
 	if len(image) > maxImage {
 		return nil, fmt.Errorf("the code and the top level need %.1f MB, which leaves too little memory for calls: "+
 			"import less, or keep large constants in a keyspace", heap)
-	} else if len(image) > largeImage {
-		fmt.Fprintf(log, "note: the code and the top level need %.1f MB; if a library prepares itself on first use, "+
+	} else if len(image) > largeImage && !isApp {
+		fmt.Fprintf(log, "note: each call starts from a copy of %.1f MB; if a library prepares itself on first use, "+
 			"use it once at the top level, or every call pays for that\n", heap)
 	}
-	unused := image[pageSize:engineStackTop]
-	manifest, _, _ := bytes.Cut(unused, []byte{0})
 	// Without the imports of transactions, a module runs in earlier cluster versions.
 	if !bytes.Contains(manifest, []byte(" procedure json\n")) && !bytes.Contains(manifest, []byte(" view json\n")) {
 		linked, err = link(engine, adapterCode, notOfProcedures, false)
-	} else if bytes.Contains(manifest, []byte("\napp ")) { // barriers cost fuel, which a released function may not have
+	} else if isApp { // barriers cost fuel, which a released function may not have
 		linked, err = link(engine, adapterCode, anyImport, true)
 	}
 	if err != nil {

@@ -188,13 +188,13 @@ func showApp(ctx context.Context, env *cli.Env, db *client.DB, name string) erro
 	if err != nil {
 		return err
 	}
-	tables := newListing("table key partitioned indexes required ttl")
+	tables := newListing("table key partitioned indexes required ttl read_only")
 	for _, table := range slices.Sorted(maps.Keys(app.Tables)) {
 		t, indexes := app.Tables[table], make(map[string]any)
 		for _, x := range t.Indexes {
 			indexes[x.Name] = x.State
 		}
-		tables.add(name+":"+table, t.Key, !t.Colocated, indexes, t.Required, t.TTL)
+		tables.add(name+":"+table, t.Key, !t.Colocated, indexes, t.Required, t.TTL, t.Moving)
 	}
 	queues := newListing("queue ready delayed in_flight dead paused")
 	for _, q := range app.Queues {
