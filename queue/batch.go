@@ -24,8 +24,16 @@ func (q *Queue) PollBatch(ctx context.Context, limit int, d time.Duration) ([]*J
 }
 
 // AckBatch acknowledges the deliveries that results of Receipt.Text name, and returns those that had already ended.
-func (q *Queue) AckBatch(ctx context.Context, receipts []string) (ended []string, err error) {
-	r := queuefmt.Request{Op: queuefmt.Ack}
+func (q *Queue) AckBatch(ctx context.Context, receipts []string) (ended []string, _ error) {
+	return q.settleBatch(ctx, receipts, queuefmt.Request{Op: queuefmt.Ack})
+}
+
+// ExtendBatch is like AckBatch, but makes the visibility timeouts expire d from now.
+func (q *Queue) ExtendBatch(ctx context.Context, receipts []string, d time.Duration) (ended []string, _ error) {
+	return q.settleBatch(ctx, receipts, queuefmt.Request{Op: queuefmt.Extend, Millis: queuefmt.Millis(d)})
+}
+
+func (q *Queue) settleBatch(ctx context.Context, receipts []string, r queuefmt.Request) (ended []string, err error) {
 	for len(receipts) > 0 && err == nil { // a node of an earlier release handles one at a time
 		var requests, responses []byte
 		for _, receipt := range receipts[:min(len(receipts), queuefmt.MaxBatch)] {

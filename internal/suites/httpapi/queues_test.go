@@ -244,6 +244,7 @@ func TestQueueOfAnAppInBatches(t *testing.T) {
 		require.Len(t, claimed.Jobs, 3)
 		node.expect(t, 204, "POST"+path+"/claim", `{"batch":9}`)
 		both := fmt.Sprintf("[%q,%q]", claimed.Jobs[0].Receipt, claimed.Jobs[1].Receipt)
+		require.JSONEq(t, `{"ended":[]}`, node.expect(t, 200, "POST"+path+"/extend", `{"visibility_timeout":"1m","receipts":`+both+`}`))
 		require.JSONEq(t, `{"ended":[]}`, node.expect(t, 200, "POST"+path+"/ack", `{"receipts":`+both+`}`))
 		require.JSONEq(t, `{"ended":`+both+`}`, node.expect(t, 200, "POST"+path+"/ack", `{"receipts":`+both+`}`))
 		node.expect(t, 204, "POST"+path+"/purge", "")

@@ -177,6 +177,15 @@ func (d *Door) claim(o *object) action {
 	}
 }
 
+// onBatch takes the field receipts.
+func onBatch(o *object, act func(*queue.Queue, context.Context, []string) ([]string, error)) action {
+	receipts := o.texts("receipts")
+	return onQueue(func(ctx context.Context, q *queue.Queue) (any, error) {
+		ended, err := act(q, ctx, receipts)
+		return map[string]any{"ended": append([]string{}, ended...)}, err
+	})
+}
+
 // onDelivery takes the field receipt.
 func onDelivery(o *object, act func(*queue.Job, context.Context) error) action {
 	receipt, given := o.text("receipt")
@@ -194,11 +203,7 @@ func onDelivery(o *object, act func(*queue.Job, context.Context) error) action {
 
 func ack(o *object) action {
 	if o.has("receipts") {
-		receipts := o.texts("receipts")
-		return onQueue(func(ctx context.Context, q *queue.Queue) (any, error) {
-			ended, err := q.AckBatch(ctx, receipts)
-			return map[string]any{"ended": append([]string{}, ended...)}, err
-		})
+		return onBatch(o, (*queue.Queue).AckBatch)
 	}
 	return onDelivery(o, (*queue.Job).Ack)
 }
@@ -207,6 +212,11 @@ func extend(o *object) action {
 	timeout := o.duration("visibility_timeout")
 	if timeout == 0 {
 		o.must("visibility_timeout", "a positive duration such as 30s")
+	}
+	if o.has("receipts") {
+		return onBatch(o, func(q *queue.Queue, ctx context.Context, receipts []string) ([]string, error) {
+			return q.ExtendBatch(ctx, receipts, timeout)
+		})
 	}
 	return onDelivery(o, func(job *queue.Job, ctx context.Context) error { return job.Extend(ctx, timeout) })
 }

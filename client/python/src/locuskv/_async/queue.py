@@ -57,8 +57,8 @@ class AsyncQueue:
         """Hides the next job from other workers and returns it, or returns None after `wait`."""
         parts = math.ceil(wire.seconds(wait) / MAX_WAIT) or 1
         for _ in range(parts):
-            if job := await self._claim(wait / parts, visibility_timeout, max_deliveries, lambda: True):
-                return job
+            if jobs := await self._claim(wait / parts, visibility_timeout, max_deliveries, lambda: True, None):
+                return jobs[0]
         return None
 
     async def work(
@@ -66,6 +66,7 @@ class AsyncQueue:
         handler: "Callable[[AsyncJob], object]",
         *,
         concurrency: int = 1,
+        batch: int | None = None,
         visibility_timeout: Duration = 30,
         max_deliveries: int = 10,
         stop: runtime.Event | None = None,
@@ -74,6 +75,7 @@ class AsyncQueue:
 
         If the handler returns, the job is acknowledged. If it raises, the error is logged, and the job is delivered
         again after a delay that doubles each time, until it becomes a dead letter after `max_deliveries`.
+        With `batch`, each thread or task claims up to so many jobs, handles them in turn, and then acknowledges them.
 
         The worker waits through outages, and raises other errors of its claims. After `stop` is set or a
         KeyboardInterrupt, it lets the handlers finish. Cancelling its task cancels them, and gives their jobs back.
@@ -82,22 +84,24 @@ class AsyncQueue:
         if concurrency < 1 or visibility == 0:
             raise ValueError("concurrency and visibility_timeout must be positive")
         runtime.check_callback(handler)
-        await _AsyncWorker(self, handler, visibility, max_deliveries, stop or runtime.Event()).run(concurrency)
+        await _AsyncWorker(self, handler, visibility, max_deliveries, batch, stop or runtime.Event()).run(concurrency)
 
     async def _claim(
-        self, wait: Duration, visibility: Duration, max_deliveries: int, wanted: Callable[[], bool]
-    ) -> "AsyncJob | None":
+        self, wait: Duration, visibility: Duration, max_deliveries: int, wanted: Callable[[], bool], batch: int | None
+    ) -> "list[AsyncJob]":
         times = {"wait": wire.duration(wait), "visibility_timeout": wire.duration(visibility)}
-        request = self._request("claim", max_deliveries=max_deliveries, **times)
+        request = self._request("claim", max_deliveries=max_deliveries, **times, **wire.present(batch=batch))
         request.wait, request.wanted = wire.seconds(wait), wanted
         try:
-            if job := (await self._transport.send(request.once())).json():
-                payload = wire.bytes_in(job, "payload") or b""
-                return AsyncJob(self, job["id"], payload, job["deliveries"], job["receipt"])
+            if found := (await self._transport.send(request.once())).json():
+                return [
+                    AsyncJob(self, job["id"], wire.bytes_in(job, "payload") or b"", job["deliveries"], job["receipt"])
+                    for job in found.get("jobs", [found])
+                ]
         except LocusError as error:  # The job of an attempt whose response was lost passes to another worker.
             if error.code not in ("not_owner", "request_id_expired"):
                 raise
-        return None
+        return []
 
     def _request(self, verb: str, **fields: object) -> Request:
         return Request("POST", f"{self._path}/{verb}", body=wire.dumps(fields), urgent=verb == "extend")
@@ -139,10 +143,9 @@ class AsyncJob:
 
     async def extend(self, visibility_timeout: Duration) -> None:
         """Hides the job from other workers for this long from now."""
-        await self.queue._transport.send(self._extension(visibility_timeout).once())
-
-    def _extension(self, timeout: Duration) -> Request:
-        return self.queue._request("extend", receipt=self.receipt, visibility_timeout=wire.duration(timeout))
+        timeout = wire.duration(visibility_timeout)
+        request = self.queue._request("extend", receipt=self.receipt, visibility_timeout=timeout)
+        await self.queue._transport.send(request.once())
 
     async def _settle(self, verb: str, **fields: object) -> None:
         await self.queue._transport.send(self.queue._request(verb, receipt=self.receipt, **fields).once())
@@ -155,6 +158,7 @@ class _AsyncWorker:
     handler: Callable[[AsyncJob], object]
     visibility: float
     max_deliveries: int
+    batch: int | None
     stop: runtime.Event
 
     def __post_init__(self) -> None:
@@ -186,7 +190,7 @@ class _AsyncWorker:
     def _running(self) -> bool:
         return not (self._failure or self.stop.is_set() or self.queue._transport.pool.closed.is_set())
 
-    async def _next_job(self) -> tuple[AsyncJob, float] | None:
+    async def _next_job(self) -> tuple[list[AsyncJob], float] | None:
         claimed = await self._claim(0) if self._running() else None
         if claimed is None:
             async with self._polling:
@@ -194,16 +198,16 @@ class _AsyncWorker:
                     claimed = await self._claim(_POLL)
         return claimed
 
-    async def _claim(self, wait: float) -> tuple[AsyncJob, float] | None:
-        """Returns a job, and the earliest time at which its visibility timeout can have started."""
+    async def _claim(self, wait: float) -> tuple[list[AsyncJob], float] | None:
+        """Returns jobs, and the earliest time at which their visibility timeout can have started."""
         try:
             began = now()
-            job = await self.queue._claim(wait, self.visibility, self.max_deliveries, self._running)
-            if job is None:
+            jobs = await self.queue._claim(wait, self.visibility, self.max_deliveries, self._running, self.batch)
+            if not jobs:
                 return None
             if now() > began + self.visibility / 3:  # An attempt whose response was lost may have started the timeout.
-                began = (await self.queue._transport.send(job._extension(self.visibility))).sent
-            return job, began
+                began = (await self.queue._transport.send(self._extension(jobs))).sent
+            return jobs, began
         except LocusError as error:
             if is_temporary(error) or error.code in ("disk_full", "result_not_kept"):
                 logger.warning("cannot claim a job of the queue %r: %s", self.queue.name, error)
@@ -212,28 +216,47 @@ class _AsyncWorker:
                 raise
             return None
 
-    async def _handle(self, job: AsyncJob, since: float) -> None:
-        renewal = AsyncRenewal(self.queue._transport, job._extension(self.visibility), since, self.visibility, job.lost)
+    def _receipts(self, jobs: list[AsyncJob]) -> dict[str, object]:
+        return {"receipts": [job.receipt for job in jobs]} if len(jobs) > 1 else {"receipt": jobs[0].receipt}
+
+    def _extension(self, jobs: list[AsyncJob]) -> Request:
+        return self.queue._request("extend", visibility_timeout=wire.duration(self.visibility), **self._receipts(jobs))
+
+    async def _handle(self, jobs: list[AsyncJob], since: float) -> None:
+        waiting, done, lost = iter(jobs), [], jobs[0].lost
+        renewal = AsyncRenewal(self.queue._transport, self._extension(jobs), since, self.visibility, lost)
         try:
             async with aclosing(renewal):
-                await runtime.resolve(self.handler(job))
+                for job in waiting:
+                    job.lost = lost
+                    if await self._succeeds(job):
+                        done.append(job)
+        finally:
+            await self._finish(done, "ack")
+            for job in waiting:
+                await self._finish([job], "release", uncounted=True)
+
+    async def _succeeds(self, job: AsyncJob) -> bool:
+        """Runs the handler, and releases the job if it fails."""
+        try:
+            await runtime.resolve(self.handler(job))
+            return True
         except Exception as error:
             logger.exception("the handler of job %s in the queue %r has failed", job.id, self.queue.name)
             if isinstance(error, LocusError) and error.code == "disk_full":  # It could make all jobs dead letters.
-                await self._finish(job, "release", uncounted=True)
+                await self._finish([job], "release", uncounted=True)
                 await runtime.wait(self.stop, 1)
-                return
+                return False
             delay = wire.duration(2 ** min(job.deliveries - 1, 12))
-            await self._finish(job, "release", delay=delay, reason=repr(error)[:_MAX_REASON])
+            await self._finish([job], "release", delay=delay, reason=repr(error)[:_MAX_REASON])
+            return False
         except BaseException:  # The delivery counts only if the handler itself has ended the worker.
-            await self._finish(job, "release", uncounted=self._failure is not None)
+            await self._finish([job], "release", uncounted=self._failure is not None)
             raise
-        else:
-            await self._finish(job, "ack")
 
-    async def _finish(self, job: AsyncJob, verb: str, **fields: object) -> None:
+    async def _finish(self, jobs: list[AsyncJob], verb: str, **fields: object) -> None:
         try:
-            if not job._settled:
-                await job._settle(verb, **fields)
+            if jobs := [job for job in jobs if not job._settled]:
+                await self.queue._transport.send(self.queue._request(verb, **self._receipts(jobs), **fields).once())
         except LocusError as error:
-            logger.warning("cannot %s job %s, which may be delivered again: %s", verb, job.id, error)
+            logger.warning("cannot %s job %s, which may be delivered again: %s", verb, jobs[0].id, error)

@@ -58,8 +58,8 @@ class Queue:
         """Hides the next job from other workers and returns it, or returns None after `wait`."""
         parts = math.ceil(wire.seconds(wait) / MAX_WAIT) or 1
         for _ in range(parts):
-            if job := self._claim(wait / parts, visibility_timeout, max_deliveries, lambda: True):
-                return job
+            if jobs := self._claim(wait / parts, visibility_timeout, max_deliveries, lambda: True, None):
+                return jobs[0]
         return None
 
     def work(
@@ -67,6 +67,7 @@ class Queue:
         handler: "Callable[[Job], object]",
         *,
         concurrency: int = 1,
+        batch: int | None = None,
         visibility_timeout: Duration = 30,
         max_deliveries: int = 10,
         stop: runtime.Event | None = None,
@@ -75,6 +76,7 @@ class Queue:
 
         If the handler returns, the job is acknowledged. If it raises, the error is logged, and the job is delivered
         again after a delay that doubles each time, until it becomes a dead letter after `max_deliveries`.
+        With `batch`, each thread or task claims up to so many jobs, handles them in turn, and then acknowledges them.
 
         The worker waits through outages, and raises other errors of its claims. After `stop` is set or a
         KeyboardInterrupt, it lets the handlers finish. Cancelling its task cancels them, and gives their jobs back.
@@ -83,22 +85,24 @@ class Queue:
         if concurrency < 1 or visibility == 0:
             raise ValueError("concurrency and visibility_timeout must be positive")
         runtime.check_callback(handler)
-        _Worker(self, handler, visibility, max_deliveries, stop or runtime.Event()).run(concurrency)
+        _Worker(self, handler, visibility, max_deliveries, batch, stop or runtime.Event()).run(concurrency)
 
     def _claim(
-        self, wait: Duration, visibility: Duration, max_deliveries: int, wanted: Callable[[], bool]
-    ) -> "Job | None":
+        self, wait: Duration, visibility: Duration, max_deliveries: int, wanted: Callable[[], bool], batch: int | None
+    ) -> "list[Job]":
         times = {"wait": wire.duration(wait), "visibility_timeout": wire.duration(visibility)}
-        request = self._request("claim", max_deliveries=max_deliveries, **times)
+        request = self._request("claim", max_deliveries=max_deliveries, **times, **wire.present(batch=batch))
         request.wait, request.wanted = wire.seconds(wait), wanted
         try:
-            if job := (self._transport.send(request.once())).json():
-                payload = wire.bytes_in(job, "payload") or b""
-                return Job(self, job["id"], payload, job["deliveries"], job["receipt"])
+            if found := (self._transport.send(request.once())).json():
+                return [
+                    Job(self, job["id"], wire.bytes_in(job, "payload") or b"", job["deliveries"], job["receipt"])
+                    for job in found.get("jobs", [found])
+                ]
         except LocusError as error:  # The job of an attempt whose response was lost passes to another worker.
             if error.code not in ("not_owner", "request_id_expired"):
                 raise
-        return None
+        return []
 
     def _request(self, verb: str, **fields: object) -> Request:
         return Request("POST", f"{self._path}/{verb}", body=wire.dumps(fields), urgent=verb == "extend")
@@ -140,10 +144,9 @@ class Job:
 
     def extend(self, visibility_timeout: Duration) -> None:
         """Hides the job from other workers for this long from now."""
-        self.queue._transport.send(self._extension(visibility_timeout).once())
-
-    def _extension(self, timeout: Duration) -> Request:
-        return self.queue._request("extend", receipt=self.receipt, visibility_timeout=wire.duration(timeout))
+        timeout = wire.duration(visibility_timeout)
+        request = self.queue._request("extend", receipt=self.receipt, visibility_timeout=timeout)
+        self.queue._transport.send(request.once())
 
     def _settle(self, verb: str, **fields: object) -> None:
         self.queue._transport.send(self.queue._request(verb, receipt=self.receipt, **fields).once())
@@ -156,6 +159,7 @@ class _Worker:
     handler: Callable[[Job], object]
     visibility: float
     max_deliveries: int
+    batch: int | None
     stop: runtime.Event
 
     def __post_init__(self) -> None:
@@ -187,7 +191,7 @@ class _Worker:
     def _running(self) -> bool:
         return not (self._failure or self.stop.is_set() or self.queue._transport.pool.closed.is_set())
 
-    def _next_job(self) -> tuple[Job, float] | None:
+    def _next_job(self) -> tuple[list[Job], float] | None:
         claimed = self._claim(0) if self._running() else None
         if claimed is None:
             with self._polling:
@@ -195,16 +199,16 @@ class _Worker:
                     claimed = self._claim(_POLL)
         return claimed
 
-    def _claim(self, wait: float) -> tuple[Job, float] | None:
-        """Returns a job, and the earliest time at which its visibility timeout can have started."""
+    def _claim(self, wait: float) -> tuple[list[Job], float] | None:
+        """Returns jobs, and the earliest time at which their visibility timeout can have started."""
         try:
             began = now()
-            job = self.queue._claim(wait, self.visibility, self.max_deliveries, self._running)
-            if job is None:
+            jobs = self.queue._claim(wait, self.visibility, self.max_deliveries, self._running, self.batch)
+            if not jobs:
                 return None
             if now() > began + self.visibility / 3:  # An attempt whose response was lost may have started the timeout.
-                began = (self.queue._transport.send(job._extension(self.visibility))).sent
-            return job, began
+                began = (self.queue._transport.send(self._extension(jobs))).sent
+            return jobs, began
         except LocusError as error:
             if is_temporary(error) or error.code in ("disk_full", "result_not_kept"):
                 logger.warning("cannot claim a job of the queue %r: %s", self.queue.name, error)
@@ -213,28 +217,47 @@ class _Worker:
                 raise
             return None
 
-    def _handle(self, job: Job, since: float) -> None:
-        renewal = Renewal(self.queue._transport, job._extension(self.visibility), since, self.visibility, job.lost)
+    def _receipts(self, jobs: list[Job]) -> dict[str, object]:
+        return {"receipts": [job.receipt for job in jobs]} if len(jobs) > 1 else {"receipt": jobs[0].receipt}
+
+    def _extension(self, jobs: list[Job]) -> Request:
+        return self.queue._request("extend", visibility_timeout=wire.duration(self.visibility), **self._receipts(jobs))
+
+    def _handle(self, jobs: list[Job], since: float) -> None:
+        waiting, done, lost = iter(jobs), [], jobs[0].lost
+        renewal = Renewal(self.queue._transport, self._extension(jobs), since, self.visibility, lost)
         try:
             with closing(renewal):
-                runtime.resolve(self.handler(job))
+                for job in waiting:
+                    job.lost = lost
+                    if self._succeeds(job):
+                        done.append(job)
+        finally:
+            self._finish(done, "ack")
+            for job in waiting:
+                self._finish([job], "release", uncounted=True)
+
+    def _succeeds(self, job: Job) -> bool:
+        """Runs the handler, and releases the job if it fails."""
+        try:
+            runtime.resolve(self.handler(job))
+            return True
         except Exception as error:
             logger.exception("the handler of job %s in the queue %r has failed", job.id, self.queue.name)
             if isinstance(error, LocusError) and error.code == "disk_full":  # It could make all jobs dead letters.
-                self._finish(job, "release", uncounted=True)
+                self._finish([job], "release", uncounted=True)
                 runtime.wait(self.stop, 1)
-                return
+                return False
             delay = wire.duration(2 ** min(job.deliveries - 1, 12))
-            self._finish(job, "release", delay=delay, reason=repr(error)[:_MAX_REASON])
+            self._finish([job], "release", delay=delay, reason=repr(error)[:_MAX_REASON])
+            return False
         except BaseException:  # The delivery counts only if the handler itself has ended the worker.
-            self._finish(job, "release", uncounted=self._failure is not None)
+            self._finish([job], "release", uncounted=self._failure is not None)
             raise
-        else:
-            self._finish(job, "ack")
 
-    def _finish(self, job: Job, verb: str, **fields: object) -> None:
+    def _finish(self, jobs: list[Job], verb: str, **fields: object) -> None:
         try:
-            if not job._settled:
-                job._settle(verb, **fields)
+            if jobs := [job for job in jobs if not job._settled]:
+                self.queue._transport.send(self.queue._request(verb, **self._receipts(jobs), **fields).once())
         except LocusError as error:
-            logger.warning("cannot %s job %s, which may be delivered again: %s", verb, job.id, error)
+            logger.warning("cannot %s job %s, which may be delivered again: %s", verb, jobs[0].id, error)
