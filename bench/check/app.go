@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/salesapp"
+	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/tuple"
 )
 
@@ -69,11 +70,18 @@ func (a *appLoad) sell(ctx context.Context, tenant, _ int, rng *rand.Rand) {
 	case o == acknowledged:
 		t.told[sale], t.sold = true, t.sold+1
 	}
-	if n, err := salesapp.Count(ctx, l.clients[rng.IntN(len(l.clients))].db, sale.Tenant); err != nil {
-		l.errors.add("view of the app", err)
-	} else if n < t.sold || n > int64(len(t.told)) {
-		l.violation(nil, "a view counts %d sales of tenant %d, which has at least %d and at most %d", n, tenant, t.sold, len(t.told))
+	err = a.view(ctx, l.clients[rng.IntN(len(l.clients))].db, tenant)
+	l.outcomeOf("view of the app", err)
+	l.failOnViolation(err)
+}
+
+// view returns a violation if a view misses an acknowledged sale of a tenant, or counts one that was not made.
+func (a *appLoad) view(ctx context.Context, db *client.DB, tenant int) error {
+	n, err := salesapp.Count(ctx, db, int64(tenant))
+	if t := &a.tenants[tenant]; err == nil && (n < t.sold || n > int64(len(t.told))) {
+		return violates("", "a view counts %d sales of tenant %d, which has at least %d and at most %d", n, tenant, t.sold, len(t.told))
 	}
+	return err
 }
 
 // deploy deploys the next edition, whether or not the previous deploy has finished.
@@ -133,6 +141,9 @@ func (a *appLoad) judge(ctx context.Context) (AppCounts, error) {
 		err = &Violation{Reason: wrong}
 	} else if err == nil {
 		_, err = a.load.scanEqualReplicas(ctx, salesapp.Name)
+	}
+	for tenant := 0; tenant < len(a.tenants) && err == nil; tenant++ { // without faults, a view must not fail either
+		err = a.view(ctx, a.load.admin, tenant)
 	}
 	return a.counts, err
 }
