@@ -7,16 +7,20 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/appclient"
 	"github.com/locuskv/locus/internal/admin/inventory"
 	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/queuefmt"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/tuple"
+	"github.com/locuskv/locus/udf/operators"
 )
 
 // owners knows the tables and queues that the keys of the keyspace belong to. Only compare's goroutine uses it.
@@ -80,6 +84,32 @@ func (r *run) checkLayouts(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+// checkTriggers refuses an app with triggers, unless one table or only counters are selected. What the triggers maintain
+// would be corrected twice: by the rewind, and by the triggers that its writes fire.
+func (r *run) checkTriggers(ctx context.Context) error {
+	onlyCounters := keys.PrefixSpan([]byte(appfmt.Counters)).Intersect(r.span).Equal(r.span)
+	if r.Table != "" || onlyCounters || operators.RequirementsOf(&operators.Query{Where: r.Where}).Table != "" {
+		return nil
+	}
+	functions, err := r.db.Functions(ctx)
+	if !slices.ContainsFunc(functions, func(f client.FunctionInfo) bool { return strings.HasPrefix(f.Name, r.Keyspace+":") }) {
+		return err
+	}
+	cure := fmt.Sprintf(`rewind each table that no trigger maintains with --table %s:TABLE, and the triggers correct the rest, `+
+		`or use "locus restore REPO --at TIME -k %[1]s --replace"`, r.Keyspace)
+	unseen := appclient.CheckGrants(ctx, r.db, r.Keyspace)
+	if errors.As(unseen, new(*client.DeniedError)) {
+		return invalid("the app %s may have triggers that only its administrators see: %s", r.Keyspace, cure)
+	}
+	jobs, err := r.db.ListJobs(ctx, client.JobFilter{Unfinished: true, Brief: true})
+	for _, j := range jobs {
+		if j.Kind == client.JobTrigger && j.Keyspace == r.Keyspace {
+			return invalid("the trigger %s runs for the writes of a rewind, so what it maintains would change twice: %s", j.ID, cure)
+		}
+	}
+	return cmp.Or(unseen, err)
 }
 
 // hasTables reports whether a keyspace is protected, or has a stored definition that the user may read.

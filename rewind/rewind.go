@@ -9,7 +9,7 @@
 //   - Locks are left alone, because their fencing tokens must not go back (rule O17).
 //   - The records of a table are written with the index entries of its present definition, which does not change.
 //   - Queues are refused, because workers may have finished, or be working on, the jobs that would return.
-//   - Of an app, only the records of tables and the counters are rewound.
+//   - Of an app, only the records of tables and the counters are rewound. If it has triggers, select one table.
 package rewind
 
 import (
@@ -143,7 +143,7 @@ func with(ctx context.Context, db *client.DB, o Options, f func(*run) error) (Re
 	defer hold(ctx, db, r.nowAt)()
 	err := r.findTables(ctx)
 	if err == nil && r.owners.ofTables && partitioned(r.keyspace) {
-		err = r.checkLayouts(ctx)
+		err = cmp.Or(r.checkLayouts(ctx), r.checkTriggers(ctx))
 	}
 	if err == nil && o.Where != "" {
 		r.where, err = r.filter(ctx)
