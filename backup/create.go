@@ -15,6 +15,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/expiry"
+	"github.com/locuskv/locus/internal/admin/feedread"
 	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/internal/keys"
 )
@@ -350,9 +351,9 @@ func (c *creator) newManifest(ctx context.Context) (*manifest, error) {
 		if jobs, err = c.jobs(ctx); err != nil {
 			return nil, fmt.Errorf("reading jobs and tasks, which --no-jobs (CreateOptions.NoJobs) leaves out: %w", err)
 		}
-		if c.restricted {
+		if c.restricted && c.pending == nil {
 			omitted = append(omitted, Omission{Kind: "jobs", Reason: "any triggers, schedules, windows, sinks and tasks that the backup's user may not manage"},
-				Omission{Kind: "messages", Reason: "only an administrator of the cluster can back up those that are undelivered"})
+				Omission{Kind: "messages", Reason: "only an administrator of the cluster can back up those that are undelivered" + feedread.OrOwnApps})
 		}
 	}
 	dropped, err := c.dropped(ctx)

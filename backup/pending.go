@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/backup/internal/changelog"
@@ -25,12 +26,18 @@ type pendingWork struct {
 // writePending saves the work that is waiting at the backup's timestamp. It comes before the records, because jobs keep the
 // changes that they have not handled only until they have.
 func (c *creator) writePending(ctx context.Context) error {
-	if c.noJobs || c.restricted || c.version < uint32(version.Restores) {
+	mayHaveApps := slices.ContainsFunc(c.plan.Keyspaces, func(k keyspace) bool { return k.Elements == 1 })
+	if c.noJobs || c.restricted && !mayHaveApps || c.version < uint32(version.Restores) {
 		return nil
 	}
 	w := &entryWriter{repo: c.repo, folder: c.place.folder(), prefix: "pending-" + c.process}
 	c.pending = new(pendingWork)
 	err := c.savePending(ctx, func(e changelog.Entry) error { return w.add(ctx, e) })
+	if c.restricted && errors.As(err, new(*feedread.NoRecordsError)) { // a restore needs the work of all keyspaces, or none
+		w.discard(ctx)
+		c.pending = nil
+		return nil
+	}
 	if err == nil {
 		err = w.flush(ctx)
 		c.pending.Files = w.files

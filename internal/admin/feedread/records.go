@@ -17,7 +17,7 @@ import (
 func Records(ctx context.Context, db *client.DB, r Request, emit func(*locuspb.Change) error) error {
 	err := r.readRecords(ctx, db, emit)
 	if errors.Is(err, client.ErrPermission) {
-		return &NoRecordsError{"only an administrator of the cluster can back up tasks, messages and the progress of jobs"}
+		return &NoRecordsError{"only an administrator of the cluster can back up tasks, messages and the progress of jobs" + OrOwnApps}
 	}
 	if errors.As(err, new(*client.InvalidArgumentError)) {
 		if status, failed := db.Status(ctx); failed == nil && status.Upgrade.Version < uint32(version.Restores) {
@@ -26,6 +26,9 @@ func Records(ctx context.Context, db *client.DB, r Request, emit func(*locuspb.C
 	}
 	return err
 }
+
+// OrOwnApps ends a sentence which says that only an administrator of the cluster can back up key records.
+const OrOwnApps = ", or that of an app in a backup of only the app (-k APP)"
 
 // NoRecordsError says that the user or the cluster's version allows no reading of key records.
 type NoRecordsError struct{ Reason string }

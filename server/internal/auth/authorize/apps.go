@@ -3,9 +3,11 @@ package authorize
 import (
 	"encoding/hex"
 	"slices"
+	"strings"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/namepattern"
 	"github.com/locuskv/locus/internal/structures/appfmt"
@@ -82,6 +84,19 @@ func checkFetchModule(s *scope, r *locuspb.FetchModuleRequest) {
 	if !slices.ContainsFunc(s.Map.Functions(), own) {
 		s.deny(api.ClusterAdmin(), "or admin on an app that has the module")
 	}
+}
+
+// appAt returns the app that has a global key in one of its two keyspaces, or "".
+func (s *scope) appAt(key []byte) string {
+	k, _ := s.keyspace(key)
+	app := strings.TrimSuffix(k.Name, keys.IndexSuffix)
+	first, _ := s.Map.Keyspace(app)
+	layout, _ := s.Map.Layout(ids.KeyspaceID(first.GetId()))
+	own := func(f *locuspb.FunctionInfo) bool { return appOf(f.Name) == app }
+	if layout.Group.Elements != 1 || !slices.ContainsFunc(s.Map.Functions(), own) {
+		return ""
+	}
+	return app
 }
 
 // appOf returns the app to which a function belongs, or "".

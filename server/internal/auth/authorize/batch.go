@@ -238,7 +238,7 @@ func (s *scope) request(req *locuspb.Request) {
 		s.span(api.PermissionRead, api.SpanFromProto(op.Scan.GetSpan()), "")
 	case *locuspb.Request_Changes:
 		if op.Changes.GetKind() == locuspb.ChangesRequest_RECORDS { // they have the arguments and results of all users' tasks
-			s.adminOnly()
+			s.administer(s.appAt(op.Changes.GetSpan().GetStart()), "")
 		}
 		s.span(api.PermissionRead, api.SpanFromProto(op.Changes.GetSpan()), "")
 	case *locuspb.Request_Write:
