@@ -203,13 +203,14 @@ func TestRewindOfAnApp(t *testing.T) {
 		deployed, err := appclient.Read(ctx, db, "venue")
 		require.NoError(t, err)
 
-		for _, table := range []string{"venue:seats", ""} {
-			_, err = rewind.Apply(ctx, db, rewind.Options{Keyspace: "venue", Table: table, At: at})
+		for _, o := range []rewind.Options{{Table: "venue:seats"}, {Prefix: counter}} {
+			o.Keyspace, o.At = "venue", at
+			_, err = rewind.Apply(ctx, db, o)
 			require.NoError(t, err)
 			time.Sleep(3 * time.Second)
 			require.Equal(t, "5 seats, 9 jobs", venueState(t, db, "venue"))
 			_, err = ks.Get(ctx, counter)
-			require.Equal(t, table == "", err != nil, "only the whole app includes its counters")
+			require.Equal(t, o.Table == "", err != nil, "a table does not include the counters")
 		}
 		record, err := appclient.Read(ctx, db, "venue")
 		require.NoError(t, err)
@@ -286,18 +287,101 @@ func TestRestoreOfAnApp(t *testing.T) {
 	})
 }
 
+func TestAWholeAppIsRewoundOnlyWithoutTriggers(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
+		ctx, db, ks := t.Context(), c.DB, fillVenue(t, c.DB)
+		at, err := ks.Fresh(ctx, ks.All())
+		require.NoError(t, err)
+		venueDo(t, db, "venue", venueSeat(6))
+		_, err = ks.Put(ctx, tuple.MustPack(nil, 3, "sold"), []byte("1"))
+		require.NoError(t, err)
+		whole := rewind.Options{Keyspace: "venue", At: at}
+		team := c.User(t, "team", client.AppGrant(client.PermissionAdmin, "venue"))
+		writer := c.User(t, "writer", client.AppGrant(client.PermissionRead, "venue"), client.AppGrant(client.PermissionWrite, "venue"))
+		for _, user := range []*client.DB{db, team, writer} {
+			_, err = rewind.Apply(ctx, user, whole)
+			require.ErrorContains(t, err, "--table venue:TABLE")
+		}
+		require.NoError(t, db.Job("venue:tally").Pause(ctx))
+		_, err = rewind.Plan(ctx, db, whole)
+		require.ErrorContains(t, err, "the trigger venue:tally")
+		_, err = rewind.Plan(ctx, db, rewind.Options{Keyspace: "venue", At: at, Where: "in_table('seats')"})
+		require.NoError(t, err)
+
+		require.NoError(t, db.Job("venue:tally").Cancel(ctx))
+		time.Sleep(5 * time.Second)
+		report, err := rewind.Apply(ctx, team, whole)
+		require.NoError(t, err)
+		require.EqualValues(t, 2, report.Deleted.Records, "the seat and the counter")
+	}, locustest.Permissions())
+}
+
 func TestATeamBacksUpItsApp(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
-		fillVenue(t, c.DB)
+		ctx, db, ks, only := t.Context(), c.DB, fillVenue(t, c.DB), []string{"venue"}
+		deployVenue(t, db, strings.Replace(venueApp, `{"name": "do"}`, `{"name": "do"}, {"name": "buy", "partition": "tenant"}`, 1), "first")
+		_, err := ks.Split(ctx, tuple.MustPack("a"))
+		require.NoError(t, err)
 		team := c.User(t, "team", client.AppGrant(client.PermissionAdmin, "venue"))
 		repo, err := backup.Open(filepath.Join(t.TempDir(), "backups"), backup.Options{})
 		require.NoError(t, err)
-		full, err := backup.Create(t.Context(), team, repo, backup.CreateOptions{Init: true, Keyspaces: []string{"venue"}})
+		require.NoError(t, db.Job("venue:tally").Pause(ctx))
+		time.Sleep(3 * time.Second)
+		// leaveWork returns a timestamp with one more unhandled change and task, and with an undelivered message.
+		leaveWork := func(id int) client.Timestamp {
+			venueDo(t, db, "venue", venueSeat(id), `{"op":"call.later","function":":do","delay":"60000ms","argument":{"ops":[`+venueSeat(id+1)+`]}}`)
+			_, err := call(t, db, "venue:buy", runtimeOps(runtimeEnqueue, `{"op":"table.put","table":":orders","record":{"tenant":"acme","id":`+fmt.Sprint(id)+`}}`))
+			require.NoError(t, err)
+			order, err := ks.Get(ctx, tuple.MustPack("acme", "orders", id))
+			require.NoError(t, err)
+			return order.Timestamp
+		}
+		full, err := backup.Create(ctx, team, repo, backup.CreateOptions{Init: true, Keyspaces: only, At: leaveWork(6)})
 		require.NoError(t, err)
-		_, err = backup.Restore(t.Context(), c.DB, repo, full.ID, backup.RestoreOptions{As: map[string]string{"venue": "copy"}})
-		require.NoError(t, err)
-		venueDo(t, c.DB, "copy", venueSeat(6))
-		require.Equal(t, "6 seats, 6 jobs, mail paused, copy:yearly paused", venueState(t, c.DB, "copy"))
+		following, stop := context.WithCancel(ctx)
+		ended := make(chan error, 1)
+		go func() {
+			ended <- backup.Follow(following, team, repo, backup.FollowOptions{Keyspaces: only, Interval: 20 * time.Second})
+		}()
+		time.Sleep(10 * time.Second)
+		later := leaveWork(8)
+		time.Sleep(time.Minute)
+		stop()
+		<-ended
+
+		restored := func(name, id string, at client.Timestamp) string {
+			done, err := backup.Restore(ctx, db, repo, id, backup.RestoreOptions{At: at, Keyspaces: only, As: map[string]string{"venue": name}})
+			require.NoError(t, err)
+			require.Empty(t, done.Omitted)
+			_, err = appclient.Resume(ctx, db, name)
+			require.NoError(t, err)
+			time.Sleep(10 * time.Second)
+			return venueState(t, db, name)
+		}
+		require.Equal(t, "7 seats, 8 jobs", restored("full", full.ID, 0))
+		require.Equal(t, "9 seats, 11 jobs", restored("continuous", "", later))
+	}, locustest.Permissions())
+}
+
+func TestOnlyAnAppsAdministratorBacksUpItsPendingWork(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
+		fillVenue(t, c.DB)
+		reads := client.AppGrant(client.PermissionRead, "venue")
+		for name, grants := range map[string][]client.Grant{
+			"writer": {reads, client.AppGrant(client.PermissionWrite, "venue"), client.AppGrant(client.PermissionExecute, "venue")},
+			"other":  {reads, client.AppGrant(client.PermissionAdmin, "other")},
+			"mixed":  {client.AppGrant(client.PermissionAdmin, "venue"), client.AppGrant(client.PermissionAdmin, "default")},
+		} {
+			o := backup.CreateOptions{Init: true, Keyspaces: []string{"venue"}}
+			if name == "mixed" { // the second keyspace is no app
+				o.Keyspaces = append(o.Keyspaces, "default")
+			}
+			repo, err := backup.Open(filepath.Join(t.TempDir(), "backups"), backup.Options{})
+			require.NoError(t, err)
+			full, err := backup.Create(t.Context(), c.User(t, name, grants...), repo, o)
+			require.NoError(t, err, name)
+			require.Contains(t, fmt.Sprint(full.Omitted), "in a backup of only the app", name)
+		}
 	}, locustest.Permissions())
 }
 
