@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/bench/salesapp"
 	"github.com/locuskv/locus/client"
 	examples "github.com/locuskv/locus/examples/functions"
 	"github.com/locuskv/locus/internal/admin/tableclient"
@@ -63,6 +64,9 @@ func testOpens(t *testing.T, directories ...string) {
 				f, err := db.DescribeFunction(ctx, "area")
 				require.NoError(t, err)
 				require.Len(t, f.Versions, 2)
+				if strings.HasPrefix(how, "format18") {
+					requireFormat18(ctx, t, db)
+				}
 				if strings.HasPrefix(how, "format17") {
 					const count = `{"op":"table.count","table":"box:seats","index":"by-tag","equal":["acme","front"]}`
 					n, err := client.NewFunc[string, string]("read", client.Raw).Call(ctx, db, count)
@@ -401,5 +405,19 @@ func unpack(t *testing.T, path, dir string) {
 		}
 		require.NoError(t, file.Truncate(h.Size))
 		require.NoError(t, file.Close())
+	}
+}
+
+// requireFormat18 checks that an app's code finds its rows, and that the jobs and later calls of its sales arrive.
+func requireFormat18(ctx context.Context, t *testing.T, db *client.DB) {
+	for _, sale := range []salesapp.Sale{{Tenant: 0, Seat: 1, Buyer: "ann"}, {Tenant: 1, Seat: 1, Buyer: "bob"}} {
+		free, err := salesapp.Sell(ctx, db, sale)
+		require.NoError(t, err)
+		require.False(t, free)
+		eventually(t, "the effects of a sale", func() bool {
+			all, err := salesapp.Read(ctx, db)
+			require.NoError(t, err)
+			return all[sale].Entries == 1 && all[sale].Jobs == 1 && all[sale].Reminders == 1
+		})
 	}
 }

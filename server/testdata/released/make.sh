@@ -20,6 +20,7 @@
 # format14/dd860307 and format15/dd860307 are the killed directories of these two runs with the binary of that release, so
 # both are at version 15. make.sh BINARY ../format16 has instead a window and the paused job of a query, which compare a
 # table's field as a time. make.sh BINARY ../format17 has instead a view, and a table with an index on an array.
+# make.sh BINARY ../format18 has instead an app with two sales.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -187,6 +188,11 @@ for how in stopped killed; do
 		run table create box:seats --key tenant:string,seat:string --index 'by-tag=tenant,tags[]:string'
 		run table put box:seats '{"tenant":"acme","seat":"A1","tags":["aisle","front"]}' '{"tenant":"acme","seat":"A2","tags":["front"]}'
 		run fn register read $examples/../udf/wasm/testdata/tickets_c.wasm
+	fi
+	if [[ ${2:-} == *format18 ]]; then
+		run deploy $examples/../bench/salesapp/guest/sales.wasm --app tickets
+		run fn call tickets:sell-seats '{"tenant":0,"seat":1,"buyer":"ann"}'
+		run fn call tickets:sell-orders '{"tenant":1,"seat":1,"buyer":"bob"}'
 	fi
 	if [[ $how == stopped ]]; then kill -TERM $pid; else kill -9 $pid; fi
 	wait || true
