@@ -49,6 +49,9 @@ const maxHomeWait = 500 * time.Millisecond
 // transaction with a few hundred reads takes about a millisecond, and each slow run needs an entry of its own.
 const callsPerProcedure = 4
 
+// usualWrites is room for a row, its index entries and a job.
+const usualWrites = 6
+
 // homeCall is the state of a command that runs a Procedure.
 type homeCall struct {
 	Procedure
@@ -174,6 +177,9 @@ func (h *Home) Write(m *locuspb.Mutation) error {
 	fits := checkRecord(m.Key, m.Value) == nil && h.bytes+keys.WriteOverhead <= h.batch.q.r.store.opts.MaxCommandBytes
 	if h.enter(fits && h.batch.checkProtection(m) == nil) != nil || h.Claim(m.Key) != nil {
 		return h.stopped
+	}
+	if h.writes == nil {
+		h.writes = make([]entry.DataWrite, 0, usualWrites)
 	}
 	h.writes = append(h.writes, h.batch.writeOf(m))
 	return nil

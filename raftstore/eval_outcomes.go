@@ -14,7 +14,6 @@ import (
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/record/keyrecord"
 	"github.com/locuskv/locus/raftstore/internal/fulldisk"
-	"github.com/locuskv/locus/raftstore/internal/storefmt"
 )
 
 // Rule B8: The outcome of an idempotency key commits with its command.
@@ -106,9 +105,10 @@ func (b *batch) keepOutcome(req *locuspb.Request, resp *locuspb.Response, wrote 
 	if s.opts.Gate.Version() >= version.Views {
 		keep = timeLeft(k, b.entry.TS)
 	}
+	encoded, _ := kept.MarshalVT() // it never fails
 	b.setRecord(&keyrecord.Record{
 		Kind: keyrecord.Outcome, Key: key, ID: k.Id, Due: b.entry.TS.Add(keep), Revision: 1,
-		Body: slices.Concat(k.Request, storefmt.MustMarshal(kept)),
+		Body: slices.Concat(k.Request, encoded),
 	})
 }
 

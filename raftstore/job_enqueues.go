@@ -10,8 +10,9 @@ import (
 )
 
 // An enqueue by an app's function waits for enqueueDelay, so that up to maxCombined of them share one call and one receipt.
+// A delivery takes several log entries, so a shorter delay would cost busy tenants more entries than their calls do.
 const (
-	enqueueDelay = 50 * time.Millisecond
+	enqueueDelay = 200 * time.Millisecond
 	maxCombined  = 500
 )
 

@@ -35,6 +35,8 @@ type instance struct {
 	// stack holds the arguments and the result of a call of an export.
 	stack [4]uint64
 	env   env
+	// operation is that of a running tx_do, and zero otherwise. It is here to save a large allocation for each.
+	operation fuelHooks
 	fuelMeter
 	// broken says that the guest was stopped while it ran, so its memory may be inconsistent and the instance must be
 	// discarded.

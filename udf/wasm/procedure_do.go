@@ -30,7 +30,9 @@ func hostTxDo(e *env, m memory, stack []uint64) {
 	p := e.procedure
 	if len(op) > 0 {
 		m.meter.charge(operationFuel + jsonFuel*uint64(len(op)))
-		hooks := &fuelHooks{env: e}
+		hooks := &p.instance.operation
+		defer func() { *hooks = fuelHooks{} }()
+		hooks.env = e
 		hooks.Wrapper = fulltx.Wrap(p.tx, hooks)
 		defer p.resume() // in case the transaction panics
 		var err error
@@ -68,6 +70,7 @@ func (p *procedureRun) refuse(r *txops.Refusal) int64 {
 // worker, and uses its fuel and time. Only the accesses wait without them, as in the other imports.
 type fuelHooks struct {
 	fulltx.Wrapper
+	op    txops.Op
 	env   *env
 	bytes int
 	err   error // the first one; exhausted becomes a panic only after the operation, so that its scans can finish
@@ -77,13 +80,13 @@ type fuelHooks struct {
 }
 
 func (t *fuelHooks) do(text []byte) ([]byte, error) {
-	var op txops.Op
-	if err := txops.Parse(text, &op); err != nil {
+	op := &t.op
+	if err := txops.Parse(text, op); err != nil {
 		return nil, err
 	}
 	t.skims = t.env.procedure.instance.f.Kind() == udf.KindView && (op.Op == "table.count" || op.Offset > 0)
 	if app, ok := t.env.procedure.direct.(*appbind.Run); ok {
-		return app.Do(t, &op)
+		return app.Do(t, op)
 	}
 	return op.Run(t)
 }

@@ -18,11 +18,14 @@ func onTable(f func(txn.Tx, *tables.Table, *Op) (json.RawMessage, error)) func(t
 		if err != nil {
 			return nil, err
 		}
+		if o.TTL == "" {
+			return f(tx, t, o)
+		}
 		ttl, err := parseDuration("ttl", o.TTL)
 		if err != nil {
 			return nil, err
 		}
-		if o.TTL != "" && ttl <= 0 {
+		if ttl <= 0 {
 			return nil, invalid("a time to live must be positive, not %s", o.TTL)
 		}
 		return f(tx, t.WithTTL(ttl), o)

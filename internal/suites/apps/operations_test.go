@@ -216,12 +216,14 @@ func TestRewindOfAnApp(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, deployed, record)
 
+		before := venueState(t, db, "venue")
 		deployVenue(t, db, venuePartitioned, "second")
 		_, err = rewind.Apply(ctx, db, rewind.Options{Keyspace: "venue", At: at})
 		require.ErrorContains(t, err, "the partition of the table venue:seats has changed")
 		_, err = rewind.Apply(ctx, db, rewind.Options{Keyspace: "venue", Table: "venue:orders", At: at})
 		require.NoError(t, err)
-		require.Contains(t, venueState(t, db, "venue"), "5 seats")
+		time.Sleep(3 * time.Second)
+		require.Equal(t, before, venueState(t, db, "venue"), "the trigger must not see the move")
 	})
 }
 

@@ -55,12 +55,22 @@ func New(c procedure.Config, s *raftstore.Store, p *kvclient.Peers) *Runner {
 
 // Serve answers an admitted request for the view f: a call without a key, or that of a procedure.
 func (r *Runner) Serve(ctx context.Context, req *locuspb.Request, f functions.Function) *locuspb.Response {
+	growStack(0)
 	if req.GetProcedure() != nil {
 		if err := r.c.CheckHome(req); err != nil {
 			return kvclient.ErrorResponse(err)
 		}
 	}
 	return r.serve(ctx, req, f, nil)
+}
+
+// growStack gives a new goroutine the stack that a view needs. Growing it step by step, with deep calls on it, would take a
+// seventh of the time of a small view.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [10 << 10]byte
+	return frame[i]
 }
 
 // observer is rawclient.ViewOptions.Read.
