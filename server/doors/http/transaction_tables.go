@@ -59,11 +59,12 @@ func (t *typedOp) locate(err error) error {
 }
 
 func (t *typedOp) run(tx txn.Tx, read *reads) ([]byte, error) {
+	layouts, _ := tx.(queuefmt.Layouts) // a view has none, and no operations on queues
 	// The wrapper hides the undo log. A client's dry runs leave out its earlier reads, so no result may depend on them.
 	result, err := t.Run(struct {
 		fulltx.Tx
 		queuefmt.Layouts
-	}{tx.(fulltx.Tx), tx.(queuefmt.Layouts)})
+	}{tx.(fulltx.Tx), layouts})
 	if err != nil {
 		return nil, t.locate(err)
 	}

@@ -111,10 +111,13 @@ func (s *Service) AddVersions(ctx context.Context, req *locuspb.AddVersionsReque
 // AdmitDeployed lets a registration activate only the module that the record of its app names. A deploy writes that record
 // under its lease, so one that has stalled cannot replace the functions of its successor.
 func (s *Service) AdmitDeployed(ctx context.Context, req *locuspb.AddVersionsRequest) error {
+	if len(req.Versions) == 0 || req.Inactive {
+		return nil
+	}
 	app, _, _ := appfmt.Split(req.Versions[0].Info.Name)
 	k, _ := s.Map.Keyspace(app)
 	layout, exists := s.Map.Layout(ids.KeyspaceID(k.GetId()))
-	if k == nil || !exists || req.Inactive {
+	if k == nil || !exists {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, functionStateTimeout) // other registrations wait meanwhile
