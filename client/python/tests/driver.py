@@ -84,7 +84,9 @@ async def perform(request_id: int, op: str, name: str, args: dict[str, Any]) -> 
         case "call" | "subscribe" if "app" in args:
             function = getattr(on.app(args.pop("app")), args.pop("function"))
             args.pop("keyspace", None)
-            return await call(function, **args) if op == "call" else (iter if SYNC else aiter)(function.subscribe(**args))
+            if op == "call":
+                return await call(function, **args)
+            return (iter if SYNC else aiter)(function.subscribe(**args))
         case "subscribe":
             subscription = on.subscribe(args.pop("function"), **args)
             return iter(subscription) if SYNC else aiter(subscription)

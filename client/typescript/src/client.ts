@@ -80,7 +80,7 @@ export class Locus implements AsyncDisposable {
    * @example
    * await db.app<typeof tickets>("tickets").reserve({ id: 7, buyer: "ann" });
    */
-  app<Module = any>(name: string): App<Module> {
+  app<Module = any>(name: string): App<Module> { // eslint-disable-line @typescript-eslint/no-explicit-any
     return functionsOf(this, `${name}:`) as App<Module>;
   }
 

@@ -70,7 +70,7 @@ interface AppSignatures<Argument, Result> extends Pick<Signatures<Argument, Resu
 type AppKind = keyof AppSignatures<unknown, unknown>;
 
 /** The functions of an app that clients can call: all but its triggers, schedules and internal functions. */
-export type App<Module> = string extends keyof Module ? any : {
+export type App<Module> = string extends keyof Module ? any : { // eslint-disable-line @typescript-eslint/no-explicit-any
   readonly [Name in keyof Functions<Module> & keyof Module as Module[Name] extends { internal: true } ? never : Name]:
     Module[Name] extends Definition<infer K extends AppKind, infer Argument, infer Result>
       ? AppSignatures<Argument, Result>[K]
