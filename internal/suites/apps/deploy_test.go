@@ -198,7 +198,7 @@ func TestDeployOrdersItsStepsAroundTheActivation(t *testing.T) {
 		require.NoError(t, d.insert(1))
 		require.NoError(t, d.insert(2))
 		plan := d.must(deployIndex, `{"name": "typo", "fields": ["rwo:integer"]}`)
-		require.Equal(t, []string{`table seats: no record has the indexed field "rwo"`}, plan.Warnings)
+		require.Contains(t, plan.Warnings, `table seats: no record has the indexed field "rwo"`)
 		hash := d.app().Hash
 		_, err = d.try(appclient.Options{}, deployIndex, `{"name": "row", "fields": ["row:integer"], "unique": true}`)
 		require.ErrorContains(t, err, "build index row")

@@ -26,7 +26,7 @@ import (
 func TestListsAtTheLeaseholder(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *locustest.Cluster) {
 		deploy(t, c.DB, "lists", `{"tables": [{"name": "t", "key": ["k:string"]}], "functions": [{"name": "do"}]}`)
-		for _, k := range []string{"a", "b", "c<"} {
+		for _, k := range []string{"a", "b", "cd"} {
 			_, err := call(t, c.DB, "lists:do", `{"ops": [{"op": "table.put", "table": ":t", "record": {"k": "`+k+`"}}]}`)
 			require.NoError(t, err)
 		}
@@ -53,8 +53,8 @@ func TestListsAtTheLeaseholder(t *testing.T) {
 		check := func() {
 			_, next := get(reader, "limit=2", http.StatusOK)
 			for query, want := range map[string]string{
-				"limit=2": `{"k":"a"}{"k":"b"}`, "limit=2&cursor=" + next: `{"k":"c<"}`, "after=a&through=b": `{"k":"b"}`,
-				"from=a&before=c&reverse=true": `{"k":"b"}{"k":"a"}`, "before=": ``, "equal=b": `{"k":"b"}`, "offset=2": `{"k":"c<"}`,
+				"limit=2": `{"k":"a"}{"k":"b"}`, "limit=2&cursor=" + next: `{"k":"cd"}`, "after=a&through=b": `{"k":"b"}`,
+				"from=a&before=c&reverse=true": `{"k":"b"}{"k":"a"}`, "before=": ``, "equal=b": `{"k":"b"}`, "offset=2": `{"k":"cd"}`,
 			} {
 				got, _ := get(reader, query, http.StatusOK)
 				assert.Equal(t, want, got, query)

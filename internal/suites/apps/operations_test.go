@@ -175,18 +175,14 @@ func TestQueriesAndRunsReadOnlyTheirTable(t *testing.T) {
 		check(0, false)
 		check(before, true)
 		// Each state of the move has each record once.
-		w, err := ks.Watch(ctx, ks.Prefix(tuple.MustPack(nil, 0, "seats")), client.From(before), client.Resolved(time.Second))
-		require.NoError(t, err)
-		defer w.Close()
-		states := 0
-		for change, err := range w.Changes() {
-			if require.NoError(t, err); change.Key != nil {
-				check(change.Timestamp, false)
-				states++
-			} else if states > 1 {
-				break
-			}
+		definition, states := tuple.MustPack(nil, 0, "seats"), 0
+		state, err := ks.Get(ctx, definition)
+		for ; err == nil && state.Timestamp > before; state, err = ks.Get(ctx, definition, client.AtTimestamp(state.Timestamp-1)) {
+			check(state.Timestamp, false)
+			states++
 		}
+		require.NoError(t, err)
+		require.Greater(t, states, 2)
 	}, venueFunctions)
 }
 

@@ -88,6 +88,8 @@ func TestDo(t *testing.T) {
 		_, err = do(client.WithIdempotencyKey(ctx, "1"), reader, acme, get("1"))
 		require.ErrorContains(t, err, "keeps the outcome")
 		_, err = do(ctx, c.DB, acme, txops.Op{Op: "queue.enqueue", Keyspace: "~jobs", Queue: "q", Payload: []byte("1")})
+		require.ErrorContains(t, err, `keyspace name "~jobs"`, "an enqueue first looks up the layout")
+		_, err = do(ctx, c.DB, acme, txops.Op{Op: "lock.require", Keyspace: "~jobs", Lock: "l", Token: "1"})
 		require.ErrorAs(t, err, new(*client.PermissionError))
 	})
 }
