@@ -179,6 +179,9 @@ func (f *frontends) testRoutes(t *testing.T) {
 		{"POST /v1/queues/{keyspace}/{queue}/release", `POST /v1/queues/queues/mail/release {` + receipt + "}", "admin"},
 		{"POST /v1/queues/{keyspace}/{queue}/retry", `POST /v1/queues/queues/mail/retry {` + id + "}", "admin"},
 		{"POST /v1/queues/{keyspace}/{queue}/discard", `POST /v1/queues/queues/mail/discard {` + id + "}", "admin"},
+		{"POST /v1/queues/{keyspace}/{queue}/purge", "POST /v1/queues/queues/mail/purge", "admin"},
+		{"DELETE /v1/queues/{keyspace}/{queue}", "DELETE /v1/queues/queues/mail", "admin"},
+		{"", "PUT /v1/queues/queues/mail", "admin"}, // later steps need the queue
 		{"GET /v1/locks", "GET /v1/locks", everyUser},
 		{"GET /v1/locks/{keyspace}/{lock}", "GET /v1/locks/default/l", readers},
 		{"POST /v1/locks/{keyspace}/{lock}/renew", `POST /v1/locks/default/l/renew {"token":"1"}`, updaters},

@@ -69,7 +69,7 @@ for how in stopped killed; do
 		run put -k sales other none
 		run fn apply counter 1 -k sales --job stuck || true # at the key "other"
 	fi
-	if [[ ${2:-} == *format[3-9] || ${2:-} == *format1[0-7] ]]; then
+	if [[ ${2:-} == *format[3-9] || ${2:-} == *format1[0-8] ]]; then
 		run keyspace create visits
 		run keyspace create days
 		run schedule create daily counter 1 -k sales --key days --cron @daily
