@@ -51,7 +51,7 @@ func TestOneGrantCoversAPartition(t *testing.T) {
 			return n, err
 		}
 		own := tuple.MustPack("acme", "seats", 1)
-		for i, span := range []client.Span{box.Prefix(acme), box.Span(start, end), box.Prefix(tuple.MustPack(nil))} {
+		for i, span := range []client.Span{box.Prefix(acme), box.Span(start, end), box.Prefix(tuple.MustPack(nil, 0))} {
 			for _, opts := range [][]client.ReadOption{nil, {client.Reverse()}, {client.Limit(1)}, {client.Reverse(), client.Limit(1)}} {
 				n, err := scan(span, own, opts...)
 				require.NoError(t, err, "span %d", i)
