@@ -2,12 +2,15 @@ package api
 
 // The names of what an AlterKeyspaceRequest changes.
 const (
-	AlterReplicas  = "replicas"
-	AlterZones     = "zones"
-	AlterLeaseZone = "lease_zone"
-	AlterMerge     = "merge"
-	AlterQuota     = "quota"
-	AlterProtected = "protected"
+	AlterReplicas    = "replicas"
+	AlterZones       = "zones"
+	AlterLeaseZone   = "lease_zone"
+	AlterRegions     = "regions"
+	AlterLeaseRegion = "lease_region"
+	AlterStrict      = "strict"
+	AlterMerge       = "merge"
+	AlterQuota       = "quota"
+	AlterProtected   = "protected"
 	// A client pauses the distributed locks of a keyspace while it copies them to the keyspace that replaces it.
 	AlterPauseLocks  = "pause_locks"
 	AlterResumeLocks = "resume_locks"

@@ -16,7 +16,9 @@ type NodeInfo struct {
 	GossipAddress  string
 	Version        string
 	State          string // up, suspect, dead, left
+	Region         string // empty: none
 	Zone           string // empty: none
+	Slow           string // why the node gets no leases; empty: it is not slow
 	Draining       bool   // it hands over its leases and takes none; see DB.DrainNode
 	Leaving        bool   // it is being decommissioned
 	WithoutJoin    bool   // not on loopback and started without --join, so it would form a new cluster if wiped
@@ -25,7 +27,8 @@ type NodeInfo struct {
 	CapacityBytes  uint64
 	AvailableBytes uint64
 	UsedBytes      uint64
-	NearlyFull     bool // AvailableBytes is below the node's minimum: ranges with a replica there refuse puts
+	RangeBytes     uint64 // approximate size of the keys and values in its replicas
+	NearlyFull     bool   // AvailableBytes is below the node's minimum: ranges with a replica there refuse puts
 	// ClockOff: the node's wall clock differs too much from that of the others. It leads no range until that is
 	// corrected.
 	ClockOff    bool
@@ -75,6 +78,7 @@ func nodeInfo(n *locuspb.NodeInfo) NodeInfo {
 	return NodeInfo{
 		Store: StoreID(n.StoreId), ID: n.NodeId, Address: n.Address, HTTPAddress: n.HttpAddress,
 		GossipAddress: n.GossipAddress, Version: n.Version, State: n.State, Replicas: n.Replicas, Leases: n.Leases,
+		Region: n.Region, Slow: n.Slow, RangeBytes: n.RangeBytes,
 		Zone: n.Zone, Draining: n.Draining, Leaving: n.Leaving, WithoutJoin: n.WithoutJoin,
 		CapacityBytes: n.CapacityBytes, AvailableBytes: n.AvailableBytes, UsedBytes: n.UsedBytes,
 		NearlyFull:      n.NearlyFull,

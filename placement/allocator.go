@@ -90,7 +90,7 @@ func (s *storeLoad) stays() bool { return s.State == Up && !s.Leaving }
 
 // takesLeases says whether the store may get leases.
 func (s *storeLoad) takesLeases() bool {
-	return s.stays() && !s.ClockOff && !s.Unreachable && !s.Draining
+	return s.stays() && !s.ClockOff && !s.Unreachable && !s.Draining && !s.Slow
 }
 
 // plannedRange is a range as the planner sees it: its replicas have the state of their stores.

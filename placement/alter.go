@@ -9,6 +9,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/internal/protocol/version"
 )
 
@@ -140,6 +141,9 @@ func checkZone(nodes []*node, zone string) error {
 func inZones(nodes []*node, zones []string) []*node {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return len(zones) > 0 && !slices.Contains(zones, n.info.Zone) })
 }
+
+// rulesOf returns the placement rules of a range.
+func (d *core) rulesOf(r *rangeState) locality.Rules { return locality.RulesOf(d.keyspaceOf(r)) }
 
 // replicasOf is the number of voters that a keyspace, which may be nil, wants for each range.
 func (d *core) replicasOf(ks *locuspb.Keyspace) int {

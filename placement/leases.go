@@ -46,6 +46,8 @@ func (p *planner) relocateLeases() {
 		switch s := &p.stores[r.leader]; {
 		case r.ledByDamaged():
 			reason = fmt.Sprintf("the replica on store %s is damaged", s.ID)
+		case s.Slow:
+			reason = fmt.Sprintf("store %s is slow", s.ID)
 		case s.Unreachable:
 			reason = fmt.Sprintf("the certificate of store %s has expired", s.ID)
 		case r.LeaseZone != "" && s.Zone != r.LeaseZone && !s.Draining && p.leadsIn(r, r.LeaseZone):

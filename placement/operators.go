@@ -203,10 +203,11 @@ func (d *core) idle(now time.Duration, r *rangeState) bool {
 
 func (d *core) storeView(n *node) StoreView {
 	return StoreView{
-		ID: n.id, State: n.state, Zone: n.info.Zone, Draining: n.info.Draining, Leaving: n.leaving,
+		ID: n.id, State: n.state, Region: n.info.Region, Zone: n.info.Zone, Draining: n.info.Draining, Leaving: n.leaving,
 		Capacity: n.info.CapacityBytes, Available: n.info.AvailableBytes, NearlyFull: n.info.NearlyFull,
 		MinFree: n.info.MinFreeBytes, Requests: n.info.Requests, ClockOff: n.info.ClockOff,
 		Unreachable: n.info.GetCertificate().GetExpired(),
+		Slow:        n.info.Slow != "",
 		NotReady:    n.ready < d.cat.version.newest(),
 	}
 }
@@ -224,10 +225,11 @@ func (d *core) storeViews() (out []StoreView) {
 
 // rangeView describes a range, but for its neighbour.
 func (d *core) rangeView(now time.Duration, r *rangeState) RangeView {
-	ks := d.keyspaceOf(r)
+	rules := d.rulesOf(r)
 	v := RangeView{
 		Desc: r.desc, Leader: d.cl.leaseholder(r), Applied: r.applied, Progress: r.progress, Bytes: r.bytes, Work: r.weigh(now),
-		Wanted: d.wanted(r), Zones: ks.GetZones(), LeaseZone: ks.GetLeaseZone(), Damaged: d.census.damaged[r.id], ToRepair: r.toRepair,
+		Regions: rules.Regions, Zones: rules.Zones, LeaseRegion: rules.Lease.Region, LeaseZone: rules.Lease.Zone, Strict: rules.Strict,
+		Wanted: d.wanted(r), Damaged: d.census.damaged[r.id], ToRepair: r.toRepair,
 		BackingOff: now < r.backoffUntil, Split: d.proposedSplit(r), Cold: r.cold,
 		// A transfer of the system range's lease moves the driver, which is not worth it for balance.
 		LeaseCooldown: now < r.leaseCooldownUntil || r.id == ids.SystemRange,

@@ -6,6 +6,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/internal/protocol/rangesize"
 	"github.com/locuskv/locus/internal/topology"
 )
@@ -45,6 +46,10 @@ type StoreView struct {
 	State Liveness
 	// Zone names what fails together with the store, such as a rack or a data center; empty: not known.
 	Zone string
+	// Region names the group of zones that the store is in; empty: not known.
+	Region string
+	// Slow says that the store's links or disk are much slower than they should be. It hands its leases over, and gets none.
+	Slow bool
 	// Draining says that the store hands over its leases. It gets none.
 	Draining bool
 	// Leaving says that the store is being decommissioned. Its leases move, and its replicas are replaced.
@@ -69,6 +74,8 @@ type StoreView struct {
 	NotReady bool
 }
 
+func (s *StoreView) place() locality.Place { return locality.Place{Region: s.Region, Zone: s.Zone} }
+
 // RangeView is one range, as its leader reported it.
 type RangeView struct {
 	Desc   *topology.Descriptor
@@ -81,6 +88,11 @@ type RangeView struct {
 	// Zones are where its keyspace wants the replicas, and LeaseZone where it wants the lease; empty: anywhere.
 	Zones     []string
 	LeaseZone string
+	// Regions and LeaseRegion are the same for regions. A store must satisfy the rules of both levels.
+	Regions     []string
+	LeaseRegion string
+	// Strict says that no replica may be made outside Regions and Zones.
+	Strict bool
 	// Work is the CPU time that the range needs on its leaseholder in a second.
 	Work time.Duration
 	// Damaged are replicas that differ from the others. They get no lease, and count for the quorum before a change of
@@ -108,6 +120,10 @@ type RangeView struct {
 	MoveCooldown bool
 	// LeaseCooldown says that the lease was moved a moment ago, so that balancing leaves it where it is.
 	LeaseCooldown bool
+}
+
+func (r *RangeView) rules() locality.Rules {
+	return locality.Rules{Regions: r.Regions, Zones: r.Zones, Lease: locality.Place{Region: r.LeaseRegion, Zone: r.LeaseZone}, Strict: r.Strict}
 }
 
 // Progress is what a leader knows of one replica.

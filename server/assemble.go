@@ -301,7 +301,8 @@ func (n *node) self() *locuspb.NodeInfo {
 		Version: n.o.Version, Supports: uint32(n.o.supports), Ready: uint32(n.dir.Format()), Certificate: n.creds.own.Info(),
 	}
 	// On loopback a cluster is an experiment, and the advice to add --join would only be in the way.
-	info.Zone, info.WithoutJoin = n.o.Zone, len(n.o.Join) == 0 && !onLoopback(n.address)
+	info.Region, info.Zone = n.o.Region, n.o.Zone
+	info.WithoutJoin = len(n.o.Join) == 0 && !onLoopback(n.address)
 	info.Started = uint64(hlc.FromTime(n.started))
 	if n.gossip != nil {
 		info.GossipAddress = n.gossip.Address()

@@ -150,6 +150,9 @@ type Options struct {
 	// Zone names what fails together with this node, such as a rack or a data center. Once all nodes have one, the
 	// replicas of each range are spread over the zones. Default: none.
 	Zone string
+	// Region names the group of zones that this node is in. Once all nodes have one, the replicas of each range are spread
+	// over the regions first. Default: none.
+	Region string
 	// CheckPeriod is the time between two comparisons of the replicas of a range that this node leads. A shorter one finds
 	// damage earlier, and reads all data more often, with at most a tenth of a core. Default 24 h; at least a second. With a
 	// negative value the node compares replicas only when it is asked to.
@@ -354,6 +357,11 @@ func (o Options) Validate() error {
 	if o.RedisKeyspace != "" {
 		if err := keys.CheckName(o.RedisKeyspace); err != nil {
 			return optionError("--redis-keyspace", "%v", err)
+		}
+	}
+	if o.Region != "" {
+		if err := keys.CheckRegion(o.Region); err != nil {
+			return optionError("--region", "%v", err)
 		}
 	}
 	if o.Zone != "" {

@@ -4356,8 +4356,14 @@ type CreateKeyspaceRequest struct {
 	QuotaBytes uint64 `protobuf:"varint,30,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"` // 0: none
 	Creator    string `protobuf:"bytes,31,opt,name=creator,proto3" json:"creator,omitempty"`                          // as in Keyspace; the node that receives the request sets it
 	// Earlier releases ignore protected and group.elements, which the keyspace in the response shows.
-	Protected     bool     `protobuf:"varint,32,opt,name=protected,proto3" json:"protected,omitempty"`
-	FormerIds     []uint32 `protobuf:"varint,40,rep,packed,name=former_ids,json=formerIds,proto3" json:"former_ids,omitempty"` // as in Keyspace; only with the name of a restore
+	Protected bool     `protobuf:"varint,32,opt,name=protected,proto3" json:"protected,omitempty"`
+	FormerIds []uint32 `protobuf:"varint,40,rep,packed,name=former_ids,json=formerIds,proto3" json:"former_ids,omitempty"` // as in Keyspace; only with the name of a restore
+	// The placement rules, as in Keyspace. Earlier releases ignore them, which the keyspace in the response shows.
+	Regions       []string `protobuf:"bytes,50,rep,name=regions,proto3" json:"regions,omitempty"`
+	LeaseRegion   string   `protobuf:"bytes,51,opt,name=lease_region,json=leaseRegion,proto3" json:"lease_region,omitempty"`
+	Strict        bool     `protobuf:"varint,52,opt,name=strict,proto3" json:"strict,omitempty"`
+	Zones         []string `protobuf:"bytes,53,rep,name=zones,proto3" json:"zones,omitempty"`
+	LeaseZone     string   `protobuf:"bytes,54,opt,name=lease_zone,json=leaseZone,proto3" json:"lease_zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4474,6 +4480,41 @@ func (x *CreateKeyspaceRequest) GetFormerIds() []uint32 {
 		return x.FormerIds
 	}
 	return nil
+}
+
+func (x *CreateKeyspaceRequest) GetRegions() []string {
+	if x != nil {
+		return x.Regions
+	}
+	return nil
+}
+
+func (x *CreateKeyspaceRequest) GetLeaseRegion() string {
+	if x != nil {
+		return x.LeaseRegion
+	}
+	return ""
+}
+
+func (x *CreateKeyspaceRequest) GetStrict() bool {
+	if x != nil {
+		return x.Strict
+	}
+	return false
+}
+
+func (x *CreateKeyspaceRequest) GetZones() []string {
+	if x != nil {
+		return x.Zones
+	}
+	return nil
+}
+
+func (x *CreateKeyspaceRequest) GetLeaseZone() string {
+	if x != nil {
+		return x.LeaseZone
+	}
+	return ""
 }
 
 type CreateKeyspaceResponse struct {
@@ -5898,12 +5939,15 @@ type StatusResponse struct {
 	ClusterVersion *ClusterVersion `protobuf:"bytes,23,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"` // unset: the driver's release knows no versions
 	NextVersion    uint32          `protobuf:"varint,24,opt,name=next_version,json=nextVersion,proto3" json:"next_version,omitempty"`         // the next version that the cluster can get, or is preparing for; 0: none
 	// awaited are the stores that do not support next_version, or are not ready for the version that is being prepared.
-	Awaited        []uint64        `protobuf:"varint,25,rep,packed,name=awaited,proto3" json:"awaited,omitempty"`
-	Damage         []*Damage       `protobuf:"bytes,26,rep,name=damage,proto3" json:"damage,omitempty"`                                       // the first few hundred damaged replicas
-	Misplaced      uint64          `protobuf:"varint,27,opt,name=misplaced,proto3" json:"misplaced,omitempty"`                                // ranges whose replicas or lease are not where the rules of their keyspace want them
-	RetentionMs    uint64          `protobuf:"varint,70,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`         // the retention window, as the answering node knows it; 0: its release does not report it
-	FaultTolerance *FaultTolerance `protobuf:"bytes,30,opt,name=fault_tolerance,json=faultTolerance,proto3" json:"fault_tolerance,omitempty"` // absent: the release does not compute it
-	Backups        []*BackupStatus `protobuf:"bytes,60,rep,name=backups,proto3" json:"backups,omitempty"`                                     // the 20 continuous backups that are furthest behind, in that order
+	Awaited        []uint64          `protobuf:"varint,25,rep,packed,name=awaited,proto3" json:"awaited,omitempty"`
+	Damage         []*Damage         `protobuf:"bytes,26,rep,name=damage,proto3" json:"damage,omitempty"`                                       // the first few hundred damaged replicas
+	Misplaced      uint64            `protobuf:"varint,27,opt,name=misplaced,proto3" json:"misplaced,omitempty"`                                // ranges whose replicas or lease are not where the rules of their keyspace want them
+	RetentionMs    uint64            `protobuf:"varint,70,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`         // the retention window, as the answering node knows it; 0: its release does not report it
+	FaultTolerance *FaultTolerance   `protobuf:"bytes,30,opt,name=fault_tolerance,json=faultTolerance,proto3" json:"fault_tolerance,omitempty"` // absent: the release does not compute it
+	Backups        []*BackupStatus   `protobuf:"bytes,60,rep,name=backups,proto3" json:"backups,omitempty"`                                     // the 20 continuous backups that are furthest behind, in that order
+	Movement       *Movement         `protobuf:"bytes,71,opt,name=movement,proto3" json:"movement,omitempty"`                                   // absent: nothing moves or waits
+	Strict         []*StrictKeyspace `protobuf:"bytes,72,rep,name=strict,proto3" json:"strict,omitempty"`                                       // the first few
+	SystemRules    *Keyspace         `protobuf:"bytes,73,opt,name=system_rules,json=systemRules,proto3" json:"system_rules,omitempty"`          // only the placement rules of the cluster's own ranges; absent: none
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -6151,6 +6195,27 @@ func (x *StatusResponse) GetFaultTolerance() *FaultTolerance {
 func (x *StatusResponse) GetBackups() []*BackupStatus {
 	if x != nil {
 		return x.Backups
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetMovement() *Movement {
+	if x != nil {
+		return x.Movement
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetStrict() []*StrictKeyspace {
+	if x != nil {
+		return x.Strict
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetSystemRules() *Keyspace {
+	if x != nil {
+		return x.SystemRules
 	}
 	return nil
 }
@@ -8013,7 +8078,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"^\n" +
 	"\x16LookupKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\x12\x14\n" +
-	"\x05clock\x18\x02 \x01(\x04R\x05clock\"\xf7\x02\n" +
+	"\x05clock\x18\x02 \x01(\x04R\x05clock\"\x81\x04\n" +
 	"\x15CreateKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12)\n" +
@@ -8030,7 +8095,13 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\acreator\x18\x1f \x01(\tR\acreator\x12\x1c\n" +
 	"\tprotected\x18  \x01(\bR\tprotected\x12\x1d\n" +
 	"\n" +
-	"former_ids\x18( \x03(\rR\tformerIds\"H\n" +
+	"former_ids\x18( \x03(\rR\tformerIds\x12\x18\n" +
+	"\aregions\x182 \x03(\tR\aregions\x12!\n" +
+	"\flease_region\x183 \x01(\tR\vleaseRegion\x12\x16\n" +
+	"\x06strict\x184 \x01(\bR\x06strict\x12\x14\n" +
+	"\x05zones\x185 \x03(\tR\x05zones\x12\x1d\n" +
+	"\n" +
+	"lease_zone\x186 \x01(\tR\tleaseZone\"H\n" +
 	"\x16CreateKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"\xe7\x01\n" +
 	"\x14ListKeyspacesRequest\x12\x14\n" +
@@ -8135,7 +8206,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05nodes\x18\x01 \x03(\v2\x12.locus.v1.NodeInfoR\x05nodes\x122\n" +
 	"\n" +
 	"local_view\x18\x02 \x01(\v2\x13.locus.v1.LocalViewR\tlocalView\"\x0f\n" +
-	"\rStatusRequest\"\x94\t\n" +
+	"\rStatusRequest\"\xad\n" +
+	"\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -8174,7 +8246,10 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\tmisplaced\x18\x1b \x01(\x04R\tmisplaced\x12!\n" +
 	"\fretention_ms\x18F \x01(\x04R\vretentionMs\x12A\n" +
 	"\x0ffault_tolerance\x18\x1e \x01(\v2\x18.locus.v1.FaultToleranceR\x0efaultTolerance\x120\n" +
-	"\abackups\x18< \x03(\v2\x16.locus.v1.BackupStatusR\abackups\"\\\n" +
+	"\abackups\x18< \x03(\v2\x16.locus.v1.BackupStatusR\abackups\x12.\n" +
+	"\bmovement\x18G \x01(\v2\x12.locus.v1.MovementR\bmovement\x120\n" +
+	"\x06strict\x18H \x03(\v2\x18.locus.v1.StrictKeyspaceR\x06strict\x125\n" +
+	"\fsystem_rules\x18I \x01(\v2\x12.locus.v1.KeyspaceR\vsystemRules\"\\\n" +
 	"\x06Damage\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\x12\x1c\n" +
@@ -8490,50 +8565,52 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*LocalView)(nil),                // 122: locus.v1.LocalView
 	(*ClusterVersion)(nil),           // 123: locus.v1.ClusterVersion
 	(*FaultTolerance)(nil),           // 124: locus.v1.FaultTolerance
-	(*QueryRowsRequest)(nil),         // 125: locus.v1.QueryRowsRequest
-	(*AlterKeyspaceRequest)(nil),     // 126: locus.v1.AlterKeyspaceRequest
-	(*ListActivityRequest)(nil),      // 127: locus.v1.ListActivityRequest
-	(*EndActivityRequest)(nil),       // 128: locus.v1.EndActivityRequest
-	(*MergeRangeRequest)(nil),        // 129: locus.v1.MergeRangeRequest
-	(*DrainNodeRequest)(nil),         // 130: locus.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 131: locus.v1.DecommissionNodeRequest
-	(*NodeStatusRequest)(nil),        // 132: locus.v1.NodeStatusRequest
-	(*ExplainRangeRequest)(nil),      // 133: locus.v1.ExplainRangeRequest
-	(*HotKeysRequest)(nil),           // 134: locus.v1.HotKeysRequest
-	(*PlacementLogRequest)(nil),      // 135: locus.v1.PlacementLogRequest
-	(*CheckRangeRequest)(nil),        // 136: locus.v1.CheckRangeRequest
-	(*RepairRangeRequest)(nil),       // 137: locus.v1.RepairRangeRequest
-	(*FunctionLogRequest)(nil),       // 138: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 139: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 140: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 141: locus.v1.ChangeJobRequest
-	(*DeleteJobRequest)(nil),         // 142: locus.v1.DeleteJobRequest
-	(*ClaimSinkRequest)(nil),         // 143: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 144: locus.v1.ReportSinkRequest
-	(*PlanRecoveryRequest)(nil),      // 145: locus.v1.PlanRecoveryRequest
-	(*ApplyRecoveryRequest)(nil),     // 146: locus.v1.ApplyRecoveryRequest
-	(*QueryRowsResponse)(nil),        // 147: locus.v1.QueryRowsResponse
-	(*AlterKeyspaceResponse)(nil),    // 148: locus.v1.AlterKeyspaceResponse
-	(*ListActivityResponse)(nil),     // 149: locus.v1.ListActivityResponse
-	(*EndActivityResponse)(nil),      // 150: locus.v1.EndActivityResponse
-	(*MergeRangeResponse)(nil),       // 151: locus.v1.MergeRangeResponse
-	(*DrainNodeResponse)(nil),        // 152: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 153: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 154: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 155: locus.v1.ExplainRangeResponse
-	(*HotKeysResponse)(nil),          // 156: locus.v1.HotKeysResponse
-	(*PlacementLogResponse)(nil),     // 157: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 158: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 159: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 160: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 161: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 162: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 163: locus.v1.ChangeJobResponse
-	(*DeleteJobResponse)(nil),        // 164: locus.v1.DeleteJobResponse
-	(*ClaimSinkResponse)(nil),        // 165: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 166: locus.v1.ReportSinkResponse
-	(*PlanRecoveryResponse)(nil),     // 167: locus.v1.PlanRecoveryResponse
-	(*ApplyRecoveryResponse)(nil),    // 168: locus.v1.ApplyRecoveryResponse
+	(*Movement)(nil),                 // 125: locus.v1.Movement
+	(*StrictKeyspace)(nil),           // 126: locus.v1.StrictKeyspace
+	(*QueryRowsRequest)(nil),         // 127: locus.v1.QueryRowsRequest
+	(*AlterKeyspaceRequest)(nil),     // 128: locus.v1.AlterKeyspaceRequest
+	(*ListActivityRequest)(nil),      // 129: locus.v1.ListActivityRequest
+	(*EndActivityRequest)(nil),       // 130: locus.v1.EndActivityRequest
+	(*MergeRangeRequest)(nil),        // 131: locus.v1.MergeRangeRequest
+	(*DrainNodeRequest)(nil),         // 132: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 133: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 134: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 135: locus.v1.ExplainRangeRequest
+	(*HotKeysRequest)(nil),           // 136: locus.v1.HotKeysRequest
+	(*PlacementLogRequest)(nil),      // 137: locus.v1.PlacementLogRequest
+	(*CheckRangeRequest)(nil),        // 138: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 139: locus.v1.RepairRangeRequest
+	(*FunctionLogRequest)(nil),       // 140: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 141: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 142: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 143: locus.v1.ChangeJobRequest
+	(*DeleteJobRequest)(nil),         // 144: locus.v1.DeleteJobRequest
+	(*ClaimSinkRequest)(nil),         // 145: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 146: locus.v1.ReportSinkRequest
+	(*PlanRecoveryRequest)(nil),      // 147: locus.v1.PlanRecoveryRequest
+	(*ApplyRecoveryRequest)(nil),     // 148: locus.v1.ApplyRecoveryRequest
+	(*QueryRowsResponse)(nil),        // 149: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 150: locus.v1.AlterKeyspaceResponse
+	(*ListActivityResponse)(nil),     // 151: locus.v1.ListActivityResponse
+	(*EndActivityResponse)(nil),      // 152: locus.v1.EndActivityResponse
+	(*MergeRangeResponse)(nil),       // 153: locus.v1.MergeRangeResponse
+	(*DrainNodeResponse)(nil),        // 154: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 155: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 156: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 157: locus.v1.ExplainRangeResponse
+	(*HotKeysResponse)(nil),          // 158: locus.v1.HotKeysResponse
+	(*PlacementLogResponse)(nil),     // 159: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 160: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 161: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 162: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 163: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 164: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 165: locus.v1.ChangeJobResponse
+	(*DeleteJobResponse)(nil),        // 166: locus.v1.DeleteJobResponse
+	(*ClaimSinkResponse)(nil),        // 167: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 168: locus.v1.ReportSinkResponse
+	(*PlanRecoveryResponse)(nil),     // 169: locus.v1.PlanRecoveryResponse
+	(*ApplyRecoveryResponse)(nil),    // 170: locus.v1.ApplyRecoveryResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	8,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -8643,121 +8720,124 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	74,  // 104: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
 	124, // 105: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
 	65,  // 106: locus.v1.StatusResponse.backups:type_name -> locus.v1.BackupStatus
-	123, // 107: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	84,  // 108: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
-	84,  // 109: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	84,  // 110: locus.v1.RegisterModuleResponse.functions:type_name -> locus.v1.FunctionInfo
-	84,  // 111: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	84,  // 112: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	84,  // 113: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	84,  // 114: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	95,  // 115: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	98,  // 116: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	99,  // 117: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	100, // 118: locus.v1.FunctionStats.left_home:type_name -> locus.v1.FunctionStats.LeftHomeEntry
-	4,   // 119: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	39,  // 120: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	125, // 121: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
-	24,  // 122: locus.v1.Locus.Subscribe:input_type -> locus.v1.SubscribeRequest
-	45,  // 123: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	28,  // 124: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
-	47,  // 125: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	49,  // 126: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	51,  // 127: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	53,  // 128: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	55,  // 129: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	126, // 130: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
-	57,  // 131: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	60,  // 132: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	63,  // 133: locus.v1.Locus.AdvanceBackup:input_type -> locus.v1.AdvanceBackupRequest
-	127, // 134: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
-	128, // 135: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
-	66,  // 136: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	129, // 137: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
-	68,  // 138: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	70,  // 139: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	72,  // 140: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	130, // 141: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	131, // 142: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	132, // 143: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	133, // 144: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	134, // 145: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
-	135, // 146: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	136, // 147: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	137, // 148: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	77,  // 149: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	75,  // 150: locus.v1.Locus.SetRetention:input_type -> locus.v1.SetRetentionRequest
-	80,  // 151: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	82,  // 152: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
-	85,  // 153: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	89,  // 154: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	91,  // 155: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	93,  // 156: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	96,  // 157: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	138, // 158: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	87,  // 159: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	139, // 160: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	140, // 161: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	141, // 162: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	142, // 163: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
-	143, // 164: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	144, // 165: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	145, // 166: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
-	146, // 167: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
-	5,   // 168: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	40,  // 169: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	147, // 170: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	25,  // 171: locus.v1.Locus.Subscribe:output_type -> locus.v1.SubscribeResponse
-	46,  // 172: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	29,  // 173: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
-	48,  // 174: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	50,  // 175: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	52,  // 176: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	54,  // 177: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	56,  // 178: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	148, // 179: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	59,  // 180: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	61,  // 181: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	64,  // 182: locus.v1.Locus.AdvanceBackup:output_type -> locus.v1.AdvanceBackupResponse
-	149, // 183: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
-	150, // 184: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
-	67,  // 185: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	151, // 186: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
-	69,  // 187: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	71,  // 188: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	73,  // 189: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	152, // 190: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	153, // 191: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	154, // 192: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	155, // 193: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	156, // 194: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
-	157, // 195: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	158, // 196: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	159, // 197: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	78,  // 198: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	76,  // 199: locus.v1.Locus.SetRetention:output_type -> locus.v1.SetRetentionResponse
-	81,  // 200: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	83,  // 201: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
-	86,  // 202: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	90,  // 203: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	92,  // 204: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	94,  // 205: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	97,  // 206: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	160, // 207: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	88,  // 208: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	161, // 209: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	162, // 210: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	163, // 211: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	164, // 212: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
-	165, // 213: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	166, // 214: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	167, // 215: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
-	168, // 216: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
-	168, // [168:217] is the sub-list for method output_type
-	119, // [119:168] is the sub-list for method input_type
-	119, // [119:119] is the sub-list for extension type_name
-	119, // [119:119] is the sub-list for extension extendee
-	0,   // [0:119] is the sub-list for field type_name
+	125, // 107: locus.v1.StatusResponse.movement:type_name -> locus.v1.Movement
+	126, // 108: locus.v1.StatusResponse.strict:type_name -> locus.v1.StrictKeyspace
+	120, // 109: locus.v1.StatusResponse.system_rules:type_name -> locus.v1.Keyspace
+	123, // 110: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	84,  // 111: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	84,  // 112: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	84,  // 113: locus.v1.RegisterModuleResponse.functions:type_name -> locus.v1.FunctionInfo
+	84,  // 114: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	84,  // 115: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	84,  // 116: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	84,  // 117: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	95,  // 118: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	98,  // 119: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	99,  // 120: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	100, // 121: locus.v1.FunctionStats.left_home:type_name -> locus.v1.FunctionStats.LeftHomeEntry
+	4,   // 122: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	39,  // 123: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	127, // 124: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	24,  // 125: locus.v1.Locus.Subscribe:input_type -> locus.v1.SubscribeRequest
+	45,  // 126: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	28,  // 127: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
+	47,  // 128: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	49,  // 129: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	51,  // 130: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	53,  // 131: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	55,  // 132: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	128, // 133: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	57,  // 134: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	60,  // 135: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	63,  // 136: locus.v1.Locus.AdvanceBackup:input_type -> locus.v1.AdvanceBackupRequest
+	129, // 137: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
+	130, // 138: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
+	66,  // 139: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	131, // 140: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
+	68,  // 141: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	70,  // 142: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	72,  // 143: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	132, // 144: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	133, // 145: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	134, // 146: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	135, // 147: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	136, // 148: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
+	137, // 149: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	138, // 150: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	139, // 151: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	77,  // 152: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	75,  // 153: locus.v1.Locus.SetRetention:input_type -> locus.v1.SetRetentionRequest
+	80,  // 154: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	82,  // 155: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
+	85,  // 156: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	89,  // 157: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	91,  // 158: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	93,  // 159: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	96,  // 160: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	140, // 161: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	87,  // 162: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	141, // 163: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	142, // 164: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	143, // 165: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	144, // 166: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
+	145, // 167: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	146, // 168: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	147, // 169: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
+	148, // 170: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
+	5,   // 171: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	40,  // 172: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	149, // 173: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	25,  // 174: locus.v1.Locus.Subscribe:output_type -> locus.v1.SubscribeResponse
+	46,  // 175: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	29,  // 176: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
+	48,  // 177: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	50,  // 178: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	52,  // 179: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	54,  // 180: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	56,  // 181: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	150, // 182: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	59,  // 183: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	61,  // 184: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	64,  // 185: locus.v1.Locus.AdvanceBackup:output_type -> locus.v1.AdvanceBackupResponse
+	151, // 186: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
+	152, // 187: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
+	67,  // 188: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	153, // 189: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
+	69,  // 190: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	71,  // 191: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	73,  // 192: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	154, // 193: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	155, // 194: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	156, // 195: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	157, // 196: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	158, // 197: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
+	159, // 198: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	160, // 199: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	161, // 200: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	78,  // 201: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	76,  // 202: locus.v1.Locus.SetRetention:output_type -> locus.v1.SetRetentionResponse
+	81,  // 203: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	83,  // 204: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
+	86,  // 205: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	90,  // 206: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	92,  // 207: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	94,  // 208: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	97,  // 209: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	162, // 210: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	88,  // 211: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	163, // 212: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	164, // 213: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	165, // 214: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	166, // 215: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
+	167, // 216: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	168, // 217: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	169, // 218: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
+	170, // 219: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
+	171, // [171:220] is the sub-list for method output_type
+	122, // [122:171] is the sub-list for method input_type
+	122, // [122:122] is the sub-list for extension type_name
+	122, // [122:122] is the sub-list for extension extendee
+	0,   // [0:122] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }

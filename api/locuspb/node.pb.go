@@ -124,7 +124,11 @@ type RaftEnvelope struct {
 	Replicated  uint64 `protobuf:"varint,16,opt,name=replicated,proto3" json:"replicated,omitempty"`
 	BoundsEpoch uint64 `protobuf:"varint,17,opt,name=bounds_epoch,json=boundsEpoch,proto3" json:"bounds_epoch,omitempty"` // of span; 0: not known
 	// merge_promise above 0: there is no message. The sender's store is ready to commit this merge attempt of the range.
-	MergePromise  uint64 `protobuf:"varint,18,opt,name=merge_promise,json=mergePromise,proto3" json:"merge_promise,omitempty"`
+	MergePromise uint64 `protobuf:"varint,18,opt,name=merge_promise,json=mergePromise,proto3" json:"merge_promise,omitempty"`
+	// unheard, with range_id 0, lists stores whose liveness messages the sender has missed.
+	Unheard []uint64 `protobuf:"varint,19,rep,packed,name=unheard,proto3" json:"unheard,omitempty"`
+	// liveness_ms, with a liveness message: the next one follows within this time. 0: at the interval of earlier releases.
+	LivenessMs    uint64 `protobuf:"varint,20,opt,name=liveness_ms,json=livenessMs,proto3" json:"liveness_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -281,6 +285,20 @@ func (x *RaftEnvelope) GetBoundsEpoch() uint64 {
 func (x *RaftEnvelope) GetMergePromise() uint64 {
 	if x != nil {
 		return x.MergePromise
+	}
+	return 0
+}
+
+func (x *RaftEnvelope) GetUnheard() []uint64 {
+	if x != nil {
+		return x.Unheard
+	}
+	return nil
+}
+
+func (x *RaftEnvelope) GetLivenessMs() uint64 {
+	if x != nil {
+		return x.LivenessMs
 	}
 	return 0
 }
@@ -2111,8 +2129,11 @@ func (*Operator_Split) isOperator_Step() {}
 func (*Operator_Merge) isOperator_Step() {}
 
 type AddLearner struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	StoreId       uint64                 `protobuf:"varint,1,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	StoreId uint64                 `protobuf:"varint,1,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
+	// replaces is the id of the voter that the learner is to replace, or 0. Unless the operator is a repair, the leaseholder
+	// refuses the learner if it would refuse to remove that voter.
+	Replaces      uint64 `protobuf:"varint,2,opt,name=replaces,proto3" json:"replaces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2150,6 +2171,13 @@ func (*AddLearner) Descriptor() ([]byte, []int) {
 func (x *AddLearner) GetStoreId() uint64 {
 	if x != nil {
 		return x.StoreId
+	}
+	return 0
+}
+
+func (x *AddLearner) GetReplaces() uint64 {
+	if x != nil {
+		return x.Replaces
 	}
 	return 0
 }
@@ -3567,7 +3595,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"from_store\x18\x02 \x01(\x04R\tfromStore\x12\x19\n" +
 	"\bto_store\x18\x03 \x01(\x04R\atoStore\x12\x14\n" +
 	"\x05clock\x18\x04 \x01(\x04R\x05clock\x124\n" +
-	"\tenvelopes\x18\x05 \x03(\v2\x16.locus.v1.RaftEnvelopeR\tenvelopes\"\xbe\x04\n" +
+	"\tenvelopes\x18\x05 \x03(\v2\x16.locus.v1.RaftEnvelopeR\tenvelopes\"\xf9\x04\n" +
 	"\fRaftEnvelope\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12!\n" +
 	"\ffrom_replica\x18\x02 \x01(\x04R\vfromReplica\x12\x1d\n" +
@@ -3592,7 +3620,10 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"replicated\x18\x10 \x01(\x04R\n" +
 	"replicated\x12!\n" +
 	"\fbounds_epoch\x18\x11 \x01(\x04R\vboundsEpoch\x12#\n" +
-	"\rmerge_promise\x18\x12 \x01(\x04R\fmergePromise\"\xea\x01\n" +
+	"\rmerge_promise\x18\x12 \x01(\x04R\fmergePromise\x12\x18\n" +
+	"\aunheard\x18\x13 \x03(\x04R\aunheard\x12\x1f\n" +
+	"\vliveness_ms\x18\x14 \x01(\x04R\n" +
+	"livenessMs\"\xea\x01\n" +
 	"\bMeasured\x12!\n" +
 	"\fbounds_epoch\x18\x01 \x01(\x04R\vboundsEpoch\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x18\n" +
@@ -3759,10 +3790,11 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x05merge\x18\x0f \x01(\v2\x14.locus.v1.MergeRightH\x00R\x05merge\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06repair\x18\x05 \x01(\bR\x06repairB\x06\n" +
-	"\x04step\"'\n" +
+	"\x04step\"C\n" +
 	"\n" +
 	"AddLearner\x12\x19\n" +
-	"\bstore_id\x18\x01 \x01(\x04R\astoreId\"A\n" +
+	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x1a\n" +
+	"\breplaces\x18\x02 \x01(\x04R\breplaces\"A\n" +
 	"\rReplaceVoters\x12\x18\n" +
 	"\apromote\x18\x01 \x03(\x04R\apromote\x12\x16\n" +
 	"\x06remove\x18\x02 \x03(\x04R\x06remove\"*\n" +

@@ -507,9 +507,12 @@ type AlterKeyspaceRequest struct {
 	LeaseZone string   `protobuf:"bytes,5,opt,name=lease_zone,json=leaseZone,proto3" json:"lease_zone,omitempty"` // empty: any
 	Merge     uint32   `protobuf:"varint,6,opt,name=merge,proto3" json:"merge,omitempty"`                         // values of api.MergePolicy
 	// The changes "pause_locks" and "resume_locks" apply only if the keyspace has this id.
-	Id            uint32 `protobuf:"varint,7,opt,name=id,proto3" json:"id,omitempty"`
-	QuotaBytes    uint64 `protobuf:"varint,8,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"` // 0: none
-	Protected     bool   `protobuf:"varint,9,opt,name=protected,proto3" json:"protected,omitempty"`
+	Id            uint32   `protobuf:"varint,7,opt,name=id,proto3" json:"id,omitempty"`
+	QuotaBytes    uint64   `protobuf:"varint,8,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"` // 0: none
+	Protected     bool     `protobuf:"varint,9,opt,name=protected,proto3" json:"protected,omitempty"`
+	Regions       []string `protobuf:"bytes,10,rep,name=regions,proto3" json:"regions,omitempty"`                            // empty: any
+	LeaseRegion   string   `protobuf:"bytes,11,opt,name=lease_region,json=leaseRegion,proto3" json:"lease_region,omitempty"` // empty: any
+	Strict        bool     `protobuf:"varint,12,opt,name=strict,proto3" json:"strict,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -603,6 +606,27 @@ func (x *AlterKeyspaceRequest) GetQuotaBytes() uint64 {
 func (x *AlterKeyspaceRequest) GetProtected() bool {
 	if x != nil {
 		return x.Protected
+	}
+	return false
+}
+
+func (x *AlterKeyspaceRequest) GetRegions() []string {
+	if x != nil {
+		return x.Regions
+	}
+	return nil
+}
+
+func (x *AlterKeyspaceRequest) GetLeaseRegion() string {
+	if x != nil {
+		return x.LeaseRegion
+	}
+	return ""
+}
+
+func (x *AlterKeyspaceRequest) GetStrict() bool {
+	if x != nil {
+		return x.Strict
 	}
 	return false
 }
@@ -1607,7 +1631,7 @@ const file_locus_v1_placement_proto_rawDesc = "" +
 	"\x0ewaiting_ranges\x18\r \x01(\x04R\rwaitingRanges\"=\n" +
 	"\bObstacle\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xfa\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xcf\x02\n" +
 	"\x14AlterKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\achanges\x18\x02 \x03(\tR\achanges\x12\x1a\n" +
@@ -1619,7 +1643,11 @@ const file_locus_v1_placement_proto_rawDesc = "" +
 	"\x02id\x18\a \x01(\rR\x02id\x12\x1f\n" +
 	"\vquota_bytes\x18\b \x01(\x04R\n" +
 	"quotaBytes\x12\x1c\n" +
-	"\tprotected\x18\t \x01(\bR\tprotected\"G\n" +
+	"\tprotected\x18\t \x01(\bR\tprotected\x12\x18\n" +
+	"\aregions\x18\n" +
+	" \x03(\tR\aregions\x12!\n" +
+	"\flease_region\x18\v \x01(\tR\vleaseRegion\x12\x16\n" +
+	"\x06strict\x18\f \x01(\bR\x06strict\"G\n" +
 	"\x15AlterKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"_\n" +
 	"\x11MergeRangeRequest\x12\x19\n" +

@@ -1056,6 +1056,8 @@ type FaultTolerance struct {
 	Nodes           uint32                 `protobuf:"varint,1,opt,name=nodes,proto3" json:"nodes,omitempty"`
 	WithoutMajority uint64                 `protobuf:"varint,2,opt,name=without_majority,json=withoutMajority,proto3" json:"without_majority,omitempty"` // ranges that have lost it already
 	Keyspace        string                 `protobuf:"bytes,3,opt,name=keyspace,proto3" json:"keyspace,omitempty"`                                       // one that tolerates fewer failures than the system range; empty: none
+	Zone            *DomainLoss            `protobuf:"bytes,4,opt,name=zone,proto3" json:"zone,omitempty"`                                               // absent: no node has a zone
+	Region          *DomainLoss            `protobuf:"bytes,5,opt,name=region,proto3" json:"region,omitempty"`                                           // absent: no node has a region
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1109,6 +1111,319 @@ func (x *FaultTolerance) GetKeyspace() string {
 		return x.Keyspace
 	}
 	return ""
+}
+
+func (x *FaultTolerance) GetZone() *DomainLoss {
+	if x != nil {
+		return x.Zone
+	}
+	return nil
+}
+
+func (x *FaultTolerance) GetRegion() *DomainLoss {
+	if x != nil {
+		return x.Region
+	}
+	return nil
+}
+
+// DomainLoss is what the loss of the worst zone or region would do.
+type DomainLoss struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`           // empty: every range would keep its majority
+	Ranges        uint64                 `protobuf:"varint,2,opt,name=ranges,proto3" json:"ranges,omitempty"`      // that would lose it
+	Confined      uint64                 `protobuf:"varint,3,opt,name=confined,proto3" json:"confined,omitempty"`  // those of them whose rules allow nothing better
+	Keyspaces     []string               `protobuf:"bytes,4,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"` // a few of theirs
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DomainLoss) Reset() {
+	*x = DomainLoss{}
+	mi := &file_locus_v1_recover_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DomainLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DomainLoss) ProtoMessage() {}
+
+func (x *DomainLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_recover_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DomainLoss.ProtoReflect.Descriptor instead.
+func (*DomainLoss) Descriptor() ([]byte, []int) {
+	return file_locus_v1_recover_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *DomainLoss) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DomainLoss) GetRanges() uint64 {
+	if x != nil {
+		return x.Ranges
+	}
+	return 0
+}
+
+func (x *DomainLoss) GetConfined() uint64 {
+	if x != nil {
+		return x.Confined
+	}
+	return 0
+}
+
+func (x *DomainLoss) GetKeyspaces() []string {
+	if x != nil {
+		return x.Keyspaces
+	}
+	return nil
+}
+
+// Movement is what the placement driver is doing, and what it would like to do.
+type Movement struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Moving        uint64                 `protobuf:"varint,1,opt,name=moving,proto3" json:"moving,omitempty"` // ranges
+	MovingBytes   uint64                 `protobuf:"varint,2,opt,name=moving_bytes,json=movingBytes,proto3" json:"moving_bytes,omitempty"`
+	Waiting       uint64                 `protobuf:"varint,3,opt,name=waiting,proto3" json:"waiting,omitempty"` // ranges
+	Sampled       bool                   `protobuf:"varint,4,opt,name=sampled,proto3" json:"sampled,omitempty"` // more ranges may be waiting
+	Steps         []*RangeStep           `protobuf:"bytes,5,rep,name=steps,proto3" json:"steps,omitempty"`      // the first few of both kinds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Movement) Reset() {
+	*x = Movement{}
+	mi := &file_locus_v1_recover_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Movement) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Movement) ProtoMessage() {}
+
+func (x *Movement) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_recover_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Movement.ProtoReflect.Descriptor instead.
+func (*Movement) Descriptor() ([]byte, []int) {
+	return file_locus_v1_recover_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Movement) GetMoving() uint64 {
+	if x != nil {
+		return x.Moving
+	}
+	return 0
+}
+
+func (x *Movement) GetMovingBytes() uint64 {
+	if x != nil {
+		return x.MovingBytes
+	}
+	return 0
+}
+
+func (x *Movement) GetWaiting() uint64 {
+	if x != nil {
+		return x.Waiting
+	}
+	return 0
+}
+
+func (x *Movement) GetSampled() bool {
+	if x != nil {
+		return x.Sampled
+	}
+	return false
+}
+
+func (x *Movement) GetSteps() []*RangeStep {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+type RangeStep struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	Keyspace      string                 `protobuf:"bytes,2,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Step          string                 `protobuf:"bytes,4,opt,name=step,proto3" json:"step,omitempty"`
+	Waits         string                 `protobuf:"bytes,5,opt,name=waits,proto3" json:"waits,omitempty"`    // empty: the step is under way
+	Queued        bool                   `protobuf:"varint,6,opt,name=queued,proto3" json:"queued,omitempty"` // it only waits for its turn
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RangeStep) Reset() {
+	*x = RangeStep{}
+	mi := &file_locus_v1_recover_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RangeStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RangeStep) ProtoMessage() {}
+
+func (x *RangeStep) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_recover_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RangeStep.ProtoReflect.Descriptor instead.
+func (*RangeStep) Descriptor() ([]byte, []int) {
+	return file_locus_v1_recover_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *RangeStep) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
+func (x *RangeStep) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *RangeStep) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *RangeStep) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *RangeStep) GetWaits() string {
+	if x != nil {
+		return x.Waits
+	}
+	return ""
+}
+
+func (x *RangeStep) GetQueued() bool {
+	if x != nil {
+		return x.Queued
+	}
+	return false
+}
+
+// StrictKeyspace is a keyspace with strict rules that the nodes don't satisfy at present.
+type StrictKeyspace struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Name            string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Where           string                 `protobuf:"bytes,2,opt,name=where,proto3" json:"where,omitempty"`                      // the places to which it is bound
+	Underreplicated uint64                 `protobuf:"varint,3,opt,name=underreplicated,proto3" json:"underreplicated,omitempty"` // ranges
+	Outside         uint64                 `protobuf:"varint,4,opt,name=outside,proto3" json:"outside,omitempty"`                 // ranges with a replica elsewhere
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *StrictKeyspace) Reset() {
+	*x = StrictKeyspace{}
+	mi := &file_locus_v1_recover_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StrictKeyspace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StrictKeyspace) ProtoMessage() {}
+
+func (x *StrictKeyspace) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_recover_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StrictKeyspace.ProtoReflect.Descriptor instead.
+func (*StrictKeyspace) Descriptor() ([]byte, []int) {
+	return file_locus_v1_recover_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *StrictKeyspace) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *StrictKeyspace) GetWhere() string {
+	if x != nil {
+		return x.Where
+	}
+	return ""
+}
+
+func (x *StrictKeyspace) GetUnderreplicated() uint64 {
+	if x != nil {
+		return x.Underreplicated
+	}
+	return 0
+}
+
+func (x *StrictKeyspace) GetOutside() uint64 {
+	if x != nil {
+		return x.Outside
+	}
+	return 0
 }
 
 var File_locus_v1_recover_proto protoreflect.FileDescriptor
@@ -1221,11 +1536,37 @@ const file_locus_v1_recover_proto_rawDesc = "" +
 	"maxRangeId\x12 \n" +
 	"\fmax_store_id\x18\x06 \x01(\x04R\n" +
 	"maxStoreId\x12&\n" +
-	"\x0fmax_keyspace_id\x18\a \x01(\x04R\rmaxKeyspaceId\"m\n" +
+	"\x0fmax_keyspace_id\x18\a \x01(\x04R\rmaxKeyspaceId\"\xc5\x01\n" +
 	"\x0eFaultTolerance\x12\x14\n" +
 	"\x05nodes\x18\x01 \x01(\rR\x05nodes\x12)\n" +
 	"\x10without_majority\x18\x02 \x01(\x04R\x0fwithoutMajority\x12\x1a\n" +
-	"\bkeyspace\x18\x03 \x01(\tR\bkeyspaceB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
+	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\x12(\n" +
+	"\x04zone\x18\x04 \x01(\v2\x14.locus.v1.DomainLossR\x04zone\x12,\n" +
+	"\x06region\x18\x05 \x01(\v2\x14.locus.v1.DomainLossR\x06region\"r\n" +
+	"\n" +
+	"DomainLoss\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06ranges\x18\x02 \x01(\x04R\x06ranges\x12\x1a\n" +
+	"\bconfined\x18\x03 \x01(\x04R\bconfined\x12\x1c\n" +
+	"\tkeyspaces\x18\x04 \x03(\tR\tkeyspaces\"\xa4\x01\n" +
+	"\bMovement\x12\x16\n" +
+	"\x06moving\x18\x01 \x01(\x04R\x06moving\x12!\n" +
+	"\fmoving_bytes\x18\x02 \x01(\x04R\vmovingBytes\x12\x18\n" +
+	"\awaiting\x18\x03 \x01(\x04R\awaiting\x12\x18\n" +
+	"\asampled\x18\x04 \x01(\bR\asampled\x12)\n" +
+	"\x05steps\x18\x05 \x03(\v2\x13.locus.v1.RangeStepR\x05steps\"\x9a\x01\n" +
+	"\tRangeStep\x12\x19\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1a\n" +
+	"\bkeyspace\x18\x02 \x01(\tR\bkeyspace\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x12\n" +
+	"\x04step\x18\x04 \x01(\tR\x04step\x12\x14\n" +
+	"\x05waits\x18\x05 \x01(\tR\x05waits\x12\x16\n" +
+	"\x06queued\x18\x06 \x01(\bR\x06queued\"~\n" +
+	"\x0eStrictKeyspace\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05where\x18\x02 \x01(\tR\x05where\x12(\n" +
+	"\x0funderreplicated\x18\x03 \x01(\x04R\x0funderreplicated\x12\x18\n" +
+	"\aoutside\x18\x04 \x01(\x04R\aoutsideB.Z,github.com/locuskv/locus/api/locuspb;locuspbb\x06proto3"
 
 var (
 	file_locus_v1_recover_proto_rawDescOnce sync.Once
@@ -1240,7 +1581,7 @@ func file_locus_v1_recover_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_recover_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_locus_v1_recover_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_locus_v1_recover_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_locus_v1_recover_proto_goTypes = []any{
 	(RecoveryStep_Kind)(0),        // 0: locus.v1.RecoveryStep.Kind
 	(*PlanRecoveryRequest)(nil),   // 1: locus.v1.PlanRecoveryRequest
@@ -1258,35 +1599,42 @@ var file_locus_v1_recover_proto_goTypes = []any{
 	(*RecoveryStep)(nil),          // 13: locus.v1.RecoveryStep
 	(*ClusterFacts)(nil),          // 14: locus.v1.ClusterFacts
 	(*FaultTolerance)(nil),        // 15: locus.v1.FaultTolerance
-	nil,                           // 16: locus.v1.SurveyStoreResponse.TombstonesEntry
-	(*Span)(nil),                  // 17: locus.v1.Span
-	(*NodeInfo)(nil),              // 18: locus.v1.NodeInfo
-	(*Keyspace)(nil),              // 19: locus.v1.Keyspace
-	(*RangeDescriptor)(nil),       // 20: locus.v1.RangeDescriptor
+	(*DomainLoss)(nil),            // 16: locus.v1.DomainLoss
+	(*Movement)(nil),              // 17: locus.v1.Movement
+	(*RangeStep)(nil),             // 18: locus.v1.RangeStep
+	(*StrictKeyspace)(nil),        // 19: locus.v1.StrictKeyspace
+	nil,                           // 20: locus.v1.SurveyStoreResponse.TombstonesEntry
+	(*Span)(nil),                  // 21: locus.v1.Span
+	(*NodeInfo)(nil),              // 22: locus.v1.NodeInfo
+	(*Keyspace)(nil),              // 23: locus.v1.Keyspace
+	(*RangeDescriptor)(nil),       // 24: locus.v1.RangeDescriptor
 }
 var file_locus_v1_recover_proto_depIdxs = []int32{
 	3,  // 0: locus.v1.PlanRecoveryResponse.plan:type_name -> locus.v1.RecoveryPlan
 	4,  // 1: locus.v1.RecoveryPlan.ranges:type_name -> locus.v1.LostRange
-	17, // 2: locus.v1.LostRange.span:type_name -> locus.v1.Span
+	21, // 2: locus.v1.LostRange.span:type_name -> locus.v1.Span
 	3,  // 3: locus.v1.ApplyRecoveryRequest.plan:type_name -> locus.v1.RecoveryPlan
 	10, // 4: locus.v1.SurveyStoreResponse.replicas:type_name -> locus.v1.SurveyedReplica
-	16, // 5: locus.v1.SurveyStoreResponse.tombstones:type_name -> locus.v1.SurveyStoreResponse.TombstonesEntry
-	18, // 6: locus.v1.SurveyStoreResponse.node:type_name -> locus.v1.NodeInfo
-	18, // 7: locus.v1.SurveyStoreResponse.members:type_name -> locus.v1.NodeInfo
-	19, // 8: locus.v1.SurveyStoreResponse.keyspaces:type_name -> locus.v1.Keyspace
-	20, // 9: locus.v1.SurveyedReplica.descriptor:type_name -> locus.v1.RangeDescriptor
+	20, // 5: locus.v1.SurveyStoreResponse.tombstones:type_name -> locus.v1.SurveyStoreResponse.TombstonesEntry
+	22, // 6: locus.v1.SurveyStoreResponse.node:type_name -> locus.v1.NodeInfo
+	22, // 7: locus.v1.SurveyStoreResponse.members:type_name -> locus.v1.NodeInfo
+	23, // 8: locus.v1.SurveyStoreResponse.keyspaces:type_name -> locus.v1.Keyspace
+	24, // 9: locus.v1.SurveyedReplica.descriptor:type_name -> locus.v1.RangeDescriptor
 	13, // 10: locus.v1.RecoverStoreRequest.steps:type_name -> locus.v1.RecoveryStep
 	14, // 11: locus.v1.RecoverStoreRequest.facts:type_name -> locus.v1.ClusterFacts
 	0,  // 12: locus.v1.RecoveryStep.kind:type_name -> locus.v1.RecoveryStep.Kind
 	10, // 13: locus.v1.RecoveryStep.replica:type_name -> locus.v1.SurveyedReplica
-	20, // 14: locus.v1.RecoveryStep.descriptor:type_name -> locus.v1.RangeDescriptor
-	18, // 15: locus.v1.ClusterFacts.nodes:type_name -> locus.v1.NodeInfo
-	19, // 16: locus.v1.ClusterFacts.keyspaces:type_name -> locus.v1.Keyspace
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	24, // 14: locus.v1.RecoveryStep.descriptor:type_name -> locus.v1.RangeDescriptor
+	22, // 15: locus.v1.ClusterFacts.nodes:type_name -> locus.v1.NodeInfo
+	23, // 16: locus.v1.ClusterFacts.keyspaces:type_name -> locus.v1.Keyspace
+	16, // 17: locus.v1.FaultTolerance.zone:type_name -> locus.v1.DomainLoss
+	16, // 18: locus.v1.FaultTolerance.region:type_name -> locus.v1.DomainLoss
+	18, // 19: locus.v1.Movement.steps:type_name -> locus.v1.RangeStep
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_recover_proto_init() }
@@ -1301,7 +1649,7 @@ func file_locus_v1_recover_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_recover_proto_rawDesc), len(file_locus_v1_recover_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   16,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -326,7 +326,10 @@ type Keyspace struct {
 	FormerIds []uint32 `protobuf:"varint,40,rep,packed,name=former_ids,json=formerIds,proto3" json:"former_ids,omitempty"`
 	// If it was dropped while a continuous backup had a hold: a timestamp above all that it has served, and below the deletion
 	// of its data (placement/keptdrops.go). The largest value: the driver has not determined it yet.
-	DroppedAt     uint64 `protobuf:"varint,41,opt,name=dropped_at,json=droppedAt,proto3" json:"dropped_at,omitempty"`
+	DroppedAt     uint64   `protobuf:"varint,41,opt,name=dropped_at,json=droppedAt,proto3" json:"dropped_at,omitempty"`
+	Regions       []string `protobuf:"bytes,50,rep,name=regions,proto3" json:"regions,omitempty"`                            // where its replicas should be; empty: anywhere
+	LeaseRegion   string   `protobuf:"bytes,51,opt,name=lease_region,json=leaseRegion,proto3" json:"lease_region,omitempty"` // where its leases should be; empty: anywhere
+	Strict        bool     `protobuf:"varint,52,opt,name=strict,proto3" json:"strict,omitempty"`                             // no replica is made outside regions and zones
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -522,6 +525,27 @@ func (x *Keyspace) GetDroppedAt() uint64 {
 	return 0
 }
 
+func (x *Keyspace) GetRegions() []string {
+	if x != nil {
+		return x.Regions
+	}
+	return nil
+}
+
+func (x *Keyspace) GetLeaseRegion() string {
+	if x != nil {
+		return x.LeaseRegion
+	}
+	return ""
+}
+
+func (x *Keyspace) GetStrict() bool {
+	if x != nil {
+		return x.Strict
+	}
+	return false
+}
+
 // Route says where a range can be reached, as far as the sender knows.
 type Route struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -662,8 +686,12 @@ type NodeInfo struct {
 	OldTransactions   *OldTransactions `protobuf:"bytes,31,opt,name=old_transactions,json=oldTransactions,proto3" json:"old_transactions,omitempty"` // absent: none
 	// pressure is between 0 and 1. Above 0 the store slows bulk writes and jobs, and above 0.5 all writes.
 	Pressure      float64     `protobuf:"fixed64,32,opt,name=pressure,proto3" json:"pressure,omitempty"`
-	Stalls        []*Stall    `protobuf:"bytes,33,rep,name=stalls,proto3" json:"stalls,omitempty"` // the latest of each stage that had one recently
-	Alerts        *NodeAlerts `protobuf:"bytes,40,opt,name=alerts,proto3" json:"alerts,omitempty"` // absent: none
+	Stalls        []*Stall    `protobuf:"bytes,33,rep,name=stalls,proto3" json:"stalls,omitempty"`                            // the latest of each stage that had one recently
+	Alerts        *NodeAlerts `protobuf:"bytes,40,opt,name=alerts,proto3" json:"alerts,omitempty"`                            // absent: none
+	Region        string      `protobuf:"bytes,41,opt,name=region,proto3" json:"region,omitempty"`                            // empty: none
+	RangeBytes    uint64      `protobuf:"varint,42,opt,name=range_bytes,json=rangeBytes,proto3" json:"range_bytes,omitempty"` // of the keys and values in its replicas; set by the driver
+	Slow          string      `protobuf:"bytes,43,opt,name=slow,proto3" json:"slow,omitempty"`                                // why it gets no leases; empty: it is not slow
+	Speed         *NodeSpeed  `protobuf:"bytes,44,opt,name=speed,proto3" json:"speed,omitempty"`                              // only in heartbeats
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -936,6 +964,147 @@ func (x *NodeInfo) GetAlerts() *NodeAlerts {
 	return nil
 }
 
+func (x *NodeInfo) GetRegion() string {
+	if x != nil {
+		return x.Region
+	}
+	return ""
+}
+
+func (x *NodeInfo) GetRangeBytes() uint64 {
+	if x != nil {
+		return x.RangeBytes
+	}
+	return 0
+}
+
+func (x *NodeInfo) GetSlow() string {
+	if x != nil {
+		return x.Slow
+	}
+	return ""
+}
+
+func (x *NodeInfo) GetSpeed() *NodeSpeed {
+	if x != nil {
+		return x.Speed
+	}
+	return nil
+}
+
+// NodeSpeed is what a node has measured of its disk and its links.
+type NodeSpeed struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Sync          *Latency               `protobuf:"bytes,1,opt,name=sync,proto3" json:"sync,omitempty"` // of its Raft log; absent: not measured lately
+	RoundTrips    []*Latency             `protobuf:"bytes,2,rep,name=round_trips,json=roundTrips,proto3" json:"round_trips,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeSpeed) Reset() {
+	*x = NodeSpeed{}
+	mi := &file_locus_v1_types_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeSpeed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeSpeed) ProtoMessage() {}
+
+func (x *NodeSpeed) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_types_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeSpeed.ProtoReflect.Descriptor instead.
+func (*NodeSpeed) Descriptor() ([]byte, []int) {
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *NodeSpeed) GetSync() *Latency {
+	if x != nil {
+		return x.Sync
+	}
+	return nil
+}
+
+func (x *NodeSpeed) GetRoundTrips() []*Latency {
+	if x != nil {
+		return x.RoundTrips
+	}
+	return nil
+}
+
+type Latency struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StoreId       uint64                 `protobuf:"varint,1,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"` // at the other end of a link
+	RecentUs      uint64                 `protobuf:"varint,2,opt,name=recent_us,json=recentUs,proto3" json:"recent_us,omitempty"`
+	UsualUs       uint64                 `protobuf:"varint,3,opt,name=usual_us,json=usualUs,proto3" json:"usual_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Latency) Reset() {
+	*x = Latency{}
+	mi := &file_locus_v1_types_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Latency) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Latency) ProtoMessage() {}
+
+func (x *Latency) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_types_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Latency.ProtoReflect.Descriptor instead.
+func (*Latency) Descriptor() ([]byte, []int) {
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Latency) GetStoreId() uint64 {
+	if x != nil {
+		return x.StoreId
+	}
+	return 0
+}
+
+func (x *Latency) GetRecentUs() uint64 {
+	if x != nil {
+		return x.RecentUs
+	}
+	return 0
+}
+
+func (x *Latency) GetUsualUs() uint64 {
+	if x != nil {
+		return x.UsualUs
+	}
+	return 0
+}
+
 // NodeAlerts are the troubles that a node reports of itself.
 type NodeAlerts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -948,7 +1117,7 @@ type NodeAlerts struct {
 
 func (x *NodeAlerts) Reset() {
 	*x = NodeAlerts{}
-	mi := &file_locus_v1_types_proto_msgTypes[7]
+	mi := &file_locus_v1_types_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -960,7 +1129,7 @@ func (x *NodeAlerts) String() string {
 func (*NodeAlerts) ProtoMessage() {}
 
 func (x *NodeAlerts) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[7]
+	mi := &file_locus_v1_types_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -973,7 +1142,7 @@ func (x *NodeAlerts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAlerts.ProtoReflect.Descriptor instead.
 func (*NodeAlerts) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{7}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *NodeAlerts) GetUnansweredMs() int64 {
@@ -1011,7 +1180,7 @@ type LimitUse struct {
 
 func (x *LimitUse) Reset() {
 	*x = LimitUse{}
-	mi := &file_locus_v1_types_proto_msgTypes[8]
+	mi := &file_locus_v1_types_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1023,7 +1192,7 @@ func (x *LimitUse) String() string {
 func (*LimitUse) ProtoMessage() {}
 
 func (x *LimitUse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[8]
+	mi := &file_locus_v1_types_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1036,7 +1205,7 @@ func (x *LimitUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitUse.ProtoReflect.Descriptor instead.
 func (*LimitUse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{8}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LimitUse) GetName() string {
@@ -1094,7 +1263,7 @@ type Stall struct {
 
 func (x *Stall) Reset() {
 	*x = Stall{}
-	mi := &file_locus_v1_types_proto_msgTypes[9]
+	mi := &file_locus_v1_types_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1106,7 +1275,7 @@ func (x *Stall) String() string {
 func (*Stall) ProtoMessage() {}
 
 func (x *Stall) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[9]
+	mi := &file_locus_v1_types_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1119,7 +1288,7 @@ func (x *Stall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stall.ProtoReflect.Descriptor instead.
 func (*Stall) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{9}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Stall) GetStage() string {
@@ -1162,7 +1331,7 @@ type OldTransactions struct {
 
 func (x *OldTransactions) Reset() {
 	*x = OldTransactions{}
-	mi := &file_locus_v1_types_proto_msgTypes[10]
+	mi := &file_locus_v1_types_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1174,7 +1343,7 @@ func (x *OldTransactions) String() string {
 func (*OldTransactions) ProtoMessage() {}
 
 func (x *OldTransactions) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[10]
+	mi := &file_locus_v1_types_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1187,7 +1356,7 @@ func (x *OldTransactions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldTransactions.ProtoReflect.Descriptor instead.
 func (*OldTransactions) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{10}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *OldTransactions) GetAttempts() [][]byte {
@@ -1226,7 +1395,7 @@ type Checks struct {
 
 func (x *Checks) Reset() {
 	*x = Checks{}
-	mi := &file_locus_v1_types_proto_msgTypes[11]
+	mi := &file_locus_v1_types_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1238,7 +1407,7 @@ func (x *Checks) String() string {
 func (*Checks) ProtoMessage() {}
 
 func (x *Checks) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[11]
+	mi := &file_locus_v1_types_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1251,7 +1420,7 @@ func (x *Checks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checks.ProtoReflect.Descriptor instead.
 func (*Checks) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{11}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Checks) GetDamaged() []*DamagedReplica {
@@ -1299,7 +1468,7 @@ type DamagedReplica struct {
 
 func (x *DamagedReplica) Reset() {
 	*x = DamagedReplica{}
-	mi := &file_locus_v1_types_proto_msgTypes[12]
+	mi := &file_locus_v1_types_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1311,7 +1480,7 @@ func (x *DamagedReplica) String() string {
 func (*DamagedReplica) ProtoMessage() {}
 
 func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[12]
+	mi := &file_locus_v1_types_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1324,7 +1493,7 @@ func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedReplica.ProtoReflect.Descriptor instead.
 func (*DamagedReplica) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{12}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DamagedReplica) GetRangeId() uint64 {
@@ -1352,7 +1521,7 @@ type ClusterVersion struct {
 
 func (x *ClusterVersion) Reset() {
 	*x = ClusterVersion{}
-	mi := &file_locus_v1_types_proto_msgTypes[13]
+	mi := &file_locus_v1_types_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1364,7 +1533,7 @@ func (x *ClusterVersion) String() string {
 func (*ClusterVersion) ProtoMessage() {}
 
 func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[13]
+	mi := &file_locus_v1_types_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1377,7 +1546,7 @@ func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterVersion.ProtoReflect.Descriptor instead.
 func (*ClusterVersion) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{13}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ClusterVersion) GetNumber() uint32 {
@@ -1409,7 +1578,7 @@ type CertificateInfo struct {
 
 func (x *CertificateInfo) Reset() {
 	*x = CertificateInfo{}
-	mi := &file_locus_v1_types_proto_msgTypes[14]
+	mi := &file_locus_v1_types_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1421,7 +1590,7 @@ func (x *CertificateInfo) String() string {
 func (*CertificateInfo) ProtoMessage() {}
 
 func (x *CertificateInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[14]
+	mi := &file_locus_v1_types_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1434,7 +1603,7 @@ func (x *CertificateInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateInfo.ProtoReflect.Descriptor instead.
 func (*CertificateInfo) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{14}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CertificateInfo) GetExpires() int64 {
@@ -1491,7 +1660,7 @@ type LocalView struct {
 
 func (x *LocalView) Reset() {
 	*x = LocalView{}
-	mi := &file_locus_v1_types_proto_msgTypes[15]
+	mi := &file_locus_v1_types_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1503,7 +1672,7 @@ func (x *LocalView) String() string {
 func (*LocalView) ProtoMessage() {}
 
 func (x *LocalView) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[15]
+	mi := &file_locus_v1_types_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1516,7 +1685,7 @@ func (x *LocalView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocalView.ProtoReflect.Descriptor instead.
 func (*LocalView) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{15}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LocalView) GetStoreId() uint64 {
@@ -1578,7 +1747,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_locus_v1_types_proto_msgTypes[16]
+	mi := &file_locus_v1_types_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1590,7 +1759,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[16]
+	mi := &file_locus_v1_types_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1603,7 +1772,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{16}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Error) GetCode() uint32 {
@@ -1818,7 +1987,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_locus_v1_types_proto_msgTypes[17]
+	mi := &file_locus_v1_types_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1830,7 +1999,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_types_proto_msgTypes[17]
+	mi := &file_locus_v1_types_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1843,7 +2012,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_locus_v1_types_proto_rawDescGZIP(), []int{17}
+	return file_locus_v1_types_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Grant) GetPermission() string {
@@ -1914,7 +2083,7 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\tdelimiter\x18\x01 \x01(\rR\tdelimiter\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x16\n" +
 	"\x06length\x18\x03 \x01(\rR\x06length\x12\x1a\n" +
-	"\belements\x18\x04 \x01(\rR\belements\"\xbc\x05\n" +
+	"\belements\x18\x04 \x01(\rR\belements\"\x91\x06\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x1c\n" +
@@ -1945,7 +2114,10 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"former_ids\x18( \x03(\rR\tformerIds\x12\x1d\n" +
 	"\n" +
-	"dropped_at\x18) \x01(\x04R\tdroppedAtB\b\n" +
+	"dropped_at\x18) \x01(\x04R\tdroppedAt\x12\x18\n" +
+	"\aregions\x182 \x03(\tR\aregions\x12!\n" +
+	"\flease_region\x183 \x01(\tR\vleaseRegion\x12\x16\n" +
+	"\x06strict\x184 \x01(\bR\x06strictB\b\n" +
 	"\x06_bytes\"\x9f\x02\n" +
 	"\x05Route\x129\n" +
 	"\n" +
@@ -1957,7 +2129,8 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\x0eapprox_records\x18\x05 \x01(\x04R\rapproxRecords\x12\x1a\n" +
 	"\brequests\x18\x06 \x01(\x04R\brequests\x12\x17\n" +
 	"\awork_us\x18\a \x01(\x04R\x06workUs\x12\x1b\n" +
-	"\thot_group\x18\b \x01(\fR\bhotGroup\"\x95\t\n" +
+	"\thot_group\x18\b \x01(\fR\bhotGroup\"\x8d\n" +
+	"\n" +
 	"\bNodeInfo\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x18\n" +
@@ -1995,7 +2168,20 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\x10old_transactions\x18\x1f \x01(\v2\x19.locus.v1.OldTransactionsR\x0foldTransactions\x12\x1a\n" +
 	"\bpressure\x18  \x01(\x01R\bpressure\x12'\n" +
 	"\x06stalls\x18! \x03(\v2\x0f.locus.v1.StallR\x06stalls\x12,\n" +
-	"\x06alerts\x18( \x01(\v2\x14.locus.v1.NodeAlertsR\x06alerts\"v\n" +
+	"\x06alerts\x18( \x01(\v2\x14.locus.v1.NodeAlertsR\x06alerts\x12\x16\n" +
+	"\x06region\x18) \x01(\tR\x06region\x12\x1f\n" +
+	"\vrange_bytes\x18* \x01(\x04R\n" +
+	"rangeBytes\x12\x12\n" +
+	"\x04slow\x18+ \x01(\tR\x04slow\x12)\n" +
+	"\x05speed\x18, \x01(\v2\x13.locus.v1.NodeSpeedR\x05speed\"f\n" +
+	"\tNodeSpeed\x12%\n" +
+	"\x04sync\x18\x01 \x01(\v2\x11.locus.v1.LatencyR\x04sync\x122\n" +
+	"\vround_trips\x18\x02 \x03(\v2\x11.locus.v1.LatencyR\n" +
+	"roundTrips\"\\\n" +
+	"\aLatency\x12\x19\n" +
+	"\bstore_id\x18\x01 \x01(\x04R\astoreId\x12\x1b\n" +
+	"\trecent_us\x18\x02 \x01(\x04R\brecentUs\x12\x19\n" +
+	"\busual_us\x18\x03 \x01(\x04R\ausualUs\"v\n" +
 	"\n" +
 	"NodeAlerts\x12#\n" +
 	"\runanswered_ms\x18\x01 \x01(\x03R\funansweredMs\x12\x17\n" +
@@ -2094,7 +2280,7 @@ func file_locus_v1_types_proto_rawDescGZIP() []byte {
 	return file_locus_v1_types_proto_rawDescData
 }
 
-var file_locus_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_locus_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_locus_v1_types_proto_goTypes = []any{
 	(*Span)(nil),            // 0: locus.v1.Span
 	(*Replica)(nil),         // 1: locus.v1.Replica
@@ -2103,39 +2289,44 @@ var file_locus_v1_types_proto_goTypes = []any{
 	(*Keyspace)(nil),        // 4: locus.v1.Keyspace
 	(*Route)(nil),           // 5: locus.v1.Route
 	(*NodeInfo)(nil),        // 6: locus.v1.NodeInfo
-	(*NodeAlerts)(nil),      // 7: locus.v1.NodeAlerts
-	(*LimitUse)(nil),        // 8: locus.v1.LimitUse
-	(*Stall)(nil),           // 9: locus.v1.Stall
-	(*OldTransactions)(nil), // 10: locus.v1.OldTransactions
-	(*Checks)(nil),          // 11: locus.v1.Checks
-	(*DamagedReplica)(nil),  // 12: locus.v1.DamagedReplica
-	(*ClusterVersion)(nil),  // 13: locus.v1.ClusterVersion
-	(*CertificateInfo)(nil), // 14: locus.v1.CertificateInfo
-	(*LocalView)(nil),       // 15: locus.v1.LocalView
-	(*Error)(nil),           // 16: locus.v1.Error
-	(*Grant)(nil),           // 17: locus.v1.Grant
+	(*NodeSpeed)(nil),       // 7: locus.v1.NodeSpeed
+	(*Latency)(nil),         // 8: locus.v1.Latency
+	(*NodeAlerts)(nil),      // 9: locus.v1.NodeAlerts
+	(*LimitUse)(nil),        // 10: locus.v1.LimitUse
+	(*Stall)(nil),           // 11: locus.v1.Stall
+	(*OldTransactions)(nil), // 12: locus.v1.OldTransactions
+	(*Checks)(nil),          // 13: locus.v1.Checks
+	(*DamagedReplica)(nil),  // 14: locus.v1.DamagedReplica
+	(*ClusterVersion)(nil),  // 15: locus.v1.ClusterVersion
+	(*CertificateInfo)(nil), // 16: locus.v1.CertificateInfo
+	(*LocalView)(nil),       // 17: locus.v1.LocalView
+	(*Error)(nil),           // 18: locus.v1.Error
+	(*Grant)(nil),           // 19: locus.v1.Grant
 }
 var file_locus_v1_types_proto_depIdxs = []int32{
 	0,  // 0: locus.v1.RangeDescriptor.span:type_name -> locus.v1.Span
 	1,  // 1: locus.v1.RangeDescriptor.replicas:type_name -> locus.v1.Replica
 	3,  // 2: locus.v1.Keyspace.group:type_name -> locus.v1.GroupRule
 	2,  // 3: locus.v1.Route.descriptor:type_name -> locus.v1.RangeDescriptor
-	14, // 4: locus.v1.NodeInfo.certificate:type_name -> locus.v1.CertificateInfo
-	11, // 5: locus.v1.NodeInfo.checks:type_name -> locus.v1.Checks
-	10, // 6: locus.v1.NodeInfo.old_transactions:type_name -> locus.v1.OldTransactions
-	9,  // 7: locus.v1.NodeInfo.stalls:type_name -> locus.v1.Stall
-	7,  // 8: locus.v1.NodeInfo.alerts:type_name -> locus.v1.NodeAlerts
-	8,  // 9: locus.v1.NodeAlerts.limits:type_name -> locus.v1.LimitUse
-	12, // 10: locus.v1.Checks.damaged:type_name -> locus.v1.DamagedReplica
-	5,  // 11: locus.v1.Error.routes:type_name -> locus.v1.Route
-	0,  // 12: locus.v1.Error.span:type_name -> locus.v1.Span
-	16, // 13: locus.v1.Error.cause:type_name -> locus.v1.Error
-	17, // 14: locus.v1.Error.grant:type_name -> locus.v1.Grant
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	16, // 4: locus.v1.NodeInfo.certificate:type_name -> locus.v1.CertificateInfo
+	13, // 5: locus.v1.NodeInfo.checks:type_name -> locus.v1.Checks
+	12, // 6: locus.v1.NodeInfo.old_transactions:type_name -> locus.v1.OldTransactions
+	11, // 7: locus.v1.NodeInfo.stalls:type_name -> locus.v1.Stall
+	9,  // 8: locus.v1.NodeInfo.alerts:type_name -> locus.v1.NodeAlerts
+	7,  // 9: locus.v1.NodeInfo.speed:type_name -> locus.v1.NodeSpeed
+	8,  // 10: locus.v1.NodeSpeed.sync:type_name -> locus.v1.Latency
+	8,  // 11: locus.v1.NodeSpeed.round_trips:type_name -> locus.v1.Latency
+	10, // 12: locus.v1.NodeAlerts.limits:type_name -> locus.v1.LimitUse
+	14, // 13: locus.v1.Checks.damaged:type_name -> locus.v1.DamagedReplica
+	5,  // 14: locus.v1.Error.routes:type_name -> locus.v1.Route
+	0,  // 15: locus.v1.Error.span:type_name -> locus.v1.Span
+	18, // 16: locus.v1.Error.cause:type_name -> locus.v1.Error
+	19, // 17: locus.v1.Error.grant:type_name -> locus.v1.Grant
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_types_proto_init() }
@@ -2144,14 +2335,14 @@ func file_locus_v1_types_proto_init() {
 		return
 	}
 	file_locus_v1_types_proto_msgTypes[4].OneofWrappers = []any{}
-	file_locus_v1_types_proto_msgTypes[17].OneofWrappers = []any{}
+	file_locus_v1_types_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_types_proto_rawDesc), len(file_locus_v1_types_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

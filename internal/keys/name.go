@@ -58,19 +58,24 @@ func letterOrDigit(c byte) bool {
 	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
 }
 
-// maxZoneLen bounds the name of a zone, in bytes.
+// maxZoneLen bounds the name of a zone or a region, in bytes.
 const maxZoneLen = 64
 
 // CheckZone returns an error unless a zone's name has 1 to 64 letters, digits, '-', '_' and '.'. Letter case counts.
-func CheckZone(name string) error {
+func CheckZone(name string) error { return checkLabel("zone", name) }
+
+// CheckRegion is CheckZone for the name of a region.
+func CheckRegion(name string) error { return checkLabel("region", name) }
+
+func checkLabel(level, name string) error {
 	if name == "" {
-		return errors.New("the name of a zone is empty")
+		return fmt.Errorf("the name of a %s is empty", level)
 	}
-	if err := checkLen("length of a zone's name", len(name), maxZoneLen); err != nil {
+	if err := checkLen("length of a "+level+"'s name", len(name), maxZoneLen); err != nil {
 		return err
 	}
 	if !plainName(name) {
-		return fmt.Errorf("zone %q has a character other than letters, digits, '-', '_' and '.'", name)
+		return fmt.Errorf("%s %q has a character other than letters, digits, '-', '_' and '.'", level, name)
 	}
 	return nil
 }

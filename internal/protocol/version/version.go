@@ -95,11 +95,13 @@ const (
 	Views Number = 17
 	// Apps adds apps: their functions, colocated tables, queues and counters. It also adds required fields and later calls.
 	Apps Number = 18
+	// Regions adds placement rules that name regions, are strict, or apply to the system range, and rules at creation.
+	Regions Number = 19
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Apps
+const Supported = Regions
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.

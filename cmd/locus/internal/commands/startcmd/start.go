@@ -69,6 +69,7 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	f.StringVar(&o.RedisListen, "redis-listen", "", "HOST:PORT of the Redis protocol frontend, with TLS unless --insecure (default: none)")
 	f.StringVar(&o.RedisKeyspace, "redis-keyspace", "default", "keyspace that Redis clients use")
 	f.StringSliceVar(&o.Join, "join", nil, "nodes of the cluster to join, HOST:PORT,...")
+	f.StringVar(&o.Region, "region", "", "group of zones that this node is in; once all nodes have one, replicas are spread over the regions first")
 	f.StringVar(&o.Zone, "zone", "", "failure domain of this node, such as its rack or data center; once all nodes have one, replicas are spread over the zones")
 	f.DurationVar(&o.DeadAfter, "dead-after", server.DefaultDeadAfter, "how long a node may be unresponsive before its replicas are rebuilt elsewhere; the same on all nodes")
 	f.DurationVar(&o.CheckPeriod, "check-period", server.DefaultCheckPeriod, "interval between consistency checks of a range's replicas; if negative, only \"locus range check\" runs them")

@@ -1,0 +1,64 @@
+// Package locality says where a node is, and where the rules of a keyspace want its replicas and leases.
+//
+// A region is a group of zones, and a zone is a group of nodes that fail together. Zones of the same name in two regions
+// are different failure domains, but a rule that names the zone accepts both.
+package locality
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/locuskv/locus/api/locuspb"
+)
+
+// Place is the region and the zone of a node. Either may be empty.
+type Place struct{ Region, Zone string }
+
+// PlaceOf returns the place of a node, which may be nil.
+func PlaceOf(n *locuspb.NodeInfo) Place { return Place{n.GetRegion(), n.GetZone()} }
+
+// Contains says whether a node's place has the labels that p has. The zero Place contains all.
+func (p Place) Contains(node Place) bool {
+	return (p.Region == "" || p.Region == node.Region) && (p.Zone == "" || p.Zone == node.Zone)
+}
+
+// String returns a phrase such as "zone a of region eu", which is empty for the zero Place.
+func (p Place) String() string {
+	switch {
+	case p == Place{}:
+		return ""
+	case p.Zone == "":
+		return "region " + p.Region
+	case p.Region == "":
+		return "zone " + p.Zone
+	}
+	return "zone " + p.Zone + " of region " + p.Region
+}
+
+// Rules are the placement rules of a keyspace. The zero value allows everything.
+type Rules struct {
+	// A replica should be in one of Regions and in one of Zones. An empty list allows all.
+	Regions, Zones []string
+	// Lease contains the nodes that should lead the ranges.
+	Lease Place
+	// Strict says that a range stays under-replicated rather than get a replica where the lists don't allow one.
+	Strict bool
+}
+
+// RulesOf returns the rules of a keyspace, which may be nil. They share its slices.
+func RulesOf(ks *locuspb.Keyspace) Rules {
+	return Rules{ks.GetRegions(), ks.GetZones(), Place{ks.GetLeaseRegion(), ks.GetLeaseZone()}, ks.GetStrict()}
+}
+
+// IsZero says whether the rules allow replicas and leases everywhere.
+func (r Rules) IsZero() bool { return len(r.Regions)+len(r.Zones) == 0 && r.Lease == Place{} }
+
+// Allows says whether the rules want replicas in a place.
+func (r Rules) Allows(p Place) bool {
+	return (len(r.Regions) == 0 || slices.Contains(r.Regions, p.Region)) && (len(r.Zones) == 0 || slices.Contains(r.Zones, p.Zone))
+}
+
+// Where returns a phrase for the allowed places, such as "region eu or us", which is empty if all are allowed.
+func (r Rules) Where() string {
+	return Place{strings.Join(r.Regions, " or "), strings.Join(r.Zones, " or ")}.String()
+}
