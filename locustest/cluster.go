@@ -33,6 +33,11 @@ type Cluster struct {
 	// Nodes lists the nodes in the order in which they joined.
 	Nodes []*Node
 
+	cfg          config
+	functions    *udf.Registry
+	started      int // how many nodes were started, also removed ones
+	clientRegion string
+
 	dir       string
 	clients   machine.Machine // of DB
 	keyspaces atomic.Uint64   // how many keyspaces Keyspace has created
@@ -40,6 +45,7 @@ type Cluster struct {
 	ownsNetwork bool // the network was created for this cluster, and not for its test
 
 	issuer       issuer // only with Permissions
+	nodeFiles    server.TLSFiles
 	certificates atomic.Uint64
 }
 
@@ -61,31 +67,30 @@ func Start(ctx context.Context, options ...Option) (*Cluster, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	c := &Cluster{clients: machine.From(ctx)}
+	c := &Cluster{cfg: cfg, clients: machine.From(ctx)}
 	if c.network() == nil && boottime.InFakeTime() {
 		c.clients, c.ownsNetwork = simnet.New().Clients(), true
 	}
-	if err := c.start(machine.With(ctx, c.clients), cfg); err != nil {
+	if err := c.start(machine.With(ctx, c.clients)); err != nil {
 		return nil, errors.Join(fmt.Errorf("locustest: %w", err), c.Close())
 	}
 	return c, nil
 }
 
-func (c *Cluster) start(ctx context.Context, cfg config) error {
+func (c *Cluster) start(ctx context.Context) (err error) {
+	cfg := c.cfg
 	if cfg.nodes < 1 {
 		return fmt.Errorf("a cluster needs at least one node, not %d", cfg.nodes)
 	}
-	functions, err := udf.NewRegistry(cfg.functions...)
-	if err != nil {
+	if c.functions, err = udf.NewRegistry(cfg.functions...); err != nil {
 		return err
 	}
 	if c.dir, err = os.MkdirTemp("", "locustest-"); err != nil {
 		return err
 	}
-	var nodeFiles server.TLSFiles
 	var adminFiles client.TLSFiles
 	if cfg.permissions {
-		if nodeFiles, err = c.createCA(); err != nil {
+		if c.nodeFiles, err = c.createCA(); err != nil {
 			return err
 		}
 		if adminFiles, err = c.Certificate(Admin, certificateLifetime); err != nil {
@@ -93,22 +98,13 @@ func (c *Cluster) start(ctx context.Context, cfg config) error {
 		}
 	}
 	for i := range cfg.nodes {
-		n, err := c.newNode(filepath.Join(c.dir, fmt.Sprint(i)))
-		if err != nil {
+		var at Place
+		if len(cfg.places) > 0 {
+			at = cfg.places[i%len(cfg.places)]
+		}
+		if _, err := c.AddNode(ctx, at); err != nil {
 			return err
 		}
-		o := &n.Options
-		o.Functions = functions
-		if cfg.permissions {
-			o.Insecure, o.TLS, o.TLSNodeName = false, nodeFiles, nodeName
-		}
-		for _, change := range cfg.configure {
-			change(i, o)
-		}
-		if err := n.start(ctx); err != nil {
-			return fmt.Errorf("start node %d: %w", i, err)
-		}
-		c.Nodes = append(c.Nodes, n)
 	}
 	if c.DB, err = client.Open(ctx, client.Options{Addrs: c.Addrs(), TLSFiles: adminFiles, Timeout: timeout}); err != nil {
 		return err
@@ -121,7 +117,8 @@ func (c *Cluster) start(ctx context.Context, cfg config) error {
 }
 
 // newNode chooses the options and the host of a node that is to join the cluster.
-func (c *Cluster) newNode(data string) (*Node, error) {
+func (c *Cluster) newNode(number int) (*Node, error) {
+	data := filepath.Join(c.dir, fmt.Sprint(number))
 	n := &Node{Options: server.Options{
 		Data: data, CompiledDir: os.Getenv(guestcache.Variable), MinFreeBytes: 1, SmallFiles: true, Join: c.Addrs(), Insecure: true,
 		Logger: slog.New(slog.DiscardHandler),

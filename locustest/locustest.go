@@ -32,6 +32,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/appclient"
@@ -46,6 +47,8 @@ type Option func(*config)
 
 type config struct {
 	nodes       int
+	places      []Place
+	regionDelay time.Duration
 	permissions bool
 	functions   []udf.Function
 	configure   []func(node int, o *server.Options)
