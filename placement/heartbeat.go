@@ -155,6 +155,7 @@ func (d *core) nodeInfos(now time.Duration) []*locuspb.NodeInfo {
 		info := proto.CloneOf(n.info)
 		info.State, info.Leaving = n.state.String(), n.leaving
 		info.Replicas, info.Leases = uint64(len(n.holding)), uint64(len(n.leading))
+		info.RangeBytes = d.cl.listOf(listReplicas, id).size()
 		if n.state == Dead { // what it last reported may be elsewhere by now
 			if described == nil {
 				described = d.cl.replicasByStore()
