@@ -188,6 +188,9 @@ func (s *Store) heardProbe(from ids.StoreID, p *locuspb.ClockProbe) {
 	if p.Incarnation != s.incarnation || asked < s.started || asked > now {
 		return
 	}
+	if s.opts.OnRoundTrip != nil {
+		s.opts.OnRoundTrip(from, now-asked)
+	}
 	sample, drift := clockoffset.NewSample(asked, now, time.Duration(p.Wall)), s.opts.MaxClockDrift
 	w := &s.clocks
 	w.mu.Lock()
