@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/idempotency"
+	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
@@ -66,6 +67,11 @@ type KeyspaceOptions struct {
 	Quota uint64
 	// Protected lets only tables write to the keyspace; see KeyspaceChange.Protected.
 	Protected bool
+	// These are the placement rules; see KeyspaceChange. They need cluster version 19. A strict keyspace takes no writes
+	// until all its replicas are in place.
+	Regions, Zones         []string
+	LeaseRegion, LeaseZone string
+	Strict                 bool
 }
 
 // KeyspaceInfo describes a keyspace.
@@ -75,22 +81,29 @@ type KeyspaceInfo struct {
 	Partition Partition
 	Group     GroupRule
 	Replicas  int // 0: 3
-	// zones has the names of Zones, separated by commas, so that two descriptions can be compared with ==.
-	zones     string
-	LeaseZone string // where its leases should be; empty: anywhere
-	Merge     MergePolicy
-	Quota     uint64 // in bytes; 0: none
-	OverQuota bool   // writes that add data fail with *DiskFullError
-	Protected bool   // only tables write to it
-	former    rawclient.FormerIDs
+	// regions and zones have names that are separated by commas, so that two descriptions can be compared with ==.
+	regions, zones string
+	Strict         bool   // no replica is made outside Regions and Zones
+	LeaseRegion    string // where its leases should be; empty: anywhere
+	LeaseZone      string // where its leases should be; empty: anywhere
+	Merge          MergePolicy
+	Quota          uint64 // in bytes; 0: none
+	OverQuota      bool   // writes that add data fail with *DiskFullError
+	Protected      bool   // only tables write to it
+	former         rawclient.FormerIDs
 }
 
 // Zones returns the zones in which the keyspace's replicas should be; nil: all. DB.AlterKeyspace sets them.
-func (k KeyspaceInfo) Zones() []string {
-	if k.zones == "" {
+func (k KeyspaceInfo) Zones() []string { return splitNames(k.zones) }
+
+// Regions returns the regions in which the keyspace's replicas should be; nil: all.
+func (k KeyspaceInfo) Regions() []string { return splitNames(k.regions) }
+
+func splitNames(list string) []string {
+	if list == "" {
 		return nil
 	}
-	return strings.Split(k.zones, ",")
+	return strings.Split(list, ",")
 }
 
 // CreateKeyspace creates a keyspace. It returns when the keyspace's ranges have all replicas that the number of nodes
@@ -109,6 +122,7 @@ func (r raw) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions,
 			Delimiter: uint32(o.Group.Delimiter), Depth: uint32(o.Group.Depth), Length: uint32(o.Group.Length),
 			Elements: uint32(o.Group.Elements),
 		},
+		Regions: o.Regions, Zones: o.Zones, LeaseRegion: o.LeaseRegion, LeaseZone: o.LeaseZone, Strict: o.Strict,
 		FormerIds: slices.DeleteFunc(former[:], func(id uint32) bool { return id == 0 }),
 	}
 	if k := idempotency.From(ctx); k != nil && k.Request != nil { // the keyspace's record keeps the ID
@@ -123,10 +137,14 @@ func (r raw) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions,
 	ctx, cancel := r.db.limitedTo(ctx, creation*r.db.o.Timeout)
 	defer cancel()
 	m, err := call(ctx, r.db, false, rpc(service.CreateKeyspace, req))
-	if k := keyspaceInfo(m.GetKeyspace()); err == nil && (o.Protected && !k.Protected || k.Group.Elements != o.Group.Elements) {
+	withoutRules := !locality.RulesOf(req).IsZero() && locality.RulesOf(m.GetKeyspace()).IsZero()
+	if k := keyspaceInfo(m.GetKeyspace()); err == nil && (withoutRules || o.Protected && !k.Protected || k.Group.Elements != o.Group.Elements) {
 		// An earlier release has ignored the fields (rule R3), and a group rule can't be added afterwards.
 		_, err = call(ctx, r.db, false, rpc(service.DropKeyspace, &locuspb.DropKeyspaceRequest{Name: name, Id: &k.ID}))
 		reason := "protection and groups of tuple elements need cluster version 14: upgrade all nodes, and run locus upgrade finish"
+		if withoutRules {
+			reason = "placement rules at creation need cluster version 19: upgrade all nodes, and run locus upgrade finish"
+		}
 		if err != nil {
 			reason += "; drop keyspace " + name + ", which was created without them"
 		}
@@ -207,6 +225,7 @@ func keyspaceInfo(k *locuspb.Keyspace) KeyspaceInfo {
 	return KeyspaceInfo{
 		Name: k.GetName(), ID: k.GetId(), Partition: Partition(k.GetPartition()), Replicas: int(max(k.GetReplicas(), 0)),
 		Quota: k.GetQuotaBytes(), OverQuota: k.GetOverQuota(),
+		regions: strings.Join(k.GetRegions(), ","), LeaseRegion: k.GetLeaseRegion(), Strict: k.GetStrict(),
 		zones: strings.Join(k.GetZones(), ","), LeaseZone: k.GetLeaseZone(), Merge: cmp.Or(MergePolicy(k.GetMerge()), MergeOff),
 		Group: GroupRule(message.Layout(k).Group), Protected: k.GetProtected(), former: former,
 	}

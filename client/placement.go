@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/locality"
 )
 
 // KeyspaceChange says where the replicas of a keyspace should be, and how large it may get. nil and 0 leave a field as it is.
@@ -21,6 +23,12 @@ type KeyspaceChange struct {
 	Zones []string
 	// LeaseZone is the zone whose replicas lead the ranges while they can. An empty name allows all zones.
 	LeaseZone *string
+	// Regions and LeaseRegion are the same for regions. A node must satisfy the rules of both levels. Like Strict, they need
+	// cluster version 19.
+	Regions     []string
+	LeaseRegion *string
+	// Strict makes a range stay under-replicated rather than get a replica outside Regions and Zones.
+	Strict *bool
 	// Merge says which ranges merge automatically.
 	Merge MergePolicy
 	// Quota bounds KeyspaceSize.Bytes, and a quota of 0 removes the bound. A few seconds after the keyspace has grown above
@@ -35,7 +43,7 @@ type KeyspaceChange struct {
 
 // AlterKeyspace changes where the replicas and leases of a keyspace should be. It returns when the change is recorded; the
 // ranges then follow, each by adding replicas before it removes any. Status.Misplaced and Status.UnderReplicated count those
-// that have not yet.
+// that have not yet. The keyspace with the indexes of a table or an app follows the rules of the one with the records.
 //
 // If the nodes can't keep the new rules, the error is an *InvalidArgumentError that says what to do. The cluster must be at
 // version 4; see FinishUpgrade.
@@ -43,7 +51,21 @@ func (db *DB) AlterKeyspace(ctx context.Context, name string, c KeyspaceChange) 
 	if err := keys.CheckName(name); err != nil {
 		return &InvalidArgumentError{Reason: err.Error()}
 	}
-	req := &locuspb.AlterKeyspaceRequest{Name: name, Zones: c.Zones}
+	return db.alter(ctx, name, c)
+}
+
+// AlterSystem is AlterKeyspace for the system range, whose leaseholder runs the placement driver, and for the cluster's own
+// keyspaces. It takes only Regions, Zones, LeaseRegion and LeaseZone. It needs an administrator, and cluster version 19.
+func (db *DB) AlterSystem(ctx context.Context, c KeyspaceChange) error {
+	err := db.alter(ctx, locality.System, c)
+	if errors.As(err, new(*KeyspaceNotFoundError)) {
+		return &InvalidArgumentError{Reason: "rules for the system range need cluster version 19: upgrade all nodes, and run locus upgrade finish"}
+	}
+	return err
+}
+
+func (db *DB) alter(ctx context.Context, name string, c KeyspaceChange) error {
+	req := &locuspb.AlterKeyspaceRequest{Name: name, Regions: c.Regions, Zones: c.Zones}
 	if c.Replicas < 0 || c.Replicas > math.MaxInt32 {
 		return &InvalidArgumentError{Reason: fmt.Sprintf("a keyspace can't have %d replicas", c.Replicas)}
 	}
@@ -55,6 +77,15 @@ func (db *DB) AlterKeyspace(ctx context.Context, name string, c KeyspaceChange) 
 	}
 	if c.LeaseZone != nil {
 		req.Changes, req.LeaseZone = append(req.Changes, api.AlterLeaseZone), *c.LeaseZone
+	}
+	if c.Regions != nil {
+		req.Changes = append(req.Changes, api.AlterRegions)
+	}
+	if c.LeaseRegion != nil {
+		req.Changes, req.LeaseRegion = append(req.Changes, api.AlterLeaseRegion), *c.LeaseRegion
+	}
+	if c.Strict != nil {
+		req.Changes, req.Strict = append(req.Changes, api.AlterStrict), *c.Strict
 	}
 	if c.Merge != 0 {
 		req.Changes, req.Merge = append(req.Changes, api.AlterMerge), uint32(c.Merge)

@@ -208,12 +208,12 @@ const systemReplicas = 5
 // wantedOfSystem is the number of voters that the system range should have. When one of five nodes has died, the range
 // shrinks to three voters. Either size survives one more loss. After that, three voters can be restored on the nodes
 // that are left and survive another loss, and five can't. Four voters survive no more losses than three, so a node
-// counts only if it has a replica of the range or room for one.
+// counts only if the rules allow it, and it has a replica of the range or room for one.
 func (d *core) wantedOfSystem(r *rangeState) int {
 	nodes, size := 0, &plannedRange{RangeView: &RangeView{Bytes: r.bytes}}
-	for id, n := range d.cl.nodes {
+	for _, n := range allowedBy(d.cl.staying(), d.rulesOf(r)) {
 		store := storeLoad{StoreView: d.storeView(n)}
-		if _, has := r.desc.On(id); n.state != Dead && !n.leaving && (has || !store.NotReady && store.keepsFree(size, repairMargin)) {
+		if _, has := r.desc.On(n.id); has || !store.NotReady && store.keepsFree(size, repairMargin) {
 			nodes++
 		}
 	}

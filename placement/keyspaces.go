@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/protocol/version"
 )
@@ -55,7 +56,7 @@ func (d *Driver) ListKeyspaces() (list *locuspb.ListKeyspacesResponse, err error
 }
 
 // LookupKeyspace finds a keyspace by name, also one that is still being created: its keys can be written as soon as its
-// ranges can be reached.
+// ranges can be reached, unless it is strict (rule L45).
 func (d *Driver) LookupKeyspace(name string) (ks *locuspb.Keyspace, err error) {
 	d.step(func(c *core) {
 		if err = c.ready(); err != nil {
@@ -115,6 +116,7 @@ func (d *core) createChecked(req *locuspb.CreateKeyspaceRequest, done func(*locu
 func (d *core) prepareCreate(req *locuspb.CreateKeyspaceRequest) (*locuspb.Keyspace, []*locuspb.Mutation, error) {
 	if old := d.cat.spaces[req.Name]; old != nil {
 		same := newKeyspace(req, old.Id)
+		d.inheritRules(same)
 		same.Merge = initialMerge(req.Merge, d.cat.version.at)
 		same.CreatedBy, same.NamedAt, same.Creator, same.InitialRanges = old.CreatedBy, old.NamedAt, old.Creator, old.InitialRanges
 		if req.RequestId != 0 && req.RequestId == old.CreatedBy || old.Creating && proto.Equal(old, same) {
@@ -126,6 +128,12 @@ func (d *core) prepareCreate(req *locuspb.CreateKeyspaceRequest) (*locuspb.Keysp
 		return nil, nil, &api.LimitError{What: "number of keyspaces", Limit: math.MaxUint32 - 1, Got: math.MaxUint32}
 	}
 	ks := newKeyspace(req, uint32(d.cat.nextKeyspace))
+	// Inherited preferences are not checked, so that tables can be created while a zone is lost.
+	if d.inheritRules(ks); ks.Strict || !locality.RulesOf(req).IsZero() {
+		if err := cmp.Or(d.checkRules(nil, ks), checkBinding(ks, d.cat.spaces[keys.Partner(ks.Name)])); err != nil {
+			return nil, nil, err
+		}
+	}
 	ks.Merge = initialMerge(req.Merge, d.cat.version.at)
 	if d.cat.version.at >= version.Expiry { // an older driver would take the id for a part of the definition
 		ks.CreatedBy = req.RequestId
@@ -150,6 +158,7 @@ func newKeyspace(req *locuspb.CreateKeyspaceRequest, id uint32) *locuspb.Keyspac
 		Name: req.Name, Id: id, Partition: req.Partition, Replicas: req.Replicas, QuotaBytes: req.QuotaBytes, Creating: true,
 		Protected: req.Protected,
 	}
+	locality.RulesOf(req).Apply(ks)
 	if g := req.Group; g.GetDepth() > 0 || g.GetLength() > 0 || g.GetElements() > 0 {
 		ks.Group = proto.CloneOf(g)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/topology"
 )
@@ -105,23 +106,25 @@ func (d *core) mayLeave(id ids.StoreID) error {
 		return invalid("no node would be left without %s: add one first", id)
 	}
 	for _, ks := range d.keyspaces(false) {
-		replicas, hosts := d.replicasOf(ks), len(inZones(staying, ks.Zones))
+		rules := locality.RulesOf(ks)
+		replicas, hosts := d.replicasOf(ks), len(allowedBy(staying, rules))
 		where := ""
-		if len(ks.Zones) > 0 {
-			where = " in its zones"
+		if rules.Where() != "" {
+			where = " in its " + lowestLevel(ks)
 		}
 		switch {
 		case IsOwn(ks.Name):
 		case hosts == 0:
-			return invalid("no node would be left in the zones of keyspace %s: add one, or alter its --zones", ks.Name)
+			return invalid("no node would be left in the %s of keyspace %s: add one, or alter its --%[1]s", lowestLevel(ks), ks.Name)
 		case hosts < min(replicas, 3):
 			return invalid("keyspace %s has %d replicas and %s would be left%s: add a node, or alter it to --replicas 1 if it need not survive a failure",
 				ks.Name, replicas, english.Plural(hosts, "node", ""), where)
 		case hosts < replicas:
 			return invalid("keyspace %s has %d replicas and %s would be left%s: add a node, or alter it to --replicas %d",
 				ks.Name, replicas, english.Plural(hosts, "node", ""), where, hosts-1+hosts%2)
-		case ks.LeaseZone != "" && len(inZones(staying, []string{ks.LeaseZone})) == 0 && d.cl.nodes[id].info.Zone == ks.LeaseZone:
-			return invalid("no node would be left in zone %s, the lease zone of keyspace %s: add one, or alter its --lease-zone", ks.LeaseZone, ks.Name)
+		case !canLead(staying, rules) && rules.Lease.Contains(locality.PlaceOf(d.cl.nodes[id].info)):
+			return invalid("no node would be left in %s, where keyspace %s wants its leases: add one, or alter its --lease-region or --lease-zone",
+				rules.Lease, ks.Name)
 		}
 	}
 	return nil

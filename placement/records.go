@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/placement/internal/holdtable"
@@ -35,6 +38,7 @@ import (
 //	conf/version     ClusterVersion; absent at version 1
 //	conf/retention   the retention window in milliseconds; absent until it is set
 //	conf/repair      Repairs; absent until a damaged replica is found
+//	conf/rules       Keyspace with the placement rules of the cluster's own ranges; absent until they are set
 //
 // Numbers in values are 8 bytes, big endian.
 const (
@@ -54,6 +58,7 @@ const (
 	keyVersion      = prefixConf + "version"
 	keyRetention    = prefixConf + "retention"
 	keyRepair       = prefixConf + "repair"
+	keyRules        = prefixConf + "rules"
 )
 
 // loadedSpans have the records that a driver loads when it begins its term. Neighbours share a request.
@@ -118,7 +123,8 @@ type catalog struct {
 	repairs []*locuspb.Repair
 	version clusterVersion
 
-	retentionMs uint64 // 0: it was never set
+	retentionMs uint64            // 0: it was never set
+	systemRules *locuspb.Keyspace // nil: they were never set
 
 	live       ordered.Map[ids.KeyspaceID, struct{}] // the keys of byID
 	own        map[ids.KeyspaceID]bool               // those that belong to the cluster itself
@@ -197,6 +203,9 @@ func (c *catalog) parse(user string, v []byte) error {
 			return err
 		}
 		c.repairs = m.Repairs
+	case user == keyRules:
+		c.systemRules = &locuspb.Keyspace{}
+		return proto.Unmarshal(v, c.systemRules)
 	case user == keyVersion:
 		var m locuspb.ClusterVersion
 		if err := proto.Unmarshal(v, &m); err != nil {
@@ -244,6 +253,15 @@ func (c *catalog) putSpace(ks *locuspb.Keyspace) {
 	if delete(c.unfinished, id); ks.Creating || ks.NamedAt == NamePending {
 		c.unfinished[id] = ks
 	}
+}
+
+// putAltered is putSpace for a record that may be that of the system's rules.
+func (c *catalog) putAltered(ks *locuspb.Keyspace) {
+	if ks.Name != locality.System {
+		c.putSpace(ks)
+		return
+	}
+	c.systemRules, c.changed = ks, slices.AppendSeq(append(c.changed, systemLayout.ID), maps.Keys(c.own))
 }
 
 func (c *catalog) rename(from string, renamed *locuspb.Keyspace) {

@@ -102,7 +102,7 @@ func (d *core) prepareRename(req *locuspb.RenameKeyspaceRequest, all []*locuspb.
 	if d.limitsHistory(req.To) {
 		renamed.NamedAt = NamePending
 	}
-	return renamed, gone, nil
+	return renamed, gone, d.keepRules(renamed, to, all)
 }
 
 func validateRenames(all []*locuspb.RenameKeyspaceRequest) error {

@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/internal/protocol/message"
 )
 
@@ -167,8 +168,8 @@ func (d *core) mayTransfer(r *rangeState, req *locuspb.TransferRangeRequest) err
 	if n.info.Draining || n.leaving {
 		return invalid("store %s is being drained or decommissioned, and accepts no leases until you run locus node recommission %d", to, to)
 	}
-	if zone := d.keyspaceOf(r).GetLeaseZone(); zone != "" && zone != n.info.Zone && r.leader != to {
-		return invalid("store %s is not in zone %s, the lease zone of the keyspace of range %s", to, zone, r.id)
+	if lease := d.rulesOf(r).Lease; !lease.Contains(locality.PlaceOf(n.info)) && r.leader != to {
+		return invalid("store %s is not in %s, where the rules of range %s want its lease", to, lease, r.id)
 	}
 	if n.info.ClockOff {
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the clock of store %s is out of sync: it can't hold leases", to)}

@@ -45,13 +45,24 @@ type Rules struct {
 	Strict bool
 }
 
-// RulesOf returns the rules of a keyspace, which may be nil. They share its slices.
-func RulesOf(ks *locuspb.Keyspace) Rules {
+// Message is a keyspace, or a request to create one.
+type Message interface {
+	GetRegions() []string
+	GetZones() []string
+	GetLeaseRegion() string
+	GetLeaseZone() string
+	GetStrict() bool
+}
+
+// RulesOf returns the rules of a keyspace, which may be a nil pointer. They share its slices.
+func RulesOf(ks Message) Rules {
 	return Rules{ks.GetRegions(), ks.GetZones(), Place{ks.GetLeaseRegion(), ks.GetLeaseZone()}, ks.GetStrict()}
 }
 
 // IsZero says whether the rules allow replicas and leases everywhere.
-func (r Rules) IsZero() bool { return len(r.Regions)+len(r.Zones) == 0 && r.Lease == Place{} }
+func (r Rules) IsZero() bool {
+	return len(r.Regions)+len(r.Zones) == 0 && r.Lease == Place{} && !r.Strict
+}
 
 // Allows says whether the rules want replicas in a place.
 func (r Rules) Allows(p Place) bool {

@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/accesspb"
 	"github.com/locuskv/locus/api/locuspb/authpb"
+	"github.com/locuskv/locus/internal/protocol/locality"
 )
 
 // rule says what an RPC needs. Administrators of the cluster may call all RPCs that have one, and get whole responses.
@@ -102,11 +103,12 @@ var methods = map[string]rule{
 
 var keyspaceAdministration = rule{check: on(checkKeyspaceChange), audited: true}
 
-// checkKeyspaceChange lets the administrators of a keyspace change everything but its quota.
+// checkKeyspaceChange lets the administrators of a keyspace change everything but its quota. The rules of the system range
+// are for the cluster's administrators.
 func checkKeyspaceChange(s *scope, req interface{ GetName() string }) {
 	create, _ := req.(*locuspb.CreateKeyspaceRequest)
 	alter, _ := req.(*locuspb.AlterKeyspaceRequest)
-	if create.GetQuotaBytes() != 0 || slices.Contains(alter.GetChanges(), api.AlterQuota) {
+	if create.GetQuotaBytes() != 0 || slices.Contains(alter.GetChanges(), api.AlterQuota) || req.GetName() == locality.System {
 		s.adminOnly()
 		return
 	}
