@@ -62,7 +62,7 @@ type Status struct {
 	// hour.
 	CrowdedRanges []RangeID
 	Upgrade       Upgrade // the cluster version and the progress of an upgrade
-	// Misplaced counts the ranges that are not in the zones that their keyspace names, or could be in more zones.
+	// Misplaced counts the ranges that are not in the zones or regions that their keyspace names, or could be in more.
 	// DB.ExplainRange says what happens to one.
 	Misplaced uint64
 	Damage    []Damage // the first few hundred damaged replicas; see DB.CheckRange
@@ -71,6 +71,65 @@ type Status struct {
 	// FaultTolerance is nil if the answer is from an earlier release.
 	FaultTolerance *FaultTolerance
 	Backups        []BackupStatus // the continuous backups, up to 20, the one that is furthest behind first
+	// ZoneLoss and RegionLoss say what the loss of the worst zone or region would do, in addition to the nodes that are down.
+	// They are nil if that is not known, because a node lacks the label or a range has not reported or has no majority.
+	ZoneLoss, RegionLoss *DomainLoss
+	Strict               []StrictKeyspace // up to five
+	Movement             Movement
+}
+
+// DomainLoss describes the loss of a zone or a region. If Ranges is 0, the cluster survives the loss of any one.
+type DomainLoss struct {
+	Name   string `json:"name"`   // such as "region eu" or "zone a of region eu"
+	Ranges uint64 `json:"ranges"` // that would lose their majority
+	// Confined counts those of Ranges that no move would protect: their rules or the cluster have too few zones or regions
+	// for their number of replicas.
+	Confined  uint64   `json:"confined"`
+	Keyspaces []string `json:"keyspaces,omitempty"` // up to five of theirs
+}
+
+func domainLoss(m *locuspb.DomainLoss) *DomainLoss {
+	if m == nil {
+		return nil
+	}
+	return &DomainLoss{m.Name, m.Ranges, m.Confined, m.Keyspaces}
+}
+
+// StrictKeyspace is a keyspace whose strict placement rules are not satisfied.
+type StrictKeyspace struct {
+	Name            string `json:"name"`
+	Where           string `json:"where"`            // what it is bound to, such as "region eu"
+	UnderReplicated uint64 `json:"under_replicated"` // ranges that lack a replica for want of a node there
+	Outside         uint64 `json:"outside"`          // ranges that still have a replica elsewhere
+}
+
+func strictKeyspace(m *locuspb.StrictKeyspace) StrictKeyspace {
+	return StrictKeyspace{m.Name, m.Where, m.Underreplicated, m.Outside}
+}
+
+// Movement counts the ranges whose replicas, lease or bounds are being changed, and those that wait for such a step.
+type Movement struct {
+	Moving      uint64      `json:"moving"`
+	MovingBytes uint64      `json:"moving_bytes"` // of those that are being copied
+	Waiting     uint64      `json:"waiting"`
+	Sampled     bool        `json:"sampled"`         // the cluster has many ranges, and more may be waiting
+	Steps       []RangeStep `json:"steps,omitempty"` // a few examples, grouped by Waits
+}
+
+// RangeStep is the next step of a range, in words.
+type RangeStep struct {
+	Range    RangeID `json:"range"`
+	Keyspace string  `json:"keyspace"`
+	Step     string  `json:"step"`
+	Waits    string  `json:"waits"`  // the reason; empty: the step is under way
+	Queued   bool    `json:"queued"` // it only waits for its turn
+}
+
+func movement(m *locuspb.Movement) Movement {
+	steps := convert(m.GetSteps(), func(s *locuspb.RangeStep) RangeStep {
+		return RangeStep{RangeID(s.RangeId), s.Keyspace, s.Step, s.Waits, s.Queued}
+	})
+	return Movement{m.GetMoving(), m.GetMovingBytes(), m.GetWaiting(), m.GetSampled(), steps}
 }
 
 // FaultTolerance says how many failures a cluster survives at present.
@@ -115,6 +174,8 @@ func (db *DB) Status(ctx context.Context) (Status, error) {
 	return Status{
 		CrowdedRanges: idsOf[RangeID](m.CrowdedRanges), FaultTolerance: faultTolerance(m.FaultTolerance),
 		Full: convert(m.Full, fullStore), WithoutRoom: convert(m.WithoutRoom, fullStore), NodesNeeded: m.NodesNeeded, LocalView: localView(m.LocalView),
+		ZoneLoss: domainLoss(m.FaultTolerance.GetZone()), RegionLoss: domainLoss(m.FaultTolerance.GetRegion()),
+		Strict: convert(m.Strict, strictKeyspace), Movement: movement(m.Movement),
 		Retention: time.Duration(m.RetentionMs) * time.Millisecond,
 		Largest:   convert(m.Largest, keyspaceSize), Backups: convert(m.Backups, backupStatus),
 		NearlyFull: idsOf[StoreID](m.NearlyFull), ClockOff: idsOf[StoreID](m.ClockOff),

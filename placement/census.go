@@ -40,6 +40,7 @@ type census struct {
 	damaged map[ids.RangeID][]ids.ReplicaID
 	judge   *planner    // it has the stores, and no ranges
 	stale   []keys.Span // their tiles wait to be classified
+	domains []failureDomain
 	scratch []listKey
 }
 
@@ -82,6 +83,7 @@ func (d *core) checkStores(now time.Duration) {
 			stores[i].State = Suspect
 		}
 	}
+	c.domains = failureDomains(stores)
 	c.damaged, c.judge = damaged, newPlanner(&View{Stores: stores}, d.o.Limits)
 	if len(c.stale) > 0 && len(c.stale[0].Start) > 0 {
 		c.stale = []keys.Span{{Start: c.stale[0].Start}, {End: c.stale[0].Start}}
@@ -195,6 +197,10 @@ func (d *core) listingOf(now time.Duration, r *rangeState) listing {
 	d.listSilences(&l, r.desc)
 	if used {
 		d.listHealth(&l, p)
+		d.listLosses(&l, p)
+	}
+	if used && p.Strict {
+		d.listStrict(&l, p, int64(d.keyspaceOf(r).GetId()))
 	}
 	if led {
 		d.listTasks(now, &l, r, p)

@@ -42,6 +42,10 @@ const (
 	listShort       // by healthy voters: it wants more
 	listSpare       // by the number of voters that it can lose
 	listAtRisk      // by store: it has no majority of caught-up voters without it
+	listExposed     // by index in census.domains: it has no majority without that domain, and is not confined
+	listConfined    // likewise, but it may use too few domains or replicas to do better
+	listStranded    // by keyspace: it lacks a voter, and its strict rules allow no store that could take one
+	listOutside     // by keyspace: it has a replica where its strict rules allow none
 
 	listKinds
 	sampledKinds = listMoving

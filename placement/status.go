@@ -120,7 +120,8 @@ func (d *core) status() *locuspb.StatusResponse {
 	for healthy := range int64(needed) {
 		s.Underreplicated += uint64(d.cl.lists[listShort][healthy].len())
 	}
-	s.FaultTolerance = d.faultTolerance()
+	s.FaultTolerance, s.Strict = d.faultTolerance(), d.strictKeyspaces()
+	d.describeMovement(s)
 	d.describeDisks(s)
 	if len(s.NearlyFull) > 0 {
 		s.Largest = d.largestKeyspaces()

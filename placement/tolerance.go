@@ -46,5 +46,8 @@ func (d *core) faultTolerance() *locuspb.FaultTolerance {
 	if d.cl.list(listMissed).len() == 0 {
 		t.Nodes = uint32(max(least, 0))
 	}
+	if t.WithoutMajority == 0 {
+		t.Zone, t.Region = d.worstLoss(true), d.worstLoss(false)
+	}
 	return t
 }

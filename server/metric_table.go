@@ -268,6 +268,9 @@ var metricTable = []struct {
 	{"locus_driver_ranges", "Ranges of the cluster, if the placement driver runs here.", gauge, func(s *sample) float64 { return float64(s.cluster.GetRanges()) }},
 	{"locus_driver_ranges_unavailable", "Ranges of the cluster that have no leaseholder, if the placement driver runs here.", gauge, func(s *sample) float64 { return float64(s.cluster.GetUnavailable()) }},
 	{"locus_driver_ranges_underreplicated", "Ranges of the cluster that have too few replicas on live nodes, if the placement driver runs here.", gauge, func(s *sample) float64 { return float64(s.cluster.GetUnderreplicated()) }},
+	{"locus_driver_ranges_exposed_to_zone", "Ranges that the loss of one zone would stop although they could survive it, if the placement driver runs here.", gauge, func(s *sample) float64 { return exposed(s.cluster.GetFaultTolerance().GetZone()) }},
+	{"locus_driver_ranges_exposed_to_region", "Ranges that the loss of one region would stop although they could survive it, if the placement driver runs here.", gauge, func(s *sample) float64 { return exposed(s.cluster.GetFaultTolerance().GetRegion()) }},
+	{"locus_driver_strict_keyspaces_unsatisfied", "Strict keyspaces, up to 5, that lack a node or have replicas outside, if the placement driver runs here.", gauge, func(s *sample) float64 { return float64(len(s.cluster.GetStrict())) }},
 	{"locus_driver_backup_age_seconds", "Age of the newest restorable moment of the continuous backup that is furthest behind, if the placement driver runs here; 0: none.", gauge, backupAge},
 	{"locus_driver_holds", "Timestamps that are held in the whole cluster, if the placement driver runs here.", gauge, func(s *sample) float64 { return float64(s.driverHeld.count) }},
 	{"locus_driver_oldest_hold_age_seconds", "Age of the oldest timestamp that is held, if the placement driver runs here; 0: none.", gauge, func(s *sample) float64 { return s.driverHeld.age.Seconds() }},
@@ -286,3 +289,5 @@ var metricTable = []struct {
 	{"locus_clock_off", "1 if this store's wall clock is too far from the others', or confirmed by no other store: it leads no range and proposes nothing.", gauge, func(s *sample) float64 { return boolValue(s.clock.Off) }},
 	{"locus_clock_refusals_total", "Frames whose sender's clock was too far ahead, so that this store's clock did not follow it.", counter, func(s *sample) float64 { return float64(s.clockRefusals) }},
 }
+
+func exposed(l *locuspb.DomainLoss) float64 { return float64(l.GetRanges() - l.GetConfined()) }

@@ -55,6 +55,24 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} ranges have too few replicas"
+      - alert: LocusZoneLossNotSurvived
+        expr: max without (instance) (locus_driver_ranges_exposed_to_zone) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The loss of one zone would stop {{ $value }} ranges"
+      - alert: LocusRegionLossNotSurvived
+        expr: max without (instance) (locus_driver_ranges_exposed_to_region) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The loss of one region would stop {{ $value }} ranges"
+      - alert: LocusStrictKeyspace
+        expr: max without (instance) (locus_driver_strict_keyspaces_unsatisfied) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} strict keyspaces lack a node or have replicas outside; locus status names them"
       - alert: LocusDiskNearlyFull
         expr: locus_disk_nearly_full == 1
         labels: {severity: critical}

@@ -59,6 +59,32 @@ tests:
           - exp_labels: {severity: warning, job: locus}
             exp_annotations: {summary: "7 ranges have too few replicas"}
 
+  - name: replicas are in the wrong places for longer than their moves take
+    interval: 1m
+    input_series:
+      - {series: 'locus_driver_ranges_exposed_to_zone{job="locus", instance="a"}', values: "2x40"}
+      - {series: 'locus_driver_ranges_exposed_to_region{job="locus", instance="a"}', values: "2x40"}
+      - {series: 'locus_driver_strict_keyspaces_unsatisfied{job="locus", instance="a"}', values: "2x40"}
+    alert_rule_test:
+      - {alertname: LocusZoneLossNotSurvived, eval_time: 29m}
+      - alertname: LocusZoneLossNotSurvived
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: locus}
+            exp_annotations: {summary: "The loss of one zone would stop 2 ranges"}
+      - {alertname: LocusRegionLossNotSurvived, eval_time: 29m}
+      - alertname: LocusRegionLossNotSurvived
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: locus}
+            exp_annotations: {summary: "The loss of one region would stop 2 ranges"}
+      - {alertname: LocusStrictKeyspace, eval_time: 14m}
+      - alertname: LocusStrictKeyspace
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: locus}
+            exp_annotations: {summary: "2 strict keyspaces lack a node or have replicas outside; locus status names them"}
+
   - name: disks, of which one is full, one fills up, and one is as it was
     interval: 1m
     input_series:

@@ -33,6 +33,8 @@ type view struct {
 	Version  string           `json:"version"`
 	Missing  string           `json:"missing"` // what locus status says of a cluster that is not healthy; empty: it is
 	Warnings []health.Warning `json:"warnings"`
+	Survives []string         `json:"survives"`
+	Moves    []string         `json:"moves"` // null: nothing moves or waits
 	Local    *localView       `json:"local"` // null: the placement driver answered
 	Driver   string           `json:"driver"`
 	Ranges   int              `json:"ranges"`
@@ -54,6 +56,8 @@ type node struct {
 	Store     uint64  `json:"store"`
 	State     string  `json:"state"`
 	Zone      string  `json:"zone"`
+	Region    string  `json:"region"`
+	Data      uint64  `json:"data"` // bytes of the keys and values in its replicas
 	Draining  bool    `json:"draining"`
 	Leaving   bool    `json:"leaving"`
 	Address   string  `json:"address"`
@@ -104,7 +108,7 @@ func newView(in *facts) *view {
 		Cluster: s.ClusterID, Version: s.Version, Missing: cmp.Or(health.Missing(*s, in.nodes), in.failed), Driver: s.DriverAddress,
 		Warnings: append([]health.Warning{}, slices.Concat(health.Warnings(*s, in.ranges, in.nodes), health.Jobs(*s, in.jobs, in.keyspaces))...),
 		Ranges:   len(in.ranges), Nodes: nodesOf(in.nodes), Functions: functionsOf(in),
-		Jobs: jobsOf(in.jobs), Silent: []uint64{},
+		Jobs: jobsOf(in.jobs), Silent: []uint64{}, Survives: health.Survival(health.Doubt(*s, in.nodes), in.nodes), Moves: health.Moves(s.Movement),
 	}
 	if s.LocalView != nil {
 		v.Local = &localView{uint64(s.LocalView.Store), s.LocalView.Age.Seconds()}
@@ -123,7 +127,7 @@ func nodesOf(list []client.NodeInfo) []node {
 			Store: uint64(n.Store), State: n.State, Address: n.Address, HTTP: n.HTTPAddress, Version: n.Version,
 			Used: n.UsedBytes, Available: n.AvailableBytes, Capacity: n.CapacityBytes, Full: n.NearlyFull,
 			ClockOff: n.ClockOff, Clock: n.ClockOffset.Seconds(), Heartbeat: n.SinceHeartbeat.Seconds(), Unheard: n.Unheard,
-			Checks: checksOf(n.Checks), Zone: n.Zone, Draining: n.Draining, Leaving: n.Leaving,
+			Checks: checksOf(n.Checks), Zone: n.Zone, Region: n.Region, Data: n.RangeBytes, Draining: n.Draining, Leaving: n.Leaving,
 		})
 	}
 	return out

@@ -40,7 +40,7 @@ func unansweredText(nodes []client.NodeInfo) string {
 }
 
 // Doubt lowers the fault tolerance of a status by the nodes that get no answers. The placement driver counts on them,
-// because it hears them.
+// because it hears them. With such nodes, the survival of zones and regions is not known.
 func Doubt(s client.Status, nodes []client.NodeInfo) client.Status {
 	if s.FaultTolerance == nil {
 		return s
@@ -49,6 +49,7 @@ func Doubt(s client.Status, nodes []client.NodeInfo) client.Status {
 	for _, n := range alerting(nodes) { // a cut link costs one of its two nodes
 		if n.Alerts.Unanswered > 0 || slices.ContainsFunc(cutOff(n, nodes), func(other client.StoreID) bool { return !counted[other] }) {
 			counted[n.Store], t.Nodes = true, max(0, t.Nodes-1)
+			s.ZoneLoss, s.RegionLoss = nil, nil
 		}
 	}
 	s.FaultTolerance = &t

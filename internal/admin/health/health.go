@@ -84,6 +84,8 @@ func incomplete(s client.Status) []string {
 		lack := fmt.Sprintf("%d of %d ranges have fewer replicas than they want", s.UnderReplicated, s.Ranges)
 		if short := WithoutRoom(s); short != "" {
 			lack += ": " + short
+		} else if i := slices.IndexFunc(s.Strict, func(k client.StrictKeyspace) bool { return k.UnderReplicated > 0 }); i >= 0 {
+			lack += fmt.Sprintf(": keyspace %s needs another node in %s", s.Strict[i].Name, s.Strict[i].Where)
 		} else if s.DeadNodes > 0 && s.LiveNodes < s.WantedReplicas && !withoutQuorum(s) {
 			lack += ": a dead node has to return, or a new one to join"
 		}

@@ -5,12 +5,12 @@ import (
 	"slices"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/text/units"
 )
 
 // placement tells of nodes that are silent, drain or leave, of flags that nodes lack, and of ranges in the wrong zones.
 func placement(s client.Status, nodes []client.NodeInfo) []Warning {
 	var life, zones []string
-	var zoneless []client.StoreID
 	for _, n := range nodes {
 		if line := lifeOf(s, n); line != "" {
 			life = append(life, line)
@@ -20,18 +20,17 @@ func placement(s client.Status, nodes []client.NodeInfo) []Warning {
 			life = append(life, fmt.Sprintf("s%d was started without --join: with an empty directory it would begin another cluster; add --join %s",
 				n.Store, nodes[other].Address))
 		}
-		if n.Zone == "" && n.State != "dead" && !n.Leaving {
-			zoneless = append(zoneless, n.Store)
+	}
+	for _, l := range levels(s, nodes) {
+		if len(l.unlabeled) > 0 && len(l.domains) > 0 {
+			zones = append(zones, fmt.Sprintf("no %s on%s: no replica moves for zones or regions until every node is started with --%[1]s", l.name, names(l.unlabeled, " s%d")))
 		}
 	}
-	if len(zoneless) > 0 && slices.ContainsFunc(nodes, func(n client.NodeInfo) bool { return n.Zone != "" }) {
-		zones = append(zones, fmt.Sprintf("none on%s: no replica moves for zones until every node is started with --zone", names(zoneless, " s%d")))
-	}
 	if s.Misplaced > 0 {
-		zones = append(zones, fmt.Sprintf(`%d of %d ranges are not in the zones where they should be; "locus range explain" says what they wait for`,
+		zones = append(zones, fmt.Sprintf(`%d of %d ranges are not in the zones or regions where they should be; "locus range explain" says what they wait for`,
 			s.Misplaced, s.Ranges))
 	}
-	return append(warning("stores", life), warning("zones", zones)...)
+	return slices.Concat(warning("stores", life), warning("risk", risks(s, nodes)), warning("strict", strict(s)), warning("zones", zones))
 }
 
 // lifeOf says what an operator can do about a node that is not simply up; empty if it is.
@@ -52,4 +51,37 @@ func lifeOf(s client.Status, n client.NodeInfo) string {
 		return fmt.Sprintf(`%s is draining, until it is restarted or "locus node recommission %d"`, name, n.Store)
 	}
 	return ""
+}
+
+// strict says what the keyspaces with strict rules lack.
+func strict(s client.Status) (lines []string) {
+	for _, k := range s.Strict {
+		bound := fmt.Sprintf("keyspace %s is bound to %s", k.Name, k.Where)
+		if k.UnderReplicated > 0 {
+			lines = append(lines, fmt.Sprintf("%s, which has too few nodes with room, so it lacks replicas of %s: start or add a node there", bound, rangeCount(k.UnderReplicated)))
+		}
+		if k.Outside > 0 {
+			lines = append(lines, fmt.Sprintf("%s, and still has replicas of %s elsewhere: they move if enough nodes there have room", bound, rangeCount(k.Outside)))
+		}
+	}
+	return lines
+}
+
+// Moves says what is moving, what waits and why. It is empty if the placement driver has nothing to do.
+func Moves(m client.Movement) []string {
+	if m.Moving+m.Waiting == 0 {
+		return nil
+	}
+	lines := []string{fmt.Sprintf("%s moving (%s being copied), %d waiting", rangeCount(m.Moving), units.Bytes(m.MovingBytes), m.Waiting)}
+	if m.Sampled {
+		lines[0] += " in a sample"
+	}
+	for i, s := range m.Steps {
+		if s.Waits == "" {
+			lines = append(lines, fmt.Sprintf("range %d of %s: %s", s.Range, s.Keyspace, s.Step))
+		} else if i == 0 || s.Waits != m.Steps[i-1].Waits {
+			lines = append(lines, fmt.Sprintf("range %d of %s, for example, waits to %s: %s", s.Range, s.Keyspace, s.Step, s.Waits))
+		}
+	}
+	return lines
 }

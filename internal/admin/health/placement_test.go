@@ -23,8 +23,8 @@ func TestWarningsOfNodesAndZones(t *testing.T) {
 			`s4 (d:1) is draining, until it is restarted or "locus node recommission 4"`,
 		}},
 		{"zones", []string{
-			"none on s4: no replica moves for zones until every node is started with --zone",
-			`2 of 9 ranges are not in the zones where they should be; "locus range explain" says what they wait for`,
+			"no zone on s4: no replica moves for zones or regions until every node is started with --zone",
+			`2 of 9 ranges are not in the zones or regions where they should be; "locus range explain" says what they wait for`,
 		}},
 	}, Warnings(client.Status{Ranges: 9, Misplaced: 2}, nil, nodes))
 	require.Empty(t, Warnings(client.Status{}, nil, nodes[:1]), "the only node has nobody to join")

@@ -32,16 +32,28 @@ func Survives(s client.Status) string {
 	return text
 }
 
-// Surviving wraps status so that it fails until the cluster survives the failure of the given number of nodes.
-func Surviving(status func(context.Context) (client.Status, error), nodes uint) func(context.Context) (client.Status, error) {
+// Failure is what a cluster should survive: the loss of a number of nodes, and of a "zone" or "region" if Level says so.
+type Failure struct {
+	Nodes uint64
+	Level string
+}
+
+// Surviving wraps status so that it fails until the cluster survives a failure.
+func Surviving(status func(context.Context) (client.Status, error), f Failure) func(context.Context) (client.Status, error) {
 	return func(ctx context.Context) (client.Status, error) {
 		s, err := status(ctx)
 		switch {
-		case err != nil || nodes == 0 || len(incomplete(s)) > 0:
+		case err != nil || f == (Failure{}) || len(incomplete(s)) > 0:
 		case s.FaultTolerance == nil:
 			err = fmt.Errorf("its fault tolerance is %s", Survives(s))
-		case uint(s.FaultTolerance.Nodes) < nodes:
+		case uint64(s.FaultTolerance.Nodes) < f.Nodes:
 			err = fmt.Errorf("it survives %s", Survives(s))
+		default:
+			for _, l := range levels(s, nil) {
+				if l.name == f.Level && (l.loss == nil || l.loss.Ranges > 0) {
+					err = fmt.Errorf("it survives %s", l.survives())
+				}
+			}
 		}
 		return s, err
 	}

@@ -54,6 +54,7 @@ func TestInBrowser(t *testing.T) {
 	t.Run("10,000 ranges", func(t *testing.T) { manyRanges(t, b) })
 	t.Run("jobs", func(t *testing.T) { jobsShown(t, b) })
 	t.Run("damage", func(t *testing.T) { damageShown(t, b) })
+	t.Run("placement", func(t *testing.T) { survivalAndMoves(t, b) })
 	t.Run("healthy", func(t *testing.T) { healthyLooksHealthy(t, b) })
 	t.Run("keyspaces", func(t *testing.T) { keyspacesInOrder(t, b) })
 	t.Run("empty keyspaces", func(t *testing.T) { emptyKeyspaces(t, b) })

@@ -32,6 +32,23 @@ func healthyLooksHealthy(t *testing.T, b context.Context) {
 	p.Clean()
 }
 
+// survivalAndMoves: the page shows regions, what the cluster survives, and why ranges wait.
+func survivalAndMoves(t *testing.T, b context.Context) {
+	c := newCluster("orders")
+	for i, region := range []string{"eu", "us", "ap"} {
+		c.nodes[i].Region, c.nodes[i].RangeBytes = region, 4e9
+	}
+	c.status.RegionLoss = &client.DomainLoss{Name: "region eu", Ranges: 1, Keyspaces: []string{"orders"}}
+	c.status.Movement = client.Movement{Waiting: 1, Steps: []client.RangeStep{{Range: 10, Keyspace: "orders", Step: "add a replica", Waits: "s3 is silent"}}}
+	p := browsertest.Open(t, b, serve(t, c), browsertest.Laptop)
+	p.AwaitText("#state", "the loss of region eu would stop 1 range")
+	p.AwaitText("#placement", "no loss of region eu")
+	p.AwaitText("#placement", "waits to add a replica: s3 is silent")
+	p.AwaitText("#nodes", "region ap")
+	require.Equal(t, []string{"4.0 GB", "4.0 GB", "4.0 GB"}, p.Texts(`#nodes [data-label="data"]`))
+	p.Clean()
+}
+
 // manyKeyspaces has 15 keyspaces of users, two of the cluster, and the ranges of dropped ones in between. The later a
 // keyspace is in the alphabet, the more requests and the less data it has.
 func manyKeyspaces() *cluster {

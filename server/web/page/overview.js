@@ -27,6 +27,9 @@ export function renderOverview(next) {
   renderFigures();
   renderSteps();
   renderNodes();
+  show($("placement"), h("h2", {}, "Placement"), h("dl", {},
+    term("survives", view.survives.map((line) => h("div", {}, line))),
+    view.moves && term("moves", view.moves.map((line) => h("div", {}, line)))));
   renderMap();
   renderHot();
   renderFunctions();
@@ -113,10 +116,10 @@ function renderNodes() {
         { label: "leases", class: "number", of: known ? meter(leases / mostLeases, count(leases)) : "–" },
         { label: "replicas", class: "number", of: count(replicas) },
         { label: "disk", class: "number", of: known && n.capacity ? meter(full, `${bytes(n.available)} free`, n.full && h("em", {}, " nearly full")) : "–" },
-        { label: "data", class: "number", of: known ? bytes(n.used) : "–" },
+        { label: "data", class: "number", of: known ? h("span", { title: `${bytes(n.used)} on disk` }, bytes(n.data || n.used)) : "–" },
         { label: "clock", class: "number", of: known ? [clockOffset(n.clock), n.clock_off && h("em", {}, " off")] : "–" },
         { label: "replica checks", class: "row", of: known && n.checks ? checksOf(n.checks) : "–" },
-        { label: "address", class: "row", of: h("span", {}, userText(n.address), n.zone && `, zone ${n.zone}`, page && [" ", h("a", { href: page, rel: "noreferrer", "aria-label": `page of ${storeName(n.store)}` }, "page")]) },
+        { label: "address", class: "row", of: h("span", {}, userText(n.address), n.region && `, region ${n.region}`, n.zone && `, zone ${n.zone}`, page && [" ", h("a", { href: page, rel: "noreferrer", "aria-label": `page of ${storeName(n.store)}` }, "page")]) },
         { label: "version", class: "row", of: userText(n.version || "–") },
       ],
     };

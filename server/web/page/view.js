@@ -7,6 +7,8 @@
  * @property {string} version
  * @property {string} missing
  * @property {{about: string, lines: string[]}[]} warnings
+ * @property {string[]} survives
+ * @property {string[] | null} moves
  * @property {{store: number, seconds: number} | null} local
  * @property {number} ranges
  * @property {Member[]} nodes
@@ -19,8 +21,8 @@
 
 /**
  * @typedef {{damaged: number[], unclear: number[], equal: number, unchecked: number, oldest: number}} Checks
- * @typedef {Record<"store" | "used" | "available" | "capacity" | "clock" | "heartbeat", number>
- *   & Record<"state" | "zone" | "address" | "http" | "version", string>
+ * @typedef {Record<"store" | "used" | "data" | "available" | "capacity" | "clock" | "heartbeat", number>
+ *   & Record<"state" | "zone" | "region" | "address" | "http" | "version", string>
  *   & Record<"draining" | "leaving" | "full" | "clock_off" | "unheard", boolean> & {checks: Checks | null}} Member
  */
 

@@ -36,7 +36,7 @@ func TestLifeOfNodes(t *testing.T) {
 		env := map[string]string{"LOCUS_ADDR": nodes[0].Addr()}
 		prints(t, env, `ranges     4\n`, "keyspace", "create", "orders", "--split-at", "d,m,t")
 		locus(t, env, "put", "-k", "orders", "e", "1").is(t, "")
-		prints(t, env, `version +zone\n +1 +up .* a\n`, "node", "list")
+		prints(t, env, `version +zone +data\n +1 +up .* a +[\d.]+ k?B\n`, "node", "list")
 
 		locus(t, env, "keyspace", "alter", "orders").fails(t, "needs --replicas, --zones, --lease-zone, --merge or --quota")
 		locus(t, env, "keyspace", "alter", "orders", "--quota", "much").fails(t, "expected a size")

@@ -31,6 +31,18 @@ func TestStatusReportsACutLink(t *testing.T) {
 	})
 }
 
+func TestStatusWaitsToSurviveAZoneOrRegion(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		places := []locustest.Place{{Region: "eu", Zone: "a"}, {Region: "eu", Zone: "b"}, {Region: "us", Zone: "a"}}
+		env := map[string]string{"LOCUS_ADDR": locustest.New(t, locustest.Places(places...)).Addrs()[0]}
+		prints(t, env, `any 1 node\n +the loss of any zone\n +no loss of region eu: that needs nodes in three regions\n`, "status", "--survive", "zone", "--check")
+		prints(t, env, `"region_loss": ?{\s*"name": ?"region eu"`, "status", "-o", "json")
+		prints(t, env, `zone +region +data\n.* a +eu +[1-9][\d.]* k?B\n`, "node", "list")
+		require.Contains(t, locus(t, env, "status", "--survive", "region", "--timeout", "3s").err, "it survives no loss of region eu")
+		require.Contains(t, locus(t, env, "status", "--survive", "rack").err, `"zone" or "region"`)
+	})
+}
+
 // The user's rate limit lets the first requests of the command pass, and not the list of jobs.
 func TestStatusReportsACheckThatFailed(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {

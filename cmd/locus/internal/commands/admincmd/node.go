@@ -51,6 +51,8 @@ type nodeJSON struct {
 	Heartbeat      float64 `json:"seconds_since_heartbeat"`
 	Unheard        bool    `json:"heartbeat_unknown"` // the true value of seconds_since_heartbeat may be larger
 	Zone           string  `json:"zone"`
+	Region         string  `json:"region"`
+	RangeBytes     uint64  `json:"range_bytes"`
 	Draining       bool    `json:"draining"`
 	Leaving        bool    `json:"leaving"` // it is being decommissioned
 	localViewJSON
@@ -60,7 +62,7 @@ func toNodeJSON(n client.NodeInfo) nodeJSON {
 	return nodeJSON{
 		uint64(n.Store), n.ID, n.State, n.Address, n.HTTPAddress, n.GossipAddress, n.Version, n.Replicas, n.Leases,
 		n.UsedBytes, n.AvailableBytes, n.NearlyFull, n.ClockOff, n.ClockOffset.Seconds(), n.SinceHeartbeat.Seconds(), n.Unheard,
-		n.Zone, n.Draining, n.Leaving, toLocalViewJSON(n.LocalView),
+		n.Zone, n.Region, n.RangeBytes, n.Draining, n.Leaving, toLocalViewJSON(n.LocalView),
 	}
 }
 
@@ -92,10 +94,12 @@ func printNodes(env *cli.Env, nodes []client.NodeInfo) error {
 		noteLocalView(env, nodes[0].LocalView)
 	}
 	headings := []string{">store", "state", "address", "http", ">replicas", ">leases", ">used", ">clock", ">heartbeat", "version"}
-	if slices.ContainsFunc(nodes, func(n client.NodeInfo) bool { return n.Zone != "" }) {
+	if slices.ContainsFunc(nodes, func(n client.NodeInfo) bool { return n.Region != "" }) {
+		headings = append(headings, "zone", "region")
+	} else if slices.ContainsFunc(nodes, func(n client.NodeInfo) bool { return n.Zone != "" }) {
 		headings = append(headings, "zone")
 	}
-	t := output.NewTable(headings...)
+	t := output.NewTable(append(headings, ">data")...)
 	for _, n := range nodes {
 		used, clock, leases := output.Bytes(n.UsedBytes), clockOf(n), output.Count(n.Leases)
 		if n.State != "up" {
@@ -105,8 +109,8 @@ func printNodes(env *cli.Env, nodes []client.NodeInfo) error {
 			used, clock = "-", "-" // these values are from its last heartbeat, and may be outdated
 		}
 		row := []string{fmt.Sprint(n.Store), stateOf(n), n.Address, n.HTTPAddress, output.Count(n.Replicas), leases,
-			used, clock, heartbeatOf(n), n.Version, cmp.Or(n.Zone, "-")}
-		t.Row(row[:len(headings)]...)
+			used, clock, heartbeatOf(n), n.Version, cmp.Or(n.Zone, "-"), cmp.Or(n.Region, "-")}
+		t.Row(append(row[:len(headings)], output.Bytes(n.RangeBytes))...)
 	}
 	return t.Write(env.Out, "")
 }

@@ -2,9 +2,13 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -52,6 +56,11 @@ type StatusJSON struct {
 	Version              string           `json:"version"`
 	ClusterVersion       uint32           `json:"cluster_version"` // 0: the placement driver's release has none
 	Warnings             []health.Warning `json:"warnings"`        // the lines of the text that are not always there
+
+	ZoneLoss   *client.DomainLoss      `json:"zone_loss"`   // null: not known
+	RegionLoss *client.DomainLoss      `json:"region_loss"` // null: not known
+	Strict     []client.StrictKeyspace `json:"strict_keyspaces,omitempty"`
+	Movement   client.Movement         `json:"movement"`
 	localViewJSON
 }
 
@@ -98,10 +107,25 @@ func noteLocalView(env *cli.Env, h *client.LocalView) {
 // as dead (server.DefaultDeadAfter), and a minute more, in which its replicas are replaced.
 const WaitTimeout = 6 * time.Minute
 
+// surviveFlag is the value of --survive. Its type has the name that releases which take only a number have given it.
+type surviveFlag struct{ health.Failure }
+
+func (f *surviveFlag) Type() string   { return "uint" }
+func (f *surviveFlag) String() string { return cmp.Or(f.Level, fmt.Sprint(f.Nodes)) }
+
+func (f *surviveFlag) Set(text string) (err error) {
+	if text == "zone" || text == "region" {
+		f.Level = text
+	} else if f.Nodes, err = strconv.ParseUint(text, 0, 64); err != nil {
+		return errors.New(`give a number of nodes, "zone" or "region"`)
+	}
+	return nil
+}
+
 // StatusCommand returns "locus status".
 func StatusCommand(env *cli.Env) *cobra.Command {
 	var await, check bool
-	var survive uint
+	var survive surviveFlag
 	c := &cobra.Command{
 		Use: "status", Short: "Print the state of the cluster",
 		Long: "Print the state of the cluster. With --wait, first wait until every range has its replicas on live nodes, and\n" +
@@ -117,14 +141,14 @@ func StatusCommand(env *cli.Env) *cobra.Command {
 	}
 	c.Flags().BoolVar(&await, "wait", false, "wait until every range has its replicas")
 	c.Flags().BoolVar(&check, "check", false, "exit with status 1 if the cluster is not healthy")
-	c.Flags().UintVar(&survive, "survive", 0, "also wait until the cluster survives the failure of any `N` nodes; implies --wait")
+	c.Flags().Var(&survive, "survive", "also wait until the cluster survives the failure of any `N` nodes, or of any \"zone\" or \"region\"; implies --wait")
 	ask := env.WithDeadline(cli.Plain(func(ctx context.Context, db *client.DB) error {
 		ask := db.Status
 		if await {
 			step := env.Progress().Step("waiting for replicas", 0, progress.Things)
 			ask = func(ctx context.Context) (client.Status, error) {
 				defer step.Done()
-				return health.Await(ctx, health.Surviving(health.WithHeartbeats(db.Status, db.Nodes), survive), 0)
+				return health.Await(ctx, health.Surviving(health.WithHeartbeats(db.Status, db.Nodes), survive.Failure), 0)
 			}
 		}
 		st, err := ask(ctx)
@@ -162,7 +186,7 @@ func StatusCommand(env *cli.Env) *cobra.Command {
 		return err
 	}))
 	c.RunE = func(cmd *cobra.Command, args []string) error {
-		await = await || survive > 0
+		await = await || survive.Failure != health.Failure{}
 		env.WaitForNode = await
 		if await && !cmd.Flag("timeout").Changed && env.Timeout == cli.DefaultTimeout {
 			env.Timeout = WaitTimeout
@@ -187,7 +211,7 @@ func ownCertificate(env *cli.Env) []health.Warning {
 // printStatus prints the status. nodes may be nil. missing says why the cluster is not healthy.
 func printStatus(env *cli.Env, st client.Status, nodes []client.NodeInfo, missing string, warnings []health.Warning) error {
 	text := ""
-	for _, w := range warnings {
+	for _, w := range slices.Concat(warnings, []health.Warning{{About: "moves", Lines: health.Moves(st.Movement)}}) {
 		for i, line := range w.Lines {
 			if i > 0 {
 				w.About = ""
@@ -230,6 +254,7 @@ func printStatus(env *cli.Env, st client.Status, nodes []client.NodeInfo, missin
 			DeadNodes: st.DeadNodes, SurvivesFailures: survives, Retention: st.Retention.Seconds(),
 			Keyspaces: st.Keyspaces, Ranges: st.Ranges, WantedReplicas: st.WantedReplicas,
 			UnderReplicated: st.UnderReplicated, Unavailable: st.Unavailable, Misplaced: st.Misplaced, Driver: st.DriverAddress,
+			ZoneLoss: st.ZoneLoss, RegionLoss: st.RegionLoss, Strict: st.Strict, Movement: st.Movement,
 			AnsweredBy: st.NodeID, Version: st.Version, ClusterVersion: st.Upgrade.Version,
 		})
 	}
@@ -247,6 +272,7 @@ func printStatus(env *cli.Env, st client.Status, nodes []client.NodeInfo, missin
 			keyspaces = "not known"
 		}
 	}
+	survives := strings.Join(health.Survival(st, nodes), "\n           ")
 	_, err := fmt.Fprintf(env.Out, `cluster    %s
 state      %s
 nodes      %d live, %d suspect, %d dead
@@ -254,7 +280,7 @@ survives   %s
 keyspaces  %s
 ranges     %d, %d replicas each wanted, %d with fewer, %d unavailable
 %sdriver     %s
-`, st.ClusterID, state, st.LiveNodes, st.SuspectNodes, st.DeadNodes, health.Survives(st), keyspaces, st.Ranges, st.WantedReplicas, st.UnderReplicated,
+`, st.ClusterID, state, st.LiveNodes, st.SuspectNodes, st.DeadNodes, survives, keyspaces, st.Ranges, st.WantedReplicas, st.UnderReplicated,
 		st.Unavailable, text, driver)
 	return err
 }

@@ -1,0 +1,72 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/locuskv/locus/client"
+)
+
+// level is what is known of the zones, or of the regions.
+type level struct {
+	name      string
+	loss      *client.DomainLoss
+	domains   map[string]bool
+	unlabeled []client.StoreID
+}
+
+func levels(s client.Status, nodes []client.NodeInfo) []level {
+	out := []level{{"zone", s.ZoneLoss, map[string]bool{}, nil}, {"region", s.RegionLoss, map[string]bool{}, nil}}
+	for _, n := range nodes {
+		for i, label := range []string{n.Zone, n.Region} {
+			if label != "" {
+				out[i].domains[n.Region+"/"+label] = true
+			} else if n.State != "dead" && !n.Leaving {
+				out[i].unlabeled = append(out[i].unlabeled, n.Store)
+			}
+		}
+	}
+	return out
+}
+
+// Survival returns Survives, and a line each for zones and regions if some node has one.
+func Survival(s client.Status, nodes []client.NodeInfo) []string {
+	lines := []string{Survives(s)}
+	for _, l := range levels(s, nodes) {
+		if (l.loss != nil || len(l.domains) > 0) && !withoutQuorum(s) {
+			lines = append(lines, l.survives())
+		}
+	}
+	return lines
+}
+
+func (l level) survives() string {
+	switch {
+	case l.loss == nil:
+		return fmt.Sprintf("perhaps no loss of a %s: that is known once all nodes run this release with --%[1]s, and all nodes and ranges report", l.name)
+	case l.loss.Ranges == 0:
+		return "the loss of any " + l.name
+	case len(l.domains) == 1 || len(l.domains) == 2:
+		return fmt.Sprintf("no loss of %s: that needs nodes in three %ss", l.loss.Name, l.name)
+	}
+	text := fmt.Sprintf("no loss of %s, which would stop %s, such as in %s", l.loss.Name, rangeCount(l.loss.Ranges), strings.Join(l.loss.Keyspaces, ", "))
+	if l.loss.Confined > 0 {
+		text += fmt.Sprintf("; %d of them may use too few %ss or replicas to survive it", l.loss.Confined, l.name)
+	}
+	return text
+}
+
+// risks warns of losses that the cluster has enough zones or regions to survive, but would not survive at present.
+func risks(s client.Status, nodes []client.NodeInfo) (lines []string) {
+	for _, l := range levels(s, nodes) {
+		if l.loss != nil && l.loss.Ranges > l.loss.Confined {
+			lines = append(lines, fmt.Sprintf("the loss of %s would stop %s that could survive it; unless replicas are moving, start or add nodes in other %ss",
+				l.loss.Name, rangeCount(l.loss.Ranges-l.loss.Confined), l.name))
+		}
+	}
+	return lines
+}
+
+func rangeCount(n uint64) string { return english.Plural(int(n), "range", "") }
