@@ -2,6 +2,7 @@ package placement
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/locuskv/locus/api/locuspb"
@@ -22,8 +23,8 @@ import (
 //  2. Transfers of leases that must not stay where they are (leases.go).
 //  3. Splits that leaseholders propose. The caller gives such an operator the id of the new range.
 //  4. In a settled cluster, moves of replicas off disks that are nearly full (fulldisk.go).
-//  5. In a settled cluster without suspects: moves for zones (rules.go), then balancing of replicas by number
-//     (balance.go) and of leases by weight (leases.go). Merges, and the moves that they need, come before
+//  5. In a settled cluster without suspects: moves for zones (rules.go), then balancing of replicas by bytes and
+//     number (balance.go) and of leases by weight (leases.go). Merges, and the moves that they need, come before
 //     balancing (merge.go).
 //
 // Invariant: before and after every removal or promotion, a quorum of voters is up and caught up. Without that there is
@@ -43,10 +44,21 @@ func (p *planner) plan() {
 	}
 	p.moveForZones()
 	p.mergeRanges()
-	if p.settled && p.suspect < 0 {
+	if p.pause() == "" {
 		p.balanceReplicas()
 		p.balanceLeases()
 	}
+}
+
+// pause says why moves that are not urgent wait; empty if they don't.
+func (p *planner) pause() string {
+	switch {
+	case p.suspect != none:
+		return fmt.Sprintf("%s is silent", p.stores[p.suspect].ID)
+	case !p.settled:
+		return "not all ranges have reported to the placement driver"
+	}
+	return ""
 }
 
 // planner is the state of one call of Plan. It names stores by their index in the view.
@@ -54,14 +66,18 @@ type planner struct {
 	lim     Limits
 	stores  []storeLoad
 	index   map[ids.StoreID]int
-	zones   []zone // the first one has the stores without a zone
+	zones   []zone // the first one has the stores without a region and a zone
 	ranges  []plannedRange
+	byStore [][]*plannedRange // made when rangesOn first needs it
+	unit    float64           // of bytes (rule L40)
 	settled bool
 	suspect int // a store that is suspect; -1: none
-	unzoned int // a store that stays and has no zone; -1: none
+	unzoned int // a store that stays and lacks a label that others have; -1: none
+	regions int // in which stores stay
 	out     []*locuspb.Operator
 
 	moves     int // ranges that are being moved, and have a replica too many meanwhile
+	parked    int // ranges whose learner has caught up, and waits until a voter may go; they are not in moves
 	transfers int
 	splits    int
 	merges    int
@@ -72,13 +88,14 @@ type planner struct {
 // storeLoad is a store with the counts of what it has, all operators under way counted as done.
 type storeLoad struct {
 	StoreView
-	zone         int // index in planner.zones
-	replicas     int
-	leases       int
-	weight       int    // of its leases
-	outsideBytes int64  // of the replicas of ranges that the view leaves out
-	filling      int    // cost of the learners that are catching up
-	incoming     uint64 // bytes of the learners that are catching up
+	zone     int // index in planner.zones
+	replicas int
+	leases   int
+	weight   int     // of its leases
+	bytes    int64   // of its replicas
+	share    float64 // the size of its disk relative to the mean
+	filling  int     // cost of the learners that are catching up
+	incoming uint64  // bytes of the learners that are catching up
 	// ingesting says that a replica of a large range has not caught up (rule M12).
 	ingesting bool
 	// balancing says that the store has given or got a lease in this plan, or got one a moment ago.
@@ -139,7 +156,7 @@ func newPlanner(v *View, lim Limits) *planner {
 	}
 	for i, s := range v.Stores {
 		o := v.outside[s.ID]
-		p.stores[i] = storeLoad{StoreView: s, replicas: o.replicas, leases: o.leases, weight: o.weight, outsideBytes: o.bytes}
+		p.stores[i] = storeLoad{StoreView: s, replicas: o.replicas, leases: o.leases, weight: o.weight, bytes: o.bytes}
 		p.index[s.ID] = i
 		if s.State == Suspect {
 			p.suspect = i
@@ -155,6 +172,7 @@ func newPlanner(v *View, lim Limits) *planner {
 		arena = p.resolve(&p.ranges[i], &v.Ranges[i], arena)
 		p.count(&p.ranges[i])
 	}
+	p.findScales()
 	p.pairNeighbours()
 	p.countMoves()
 	return p
@@ -230,13 +248,13 @@ func (p *planner) caughtUp(r *RangeView, id ids.ReplicaID) bool {
 // count adds a range to the loads of its stores, with its pending operator counted as done.
 func (p *planner) count(r *plannedRange) {
 	for _, m := range r.voters {
-		p.addReplicas(m.at, 1)
+		p.addReplicas(r, m.at, 1)
 	}
 	for _, m := range r.learners {
 		if m.Role != topology.Learner {
 			continue // removed when the range leaves the joint configuration
 		}
-		p.addReplicas(m.at, 1)
+		p.addReplicas(r, m.at, 1)
 		if !m.ready && m.at >= 0 {
 			p.countFill(r, m.at)
 		}
@@ -285,15 +303,18 @@ func (p *planner) countMoves() {
 	// first round a move may seem useless, be given up, and begin again.
 	for range 2 {
 		for _, r := range moving {
-			p.addReplicas(r.victimAt(), 1)
+			p.addReplicas(r, r.victimAt(), 1)
 			if r.victim = p.worst(r); r.victim != none && r.voters[r.victim].kept {
 				r.victim = none
 			}
-			p.addReplicas(r.victimAt(), -1)
+			p.addReplicas(r, r.victimAt(), -1)
 		}
 	}
 	for _, r := range moving {
 		from, to := r.victimAt(), r.target()
+		if from == none && to != none && r.adding == none && r.learnersReady() {
+			p.moves, p.parked = p.moves-1, p.parked+1
+		}
 		if r.forWork = !r.paired && from != none && to != none && p.relieves(r, to) && p.score(r, from, none).compare(p.score(r, to, none)) <= 0; r.forWork {
 			p.moveLease(r, to)
 		}
@@ -308,6 +329,11 @@ func (r *plannedRange) target() int {
 		}
 	}
 	return r.adding
+}
+
+// learnersReady says whether all learners of the range have caught up.
+func (r *plannedRange) learnersReady() bool {
+	return !slices.ContainsFunc(r.learners, func(m member) bool { return !m.ready })
 }
 
 // victimAt returns the store of the voter that the move under way removes, or none.
@@ -325,15 +351,16 @@ func (p *planner) countRemoved(r *plannedRange, id ids.ReplicaID) {
 	if !ok || at < 0 {
 		return
 	}
-	p.addReplicas(at, -1)
+	p.addReplicas(r, at, -1)
 	if slices.Contains(r.ToRepair, id) && len(r.Desc.Replicas) <= r.wanted {
 		p.countFill(r, at)
 	}
 }
 
-func (p *planner) addReplicas(at, n int) {
+func (p *planner) addReplicas(r *plannedRange, at, n int) {
 	if at >= 0 {
 		p.stores[at].replicas += n
+		p.stores[at].bytes += int64(n) * int64(r.Bytes)
 	}
 }
 
@@ -349,7 +376,7 @@ func (p *planner) moveLease(r *plannedRange, to int) {
 
 // countLearner adds a new learner to a store's load.
 func (p *planner) countLearner(r *plannedRange, at int) {
-	p.stores[at].replicas++
+	p.addReplicas(r, at, 1)
 	p.countFill(r, at)
 }
 
@@ -367,12 +394,12 @@ func (p *planner) fillCost(r *plannedRange) int {
 	return fillLarge
 }
 
-// splitRanges plans the splits that leaseholders propose. A range with a learner waits, because the learner should keep
+// splitRanges plans the splits that leaseholders propose. A range waits while a learner catches up, which should keep
 // the bounds that its snapshot was made with.
 func (p *planner) splitRanges() {
 	for i := range p.ranges {
 		r := &p.ranges[i]
-		if r.Split == nil || !r.free || len(r.learners) > 0 {
+		if r.Split == nil || !r.free || !r.learnersReady() {
 			continue
 		}
 		switch {
@@ -410,8 +437,8 @@ func (p *planner) emit(r *plannedRange, op *locuspb.Operator, reason string) {
 	op.RangeId = uint64(r.Desc.ID)
 	op.ConfEpoch, op.BoundsEpoch = r.Desc.Epoch.Conf, r.Desc.Epoch.Bounds
 	op.Reason = reason
-	removed := removedBy(op)
-	op.Repair = len(removed) > 0 && (r.ledByFounder() || !slices.ContainsFunc(removed, func(id uint64) bool {
+	removed := givenUpBy(op)
+	op.Repair = len(removed) > 0 && (r.keepsFounder(removed...) || !slices.ContainsFunc(removed, func(id uint64) bool {
 		return p.historyCounts(r, ids.ReplicaID(id))
 	}))
 	r.free = false

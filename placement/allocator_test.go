@@ -23,14 +23,15 @@ import (
 //	stores s1 s2 s3?          (s3? is suspect, s3x dead, s3% has a full disk, s3& is nearly full, s3@9 has a load of 9)
 //	r1 lead=s1: s1 s2 s3+     a range led by s1 with voters on s1 and s2 and a learner on s3
 //
-// Also s3- is leaving, s3^ draining, and s3/a in zone a. The command "explain" prints the explanations too.
+// Also s3- is leaving, s3^ draining, s3/a in zone a, and s3/eu/a in zone a of region eu.
+// The command "explain" prints the explanations too.
 //
 // Marks behind a replica: + learner, > incoming voter, < outgoing voter, ~ not caught up, ! not heard from, # damaged,
 // * damaged and to be repaired, $ its removal was refused. The id of the replica on store s is s.
 //
 // Options of a range: lead, wanted, bytes, held (an operator failed a moment ago), leaseheld (its lease was moved a
 // moment ago), adding=sN (pending), split=KEY (proposed for its size), busy=KEY (proposed for its load), splitting=KEY
-// (pending), work=MILLISECONDS, zones=a,b, leasezone=a.
+// (pending), work=MILLISECONDS, zones=a,b, leasezone=a, regions=eu,us, leaseregion=eu, strict.
 func TestPlan(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) { datadriven.RunTest(t, path, playStory) })
 }
@@ -105,6 +106,12 @@ func parseLine(t *testing.T, v *View, line string) {
 			r.Zones = strings.Split(value, ",")
 		case "leasezone":
 			r.LeaseZone = value
+		case "regions":
+			r.Regions = strings.Split(value, ",")
+		case "leaseregion":
+			r.LeaseRegion = value
+		case "strict":
+			r.Strict = true
 		case "held":
 			r.BackingOff = true
 		case "leaseheld":
@@ -127,6 +134,9 @@ func parseLine(t *testing.T, v *View, line string) {
 func parseStore(t *testing.T, w string) StoreView {
 	s := StoreView{Capacity: 100 << 30, Available: 50 << 30, MinFree: 5 << 30}
 	w, s.Zone, _ = strings.Cut(w, "/")
+	if region, zone, ok := strings.Cut(s.Zone, "/"); ok {
+		s.Region, s.Zone = region, zone
+	}
 	if name, load, ok := strings.Cut(w, "@"); ok {
 		w, s.Requests = name, parseID(t, load, "")
 	}

@@ -3,56 +3,106 @@ package placement
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 
-	"github.com/locuskv/locus/internal/protocol/rangesize"
+	"github.com/dustin/go-humanize"
 )
 
-// Replicas are balanced by number. A move begins only if the fuller store still has at least as many afterwards as the
-// emptier one, and the range's score is no worse. So each lowers the sum of the squares of all counts, and balancing
-// terminates. All operators under way are counted as done, so two plans do not fill the same gap.
-
-// replicaBalance is the state of balanceReplicas.
-type replicaBalance struct {
-	*planner
-	up   []int // by load, the emptiest first
-	need int   // the smallest difference between two stores that is worth a move
-	// on has the ranges that may leave each store. spent has the stores from which none can move in this plan.
-	on    [][]*plannedRange
-	spent []bool
-	// bytes is the size of the replicas on each store, with all moves under way counted as done.
-	bytes []int64
+// measure is something that the stores should have in proportion to their disks.
+type measure struct {
+	level func(*storeLoad) float64
+	// tolerance is the accepted difference between two stores, as a multiple of Limits.TolerancePercent.
+	tolerance int
+	least     float64 // no smaller difference counts
+	describe  func(src, dst *storeLoad) string
 }
 
-// balanceReplicas begins moves from the stores with the most replicas to those with the fewest.
+// measures are in the order in which they are balanced. Sizes are estimates that change all the time, so their tolerance is
+// wider.
+var measures = []measure{
+	{(*storeLoad).byteLevel, 2, leastUnit, func(src, dst *storeLoad) string {
+		return fmt.Sprintf("balance: %s on store %s, %s on store %s", src.usage(), src.ID, dst.usage(), dst.ID)
+	}},
+	{(*storeLoad).countLevel, 1, 1, func(src, dst *storeLoad) string {
+		return fmt.Sprintf("balance: %d replicas on store %s, %d on store %s", src.replicas, src.ID, dst.replicas, dst.ID)
+	}},
+}
+
+func (s *storeLoad) usage() string {
+	text := humanize.IBytes(uint64(max(s.bytes, 0)))
+	if s.Capacity > 0 {
+		text += " of " + humanize.IBytes(s.Capacity)
+	}
+	return text
+}
+
+// balancePass says which moves a replicaBalance looks for.
+type balancePass uint8
+
+const (
+	acrossMean balancePass = iota // from a store above the mean to one below it
+	anyPair
+	explainOnly // those that can't begin at present; they are noted, and not planned
+)
+
+// targetSearch is the number of stores after which the search for the target of a store's replicas ends.
+const targetSearch = 16
+
+// replicaBalance evens out one measure.
+type replicaBalance struct {
+	*planner
+	measure
+	pass       balancePass
+	up         []int   // by level, the emptiest first
+	mean, need float64 // need is the smallest difference between two stores that is worth a move
+	spent      []bool  // the stores from which no replica can move in this pass
+}
+
+// balanceReplicas begins moves from the fullest stores to the emptiest.
+//
+// A replica that moves between two stores on the same side of the mean will probably be copied again, so such moves wait
+// until there are no others. They are needed where regions or rules give groups of stores different shares.
 func (p *planner) balanceReplicas() {
-	b := replicaBalance{planner: p, up: p.storesThat((*storeLoad).stays)}
-	if len(b.up) < 2 {
-		return
+	p.balance(acrossMean)
+	if p.moves == 0 {
+		p.balance(anyPair)
 	}
-	sum := 0
-	for _, i := range b.up {
-		sum += p.stores[i].replicas
-	}
-	b.need = max(2, sum*p.lim.TolerancePercent/(100*len(b.up)))
-	for p.moves < p.lim.Moves {
-		slices.SortFunc(b.up, func(x, y int) int { return p.stores[x].compare(&p.stores[y]) })
-		if !b.beginMove() {
-			return
+}
+
+func (p *planner) balance(pass balancePass) {
+	up := p.storesThat((*storeLoad).stays)
+	for _, m := range measures {
+		b := replicaBalance{planner: p, measure: m, pass: pass, up: up, spent: make([]bool, len(p.stores))}
+		for _, at := range up {
+			b.mean += b.levelOf(at) * p.stores[at].share / float64(len(up))
+		}
+		b.need = max(m.least, math.Floor(b.mean*float64(m.tolerance*p.lim.TolerancePercent)/100))
+		for (pass == explainOnly || p.mayBalance()) && b.beginMove() {
 		}
 	}
+}
+
+// mayBalance says whether few enough ranges have a learner for another move to begin that only serves balance.
+func (p *planner) mayBalance() bool { return p.moves+p.parked < p.lim.Moves }
+
+func (b *replicaBalance) levelOf(at int) float64 { return b.level(&b.stores[at]) }
+
+// uneven says whether the difference between two stores is worth a move in this pass.
+func (b *replicaBalance) uneven(src, dst int) bool {
+	from, to := b.levelOf(src), b.levelOf(dst)
+	return from-to >= b.need && (b.pass != acrossMean || from > b.mean && to < b.mean)
 }
 
 // beginMove begins a move between the two stores with the largest difference that have a range which can move. It
 // returns false if there are none.
 func (b *replicaBalance) beginMove() bool {
+	slices.SortFunc(b.up, func(x, y int) int {
+		return cmp.Or(cmp.Compare(b.levelOf(x), b.levelOf(y)), b.stores[x].compare(&b.stores[y]))
+	})
 	for _, src := range slices.Backward(b.up) {
-		if b.stores[src].replicas-b.stores[b.up[0]].replicas < b.need {
+		if !b.uneven(src, b.up[0]) {
 			return false
-		}
-		if b.on == nil {
-			b.on = b.rangesByStore(func(r *plannedRange) bool { return r.movable() })
-			b.spent, b.bytes = make([]bool, len(b.stores)), b.bytesByStore()
 		}
 		if !b.spent[src] && b.moveFrom(src) {
 			return true
@@ -65,21 +115,26 @@ func (b *replicaBalance) beginMove() bool {
 // moveFrom begins a move from a store to the emptiest one that can take one of its replicas.
 func (b *replicaBalance) moveFrom(src int) bool {
 	candidates := make([][]*plannedRange, len(b.zones)) // by the zone that they can move to, made when first needed
+	tried := make([]int, len(b.zones))
 	for _, dst := range b.up {
 		s, d := &b.stores[src], &b.stores[dst]
-		if s.replicas-d.replicas < b.need {
+		if !b.uneven(src, dst) {
 			return false
 		}
-		if d.NearlyFull || d.Draining || d.NotReady || d.filling >= b.lim.FillsPerStore*fillLarge {
+		busy := b.pass != explainOnly && d.filling >= b.lim.FillsPerStore*fillLarge
+		if busy || d.NearlyFull || d.Draining || d.NotReady || d.Slow || tried[d.zone] == targetSearch {
 			continue
 		}
-		if candidates[d.zone] == nil {
+		if tried[d.zone]++; tried[d.zone] == 1 {
 			candidates[d.zone] = b.candidates(src, d.zone)
 		}
-		if r := b.pickMove(src, dst, candidates[d.zone], b.bytes[src]-b.bytes[dst]); r != nil {
-			b.bytes[src] -= int64(r.Bytes)
-			b.bytes[dst] += int64(r.Bytes)
-			b.beginMoveOf(r, src, dst, fmt.Sprintf("balance: %d replicas on store %s, %d on store %s", s.replicas, s.ID, d.replicas, d.ID))
+		switch r := b.pickMove(src, dst, candidates[d.zone]); {
+		case r == nil:
+		case b.pass == explainOnly:
+			b.explainMove(r, src, dst)
+			return true
+		case b.mayFill(r, dst):
+			b.beginMoveOf(r, src, dst, b.describe(s, d))
 			return true
 		}
 	}
@@ -87,11 +142,10 @@ func (b *replicaBalance) moveFrom(src int) bool {
 }
 
 // candidates lists the ranges whose voter on a store may move to a zone. It passes over those with work whose lease is on
-// the store, or should be: balancing by work would bring them back (rule L12). The list is not nil.
-func (b *replicaBalance) candidates(src, zone int) []*plannedRange {
-	out := []*plannedRange{}
-	for _, r := range b.on[src] {
-		if !r.free || r.keepsVoterOn(src) || r.weight > 1 && (r.leader == src || b.relieves(r, src)) {
+// the store, or should be: balancing by work would bring them back (rule L12).
+func (b *replicaBalance) candidates(src, zone int) (out []*plannedRange) {
+	for _, r := range b.rangesOn(src) {
+		if !r.movable() || b.pass != explainOnly && r.voterOn(src).kept || r.weight > 1 && (r.leader == src || b.relieves(r, src)) {
 			continue
 		}
 		if zone == b.stores[src].zone || b.score(r, src, zone).compare(b.score(r, none, none)) <= 0 {
@@ -101,36 +155,17 @@ func (b *replicaBalance) candidates(src, zone int) []*plannedRange {
 	return out
 }
 
-// bytesByStore returns the initial value of replicaBalance.bytes.
-func (p *planner) bytesByStore() []int64 {
-	out := make([]int64, len(p.stores))
-	for i := range p.stores {
-		out[i] = p.stores[i].outsideBytes
-	}
-	for i := range p.ranges {
-		r := &p.ranges[i]
-		add := func(at int, replicas int64) {
-			if at != none {
-				out[at] += replicas * int64(r.Bytes)
-			}
-		}
-		for _, m := range r.voters {
-			add(m.at, 1)
-		}
-		add(r.target(), 1)
-		add(r.victimAt(), -1)
-	}
-	return out
-}
-
-// pickMove chooses the range that is cheapest to move from src to dst. Large ranges come first while src has so many more
-// bytes that the move evens them out. Otherwise a new store would get its share of the count from small ranges alone.
-func (p *planner) pickMove(src, dst int, candidates []*plannedRange, moreBytes int64) (best *plannedRange) {
-	evens := func(r *plannedRange) bool { return r.Bytes > rangesize.Small && 2*int64(r.Bytes) <= moreBytes }
+// pickMove chooses the range whose move evens out two stores best, or nil if none does.
+func (b *replicaBalance) pickMove(src, dst int, candidates []*plannedRange) (best *plannedRange) {
+	most := 0.0
 	for _, r := range candidates {
-		if (best == nil || cmp.Or(first(evens(r), evens(best)), cheaper(r, best, src)) < 0) && p.canHost(r, dst, balanceMargin) &&
-			(r.leader != src || p.successor(r) != none || p.couldLead(r, dst)) {
-			best = r
+		fit := b.fit(r, src, dst)
+		if fit == 0 || best != nil && cmp.Or(cmp.Compare(most, fit), cheaper(r, best, src)) > 0 {
+			continue
+		}
+		if b.suits(r, dst, balanceMargin) && (b.pass == explainOnly || !slices.Contains(r.left, b.stores[dst].ID)) &&
+			(r.leader != src || b.successor(r) != none || b.couldLead(r, dst)) {
+			best, most = r, fit
 		}
 	}
 	return best
@@ -141,12 +176,43 @@ func cheaper(a, b *plannedRange, src int) int {
 	return cmp.Or(first(a.leader != src, b.leader != src), cmp.Compare(a.Bytes, b.Bytes), cmp.Compare(a.Desc.ID, b.Desc.ID))
 }
 
+// explainMove notes why a move for balance does not begin, and counts it as done.
+func (p *planner) explainMove(r *plannedRange, src, dst int) {
+	step := fmt.Sprintf("move its replica from %s to %s for balance", p.stores[src].ID, p.stores[dst].ID)
+	switch pause := p.pause(); {
+	case pause != "":
+		r.waits(step, "%s", pause)
+	case r.voterOn(src).kept:
+		r.waitsForHistory(step)
+	case slices.Contains(r.left, p.stores[dst].ID):
+		r.waits(step, "it has left that node within the last %.0f minutes", leftFor.Minutes())
+	default:
+		r.queues(step, "other ranges are being moved")
+	}
+	r.free = false
+	p.addReplicas(r, src, -1)
+	p.addReplicas(r, dst, 1)
+}
+
 // beginMoveOf plans the learner on dst that is to replace the range's voter on src.
+//
+// Rule L41: A range is copied only if the copy will stay.
+// The operator names the voter that is to go, and the leaseholder refuses the learner if it would refuse that removal (rule
+// C9). If the removal is refused later all the same, the learner waits. The move ends as it was planned, even if the loads
+// have changed. A move that the rules require also begins if the voter has to stay for a while.
+//
+// Without it: the driver copies a range, is refused the removal, and discards the copy.
+//
+// Tests: TestKeptReplicas; in raftstore, TestL41…; in internal/suites/regions, TestGrowth.
 func (p *planner) beginMoveOf(r *plannedRange, src, dst int, reason string) {
 	p.moves++
 	p.countLearner(r, dst)
-	p.addReplicas(src, -1)
-	p.emit(r, addLearner(p.stores[dst].ID), reason)
+	p.addReplicas(r, src, -1)
+	op := addLearner(p.stores[dst].ID)
+	if m := r.voterOn(src); !m.kept {
+		op.GetAddLearner().Replaces = uint64(m.ID)
+	}
+	p.emit(r, op, reason)
 }
 
 // movable says whether a move for balance may begin.
@@ -154,30 +220,28 @@ func (r *plannedRange) movable() bool {
 	return r.free && !r.paired && !r.MoveCooldown && r.complete() && r.allReady()
 }
 
-// keepsVoterOn says whether the range's voter on a store must not be removed at present.
-func (r *plannedRange) keepsVoterOn(src int) bool {
-	return slices.ContainsFunc(r.voters, func(m member) bool { return m.at == src && m.kept })
+// voterOn REQUIRES that the range has a voter on the store.
+func (r *plannedRange) voterOn(at int) *member {
+	return &r.voters[slices.IndexFunc(r.voters, func(m member) bool { return m.at == at })]
 }
 
 func (r *plannedRange) allReady() bool {
 	return !slices.ContainsFunc(r.voters, func(m member) bool { return !m.ready })
 }
 
-// rangesByStore lists, for each store, the ranges with a voter there that which accepts; nil: all.
-func (p *planner) rangesByStore(which func(*plannedRange) bool) [][]*plannedRange {
-	out := make([][]*plannedRange, len(p.stores))
-	for i := range p.ranges {
-		r := &p.ranges[i]
-		if which != nil && !which(r) {
-			continue
-		}
-		for _, m := range r.voters {
-			if m.at >= 0 {
-				out[m.at] = append(out[m.at], r)
+// rangesOn lists the ranges with a voter on a store.
+func (p *planner) rangesOn(at int) []*plannedRange {
+	if p.byStore == nil {
+		p.byStore = make([][]*plannedRange, len(p.stores))
+		for i := range p.ranges {
+			for _, m := range p.ranges[i].voters {
+				if m.at != none {
+					p.byStore[m.at] = append(p.byStore[m.at], &p.ranges[i])
+				}
 			}
 		}
 	}
-	return out
+	return p.byStore[at]
 }
 
 func (p *planner) storesThat(accept func(*storeLoad) bool) (out []int) {

@@ -108,8 +108,9 @@ type rangeState struct {
 	keptBecause        string
 	backoffUntil       time.Duration
 	leaseCooldownUntil time.Duration
-	moveCooldownUntil  time.Duration
-	founders           []ids.ReplicaID // see founders.go; they count until foundersUntil
+	replacing          ids.ReplicaID                 // see RangeView
+	left               map[ids.StoreID]time.Duration // see RangeView; each until the given time
+	founders           []ids.ReplicaID               // see founders.go; they count until foundersUntil
 	foundersUntil      time.Duration
 	foundersSince      uint64 // by cluster.livenesses
 }

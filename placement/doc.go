@@ -41,7 +41,7 @@
 //     descriptors that nodes remember (leaderless.go). Plans use only what leaders have reported in this term.
 //   - An operator of the cluster gets one notice for each event, however often the driver moves (notices.go).
 //   - Balancing terminates: a move or transfer begins only where it gives a range a better score (rules.go), or
-//     lowers the sum of the squares of the stores' replicas or weights, with all operators under way counted as done.
+//     lowers the sum of the squares of the stores' loads (cost.go, leases.go), with all operators under way counted as done.
 //   - A tick or a request classifies and plans a bounded number of ranges. Counts and sums are kept incrementally
 //     (census.go), and a plan has a sample of the ranges with the loads of all (window.go).
 //

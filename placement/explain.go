@@ -37,6 +37,7 @@ func Explain(v *View, limits Limits, which func(*RangeView) bool) []Explanation 
 		}
 	}
 	p.plan()
+	p.balance(explainOnly)
 	return lists.Map(asked, func(r *plannedRange) Explanation { return *r.explanation })
 }
 
@@ -94,16 +95,22 @@ func (r *plannedRange) waitsForHistory(step string) {
 func (p *planner) wantedText(r *plannedRange) string {
 	text := english.Plural(r.wanted, "replica", "")
 	zones := lists.Count(p.zones[1:], func(z zone) bool { return len(z.stores) > 0 })
+	rules := r.rules()
+	if r.Strict {
+		text += " strictly"
+	}
 	switch {
-	case len(r.Zones) == 1:
-		text += " in zone " + r.Zones[0]
-	case len(r.Zones) > 1:
+	case len(r.Zones) > 1 && len(r.Regions) == 0:
 		text += " in zones " + english.WordSeries(r.Zones, "and")
+	case rules.Where() != "":
+		text += " in " + rules.Where()
+	case min(p.regions, r.wanted) > 1:
+		text += " in " + english.Plural(min(p.regions, r.wanted), "region", "")
 	case min(zones, r.wanted) > 1:
 		text += " in " + english.Plural(min(zones, r.wanted), "zone", "")
 	}
-	if r.LeaseZone != "" {
-		text += ", led from zone " + r.LeaseZone
+	if lease := rules.Lease.String(); lease != "" {
+		text += ", led from " + lease
 	}
 	return text
 }
@@ -132,27 +139,35 @@ func (p *planner) fault(r *plannedRange) string {
 	return strings.Join(faults, "; ")
 }
 
-// zoneFault says which rule of its keyspace a range breaks, or that it could be in more zones. It is empty if neither is so.
+// zoneFault says which rule of its keyspace a range breaks, or that it could be in more regions or zones. It is empty if
+// neither is so.
 func (p *planner) zoneFault(r *plannedRange) string {
 	for _, m := range r.voters {
-		if m.at != none && !m.going && !r.allows(p.stores[m.at].Zone) {
-			return fmt.Sprintf("%s is not in zone %s", m.Store, strings.Join(r.Zones, " or "))
+		if m.at != none && !m.going && !r.rules().Allows(p.stores[m.at].place()) {
+			return fmt.Sprintf("%s is not in %s", m.Store, r.rules().Where())
 		}
 	}
-	if r.LeaseZone != "" && r.leader != none && p.stores[r.leader].Zone != r.LeaseZone {
-		return fmt.Sprintf("%s leads it, and is not in zone %s", r.Leader, r.LeaseZone)
+	if r.leader != none && !p.wantsLeaseOn(r, r.leader) {
+		return fmt.Sprintf("%s leads it, and is not in %s", r.Leader, r.rules().Lease)
 	}
 	from := p.improvement(r)
 	if from == none {
 		return ""
 	}
-	var sharing []string
-	for _, m := range r.voters {
-		if m.at != none && p.stores[m.at].zone == p.stores[from].zone {
-			sharing = append(sharing, m.Store.String())
+	s := &p.stores[from]
+	sharing := func(same func(a, b int) bool) (stores []string) {
+		for _, m := range r.voters {
+			if m.at != none && same(p.stores[m.at].zone, s.zone) {
+				stores = append(stores, m.Store.String())
+			}
 		}
+		return stores
 	}
-	return fmt.Sprintf("%s share zone %s", english.WordSeries(sharing, "and"), p.stores[from].Zone)
+	inZone, inRegion := sharing(p.sameZone), sharing(p.sameRegion)
+	if len(inZone) < 2 && len(inRegion) > 1 {
+		return fmt.Sprintf("%s share region %s", english.WordSeries(inRegion, "and"), s.Region)
+	}
+	return fmt.Sprintf("%s share %s", english.WordSeries(inZone, "and"), s.place())
 }
 
 // ExplainRange says where a range's replicas should be, and what the driver does about it.

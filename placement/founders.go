@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/topology"
@@ -17,7 +16,7 @@ import (
 //
 // But nobody can have written to a keyspace before it existed. So a replica that was a caught-up voter of the tail just
 // before the keyspace was recorded has all history that the range needs. Such a replica is a *founder*. While a founder
-// leads the range, another replica may be removed however far back it can be read, and the driver says so
+// is up and stays, another replica may be removed however far back it can be read, and the driver says so
 // (Operator.repair). The only cost: a read at a timestamp from before the keyspace existed may fail with
 // *api.TimestampUnavailableError instead of finding nothing.
 //
@@ -25,7 +24,7 @@ import (
 // leaseholder decides alone.
 
 // foundedFor is for how long founders matter. Afterwards each replica that is as old as the keyspace covers the window.
-const foundedFor = moveCooldown
+const foundedFor = 11 * time.Minute
 
 // noteFounders notes the founders of a keyspace that is about to be recorded. REQUIRES: it is not recorded yet, so that
 // nobody can write to it. If the record is never written, the founders do no harm.
@@ -110,10 +109,13 @@ func (c *cluster) founders(r *rangeState) []ids.ReplicaID {
 }
 
 // foundersOf lists the founders that a range still has. The keys of the tail belong to no keyspace yet, so that each of
-// its voters has all history that is needed.
+// its voters has all history that is needed. So have those that a range gets for its rules before its creation ends.
 func (d *core) foundersOf(now time.Duration, r *rangeState) []ids.ReplicaID {
 	if id, ok := keys.KeyspaceOf(r.desc.Span.Start); ok && uint64(id) >= d.cat.nextKeyspace {
 		return voterIDs(r.desc)
+	}
+	if d.keyspaceOf(r).GetCreating() && !d.rulesOf(r).IsZero() {
+		r.founders, r.foundersUntil, r.foundersSince = voterIDs(r.desc), now+foundedFor, d.cl.livenesses
 	}
 	if now >= r.foundersUntil {
 		r.founders = nil
@@ -131,23 +133,19 @@ func voterIDs(d *topology.Descriptor) []ids.ReplicaID {
 	return out
 }
 
-// ledByFounder says whether the range's leaseholder is a founder. It is there for certain when it executes an operator,
-// and never removes itself.
-func (r *plannedRange) ledByFounder() bool {
-	return slices.ContainsFunc(r.voters, func(m member) bool { return m.founder && m.leader })
+// keepsFounder says whether the range has a founder that is up and caught up, apart from some replicas.
+func (r *plannedRange) keepsFounder(removed ...uint64) bool {
+	return slices.ContainsFunc(r.voters, func(m member) bool { return m.founder && !slices.Contains(removed, uint64(m.ID)) })
 }
 
-// keepFounders keeps balancing from removing founders that the range may need: the last one, and all of them while
-// another replica leads. The leaseholder may refuse their removal, and the range would not be balanced for a long time.
+// keepFounders keeps balancing from trying to remove the last founder, which the leaseholder would refuse.
 func (p *planner) keepFounders(r *plannedRange) {
-	founders := lists.Count(r.voters, func(m member) bool { return m.founder })
-	safe := founders > 1 && r.ledByFounder()
 	for i := range r.voters {
-		switch m := &r.voters[i]; {
-		case m.going: // its removal is tried in any case, and an earlier refusal does not hold under a founder
-			m.kept = m.kept && !r.ledByFounder()
-		case !safe:
-			m.kept = m.kept || m.founder && !p.stores[m.at].NearlyFull
+		m := &r.voters[i]
+		if others := r.keepsFounder(uint64(m.ID)); m.going { // its removal is tried in any case
+			m.kept = m.kept && !others
+		} else if m.founder && !others && !p.stores[m.at].NearlyFull {
+			m.kept = true
 		}
 	}
 }

@@ -23,7 +23,7 @@ func (w *world) keepsHistory(r *simRange, op *locuspb.Operator) bool {
 	kept, lost := never, never
 	for _, rep := range r.desc.Replicas {
 		oldest := max(r.oldest[rep.ID], start)
-		if slices.Contains(removedBy(op), uint64(rep.ID)) {
+		if slices.Contains(givenUpBy(op), uint64(rep.ID)) {
 			if w.stores[rep.Store].up {
 				lost = min(lost, oldest)
 			}

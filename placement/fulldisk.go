@@ -13,7 +13,7 @@ import (
 //
 //   - A copy begins only if the target's disk keeps a margin of free space after it, with all copies under way to that
 //     store counted as complete (keepsFree). So no copy fills the next disk.
-//   - Balancing by count moves replicas only to stores that keep a larger margin. So replicas return to a drained store
+//   - Balancing moves replicas only to stores that keep a larger margin. So replicas return to a drained store
 //     only when its disk has much more free space than when they left.
 //
 // A replica that no other store can take stays where it is, and the status says so.
@@ -48,16 +48,12 @@ func (s *storeLoad) needs(r *plannedRange, margin uint64) uint64 {
 
 // drainFullStores begins to move replicas off the stores that are nearly full.
 func (p *planner) drainFullStores() {
-	var byStore [][]*plannedRange // built when the first move is needed
 	for src := range p.stores {
 		if s := &p.stores[src]; !s.stays() || !s.NearlyFull {
 			continue
 		}
-		if byStore == nil {
-			byStore = p.rangesByStore(nil)
-		}
-		slices.SortFunc(byStore[src], func(a, b *plannedRange) int { return cheaper(a, b, src) })
-		for _, r := range byStore[src] {
+		slices.SortFunc(p.rangesOn(src), func(a, b *plannedRange) int { return cheaper(a, b, src) })
+		for _, r := range p.rangesOn(src) {
 			if r.free && r.hasItsVoters() {
 				p.moveOff(r, src, drainMargin, fmt.Sprintf("the disk of store %s is nearly full", p.stores[src].ID))
 			}
@@ -69,11 +65,8 @@ func (p *planner) drainFullStores() {
 // move is not stuck. The system range is reported separately: its writes are never refused, so its replica may stay,
 // and has to if every node has one.
 func (p *planner) stuck(src int) (others, system bool) {
-	for _, r := range p.rangesByStore(nil)[src] {
-		if slices.ContainsFunc(p.stores, func(s storeLoad) bool {
-			_, has := r.Desc.On(s.ID)
-			return !has && s.stays() && s.keepsFree(r, drainMargin)
-		}) || len(r.learners) > 0 {
+	for _, r := range p.rangesOn(src) {
+		if hosts, _ := p.hosts(r, drainMargin); hosts > 0 || len(r.learners) > 0 {
 			continue
 		}
 		if r.Desc.ID == ids.SystemRange {
@@ -145,7 +138,7 @@ func (p *planner) withoutRoom() (out []*locuspb.FullStore) {
 func (p *planner) hosts(r *plannedRange, margin uint64) (n int, full []int) {
 	for i := range p.stores {
 		s := &p.stores[i]
-		if _, has := r.Desc.On(s.ID); has || !s.stays() {
+		if _, has := r.Desc.On(s.ID); has || !s.stays() || r.forbids(s) {
 			continue
 		}
 		if s.keepsFree(r, margin) {

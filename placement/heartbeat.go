@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -210,14 +211,15 @@ const systemReplicas = 5
 // that are left and survive another loss, and five can't. Four voters survive no more losses than three, so a node
 // counts only if the rules allow it, and it has a replica of the range or room for one.
 func (d *core) wantedOfSystem(r *rangeState) int {
-	nodes, size := 0, &plannedRange{RangeView: &RangeView{Bytes: r.bytes}}
+	size, rules := &plannedRange{RangeView: &RangeView{Bytes: r.bytes}}, d.rulesOf(r)
+	var places []locality.Place
 	for _, n := range allowedBy(d.cl.staying(), d.rulesOf(r)) {
 		store := storeLoad{StoreView: d.storeView(n)}
 		if _, has := r.desc.On(n.id); has || !store.NotReady && store.keepsFree(size, repairMargin) {
-			nodes++
+			places = append(places, store.place())
 		}
 	}
-	if nodes >= systemReplicas {
+	if spreadVoters(slices.DeleteFunc(places, func(at locality.Place) bool { return !rules.Allows(at) })) >= systemReplicas {
 		return max(systemReplicas, d.o.Limits.Replicas)
 	}
 	return d.o.Limits.Replicas

@@ -50,8 +50,8 @@ func (p *planner) relocateLeases() {
 			reason = fmt.Sprintf("store %s is slow", s.ID)
 		case s.Unreachable:
 			reason = fmt.Sprintf("the certificate of store %s has expired", s.ID)
-		case r.LeaseZone != "" && s.Zone != r.LeaseZone && !s.Draining && p.leadsIn(r, r.LeaseZone):
-			reason = "its leases belong in zone " + r.LeaseZone
+		case !p.wantsLeaseOn(r, r.leader) && !s.Draining && p.leadsAsWanted(r):
+			reason = "its leases belong in " + r.rules().Lease.String()
 		default:
 			continue
 		}
@@ -63,9 +63,14 @@ func (p *planner) relocateLeases() {
 	}
 }
 
-// leadsIn says whether a voter in a zone may lead the range.
-func (p *planner) leadsIn(r *plannedRange, zone string) bool {
-	return slices.ContainsFunc(r.voters, func(m member) bool { return m.mayLead && p.stores[m.at].Zone == zone })
+// wantsLeaseOn says whether a store is in the range's lease region and lease zone, as far as it has any.
+func (p *planner) wantsLeaseOn(r *plannedRange, at int) bool {
+	return r.rules().Lease.Contains(p.stores[at].place())
+}
+
+// leadsAsWanted says whether a voter may lead the range from where its rules want the lease.
+func (p *planner) leadsAsWanted(r *plannedRange) bool {
+	return slices.ContainsFunc(r.voters, func(m member) bool { return m.mayLead && p.wantsLeaseOn(r, m.at) })
 }
 
 // successor returns the store with the least load among the other voters that may lead the range, or none.
@@ -116,7 +121,7 @@ func (p *planner) couldLead(r *plannedRange, at int) bool {
 	if at == none || r.leader == none || !p.stores[at].takesLeases() {
 		return false
 	}
-	return r.LeaseZone == "" || p.stores[at].Zone == r.LeaseZone || p.stores[r.leader].Zone != r.LeaseZone
+	return p.wantsLeaseOn(r, at) || !p.wantsLeaseOn(r, r.leader)
 }
 
 // balancesLeases says whether the store takes part in the balancing of leases.
@@ -163,7 +168,7 @@ func (p *planner) balanceLeases() {
 	}
 	b.even((*storeLoad).work, 0, work, b.moveHeavy)
 	for _, src := range b.up {
-		if b.spent[src] && p.moves < p.lim.Moves {
+		if b.spent[src] && p.mayBalance() {
 			b.moveForWork(src)
 		}
 	}
@@ -291,7 +296,7 @@ func (b *leaseBalance) moveChain(src int) bool {
 //
 // Rule L12: A replica moves if no lease transfer can help.
 // The busiest range that rule L10 allows gets a learner on a lightly loaded store. The learner is promoted and receives
-// the lease, and another voter is removed. Balancing by replica count skips replicas that this rule would move back.
+// the lease, and another voter is removed. The balancing of replicas skips those that this rule would move back.
 //
 // Without it: the learner is removed because it does not improve the replica counts. Or the two kinds of balancing move
 // the range back and forth forever.
@@ -308,7 +313,7 @@ func (b *leaseBalance) moveForWork(src int) {
 			if b.difference(src, dst) < max(b.begin, leastMovedWork) || !b.fits(r, src, dst) {
 				break
 			}
-			if !b.relieves(r, dst) || !b.canHost(r, dst, balanceMargin) {
+			if !b.relieves(r, dst) || !b.canHost(r, dst, balanceMargin) || slices.Contains(r.left, b.stores[dst].ID) {
 				continue
 			}
 			if victim := b.replaceable(r, b.stores[dst].zone); victim != none {
@@ -326,17 +331,17 @@ func (b *leaseBalance) moveForWork(src int) {
 func (b *leaseBalance) leaseHelpsSoon(r *plannedRange) bool {
 	return r.weight > 1 && slices.ContainsFunc(r.voters, func(m member) bool {
 		return m.at != none && !m.damaged && b.stores[m.at].balancesLeases() && b.uneven(r.leader, m.at) &&
-			b.fits(r, r.leader, m.at) && (r.LeaseZone == "" || b.stores[m.at].Zone == r.LeaseZone)
+			b.fits(r, r.leader, m.at) && b.wantsLeaseOn(r, m.at)
 	})
 }
 
-// replaceable returns the store of a voter whose place a replica in a zone can take without a worse score, or none.
+// replaceable returns the fullest store of a voter whose place a replica in a zone can take without a worse score, or none.
 func (p *planner) replaceable(r *plannedRange, zone int) int {
-	now := p.score(r, none, none)
+	now, best := p.score(r, none, none), none
 	for _, m := range r.voters {
-		if !m.kept && p.score(r, m.at, zone).compare(now) <= 0 {
-			return m.at
+		if !m.kept && p.score(r, m.at, zone).compare(now) <= 0 && (best == none || p.relief(r, m.at) > p.relief(r, best)) {
+			best = m.at
 		}
 	}
-	return none
+	return best
 }

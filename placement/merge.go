@@ -174,7 +174,7 @@ func (p *planner) colocate(c mergePair) {
 	}
 	for _, to := range c.left.voters {
 		for _, from := range r.voters {
-			if !c.left.isOn(from) && p.canHost(r, to.at, balanceMargin) &&
+			if !c.left.isOn(from) && !from.kept && p.canHost(r, to.at, balanceMargin) &&
 				p.score(r, from.at, p.stores[to.at].zone).compare(p.score(r, none, none)) <= 0 {
 				p.beginMoveOf(r, from.at, to.at, fmt.Sprintf("it is to be merged into range %d", c.left.Desc.ID))
 				return

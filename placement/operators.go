@@ -28,6 +28,12 @@ type inflight struct {
 func (d *core) begin(now time.Duration, r *rangeState, op *locuspb.Operator, done func(error)) {
 	r.op = &inflight{op: op, leader: r.leader, created: now, done: done}
 	d.running[r.id], d.began = r, now
+	if add := op.GetAddLearner(); add != nil {
+		r.replacing = ids.ReplicaID(add.Replaces)
+		if rep, ok := r.desc.Replica(r.replacing); ok && !d.cl.nodes[rep.Store].info.NearlyFull {
+			r.left = setUntil(r.left, rep.Store, now+leftFor)
+		}
+	}
 	if s := op.GetSplit(); s != nil {
 		d.inherit(r, ids.RangeID(s.NewRangeId))
 		d.cl.expectHalf(now, r, ids.RangeID(s.NewRangeId))
@@ -116,29 +122,31 @@ func (r *rangeState) backOff(now time.Duration, failed *locuspb.Operator, why er
 
 // keepReplicas notes that the replicas which a refused operator was to remove stay for a while.
 func (d *core) keepReplicas(now time.Duration, r *rangeState, op *locuspb.Operator, why error) {
-	for _, id := range removedBy(op) {
-		if r.kept == nil {
-			r.kept = make(map[ids.ReplicaID]time.Duration)
-		}
+	for _, id := range givenUpBy(op) {
+		r.kept = setUntil(r.kept, ids.ReplicaID(id), now+backoff(r.failures))
 		// Only a refusal for the sake of history lasts long. A repair is not checked for history, and neither is an
 		// operator that arrives after an election.
-		if op.Repair || api.CodeOf(why) == api.CodeNotLeaseholder {
-			r.kept[ids.ReplicaID(id)] = now + backoff(r.failures)
+		retry, ok := errors.AsType[*api.RetryError](why)
+		if op.Repair || !ok {
 			continue
 		}
-		r.kept[ids.ReplicaID(id)] = now + keptFor
-		// A new leader also refuses until its followers have reported their history, which takes a Raft heartbeat. A
-		// decommission runs into that, because it removes a replica right after moving the lease away from it. No other
-		// replica can be removed instead, so the first retries come sooner. The same goes for the moves before a merge.
-		rep, _ := r.desc.Replica(ids.ReplicaID(id))
-		if n := d.cl.nodes[rep.Store]; r.cold || n != nil && n.leaving {
-			r.kept[rep.ID] = now + backoff(r.failures)
+		if r.keptBecause = retry.Reason; op.GetAddLearner() != nil {
+			r.backoffUntil = 0 // the range's other steps need not wait
 		}
-		r.moveCooldownUntil = now + moveCooldown
-		if retry, ok := errors.AsType[*api.RetryError](why); ok {
-			r.keptBecause = retry.Reason
+		// A new leader also refuses until its followers have reported their history, which takes a Raft heartbeat. So the
+		// first retries come sooner.
+		if r.failures > 2 {
+			r.kept[ids.ReplicaID(id)] = now + keptFor
 		}
 	}
+}
+
+// givenUpBy lists the ids of the replicas that an operator removes, or begins to replace.
+func givenUpBy(op *locuspb.Operator) []uint64 {
+	if id := op.GetAddLearner().GetReplaces(); id != 0 {
+		return []uint64{id}
+	}
+	return removedBy(op)
 }
 
 // removedBy lists the ids of the replicas that an operator removes.
@@ -149,10 +157,19 @@ func removedBy(op *locuspb.Operator) []uint64 {
 	return op.GetReplace().GetRemove()
 }
 
-// keptReplicas lists the replicas that must not be removed at present, and deletes the expired entries.
-func (r *rangeState) keptReplicas(now time.Duration) []ids.ReplicaID {
-	maps.DeleteFunc(r.kept, func(_ ids.ReplicaID, until time.Duration) bool { return now >= until })
-	return slices.Sorted(maps.Keys(r.kept))
+// setUntil adds an entry that expires to a map, which may be nil.
+func setUntil[K comparable](m map[K]time.Duration, key K, until time.Duration) map[K]time.Duration {
+	if m == nil {
+		m = map[K]time.Duration{}
+	}
+	m[key] = until
+	return m
+}
+
+// unexpired deletes the expired entries of a map, and lists the keys of the others.
+func unexpired[K cmp.Ordered](m map[K]time.Duration, now time.Duration) []K {
+	maps.DeleteFunc(m, func(_ K, until time.Duration) bool { return now >= until })
+	return slices.Sorted(maps.Keys(m))
 }
 
 // outcome is the result of an operator whose range has moved to another epoch: nil if that may be the operator's
@@ -233,8 +250,9 @@ func (d *core) rangeView(now time.Duration, r *rangeState) RangeView {
 		BackingOff: now < r.backoffUntil, Split: d.proposedSplit(r), Cold: r.cold,
 		// A transfer of the system range's lease moves the driver, which is not worth it for balance.
 		LeaseCooldown: now < r.leaseCooldownUntil || r.id == ids.SystemRange,
-		MoveCooldown:  now < r.moveCooldownUntil,
-		Kept:          r.keptReplicas(now),
+		Replacing:     r.replacing,
+		left:          unexpired(r.left, now),
+		Kept:          unexpired(r.kept, now),
 		Founders:      d.foundersOf(now, r),
 		Refusal:       r.refused,
 	}

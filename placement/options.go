@@ -131,9 +131,8 @@ const (
 	maxGone     = 64 // gone replicas named in one answer
 	maxBackoff  = time.Minute
 	keptFor     = time.Minute // for how long the driver leaves a replica alone after its removal was refused
-	// moveCooldown is for how long no replica of the range is moved for balance after a removal was refused. The reason is
-	// usually that no other replica can be read as far back, and that is over after a retention window without changes.
-	moveCooldown = 11 * time.Minute
+	// leftFor is for how long balancing does not bring a range back to a store from which it has moved (rule L40).
+	leftFor = 30 * time.Minute
 	// transferRefusal is the pause after a lease transfer that failed or was refused. It is short, because a target
 	// that was not heard from or lacked a part of the log is usually ready a moment later.
 	transferRefusal = 500 * time.Millisecond

@@ -72,8 +72,8 @@ func TestRefusedOperators(t *testing.T) {
 	}
 }
 
-// TestKeptReplicas has a leaseholder refuse the removal of replicas. A move under way removes another replica instead if
-// that helps, or is given up. No move begins from a replica that must stay, or soon after a refusal.
+// TestKeptReplicas has a leaseholder refuse the removal of replicas. A move under way waits, or removes another replica
+// if its purpose is not known. No move begins from a replica that must stay.
 func TestKeptReplicas(t *testing.T) {
 	voters := func(n int) *topology.Descriptor {
 		d := &topology.Descriptor{ID: 9, NextReplica: 5}
@@ -82,13 +82,14 @@ func TestKeptReplicas(t *testing.T) {
 		}
 		return d
 	}
-	full, cooling := ids.StoreID(1), false // the store with the most replicas; a removal was refused minutes ago
+	full, cooling := ids.StoreID(1), false // the store with the most replicas
+	var replacing ids.ReplicaID
 	plan := func(learner bool, kept ...ids.ReplicaID) *locuspb.Operator {
 		d := voters(3)
 		if learner {
 			d.Replicas = append(d.Replicas, topology.Replica{Store: 4, ID: 4, Role: topology.Learner})
 		}
-		r := RangeView{Desc: d, Leader: 2, Applied: 5, Kept: kept, MoveCooldown: cooling}
+		r := RangeView{Desc: d, Leader: 2, Applied: 5, Kept: kept, MoveCooldown: cooling, Replacing: replacing}
 		for _, rep := range d.Replicas {
 			r.Progress = append(r.Progress, Progress{Replica: rep.ID, Match: 5, Active: true})
 		}
@@ -118,9 +119,11 @@ func TestKeptReplicas(t *testing.T) {
 		t.Errorf("replica 1 is kept, store 3 is the fullest, and the move ends with the removal of %v", got)
 	}
 	full = 1
-	if got := removes(plan(true, 1, 2, 3)); got[0] != 4 {
-		t.Errorf("all voters are kept, and the move ends with the removal of %v", got)
-	}
+	require.Nil(t, plan(true, 1, 2, 3), "all voters are kept")
+	replacing = 3
+	require.Nil(t, plan(true, 3), "the voter that the learner is for is kept")
+	require.EqualValues(t, 3, removes(plan(true))[0], "the loads have changed since the move began")
+	require.EqualValues(t, 1, plan(false).GetAddLearner().GetReplaces())
 	if op := plan(false); op.GetAddLearner().GetStoreId() != 4 {
 		t.Errorf("no move from the fullest store: %v", op)
 	}
@@ -129,12 +132,12 @@ func TestKeptReplicas(t *testing.T) {
 	}
 	cooling = true
 	if op := plan(false); op != nil {
-		t.Errorf("a move soon after a refusal: %v", op)
+		t.Errorf("a move during the cooldown: %v", op)
 	}
 }
 
 // The range of a new keyspace inherits three voters. If elections interrupt their removal, it must not keep them for
-// keptFor, or be left out of balancing, as it would after a refusal for the sake of history.
+// keptFor, as it would after a refusal for the sake of history.
 func TestInterruptedRemovalsAreRetriedSoon(t *testing.T) {
 	eachSeed(t, false, func(w *world) {
 		w.operated("", "", "")
@@ -145,6 +148,5 @@ func TestInterruptedRemovalsAreRetriedSoon(t *testing.T) {
 		r := w.driver.core.cl.tile().in(keys.KeyspaceSpan(ids.KeyspaceID(ks.Id)))[0]
 		w.must(keptFor/2, "one replica", func() bool { return len(r.desc.Replicas) == 1 })
 		require.Zero(t, w.refusals)
-		require.Zero(t, r.moveCooldownUntil)
 	})
 }

@@ -106,6 +106,8 @@ func (p *planner) removeUselessLearner(r *plannedRange) bool {
 			reason = "learner on dead store %s"
 		case l.Role != topology.Learner || l.at < 0 || l.kept:
 			continue
+		case r.forbids(&p.stores[l.at]):
+			reason = "learner on store %s, where its strict rules allow none"
 		case l.going:
 			reason = "learner on store %s, which is being decommissioned"
 		case p.stores[l.at].NearlyFull: // the range takes no puts while it is there, and it would fill the disk further
@@ -113,7 +115,7 @@ func (p *planner) removeUselessLearner(r *plannedRange) bool {
 		default:
 			continue
 		}
-		p.addReplicas(l.at, -1)
+		p.addReplicas(r, l.at, -1)
 		p.emit(r, removeReplica(l.ID), fmt.Sprintf(reason, l.Store))
 		return true
 	}
@@ -134,6 +136,8 @@ func (p *planner) addLearner(r *plannedRange) bool {
 	case busy >= 0:
 		r.queues(step, "%s is receiving other ranges", p.stores[busy].ID)
 	case p.renewDamaged(r):
+	case r.Strict:
+		r.waits(step, "it is bound to %s, where no other node is up and has room for it: add a node there", r.rules().Where())
 	default:
 		r.waits(step, "no other node is up and has room for it: add a node")
 	}
@@ -186,7 +190,7 @@ func (p *planner) renewDamaged(r *plannedRange) bool {
 		r.waits(step, "%s", r.voters[other].whyNotReady())
 	case draining >= 0:
 		r.waits(step, "%s is draining", r.voters[draining].Store)
-	case !s.stays() || s.NotReady || !s.keepsFree(r, repairMargin):
+	case !s.stays() || s.NotReady || r.forbids(s) || !s.keepsFree(r, repairMargin):
 		r.waits(step, "%s can't take a new replica, and no other node can", s.ID)
 	case !p.mayFill(r, m.at):
 		r.queues(step, "%s is receiving other ranges", s.ID)
@@ -273,13 +277,9 @@ func (p *planner) removeGoing(r *plannedRange) {
 		return
 	}
 	m := &r.voters[slices.IndexFunc(r.voters, func(m member) bool { return m.going })]
-	founder := slices.IndexFunc(r.voters, func(m member) bool { return m.founder && m.mayLead })
-	switch {
-	case m.leader:
+	if m.leader {
 		p.handOver(r, m.whyGoing())
-	case founder >= 0: // it does not refuse the removal
-		p.transfer(r, r.voters[founder].at, m.whyGoing())
-	default:
+	} else {
 		r.waitsForHistory(fmt.Sprintf("remove the replica on %s", m.Store))
 	}
 }
@@ -292,7 +292,7 @@ func (p *planner) removeSurplus(r *plannedRange) {
 		r.waitsForHistory("remove a replica")
 		return
 	}
-	if to := p.successor(r); to >= 0 && p.relieves(r, to) && !p.aloneWorst(r, to) {
+	if to := p.successor(r); to >= 0 && p.relieves(r, to) && !p.aloneWorst(r, to) && r.voterOn(to).ID != r.Replacing {
 		p.transfer(r, to, p.workReason(r.leader, to))
 	} else if r.voters[v].leader {
 		p.handOver(r, reason)
@@ -301,8 +301,7 @@ func (p *planner) removeSurplus(r *plannedRange) {
 	}
 }
 
-// finishMove ends a move: the learner replaces the worst voter, or is removed if the move would not help any more. If
-// that voter must be kept, a learner in a better zone is promoted beside it.
+// finishMove ends a move: the learner replaces the worst voter, or is removed if the move would not help any more.
 func (p *planner) finishMove(r *plannedRange) {
 	ready, _ := r.ready()
 	if len(ready) == 0 {
@@ -311,24 +310,15 @@ func (p *planner) finishMove(r *plannedRange) {
 	}
 	l := ready[0]
 	if r.victim == none {
-		if w := p.worst(r); w != none && p.compareRemovals(r, r.voters[w].at, l.at) < 0 {
-			p.replace(r, ready[:1], nil, fmt.Sprintf("it is to replace the replica on store %s, which has to stay for now", r.voters[w].Store))
-			return
-		}
-		if l.kept {
-			r.waitsForHistory("end the move")
-			return
-		}
-		p.addReplicas(l.at, -1)
-		p.emit(r, removeReplica(l.ID), fmt.Sprintf("no voter can make room for it on store %s", l.Store))
+		p.awaitVictim(r, l)
 		return
 	}
 	switch v := r.voters[r.victim]; {
 	case r.forWork: // the leader may be the one to go, so the lease moves before any voter does
 		p.replace(r, ready[:1], nil, fmt.Sprintf("store %s is to take over its work", l.Store))
 	case !p.moveHelps(r, v.at, l.at):
-		p.addReplicas(v.at, 1)
-		p.addReplicas(l.at, -1)
+		p.addReplicas(r, v.at, 1)
+		p.addReplicas(r, l.at, -1)
 		p.emit(r, removeReplica(l.ID), fmt.Sprintf("moving it to store %s would no longer help", l.Store))
 	case v.leader:
 		p.moveLeader(r, l)
@@ -337,12 +327,31 @@ func (p *planner) finishMove(r *plannedRange) {
 	}
 }
 
+// awaitVictim goes on with a move whose voter must be kept. A learner in a better zone is promoted beside that voter. One in
+// an equal zone waits, because a fourth voter could give one region half of the votes.
+func (p *planner) awaitVictim(r *plannedRange, l member) {
+	w, change := p.worst(r), 1
+	if w != none {
+		change = p.compareRemovals(r, r.voters[w].at, l.at)
+	}
+	switch {
+	case change < 0:
+		p.replace(r, []member{l}, nil, fmt.Sprintf("it is to replace the replica on store %s, which has to stay for now", r.voters[w].Store))
+	case change == 0 || l.kept:
+		r.waitsForHistory("end the move")
+	default:
+		p.addReplicas(r, l.at, -1)
+		p.emit(r, removeReplica(l.ID), fmt.Sprintf("no voter can make room for it on store %s", l.Store))
+	}
+}
+
 // moveHelps says whether a move under way is worth completing. countMoves has taken the voter off its store's load, and
-// the load of the other store includes the learner. A move that only swaps the counts of two stores does not help: it
-// would make a new replica, whose short history keeps others from being removed, and the next plan would begin another.
+// the load of the other store includes the learner. Loads count only if it is not known what the learner was for (rule
+// L41). A move that just swaps them does not help, because the next plan would begin another.
 func (p *planner) moveHelps(r *plannedRange, from, to int) bool {
 	change := p.compareRemovals(r, from, to)
-	return p.stores[from].NearlyFull || change < 0 || change == 0 && p.stores[from].replicas >= p.stores[to].replicas
+	planned := r.voterOn(from).ID == r.Replacing
+	return p.stores[from].NearlyFull || change < 0 || change == 0 && (planned || p.cost(r, from) > p.relief(r, to))
 }
 
 // moveLeader goes on with a move that removes the leader. If no other voter can take the lease, the learner becomes one.
@@ -379,7 +388,7 @@ func (p *planner) replace(r *plannedRange, promote, remove []member, reason stri
 	}
 	for _, m := range remove {
 		if r.victim < 0 || r.voters[r.victim].ID != m.ID {
-			p.addReplicas(m.at, -1)
+			p.addReplicas(r, m.at, -1)
 		}
 	}
 	p.emit(r, replaceVoters(promote, remove), reason)

@@ -112,14 +112,17 @@ type RangeView struct {
 	// Kept are replicas whose removal the leaseholder refused a moment ago. Others are removed in their place. A
 	// replica on a dead store is removed nevertheless.
 	Kept []ids.ReplicaID
-	// Founders are replicas that have all history which the range needs. While one of them leads the range, the removal of
+	// Founders are replicas that have all history which the range needs. While one of them stays, the removal of
 	// another replica loses nothing.
 	Founders []ids.ReplicaID
-	// MoveCooldown says that the removal of a replica was refused within the last minutes, so that balancing moves none:
-	// it would copy the range and fail again.
+	// Replacing is the voter that the last learner was added to replace; 0: not known, so the planner chooses one.
+	Replacing ids.ReplicaID
+	// MoveCooldown says that balancing must move no replica of the range at present.
 	MoveCooldown bool
 	// LeaseCooldown says that the lease was moved a moment ago, so that balancing leaves it where it is.
 	LeaseCooldown bool
+
+	left []ids.StoreID // the stores to which balancing must not bring the range back yet (rule L40)
 }
 
 func (r *RangeView) rules() locality.Rules {
@@ -160,7 +163,7 @@ type Limits struct {
 	// every node. Default 16.
 	Splits int
 	// TolerancePercent is the difference between the counts of two stores, in percent of the mean, that balancing
-	// accepts. It always accepts a difference of 1. Default 5.
+	// accepts. It always accepts a difference of 1. The tolerance for bytes is twice as wide. Default 5.
 	TolerancePercent int
 	// Merges is how many pairs of ranges of the whole cluster are merged at a time. Default 4.
 	Merges int

@@ -134,7 +134,7 @@ func (d *core) viewOf(now time.Duration, w window) *View {
 		r := w.ranges[id]
 		v.Ranges[i] = d.rangeView(now, r)
 		v.Ranges[i].Right = d.neighbourOf(now, r)
-		v.Ranges[i].MoveCooldown = v.Ranges[i].MoveCooldown || w.partners[id]
+		v.Ranges[i].MoveCooldown = w.partners[id]
 		for _, key := range r.listed.in {
 			add(key, -1, -r.listed.weight, -int64(r.listed.bytes))
 		}

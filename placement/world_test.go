@@ -523,7 +523,7 @@ func (w *world) execute(on ids.StoreID, op *locuspb.Operator) {
 			return // as if no other replica could be read as far back (rule C9)
 		}
 	}
-	if len(removedBy(op)) > 0 && (w.refusals > 0 || w.window > 0 && !w.keepsHistory(r, op)) {
+	if len(givenUpBy(op)) > 0 && (w.refusals > 0 || w.window > 0 && !w.keepsHistory(r, op)) {
 		w.refusals--
 		w.note("refuse %v", op)
 		w.stores[on].refused = append(w.stores[on].refused, &locuspb.RefusedOperator{

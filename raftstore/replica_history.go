@@ -68,12 +68,13 @@ func (st *replicaState) heard(id ids.ReplicaID) (active, restoring, known bool) 
 }
 
 // refuseHistoryLoss wraps build so that it refuses changes after which no replica can be read as far back, within the
-// retention window, as one that is removed. REQUIRES: build runs on the leaseholder.
-func (r *Replica) refuseHistoryLoss(build buildFunc) buildFunc {
+// retention window, as one that is removed. The replica `replaced`, unless it is 0, counts as removed (rule L41).
+// REQUIRES: build runs on the leaseholder.
+func (r *Replica) refuseHistoryLoss(build buildFunc, replaced ids.ReplicaID) buildFunc {
 	return func(d *topology.Descriptor) (*topology.Descriptor, *topology.Descriptor, error) {
 		left, right, err := build(d)
 		if err == nil && right == nil {
-			err = r.checkHistory(d, left)
+			err = r.checkHistory(d, left, replaced)
 		}
 		if err != nil {
 			return nil, nil, err
@@ -84,7 +85,7 @@ func (r *Replica) refuseHistoryLoss(build buildFunc) buildFunc {
 
 // checkHistory returns an error if the change from one descriptor to another would lose history. For each replica it
 // uses the later one of the replica's oldest readable timestamp and the start of the window.
-func (r *Replica) checkHistory(from, to *topology.Descriptor) error {
+func (r *Replica) checkHistory(from, to *topology.Descriptor, replaced ids.ReplicaID) error {
 	s, own := r.snapshot(), r.oldestHere()
 	start := r.oldestWanted()
 	kept, lost, victim := hlc.Max, hlc.Max, topology.Replica{}
@@ -94,7 +95,7 @@ func (r *Replica) checkHistory(from, to *topology.Descriptor) error {
 			oldest = own
 		}
 		active, restoring, known := s.heard(rep.ID)
-		if next, stays := to.Replica(rep.ID); stays && next.Role != topology.VoterOutgoing {
+		if next, stays := to.Replica(rep.ID); stays && next.Role != topology.VoterOutgoing && rep.ID != replaced {
 			if oldest != 0 && (rep.ID == r.self || active && !restoring) {
 				kept = min(kept, max(oldest, start))
 			}

@@ -35,7 +35,7 @@ func (s *Store) RunOperator(op *locuspb.Operator, done func(error)) {
 	}
 	build = refuseLeaderRemoval(r.self, build)
 	if !op.Repair {
-		build = r.refuseHistoryLoss(build)
+		build = r.refuseHistoryLoss(build, ids.ReplicaID(op.GetAddLearner().GetReplaces()))
 	}
 	r.seq.submit(&command{
 		change: &descriptorChange{epoch: epoch, build: build},

@@ -11,13 +11,13 @@ package simulate
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/locality"
 )
 
 // Cluster is the state from which a simulation begins. It can be saved as JSON.
@@ -29,6 +29,7 @@ type Cluster struct {
 // Store is one node.
 type Store struct {
 	ID       ids.StoreID `json:"id"`
+	Region   string      `json:"region,omitempty"`
 	Zone     string      `json:"zone,omitempty"`
 	Dead     bool        `json:"dead,omitempty"`
 	Draining bool        `json:"draining,omitempty"`
@@ -50,9 +51,12 @@ type Range struct {
 
 	// Replicas is the number of voters that it should have. 0 is for the ranges that nobody can alter: they have three,
 	// or as many as stores stay, and the system range has five on five stores.
-	Replicas  int      `json:"replicas,omitempty"`
-	Zones     []string `json:"zones,omitempty"`
-	LeaseZone string   `json:"lease_zone,omitempty"`
+	Replicas    int      `json:"replicas,omitempty"`
+	Zones       []string `json:"zones,omitempty"`
+	LeaseZone   string   `json:"lease_zone,omitempty"`
+	Regions     []string `json:"regions,omitempty"`
+	LeaseRegion string   `json:"lease_region,omitempty"`
+	Strict      bool     `json:"strict,omitempty"`
 	// MergesWith is its right neighbour, if both are cold and their keyspace allows them to merge.
 	MergesWith ids.RangeID `json:"merges_with,omitempty"`
 }
@@ -74,7 +78,7 @@ func (c *Cluster) Validate() error {
 		if s.ID == 0 || stores[s.ID] {
 			return fmt.Errorf("store id %d is 0, or is there twice", s.ID)
 		}
-		if err := checkZones(s.Zone); err != nil {
+		if err := cmp.Or(checkNames(keys.CheckZone, s.Zone), checkNames(keys.CheckRegion, s.Region)); err != nil {
 			return fmt.Errorf("store %d: %w", s.ID, err)
 		}
 		stores[s.ID] = true
@@ -91,7 +95,8 @@ func (c *Cluster) Validate() error {
 		case r.Replicas < 0 || max(r.Replicas, len(r.Voters)) > maxReplicas || r.Bytes > maxBytes || r.Work < 0 || r.Work > time.Hour:
 			return fmt.Errorf("the replicas, bytes or work of range %d are negative, or far too many", r.ID)
 		}
-		if err := cmp.Or(checkZones(r.Zones...), checkZones(r.LeaseZone)); err != nil {
+		zones, regions := append([]string{r.LeaseZone}, r.Zones...), append([]string{r.LeaseRegion}, r.Regions...)
+		if err := cmp.Or(checkNames(keys.CheckZone, zones...), checkNames(keys.CheckRegion, regions...)); err != nil {
 			return fmt.Errorf("range %d: %w", r.ID, err)
 		}
 		ranges[r.ID] = true
@@ -104,10 +109,10 @@ func (c *Cluster) Validate() error {
 	return nil
 }
 
-// checkZones checks the names that are not empty.
-func checkZones(names ...string) error {
+// checkNames checks the names that are not empty.
+func checkNames(check func(string) error, names ...string) error {
 	for _, name := range names {
-		if err := keys.CheckZone(name); name != "" && err != nil {
+		if err := check(name); name != "" && err != nil {
 			return err
 		}
 	}
@@ -116,30 +121,36 @@ func checkZones(names ...string) error {
 
 // Add adds empty stores, whose disks are as large as the largest one. Without a zone, each goes to the zone with the fewest
 // stores that are up.
-func (c *Cluster) Add(n int, zone string) error {
+func (c *Cluster) Add(n int, zone string) error { return c.AddInRegion(n, "", zone) }
+
+// AddInRegion is Add for the zones of one region, which may be new. An empty region stands for all.
+func (c *Cluster) AddInRegion(n int, region, zone string) error {
 	if n < 0 || len(c.Stores)+n > maxStores {
 		return fmt.Errorf("a cluster has 1 to %d stores", maxStores)
 	}
-	add, inZone := Store{Zone: zone}, map[string]int{}
-	var zones []string
+	add, inZone := Store{Region: region, Zone: zone}, map[locality.Place]int{}
+	var zones []locality.Place
 	for _, s := range c.Stores {
 		add.ID, add.Capacity = max(add.ID, s.ID), max(add.Capacity, s.Capacity)
-		if s.Zone != "" && !s.Dead && !s.Leaving {
-			if inZone[s.Zone]++; inZone[s.Zone] == 1 {
-				zones = append(zones, s.Zone)
+		if at := s.place(); at != (locality.Place{}) && add.place().Contains(at) && !s.Dead && !s.Leaving {
+			if inZone[at]++; inZone[at] == 1 {
+				zones = append(zones, at)
 			}
 		}
 	}
 	for range n {
-		if zone == "" && len(zones) > 0 {
-			add.Zone = slices.MinFunc(zones, func(a, b string) int { return inZone[a] - inZone[b] })
-			inZone[add.Zone]++
+		if len(zones) > 0 {
+			at := slices.MinFunc(zones, func(a, b locality.Place) int { return inZone[a] - inZone[b] })
+			add.Region, add.Zone = at.Region, at.Zone
+			inZone[at]++
 		}
 		add.ID, add.Available = add.ID+1, add.Capacity
 		c.Stores = append(c.Stores, add)
 	}
 	return nil
 }
+
+func (s *Store) place() locality.Place { return locality.Place{Region: s.Region, Zone: s.Zone} }
 
 // Store returns the store with an id, for the caller to change.
 func (c *Cluster) Store(id ids.StoreID) (*Store, error) {
@@ -151,12 +162,21 @@ func (c *Cluster) Store(id ids.StoreID) (*Store, error) {
 
 // StopZone makes all stores of a zone dead.
 func (c *Cluster) StopZone(zone string) error {
-	if zone == "" {
-		return errors.New("the name of the zone is empty")
+	return c.stop("zone", zone, locality.Place{Zone: zone})
+}
+
+// StopRegion makes all stores of a region dead.
+func (c *Cluster) StopRegion(region string) error {
+	return c.stop("region", region, locality.Place{Region: region})
+}
+
+func (c *Cluster) stop(level, name string, lost locality.Place) error {
+	if name == "" {
+		return fmt.Errorf("the name of the %s is empty", level)
 	}
-	err := fmt.Errorf("no store is in zone %q", zone)
+	err := fmt.Errorf("no store is in %s %q", level, name)
 	for i := range c.Stores {
-		if s := &c.Stores[i]; s.Zone == zone {
+		if s := &c.Stores[i]; lost.Contains(s.place()) {
 			s.Dead, err = true, nil
 		}
 	}

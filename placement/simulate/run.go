@@ -98,7 +98,7 @@ func newWorld(c *Cluster, rate uint64) *world {
 	for i, s := range c.Stores {
 		// The limit is the default of a node with a large disk.
 		v := placement.StoreView{
-			ID: s.ID, Zone: s.Zone, Draining: s.Draining, Leaving: s.Leaving,
+			ID: s.ID, Region: s.Region, Zone: s.Zone, Draining: s.Draining, Leaving: s.Leaving,
 			Capacity: s.Capacity, Available: s.Available, MinFree: min(s.Capacity/20, 4<<30),
 		}
 		if s.Full {
@@ -116,6 +116,7 @@ func newWorld(c *Cluster, rate uint64) *world {
 		*v = placement.RangeView{
 			Desc: &topology.Descriptor{ID: r.ID, NextReplica: 1}, Applied: applied, Bytes: r.Bytes, Work: r.Work,
 			Wanted: w.wanted(r, staying), Zones: r.Zones, LeaseZone: r.LeaseZone, LeaseCooldown: r.ID == ids.SystemRange,
+			Regions: r.Regions, LeaseRegion: r.LeaseRegion, Strict: r.Strict,
 			Cold: true, Right: placement.Neighbour{Range: r.MergesWith},
 		}
 		for _, store := range r.Voters {
@@ -184,6 +185,7 @@ func (w *world) execute(op *locuspb.Operator) {
 	case *locuspb.Operator_AddLearner:
 		to := ids.StoreID(s.AddLearner.StoreId)
 		w.copies = append(w.copies, &copying{r.Desc.ID, r.Leader, to, addReplica(r, to, topology.Learner, 0), float64(r.Bytes)})
+		r.Replacing = ids.ReplicaID(s.AddLearner.Replaces)
 		w.result.Copies++
 		w.result.Bytes += r.Bytes
 	case *locuspb.Operator_Replace:

@@ -115,6 +115,7 @@ func TestMovesEnd(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 4))
 		c := randomCluster(rng)
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { requireRulesKept(t, c, settle(t, c)) })
+		t.Run(fmt.Sprint(seed, " in regions"), func(t *testing.T) { settleInRegions(t, rng, randomCluster(rng)) })
 	}
 }
 
