@@ -90,6 +90,7 @@ func Open(ctx context.Context, o Options) (*DB, error) {
 		Policy:         policies[o.Balance.Policy],
 		Weight:         o.Balance.weight,
 		Zone:           o.Zone,
+		Region:         o.Region,
 	}
 	db.conns = transport.NewConns(transport.ConnOptions{
 		Entries: o.Addrs, Credentials: o.credentials(), Dial: o.dialer(ctx), Token: o.Token, Spawn: db.spawn,

@@ -58,6 +58,9 @@ type Options struct {
 	// Zone is the zone in which the client runs, as in "locus start --zone". Requests that Balance applies to go to the
 	// nodes of that zone while one of them can serve them. Default: none, so all nodes are alike.
 	Zone string
+	// Region is the client's region, as in "locus start --region". Its nodes come next after those of Zone, and a zone of
+	// the same name in another region is not preferred. Default: none.
+	Region string
 	// MaxInFlight is the maximum number of operations that wait for an answer, and MaxInFlightBytes the maximum size of
 	// their keys, values and arguments. An operation above a limit fails with *OverloadedError; a BulkWriter waits
 	// instead. Defaults, also for negative values: 32,768 operations and 128 MiB. Watches don't count: together they

@@ -15,11 +15,19 @@ import (
 	"github.com/locuskv/locus/server/internal/ranges/naming"
 )
 
+// ownClientOptions are for the clients through which a node serves HTTP, Redis and procedures.
+func ownClientOptions(n *node) client.Options {
+	return client.Options{
+		Addrs: []string{n.address}, ClusterID: n.ident.ClusterID, Dial: n.dialFromDoor, DirectOnly: true,
+		Region: n.o.Region, Zone: n.o.Zone,
+	}
+}
+
 // runnerConfig is for a runner of procedures or views. Its reads have the permissions of a client, on all nodes.
 // The runner is created before the dispatcher, which it needs only once a call has been dispatched.
 func (n *node) runnerConfig(s *raftstore.Store) procedure.Config {
 	clock := func() uint64 { return uint64(n.clock.Now()) }
-	o := client.Options{Addrs: []string{n.address}, ClusterID: n.ident.ClusterID, Dial: n.dialFromDoor, DirectOnly: true}
+	o := ownClientOptions(n)
 	rawclient.Of(new(client.DB)).SetLocal(&o, &rawclient.Local{
 		Store: n.ident.StoreID, Clock: clock,
 		Do: func(ctx context.Context, req *locuspb.Request, done func(*locuspb.Response)) {

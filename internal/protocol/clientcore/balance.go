@@ -43,8 +43,8 @@ type store struct {
 	lastErr error
 	// listed: the last routes response listed the store as up or suspect.
 	listed bool
-	// near: the store is in Options.Zone.
-	near bool
+	// near: the store is in Options.Zone, and not in another region. inRegion: it is in Options.Region.
+	near, inRegion bool
 	// restUntil is the end of the pause that the store asked for when it last refused a request.
 	restUntil Instant
 	latency   latency
@@ -80,19 +80,20 @@ func (c *Core) readsOldSnapshot(o *op) bool {
 //
 // Tests: TestL18AStoreThatRefusesRests.
 //
-// Rule L19: Clients prefer their own zone.
+// Rule L19: Clients prefer their own zone, and then their own region.
 // With Options.Zone, the policies choose a store in that zone as long as one is up and not being avoided. A retry goes
-// to a different store from the previous attempt, in another zone if necessary.
+// to a different store from the previous attempt, in another zone if necessary. Options.Region does the same for the region.
 //
 // Without it: two thirds of stale reads cross zones. Or every retry goes to the zone's only replica while it is being
 // rebuilt.
 //
-// Tests: TestL19NearFirst; in client, TestZone.
+// Tests: TestL19…; in client, TestZone.
 func (c *Core) balance(o *op, candidates []*store) *store {
 	// A retry goes elsewhere, or the only store of the client's zone would get every attempt.
 	candidates = prefer(candidates, func(s *store) bool { return s != o.store })
 	candidates = prefer(candidates, func(s *store) bool { return s.restUntil <= c.now }) // rule L18
 	candidates = prefer(candidates, func(s *store) bool { return s.near && s.listed })   // rule L19
+	candidates = prefer(candidates, func(s *store) bool { return s.inRegion && s.listed })
 	if c.o.Policy == LeastOutstanding && o.tmpl.GetGet() != nil && len(candidates) > 1 {
 		a, b := twoOf(c.o.Rand, candidates)
 		return quicker(c.now, a, b)

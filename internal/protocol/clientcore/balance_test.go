@@ -20,9 +20,9 @@ import (
 
 // member is a store with a replica of the only range.
 type member struct {
-	role  topology.Role
-	zone  string
-	state string
+	role         topology.Role
+	region, zone string
+	state        string
 }
 
 var threeVoters = []member{{role: topology.Voter}, {role: topology.Voter}, {role: topology.Voter}}
@@ -35,7 +35,7 @@ func newBalanceBench(t *testing.T, o Options, members ...member) *bench {
 	m := &locuspb.RoutesResponse{Clock: uint64(b.clock)}
 	for i, x := range members {
 		d.Replicas = append(d.Replicas, topology.Replica{Store: ids.StoreID(i + 1), ID: ids.ReplicaID(i + 1), Role: x.role})
-		m.Nodes = append(m.Nodes, &locuspb.NodeInfo{StoreId: uint64(i + 1), Zone: x.zone, State: x.state})
+		m.Nodes = append(m.Nodes, &locuspb.NodeInfo{StoreId: uint64(i + 1), Region: x.region, Zone: x.zone, State: x.state})
 	}
 	m.Routes = []*locuspb.Route{api.RouteToProto(api.Route{Descriptor: d, Leaseholder: 1, Term: 1})}
 	b.core.RoutesArrived(b.now, m)
@@ -222,4 +222,19 @@ func TestASlowStoreGetsFewGets(t *testing.T) {
 	shares(quick, quick, quick)
 	alike := shares(quick/2, quick, 2*quick)
 	require.InDeltaSlice(t, []float64{0.333, 0.333, 0.333}, alike[:], 0.02)
+}
+
+func TestL19ZoneThenRegion(t *testing.T) {
+	eachPolicy(t, func(t *testing.T, p Policy) {
+		asked := func(region, zone string) []ids.StoreID {
+			at := func(region, zone string) member { return member{role: topology.Voter, region: region, zone: zone} }
+			return newBalanceBench(t, Options{Policy: p, Region: region, Zone: zone},
+				at("eu", "a"), at("eu", "b"), at("us", "a"), at("us", "c"), at("", "d")).asked(eventualGet)
+		}
+		require.Equal(t, []ids.StoreID{1}, asked("eu", "a"))
+		require.Equal(t, []ids.StoreID{1, 2}, asked("eu", "c"), "zone c is in another region")
+		require.Equal(t, []ids.StoreID{3, 4}, asked("us", ""))
+		require.Equal(t, []ids.StoreID{1, 3}, asked("", "a"))
+		require.Equal(t, []ids.StoreID{5}, asked("eu", "d"), "the node has not been given its region yet")
+	})
 }

@@ -51,8 +51,8 @@ type Options struct {
 	// stores equally.
 	Policy Policy
 	Weight func(*locuspb.NodeInfo) int
-	// Zone is the zone whose stores the policy prefers. Default: none.
-	Zone string
+	// The policy prefers the stores in Zone, and then those in Region. Default: none.
+	Region, Zone string
 }
 
 func (o *Options) setDefaults() {

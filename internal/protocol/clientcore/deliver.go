@@ -93,7 +93,8 @@ func (c *Core) RoutesArrived(now Instant, m *locuspb.RoutesResponse) {
 		}
 		s := c.store(ids.StoreID(n.StoreId))
 		s.listed = n.GetState() == "up" || n.GetState() == "suspect" || n.GetState() == ""
-		s.near = c.o.Zone != "" && n.GetZone() == c.o.Zone
+		s.inRegion = c.o.Region != "" && n.Region == c.o.Region
+		s.near = c.o.Zone != "" && n.Zone == c.o.Zone && (s.inRegion || c.o.Region == "" || n.Region == "")
 		if c.o.Weight != nil {
 			s.weight = max(c.o.Weight(n), 1)
 		}
