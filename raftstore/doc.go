@@ -39,7 +39,7 @@
 // apply.go. The prefix of a file names its subsystem; the packages in parentheses are under internal/.
 //
 //	store     request dispatch, recovery, checkpoints, clocks, admission control (storefmt, clockoffset, flow, stall),
-//	          finding replicas (roster)
+//	          finding replicas (roster), recurring reads (demand)
 //	executor  worker pools and timers (workers)
 //	raft      the Ready loop, inbound messages, the log, quiescence, leadership transfer
 //	replica   a replica's state and size, splits, membership changes, removal
@@ -147,5 +147,5 @@
 //
 // The other mutexes are leaves: sequencer.mu, logWriter.mu, applier.mu, taskWaiters.mu, digests.mu, clockWatch.mu,
 // dueQueue.mu, outbox.mu, outgoing.mu, alarms.mu, earlyHeartbeats.mu, storeLiveness and Store.randMu. The internal locks
-// of an Executor's queues, package roster, hlc.Clock, the log and the engine come after all of these.
+// of an Executor's queues, packages roster and demand, hlc.Clock, the log and the engine come after all of these.
 package raftstore

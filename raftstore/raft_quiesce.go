@@ -24,6 +24,7 @@ import (
 //   - Every entry is applied, and the last timestamp is closed (rule C5).
 //   - No command, read, lock, snapshot, descriptor change, merge or leadership transfer is pending.
 //   - The lease has ended (rule D3), so the next linearizable read must contact a quorum, which wakes the followers.
+//   - The range expects no recurring reads (rules D11 and D12).
 //
 // It announces this in a final heartbeat. A follower quiesces only if its term, leader, commit index and last index
 // match that heartbeat. A follower that misses the heartbeat keeps ticking, and its vote request wakes the others.

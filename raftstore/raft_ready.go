@@ -577,6 +577,7 @@ func (r *Replica) tick() {
 	r.renewCeiling()
 	r.closeWhenIdle()
 	r.countQuiesceTicks(progress)
+	r.steady.tick(r)
 }
 
 // followers returns a leader's view of the replicas of its group. A replica is active if the leader has heard from it
@@ -633,7 +634,7 @@ func (r *Replica) leaveJoint() {
 //
 // Rule C5: An idle range closes the current time once.
 // When a range becomes idle, it writes one entry that closes the current time. Snapshot reads up to that time then need
-// no further entry.
+// no further entry. Only readers make it close later times (rule D12).
 //
 // Without it: ordinary entries close only the time a second before them, so no follower can serve a read at the last
 // write of an idle range. If the entry were repeated, an idle range would write for ever, and never quiesce.

@@ -197,6 +197,7 @@ func (r *Replica) read(req *locuspb.Request, arrived time.Duration, tl *timeline
 	}
 	switch c.GetLevel() {
 	case locuspb.ConsistencyLevel_LINEARIZABLE:
+		r.steady.noteFresh(r)
 		if get := req.GetGet(); get != nil {
 			if resp, ok := r.getCached(req, get.Key, arrived); ok {
 				tl.CacheHit()
@@ -228,12 +229,20 @@ func (r *Replica) read(req *locuspb.Request, arrived time.Duration, tl *timeline
 			fail(&api.InvalidArgumentError{Reason: "the maximum staleness must not be negative"})
 			return
 		}
-		closed := r.snapshot().applied.Closed
+		s := r.snapshot()
 		if !r.store.clock.Anchored() {
 			fail(&api.RetryError{Reason: "the store has just started and waits for others to confirm its clock"})
 			return
 		}
-		least := max(r.store.clock.Now().AddMillis(-c.MaxStalenessMs), hlc.Timestamp(req.Token))
+		now := r.store.clock.Now()
+		least := max(now.AddMillis(-c.MaxStalenessMs), hlc.Timestamp(req.Token))
+		r.steady.noteStale(r, &s, least)
+		ts := max(s.applied.Closed, least)
+		if req.GetScan() != nil {
+			if oldest, _ := r.oldestReadable(); oldest < now.Add(-2*commonLag) { // the next pages can be read too
+				ts = min(ts, max(staleFloor(req, now), s.lastWrite))
+			}
+		}
 		// The timestamp that is closed here may be too old for the requested staleness. Then the leaseholder closes a
 		// sufficient one.
 		r.whenClosedFor(tl, least, func(err error) {
@@ -241,13 +250,23 @@ func (r *Replica) read(req *locuspb.Request, arrived time.Duration, tl *timeline
 				fail(err)
 				return
 			}
-			serve(max(closed, least))
+			serve(ts)
 		})
 	case locuspb.ConsistencyLevel_EVENTUAL:
 		serve(0)
 	default:
 		fail(&api.InvalidArgumentError{Reason: "unknown consistency level"})
 	}
+}
+
+// commonLag is the age of a timestamp that the followers of all ranges with writes or recurring stale reads have closed.
+const commonLag = 2 * closeLag
+
+// staleFloor returns the timestamp that a read with bounded staleness reports if its result has not changed since then.
+// The timestamp becomes the client's token. Ranges close theirs at different moments, so after the newest closed timestamp
+// of one range, the followers of the others would have to refuse that client.
+func staleFloor(req *locuspb.Request, now hlc.Timestamp) hlc.Timestamp {
+	return max(now.Add(-commonLag), now.AddMillis(-req.Consistency.MaxStalenessMs), hlc.Timestamp(req.Token))
 }
 
 // whenClosed calls f once ts is closed in this replica's log. If it is not, the leaseholder proposes an entry that closes
@@ -316,7 +335,12 @@ func (r *Replica) serve(req *locuspb.Request, ts hlc.Timestamp, settled bool, tl
 			return
 		}
 		v.release()
-		resp.Timestamp = uint64(v.at)
+		at := v.at
+		if req.GetGet() != nil && req.Consistency.GetLevel() == locuspb.ConsistencyLevel_BOUNDED_STALENESS {
+			changed := cmp.Or(hlc.Timestamp(resp.Timestamp), r.snapshot().lastWrite)
+			at = min(at, max(staleFloor(req, r.store.clock.Last()), changed))
+		}
+		resp.Timestamp = uint64(at)
 		r.answerRead(req, resp, expiry, q.ts != 0 || settled, tl, done)
 	}
 	q.read()
@@ -348,6 +372,7 @@ func (r *Replica) answerRead(req *locuspb.Request, resp *locuspb.Response, expir
 	done(resp)
 }
 
+// get returns a record and its expiry. The response's timestamp is when the record was written or expired; 0 if none is stored.
 func (v *readView) get(op *locuspb.GetRequest) (*locuspb.Response, hlc.Timestamp, error) {
 	if !v.desc.Span.Contains(op.Key) {
 		return nil, 0, &api.EpochMismatchError{Range: v.r.id, Routes: v.r.store.routesOf(v.desc)}
@@ -359,9 +384,14 @@ func (v *readView) get(op *locuspb.GetRequest) (*locuspb.Response, hlc.Timestamp
 	if invariant.Enabled && found && rec.Timestamp > v.at {
 		invariant.Fail("range %s: a view at %s has a version from %s (D1, D4)", v.r.id, v.at, rec.Timestamp)
 	}
-	found = found && !rec.Expired(v.at)
+	changed := rec.Timestamp
+	if !found {
+		changed = 0
+	} else if rec.Expired(v.at) {
+		found, changed = false, max(changed, rec.Expires)
+	}
 	out := getResponse(found, rec.Data, rec.Timestamp, rec.Expires)
-	return &locuspb.Response{Result: &locuspb.Response_Get{Get: out}}, hlc.Timestamp(out.Expires), nil
+	return &locuspb.Response{Timestamp: uint64(changed), Result: &locuspb.Response_Get{Get: out}}, hlc.Timestamp(out.Expires), nil
 }
 
 func (v *readView) record(key []byte) (engine.Value, bool, error) {

@@ -31,6 +31,7 @@ func (r *Replica) readCall(req *locuspb.Request, tl *timeline.Timeline, reply fu
 		done(&locuspb.Response{Error: api.ToProto(&api.OverloadedError{What: "read-only calls of this node", RetryAfter: retryAfter})})
 		return
 	}
+	r.steady.noteFresh(r)
 	r.confirmLeadershipFor(tl, hlc.Timestamp(req.Token), func(err error) {
 		if err != nil {
 			done(&locuspb.Response{Error: api.ToProto(err)})

@@ -6,9 +6,11 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/invariant"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/raftstore/internal/demand"
 )
 
 // Rule D3: A lease expires before another leader can be elected.
@@ -173,4 +175,81 @@ const campaignTransfer = "CampaignTransfer"
 func (r *Replica) mayTick() bool {
 	r.raft.unheard++
 	return r.raft.unheard < r.store.opts.ElectionTicks || r.raft.node.BasicStatus().RaftState == raft.StateLeader || !(r.boundByLease() || r.fenced(r.snapshot().desc))
+}
+
+// steadyReads keeps a range ready for reads that recur, so that they need no round trip to another replica.
+//
+// Rule D11: A range that is read every few seconds keeps its lease.
+// If a linearizable get, scan or read-only call follows another after a pause of 0.5 to 12 s, the leaseholder renews its
+// lease (rule D3) until 12 s after the last. Later pages of a scan, fresh timestamps, feeds, jobs and polls for tasks do not
+// count. A store keeps at most a quarter of Options.PacedReplicas leaders awake for this rule and rule D12, so that they
+// and the followers of other stores' leaders do not crowd it (rule D10).
+//
+// Without it: a lease lasts less than a second, so a get every 2 s always waits for another region.
+//
+// Tests: TestD11…; the simulation.
+type steadyReads struct {
+	fresh, stale demand.Reads
+	// closeAt is the store's tick at which the next timestamp is to be closed. It is accessed on the Raft side only.
+	closeAt int64
+}
+
+// noteFresh records a linearizable read.
+func (d *steadyReads) noteFresh(r *Replica) {
+	if r.store.opts.Reads == ReadLease && d.fresh.Note(int64(r.store.ticks.Load())) {
+		d.expect(r, &d.fresh)
+	}
+}
+
+// noteStale records a read with bounded staleness, which accepts the timestamp oldest or a later one.
+//
+// Rule D12: A range with recurring stale reads closes a timestamp every second.
+// A follower reports such reads to its leader at most twice a second, unless its closed timestamp will serve them for a
+// long time. The leaseholder proposes empty entries (rule C1) until 12 s after the last report. They do not count as writes
+// for a merge (rule M6). A leader of an earlier release takes the report for a membership query.
+//
+// Without it: the closed timestamp of a range without writes ages, and followers redirect stale reads to the leaseholder.
+//
+// Tests: TestD12…; the simulation.
+func (d *steadyReads) noteStale(r *Replica, s *replicaState, oldest hlc.Timestamp) {
+	o := &r.store.opts
+	// The margin has room for the two reads that make a recurrence.
+	if s.applied.Closed > oldest.Add(2*demand.KeepTicks*o.TickInterval) || !d.stale.Sample(int64(r.store.ticks.Load())) {
+		return
+	}
+	if s.isLeader {
+		d.expect(r, &d.stale)
+	} else if lead, ok := s.desc.Replica(s.leader); ok {
+		o.Transport.Send(lead.Store, []*locuspb.RaftEnvelope{{
+			RangeId: uint64(r.id), FromReplica: uint64(r.self), ToReplica: uint64(lead.ID),
+			FromStore: uint64(o.StoreID), ToStore: uint64(lead.Store), ConfEpoch: s.desc.Epoch.Conf, Asks: true, Oldest: uint64(oldest),
+		}})
+	}
+}
+
+// expect keeps a leaseholder with followers awake for one kind of read, if its store has room.
+func (d *steadyReads) expect(r *Replica, reads *demand.Reads) {
+	s, now := r.snapshot(), int64(r.store.ticks.Load())
+	if s.leaseholder && len(s.desc.Replicas) > 1 && r.store.readSlots.Expect(r.id, reads, now, max(1, r.store.opts.PacedReplicas/4)) {
+		r.post(raftInput{run: r.wake})
+	}
+}
+
+// tick prepares a leader for the reads that it expects, and keeps it from quiescing.
+func (d *steadyReads) tick(r *Replica) {
+	now := int64(r.store.ticks.Load())
+	if d.fresh.Expected(now) {
+		r.leaseWanted.Store(true)
+		r.store.metrics.leaseTicksKept.Add(1)
+		r.raft.quiesceTicks = 0
+	}
+	if !d.stale.Expected(now) {
+		return
+	}
+	r.raft.quiesceTicks = 0
+	if s := r.snapshot(); now >= d.closeAt && s.leaseholder && !s.applied.Merge.Active() && !r.store.opts.DiskNearlyFull() {
+		d.closeAt = now + int64(closeLag/r.store.opts.TickInterval)
+		r.store.metrics.closedForReaders.Add(1)
+		r.seq.submit(&command{closeNow: true, done: func(*locuspb.Response) {}})
+	}
 }

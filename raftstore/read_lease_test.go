@@ -4,8 +4,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/raftstore/internal/demand"
 )
 
 // These tests are about rule D3 and Invariant I8. Every store has its own clock, which stands still until the test
@@ -348,4 +352,117 @@ func TestD3TheLeaseIsShorterThanThePromise(t *testing.T) {
 	if o.leaseLength() >= bound {
 		t.Fatalf("a lease of %s, while the follower with the fastest clock is bound for %s", o.leaseLength(), bound)
 	}
+}
+
+func TestD11RecurringReadsKeepTheLease(t *testing.T) {
+	for _, pause := range []int{7, 20, 100} {
+		c := quiescedCluster(t)
+		for i := range 5 {
+			require.True(t, i < 2 || c.node(1).leased(testRange), "read %d, after %d ticks", i, pause)
+			c.ok(testRange, get("x"))
+			c.tick(pause)
+		}
+		c.awaitQuiesced(demand.KeepTicks + 50 - pause)
+	}
+}
+
+func TestD11AKeptLeaseStillNeedsAQuorum(t *testing.T) {
+	c := quiescedCluster(t)
+	for range 2 {
+		c.ok(testRange, get("x"))
+		c.tick(20)
+	}
+	require.True(t, c.node(1).leased(testRange))
+	c.cut(1)
+	c.tick(10)
+	require.False(t, c.node(1).leased(testRange))
+}
+
+func TestD11BurstsAndPollsKeepNothing(t *testing.T) {
+	c := quiescedCluster(t)
+	var at hlc.Timestamp
+	for range 10 {
+		at = c.ok(testRange, scan("a", "z")).ts()
+		c.tick(1)
+	}
+	for range 3 {
+		c.awaitQuiesced(50)
+		c.ok(testRange, getAt("x", at))
+		c.ok(testRange, &locuspb.Request{Op: &locuspb.Request_ClockAt{ClockAt: &locuspb.ClockRequest{}}})
+	}
+	for range 3 {
+		c.awaitQuiesced(50)
+		c.must(c.do(c.node(2), testRange, staleBy(time.Hour, get("x"))).err())
+		c.tick(20)
+		require.True(t, c.allQuiesced(), "the closed timestamp is recent enough")
+	}
+}
+
+func TestD11ReadingAllRangesKeepsFewAwake(t *testing.T) {
+	const n = 10 * testPace
+	c := idleCluster(t, n)
+	for range 3 {
+		for i := range n {
+			c.ok(firstIdle+ids.RangeID(i), get(idleKey(i)))
+			c.do(c.node(2), firstIdle+ids.RangeID(i), staleBy(5*time.Second, get(idleKey(i))))
+		}
+		c.tick(60)
+	}
+	require.Len(t, c.node(1).awakeReplicas(), testPace/4)
+	for range 5 { // the slot becomes free
+		c.ok(firstIdle+n-1, get(idleKey(n-1)))
+		c.tick(30)
+	}
+	require.True(t, c.node(1).leased(firstIdle+n-1))
+}
+
+func staleBy(d time.Duration, req *locuspb.Request) *locuspb.Request {
+	req.Consistency = &locuspb.Consistency{Level: locuspb.ConsistencyLevel_BOUNDED_STALENESS, MaxStalenessMs: d.Milliseconds()}
+	return req
+}
+
+func TestD12AFollowerAloneKeepsTimestampsClosing(t *testing.T) {
+	for _, pause := range []int{1, 20, 100} {
+		c := quiescedCluster(t)
+		c.tick(100)
+		before := c.info(testRange, 1).Applied
+		for tick := 0; tick < 400; tick += pause {
+			p := c.do(c.node(2), testRange, staleBy(5*time.Second, get("x")))
+			require.True(t, tick <= max(pause, 10) || p.value() == "1", "tick %d, every %d: %v", tick, pause, p.err())
+			c.tick(pause)
+		}
+		require.LessOrEqual(t, int(c.info(testRange, 1).Applied-before), 40, "entries")
+		c.awaitQuiesced(demand.KeepTicks + 50 - pause)
+	}
+}
+
+func TestD12RangesMergeWhileTheyAreRead(t *testing.T) {
+	c := newMergeCluster(t)
+	for range 4 {
+		for id, k := range map[ids.RangeID]string{testRange: "a", mergedRange: "x"} {
+			c.ok(id, get(k))
+			c.do(c.node(2), id, staleBy(5*time.Second, get(k)))
+		}
+		c.tick(20)
+	}
+	require.NotZero(t, c.node(1).metrics.closedForReaders.Load())
+	require.NoError(t, c.merge(mergedRange))
+	c.awaitMerged()
+}
+
+// The timestamp of a stale read becomes the client's token, so it must cover the change that the read has shown.
+func TestAStaleReadReportsWhatItHasSeen(t *testing.T) {
+	c := quiescedCluster(t)
+	c.tick(50)
+	read := func(req *locuspb.Request) hlc.Timestamp { return c.ok(testRange, staleBy(5*time.Second, req)).ts() }
+	written := c.ok(testRange, putFor("y", "v", 3*time.Second)).ts()
+	c.tick(13)
+	require.Equal(t, written, read(get("y")))
+	require.Equal(t, written, read(get("absent")))
+	require.Equal(t, written, read(scan("a", "z")))
+	require.Less(t, read(get("x")), written)
+	for c.ok(testRange, staleBy(5*time.Second, get("y"))).value() != "" {
+		c.tick(1)
+	}
+	require.GreaterOrEqual(t, read(get("y")).Sub(written), 3*time.Second)
 }

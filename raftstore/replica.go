@@ -73,6 +73,7 @@ type Replica struct {
 
 	// leaseWanted: a read has used the lease since it was last renewed.
 	leaseWanted atomic.Bool
+	steady      steadyReads
 	// awaitsRecount: it is in Store.quotaRecount.
 	awaitsRecount atomic.Bool
 	// settledAt is an index after which the log has only ordinary entries that were appended since the store started; 0:

@@ -123,7 +123,10 @@ func (s *Store) answerMembershipQuery(env *locuspb.RaftEnvelope) {
 	if st.desc == nil || !st.isLeader {
 		return
 	}
-	if _, ok := st.desc.Replica(ids.ReplicaID(env.FromReplica)); ok {
+	switch _, member := st.desc.Replica(ids.ReplicaID(env.FromReplica)); {
+	case member && env.Oldest != 0: // the follower reports stale reads (rule D12)
+		r.steady.expect(r, &r.steady.stale)
+	case member:
 		r.post(raftInput{run: func() { r.repeatQuiesce(ids.ReplicaID(env.FromReplica)) }})
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/record/keyrecord"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/gapcache"
+	"github.com/locuskv/locus/raftstore/internal/demand"
 	"github.com/locuskv/locus/raftstore/internal/feed"
 	"github.com/locuskv/locus/raftstore/internal/fulldisk"
 	"github.com/locuskv/locus/raftstore/internal/reserve"
@@ -129,6 +130,8 @@ type Store struct {
 	resumed atomic.Int64
 	ticked  atomic.Int64 // see lastTick
 	crowded atomic.Bool  // more than Options.PacedReplicas were awake at the last tick
+	// readSlots has the leaders that stay awake for their readers (rule D11).
+	readSlots demand.Slots
 	// tickGroups says which replicas tick, and what the others wait for. waking counts the wakes that ticks have posted
 	// and replicas have not handled yet.
 	tickGroups roster.Groups[tickGroup]

@@ -62,6 +62,9 @@ type Metrics struct {
 	Transactions, TransactionsRepeated, LockWaits, LocksAbandoned uint64
 	// FollowersLeftBehind counts how often a leader has quiesced without a follower on an absent store (rule D9).
 	FollowersLeftBehind uint64
+	// LeaseTicksKept counts the ticks for which leaders have kept a lease for recurring reads (rule D11), and
+	// ClosedForReaders the timestamps that they have closed for recurring stale reads (rule D12).
+	LeaseTicksKept, ClosedForReaders uint64
 	// Conflicts counts the validations that found a read of a transaction outdated.
 	Conflicts uint64
 	// Reservations counts those that were granted, and ReservationsLost those that ended without a commit or a release.
@@ -85,6 +88,7 @@ type metrics struct {
 	conflicts, diskRefusals, reservationWaits, reservationWaitTime                                                                              atomic.Uint64
 
 	merges, mergesCanceled, mergesBySnapshot, leftovers, leftBehind atomic.Uint64
+	leaseTicksKept, closedForReaders                                atomic.Uint64
 
 	evaluation, appending, committing, applying histogram.Histogram
 }
@@ -151,8 +155,8 @@ func (s *Store) Collect() Metrics {
 		UndoneSequences: m.undo.Load(), Changes: m.changesRead.Load(), SessionRefusals: m.crowded.Load(), DiskRefusals: m.diskRefusals.Load(),
 		Merges: m.merges.Load(), MergesCanceled: m.mergesCanceled.Load(), MergesBySnapshot: m.mergesBySnapshot.Load(), LeftoversRemoved: m.leftovers.Load(),
 		Transactions: m.transactions.Load(), TransactionsRepeated: m.transactionsRepeated.Load(), LockWaits: m.lockWaits.Load(), LocksAbandoned: m.locksAbandoned.Load(),
-		FollowersLeftBehind: m.leftBehind.Load(),
-		Conflicts:           m.conflicts.Load(), Reservations: s.reservations.Granted.Load(), ReservationsLost: s.reservations.Lost.Load(),
+		FollowersLeftBehind: m.leftBehind.Load(), LeaseTicksKept: m.leaseTicksKept.Load(), ClosedForReaders: m.closedForReaders.Load(),
+		Conflicts: m.conflicts.Load(), Reservations: s.reservations.Granted.Load(), ReservationsLost: s.reservations.Lost.Load(),
 		ReservationWaits: m.reservationWaits.Load(), ReservationWaitTime: time.Duration(m.reservationWaitTime.Load()),
 		Evaluate: m.evaluation.Snapshot(), Append: m.appending.Snapshot(), Commit: m.committing.Snapshot(), Apply: m.applying.Snapshot(),
 	}

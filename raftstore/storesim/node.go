@@ -276,6 +276,8 @@ func (n *Node) collect() {
 	s.Snapshots += m.SnapshotsApplied
 	s.Checkpoints += m.Checkpoints
 	s.LeftBehind += m.FollowersLeftBehind
+	s.LeaseTicksKept += m.LeaseTicksKept
+	s.ClosedForReaders += m.ClosedForReaders
 	s.Splits += m.Splits
 	s.MergesBySnapshot += m.MergesBySnapshot
 	s.Leftovers += m.LeftoversRemoved

@@ -20,6 +20,8 @@ type Stats struct {
 	ReplicaChanges    uint64 `must:"happen"`
 	Transfers         uint64 `must:"happen"`
 	LeftBehind        uint64 `must:"happen"` // followers on absent stores without which a range quiesced
+	LeaseTicksKept    uint64 `must:"happen"` // for recurring reads
+	ClosedForReaders  uint64 `must:"happen"` // timestamps, for recurring stale reads
 	Crashes           uint64
 	LostBytes         uint64 `must:"happen"` // crashes that lost bytes
 	TornWrites        uint64 `must:"happen"` // crashes between a write to the log and its sync

@@ -24,8 +24,8 @@ import (
 var rows = flag.String("rows", "", "measure only the rows whose names match this regular expression")
 
 const (
-	// quiet is a pause after which all ranges have quiesced.
-	quiet = 4 * time.Second
+	// quiet is a pause after which all ranges have quiesced, also those that expected more reads (rule D11).
+	quiet = 17 * time.Second
 	// repetitions is how often an operation is measured in steady use.
 	repetitions = 5
 	// rampUp is how long contending callers run before their commits are counted, and counted how long after that.
