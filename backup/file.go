@@ -38,8 +38,9 @@ const (
 	skippable     = 0x184D2A5B
 	signature     = "locusbak"
 	formatVersion = 1
-	// formatWithTables is that of some plans and manifests; see plan.format.
-	formatWithTables = 2
+	// These are the formats of some plans and manifests; see plan.format.
+	formatWithTables      = 2
+	formatWithStrictRules = 3
 )
 
 // maxContent is the greatest size of the content of any file, in bytes. It is that of a manifest: 256 MiB describe some
@@ -179,8 +180,8 @@ func checkHeader(k kind, file []byte) error {
 		string(file[8:versionAt]) != signature {
 		return errForeign
 	}
-	if v := file[versionAt]; v != formatVersion && v != formatWithTables {
-		return fmt.Errorf("it has format %d, and this program reads up to format %d: use the release that wrote it, or a newer one", v, formatWithTables)
+	if v := file[versionAt]; v < formatVersion || v > formatWithStrictRules {
+		return fmt.Errorf("it has format %d, and this program reads up to format %d: use the release that wrote it, or a newer one", v, formatWithStrictRules)
 	}
 	if file[kindAt] != byte(k) || file[sealedAt] > 1 || file[zeroAt] != 0 {
 		return errForeign

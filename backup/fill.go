@@ -34,6 +34,11 @@ func (s *restorer) fill(ctx context.Context) error {
 	if err := each(func(f *filler) error { return f.create(ctx, rawclient.Of(s.db).CreateKeyspace) }); err != nil {
 		return err
 	}
+	for _, f := range fillers {
+		if f.rulesRefused != nil {
+			s.done.Omitted = append(s.done.Omitted, Omission{Kind: "rules", Keyspace: f.Name, Reason: f.rulesRefused.Error()})
+		}
+	}
 	if len(fillers) > fewKeyspaces {
 		_, _ = s.db.Ranges(ctx) // otherwise the client finds the routes of one keyspace after another
 	}
@@ -71,6 +76,7 @@ type filler struct {
 	// What was written, and left out.
 	records, bytes, expired atomic.Int64
 	clock                   expiry.Clock
+	rulesRefused            error
 }
 
 // size counts each range as some data, so that a keyspace with many ranges is created by itself.
@@ -111,7 +117,7 @@ func (f *filler) create(ctx context.Context, createKeyspace func(context.Context
 	for range attempts {
 		name := Unfinished + randomName() + "-" + f.name
 		name = name[:min(len(name), keys.MaxNameLen)]
-		err = createKeyspace(ctx, name, o, f.formerIDs(f.target))
+		err = f.createWithRules(ctx, name, o, func(o client.KeyspaceOptions) error { return createKeyspace(ctx, name, o, f.formerIDs(f.target)) })
 		// Before cluster version 7, a retry is not recognized, and the name may be taken by this restore itself.
 		if exists := (*client.KeyspaceExistsError)(nil); !errors.As(err, &exists) {
 			f.filling = name // it may exist in spite of an error

@@ -32,6 +32,9 @@ type RestoreOptions struct {
 	Replace bool
 	// NoJobs leaves out the triggers, schedules, window jobs, tasks and undelivered messages.
 	NoJobs bool
+	// NoRules ignores the placement rules in the backup. Otherwise strict rules that the cluster can't keep are an error, and
+	// others are left out. A replaced keyspace passes on its rules if they are strict, or if the backup provides none.
+	NoRules bool
 	// ResumeJobs resumes the jobs that were running, if they can continue exactly and with the same code.
 	ResumeJobs bool
 	// Users creates the backup's users that the cluster lacks, adds their grants and sets their limits. Grants keep the

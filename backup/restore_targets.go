@@ -66,6 +66,7 @@ func (s *restorer) choose(ctx context.Context) error {
 		} else if !free {
 			return fmt.Errorf("%w: --as (RestoreOptions.As) restores under another name, --replace drops it", &client.KeyspaceExistsError{Name: t.name})
 		}
+		s.chooseRules(t, byName)
 		s.targets = append(s.targets, t)
 	}
 	return nil

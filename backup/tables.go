@@ -42,9 +42,12 @@ func (s selection) withPartners(all []client.KeyspaceInfo) ([]string, error) {
 	return selected, nil
 }
 
-// format returns the format of the files with the plan. Earlier releases would ignore protection and groups of tuple
-// elements, so a backup with those has a format that they refuse.
+// format returns the format of the files with the plan. Earlier releases would ignore strict rules, protection and
+// groups of tuple elements, so a backup with those has a format that they refuse.
 func (p *plan) format() byte {
+	if slices.ContainsFunc(p.Keyspaces, func(k keyspace) bool { return k.Rules.Strict }) {
+		return formatWithStrictRules
+	}
 	if slices.ContainsFunc(p.Keyspaces, func(k keyspace) bool { return k.Protected || k.Elements > 0 }) {
 		return formatWithTables
 	}

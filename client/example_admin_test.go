@@ -278,6 +278,15 @@ func ExampleDB_AlterKeyspace() {
 	// Output: 1 [a] a
 }
 
+func ExampleDB_AlterSystem() {
+	db, stop := startZones("a")
+	defer stop()
+	done(db.AlterSystem(ctx, client.KeyspaceChange{LeaseZone: new("a")}))
+	rules := must(db.Status(ctx)).SystemRules
+	fmt.Println(rules.Regions(), rules.LeaseZone)
+	// Output: [] a
+}
+
 func ExampleDB_ExplainRange() {
 	db, ks := newKeyspace("explained", client.KeyspaceOptions{})
 	split := must(ks.Split(ctx, []byte("m")))

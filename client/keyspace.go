@@ -68,7 +68,7 @@ type KeyspaceOptions struct {
 	// Protected lets only tables write to the keyspace; see KeyspaceChange.Protected.
 	Protected bool
 	// These are the placement rules; see KeyspaceChange. They need cluster version 19. A strict keyspace takes no writes
-	// until all its replicas are in place.
+	// until all its replicas are in place. If the name belongs to a keyspace with other rules, the error is *InvalidArgumentError.
 	Regions, Zones         []string
 	LeaseRegion, LeaseZone string
 	Strict                 bool

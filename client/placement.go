@@ -64,6 +64,13 @@ func (db *DB) AlterSystem(ctx context.Context, c KeyspaceChange) error {
 	return err
 }
 
+func systemRules(k *locuspb.Keyspace) KeyspaceInfo {
+	if locality.RulesOf(k).IsZero() {
+		return KeyspaceInfo{}
+	}
+	return keyspaceInfo(k)
+}
+
 func (db *DB) alter(ctx context.Context, name string, c KeyspaceChange) error {
 	req := &locuspb.AlterKeyspaceRequest{Name: name, Regions: c.Regions, Zones: c.Zones}
 	if c.Replicas < 0 || c.Replicas > math.MaxInt32 {

@@ -66,6 +66,8 @@ type Status struct {
 	// DB.ExplainRange says what happens to one.
 	Misplaced uint64
 	Damage    []Damage // the first few hundred damaged replicas; see DB.CheckRange
+	// SystemRules has only the placement rules from DB.AlterSystem.
+	SystemRules KeyspaceInfo
 	// Retention is the retention window; see DB.SetRetention. It is 0 if the answer is from an earlier release.
 	Retention time.Duration
 	// FaultTolerance is nil if the answer is from an earlier release.
@@ -182,6 +184,7 @@ func (db *DB) Status(ctx context.Context) (Status, error) {
 		ClusterID: m.ClusterId, NodeID: m.NodeId, Store: StoreID(m.StoreId), Version: m.Version, Ranges: m.Ranges,
 		UnderReplicated: m.Underreplicated, Unavailable: m.Unavailable, LiveNodes: m.LiveNodes, DeadNodes: m.DeadNodes, SuspectNodes: m.SuspectNodes,
 		DriverAddress: m.DriverAddress, Keyspaces: m.Keyspaces, WantedReplicas: m.WantedReplicas,
-		Holds: m.Holds, OldestHold: Timestamp(m.OldestHold), Upgrade: upgradeOf(m), Misplaced: m.Misplaced, Damage: convert(m.Damage, damageOf),
+		SystemRules: systemRules(m.SystemRules),
+		Holds:       m.Holds, OldestHold: Timestamp(m.OldestHold), Upgrade: upgradeOf(m), Misplaced: m.Misplaced, Damage: convert(m.Damage, damageOf),
 	}, nil
 }

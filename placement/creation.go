@@ -2,6 +2,7 @@ package placement
 
 import (
 	"bytes"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/internal/protocol/version"
 )
 
@@ -25,9 +27,13 @@ import (
 
 // creation is a keyspace that is being created.
 type creation struct {
-	waiters []func(*locuspb.Keyspace, error)
-	ending  bool // the write that removes the Creating mark is under way
+	waiters  []func(*locuspb.Keyspace, error)
+	ending   bool          // the write that removes the Creating mark is under way
+	patience time.Duration // when placementWait ends; 0 before the first round
 }
+
+// placementWait is how long the creation of a keyspace waits for its rules to be met, which usually takes a few seconds.
+const placementWait = 20 * time.Second
 
 // await calls done when a keyspace is complete. The keyspace's record is durable already.
 func (d *core) await(ks *locuspb.Keyspace, done func(*locuspb.Keyspace, error)) {
@@ -66,12 +72,49 @@ func (d *core) advanceCreations(now time.Duration) {
 		if b.ending {
 			continue
 		}
-		begins := append([][]byte{keys.KeyspacePrefix(id), keys.KeyspacePrefix(id + 1)}, ks.SplitAt...)
+		if b.patience == 0 {
+			b.patience = now + placementWait
+		}
+		begins := [][]byte{keys.KeyspacePrefix(id), keys.KeyspacePrefix(id + 1)}
+		// A keyspace with rules is moved while it has only one range.
+		waits := ks.Strict || !locality.RulesOf(ks).IsZero() && now < b.patience && d.cl.countNodes(Suspect) == 0
+		if waits && (!d.splitAtAll(now, begins) || !d.inPlace(ks, now < b.patience)) {
+			if now >= b.patience {
+				b.answer(d, nil, &api.UnavailableError{Reason: fmt.Sprintf("keyspace %s is recorded, but takes no writes until its replicas are in %s: "+
+					"see what they wait for with locus status, or alter or drop it", ks.Name, locality.RulesOf(ks).Where())})
+			}
+			continue
+		}
+		begins = append(begins, ks.SplitAt...)
 		slices.SortFunc(begins, bytes.Compare)
 		if d.splitAtAll(now, begins) && d.complete(id) {
 			d.endCreation(ks, b)
 		}
 	}
+}
+
+// inPlace says whether all replicas of a keyspace, and optionally its leases, are where its rules want them.
+//
+// Rule L45: A strict keyspace takes no writes before it is in place.
+// Its creation ends only when all its replicas, learners included, are inside its regions and zones. Until a node has
+// heard of that, it admits no write to the keyspace.
+//
+// Without it: the first records go to the replicas of the tail, which are in any region.
+//
+// Also enforced in server/internal/dispatch/write.go.
+//
+// Tests: in internal/suites/regions, TestStrictCreation.
+func (d *core) inPlace(ks *locuspb.Keyspace, withLeases bool) bool {
+	rules := locality.RulesOf(ks)
+	for _, r := range d.cl.tile().in(keys.KeyspaceSpan(ids.KeyspaceID(ks.Id))) {
+		for _, rep := range r.desc.Replicas {
+			n := d.cl.nodes[rep.Store]
+			if n == nil || !rules.Allows(locality.PlaceOf(n.info)) || withLeases && n.id == r.leader && !rules.Lease.Contains(locality.PlaceOf(n.info)) {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // splitAtAll begins splits of the ranges that have some of the sorted keys inside. It returns true if all keys are

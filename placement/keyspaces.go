@@ -122,6 +122,10 @@ func (d *core) prepareCreate(req *locuspb.CreateKeyspaceRequest) (*locuspb.Keysp
 		if req.RequestId != 0 && req.RequestId == old.CreatedBy || old.Creating && proto.Equal(old, same) {
 			return old, nil, nil
 		}
+		// Callers that accept an existing keyspace must not take it for one with their rules.
+		if !locality.RulesOf(req).IsZero() && !locality.RulesOf(same).Equal(locality.RulesOf(old)) {
+			return nil, nil, invalid("keyspace %s exists with other placement rules: change them with locus keyspace alter", req.Name)
+		}
 		return nil, nil, &api.KeyspaceExistsError{Name: req.Name}
 	}
 	if d.cat.nextKeyspace >= math.MaxUint32 {

@@ -12,6 +12,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/internal/protocol/version"
 )
 
@@ -80,6 +81,10 @@ func RecoveredRecords(read ReadRecords, f *locuspb.ClusterFacts) ([]*locuspb.Mut
 		case was != nil && renamesLeft(ks.Name) < renamesLeft(was.Name):
 			delete(c.spaces, was.Name)
 			puts = append(puts, deleteKey(spaceKey(was.Name)))
+		case was != nil && !was.Strict && !locality.RulesOf(ks).IsZero(): // the survivor may have missed these rules
+			locality.RulesOf(ks).Apply(was)
+			puts = append(puts, putMessage(spaceKey(was.Name), was))
+			continue
 		case uint64(ks.Id) < c.nextKeyspace:
 			continue
 		}

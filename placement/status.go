@@ -90,6 +90,7 @@ func (d *core) status() *locuspb.StatusResponse {
 	replaced := d.cl.countReplaced(replicas, d.o.Now(), d.o.SuspectAfter)
 	needed := d.cl.countNeeded(replicas) - replaced
 	s := &locuspb.StatusResponse{
+		SystemRules:    d.cat.systemRules,
 		ClusterId:      d.o.ClusterID,
 		Ranges:         uint64(d.cl.tiles.len() - d.lost.among(&d.cl.tiles)),
 		Unavailable:    uint64(d.cl.list(listUnavailable).len()),

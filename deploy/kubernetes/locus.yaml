@@ -64,6 +64,13 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app: locus}
+      topologySpreadConstraints:
+        # DoNotSchedule would keep the pods off machines without the label.
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app: locus}
       containers:
         - name: locus
           image: locus
@@ -77,12 +84,18 @@ spec:
             - --advertise=$(POD).locus.$(NAMESPACE).svc
             - --gossip-advertise=$(POD_IP) # DNS may still have the address of the previous pod
             - --join=locus-0.locus.$(NAMESPACE).svc:7400,locus-1.locus.$(NAMESPACE).svc:7400,locus-2.locus.$(NAMESPACE).svc:7400
+            - --region=$(REGION)
+            - --zone=$(ZONE)
             - --tls-node-name=node.locus.internal
             - --log-format=json
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            # Kubernetes 1.35 and later copy these labels from the machine to the pod. A missing label gives an empty value,
+            # and a node without a region or zone.
+            - {name: REGION, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/region']"}}}
+            - {name: ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
             - {name: LOCUS_TLS_CA, value: /certs/ca.pem}
             - {name: LOCUS_TLS_CERT, value: /certs/node.pem}
             - {name: LOCUS_TLS_KEY, value: /certs/node.key}

@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/topology"
@@ -315,7 +316,18 @@ func (m *Map) LocksPausedUntil(id ids.KeyspaceID) hlc.Timestamp {
 }
 
 // LeaseZone returns the zone in which a keyspace wants its leases; empty if it names none, or is not known.
-func (m *Map) LeaseZone(id ids.KeyspaceID) string { return m.load().keyspaces.get(id).GetLeaseZone() }
+func (m *Map) LeaseZone(id ids.KeyspaceID) string { return m.LeasePlace(id).Zone }
+
+// LeasePlace returns the region and the zone in which a keyspace wants its leases.
+func (m *Map) LeasePlace(id ids.KeyspaceID) locality.Place {
+	return locality.RulesOf(m.load().keyspaces.get(id)).Lease
+}
+
+// Unplaced reports whether a keyspace is strict and still being created, so that its replicas may be anywhere.
+func (m *Map) Unplaced(id ids.KeyspaceID) bool {
+	k := m.load().keyspaces.get(id)
+	return k.GetStrict() && k.Creating
+}
 
 // HasQuota reports whether a keyspace has a quota, and is not dropped.
 func (m *Map) HasQuota(id ids.KeyspaceID) bool {

@@ -32,7 +32,7 @@ export interface ScanOptions extends Span, ReadOptions {
 
 /** The settings correspond to the flags of `locus keyspace create`. */
 export interface KeyspaceOptions extends WriteOptions {
-  /** Accepts an existing keyspace of this name, whatever its settings. */
+  /** Accepts an existing keyspace of this name, unless it has other placement rules than those given. */
   ifNotExists?: boolean | undefined;
   partition?: "range" | "hash" | undefined;
   groupDelim?: string | undefined;
@@ -42,6 +42,11 @@ export interface KeyspaceOptions extends WriteOptions {
   splitAt?: readonly Key[] | undefined;
   splitInto?: number | undefined;
   replicas?: number | undefined;
+  regions?: readonly string[] | undefined;
+  zones?: readonly string[] | undefined;
+  leaseRegion?: string | undefined;
+  leaseZone?: string | undefined;
+  strict?: boolean | undefined;
   merge?: "off" | "on" | "all" | undefined;
   /** The limit of the keyspace's size in bytes. */
   quota?: number | undefined;

@@ -88,7 +88,11 @@ func Deploy(ctx context.Context, db *client.DB, app string, m Module, o Options)
 		return d.Plan, err
 	}
 	for _, k := range absent {
-		err := db.CreateKeyspace(ctx, k.Name, client.KeyspaceOptions{Protected: true, Group: k.Group})
+		if k.ID == 0 {
+			err = db.CreateKeyspace(ctx, k.Name, client.KeyspaceOptions{Protected: true, Group: k.Group})
+		} else {
+			err = db.AlterKeyspace(ctx, k.Name, client.KeyspaceChange{Protected: new(true)})
+		}
 		if err != nil && !errors.As(err, new(*client.KeyspaceExistsError)) {
 			return d.Plan, err
 		}
@@ -98,6 +102,7 @@ func Deploy(ctx context.Context, db *client.DB, app string, m Module, o Options)
 }
 
 // checkCluster refuses a name, a user or a cluster that cannot have the app. It returns the keyspaces to create, in order.
+// One with an ID only has to be protected.
 func (d *deploy) checkCluster(ctx context.Context) (absent []client.KeyspaceInfo, _ error) {
 	if d.name == "" || keys.CheckName(d.name+tables.IndexSuffix) != nil || strings.HasSuffix(d.name, tables.IndexSuffix) {
 		return nil, fmt.Errorf("the app name %q must have 1 to %d letters, digits, '-', '_' or '.', and not end with %q",
@@ -115,13 +120,28 @@ func (d *deploy) checkCluster(ctx context.Context) (absent []client.KeyspaceInfo
 			absent = append(absent, want)
 		case failed != nil:
 			err = failed
+		case k.Group == groups && k.Name == d.name && d.prepared(ctx, k):
+			absent = append(absent, k)
 		case k.Group != want.Group || k.Partition != client.PartitionRange || !k.Protected:
-			err = fmt.Errorf("the keyspace %s exists, and is not the protected keyspace of an app; choose another name", k.Name)
+			err = fmt.Errorf("the keyspace %s exists, and is not the protected keyspace of an app; choose another name, "+
+				"or an empty keyspace with placement rules and --group-elements 1", k.Name)
 		case len(absent) > 0:
 			err = fmt.Errorf("the keyspace %s is missing; restore it, or drop the app", absent[0].Name)
 		}
 	}
 	return absent, cmp.Or(gate.Refuse(version.Apps), CheckGrants(ctx, d.db, d.name), err)
+}
+
+// prepared reports whether a keyspace was created ahead of its app: it has placement rules, and is unprotected and empty.
+func (d *deploy) prepared(ctx context.Context, k client.KeyspaceInfo) bool {
+	if k.Protected || k.Regions() == nil && k.Zones() == nil && k.LeaseRegion+k.LeaseZone == "" {
+		return false
+	}
+	ks := d.db.Keyspace(k.Name)
+	for range ks.Scan(ctx, ks.All(), client.Limit(1)) {
+		return false
+	}
+	return true
 }
 
 // CheckGrants returns a *client.DeniedError unless the user administers an app.

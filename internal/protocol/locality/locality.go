@@ -45,7 +45,7 @@ type Rules struct {
 	Strict bool
 }
 
-// Message is a keyspace, or a request to create one.
+// Message is a keyspace, or a request to create or alter one.
 type Message interface {
 	GetRegions() []string
 	GetZones() []string

@@ -25,6 +25,9 @@ type keyspaceInfo struct {
 	Replicas      int      `json:"replicas"`
 	Zones         []string `json:"zones,omitempty"`
 	LeaseZone     string   `json:"lease_zone,omitempty"`
+	Regions       []string `json:"regions,omitempty"`
+	LeaseRegion   string   `json:"lease_region,omitempty"`
+	Strict        bool     `json:"strict,omitempty"`
 	Merge         string   `json:"merge"`
 	Bytes         uint64   `json:"bytes"`
 	Quota         uint64   `json:"quota,omitempty"`
@@ -46,6 +49,7 @@ func keyspaceInfoOf(k client.KeyspaceSize) keyspaceInfo {
 	out := keyspaceInfo{
 		Name: k.Name, Partition: "range", GroupDepth: k.Group.Depth, GroupLen: k.Group.Length,
 		Replicas: cmp.Or(k.Replicas, defaultReplicas), Zones: k.Zones(), LeaseZone: k.LeaseZone, Merge: k.Merge.String(),
+		Regions: k.Regions(), LeaseRegion: k.LeaseRegion, Strict: k.Strict,
 		Bytes: k.Bytes, Quota: k.Quota, OverQuota: k.OverQuota, GroupElements: k.Group.Elements, Protected: k.Protected,
 	}
 	if k.Partition == client.PartitionHash {
@@ -114,8 +118,11 @@ func keyspaceOptionsOf(o *object) client.KeyspaceOptions {
 	hashed := o.choice("partition", "range", "hash") == "hash"
 	k := client.KeyspaceOptions{
 		Group: groupRuleOf(o), SplitAt: o.keys("split_at", maxKeys), SplitInto: o.count("split_into", 1),
-		Replicas: o.count("replicas", 1), Merge: mergePolicyOf(o),
+		Replicas: o.count("replicas", 1), Merge: mergePolicyOf(o), Regions: o.texts("regions"), Zones: o.texts("zones"),
 	}
+	k.LeaseRegion, _ = o.text("lease_region")
+	k.LeaseZone, _ = o.text("lease_zone")
+	k.Strict, _ = o.flag("strict")
 	if quota := quotaOf(o); quota != nil {
 		k.Quota = *quota
 	}
@@ -169,9 +176,16 @@ func (d *Door) alterKeyspace(db *client.DB, w http.ResponseWriter, r *http.Reque
 		return err
 	}
 	if len(o.fields) == 0 {
-		return invalid("the body must have at least one of replicas, zones, lease_zone, merge and quota")
+		return invalid("the body must have at least one of replicas, regions, zones, lease_region, lease_zone, strict, merge and quota")
 	}
 	change := client.KeyspaceChange{Replicas: o.count("replicas", 1), Zones: o.texts("zones"), Merge: mergePolicyOf(o), Quota: quotaOf(o)}
+	change.Regions = o.texts("regions")
+	if region, given := o.text("lease_region"); given {
+		change.LeaseRegion = &region
+	}
+	if strict, given := o.flag("strict"); given {
+		change.Strict = &strict
+	}
 	if zone, given := o.text("lease_zone"); given {
 		change.LeaseZone = &zone
 	}

@@ -38,7 +38,7 @@ func (d *Dispatcher) call(ctx context.Context, req *locuspb.Request, call *locus
 // admitCall resolves the function and sets its version in the call, so that the version that was checked is the one
 // that runs. The caller releases the function, also after an error.
 func (d *Dispatcher) admitCall(ctx context.Context, req *locuspb.Request, call *locuspb.CallRequest, wait bool) (f functions.Function, ready bool, err error) {
-	l, ready, err := d.layout(ctx, call.Key, wait)
+	l, ready, err := d.writable(ctx, call.Key, wait)
 	if err != nil || !ready {
 		return f, false, err
 	}

@@ -39,7 +39,7 @@ func (d *Dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locus
 			d.c.Functions.Localize(call)
 			f, _, err = d.admitBackground(ctx, admitted, call, true)
 		} else {
-			_, err = d.Layout(ctx, m.Key)
+			_, _, err = d.writable(ctx, m.Key, true)
 		}
 		if err == nil { // whatever the message does, it leaves a receipt
 			err = d.c.Disk.Check(ids.RangeID(req.RangeId))

@@ -74,7 +74,7 @@ func (d *Dispatcher) admitKeys(ctx context.Context, t *locuspb.TransactRequest, 
 	// admit checks a key, or the span from it to end.
 	admit := func(key, end []byte) {
 		if id, _ := keys.KeyspaceOf(key); ready && err == nil && (l.ID == kvclient.SystemKeyspace || id != l.ID) {
-			if l, ready, err = d.layout(ctx, key, wait); ready && (l.ID == kvclient.SystemKeyspace || d.c.Map.Own(l.ID)) {
+			if l, ready, err = d.writable(ctx, key, wait); ready && (l.ID == kvclient.SystemKeyspace || d.c.Map.Own(l.ID)) {
 				err = api.ErrPermission
 			}
 			visited, renaming = visited+1, renaming || d.names().Pending(id)

@@ -26,7 +26,7 @@ func (d *Dispatcher) admitWrite(ctx context.Context, w *locuspb.WriteRequest, fr
 	if first == nil {
 		return false, &api.InvalidArgumentError{Reason: "the write has no key"}
 	}
-	l, ready, err := d.layout(ctx, first, wait)
+	l, ready, err := d.writable(ctx, first, wait)
 	if err != nil || !ready {
 		return false, err
 	}
@@ -55,6 +55,14 @@ func (d *Dispatcher) admitWrite(ctx context.Context, w *locuspb.WriteRequest, fr
 		w.Extra = nil // the client sends them one by one, so that the error names the right record (rule B7)
 	}
 	return true, nil
+}
+
+// writable is layout for a request that may add data. It refuses a strict keyspace that is not in place yet (rule L45).
+func (d *Dispatcher) writable(ctx context.Context, key []byte, wait bool) (l keys.Layout, ready bool, err error) {
+	if l, ready, err = d.layout(ctx, key, wait); ready && d.c.Map.Unplaced(l.ID) {
+		return l, false, &api.UnavailableError{Reason: "the keyspace is strict, and its replicas are not in place yet"}
+	}
+	return l, ready, err
 }
 
 // checkValue checks the value and the time to live of a mutation.

@@ -20,7 +20,8 @@
 # format14/dd860307 and format15/dd860307 are the killed directories of these two runs with the binary of that release, so
 # both are at version 15. make.sh BINARY ../format16 has instead a window and the paused job of a query, which compare a
 # table's field as a time. make.sh BINARY ../format17 has instead a view, and a table with an index on an array.
-# make.sh BINARY ../format18 has instead an app with two sales.
+# make.sh BINARY ../format18 has instead an app with two sales. make.sh BINARY ../format19 has instead a table that is
+# strictly bound to a region, and rules for the system range.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -33,6 +34,7 @@ run() { "$binary" "$@" --addr $address; }
 flags=()
 if [[ ${2:-} == *format4 ]]; then flags=(--zone a); fi
 if [[ ${2:-} == *format9 ]]; then flags=(--retention 20s); fi
+if [[ ${2:-} == *format19 ]]; then flags=(--region eu --zone a); fi
 
 for how in stopped killed; do
 	"$binary" start --insecure --data "$work/$how" --listen $address "${flags[@]}" &
@@ -69,7 +71,7 @@ for how in stopped killed; do
 		run put -k sales other none
 		run fn apply counter 1 -k sales --job stuck || true # at the key "other"
 	fi
-	if [[ ${2:-} == *format[3-9] || ${2:-} == *format1[0-8] ]]; then
+	if [[ ${2:-} == *format[3-9] || ${2:-} == *format1[0-9] ]]; then
 		run keyspace create visits
 		run keyspace create days
 		run schedule create daily counter 1 -k sales --key days --cron @daily
@@ -193,6 +195,12 @@ for how in stopped killed; do
 		run deploy $examples/../bench/salesapp/guest/sales.wasm --app tickets
 		run fn call tickets:sell-seats '{"tenant":0,"seat":1,"buyer":"ann"}'
 		run fn call tickets:sell-orders '{"tenant":1,"seat":1,"buyer":"bob"}'
+	fi
+	if [[ ${2:-} == *format19 ]]; then
+		run keyspace create people --regions eu --lease-region eu --strict
+		run table create people --key id:integer --index by-mail=mail:string
+		run table put people '{"id":1,"mail":"ann"}'
+		run keyspace alter --system --lease-region eu
 	fi
 	if [[ $how == stopped ]]; then kill -TERM $pid; else kill -9 $pid; fi
 	wait || true

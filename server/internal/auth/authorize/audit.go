@@ -3,6 +3,7 @@ package authorize
 import (
 	"crypto/sha256"
 	"fmt"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -13,6 +14,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb/authpb"
 	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/internal/auth/audit"
 )
@@ -53,15 +55,27 @@ func (c *Checker) describe(req any) (keyspace, object string) {
 	case *locuspb.SplitRangeRequest:
 		return nameOf(r.Key), scalars(r, "retry")
 	case *locuspb.CreateKeyspaceRequest:
-		return r.Name, ""
+		return r.Name, strings.TrimSpace(replicasIn(r))
 	case *locuspb.DropKeyspaceRequest:
 		return r.Name, ""
 	case *locuspb.AlterKeyspaceRequest:
-		return r.Name, scalars(r, "name")
+		detail := scalars(r, "name") + replicasIn(r)
+		if !r.Strict && slices.Contains(r.Changes, api.AlterStrict) {
+			detail += " strict=false"
+		}
+		return r.Name, strings.TrimSpace(detail)
 	case *locuspb.ApplyRecoveryRequest:
 		return "", fmt.Sprint("lost_stores=", r.GetPlan().GetLostStores())
 	}
 	return "", scalars(req.(proto.Message), "")
+}
+
+// replicasIn returns a space and the regions and zones of a request, or nothing if it has none.
+func replicasIn(req locality.Message) string {
+	if where := locality.RulesOf(req).Where(); where != "" {
+		return fmt.Sprintf(" in=%.200q", where)
+	}
+	return ""
 }
 
 // scalars lists the names, numbers and flags of a message, except one.

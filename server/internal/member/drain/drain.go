@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
@@ -202,9 +203,9 @@ func (d *Drainer) newHandOver(reason string, retry time.Duration) *handOver {
 				d.Log.Info("a lease was not handed over", "range", desc.ID, "to", ids.StoreID(op.GetTransfer().GetStoreId()), "why", refusal)
 			}
 		},
-		leaseZone: func(span keys.Span) string {
+		leasePlace: func(span keys.Span) locality.Place {
 			id, _ := keys.KeyspaceOf(span.Start)
-			return d.Map.LeaseZone(id)
+			return d.Map.LeasePlace(id)
 		},
 	}
 }

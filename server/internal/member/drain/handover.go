@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/ranges/replicas"
@@ -40,11 +41,11 @@ type handOver struct {
 	// one before it begins.
 	patience time.Duration
 
-	run       func(op *locuspb.Operator, done func(error))
-	note      func(op *locuspb.Operator, d *topology.Descriptor, refusal error)
-	node      func(ids.StoreID) (*locuspb.NodeInfo, bool) // by the cluster map
-	gone      func() map[ids.StoreID]bool                 // by gossip
-	leaseZone func(keys.Span) string
+	run        func(op *locuspb.Operator, done func(error))
+	note       func(op *locuspb.Operator, d *topology.Descriptor, refusal error)
+	node       func(ids.StoreID) (*locuspb.NodeInfo, bool) // by the cluster map
+	gone       func() map[ids.StoreID]bool                 // by gossip
+	leasePlace func(keys.Span) locality.Place
 
 	received  map[ids.StoreID]int // leases that were transferred, or are being transferred
 	transfers map[ids.RangeID]*transfer
@@ -118,7 +119,7 @@ func (h *handOver) underWay() bool { return len(h.transfers) > 0 }
 // successor returns the store that is to get a lease. If there is none, soon says whether a voter that may lead is still
 // catching up, or this replica has only just been elected.
 func (h *handOver) successor(info raftstore.RangeInfo, gone map[ids.StoreID]bool) (best ids.StoreID, soon bool) {
-	zone, bestInZone := h.leaseZone(info.Descriptor.Span), false
+	wanted, bestRank := h.leasePlace(info.Descriptor.Span), 0
 	for _, v := range info.Descriptor.Voters() {
 		node, _ := h.node(v.Store)
 		if _, offered := h.offered[offer{info.Descriptor.ID, v.Store}]; offered || v.Store == h.self || gone[v.Store] || !mayLead(node, info.Descriptor.ID, v.ID) {
@@ -129,15 +130,28 @@ func (h *handOver) successor(info raftstore.RangeInfo, gone map[ids.StoreID]bool
 			soon = true
 			continue
 		}
-		switch p, inZone := info.Progress[at], zone != "" && node.GetZone() == zone; {
+		switch p, rank := info.Progress[at], rankOf(node, wanted); {
 		case !p.Active || p.Snapshotting:
 		case !info.Leaseholder || p.Match == 0 || p.Match+successorLag < info.Applied:
 			soon = true
-		case best == 0, inZone && !bestInZone, inZone == bestInZone && h.received[v.Store] < h.received[best]:
-			best, bestInZone = v.Store, inZone
+		case best == 0, rank < bestRank, rank == bestRank && h.received[v.Store] < h.received[best]:
+			best, bestRank = v.Store, rank
 		}
 	}
 	return best, soon
+}
+
+// rankOf says how well a node suits a lease that is wanted in a place. 0 is the best.
+func rankOf(node *locuspb.NodeInfo, wanted locality.Place) int {
+	switch {
+	case node.GetSlow() != "":
+		return 3
+	case wanted.Contains(locality.PlaceOf(node)):
+		return 0
+	case wanted.Region != "" && wanted.Region == node.GetRegion():
+		return 1
+	}
+	return 2
 }
 
 // mayLead reports whether the driver would give a lease to a replica on a node. node is nil if the map does not have it yet.

@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/internal/member/heartbeat"
@@ -23,7 +24,7 @@ type handOverRig struct {
 	ranges  []raftstore.RangeInfo
 	nodes   map[ids.StoreID]*locuspb.NodeInfo
 	left    map[ids.StoreID]bool
-	zone    string
+	lease   locality.Place
 	refusal error
 	asked   []ids.StoreID // the targets of all transfers
 	log     heartbeat.OperatorLog
@@ -45,9 +46,9 @@ func newHandOverRig(ranges int) *handOverRig {
 			r.asked = append(r.asked, ids.StoreID(op.GetTransfer().StoreId))
 			done(r.refusal)
 		},
-		node:      func(s ids.StoreID) (*locuspb.NodeInfo, bool) { return r.nodes[s], r.nodes[s] != nil },
-		gone:      func() map[ids.StoreID]bool { return r.left },
-		leaseZone: func(keys.Span) string { return r.zone },
+		node:       func(s ids.StoreID) (*locuspb.NodeInfo, bool) { return r.nodes[s], r.nodes[s] != nil },
+		gone:       func() map[ids.StoreID]bool { return r.left },
+		leasePlace: func(keys.Span) locality.Place { return r.lease },
 	}
 	return r
 }
@@ -137,10 +138,20 @@ func TestWhoGetsNoLease(t *testing.T) {
 
 func TestLeasesAreHandedToTheirZone(t *testing.T) {
 	r := newHandOverRig(3)
-	r.zone, r.nodes[2].Zone, r.nodes[3].Zone = "a", "b", "a"
+	r.lease.Zone, r.nodes[2].Zone, r.nodes[3].Zone = "a", "b", "a"
 	r.ranges[2].Progress[2].Active = false
 	r.after(0)
 	require.Equal(t, []ids.StoreID{3, 3, 2}, r.asked)
+}
+
+func TestLeasesAreHandedToTheirRegionUnlessItIsSlow(t *testing.T) {
+	for slow, want := range map[string][]ids.StoreID{"": {3, 3, 3}, "its disk is slow": {2, 2, 3}} {
+		r := newHandOverRig(3)
+		r.lease.Region, r.nodes[2].Region, r.nodes[3].Region, r.nodes[3].Slow = "eu", "us", "eu", slow
+		r.ranges[2].Progress[1].Active = false
+		r.after(0)
+		require.Equal(t, want, r.asked)
+	}
 }
 
 // TestEachSuccessorIsTriedOnce: a node that stops together with the others must not wait for the whole of HandOverTime.

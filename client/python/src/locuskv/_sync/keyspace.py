@@ -30,6 +30,11 @@ class KeyspaceOptions(TypedDict, total=False):
     group_elements: int
     split_into: int
     replicas: int
+    regions: list[str]
+    zones: list[str]
+    lease_region: str
+    lease_zone: str
+    strict: bool
     merge: Literal["off", "on", "all"]
     quota: int
 

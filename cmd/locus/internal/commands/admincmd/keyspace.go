@@ -40,6 +40,7 @@ type keyspaceFlags struct {
 	replicas  int
 	merge     mergeFlag
 	quota     cli.SizeFlag
+	rules     ruleFlags
 }
 
 func keyspaceCreate(env *cli.Env) *cobra.Command {
@@ -51,7 +52,10 @@ func keyspaceCreate(env *cli.Env) *cobra.Command {
 A range-partitioned keyspace keeps its keys in order. A hash-partitioned one distributes them evenly, and scans
 return them in the order of their hashes. A group rule says which keys always stay in the same range, so that they can be
 written together: those with the same prefix up to the N-th delimiter, or with the same first N bytes or tuple elements.
-Without a rule, each key is a group.`,
+Without a rule, each key is a group.
+
+To give a table, a queue or an app placement rules from the start, create its keyspace first. That of an app or of
+partitioned tables needs --group-elements 1, and that of queues --group-delim / --group-depth 1.`,
 		Example: "  locus keyspace create flights --split-at D,K,O\n" +
 			"  locus keyspace create orders --group-delim / --group-depth 1\n" +
 			"  locus keyspace create sessions --partition hash --split-into 8",
@@ -67,6 +71,7 @@ Without a rule, each key is a group.`,
 	c.Flags().IntVar(&f.replicas, "replicas", defaultReplicas, "replicas of each range, up to 7")
 	c.Flags().Var(&f.merge, "merge", mergeUsage+" (default on)")
 	c.Flags().Var(&f.quota, "quota", quotaUsage)
+	f.rules.add(c)
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
 		o, err := f.options(env.Keys())
 		return func(ctx context.Context, db *client.DB) error {
@@ -96,6 +101,8 @@ func explainMissingReplicas(ctx context.Context, env *cli.Env, db *client.DB, er
 // options validates the flags and translates them to the client's options.
 func (f *keyspaceFlags) options(keys output.Keys) (client.KeyspaceOptions, error) {
 	o := client.KeyspaceOptions{SplitInto: f.splitInto, Merge: client.MergePolicy(f.merge), Quota: uint64(f.quota)}
+	o.Regions, o.Zones = trimmed(f.rules.regions), trimmed(f.rules.zones)
+	o.LeaseRegion, o.LeaseZone, o.Strict = f.rules.leaseRegion, f.rules.leaseZone, f.rules.strict
 	if f.replicas < 1 {
 		return o, errNoReplicas
 	}
@@ -249,6 +256,9 @@ type keyspaceJSON struct {
 	Replicas      int         `json:"replicas"`
 	Zones         []string    `json:"zones,omitempty"`
 	LeaseZone     string      `json:"lease_zone,omitempty"`
+	Regions       []string    `json:"regions,omitempty"`
+	LeaseRegion   string      `json:"lease_region,omitempty"`
+	Strict        bool        `json:"strict,omitempty"`
 	Merge         string      `json:"merge"`
 	Bytes         uint64      `json:"bytes"`
 	Quota         uint64      `json:"quota,omitempty"`
@@ -260,6 +270,7 @@ func toKeyspaceJSON(k client.KeyspaceSize) keyspaceJSON {
 	out := keyspaceJSON{
 		Name: k.Name, Partition: partitionName(k.Partition), GroupDepth: k.Group.Depth, GroupLen: k.Group.Length,
 		Replicas: cmp.Or(k.Replicas, defaultReplicas), Zones: k.Zones(), LeaseZone: k.LeaseZone, Merge: k.Merge.String(),
+		Regions: k.Regions(), LeaseRegion: k.LeaseRegion, Strict: k.Strict,
 		Bytes: k.Bytes, Quota: k.Quota, OverQuota: k.OverQuota, GroupElements: k.Group.Elements, Protected: k.Protected,
 	}
 	if k.Group.Depth > 0 {

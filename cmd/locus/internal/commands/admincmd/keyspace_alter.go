@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/internal/protocol/locality"
 )
 
 // defaultReplicas is the number of replicas of a keyspace that names none.
@@ -22,20 +24,21 @@ var errNoReplicas = errors.New("--replicas must be at least 1")
 
 func keyspaceAlter(env *cli.Env) *cobra.Command {
 	var (
-		replicas  int
-		zones     []string
-		leaseZone string
-		merge     mergeFlag
-		quota     cli.SizeFlag
+		replicas int
+		rules    ruleFlags
+		system   bool
+		merge    mergeFlag
+		quota    cli.SizeFlag
 	)
 	c := &cobra.Command{
-		Use: "alter NAME", Short: "Change a keyspace's replicas, zones, lease zone, merge policy or quota",
+		Use: "alter NAME", Short: "Change a keyspace's replicas, placement rules, merge policy or quota",
 		Long: `Change where the replicas and leases of a keyspace should be. Omitted settings are unchanged. The command returns when the
 change is recorded. The ranges then follow, each by adding replicas before it removes any; "locus status" counts those that
 have not yet, and "locus range explain" says what one waits for.
 
 A range has a replica outside --zones only while it would have too few otherwise, and has its lease outside --lease-zone only
-while no replica there can lead. An empty value allows all zones again.
+while no replica there can lead. An empty value allows all zones again. The same holds for regions. With --strict,
+a range stays under-replicated rather than leave. The keyspace NAME-indexes of a table or an app follows the rules of NAME.
 
 With --merge on, small ranges merge after an hour without writes, but the boundaries from --split-at, --split-into and
 "locus range split" stay. --merge all removes those too.
@@ -43,12 +46,17 @@ With --merge on, small ranges merge after an hour without writes, but the bounda
 A keyspace above its --quota refuses writes that add data, as on a nearly full disk, until records are deleted or the quota is
 raised. Only an administrator of the cluster may change a quota.`,
 		Example: "  locus keyspace alter orders --replicas 5 --zones a,b,c --lease-zone a\n  locus keyspace alter orders --zones '' --lease-zone ''\n" +
-			"  locus keyspace alter orders --quota 10GiB",
-		Args: cli.ExactArgs(1),
+			"  locus keyspace alter orders --quota 10GiB\n  locus keyspace alter --system --lease-region eu",
+		Args: func(c *cobra.Command, args []string) error {
+			if system {
+				return cli.ExactArgs(0)(c, args)
+			}
+			return cli.ExactArgs(1)(c, args)
+		},
 	}
 	c.Flags().IntVar(&replicas, "replicas", 0, "replicas of each range, up to 7; an even number survives no more failures than the odd one below it")
-	c.Flags().StringSliceVar(&zones, "zones", nil, "zones over which the replicas are spread, ZONE,...")
-	c.Flags().StringVar(&leaseZone, "lease-zone", "", "preferred zone for leaseholders")
+	c.Flags().BoolVar(&system, "system", false, "instead of NAME, alter the system range, whose leaseholder runs the placement driver")
+	rules.add(c)
 	c.Flags().Var(&merge, "merge", mergeUsage)
 	c.Flags().Var(&quota, "quota", quotaUsage)
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
@@ -56,22 +64,15 @@ raised. Only an administrator of the cluster may change a quota.`,
 		if c.Flags().Changed("replicas") && replicas < 1 {
 			return nil, errNoReplicas
 		}
-		if c.Flags().Changed("zones") {
-			change.Zones = []string{}
-			for _, zone := range zones {
-				change.Zones = append(change.Zones, strings.TrimSpace(zone))
-			}
-		}
-		if c.Flags().Changed("lease-zone") {
-			change.LeaseZone = &leaseZone
-		}
-		if c.Flags().Changed("quota") {
-			change.Quota = new(uint64(quota))
-		}
-		if change.Replicas == 0 && change.Zones == nil && change.LeaseZone == nil && merge == 0 && change.Quota == nil {
-			return nil, errors.New("locus keyspace alter needs --replicas, --zones, --lease-zone, --merge or --quota")
+		change.Quota = ifGiven(c, "quota", uint64(quota))
+		rules.change(c, &change)
+		if !slices.ContainsFunc([]string{"replicas", "regions", "zones", "lease-region", "lease-zone", "strict", "merge", "quota"}, c.Flags().Changed) {
+			return nil, errors.New("locus keyspace alter needs --replicas, --regions, --zones, --lease-region, --lease-zone, --strict, --merge or --quota")
 		}
 		return func(ctx context.Context, db *client.DB) error {
+			if system {
+				return db.AlterSystem(ctx, change)
+			}
 			if err := db.AlterKeyspace(ctx, args[0], change); err != nil {
 				return err
 			}
@@ -81,18 +82,65 @@ raised. Only an administrator of the cluster may change a quota.`,
 	return c
 }
 
+// ruleFlags holds the flags for placement rules.
+type ruleFlags struct {
+	regions, zones         []string
+	leaseRegion, leaseZone string
+	strict                 bool
+}
+
+func (f *ruleFlags) add(c *cobra.Command) {
+	c.Flags().StringSliceVar(&f.regions, "regions", nil, "regions over which the replicas are spread, REGION,...")
+	c.Flags().StringSliceVar(&f.zones, "zones", nil, "zones over which the replicas are spread, ZONE,...")
+	c.Flags().StringVar(&f.leaseRegion, "lease-region", "", "preferred region for leaseholders")
+	c.Flags().StringVar(&f.leaseZone, "lease-zone", "", "preferred zone for leaseholders")
+	c.Flags().BoolVar(&f.strict, "strict", false, "never make a replica outside --regions and --zones")
+}
+
+func (f *ruleFlags) change(c *cobra.Command, to *client.KeyspaceChange) {
+	to.Regions, to.Zones, to.Strict = trimmed(f.regions), trimmed(f.zones), ifGiven(c, "strict", f.strict)
+	to.LeaseRegion, to.LeaseZone = ifGiven(c, "lease-region", f.leaseRegion), ifGiven(c, "lease-zone", f.leaseZone)
+}
+
+// trimmed removes the spaces around names. The list of a flag that was not given stays nil.
+func trimmed(names []string) []string {
+	for i := range names {
+		names[i] = strings.TrimSpace(names[i])
+	}
+	return names
+}
+
+func ifGiven[T any](c *cobra.Command, flag string, value T) *T {
+	if !c.Flags().Changed(flag) {
+		return nil
+	}
+	return &value
+}
+
 // hasRules says whether somebody has said where a keyspace's replicas should be, or how many.
 func hasRules(k client.KeyspaceInfo) bool {
-	return k.Replicas != 0 || k.Zones() != nil || k.LeaseZone != ""
+	return k.Replicas != 0 || rulesText(k) != ""
 }
 
 // replicasText describes where a keyspace wants its replicas.
 func replicasText(k client.KeyspaceInfo) string {
-	text := fmt.Sprint(cmp.Or(k.Replicas, defaultReplicas))
+	return fmt.Sprint(cmp.Or(k.Replicas, defaultReplicas)) + rulesText(k)
+}
+
+// rulesText describes the placement rules of a keyspace, as the end of a phrase. It is empty if there are none.
+func rulesText(k client.KeyspaceInfo) (text string) {
+	if k.Strict {
+		text = " strictly"
+	}
 	if zones := k.Zones(); zones != nil {
 		text += " in " + strings.Join(zones, ",")
 	}
-	if k.LeaseZone != "" {
+	if regions := k.Regions(); regions != nil {
+		text += " in region " + strings.Join(regions, ",")
+	}
+	if k.LeaseRegion != "" {
+		text += ", led from " + locality.Place{Region: k.LeaseRegion, Zone: k.LeaseZone}.String()
+	} else if k.LeaseZone != "" {
 		text += ", led from " + k.LeaseZone
 	}
 	return text

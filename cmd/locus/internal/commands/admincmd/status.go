@@ -258,6 +258,9 @@ func printStatus(env *cli.Env, st client.Status, nodes []client.NodeInfo, missin
 			AnsweredBy: st.NodeID, Version: st.Version, ClusterVersion: st.Upgrade.Version,
 		})
 	}
+	if rules := rulesText(st.SystemRules); rules != "" {
+		text += "system     " + strings.TrimLeft(rules, ", ") + "\n"
+	}
 	if st.Retention != 0 {
 		text = fmt.Sprintf("retention  %s\n%s", duration.Format(st.Retention), text)
 	}

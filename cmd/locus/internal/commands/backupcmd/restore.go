@@ -25,6 +25,7 @@ type restoreFlags struct {
 	at      momentFlag
 	replace bool
 	noJobs  bool
+	noRules bool
 	users   bool
 
 	resumeJobs bool
@@ -78,6 +79,7 @@ continue at once, except in a keyspace that gets another name.`,
 	c.Flags().StringVar(&f.as, "as", "", "new names for the keyspaces of -k, NAME,...")
 	c.Flags().StringSliceVar(&f.exclude, "exclude", nil, "keyspaces to exclude from a restore of all keyspaces: NAME,...")
 	c.Flags().BoolVar(&f.replace, "replace", false, "drop existing keyspaces with the same names")
+	c.Flags().BoolVar(&f.noRules, "no-rules", false, "ignore the placement rules in the backup, also strict ones")
 	c.Flags().BoolVar(&f.noJobs, "no-jobs", false, "leave out triggers, schedules, windows, tasks and messages")
 	c.Flags().BoolVar(&f.resumeJobs, "resume-jobs", false, "resume the triggers, schedules and windows that were running and can continue")
 	c.Flags().BoolVar(&f.users, "users", false, "also add the backup's users, grants and limits; does not enable permissions")
@@ -104,7 +106,7 @@ continue at once, except in a keyspace that gets another name.`,
 }
 
 func (f *restoreFlags) options(keyspaces []string) (backup.RestoreOptions, error) {
-	o := backup.RestoreOptions{Keyspaces: keyspaces, Exclude: f.exclude, Replace: f.replace, NoJobs: f.noJobs, Users: f.users, As: map[string]string{}}
+	o := backup.RestoreOptions{Keyspaces: keyspaces, Exclude: f.exclude, Replace: f.replace, NoJobs: f.noJobs, NoRules: f.noRules, Users: f.users, As: map[string]string{}}
 	if o.ResumeJobs = f.resumeJobs; f.resumeJobs && f.noJobs {
 		return o, errors.New("--resume-jobs can't be combined with --no-jobs")
 	}
