@@ -38,7 +38,7 @@ func (w *world) withDisks(capacity uint64) {
 // weigh is the size of a range, or 0 in tests without disks.
 func (w *world) weigh(r *simRange) uint64 {
 	if w.disks == nil || r.desc.ID <= 3 {
-		return 0
+		return w.sizes[r.desc.ID]
 	}
 	return simRangeBytes
 }

@@ -61,7 +61,8 @@ type world struct {
 	// disks are nil in tests that are not about them. mayFill has the stores whose disks may become nearly full.
 	disks   map[ids.StoreID]*simDisk
 	mayFill map[ids.StoreID]bool
-	written func() // if not nil, it is called after each write of the records
+	sizes   map[ids.RangeID]uint64 // of the ranges in a world without disks
+	written func()                 // if not nil, it is called after each write of the records
 }
 
 type simStore struct {

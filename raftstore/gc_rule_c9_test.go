@@ -43,6 +43,21 @@ func (c *testCluster) remove(id ids.RangeID, store ids.StoreID) error {
 	return c.operate(n, op)
 }
 
+// Rule L41: a learner is refused if the voter that it is to replace has to stay.
+func TestL41NoCopyForAReplicaThatStays(t *testing.T) {
+	c, _ := youngCluster(t)
+	c.must(c.remove(testRange, 3))
+	c.tick(20)
+	replace := func(store ids.StoreID) error {
+		n, op := c.operator(testRange)
+		rep, _ := c.info(testRange, n.id).Descriptor.On(store)
+		op.Step = &locuspb.Operator_AddLearner{AddLearner: &locuspb.AddLearner{StoreId: 3, Replaces: uint64(rep.ID)}}
+		return c.operate(n, op)
+	}
+	want[*api.RetryError](t, "a successor of the only replica with history", replace(1))
+	c.must(replace(2))
+}
+
 // Rule C9: the last replica that can be read furthest back is not removed until the retention window has passed the
 // timestamps that the others can't show.
 //

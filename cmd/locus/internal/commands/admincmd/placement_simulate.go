@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,6 +30,8 @@ const unmetShown = 10
 type whatIf struct {
 	view, save         string
 	add                int
+	addRegion          string
+	stopRegions        []string
 	addZone            string
 	stopZones          []string
 	stop, decommission []string
@@ -52,6 +55,8 @@ before it removes the last replica that can be read that far back.`,
 	c.Flags().StringVar(&f.save, "save", "", "write the cluster to a new file, as it is before the other flags change it")
 	c.Flags().IntVar(&f.add, "add", 0, "number of empty nodes to add, each in the zone with the fewest nodes")
 	c.Flags().StringVar(&f.addZone, "add-zone", "", "zone of the nodes added by --add")
+	c.Flags().StringVar(&f.addRegion, "add-region", "", "region of the nodes added by --add")
+	c.Flags().StringSliceVar(&f.stopRegions, "stop-region", nil, "regions that are lost, REGION,...")
 	c.Flags().StringSliceVar(&f.stop, "stop", nil, "stores that are lost, STORE,...")
 	c.Flags().StringSliceVar(&f.stopZones, "stop-zone", nil, "zones that are lost, ZONE,...")
 	c.Flags().StringSliceVar(&f.decommission, "decommission", nil, "stores that are decommissioned, STORE,...")
@@ -87,6 +92,10 @@ func (f *whatIf) validate() error {
 		return errors.New("--add can't be negative")
 	case f.addZone != "" && f.add == 0:
 		return errors.New("--add-zone needs --add")
+	case f.addRegion != "" && f.add == 0:
+		return errors.New("--add-region needs --add")
+	case f.addRegion != "" && keys.CheckRegion(f.addRegion) != nil:
+		return keys.CheckRegion(f.addRegion)
 	case f.addZone != "":
 		return keys.CheckZone(f.addZone)
 	}
@@ -97,6 +106,11 @@ func (f *whatIf) validate() error {
 func (f *whatIf) apply(c *simulate.Cluster) error {
 	for _, zone := range f.stopZones {
 		if err := c.StopZone(zone); err != nil {
+			return err
+		}
+	}
+	for _, region := range f.stopRegions {
+		if err := c.StopRegion(region); err != nil {
 			return err
 		}
 	}
@@ -115,7 +129,7 @@ func (f *whatIf) apply(c *simulate.Cluster) error {
 			store.Leaving = true
 		}
 	}
-	return c.Add(f.add, f.addZone)
+	return c.AddInRegion(f.add, f.addRegion, f.addZone)
 }
 
 // liveCluster describes the cluster as it is. Moves under way count as not begun.
@@ -132,10 +146,14 @@ func liveCluster(ctx context.Context, db *client.DB) (*simulate.Cluster, error) 
 	if err != nil {
 		return nil, err
 	}
-	c, rules := &simulate.Cluster{}, map[string]client.KeyspaceInfo{}
+	status, err := db.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c, rules := &simulate.Cluster{}, map[string]client.KeyspaceInfo{"(system)": status.SystemRules}
 	for _, n := range nodes {
 		c.Stores = append(c.Stores, simulate.Store{
-			ID: ids.StoreID(n.Store), Zone: n.Zone, Dead: n.State != "up", Draining: n.Draining, Leaving: n.Leaving,
+			ID: ids.StoreID(n.Store), Region: n.Region, Zone: n.Zone, Dead: n.State != "up", Draining: n.Draining, Leaving: n.Leaving,
 			Capacity: n.CapacityBytes, Available: n.AvailableBytes, Full: n.NearlyFull,
 		})
 	}
@@ -145,7 +163,10 @@ func liveCluster(ctx context.Context, db *client.DB) (*simulate.Cluster, error) 
 	}
 	for _, r := range ranges {
 		k := rules[r.Keyspace]
-		out := simulate.Range{ID: ids.RangeID(r.ID), Bytes: r.Bytes, Work: r.Work, Replicas: k.Replicas, Zones: k.Zones(), LeaseZone: k.LeaseZone}
+		out := simulate.Range{
+			ID: ids.RangeID(r.ID), Bytes: r.Bytes, Work: r.Work, Replicas: k.Replicas,
+			Regions: k.Regions(), Zones: k.Zones(), LeaseRegion: k.LeaseRegion, LeaseZone: k.LeaseZone, Strict: k.Strict,
+		}
 		for _, rep := range r.Replicas {
 			if rep.Role == "voter" || rep.Role == "voter-incoming" {
 				if out.Voters = append(out.Voters, ids.StoreID(rep.Store)); rep.Store == r.Leaseholder {
@@ -242,7 +263,8 @@ func printSimulation(env *cli.Env, r simulate.Result) error {
 	}
 	t := output.NewTable(">store", "zone", "state", ">replicas", ">then", ">size", ">then", ">leases", ">then", ">work/s", ">then")
 	for _, x := range r.Stores {
-		t.Row(fmt.Sprint(uint64(x.ID)), cmp.Or(x.Zone, "-"), simulatedState(x.Store), output.Count(x.Before.Replicas), output.Count(x.After.Replicas),
+		zone := strings.Trim(x.Region+"/"+x.Zone, "/")
+		t.Row(fmt.Sprint(uint64(x.ID)), cmp.Or(zone, "-"), simulatedState(x.Store), output.Count(x.Before.Replicas), output.Count(x.After.Replicas),
 			output.Bytes(x.Before.Bytes), output.Bytes(x.After.Bytes), output.Count(x.Before.Leases), output.Count(x.After.Leases),
 			fmt.Sprint(x.Before.Work.Milliseconds(), " ms"), fmt.Sprint(x.After.Work.Milliseconds(), " ms"))
 	}
