@@ -39,7 +39,7 @@
 // apply.go. The prefix of a file names its subsystem; the packages in parentheses are under internal/.
 //
 //	store     request dispatch, recovery, checkpoints, clocks, admission control (storefmt, clockoffset, flow, stall),
-//	          finding replicas (roster), recurring reads (demand)
+//	          finding replicas (roster), recurring reads (demand), which stores are alive (liveness)
 //	executor  worker pools and timers (workers)
 //	raft      the Ready loop, inbound messages, the log, quiescence, leadership transfer
 //	replica   a replica's state and size, splits, membership changes, removal

@@ -23,7 +23,7 @@ import (
 const (
 	// MaxTaskWaiters bounds the requests that are parked in a store. Further ones are answered at once.
 	MaxTaskWaiters = 24 << 10
-	// cutOffAfter is the silence after which a store counts as unreachable. Stores ask for each other's clocks every second.
+	// cutOffAfter is the silence after which a store counts as unreachable. Several probes go unanswered in it.
 	cutOffAfter = 3 * time.Second
 )
 
@@ -190,7 +190,7 @@ func (s *Store) tickWaiters() {
 	}
 }
 
-// hearsMajority reports whether the stores of a majority of the voters, this one included, were heard since a time.
+// hearsMajority reports whether the stores of a majority of the voters, this one included, were present since a time.
 func (r *Replica) hearsMajority(since time.Duration) bool {
 	desc := r.snapshot().desc
 	if desc == nil {
@@ -198,7 +198,7 @@ func (r *Replica) hearsMajority(since time.Duration) bool {
 	}
 	voters, heard := desc.Voters(), 0
 	for _, v := range voters {
-		if v.ID == r.self || !r.store.liveness.silent(v.Store, since) {
+		if v.ID == r.self || !r.store.liveness.Missing(v.Store, since) {
 			heard++
 		}
 	}

@@ -113,6 +113,9 @@ type Options struct {
 	// replace a lost leader sooner, and leave less CPU for requests meanwhile. While more are awake, they do not wait for
 	// QuiesceTicks. Default 256.
 	PacedReplicas int
+	// ProbedPeers is how many peers an idle store probes in ten ticks. A store that has more probes them in turn, and sends
+	// no separate liveness messages. Default 5.
+	ProbedPeers int
 
 	// commitAtOnce: followers learn of a commit before it is visible on the leaseholder. Tests set it to check the
 	// other safeguards on their own.
@@ -228,6 +231,7 @@ func (o *Options) setDefaults() {
 	setDefault(&o.IdleTicks, 10)
 	setDefault(&o.QuiesceTicks, 30)
 	setDefault(&o.PacedReplicas, 256)
+	setDefault(&o.ProbedPeers, 5)
 	setDefault(&o.MaxQueuedCommands, 16384)
 	setDefault(&o.MaxQueuedBytes, 32<<20)
 	setDefault(&o.MaxCommandBytes, keys.MaxWriteBytes)

@@ -3,6 +3,7 @@ package raftstore
 import (
 	"errors"
 	"maps"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
@@ -35,17 +36,21 @@ func (s *Store) HandleRaft(from ids.StoreID, envs []*locuspb.RaftEnvelope) {
 		return
 	}
 	now := s.opts.Monotonic()
-	s.liveness.heard(from, 0, now)
+	s.liveness.Heard(from, 0, now)
 	for _, env := range envs {
+		if env.Incarnation != 0 {
+			s.liveness.Heard(from, env.Incarnation, now)
+		}
+		for _, store := range env.Unheard {
+			s.liveness.Reported(ids.StoreID(store), now)
+		}
 		if env.Probe != nil {
+			s.liveness.Promised(from, time.Duration(env.LivenessMs)*time.Millisecond, env.Incarnation != 0)
 			s.heardProbe(from, env.Probe)
 			continue
 		}
-		if env.Incarnation != 0 {
-			s.liveness.heard(from, env.Incarnation, now)
-			if env.RangeId == 0 {
-				continue
-			}
+		if env.Incarnation != 0 && env.RangeId == 0 {
+			continue
 		}
 		if env.Gone {
 			s.removeGoneReplica(env)

@@ -225,7 +225,11 @@ func (r *Replica) checkLeaderStore() {
 		return
 	}
 	lead, ok := s.desc.Replica(s.leader)
-	if ok && r.store.liveness.silent(lead.Store, r.store.opts.Monotonic()-r.store.opts.electionTimeout()) {
+	lost := r.store.liveness.Silent
+	if r.raft.unheard < r.store.opts.ElectionTicks-1 {
+		lost = r.store.liveness.Missing // the range may have been quiesced for most of the silence (rule D13)
+	}
+	if ok && lost(lead.Store, r.store.opts.Monotonic()-r.store.opts.electionTimeout()) {
 		r.leaderLost(lead.Store)
 	}
 }

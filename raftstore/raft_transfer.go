@@ -25,7 +25,7 @@ const recentHeartbeats = 3
 // recentlyHeard reports whether a store seems to be alive.
 func (r *Replica) recentlyHeard(store ids.StoreID) bool {
 	o := &r.store.opts
-	return !r.store.liveness.silent(store, o.Monotonic()-recentHeartbeats*time.Duration(o.HeartbeatTicks)*o.TickInterval)
+	return !r.store.liveness.Silent(store, o.Monotonic()-recentHeartbeats*time.Duration(o.HeartbeatTicks)*o.TickInterval)
 }
 
 // pendingTransfer is a requested transfer that begins as soon as its target is heard.
@@ -49,7 +49,7 @@ func (r *Replica) tickPendingTransfer() {
 	s := &r.raft.pendingTransfer
 	switch now := r.store.opts.Monotonic(); {
 	case s.done == nil:
-	case !r.store.liveness.silent(s.replica.Store, s.requested):
+	case !r.store.liveness.Silent(s.replica.Store, s.requested):
 		r.transfer(s.replica.ID)
 		s.finish(nil)
 	case now-s.requested >= r.store.opts.electionTimeout():

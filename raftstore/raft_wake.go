@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"math"
 	"slices"
-	"sync"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -62,11 +61,12 @@ func (s *Store) tickQuiesced() []*Replica {
 	groups := s.tickGroups.Names()
 	slices.SortStableFunc(groups, func(a, b tickGroup) int { return cmp.Compare(a.kind, b.kind) })
 	room := s.opts.PacedReplicas - int(s.waking.Load())
-	if s.liveness.allSilent(now - s.absentAfter()) {
+	if s.liveness.AllSilent(now - s.absentAfter()) {
 		room = 0
 	}
+	sendLiveness := int(s.ticks.Load())%s.opts.livenessTicks() == 0 && s.liveness.Promise() == 0 // rule D13
 	for _, g := range groups {
-		if g.kind == followedBy && int(s.ticks.Load())%s.livenessTicks() == 0 {
+		if g.kind == followedBy && sendLiveness {
 			s.opts.Transport.Send(g.store, []*locuspb.RaftEnvelope{{
 				FromStore: uint64(s.opts.StoreID), ToStore: uint64(g.store), Incarnation: s.incarnation,
 			}})
@@ -96,15 +96,15 @@ func (s *Store) awakeReplicas() []*Replica {
 
 // livenessTicks is the number of ticks between two liveness messages: two heartbeat intervals, or fewer if an election
 // timeout would not have room for two messages.
-func (s *Store) livenessTicks() int {
-	return min(2*s.opts.HeartbeatTicks, max(s.opts.HeartbeatTicks, s.opts.ElectionTicks/2))
+func (o *Options) livenessTicks() int {
+	return min(2*o.HeartbeatTicks, max(o.HeartbeatTicks, o.ElectionTicks/2))
 }
 
 // mustWake reports whether the event has happened for which a group waits.
 func (s *Store) mustWake(g tickGroup) bool {
 	switch g.kind {
 	case following:
-		return !s.liveness.alive(g.store, g.incarnation, s.opts.Monotonic()-s.opts.electionTimeout())
+		return !s.liveness.Alive(g.store, g.incarnation, s.opts.Monotonic()-s.opts.electionTimeout())
 	case leading:
 		return s.clocks.off.Load()
 	case opened:
@@ -169,61 +169,6 @@ func (r *Replica) wakeFor(m *raftpb.Message) {
 	}
 }
 
-// storeLiveness has the times, on this store's monotonic clock, at which other stores were last heard.
-type storeLiveness struct {
-	sync.Mutex
-	peers map[ids.StoreID]peerLiveness
-}
-
-type peerLiveness struct {
-	// incarnation identifies the process that sent the last liveness message. alive is when that arrived.
-	incarnation uint64
-	alive       time.Duration
-	heard       time.Duration // time of the last message of any kind
-}
-
-// heard records a message of a store. If incarnation is not 0, it was a liveness message.
-func (q *storeLiveness) heard(from ids.StoreID, incarnation uint64, now time.Duration) {
-	q.Lock()
-	defer q.Unlock()
-	if q.peers == nil {
-		q.peers = make(map[ids.StoreID]peerLiveness)
-	}
-	p := q.peers[from]
-	p.heard = now
-	if incarnation != 0 {
-		p.incarnation, p.alive = incarnation, now
-	}
-	q.peers[from] = p
-}
-
-// alive reports whether a given process of a store has sent a liveness message since a time.
-func (q *storeLiveness) alive(store ids.StoreID, incarnation uint64, since time.Duration) bool {
-	q.Lock()
-	defer q.Unlock()
-	p := q.peers[store]
-	return p.incarnation == incarnation && p.alive >= since
-}
-
-// silent reports whether no message has come from a store since a time.
-func (q *storeLiveness) silent(store ids.StoreID, since time.Duration) bool {
-	q.Lock()
-	defer q.Unlock()
-	return q.peers[store].heard < since
-}
-
-// allSilent reports whether no message has come from any store since a time.
-func (q *storeLiveness) allSilent(since time.Duration) bool {
-	q.Lock()
-	defer q.Unlock()
-	for _, p := range q.peers {
-		if p.heard >= since {
-			return false
-		}
-	}
-	return true
-}
-
 // absentAfter is the silence after which a store counts as absent. Stores that share a range exchange clock probes, also
 // while it is quiesced, and one of them may be lost.
 func (s *Store) absentAfter() time.Duration {
@@ -232,5 +177,5 @@ func (s *Store) absentAfter() time.Duration {
 
 // absent reports whether another store is down or cut off from this one.
 func (s *Store) absent(store ids.StoreID) bool {
-	return store != s.opts.StoreID && s.liveness.silent(store, s.lastTick()-s.absentAfter())
+	return store != s.opts.StoreID && s.liveness.Missing(store, s.lastTick()-s.absentAfter())
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/raftstore/internal/sweep"
 )
 
@@ -311,4 +312,70 @@ func (n *testNode) miscounted() (sum int) {
 		}
 	}
 	return sum
+}
+
+// rotatingCluster has a quiesced range on five stores. From version.Regions on, each probes one peer a second.
+func rotatingCluster(t *testing.T, at version.Number) *testCluster {
+	c := newTestCluster(t, 5, func(o *Options) {
+		o.ProbedPeers, o.Gate = 1, &version.Gate{}
+		o.Gate.Raise(at)
+	})
+	c.ok(testRange, put("x", "1"))
+	c.awaitQuiesced(60)
+	return c
+}
+
+// Rule D13: the turns begin only with the version, store by store, and neither they nor their end wake a range.
+func TestD13TurnsBeginWithTheVersion(t *testing.T) {
+	c := rotatingCluster(t, version.Regions-1)
+	messages := func() int {
+		_, ofStores := c.count()
+		for range 100 {
+			c.tick(1)
+			require.True(t, c.allQuiesced())
+			require.False(t, c.node(1).absent(2))
+			require.False(t, feedRange{r: c.node(1).replica(testRange)}.CutOff())
+		}
+		return *ofStores
+	}
+	before := c.node(2).Collect().Quiesced
+	require.Equal(t, 4*25+5*4*2*10, messages())
+	for _, n := range c.nodes {
+		n.opts.Gate.Raise(version.Regions)
+		messages()
+	}
+	require.Equal(t, 5*2*10, messages())
+	c.node(1).opts.ProbedPeers = 5
+	messages()
+	require.Equal(t, before, c.node(2).Collect().Quiesced)
+}
+
+func TestD13FollowersNoticeARestart(t *testing.T) {
+	c := rotatingCluster(t, version.Regions)
+	c.node(1).crash(true)
+	c.node(1).start()
+	c.lose = func(l testMessage) bool { return l.from == 1 && l.env.RangeId != 0 }
+	c.tick(15) // the replay of the log, the first probe, and an election timeout
+	require.True(t, c.info(testRange, 2).Leaseholder)
+}
+
+func TestD13ARefusedRequestProbesTheLeader(t *testing.T) {
+	for phase := range 4 {
+		c := rotatingCluster(t, version.Regions)
+		c.tick(10 * phase)
+		c.drop[[2]ids.StoreID{1, 2}] = true
+		want[*api.NotLeaseholderError](t, "get", c.do(c.node(2), testRange, get("x")).err())
+		c.tick(11)
+		require.False(t, c.node(2).quiesced(testRange))
+	}
+}
+
+func TestD13OneCutLinkCausesNoElections(t *testing.T) {
+	c := rotatingCluster(t, version.Regions)
+	c.drop[[2]ids.StoreID{1, 2}], c.drop[[2]ids.StoreID{2, 1}] = true, true
+	before := c.elections()
+	c.tick(600)
+	require.Equal(t, before, c.elections())
+	require.True(t, c.node(1).quiesced(testRange))
+	require.True(t, c.node(1).absent(2))
 }

@@ -191,6 +191,7 @@ func (r *Replica) notLeaseholder() error {
 	if s.desc != nil {
 		if lead, ok := s.desc.Replica(s.leader); ok && !(s.isLeader && (!s.leaseholder || r.fenced(s.desc))) {
 			e.Leaseholder = lead.Store
+			r.store.liveness.Doubt(lead.Store) // the client may have failed to reach it (rule D13)
 		}
 		e.Routes = []api.Route{s.route()}
 	}

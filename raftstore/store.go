@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/raftstore/internal/demand"
 	"github.com/locuskv/locus/raftstore/internal/feed"
 	"github.com/locuskv/locus/raftstore/internal/fulldisk"
+	"github.com/locuskv/locus/raftstore/internal/liveness"
 	"github.com/locuskv/locus/raftstore/internal/reserve"
 	"github.com/locuskv/locus/raftstore/internal/retention"
 	"github.com/locuskv/locus/raftstore/internal/roster"
@@ -45,7 +46,7 @@ type Store struct {
 	started time.Duration
 	// incarnation identifies this process to other stores. It is never 0.
 	incarnation  uint64
-	liveness     storeLiveness
+	liveness     *liveness.Tracker
 	early        earlyHeartbeats
 	excluded     exclusions
 	clocks       clockWatch

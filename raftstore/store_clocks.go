@@ -9,6 +9,7 @@ import (
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/clockoffset"
 	"github.com/locuskv/locus/raftstore/internal/flow"
@@ -120,22 +121,31 @@ func (r *Replica) fenced(d *topology.Descriptor) bool {
 // or not confirmed asks at the interval of heartbeats.
 const probeTicks = 10
 
+// turnTicks is the interval between two probes of a store that asks its peers in turn (rule D13).
+func (o *Options) turnTicks() int { return max(1, probeTicks/o.ProbedPeers) }
+
 // watchClock asks for other stores' clocks when that is due, and checks this store's clock. It is called once a tick.
 func (s *Store) watchClock() {
-	every := probeTicks
-	if s.clocks.off.Load() || !s.clock.Anchored() {
+	ticks, every := int(s.ticks.Load()), probeTicks
+	unsure := s.clocks.off.Load() || !s.clock.Anchored()
+	if unsure {
 		every = s.opts.HeartbeatTicks
 	}
-	if int(s.ticks.Load())%every == 1%every {
-		s.probeClocks()
+	if ticks%every == 1%every {
+		if peers := s.notePeers(); unsure || s.liveness.Promise() == 0 {
+			s.probeClocks(peers, nil)
+		}
 	}
+	s.probeClocks(s.liveness.Tick(s.opts.Monotonic(), ticks%s.opts.turnTicks() == 0))
 	s.judgeOwnClock()
 }
 
-// probeClocks asks all stores that have replicas of the same ranges.
-func (s *Store) probeClocks() {
-	for _, to := range s.notePeers() {
-		s.sendProbe(to, &locuspb.ClockProbe{Incarnation: s.incarnation, Asked: int64(s.opts.Monotonic())})
+// probeClocks asks some stores for their clocks, and tells them of stores that do not answer.
+func (s *Store) probeClocks(stores []ids.StoreID, unheard []uint64) {
+	for _, to := range stores {
+		now := s.opts.Monotonic()
+		s.liveness.Asked(to, now)
+		s.sendProbe(to, &locuspb.ClockProbe{Incarnation: s.incarnation, Asked: int64(now)}, unheard...)
 	}
 }
 
@@ -159,8 +169,10 @@ func (s *Store) notePeers() []ids.StoreID {
 	w.mu.Lock()
 	w.mu.peers, w.mu.alone, w.mu.hasReplicas = peers, alone, hasReplicas
 	maps.DeleteFunc(w.mu.samples, func(id ids.StoreID, _ clockoffset.Sample) bool { return !peers[id] })
+	sorted := slices.Sorted(maps.Keys(peers))
+	s.liveness.SetPeers(sorted, len(peers) > s.opts.ProbedPeers && s.opts.Gate.Version() >= version.Regions)
 	w.mu.Unlock()
-	return slices.Sorted(maps.Keys(peers))
+	return sorted
 }
 
 // allApplied says whether a replica with state st has applied its whole log.
@@ -169,10 +181,17 @@ func (s *Store) allApplied(st *replicaState, id ids.RangeID) bool {
 	return !ok || st.applied.Index >= g.Last
 }
 
-func (s *Store) sendProbe(to ids.StoreID, p *locuspb.ClockProbe) {
+func (s *Store) sendProbe(to ids.StoreID, p *locuspb.ClockProbe, unheard ...uint64) {
 	h := s.flow.Health(s.opts.StoreID)
 	p.Pressure, p.Stalled = h.Pressure, h.Stalled
-	s.opts.Transport.Send(to, []*locuspb.RaftEnvelope{{FromStore: uint64(s.opts.StoreID), ToStore: uint64(to), Probe: p}})
+	e := &locuspb.RaftEnvelope{
+		FromStore: uint64(s.opts.StoreID), ToStore: uint64(to), Probe: p,
+		Unheard: unheard, LivenessMs: uint64(s.liveness.Promise().Milliseconds()),
+	}
+	if e.LivenessMs > 0 && len(s.tickGroups.Members(tickGroup{kind: followedBy, store: to}, 1)) > 0 {
+		e.Incarnation = s.incarnation // the probe is also a liveness message
+	}
+	s.opts.Transport.Send(to, []*locuspb.RaftEnvelope{e})
 }
 
 // heardProbe handles a clock probe of another store: it answers a question, or takes the answer to a question that this
@@ -191,6 +210,7 @@ func (s *Store) heardProbe(from ids.StoreID, p *locuspb.ClockProbe) {
 	if s.opts.OnRoundTrip != nil {
 		s.opts.OnRoundTrip(from, now-asked)
 	}
+	s.liveness.Answered(from, now-asked)
 	sample, drift := clockoffset.NewSample(asked, now, time.Duration(p.Wall)), s.opts.MaxClockDrift
 	w := &s.clocks
 	w.mu.Lock()

@@ -118,7 +118,7 @@ func (s *Store) tickFlow() {
 	}
 	f.Report(s.opts.StoreID, f.health)
 	if f.health != was || was != (flow.Health{}) {
-		s.probeClocks() // probes carry the health, and their answers that of the peers
+		s.probeClocks(s.notePeers(), nil) // probes carry the health, and their answers that of the peers
 	}
 	if wait >= shedAfter {
 		s.shedLeases(f.log.Wait() < stall.Threshold)

@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/gapcache"
 	"github.com/locuskv/locus/raftstore/internal/feed"
+	"github.com/locuskv/locus/raftstore/internal/liveness"
 	"github.com/locuskv/locus/raftstore/internal/locks"
 	"github.com/locuskv/locus/raftstore/internal/retention"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -45,6 +46,9 @@ func Open(o Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{opts: o, engine: o.Engine, log: o.Log, clock: o.Clock, exec: o.Executor, logger: o.Logger, started: o.Monotonic(), incarnation: o.Rand.Uint64() | 1}
+	s.liveness = liveness.New(liveness.Options{
+		Interval: time.Duration(o.livenessTicks()) * o.TickInterval, Turn: time.Duration(o.turnTicks()) * o.TickInterval, Seed: s.incarnation,
+	})
 	s.handlers = map[keyrecord.Kind]dueHandler{
 		keyrecord.Task: s.runTask, keyrecord.Outbox: s.deliver, keyrecord.Receipt: s.settle,
 		keyrecord.Lock: s.settleLock, keyrecord.Exclusive: s.forgetWhenDue, keyrecord.Outcome: s.scanOutcomes,

@@ -64,6 +64,8 @@ type Cluster struct {
 	logBytes int64
 	// pace is raftstore.Options.PacedReplicas.
 	pace int
+	// probedPeers is raftstore.Options.ProbedPeers.
+	probedPeers int
 	// lull is the current lull, or the next one.
 	lull *lull
 

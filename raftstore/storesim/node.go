@@ -137,7 +137,7 @@ func (n *Node) open(proc *sim.Process) (*raftstore.Store, error) {
 		// The bounds are small, so that a short run reaches them.
 		RetainedEntries: 20 * uint64(n.ID%2), LogBytes: n.c.logBytes,
 		CheckpointTicks: 40, MaxLagBytes: 64 << 10, MaxEntryCommands: 8, Retention: n.c.retention,
-		MaxUncommittedBytes: 300, TailBytes: n.c.tailBytes, Gate: gate, PacedReplicas: n.c.pace,
+		MaxUncommittedBytes: 300, TailBytes: n.c.tailBytes, Gate: gate, PacedReplicas: n.c.pace, ProbedPeers: n.c.probedPeers,
 		HasQuota:    func(ids.KeyspaceID) bool { return n.c.quotas },
 		ExpiryBytes: []int64{1, 300, 1 << 20}[n.c.W.Rand.IntN(3)],
 	})

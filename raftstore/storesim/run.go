@@ -82,6 +82,7 @@ func Run(o Options) (Result, error) {
 	c.scanCache, c.cellBytes = []int64{-1, 64 << 10, 1 << 20}[w.Rand.IntN(3)], []int{100, 1000, 1 << 20}[w.Rand.IntN(3)]
 	c.gapRecords = 1 + w.Rand.IntN(3)
 	c.pace = []int{0, 2}[o.Seed%2]
+	c.probedPeers = []int{1, 0, o.Stores / 2, 0}[o.Seed/2%4]
 	c.tailBytes = []int64{1, 2 << 10, 1 << 20}[w.Rand.IntN(3)]
 	c.quotas = o.Seed%2 == 1
 	c.onStop, c.onJoint, c.onMergeStep = r.storeStopped, r.isolateJointLeader, r.mergeStepped

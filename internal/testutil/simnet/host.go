@@ -20,6 +20,18 @@ type Host struct {
 	offset  atomic.Int64 // of the wall clock, in nanoseconds
 	free    atomic.Uint64
 	crashed bool
+	sent    Traffic
+}
+
+// Traffic counts writes to connections, datagrams, and the bytes of both.
+type Traffic struct{ Writes, Datagrams, Bytes int }
+
+// TakeTraffic returns what the host has sent since the last call.
+func (h *Host) TakeTraffic() (sent Traffic) {
+	h.n.mu.Lock()
+	defer h.n.mu.Unlock()
+	sent, h.sent = h.sent, Traffic{}
+	return sent
 }
 
 var _ machine.Machine = (*Host)(nil)

@@ -188,6 +188,8 @@ func (c *conn) Write(b []byte) (n int, err error) {
 		if fits := min(len(b)-n, window-s.size); fits > 0 {
 			s.send(bytes.Clone(b[n : n+fits]))
 			n += fits
+			c.host.sent.Writes++
+			c.host.sent.Bytes += fits
 		}
 		if n == len(b) {
 			return n, nil

@@ -73,6 +73,8 @@ func (p *packetConn) WriteTo(b []byte, to net.Addr) (int, error) {
 	if p.closed {
 		return 0, net.ErrClosed
 	}
+	p.host.sent.Datagrams++
+	p.host.sent.Bytes += len(b)
 	if q := n.packets[at.Port()]; q != nil && !n.link(p.host, q.host).isCut() {
 		d := datagram{data: bytes.Clone(b), from: p.LocalAddr()}
 		time.AfterFunc(n.link(p.host, q.host).delay, func() { q.deliver(d) })

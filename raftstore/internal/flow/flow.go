@@ -42,7 +42,7 @@ const (
 	maxWait = time.Second
 	// quantum is the interval at which waiting writes are admitted. Those of one interval can share Raft entries.
 	quantum = 10 * time.Millisecond
-	// healthLifetime is how long a store's report counts. Stores report at least once a second.
+	// healthLifetime is how long a store's report counts. A store that is not well reports several times a second.
 	healthLifetime = 3 * time.Second
 )
 
