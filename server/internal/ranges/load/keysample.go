@@ -47,6 +47,9 @@ func (s *keySample) cover(d, work time.Duration) {
 	s.step = max(1, time.Duration(float64(work)*d.Seconds()/loadKeys))
 }
 
+// byAge returns a copy of the sample, oldest key first.
+func (s *keySample) byAge() [][]byte { return slices.Concat(s.ring[s.oldest:], s.ring[:s.oldest]) }
+
 // largestGroup returns the group with most of the sampled keys, and its share of them. It returns nil if there are too few
 // keys. It sorts the sample.
 func largestGroup(sampled [][]byte, layout keys.Layout) (largest []byte, share float64) {
@@ -71,6 +74,36 @@ func leadingGroup(sorted [][]byte, layout keys.Layout) (group []byte, n int) {
 		n++
 	}
 	return group, n
+}
+
+// lastingSplit returns a split key near that of evenSplit which also divides later requests, or nil if there is none.
+// sampled is ordered by age.
+//
+// Rule D14: A range is split for its load only at a key that later requests fall on both sides of.
+// The key comes from the older half of the sample, and each side must get a fifth of the newest quarter. So a queue is
+// split between its head and its tail, even if one of them has more than half of the work.
+//
+// Without it: with ascending or descending keys, one side gets all further requests, and is split again every 11 seconds.
+//
+// Tests: TestD14…; TestSequentialKeys in internal/suites/regions.
+func lastingSplit(sampled [][]byte, span keys.Span, layout keys.Layout) (best []byte) {
+	even := evenSplit(slices.Clone(sampled), span, layout)
+	if even == nil {
+		return nil
+	}
+	older := slices.SortedFunc(slices.Values(sampled[:len(sampled)/2]), bytes.Compare)
+	newest := slices.SortedFunc(slices.Values(sampled[len(sampled)*3/4:]), bytes.Compare)
+	for _, key := range older {
+		group := layout.GroupOf(key)
+		left, _ := slices.BinarySearchFunc(newest, group, bytes.Compare)
+		if 5*min(left, len(newest)-left) < len(newest) || !span.Contains(group) || bytes.Equal(group, span.Start) {
+			continue
+		}
+		if best = group; bytes.Compare(best, even) >= 0 {
+			break
+		}
+	}
+	return best
 }
 
 // evenSplit returns the start of the group that divides the sampled keys most evenly. It returns nil if there are too

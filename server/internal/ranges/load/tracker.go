@@ -294,7 +294,7 @@ func (l *Tracker) Proposal(info raftstore.RangeInfo, layout keys.Layout) *locusp
 	if wish == nil {
 		return nil
 	}
-	if wish.Key = evenSplit(sampled, info.Descriptor.Span, layout); wish.Key == nil {
+	if wish.Key = lastingSplit(sampled, info.Descriptor.Span, layout); wish.Key == nil {
 		return nil
 	}
 	return wish
@@ -308,9 +308,9 @@ func (l *Tracker) busy(info raftstore.RangeInfo) (wish *locuspb.SplitWish, sampl
 	case !r.of(info.Term, info.Descriptor):
 	case r.muchWork >= l.minBusy:
 		// Drivers that predate ForWork treat a proposal without requests as size-based, and would always accept it.
-		return &locuspb.SplitWish{Reason: "more than a quarter of a core", Requests: max(r.rate, 1), ForWork: true}, slices.Clone(r.keys.ring)
+		return &locuspb.SplitWish{Reason: "more than a quarter of a core", Requests: max(r.rate, 1), ForWork: true}, r.keys.byAge()
 	case r.manyRequests >= l.minBusy:
-		return &locuspb.SplitWish{Reason: "more than " + strconv.FormatUint(l.limit, 10) + " requests per second", Requests: r.rate}, slices.Clone(r.keys.ring)
+		return &locuspb.SplitWish{Reason: "more than " + strconv.FormatUint(l.limit, 10) + " requests per second", Requests: r.rate}, r.keys.byAge()
 	}
 	return nil, nil
 }

@@ -152,6 +152,48 @@ func TestLoads(t *testing.T) {
 	require.Equal(t, uint64(50), l.Requests())
 }
 
+func TestD14ASplitDividesLaterRequests(t *testing.T) {
+	queue := func(headTenths, direction int) func(int) int {
+		return func(i int) int {
+			if i%10 < headTenths {
+				return direction * i
+			}
+			return direction * (i + 100_000)
+		}
+	}
+	for _, tc := range []struct {
+		name   string
+		key    func(i int) int
+		splits bool
+	}{
+		{"ascending", func(i int) int { return i }, false},
+		{"descending", func(i int) int { return -i }, false},
+		{"roughly ascending", func(i int) int { return i + i*37%20 }, false},
+		{"uniform", func(i int) int { return i * 37 % 100 }, true},
+		{"a queue", queue(5, 1), true},
+		{"a queue with a busy head", queue(7, 1), true},
+		{"a queue with a busy tail", queue(3, 1), true},
+		{"a descending queue", queue(6, -1), true},
+	} {
+		key := func(i int) []byte { return defaultLayout.Encode(fmt.Append(nil, 500_000+tc.key(i))) }
+		sample := keySample{step: 1}
+		for i := range 1000 {
+			sample.add(key(i), 1)
+		}
+		at := lastingSplit(sample.byAge(), defaultLayout.All(), defaultLayout)
+		require.Equal(t, tc.splits, at != nil, tc.name)
+		if tc.splits {
+			left := 0
+			for i := range 100 {
+				if string(key(2000+i)) < string(at) {
+					left++
+				}
+			}
+			require.InDelta(t, 50, left, 20, tc.name)
+		}
+	}
+}
+
 // TestSplitHalvesTheWork: few calls that take long are a reason to split, at a key that halves their time and not their
 // number.
 func TestSplitHalvesTheWork(t *testing.T) {

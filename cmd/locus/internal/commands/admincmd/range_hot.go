@@ -23,7 +23,8 @@ func rangeHot(env *cli.Env) *cobra.Command {
 		Use: "hot", Short: "List the ranges with the highest CPU load",
 		Long: "List the ranges that need most CPU time on their leaseholders, averaged over about 30 s: those of --keyspace\n" +
 			"if it is given, else of all keyspaces. A group that causes more than half of a range's work is named,\n" +
-			"because no split can help then. With --by-key, list the busiest and the most contended keys instead.\n\n" +
+			"because no split can help then. With --by-key, list the busiest and the most contended keys instead.\n" +
+			"A range whose requests have ascending or descending keys is split only for its size, because one half would get them all.\n\n" +
 			"The cpu column is an estimate, as a share of one core. Functions count with their elapsed time, reads and writes are\n" +
 			"sampled, and watches and followers are not counted. It is too low for 10 s after a lease transfer or a split.\n\n" +
 			"The rates of keys are averaged over about 10 s. One request in 64 is sampled, so keys below about 20 requests a second\n" +
