@@ -35,7 +35,7 @@ func TestSurvivalOfZonesAndRegions(t *testing.T) {
 func TestMovesHaveALineForEachReason(t *testing.T) {
 	require.Empty(t, Moves(client.Movement{}))
 	require.Equal(t, []string{
-		"1 range moving (500 B being copied), 7 waiting",
+		"1 range moving, 7 waiting, 500 B being copied",
 		"range 4 of a: it is being copied to s4",
 		"range 5 of a, for example, waits to add a replica: s2 is silent",
 	}, Moves(client.Movement{Moving: 1, MovingBytes: 500, Waiting: 7, Steps: []client.RangeStep{

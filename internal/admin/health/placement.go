@@ -72,9 +72,12 @@ func Moves(m client.Movement) []string {
 	if m.Moving+m.Waiting == 0 {
 		return nil
 	}
-	lines := []string{fmt.Sprintf("%s moving (%s being copied), %d waiting", rangeCount(m.Moving), units.Bytes(m.MovingBytes), m.Waiting)}
+	lines := []string{fmt.Sprintf("%s moving, %d waiting", rangeCount(m.Moving), m.Waiting)}
 	if m.Sampled {
 		lines[0] += " in a sample"
+	}
+	if m.MovingBytes > 0 {
+		lines[0] += ", " + units.Bytes(m.MovingBytes) + " being copied"
 	}
 	for i, s := range m.Steps {
 		if s.Waits == "" {

@@ -97,7 +97,7 @@ func TestThreeZonesInEachRegion(t *testing.T) {
 func TestANodeOfTheOnlyAllowedRegionDies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		eu := locustest.Place{Region: "eu", Zone: "a"}
-		c := locustest.New(t, locustest.Places(eu, eu, eu, place(1), place(2)),
+		c := locustest.New(t, locustest.Places(eu, eu, eu, place(1), place(2), place(4)),
 			locustest.Configure(func(_ int, o *server.Options) { o.DeadAfter = 15 * time.Second }))
 		must(t, c.DB.CreateKeyspace(t.Context(), "bound", client.KeyspaceOptions{Regions: []string{"eu"}, Strict: true}))
 		must(t, c.DB.CreateKeyspace(t.Context(), "loose", client.KeyspaceOptions{}))
