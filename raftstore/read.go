@@ -236,7 +236,9 @@ func (r *Replica) read(req *locuspb.Request, arrived time.Duration, tl *timeline
 		}
 		now := r.store.clock.Now()
 		least := max(now.AddMillis(-c.MaxStalenessMs), hlc.Timestamp(req.Token))
-		r.steady.noteStale(r, &s, least)
+		if c.MaxStalenessMs >= closeLag.Milliseconds() { // followers can't keep up with a tighter bound
+			r.steady.noteStale(r, &s, least)
+		}
 		ts := max(s.applied.Closed, least)
 		if req.GetScan() != nil {
 			if oldest, _ := r.oldestReadable(); oldest < now.Add(-2*commonLag) { // the next pages can be read too

@@ -204,22 +204,23 @@ func (d *steadyReads) noteFresh(r *Replica) {
 // noteStale records a read with bounded staleness, which accepts the timestamp oldest or a later one.
 //
 // Rule D12: A range with recurring stale reads closes a timestamp every second.
-// A follower reports such reads to its leader at most twice a second, unless its closed timestamp will serve them for a
-// long time. The leaseholder proposes empty entries (rule C1) until 12 s after the last report. They do not count as writes
-// for a merge (rule M6). A leader of an earlier release takes the report for a membership query.
+// A follower reports stale reads to its leader at most twice a second, unless its closed timestamp will serve them for a
+// long time. If the reads of all replicas together recur, the leaseholder proposes empty entries (rule C1) until 12 s after
+// the last. They do not count as writes for a merge (rule M6). A leader of an earlier release takes the report for a
+// membership query.
 //
 // Without it: the closed timestamp of a range without writes ages, and followers redirect stale reads to the leaseholder.
 //
 // Tests: TestD12…; the simulation.
 func (d *steadyReads) noteStale(r *Replica, s *replicaState, oldest hlc.Timestamp) {
-	o := &r.store.opts
+	o, now := &r.store.opts, int64(r.store.ticks.Load())
 	// The margin has room for the two reads that make a recurrence.
-	if s.applied.Closed > oldest.Add(2*demand.KeepTicks*o.TickInterval) || !d.stale.Sample(int64(r.store.ticks.Load())) {
+	if s.applied.Closed > oldest.Add(2*demand.KeepTicks*o.TickInterval) || !d.stale.Paused(now) {
 		return
 	}
-	if s.isLeader {
+	if recurs := d.stale.Note(now); recurs && s.isLeader {
 		d.expect(r, &d.stale)
-	} else if lead, ok := s.desc.Replica(s.leader); ok {
+	} else if lead, ok := s.desc.Replica(s.leader); ok && !s.isLeader {
 		o.Transport.Send(lead.Store, []*locuspb.RaftEnvelope{{
 			RangeId: uint64(r.id), FromReplica: uint64(r.self), ToReplica: uint64(lead.ID),
 			FromStore: uint64(o.StoreID), ToStore: uint64(lead.Store), ConfEpoch: s.desc.Epoch.Conf, Asks: true, Oldest: uint64(oldest),

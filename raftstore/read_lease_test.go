@@ -388,6 +388,7 @@ func TestD11BurstsAndPollsKeepNothing(t *testing.T) {
 	for range 3 {
 		c.awaitQuiesced(50)
 		c.ok(testRange, getAt("x", at))
+		c.ok(testRange, staleBy(0, get("x")))
 		c.ok(testRange, &locuspb.Request{Op: &locuspb.Request_ClockAt{ClockAt: &locuspb.ClockRequest{}}})
 	}
 	for range 3 {
@@ -421,13 +422,13 @@ func staleBy(d time.Duration, req *locuspb.Request) *locuspb.Request {
 	return req
 }
 
-func TestD12AFollowerAloneKeepsTimestampsClosing(t *testing.T) {
+func TestD12FollowersAloneKeepTimestampsClosing(t *testing.T) {
 	for _, pause := range []int{1, 20, 100} {
 		c := quiescedCluster(t)
 		c.tick(100)
 		before := c.info(testRange, 1).Applied
 		for tick := 0; tick < 400; tick += pause {
-			p := c.do(c.node(2), testRange, staleBy(5*time.Second, get("x")))
+			p := c.do(c.nodes[1+tick/pause%2], testRange, staleBy(5*time.Second, get("x")))
 			require.True(t, tick <= max(pause, 10) || p.value() == "1", "tick %d, every %d: %v", tick, pause, p.err())
 			c.tick(pause)
 		}

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore/internal/entry"
@@ -125,7 +126,7 @@ func (s *Store) answerMembershipQuery(env *locuspb.RaftEnvelope) {
 	}
 	switch _, member := st.desc.Replica(ids.ReplicaID(env.FromReplica)); {
 	case member && env.Oldest != 0: // the follower reports stale reads (rule D12)
-		r.steady.expect(r, &r.steady.stale)
+		r.steady.noteStale(r, &st, hlc.Timestamp(env.Oldest))
 	case member:
 		r.post(raftInput{run: func() { r.repeatQuiesce(ids.ReplicaID(env.FromReplica)) }})
 	}

@@ -34,10 +34,9 @@ func (r *Reads) Note(now int64) bool {
 	return pause >= burstTicks && pause < KeepTicks || r.Expected(now)
 }
 
-// Sample is Note for only one read in each burst, so reads without a pause recur too.
-func (r *Reads) Sample(now int64) bool {
-	return now+KeepTicks-r.forgotten.Load() >= burstTicks && r.Note(now)
-}
+// Paused reports whether the burst of the last recorded read is over. If only such reads are recorded, reads without any
+// pause recur too.
+func (r *Reads) Paused(now int64) bool { return now+KeepTicks-r.forgotten.Load() >= burstTicks }
 
 // Expected reports whether the range should stay ready for another read.
 func (r *Reads) Expected(now int64) bool { return now < r.until.Load() }
