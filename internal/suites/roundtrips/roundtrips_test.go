@@ -91,6 +91,9 @@ func (w *world) measure(t *testing.T, o operation) (steady []float64, idle float
 	time.Sleep(quiet)
 	idle = once()
 	for range repetitions {
+		if o.name == occasionalTransfer {
+			time.Sleep(2 * time.Second)
+		}
 		steady = append(steady, once())
 	}
 	return steady, idle

@@ -25,7 +25,11 @@ type operation struct {
 	do           func(w *world) error
 }
 
-const transferInOneRange = "transfer in one range"
+const (
+	transferInOneRange = "transfer in one range"
+	// occasionalTransfer is repeated with pauses that are longer than a lease.
+	occasionalTransfer = "transfer in two ranges, every 2 s"
+)
 
 // idleCounts returns the counts that are possible on idle ranges. A transfer in one range sends two reads at once to a
 // leader without a lease. The scheduler decides whether the second joins the first one's ReadIndex round or waits for the next.
@@ -68,7 +72,13 @@ var operations = []operation{
 
 	{"transfer in two ranges", 5, 6, func(w *world) error { return w.transfer(w.key(1, w.next()), w.key(2, w.next())) }},
 
+	// The read waits for the previous transfer's lock. Its release takes half a round trip to the other leaseholder and one to
+	// be replicated, and the client is back after one.
 	{"transfer in two ranges, always the same keys", 5.5, 6, func(w *world) error { return w.transfer(w.key(1, 0), w.key(2, 0)) }},
+
+	{"transfer in two ranges of a node, the same keys", 4, 5, func(w *world) error { return w.transfer(w.key(1, 0), w.key(4, 0)) }},
+
+	{occasionalTransfer, 5, 6, func(w *world) error { return w.transfer(w.key(1, 0), w.key(2, 0)) }},
 
 	{"procedure in its home range", 2, 2, func(w *world) error { return w.move(key(1, w.next()), key(1, w.next())) }},
 
