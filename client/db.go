@@ -202,6 +202,18 @@ func (db *DB) fetchRoutes(ctx context.Context, req *locuspb.RoutesRequest) error
 	return err
 }
 
+// findSlowNodes fetches the list of nodes in the background if a request has taken long.
+func (db *DB) findSlowNodes(began time.Time) {
+	db.nodes.mu.Lock()
+	defer db.nodes.mu.Unlock()
+	if time.Since(began) > clientcore.SlowAnswer && time.Since(db.nodes.listedAt) > clientcore.AskNodesEvery {
+		db.nodes.listedAt = time.Now()
+		db.spawn(func(life context.Context) {
+			_ = db.fetchRoutes(life, &locuspb.RoutesRequest{Span: &locuspb.Span{}, Limit: 1})
+		})
+	}
+}
+
 // learn records the nodes and routes of a response.
 func (db *DB) learn(m *locuspb.RoutesResponse) {
 	if len(m.Nodes) > 0 {
@@ -233,6 +245,8 @@ type directory struct {
 	first     string               // the address that answered Open
 	firstLeft int                  // how many more calls begin with it
 	silent    map[string]time.Time // when a node last failed to answer in time
+	slow      map[string]bool      // by address
+	listedAt  time.Time            // when the nodes were last set or asked for
 	keyspaces map[string]*Keyspace
 	// foreign has the times of the rounds in which the seeds have led to another cluster (rule L25).
 	foreign struct{ first, last time.Time }
@@ -246,13 +260,14 @@ func (d *directory) set(nodes []*locuspb.NodeInfo) map[string]bool {
 	for _, a := range d.seeds {
 		keep[a] = true
 	}
-	d.addrs, d.ids = d.addrs[:0], d.ids[:0]
+	d.addrs, d.ids, d.slow, d.listedAt = d.addrs[:0], d.ids[:0], map[string]bool{}, time.Now()
 	for _, n := range nodes {
 		if n.GetAddress() == "" || n.State == "left" {
 			continue
 		}
 		keep[n.Address] = true
 		if n.State != "dead" {
+			d.slow[n.Address] = n.Slow != ""
 			d.addrs, d.ids = append(d.addrs, n.Address), append(d.ids, ids.StoreID(n.StoreId))
 		}
 	}
@@ -309,7 +324,7 @@ func (d *directory) markSilent(addr string) {
 }
 
 // order lists all addresses in the order in which to try them: the known nodes, beginning with a different one each
-// time (but see firstCalls), then the configured addresses. Nodes that did not answer lately come last.
+// time (but see firstCalls), then the configured addresses. Nodes that are slow or did not answer lately come last.
 func (d *directory) order() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -329,7 +344,7 @@ func (d *directory) order() []string {
 		}
 	}
 	late := func(addr string) int {
-		if time.Since(d.silent[addr]) < silentFor {
+		if time.Since(d.silent[addr]) < silentFor || d.slow[addr] && time.Since(d.listedAt) < clientcore.AvoidSlowFor {
 			return 1
 		}
 		return 0

@@ -249,6 +249,7 @@ func runWithFailover(ctx context.Context, ks *Keyspace, req *locuspb.RunRequest,
 // failOver makes an attempt with one node after another, until one succeeds or says that there can be no other. It gives up when
 // no attempt has told of progress for runStallTimeout.
 func (db *DB) failOver(ctx context.Context, attempt func(addr string, progressed func()) (again bool, err error)) error {
+	defer db.findSlowNodes(time.Now())
 	stallDeadline := time.Now().Add(runStallTimeout)
 	for first := true; ; first = false {
 		var limited *RateLimitError // the refusal with the shortest wait

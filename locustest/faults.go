@@ -67,6 +67,9 @@ func (n *Node) Crash() {
 // REQUIRES: the cluster runs in fake time.
 func (n *Node) SetClockOffset(offset time.Duration) { n.simulated().SetClockOffset(offset) }
 
+// SetSyncDelay makes the node's disk slow: each sync of its Raft log takes so long. REQUIRES: the cluster runs in fake time.
+func (n *Node) SetSyncDelay(d time.Duration) { n.simulated().SetSyncDelay(d) }
+
 func (n *Node) simulated() *simnet.Host {
 	if n.host == nil {
 		panic("locustest: faults need a cluster in fake time; start it inside synctest.Test")

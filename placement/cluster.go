@@ -2,6 +2,7 @@ package placement
 
 import (
 	"bytes"
+	"cmp"
 	"time"
 
 	"github.com/locuskv/locus/api"
@@ -45,7 +46,8 @@ type cluster struct {
 type node struct {
 	id    ids.StoreID
 	info  *locuspb.NodeInfo
-	heard time.Duration // when the last heartbeat came; before the first one, the beginning of the term
+	speed *locuspb.NodeSpeed // of the latest heartbeat; nil: there was none
+	heard time.Duration      // when the last heartbeat came; before the first one, the beginning of the term
 	// priorSilence is the silence that earlier drivers have measured, until a heartbeat comes in this term
 	// (silence.go).
 	priorSilence time.Duration
@@ -177,7 +179,8 @@ func (c *cluster) observe(now time.Duration, n *node, req *locuspb.HeartbeatRequ
 	if infoChanged(n.info, req.Node) || stateChanged(n.info, req.Node) {
 		c.version++
 	}
-	n.info, n.heard, n.mapVersion = req.Node, now, req.MapVersion
+	n.info, n.heard, n.mapVersion = withVerdict(req.Node, n.info.GetSlow()), now, req.MapVersion
+	n.speed = cmp.Or(req.Node.Speed, &locuspb.NodeSpeed{}) // earlier releases measure nothing
 	n.heardFrom, n.priorSilence, n.succeeded = true, 0, false
 	n.supports, n.ready = numberOf(req.Node.Supports), numberOf(req.Node.Ready)
 	n.holdsVersion, n.readableFrom = req.HoldsVersion, hlc.Timestamp(req.ReadableFrom)
@@ -187,11 +190,11 @@ func (c *cluster) observe(now time.Duration, n *node, req *locuspb.HeartbeatRequ
 	return true
 }
 
-// infoChanged says whether the addresses, the zone or the version of a node differ between two descriptions.
+// infoChanged says whether the addresses, the place or the version of a node differ between two descriptions.
 func infoChanged(a, b *locuspb.NodeInfo) bool {
 	return a.GetAddress() != b.GetAddress() || a.GetHttpAddress() != b.GetHttpAddress() ||
 		a.GetGossipAddress() != b.GetGossipAddress() || a.GetVersion() != b.GetVersion() || a.GetZone() != b.GetZone() ||
-		!bytes.Equal(a.GetCertificate().GetHash(), b.GetCertificate().GetHash())
+		a.GetRegion() != b.GetRegion() || !bytes.Equal(a.GetCertificate().GetHash(), b.GetCertificate().GetHash())
 }
 
 // stateChanged says whether two descriptions of a node differ in something that is not recorded, and that other nodes need

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/placement/internal/slowness"
 )
 
 // Driver is the placement driver for one driver term. It is safe for concurrent use. It starts no goroutine, has no
@@ -81,6 +82,8 @@ type core struct {
 	propagations []*propagation // of the map, for AwaitMap
 	drops        []*propagation // of the drops that some node has not learned of, by version
 	notices      notices
+	speeds       slowness.Judge
+	speedsDue    time.Duration // when findSlow compares them next
 	// unannounced is the state before the cluster version was raised, until every live node uses the new version.
 	unannounced *clusterVersion
 	names       pendingNames
@@ -157,6 +160,7 @@ func (d *Driver) Tick() {
 			c.finishLeaves(now)
 			c.findLost(now)
 			c.beginRepairs()
+			c.findSlow(now)
 			c.giveNotices(now)
 		}
 	})

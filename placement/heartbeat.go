@@ -125,10 +125,10 @@ func (d *core) reportSoon(now time.Duration, n *node) bool {
 
 // recordAddress records the new address or version of a node, for the map of the next term.
 func (d *core) recordAddress(n *node) {
-	if !infoChanged(d.cat.stores[n.id], n.info) || len(d.jobs) > 0 || d.writing {
+	info := durableInfo(n.info)
+	if !infoChanged(d.cat.stores[n.id], info) || len(d.jobs) > 0 || d.writing {
 		return // nothing has changed, or the queue is busy: the next heartbeat tries again
 	}
-	info := durableInfo(n.info)
 	d.enqueue(job{
 		prepare: func() ([]*locuspb.Mutation, error) {
 			return []*locuspb.Mutation{putMessage(storeKey(info.StoreId), info)}, nil
@@ -141,7 +141,7 @@ func (d *core) recordAddress(n *node) {
 func durableInfo(n *locuspb.NodeInfo) *locuspb.NodeInfo {
 	return &locuspb.NodeInfo{
 		StoreId: n.StoreId, NodeId: n.NodeId, Address: n.Address, HttpAddress: n.HttpAddress,
-		GossipAddress: n.GossipAddress, Version: n.Version, Zone: n.Zone,
+		GossipAddress: n.GossipAddress, Version: n.Version, Region: n.Region, Zone: n.Zone, Slow: n.Slow,
 	}
 }
 

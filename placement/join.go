@@ -78,7 +78,7 @@ func (d *core) prepareJoin(node, info *locuspb.NodeInfo) ([]*locuspb.Mutation, e
 		return nil, hasLeft(id)
 	}
 	if known {
-		info.StoreId = uint64(id)
+		info.StoreId, info.Slow = uint64(id), d.cat.stores[id].Slow
 		if !infoChanged(d.cat.stores[id], info) {
 			return nil, nil
 		}

@@ -18,7 +18,7 @@ type Notice struct {
 	Stores []*locuspb.NodeInfo
 	More   int
 	// Ranges is the number of ranges that have lost their majority, or have it again. Lost ranges have none at present,
-	// of All that are known. These fields are 0 for StoresDead and StoresBack.
+	// of All that are known. These fields are 0 in notices about stores.
 	Ranges, Lost, All int
 }
 
@@ -35,6 +35,8 @@ const (
 	LostMajority
 	// RegainedMajority means that some of these ranges, or all, can work again.
 	RegainedMajority
+	// SpeedChanged means that one store has become slow or has recovered, as its description says.
+	SpeedChanged
 	noticeKinds
 )
 

@@ -171,6 +171,9 @@ func (d *core) mayTransfer(r *rangeState, req *locuspb.TransferRangeRequest) err
 	if lease := d.rulesOf(r).Lease; !lease.Contains(locality.PlaceOf(n.info)) && r.leader != to {
 		return invalid("store %s is not in %s, where the rules of range %s want its lease", to, lease, r.id)
 	}
+	if n.info.Slow != "" {
+		return invalid("store %s is slow, and accepts no leases: %s", to, n.info.Slow)
+	}
 	if n.info.ClockOff {
 		return &api.InvalidArgumentError{Reason: fmt.Sprintf("the clock of store %s is out of sync: it can't hold leases", to)}
 	}

@@ -24,6 +24,7 @@ func reportOf(n *node) *locuspb.NodeInfo {
 		}
 	}
 	info.Alerts = n.alerts.Report(n.reporter.Unanswered(), unreachable, n.log)
+	info.Speed = n.speed.Report(n.cmap.Nodes())
 	return info
 }
 
@@ -32,6 +33,7 @@ var (
 	limitUsed     = prometheus.NewDesc("locus_limit_used", "Use of a limit that users share. One node reports a limit of the cluster.", limitLabels, nil)
 	limitFullness = prometheus.NewDesc("locus_limit_fullness", "How close a shared limit is to refusing its largest user. At 1 it refuses.", limitLabels, nil)
 	cutOffNodes   = prometheus.NewDesc("locus_nodes_cut_off", "Live nodes to which this node cannot send Raft messages.", nil, nil)
+	nodeSlow      = prometheus.NewDesc("locus_node_slow", "1 if this node gets no leases because its links or its disk are slow.", nil, nil)
 	unanswered    = prometheus.NewDesc("locus_heartbeat_unanswered_seconds", "For how long the heartbeats of this node have got no answer.", nil, nil)
 )
 
@@ -41,6 +43,7 @@ func collectAlerts(ch chan<- prometheus.Metric, n *node) {
 		ch <- prometheus.MustNewConstMetric(limitFullness, gauge, u.Fullness(), u.Name, u.Object)
 	}
 	ch <- prometheus.MustNewConstMetric(cutOffNodes, gauge, float64(n.alerts.CutOff()))
+	ch <- prometheus.MustNewConstMetric(nodeSlow, gauge, boolValue(n.drain.Slow()))
 	ch <- prometheus.MustNewConstMetric(unanswered, gauge, n.reporter.Unanswered().Round(time.Millisecond).Seconds())
 }
 

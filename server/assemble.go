@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/raftstore/raftlog"
 	"github.com/locuskv/locus/server/checker"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/doors"
@@ -133,7 +134,7 @@ func (n *node) storeOptions() raftstore.Options {
 	plan := n.o.memoryPlan()
 	n.diskAdmission = &datadir.Admission{Self: n.ident.StoreID, Disk: n.disk, Map: n.cmap}
 	return raftstore.Options{
-		Ident: n.ident, Engine: n.buffered, Log: n.raftLog, Files: n.dir.FS, SnapshotDir: n.dir.File(datadir.SnapshotDir),
+		Ident: n.ident, Engine: n.buffered, Log: measuredLog{n.raftLog, n.raftLog.(raftlog.Compactor), &n.speed}, Files: n.dir.FS, SnapshotDir: n.dir.File(datadir.SnapshotDir),
 		Clock: n.clock, Monotonic: n.o.machine.Monotonic, Stopwatch: n.executor.Elapsed, TickInterval: n.o.TickInterval, Reads: n.o.readMode(), Executor: n.executor, Transport: n.raft, Logger: n.log, OnFatal: n.fail,
 		Retention: n.o.Retention, UnreadKept: n.o.unreadKept, CheckpointTicks: n.o.checkpointTicks,
 		ScanCacheBytes: n.o.ScanCacheBytes, DiskNearlyFull: func() bool { return n.disk.State().NearlyFull },
@@ -146,7 +147,7 @@ func (n *node) storeOptions() raftstore.Options {
 		Flow: raftstore.FlowOptions{CommandBytes: plan.Commands, BacklogBytes: plan.Backlog},
 		Gate: &n.gate, RaiseFormat: n.dir.RaiseFormat,
 		Evaluator: functions.NewEvaluator(n.background, n.functions, n.loads, n.refetchKeyspaces),
-		AdmitCall: n.admitCall, Carry: n.carry, RangeEnd: n.rangeEnd, OnContention: n.loads.Contended,
+		AdmitCall: n.admitCall, Carry: n.carry, RangeEnd: n.rangeEnd, OnContention: n.loads.Contended, OnRoundTrip: n.speed.RoundTrip,
 		NameKey:       func(key []byte) string { return views.NameKey(n.cmap, key) },
 		RunProcedure:  func(t raftstore.ProcedureTask, done func(error)) { n.procedures.StartTask(t, done) }, // only after AdmitCall
 		RetriedChange: events.RetriedChange, Windows: events.NewResults(n.surveyWindows), OnFull: n.alerts.RangeFull,
@@ -189,8 +190,9 @@ func (n *node) connectStore(s *raftstore.Store) {
 	n.reporter = heartbeat.NewReporter(n.ident.StoreID, heartbeat.Config{
 		Store: s, Clock: n.clock, Map: n.cmap, Splitter: n.splitter, Loads: n.loads,
 		Finder: n.finder, DriverHost: n.driverHost, Self: func() *locuspb.NodeInfo { return reportOf(n) }, Log: n.log,
-		Interval: cmp.Or(n.o.regularHeartbeats, n.o.HeartbeatInterval),
-		OnNodes:  n.keepPeers, OnVersion: n.hearVersion, MergeAfter: max(n.o.MergeAfter, s.Retention()+2*n.clock.MaxOffset()),
+		Interval:  cmp.Or(n.o.regularHeartbeats, n.o.HeartbeatInterval),
+		OnNodes:   func(nodes []*locuspb.NodeInfo) { n.drain.Review(); n.keepPeers(nodes) },
+		OnVersion: n.hearVersion, MergeAfter: max(n.o.MergeAfter, s.Retention()+2*n.clock.MaxOffset()),
 		Auth: n.authority.Report, OnAuth: n.hearPolicy, OnMap: n.recovery.SaveKeyspaces,
 		OnLeaseRenewed: n.functions.Lease.Renew, LeaseWanted: n.functions.Lease.Wanted,
 		OnFunctions: func(list []*locuspb.FunctionInfo) {

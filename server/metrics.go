@@ -56,6 +56,7 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- limitUsed
 	ch <- limitFullness
 	ch <- cutOffNodes
+	ch <- nodeSlow
 	ch <- unanswered
 	c.queues.Describe(ch)
 }

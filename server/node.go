@@ -54,6 +54,7 @@ import (
 	"github.com/locuskv/locus/server/internal/member/drain"
 	"github.com/locuskv/locus/server/internal/member/heartbeat"
 	"github.com/locuskv/locus/server/internal/member/recoverer"
+	"github.com/locuskv/locus/server/internal/member/speed"
 	"github.com/locuskv/locus/server/internal/observe/activity"
 	"github.com/locuskv/locus/server/internal/observe/tracing"
 	"github.com/locuskv/locus/server/internal/observe/views"
@@ -110,6 +111,7 @@ type node struct {
 	subscribed *subscription.Service
 	tracker    *tracing.Tracker
 	alerts     alerts.Board
+	speed      speed.Meter
 	activity   *activity.Registry
 	runner     *rangerun.Runner
 	gateway    *gateway.Gateway
@@ -172,6 +174,9 @@ func start(ctx context.Context, o Options) (*node, error) {
 		return nil, err // before any data is touched
 	}
 	n := &node{o: o, started: o.machine.Now(), creds: creds, cmap: &clustermap.Map{}}
+	if host, ok := o.machine.(interface{ DelaySync() }); ok {
+		n.speed.Fault = host.DelaySync
+	}
 	n.Node = Node{httpSecure: o.exposesHTTP(), shutDown: n.stop, failed: make(chan struct{}), stopped: make(chan struct{})}
 	n.log = n.o.Logger
 	n.background, n.cancel = context.WithCancel(context.Background())
@@ -341,6 +346,7 @@ func (n *node) startLoops(context.Context) error {
 	n.wg.Go(func() { n.reporter.Run(n.background) })
 	n.wg.Go(func() { n.askForHeartbeats(n.background, n.driverHost.Awaited) })
 	n.wg.Go(func() { n.awaitCatchUp(n.background) })
+	n.wg.Go(func() { n.speed.Probe(n.background, n.dir.FS, n.dir.File(datadir.ProbeFile), n.cmap.Nodes) })
 	n.wg.Go(func() { n.drain.Run(n.background) })
 	n.wg.Go(func() { n.runKeys.Run(n.background) })
 	n.wg.Go(func() { n.keeper.Run(n.background) })

@@ -8,6 +8,7 @@ import (
 	"github.com/locuskv/locus/raftstore/raftlog"
 	"github.com/locuskv/locus/server/internal/member/datadir"
 	"github.com/locuskv/locus/server/internal/member/memory"
+	"github.com/locuskv/locus/server/internal/member/speed"
 )
 
 // memoryPlan divides Memory. REQUIRES: Memory and MemTableBytes have their defaults.
@@ -50,6 +51,15 @@ func (n *node) raftLogOptions(reserve *vfs.Reserve) raftlog.Options {
 		Logger:      n.log,
 	}
 }
+
+// measuredLog is a Raft log whose syncs are measured.
+type measuredLog struct {
+	raftlog.Log
+	raftlog.Compactor
+	meter *speed.Meter
+}
+
+func (l measuredLog) Sync() error { return l.meter.Sync(l.Log.Sync) }
 
 // engineOptions returns the options of the node's engine.
 func (n *node) engineOptions(reserve *vfs.Reserve) engine.BadgerOptions {

@@ -130,6 +130,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The changed certificate files of {{ $labels.instance }} can't be used; a restart would cut the node off"
+      - alert: LocusNodeSlow
+        expr: locus_node_slow == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has slow links or a slow disk, and gets no leases: see locus status"
       - alert: LocusStoreStalls
         expr: increase(locus_stall_seconds_total[10m]) > 10
         labels: {severity: warning}

@@ -107,6 +107,18 @@ tests:
           - exp_labels: {severity: warning, instance: filling}
             exp_annotations: {summary: "The disk of filling will be nearly full within a day"}
 
+  - name: a slow node
+    interval: 1m
+    input_series:
+      - {series: 'locus_node_slow{instance="a"}', values: "1x10"}
+      - {series: 'locus_node_slow{instance="b"}', values: "0x10"}
+    alert_rule_test:
+      - alertname: LocusNodeSlow
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "a has slow links or a slow disk, and gets no leases: see locus status"}
+
   - name: clocks
     interval: 1m
     input_series:

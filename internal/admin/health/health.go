@@ -34,7 +34,7 @@ func (e *Error) Error() string {
 func (e *Error) Unwrap() error { return e.Cause }
 
 // Missing says what a cluster lacks. It is empty if the cluster is healthy: every range has its replicas, a leaseholder
-// and room on its disks, no replicas are known to differ, no continuous backup is behind, no node is stalled or suspected to
+// and room on its disks, no replicas are known to differ, no continuous backup is behind, no node is slow, stalled or suspected to
 // be dead, and all live ones take new connections and get answers. nodes may be nil; without them nothing is said about
 // certificates and unclear ranges.
 func Missing(s client.Status, nodes []client.NodeInfo) string {
@@ -42,6 +42,7 @@ func Missing(s client.Status, nodes []client.NodeInfo) string {
 	if len(s.NearlyFull) > 0 {
 		out = append(out, fmt.Sprintf("the disk of %s is nearly full", stores(s.NearlyFull)))
 	}
+	out = append(out, slowNodes(nodes, "s%d is slow (%s)")...)
 	if slices.ContainsFunc(s.Backups, BackupIsBehind) {
 		out = append(out, "a continuous backup is behind")
 	}

@@ -24,7 +24,7 @@ func cannotWrite(nodes []client.NodeInfo) string {
 	return "writes are stalled on " + stores(list)
 }
 
-// stalls warns of nodes that are stalled or were recently, and of those that slow their writers.
+// stalls warns of nodes that are stalled or were recently, of slow ones, and of those that slow their writers.
 func stalls(nodes []client.NodeInfo) []Warning {
 	var stalled, slowed []string
 	for _, n := range nodes {
@@ -43,5 +43,15 @@ func stalls(nodes []client.NodeInfo) []Warning {
 			slowed = append(slowed, fmt.Sprintf("s%d does not keep up and has a write pressure of %.2f: bulk writes and jobs are slowed, and above 0.5 all writes", n.Store, p))
 		}
 	}
-	return append(warning("stalls", stalled), warning("writes", slowed)...)
+	return slices.Concat(warning("stalls", stalled), warning("slow", slowNodes(nodes, "s%d gets no leases until it recovers: %s")), warning("writes", slowed))
+}
+
+// slowNodes describes each slow node with a format, which gets its store id and the reason.
+func slowNodes(nodes []client.NodeInfo, format string) (lines []string) {
+	for _, n := range nodes {
+		if n.Slow != "" && n.State != "dead" {
+			lines = append(lines, fmt.Sprintf(format, n.Store, n.Slow))
+		}
+	}
+	return lines
 }

@@ -45,7 +45,7 @@ type store struct {
 	listed bool
 	// near: the store is in Options.Zone, and not in another region. inRegion: it is in Options.Region.
 	near, inRegion bool
-	// restUntil is the end of the pause that the store asked for when it last refused a request.
+	// restUntil is the end of the pause that the store asked for when it last refused a request, or of AvoidSlowFor.
 	restUntil Instant
 	latency   latency
 }

@@ -147,6 +147,7 @@ type Core struct {
 	ranAt        Instant    // time of the last event
 	resumedAt    Instant    // when the process went on after it was suspended; 0: never
 	asked        *keys.Span // the span whose routes were requested and have not arrived
+	nodesAskedAt Instant    // see SlowAnswer
 	routesSoonAt Instant    // refresh does nothing before this time
 	out          Effects
 	candidates   []*store // scratch

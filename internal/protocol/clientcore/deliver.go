@@ -95,6 +95,9 @@ func (c *Core) RoutesArrived(now Instant, m *locuspb.RoutesResponse) {
 		s.listed = n.GetState() == "up" || n.GetState() == "suspect" || n.GetState() == ""
 		s.inRegion = c.o.Region != "" && n.Region == c.o.Region
 		s.near = c.o.Zone != "" && n.Zone == c.o.Zone && (s.inRegion || c.o.Region == "" || n.Region == "")
+		if n.GetSlow() != "" {
+			s.restUntil = now + AvoidSlowFor
+		}
 		if c.o.Weight != nil {
 			s.weight = max(c.o.Weight(n), 1)
 		}
@@ -224,6 +227,10 @@ func (c *Core) confirm(o *op) {
 	o.store.failures, o.store.downUntil = 0, 0
 	if o.stale && !o.pinned && o.tmpl.GetGet() != nil {
 		o.store.latency.measure(o.sentAt, c.now)
+	}
+	if (o.stale || o.kind == kindPure) && c.now-o.sentAt > SlowAnswer && c.now-c.nodesAskedAt > AskNodesEvery {
+		c.nodesAskedAt = c.now
+		c.refresh(o)
 	}
 	if r := o.route; r != nil && r.leaseholder == 0 && !o.stale && !o.refusals.Any() {
 		r.leaseholder = o.store.id

@@ -19,6 +19,10 @@ const (
 	smoothing = 4
 )
 
+// If a request that several nodes could serve takes longer than SlowAnswer, the client asks for the list of nodes, at most once
+// in AskNodesEvery. It chooses those that the list calls slow last, for AvoidSlowFor.
+const SlowAnswer, AskNodesEvery, AvoidSlowFor = 100 * time.Millisecond, 5 * time.Second, time.Minute
+
 // latency is a moving average of the time that a store takes for a get.
 type latency struct {
 	average    time.Duration // 0: not measured

@@ -19,6 +19,7 @@ type Host struct {
 	n       *Network
 	offset  atomic.Int64 // of the wall clock, in nanoseconds
 	free    atomic.Uint64
+	sync    atomic.Int64 // the delay of a sync, in nanoseconds
 	crashed bool
 	sent    Traffic
 }
@@ -47,6 +48,12 @@ func (h *Host) SetFreeBytes(n uint64) { h.free.Store(n) }
 
 // FreeBytes returns the argument of [Host.SetFreeBytes].
 func (h *Host) FreeBytes() uint64 { return h.free.Load() }
+
+// SetSyncDelay sets the time that a node on the host needs to sync its Raft log.
+func (h *Host) SetSyncDelay(d time.Duration) { h.sync.Store(int64(d)) }
+
+// DelaySync waits for the argument of [Host.SetSyncDelay].
+func (h *Host) DelaySync() { time.Sleep(time.Duration(h.sync.Load())) }
 
 // Now implements machine.Machine.
 func (h *Host) Now() time.Time { return time.Now().Add(time.Duration(h.offset.Load())) }

@@ -28,6 +28,7 @@ const (
 	peersFile    = "peers.json"    // addresses of the cluster's nodes, for the next start
 	PreparedFile = "prepared.json" // functions that were compiled
 	reserveFile  = "RESERVE"       // space for when the disk is full; can be deleted
+	ProbeFile    = "raft/PROBE"    // written to measure the disk of the Raft log; can be deleted
 	EngineDir    = "engine"
 	LogDir       = "raft"
 	SnapshotDir  = "snapshots"

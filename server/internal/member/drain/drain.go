@@ -1,5 +1,6 @@
 // Package drain moves the leases away from a node. A node drains when somebody has asked for it, until it is restarted or
-// the request is undone, and while it stops. It hands over the leases that it has or wins (handover.go).
+// the request is undone, and while it stops. It hands over the leases that it has or wins (handover.go). So does a slow
+// node, because the placement driver would need a round trip over its links for every few leases.
 package drain
 
 import (
@@ -136,7 +137,16 @@ func (d *Drainer) passDrainOn(ctx context.Context, store ids.StoreID, req *locus
 	return resp, err
 }
 
-// Run hands over leases whenever the node has been asked to drain, until ctx ends.
+// Slow reports whether the cluster map says that this node is slow.
+func (d *Drainer) Slow() bool {
+	self, _ := d.Map.Node(d.Self)
+	return self.GetSlow() != ""
+}
+
+// Review must be called when the nodes of the cluster map have changed.
+func (d *Drainer) Review() { mailbox.Signal(d.wake) }
+
+// Run hands over leases whenever the node is slow or has been asked to drain, until ctx ends.
 func (d *Drainer) Run(ctx context.Context) {
 	for {
 		select {
@@ -145,7 +155,10 @@ func (d *Drainer) Run(ctx context.Context) {
 		case <-d.wake:
 		}
 		h := d.newHandOver("the node is draining", drainRetry)
-		for d.asked.Load() && !d.stopping.Load() && ctx.Err() == nil {
+		if !d.asked.Load() {
+			h.reason = "the node is slow"
+		}
+		for (d.asked.Load() || d.Slow()) && !d.stopping.Load() && ctx.Err() == nil {
 			pause := drainPoll
 			if h.stepPage(time.Now(), d.Store); h.underWay() {
 				pause = handOverPoll

@@ -159,7 +159,7 @@ func mayLead(node *locuspb.NodeInfo, id ids.RangeID, replica ids.ReplicaID) bool
 	damaged := slices.ContainsFunc(node.GetChecks().GetDamaged(), func(d *locuspb.DamagedReplica) bool {
 		return ids.RangeID(d.RangeId) == id && ids.ReplicaID(d.ReplicaId) == replica
 	})
-	return !damaged && !node.GetDraining() && !node.GetClockOff() && !node.GetLeaving() && !node.GetCertificate().GetExpired()
+	return !damaged && node.GetSlow() == "" && !node.GetDraining() && !node.GetClockOff() && !node.GetLeaving() && !node.GetCertificate().GetExpired()
 }
 
 func (h *handOver) begin(now time.Time, info raftstore.RangeInfo, to ids.StoreID) {

@@ -45,6 +45,8 @@ func logNotice(log *slog.Logger, n placement.Notice) {
 		log.Warn("stores are unresponsive and considered dead; their replicas are rebuilt on other stores where possible", "stores", stores)
 	case placement.StoresBack:
 		log.Warn("stores that were considered dead are responding again", "stores", stores)
+	case placement.SpeedChanged:
+		log.Warn("the speed of a store has changed; a slow store gets no leases", "stores", stores, "slow", cmp.Or(n.Stores[0].Slow, "no"))
 	case placement.LostMajority:
 		log.Warn("ranges have lost the majority of their replicas and take no requests; start the stores again, or see locus recover if they are gone for good",
 			"ranges", n.Ranges, "lost", n.Lost, "of", n.All, "stores", stores)

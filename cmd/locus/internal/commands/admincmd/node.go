@@ -54,7 +54,8 @@ type nodeJSON struct {
 	Region         string  `json:"region"`
 	RangeBytes     uint64  `json:"range_bytes"`
 	Draining       bool    `json:"draining"`
-	Leaving        bool    `json:"leaving"` // it is being decommissioned
+	Leaving        bool    `json:"leaving"`        // it is being decommissioned
+	Slow           string  `json:"slow,omitempty"` // the reason
 	localViewJSON
 }
 
@@ -62,7 +63,7 @@ func toNodeJSON(n client.NodeInfo) nodeJSON {
 	return nodeJSON{
 		uint64(n.Store), n.ID, n.State, n.Address, n.HTTPAddress, n.GossipAddress, n.Version, n.Replicas, n.Leases,
 		n.UsedBytes, n.AvailableBytes, n.NearlyFull, n.ClockOff, n.ClockOffset.Seconds(), n.SinceHeartbeat.Seconds(), n.Unheard,
-		n.Zone, n.Region, n.RangeBytes, n.Draining, n.Leaving, toLocalViewJSON(n.LocalView),
+		n.Zone, n.Region, n.RangeBytes, n.Draining, n.Leaving, n.Slow, toLocalViewJSON(n.LocalView),
 	}
 }
 
@@ -73,6 +74,8 @@ func stateOf(n client.NodeInfo) string {
 		return "leaving"
 	case n.State == "up" && n.Draining:
 		return "draining"
+	case n.State == "up" && n.Slow != "":
+		return "slow"
 	}
 	return n.State
 }

@@ -1,0 +1,90 @@
+// Package speed measures a node's round trips and the syncs of its Raft log, for the placement driver to find slow nodes.
+package speed
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/base/vfs"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/protocol/locality"
+)
+
+// Measurements are reported for so long. The stores of a large cluster probe their peers in turn.
+const linkLifetime, syncLifetime = 20 * time.Second, 8 * time.Second
+
+// Meter collects the measurements of a node. The zero value is ready for concurrent use.
+type Meter struct {
+	// Fault, if set, is called in each sync. Tests make a disk slow with it.
+	Fault func()
+
+	mu       sync.Mutex
+	syncs    [3]time.Duration // the latest
+	syncedAt time.Time
+	links    map[ids.StoreID]link
+}
+
+type link struct {
+	at     time.Time
+	recent time.Duration
+	usual  time.Duration // the shortest round trip since the peer has been in its place
+	place  locality.Place
+}
+
+// RoundTrip records a round trip to a peer.
+func (m *Meter) RoundTrip(peer ids.StoreID, took time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if l, member := m.links[peer]; member {
+		m.links[peer] = link{time.Now(), took, min(cmp.Or(l.usual, took), took), l.place}
+	}
+}
+
+// Sync calls a function that syncs a file, and records how long it takes.
+func (m *Meter) Sync(sync func() error) error {
+	began := time.Now()
+	if m.Fault != nil {
+		m.Fault()
+	}
+	err := sync()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.syncs, m.syncedAt = [3]time.Duration{time.Since(began), m.syncs[0], m.syncs[1]}, time.Now()
+	return err
+}
+
+// Probe syncs a scratch file from time to time while a member is slow, until ctx ends. So disks are compared without writes.
+func (m *Meter) Probe(ctx context.Context, fs vfs.FS, name string, members func() []*locuspb.NodeInfo) {
+	for range retry.Ticks(ctx, syncLifetime/4) {
+		if slices.ContainsFunc(members(), func(n *locuspb.NodeInfo) bool { return n.Slow != "" && n.State != "dead" }) {
+			_ = m.Sync(func() error { return vfs.WriteFile(fs, name, []byte{0}) }) // the log reports a disk that fails
+		}
+	}
+}
+
+// Report returns the shortest of the latest syncs, and the round trips to the members. Only those are measured from then on.
+func (m *Meter) Report(members []*locuspb.NodeInfo) *locuspb.NodeSpeed {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	out, earlier := &locuspb.NodeSpeed{}, m.links
+	if time.Since(m.syncedAt) < syncLifetime {
+		out.Sync = &locuspb.Latency{RecentUs: uint64(slices.Min(m.syncs[:]).Microseconds())}
+	}
+	m.links = make(map[ids.StoreID]link, len(members))
+	for _, n := range members {
+		l := earlier[ids.StoreID(n.StoreId)]
+		if place := locality.PlaceOf(n); place != l.place {
+			l = link{place: place}
+		}
+		if m.links[ids.StoreID(n.StoreId)] = l; time.Since(l.at) < linkLifetime {
+			trip := &locuspb.Latency{StoreId: n.StoreId, RecentUs: uint64(l.recent.Microseconds()), UsualUs: uint64(l.usual.Microseconds())}
+			out.RoundTrips = append(out.RoundTrips, trip)
+		}
+	}
+	return out
+}
