@@ -562,6 +562,11 @@ func (r *Replica) tick() {
 	if st.RaftState != raft.StateLeader {
 		return
 	}
+	// Raft gives up a transfer after an election timeout. It goes on if no quorum has the whole log by then, as on slow links.
+	if st.LeadTransferee == 0 && ids.Index(st.GetCommit()) < r.raft.lastAppended && r.snapshot().transferring {
+		r.raft.node.TransferLeader(uint64(r.raft.transferee))
+		st = r.raft.node.BasicStatus()
+	}
 	r.update(func(s *replicaState) {
 		s.progress = slices.Clone(progress)
 		s.transferring = st.LeadTransferee != 0

@@ -134,5 +134,6 @@ func (r *Replica) transfer(to ids.ReplicaID) {
 	r.wake()
 	// before any message of the transfer is sent (rule D3)
 	r.update(func(s *replicaState) { s.transferring, s.leaseVoid = true, true })
+	r.raft.transferee = to
 	r.raft.node.TransferLeader(uint64(to))
 }

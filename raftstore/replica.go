@@ -334,6 +334,7 @@ type raftState struct {
 	merge           mergeDriver
 	// transferAttempts counts the leadership transfers that this replica began by itself in this term.
 	transferAttempts int
+	transferee       ids.ReplicaID // the target of the latest transfer
 	// retiredTicks counts the ticks since the replica was retired.
 	retiredTicks int
 	leaving      bool // a command that leaves the joint configuration is queued or in flight

@@ -226,3 +226,18 @@ func TestSlowNodeWithManyLeases(t *testing.T) {
 		s.delay(0)
 	})
 }
+
+// Raft gives up a transfer after an election timeout. If the leader proposed again then, its successor would never be known to
+// have the whole log.
+func TestTransferOverSlowLinksUnderWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSlowTrial(t, locustest.New(t, locustest.Nodes(3)), 6, false)
+		defer s.write()()
+		s.slowDown(1800 * time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		err := s.DB.DrainNode(ctx, client.StoreID(s.victim.StoreID()))
+		s.delay(0)
+		must(t, err)
+	})
+}

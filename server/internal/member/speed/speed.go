@@ -20,8 +20,7 @@ const linkLifetime, syncLifetime = 20 * time.Second, 8 * time.Second
 
 // Meter collects the measurements of a node. The zero value is ready for concurrent use.
 type Meter struct {
-	// Fault, if set, is called in each sync. Tests make a disk slow with it.
-	Fault func()
+	Fault func() // if set, it is called in each sync; tests make a disk slow with it
 
 	mu       sync.Mutex
 	syncs    [3]time.Duration // the latest
