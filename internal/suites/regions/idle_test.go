@@ -16,6 +16,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/testutil/simnet"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/server"
 )
@@ -108,12 +109,13 @@ func (c *idleCluster) failover(t *testing.T, lost ...*locustest.Node) time.Durat
 
 // TestIdleNodes checks rule D13: an idle node's messages hardly grow with the cluster, and lost leaders are replaced soon.
 func TestIdleNodes(t *testing.T) {
-	messages := map[int]float64{}
-	for _, nodes := range []int{9, 30} {
+	messages, large := map[int]float64{}, testflag.Size(15, 30)
+	for _, nodes := range []int{9, large} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newIdleCluster(t, nodes)
 			assert.Greater(t, c.peers(), 0.7*float64(nodes-1))
 			messages[nodes] = c.messages(t)
+			assert.Less(t, messages[nodes], 33.0, "without turns, each of nine nodes sends 44")
 
 			last := c.Nodes[nodes-1]
 			last.Crash()
@@ -127,7 +129,7 @@ func TestIdleNodes(t *testing.T) {
 		})
 	}
 	require.Positive(t, messages[9])
-	require.LessOrEqual(t, messages[30], 2*messages[9])
+	require.LessOrEqual(t, messages[large], 1.5*messages[9])
 }
 
 // TestSequentialKeys checks rule D14: only the load that a split would divide causes one.
