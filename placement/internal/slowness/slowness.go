@@ -48,7 +48,11 @@ func (j *Judge) Round(nodes []Node) (store uint64, reason string) {
 	room := (len(nodes)-1)/2 - lists.Count(nodes, func(n Node) bool { return n.Info.Slow != "" })
 	for _, n := range nodes {
 		h, why := earlier[n.Info.StoreId], cmp.Or(c.slowLinks(n.Info), c.slowDisk(n))
-		h.add(n, why)
+		if why != "" {
+			h.suspicion, h.normalRounds = min(h.suspicion+1, slowAfter), 0
+		} else if n.Speed != nil { // a silent node does not look normal either
+			h.suspicion, h.normalRounds = max(h.suspicion-1, 0), h.normalRounds+1
+		}
 		switch slow := n.Info.Slow != ""; {
 		case store != 0:
 		case slow && (room < 0 || h.normalRounds >= recoverAfter<<min(h.recoveries, maxDoublings)):
@@ -59,16 +63,6 @@ func (j *Judge) Round(nodes []Node) (store uint64, reason string) {
 		j.histories[n.Info.StoreId] = h
 	}
 	return store, reason
-}
-
-// add counts a round. why is empty unless the node looks slow. A node that reports nothing does not look normal either.
-func (h *history) add(n Node, why string) {
-	switch {
-	case why != "":
-		h.suspicion, h.normalRounds = min(h.suspicion+1, slowAfter), 0
-	case n.Speed != nil:
-		h.suspicion, h.normalRounds = max(h.suspicion-1, 0), h.normalRounds+1
-	}
 }
 
 // comparison has the measurements of one round.
