@@ -31,7 +31,8 @@ func (s *restorer) fill(ctx context.Context) error {
 		return eachBySize(ctx, fillers, 1, (*filler).size, func(f *filler) error { return f.named(do(f)) })
 	}
 	written := newCounter(s.o.Progress, total)
-	if err := each(func(f *filler) error { return f.create(ctx, rawclient.Of(s.db).CreateKeyspace) }); err != nil {
+	create := func(f *filler) error { return f.named(f.create(ctx, rawclient.Of(s.db).CreateKeyspace)) }
+	if err := eachBySize(ctx, fillers, 1, (*filler).creationSize, create); err != nil {
 		return err
 	}
 	for _, f := range fillers {

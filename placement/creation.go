@@ -2,7 +2,6 @@ package placement
 
 import (
 	"bytes"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/locality"
@@ -33,7 +33,8 @@ type creation struct {
 }
 
 // placementWait is how long the creation of a keyspace waits for its rules to be met, which usually takes a few seconds.
-const placementWait = 20 * time.Second
+// That of a strict keyspace goes on, and its callers get an error after twice this time, before the command line gives up.
+const placementWait = 12 * time.Second
 
 // await calls done when a keyspace is complete. The keyspace's record is durable already.
 func (d *core) await(ks *locuspb.Keyspace, done func(*locuspb.Keyspace, error)) {
@@ -79,9 +80,8 @@ func (d *core) advanceCreations(now time.Duration) {
 		// A keyspace with rules is moved while it has only one range.
 		waits := ks.Strict || !locality.RulesOf(ks).IsZero() && now < b.patience && d.cl.countNodes(Suspect) == 0
 		if waits && (!d.splitAtAll(now, begins) || !d.inPlace(ks, now < b.patience)) {
-			if now >= b.patience {
-				b.answer(d, nil, &api.UnavailableError{Reason: fmt.Sprintf("keyspace %s is recorded, but takes no writes until its replicas are in %s: "+
-					"see what they wait for with locus status, or alter or drop it", ks.Name, locality.RulesOf(ks).Where())})
+			if err := d.whyUnplaced(ks, now >= b.patience+placementWait); err != nil {
+				b.answer(d, nil, err)
 			}
 			continue
 		}
@@ -91,6 +91,18 @@ func (d *core) advanceCreations(now time.Duration) {
 			d.endCreation(ks, b)
 		}
 	}
+}
+
+// whyUnplaced returns the error for those who wait for a strict keyspace, or nil if they should go on waiting. Clients
+// don't retry it, so that they report it instead of their deadline.
+func (d *core) whyUnplaced(ks *locuspb.Keyspace, overdue bool) error {
+	rules := locality.RulesOf(ks)
+	up := lists.Count(allowedBy(d.cl.staying(), rules), func(n *node) bool { return n.state == Up })
+	if !rules.Strict || !overdue && up >= d.replicasOf(ks) || d.nodesReported() != nil || d.inPlace(ks, false) {
+		return nil
+	}
+	return invalid("keyspace %s is recorded, but takes no writes until its replicas are in %s (nodes that are up there: %d): "+
+		"see locus status, or alter or drop it", ks.Name, rules.Where(), up)
 }
 
 // inPlace says whether all replicas of a keyspace, and optionally its leases, are where its rules want them.

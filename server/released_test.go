@@ -64,6 +64,13 @@ func testOpens(t *testing.T, directories ...string) {
 				f, err := db.DescribeFunction(ctx, "area")
 				require.NoError(t, err)
 				require.Len(t, f.Versions, 2)
+				if strings.HasPrefix(how, "format19") {
+					k, err := db.Keyspace("people-indexes").Info(ctx)
+					require.NoError(t, err)
+					status, err := db.Status(ctx)
+					require.NoError(t, err)
+					require.Equal(t, []any{[]string{"eu"}, "eu", true, "eu"}, []any{k.Regions(), k.LeaseRegion, k.Strict, status.SystemRules.LeaseRegion})
+				}
 				if strings.HasPrefix(how, "format18") {
 					requireFormat18(ctx, t, db)
 				}

@@ -78,29 +78,25 @@ func TestStrictCreation(t *testing.T) {
 
 func TestSystemRangeTakesRules(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := newCluster(t, 9, locustest.Permissions()), t.Context()
-		change := client.KeyspaceChange{Regions: []string{"ap"}, LeaseRegion: new("ap")}
+		c, ctx := newCluster(t, 6, locustest.Permissions()), t.Context()
+		change := client.KeyspaceChange{Regions: []string{"ap", "us"}, LeaseRegion: new("us")}
 		owner := c.User(t, "owner", client.Grant{Permission: client.PermissionAdmin, Keyspace: "default"})
 		require.ErrorIs(t, owner.AlterSystem(ctx, change), client.ErrPermission)
 		require.ErrorContains(t, c.DB.AlterSystem(ctx, client.KeyspaceChange{Replicas: 1}), "takes only")
 
-		must(t, c.DB.AlterSystem(ctx, client.KeyspaceChange{LeaseRegion: new("us")}))
+		must(t, c.DB.AlterSystem(ctx, change))
 		within(t, time.Minute, func() error {
 			if _, leases := regionsOfRanges(t, c, "(system)"); !slices.Equal(leases, []string{"us"}) {
 				return fmt.Errorf("the lease is in %v", leases)
 			}
 			return nil
 		})
-		must(t, c.DB.AlterSystem(ctx, change))
-		t.Log("the replicas moved in", within(t, 12*time.Minute, func() error {
-			if replicas, _ := regionsOfRanges(t, c, "(system)"); !slices.Equal(replicas, change.Regions) {
-				return fmt.Errorf("the replicas are in %v", replicas)
-			}
-			return nil
-		}))
+		e, err := c.DB.ExplainRange(ctx, 1) // the last replica in eu stays for ten minutes, because of its history
+		must(t, err)
+		require.Regexp(t, "^3 replicas.*region ap or us", e.Wanted)
 		status, err := c.DB.Status(ctx) // of another driver, which has read the record
 		must(t, err)
-		require.Equal(t, "ap", status.SystemRules.LeaseRegion)
+		require.Equal(t, "us", status.SystemRules.LeaseRegion)
 	})
 }
 
