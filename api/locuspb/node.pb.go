@@ -116,7 +116,7 @@ type RaftEnvelope struct {
 	Incarnation uint64      `protobuf:"varint,11,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Probe       *ClockProbe `protobuf:"bytes,12,opt,name=probe,proto3" json:"probe,omitempty"` // with range_id 0: a request for the receiver's clock, or the response
 	// oldest is set with a heartbeat response: the oldest timestamp that can be read from the sender's replica. 0: not
-	// known.
+	// known. With asks, the sender serves recurring stale reads, which accept this timestamp.
 	Oldest   uint64    `protobuf:"varint,13,opt,name=oldest,proto3" json:"oldest,omitempty"`
 	Asks     bool      `protobuf:"varint,14,opt,name=asks,proto3" json:"asks,omitempty"`        // there is no message: the sender asks whether its replica still belongs to the range
 	Measured *Measured `protobuf:"bytes,15,opt,name=measured,proto3" json:"measured,omitempty"` // set with a heartbeat of a leaseholder that has measured its range
@@ -127,7 +127,7 @@ type RaftEnvelope struct {
 	MergePromise uint64 `protobuf:"varint,18,opt,name=merge_promise,json=mergePromise,proto3" json:"merge_promise,omitempty"`
 	// unheard, with range_id 0, lists stores whose liveness messages the sender has missed.
 	Unheard []uint64 `protobuf:"varint,19,rep,packed,name=unheard,proto3" json:"unheard,omitempty"`
-	// liveness_ms, with a liveness message: the next one follows within this time. 0: at the interval of earlier releases.
+	// liveness_ms comes with the probes of a store that probes its peers in turn: the next one follows within this time.
 	LivenessMs    uint64 `protobuf:"varint,20,opt,name=liveness_ms,json=livenessMs,proto3" json:"liveness_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1277,10 +1277,9 @@ type RangeStep struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
 	Keyspace      string                 `protobuf:"bytes,2,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	Step          string                 `protobuf:"bytes,4,opt,name=step,proto3" json:"step,omitempty"`
-	Waits         string                 `protobuf:"bytes,5,opt,name=waits,proto3" json:"waits,omitempty"`    // empty: the step is under way
-	Queued        bool                   `protobuf:"varint,6,opt,name=queued,proto3" json:"queued,omitempty"` // it only waits for its turn
+	Step          string                 `protobuf:"bytes,3,opt,name=step,proto3" json:"step,omitempty"`
+	Waits         string                 `protobuf:"bytes,4,opt,name=waits,proto3" json:"waits,omitempty"`    // empty: the step is under way
+	Queued        bool                   `protobuf:"varint,5,opt,name=queued,proto3" json:"queued,omitempty"` // it only waits for its turn
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1327,13 +1326,6 @@ func (x *RangeStep) GetKeyspace() string {
 		return x.Keyspace
 	}
 	return ""
-}
-
-func (x *RangeStep) GetBytes() uint64 {
-	if x != nil {
-		return x.Bytes
-	}
-	return 0
 }
 
 func (x *RangeStep) GetStep() string {
@@ -1554,14 +1546,13 @@ const file_locus_v1_recover_proto_rawDesc = "" +
 	"\fmoving_bytes\x18\x02 \x01(\x04R\vmovingBytes\x12\x18\n" +
 	"\awaiting\x18\x03 \x01(\x04R\awaiting\x12\x18\n" +
 	"\asampled\x18\x04 \x01(\bR\asampled\x12)\n" +
-	"\x05steps\x18\x05 \x03(\v2\x13.locus.v1.RangeStepR\x05steps\"\x9a\x01\n" +
+	"\x05steps\x18\x05 \x03(\v2\x13.locus.v1.RangeStepR\x05steps\"\x84\x01\n" +
 	"\tRangeStep\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1a\n" +
-	"\bkeyspace\x18\x02 \x01(\tR\bkeyspace\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x12\n" +
-	"\x04step\x18\x04 \x01(\tR\x04step\x12\x14\n" +
-	"\x05waits\x18\x05 \x01(\tR\x05waits\x12\x16\n" +
-	"\x06queued\x18\x06 \x01(\bR\x06queued\"~\n" +
+	"\bkeyspace\x18\x02 \x01(\tR\bkeyspace\x12\x12\n" +
+	"\x04step\x18\x03 \x01(\tR\x04step\x12\x14\n" +
+	"\x05waits\x18\x04 \x01(\tR\x05waits\x12\x16\n" +
+	"\x06queued\x18\x05 \x01(\bR\x06queued\"~\n" +
 	"\x0eStrictKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05where\x18\x02 \x01(\tR\x05where\x12(\n" +
