@@ -31,8 +31,7 @@ func (s *restorer) fill(ctx context.Context) error {
 		return eachBySize(ctx, fillers, 1, (*filler).size, func(f *filler) error { return f.named(do(f)) })
 	}
 	written := newCounter(s.o.Progress, total)
-	create := func(f *filler) error { return f.named(f.create(ctx, rawclient.Of(s.db).CreateKeyspace)) }
-	if err := eachBySize(ctx, fillers, 1, (*filler).creationSize, create); err != nil {
+	if err := each(func(f *filler) error { return f.create(ctx, rawclient.Of(s.db).CreateKeyspace) }); err != nil {
 		return err
 	}
 	for _, f := range fillers {

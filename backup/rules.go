@@ -46,14 +46,6 @@ func (s *restorer) chooseRules(t *target, live map[string]client.KeyspaceInfo) {
 	}
 }
 
-// creationSize has strict keyspaces created one at a time, because they would time out while waiting for each other's moves.
-func (f *filler) creationSize() int64 {
-	if f.Rules.Strict {
-		return pageBytes + 1
-	}
-	return f.size()
-}
-
 // createWithRules creates a keyspace with the target's rules. If they are preferences that the cluster refuses, it does
 // without them, and sets f.rulesRefused.
 func (f *filler) createWithRules(ctx context.Context, name string, o client.KeyspaceOptions, create func(client.KeyspaceOptions) error) error {

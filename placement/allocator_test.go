@@ -31,7 +31,7 @@ import (
 //
 // Options of a range: lead, wanted, bytes, held (an operator failed a moment ago), leaseheld (its lease was moved a
 // moment ago), adding=sN (pending), split=KEY (proposed for its size), busy=KEY (proposed for its load), splitting=KEY
-// (pending), work=MILLISECONDS, zones=a,b, leasezone=a, regions=eu,us, leaseregion=eu, strict.
+// (pending), work=MILLISECONDS, zones=a,b, leasezone=a, regions=eu,us, leaseregion=eu, strict, awaited.
 func TestPlan(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) { datadriven.RunTest(t, path, playStory) })
 }
@@ -110,6 +110,8 @@ func parseLine(t *testing.T, v *View, line string) {
 			r.Regions = strings.Split(value, ",")
 		case "leaseregion":
 			r.LeaseRegion = value
+		case "awaited":
+			r.awaited = true
 		case "strict":
 			r.Strict = true
 		case "held":

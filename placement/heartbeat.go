@@ -211,7 +211,7 @@ const systemReplicas = 5
 // that are left and survive another loss, and five can't. Four voters survive no more losses than three, so a node
 // counts only if the rules allow it, and it has a replica of the range or room for one.
 func (d *core) wantedOfSystem(r *rangeState) int {
-	size, rules := &plannedRange{RangeView: &RangeView{Bytes: r.bytes}}, d.rulesOf(r)
+	size := &plannedRange{RangeView: &RangeView{Bytes: r.bytes}}
 	var places []locality.Place
 	for _, n := range allowedBy(d.cl.staying(), d.rulesOf(r)) {
 		store := storeLoad{StoreView: d.storeView(n)}
@@ -219,7 +219,7 @@ func (d *core) wantedOfSystem(r *rangeState) int {
 			places = append(places, store.place())
 		}
 	}
-	if spreadVoters(slices.DeleteFunc(places, func(at locality.Place) bool { return !rules.Allows(at) })) >= systemReplicas {
+	if spreadVoters(places) >= systemReplicas {
 		return max(systemReplicas, d.o.Limits.Replicas)
 	}
 	return d.o.Limits.Replicas

@@ -320,7 +320,7 @@ func (p *planner) moveForZones() {
 	for i := range p.ranges {
 		r := &p.ranges[i]
 		urgent := r.Strict && p.score(r, none, none).outside > 0
-		if !r.free || !r.hasItsVoters() || r.explanation == nil && (pause != "" && !urgent || p.moves >= p.lim.Moves) {
+		if !r.free || !r.hasItsVoters() || r.explanation == nil && (pause != "" && !urgent || p.moves >= p.lim.Moves && !r.awaited) {
 			continue
 		}
 		switch from := p.improvement(r); {
@@ -347,13 +347,15 @@ func (p *planner) moveOff(r *plannedRange, src int, margin uint64, reason string
 		r.waitsForHistory(step)
 		return
 	}
-	if p.moves >= p.lim.Moves {
+	if p.moves >= p.lim.Moves && !r.awaited {
 		r.queues(step, "%d other ranges are being moved", p.moves)
 		return
 	}
 	switch best, busy := p.bestHost(r, src, margin); {
 	case busy == none || reason == "" && p.score(r, src, p.stores[busy].zone).compare(p.score(r, none, none)) >= 0:
 		r.waits(step, "no node that would be better has room for it")
+	case best == none && r.awaited:
+		p.beginMoveOf(r, src, busy, cmp.Or(reason, p.zoneFault(r)))
 	case best == none:
 		r.queues(step, "%s is receiving other ranges", p.stores[busy].ID)
 	default:

@@ -122,7 +122,8 @@ type RangeView struct {
 	// LeaseCooldown says that the lease was moved a moment ago, so that balancing leaves it where it is.
 	LeaseCooldown bool
 
-	left []ids.StoreID // the stores to which balancing must not bring the range back yet (rule L40)
+	awaited bool          // it is empty, and the creation of its keyspace waits for its moves, so they need not wait for their turn
+	left    []ids.StoreID // the stores to which balancing must not bring the range back yet (rule L40)
 }
 
 func (r *RangeView) rules() locality.Rules {

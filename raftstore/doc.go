@@ -146,6 +146,6 @@
 //	logged.mu, rotation -> Store.mu
 //
 // The other mutexes are leaves: sequencer.mu, logWriter.mu, applier.mu, taskWaiters.mu, digests.mu, clockWatch.mu,
-// dueQueue.mu, outbox.mu, outgoing.mu, alarms.mu, earlyHeartbeats.mu, storeLiveness and Store.randMu. The internal locks
-// of an Executor's queues, packages roster and demand, hlc.Clock, the log and the engine come after all of these.
+// dueQueue.mu, outbox.mu, outgoing.mu, alarms.mu, earlyHeartbeats.mu and Store.randMu. The internal locks
+// of an Executor's queues, packages roster, demand and liveness, hlc.Clock, the log and the engine come after all of these.
 package raftstore

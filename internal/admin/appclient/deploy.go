@@ -134,7 +134,7 @@ func (d *deploy) checkCluster(ctx context.Context) (absent []client.KeyspaceInfo
 
 // prepared reports whether a keyspace was created ahead of its app: it has placement rules, and is unprotected and empty.
 func (d *deploy) prepared(ctx context.Context, k client.KeyspaceInfo) bool {
-	if k.Protected || k.Regions() == nil && k.Zones() == nil && k.LeaseRegion+k.LeaseZone == "" {
+	if k.Protected || k.Partition != client.PartitionRange || k.Regions() == nil && k.Zones() == nil && k.LeaseRegion+k.LeaseZone == "" {
 		return false
 	}
 	ks := d.db.Keyspace(k.Name)

@@ -119,7 +119,7 @@ func (h *handOver) underWay() bool { return len(h.transfers) > 0 }
 // successor returns the store that is to get a lease. If there is none, soon says whether a voter that may lead is still
 // catching up, or this replica has only just been elected.
 func (h *handOver) successor(info raftstore.RangeInfo, gone map[ids.StoreID]bool) (best ids.StoreID, soon bool) {
-	wanted, bestRank := h.leasePlace(info.Descriptor.Span), 0
+	wanted, bestInside := h.leasePlace(info.Descriptor.Span), false
 	for _, v := range info.Descriptor.Voters() {
 		node, _ := h.node(v.Store)
 		if _, offered := h.offered[offer{info.Descriptor.ID, v.Store}]; offered || v.Store == h.self || gone[v.Store] || !mayLead(node, info.Descriptor.ID, v.ID) {
@@ -130,28 +130,15 @@ func (h *handOver) successor(info raftstore.RangeInfo, gone map[ids.StoreID]bool
 			soon = true
 			continue
 		}
-		switch p, rank := info.Progress[at], rankOf(node, wanted); {
+		switch p, inside := info.Progress[at], wanted.Contains(locality.PlaceOf(node)); {
 		case !p.Active || p.Snapshotting:
 		case !info.Leaseholder || p.Match == 0 || p.Match+successorLag < info.Applied:
 			soon = true
-		case best == 0, rank < bestRank, rank == bestRank && h.received[v.Store] < h.received[best]:
-			best, bestRank = v.Store, rank
+		case best == 0, inside && !bestInside, inside == bestInside && h.received[v.Store] < h.received[best]:
+			best, bestInside = v.Store, inside
 		}
 	}
 	return best, soon
-}
-
-// rankOf says how well a node suits a lease that is wanted in a place. 0 is the best.
-func rankOf(node *locuspb.NodeInfo, wanted locality.Place) int {
-	switch {
-	case node.GetSlow() != "":
-		return 3
-	case wanted.Contains(locality.PlaceOf(node)):
-		return 0
-	case wanted.Region != "" && wanted.Region == node.GetRegion():
-		return 1
-	}
-	return 2
 }
 
 // mayLead reports whether the driver would give a lease to a replica on a node. node is nil if the map does not have it yet.

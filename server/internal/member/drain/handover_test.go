@@ -145,7 +145,7 @@ func TestLeasesAreHandedToTheirZone(t *testing.T) {
 }
 
 func TestLeasesAreHandedToTheirRegionUnlessItIsSlow(t *testing.T) {
-	for slow, want := range map[string][]ids.StoreID{"": {3, 3, 3}, "its disk is slow": {2, 2, 3}} {
+	for slow, want := range map[string][]ids.StoreID{"": {3, 3, 3}, "its disk is slow": {2, 2}} {
 		r := newHandOverRig(3)
 		r.lease.Region, r.nodes[2].Region, r.nodes[3].Region, r.nodes[3].Slow = "eu", "us", "eu", slow
 		r.ranges[2].Progress[1].Active = false
