@@ -148,8 +148,11 @@ func (l changeLog) store(ctx context.Context, db *client.DB, d *definitions, at 
 	if before == nil || len(before.unsaved(d)) == 0 {
 		f.Name += "-whole" // see doubtfulForm
 	}
-	name := day + "/" + f.Name
-	file := l.repo.codec.encode(nil, definitionsFile, name, content)
+	name, format := day+"/"+f.Name, byte(formatVersion)
+	if slices.ContainsFunc(slices.Concat(d.Keyspaces, d.Dropped), func(k loggedKeyspace) bool { return k.Rules.Strict }) {
+		format = formatWithStrictRules // see plan.format
+	}
+	file := l.repo.codec.encodePaced(nil, format, definitionsFile, name, content, nil)
 	f.stored = describe(file)
 	return f, l.repo.wrong(name, l.repo.files.Put(ctx, name, file))
 }

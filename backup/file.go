@@ -40,7 +40,7 @@ const (
 	formatVersion = 1
 	// These are the formats of some plans and manifests; see plan.format.
 	formatWithTables      = 2
-	formatWithStrictRules = 3
+	formatWithStrictRules = 4 // the checksum does not cover the format, so any two differ in two bits
 )
 
 // maxContent is the greatest size of the content of any file, in bytes. It is that of a manifest: 256 MiB describe some
@@ -180,7 +180,7 @@ func checkHeader(k kind, file []byte) error {
 		string(file[8:versionAt]) != signature {
 		return errForeign
 	}
-	if v := file[versionAt]; v < formatVersion || v > formatWithStrictRules {
+	if v := file[versionAt]; v != formatVersion && v != formatWithTables && v != formatWithStrictRules {
 		return fmt.Errorf("it has format %d, and this program reads up to format %d: use the release that wrote it, or a newer one", v, formatWithStrictRules)
 	}
 	if file[kindAt] != byte(k) || file[sealedAt] > 1 || file[zeroAt] != 0 {

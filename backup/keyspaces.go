@@ -110,7 +110,7 @@ func (s selection) chooseNow(ctx context.Context, db *client.DB, strict bool) (f
 		return found, err
 	}
 	for _, name := range s.Selected {
-		if strict && !slices.ContainsFunc(all, func(k client.KeyspaceInfo) bool { return k.Name == name }) {
+		if strict && !slices.ContainsFunc(all, func(k client.KeyspaceInfo) bool { return k.Name == name && !k.BeingPlaced }) {
 			return found, &client.KeyspaceNotFoundError{Name: name}
 		}
 	}
@@ -130,6 +130,7 @@ func (s selection) choose(db *client.DB, all []client.KeyspaceInfo) (found choic
 			return found, fmt.Errorf("keyspace %q is being restored, so it may be incomplete", k.Name)
 		case unfinished:
 			found.unfinished = append(found.unfinished, k.ID)
+		case k.BeingPlaced: // it has no history yet (rule L45)
 		case wanted || len(s.Selected) == 0 && !slices.Contains(s.Excluded, k.Name):
 			found.chosen = append(found.chosen, newKeyspace(db, k))
 		}

@@ -67,8 +67,8 @@ type KeyspaceOptions struct {
 	Quota uint64
 	// Protected lets only tables write to the keyspace; see KeyspaceChange.Protected.
 	Protected bool
-	// These are the placement rules; see KeyspaceChange. They need cluster version 19. A strict keyspace takes no writes
-	// until all its replicas are in place. If the name belongs to a keyspace with other rules, the error is *InvalidArgumentError.
+	// These are the placement rules; see KeyspaceChange. They need cluster version 19. The keyspace takes no writes
+	// until its creation has ended. If the name belongs to a keyspace with other rules, the error is *InvalidArgumentError.
 	Regions, Zones         []string
 	LeaseRegion, LeaseZone string
 	Strict                 bool
@@ -90,6 +90,7 @@ type KeyspaceInfo struct {
 	Quota          uint64 // in bytes; 0: none
 	OverQuota      bool   // writes that add data fail with *DiskFullError
 	Protected      bool   // only tables write to it
+	BeingPlaced    bool   // it is new and empty, and takes no writes until it has moved to where its rules want it
 	former         rawclient.FormerIDs
 }
 
@@ -224,7 +225,7 @@ func keyspaceInfo(k *locuspb.Keyspace) KeyspaceInfo {
 	copy(former[:], k.GetFormerIds())
 	return KeyspaceInfo{
 		Name: k.GetName(), ID: k.GetId(), Partition: Partition(k.GetPartition()), Replicas: int(max(k.GetReplicas(), 0)),
-		Quota: k.GetQuotaBytes(), OverQuota: k.GetOverQuota(),
+		Quota: k.GetQuotaBytes(), OverQuota: k.GetOverQuota(), BeingPlaced: locality.BeingPlaced(k),
 		regions: strings.Join(k.GetRegions(), ","), LeaseRegion: k.GetLeaseRegion(), Strict: k.GetStrict(),
 		zones: strings.Join(k.GetZones(), ","), LeaseZone: k.GetLeaseZone(), Merge: cmp.Or(MergePolicy(k.GetMerge()), MergeOff),
 		Group: GroupRule(message.Layout(k).Group), Protected: k.GetProtected(), former: former,

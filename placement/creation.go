@@ -107,15 +107,16 @@ func (d *core) whyUnplaced(ks *locuspb.Keyspace, overdue bool) error {
 
 // inPlace says whether all replicas of a keyspace, and optionally its leases, are where its rules want them.
 //
-// Rule L45: A strict keyspace takes no writes before it is in place.
-// Its creation ends only when all its replicas, learners included, are inside its regions and zones. Until a node has
-// heard of that, it admits no write to the keyspace.
+// Rule L45: A keyspace with rules takes no writes before its creation has ended.
+// That of a strict one ends only when all its replicas, learners included, are inside its regions and zones. Until then its
+// replicas move without regard to history, and backups leave it out.
 //
-// Without it: the first records go to the replicas of the tail, which are in any region.
+// Without it: the first records go to the replicas of the tail, which are in any region. Or a continuous backup
+// can't read them after the moves, and gets a gap.
 //
 // Also enforced in server/internal/dispatch/write.go.
 //
-// Tests: in internal/suites/regions, TestStrictCreation.
+// Tests: in internal/suites/regions, TestStrictCreation, TestL45….
 func (d *core) inPlace(ks *locuspb.Keyspace, withLeases bool) bool {
 	rules := locality.RulesOf(ks)
 	for _, r := range d.cl.tile().in(keys.KeyspaceSpan(ids.KeyspaceID(ks.Id))) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -114,7 +115,7 @@ func (d *core) foundersOf(now time.Duration, r *rangeState) []ids.ReplicaID {
 	if id, ok := keys.KeyspaceOf(r.desc.Span.Start); ok && uint64(id) >= d.cat.nextKeyspace {
 		return voterIDs(r.desc)
 	}
-	if d.keyspaceOf(r).GetCreating() && !d.rulesOf(r).IsZero() {
+	if locality.BeingPlaced(d.keyspaceOf(r)) {
 		r.founders, r.foundersUntil, r.foundersSince = voterIDs(r.desc), now+foundedFor, d.cl.livenesses
 	}
 	if now >= r.foundersUntil {

@@ -129,11 +129,16 @@ func canLead(nodes []*node, rules locality.Rules) bool {
 //
 // Tests: TestL46IndexesFollowTheirTable; in internal/suites/regions, TestStrictCreation.
 
-// inheritRules gives a new keyspace of indexes without rules those of its table.
+// inheritRules gives a new keyspace of indexes without rules those of its table. Restores of earlier releases give no
+// rules, so their temporary keyspace gets the strict ones of the keyspace that it is to replace.
 func (d *core) inheritRules(ks *locuspb.Keyspace) {
-	name, ofIndexes := strings.CutSuffix(ks.Name, keys.IndexSuffix)
+	name, inherits := strings.CutSuffix(ks.Name, keys.IndexSuffix)
+	if rest, restoring := strings.CutPrefix(ks.Name, keys.RestoringPrefix); restoring {
+		_, name, _ = strings.Cut(rest, "-")
+		inherits = d.cat.spaces[name].GetStrict()
+	}
 	records := d.cat.spaces[name]
-	if rules := locality.RulesOf(records); ofIndexes && !rules.IsZero() && locality.RulesOf(ks).IsZero() && d.cat.version.at >= version.Regions {
+	if rules := locality.RulesOf(records); inherits && !rules.IsZero() && locality.RulesOf(ks).IsZero() && d.cat.version.at >= version.Regions {
 		rules.Apply(ks)
 		ks.Replicas = cmp.Or(ks.Replicas, records.Replicas)
 	}
@@ -143,12 +148,14 @@ func (d *core) inheritRules(ks *locuspb.Keyspace) {
 func (d *core) withIndexes(old, ks *locuspb.Keyspace) ([]*locuspb.Keyspace, error) {
 	indexes := d.cat.spaces[ks.Name+keys.IndexSuffix]
 	was, rules, theirs := locality.RulesOf(old), locality.RulesOf(ks), locality.RulesOf(indexes)
-	follows := rules.Strict || theirs.IsZero() || theirs.Equal(was)
-	if indexes == nil || rules.Equal(was) || !follows || d.cat.version.at < version.Regions {
+	follows := rules.Strict && !rules.Loosens(theirs) || theirs.IsZero() || theirs.Equal(was)
+	inStep := d.replicasOf(indexes) == d.replicasOf(old)
+	same := rules.Equal(was) && (rules.IsZero() || ks.Replicas == old.Replicas)
+	if indexes == nil || same || !follows || d.cat.version.at < version.Regions {
 		return []*locuspb.Keyspace{ks}, checkBinding(ks, d.cat.spaces[keys.Partner(ks.Name)])
 	}
 	next := proto.CloneOf(indexes)
-	if rules.Apply(next); len(allowedBy(d.cl.staying(), rules)) < d.replicasOf(next) && rules.Where() != "" {
+	if rules.Apply(next); inStep || len(allowedBy(d.cl.staying(), rules)) < d.replicasOf(next) && rules.Where() != "" {
 		next.Replicas = ks.Replicas
 	}
 	return []*locuspb.Keyspace{ks, next}, nil

@@ -101,3 +101,29 @@ func TestRecoveryKeepsRulesThatTheSurvivorMissed(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, writes, putMessage(spaceKey("k"), bound))
 }
+
+func TestL46IndexesKeepTheirReplicasAndTheirOwnBinding(t *testing.T) {
+	withRegions(t, func(d *core) {
+		alter := func(replicas uint32, regions ...string) error {
+			all, err := d.prepareAlter(&locuspb.AlterKeyspaceRequest{
+				Name: "k", Changes: []string{api.AlterRegions, api.AlterStrict, api.AlterReplicas},
+				Regions: regions, Strict: regions != nil, Replicas: replicas,
+			})
+			for i := 0; err == nil && i < len(all); i++ {
+				d.cat.putAltered(all[i])
+			}
+			return err
+		}
+		d.cat.putSpace(&locuspb.Keyspace{Name: "k-indexes", Id: 3})
+		require.NoError(t, alter(1, "us"))
+		require.EqualValues(t, 1, d.cat.spaces["k-indexes"].Replicas)
+		temporary := &locuspb.Keyspace{Name: keys.RestoringPrefix + "0123abcd-k"}
+		d.inheritRules(temporary)
+		require.True(t, temporary.Strict)
+		require.NoError(t, alter(3))
+		require.EqualValues(t, 3, d.cat.spaces["k-indexes"].Replicas)
+
+		d.cat.putSpace(&locuspb.Keyspace{Name: "k-indexes", Id: 3, Regions: []string{"eu"}, Strict: true})
+		require.ErrorContains(t, alter(1, "us"), "must be too")
+	})
+}

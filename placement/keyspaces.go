@@ -56,7 +56,7 @@ func (d *Driver) ListKeyspaces() (list *locuspb.ListKeyspacesResponse, err error
 }
 
 // LookupKeyspace finds a keyspace by name, also one that is still being created: its keys can be written as soon as its
-// ranges can be reached, unless it is strict (rule L45).
+// ranges can be reached, unless it has placement rules (rule L45).
 func (d *Driver) LookupKeyspace(name string) (ks *locuspb.Keyspace, err error) {
 	d.step(func(c *core) {
 		if err = c.ready(); err != nil {

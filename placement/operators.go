@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/internal/protocol/message"
 )
 
@@ -250,7 +251,7 @@ func (d *core) rangeView(now time.Duration, r *rangeState) RangeView {
 		BackingOff: now < r.backoffUntil, Split: d.proposedSplit(r), Cold: r.cold,
 		// A transfer of the system range's lease moves the driver, which is not worth it for balance.
 		LeaseCooldown: now < r.leaseCooldownUntil || r.id == ids.SystemRange,
-		awaited:       r.bytes == 0 && !rules.IsZero() && d.keyspaceOf(r).GetCreating(),
+		awaited:       locality.BeingPlaced(d.keyspaceOf(r)),
 		Replacing:     r.replacing,
 		left:          unexpired(r.left, now),
 		Kept:          unexpired(r.kept, now),

@@ -81,7 +81,7 @@ func RecoveredRecords(read ReadRecords, f *locuspb.ClusterFacts) ([]*locuspb.Mut
 		case was != nil && renamesLeft(ks.Name) < renamesLeft(was.Name):
 			delete(c.spaces, was.Name)
 			puts = append(puts, deleteKey(spaceKey(was.Name)))
-		case was != nil && !was.Strict && !locality.RulesOf(ks).IsZero(): // the survivor may have missed these rules
+		case was != nil && (ks.Strict || !was.Strict) && !locality.RulesOf(ks).IsZero(): // the survivor may have missed these rules
 			locality.RulesOf(ks).Apply(was)
 			puts = append(puts, putMessage(spaceKey(was.Name), was))
 			continue
@@ -150,9 +150,9 @@ func (d *core) finishRecovery(lost []uint64, done func(error)) {
 				}
 			}
 			for _, ks := range d.keyspaces(false) {
-				if !ks.Creating && d.sharesRange(ids.KeyspaceID(ks.Id)) {
+				if !ks.Creating && (d.sharesRange(ids.KeyspaceID(ks.Id)) || ks.Strict && !d.inPlace(ks, false)) {
 					ks = proto.CloneOf(ks)
-					ks.Creating = true
+					ks.Creating, ks.CreatedBy = true, 0 // a strict keyspace takes no writes until it is in place (rule L45)
 					spaces, puts = append(spaces, ks), append(puts, putMessage(spaceKey(ks.Name), ks))
 				}
 			}

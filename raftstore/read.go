@@ -241,7 +241,10 @@ func (r *Replica) read(req *locuspb.Request, arrived time.Duration, tl *timeline
 		}
 		ts := max(s.applied.Closed, least)
 		if req.GetScan() != nil {
-			if oldest, _ := r.oldestReadable(); oldest < now.Add(-2*commonLag) { // the next pages can be read too
+			r.mu.RLock()
+			oldest, _ := r.oldestReadable()
+			r.mu.RUnlock()
+			if oldest < now.Add(-2*commonLag) { // the next pages can be read too
 				ts = min(ts, max(staleFloor(req, now), s.lastWrite))
 			}
 		}

@@ -323,10 +323,10 @@ func (m *Map) LeasePlace(id ids.KeyspaceID) locality.Place {
 	return locality.RulesOf(m.load().keyspaces.get(id)).Lease
 }
 
-// Unplaced reports whether a keyspace is strict and still being created, so that its replicas may be anywhere.
+// Unplaced reports whether a keyspace must take no writes yet, because its replicas are not where its rules want them.
 func (m *Map) Unplaced(id ids.KeyspaceID) bool {
 	k := m.load().keyspaces.get(id)
-	return k.GetStrict() && k.Creating
+	return locality.BeingPlaced(k) || k.GetStrict() && k.Creating
 }
 
 // HasQuota reports whether a keyspace has a quota, and is not dropped.

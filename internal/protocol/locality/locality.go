@@ -91,3 +91,9 @@ func (r Rules) Equal(o Rules) bool {
 
 // Loosens says whether old is a strict binding, and r is not the same binding.
 func (r Rules) Loosens(old Rules) bool { return old.Strict && (!r.Strict || r.Where() != old.Where()) }
+
+// BeingPlaced says whether a new keyspace is still moving to where its rules want it. It is empty and has no history yet
+// (rule L45). A keyspace whose creation is repeated by a recovery has data, and no CreatedBy.
+func BeingPlaced(ks *locuspb.Keyspace) bool {
+	return ks.GetCreating() && ks.CreatedBy != 0 && !RulesOf(ks).IsZero()
+}

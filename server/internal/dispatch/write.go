@@ -57,10 +57,10 @@ func (d *Dispatcher) admitWrite(ctx context.Context, w *locuspb.WriteRequest, fr
 	return true, nil
 }
 
-// writable is layout for a request that may add data. It refuses a strict keyspace that is not in place yet (rule L45).
+// writable is layout for a request that may add data. It refuses a keyspace that is not in place yet (rule L45).
 func (d *Dispatcher) writable(ctx context.Context, key []byte, wait bool) (l keys.Layout, ready bool, err error) {
 	if l, ready, err = d.layout(ctx, key, wait); ready && d.c.Map.Unplaced(l.ID) {
-		return l, false, &api.UnavailableError{Reason: "the keyspace is strict, and its replicas are not in place yet"}
+		return l, false, &api.UnavailableError{Reason: "the keyspace has placement rules, and its replicas are not in place yet: see locus status"}
 	}
 	return l, ready, err
 }
