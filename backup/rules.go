@@ -62,7 +62,7 @@ func (f *filler) createWithRules(ctx context.Context, name string, o client.Keys
 		}
 	}
 	if r.Strict {
-		return fmt.Errorf("this cluster can't keep its strict rules: %w; --no-rules (RestoreOptions.NoRules) ignores the rules in the backup", err)
+		return fmt.Errorf("this cluster can't keep its strict rules: %w; --no-rules (RestoreOptions.NoRules) ignores those in the backup, but not those of a replaced keyspace", err)
 	}
 	f.rulesRefused = err
 	if err = create(o); err == nil && tooOld != nil && r.Regions+r.LeaseRegion == "" { // earlier versions take zones afterwards

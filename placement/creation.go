@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/internal/topology"
 )
 
 // A keyspace is created in steps. The ranges themselves show the effect of each, so any driver can continue from the
@@ -96,13 +97,18 @@ func (d *core) advanceCreations(now time.Duration) {
 // whyUnplaced returns the error for those who wait for a strict keyspace, or nil if they should go on waiting. Clients
 // don't retry it, so that they report it instead of their deadline.
 func (d *core) whyUnplaced(ks *locuspb.Keyspace, overdue bool) error {
-	rules := locality.RulesOf(ks)
-	up := lists.Count(allowedBy(d.cl.staying(), rules), func(n *node) bool { return n.state == Up })
-	if !rules.Strict || !overdue && up >= d.replicasOf(ks) || d.nodesReported() != nil || d.inPlace(ks, false) {
+	rules, up := locality.RulesOf(ks), d.upInside(ks, nil)
+	if !rules.Strict || !overdue && up >= quorum(d.replicasOf(ks)) || d.nodesReported() != nil || d.inPlace(ks, false) {
 		return nil
 	}
 	return invalid("keyspace %s is recorded, but takes no writes until its replicas are in %s (nodes that are up there: %d): "+
 		"see locus status, or alter or drop it", ks.Name, rules.Where(), up)
+}
+
+// upInside counts the nodes that a keyspace's rules allow, and that are up or have one of some voters.
+func (d *core) upInside(ks *locuspb.Keyspace, voters []topology.Replica) int {
+	inside := allowedBy(d.cl.staying(), locality.RulesOf(ks))
+	return lists.Count(inside, func(n *node) bool { return n.state == Up || slices.ContainsFunc(voters, onStore(n.id)) })
 }
 
 // inPlace says whether all replicas of a keyspace, and optionally its leases, are where its rules want them.

@@ -147,7 +147,7 @@ func (p *planner) zoneFault(r *plannedRange) string {
 			return fmt.Sprintf("%s is not in %s", m.Store, r.rules().Where())
 		}
 	}
-	if r.leader != none && !p.wantsLeaseOn(r, r.leader) {
+	if r.leader != none && !r.rules().Lease.Contains(p.stores[r.leader].place()) {
 		return fmt.Sprintf("%s leads it, and is not in %s", r.Leader, r.rules().Lease)
 	}
 	from := p.improvement(r)

@@ -195,6 +195,9 @@ func (d *core) wanted(r *rangeState) int {
 	if r.id == ids.SystemRange {
 		n = d.wantedOfSystem(r)
 	}
+	if ks.GetStrict() && ks.Creating && d.upInside(ks, nil) >= quorum(n) {
+		return min(n, d.upInside(ks, r.desc.Voters())) // so that a creation or a restore need not wait for a node that is down
+	}
 	leaves := func(rep topology.Replica) bool { return d.cat.leaves[rep.Store] != nil }
 	if (ks == nil || IsOwn(ks.Name)) && slices.ContainsFunc(r.desc.Replicas, leaves) {
 		return max(1, min(n, len(d.cl.staying())))

@@ -55,7 +55,7 @@ func (d *core) checkRules(old, ks *locuspb.Keyspace) error {
 		return invalid("keyspace %s would be strict without regions or zones: give --regions or --zones, or --strict=false", ks.Name)
 	case hosts > 0 && !canLead(nodes, rules) && canLead(nodes, was):
 		return invalid("keyspace %s would have its leases in %s, but no node there may have its replicas", ks.Name, rules.Lease)
-	case hosts >= replicas || looser:
+	case hosts >= replicas || looser, ks.Strict && keys.ForRestores(ks.Name) && hosts >= quorum(replicas):
 		return nil
 	case rules.Where() != "":
 		return invalid("keyspace %s would have %d replicas, and its %s have %s: add nodes, or give more %[3]s or fewer replicas",

@@ -51,7 +51,7 @@ func (p *planner) relocateLeases() {
 		case s.Unreachable:
 			reason = fmt.Sprintf("the certificate of store %s has expired", s.ID)
 		case !p.wantsLeaseOn(r, r.leader) && !s.Draining && p.leadsAsWanted(r):
-			reason = "its leases belong in " + r.rules().Lease.String()
+			reason = "its leases belong in " + cmp.Or(r.rules().Lease.String(), r.rules().Where())
 		default:
 			continue
 		}
@@ -63,9 +63,9 @@ func (p *planner) relocateLeases() {
 	}
 }
 
-// wantsLeaseOn says whether a store is in the range's lease region and lease zone, as far as it has any.
+// wantsLeaseOn says whether the range's rules want both a replica and the lease on a store.
 func (p *planner) wantsLeaseOn(r *plannedRange, at int) bool {
-	return r.rules().Lease.Contains(p.stores[at].place())
+	return r.rules().Lease.Contains(p.stores[at].place()) && r.rules().Allows(p.stores[at].place())
 }
 
 // leadsAsWanted says whether a voter may lead the range from where its rules want the lease.

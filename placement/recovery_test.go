@@ -2,11 +2,13 @@ package placement
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/locality"
 	"github.com/locuskv/locus/internal/topology"
 )
 
@@ -87,4 +89,19 @@ func TestSpareVoters(t *testing.T) {
 		}
 		require.Equal(t, spare, spareVoters(d, onStore(1)), replicas)
 	}
+}
+
+// A recovery may recreate the ranges of a strict keyspace in any region. The keyspace then takes no writes, but stays in backups.
+func TestL45RecoveryClosesAStrictKeyspaceThatIsOutside(t *testing.T) {
+	w := newWorld(t, 1, false)
+	w.operated("a", "b", "c")
+	w.driver.step(func(d *core) {
+		d.cat.putSpace(&locuspb.Keyspace{Name: "k", Id: 2, Zones: []string{"lost"}, Strict: true, CreatedBy: 7})
+	})
+	require.NoError(t, w.ask(func(d *Driver, done func(error)) { d.FinishRecovery(nil, done) }))
+	w.run(time.Minute)
+	ks, err := w.driver.LookupKeyspace("k")
+	require.NoError(t, err)
+	require.True(t, ks.Creating)
+	require.False(t, locality.BeingPlaced(ks))
 }

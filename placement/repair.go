@@ -104,6 +104,8 @@ func (p *planner) removeUselessLearner(r *plannedRange) bool {
 		switch {
 		case l.state == Dead:
 			reason = "learner on dead store %s"
+		case l.state == Suspect && r.awaited:
+			reason = "learner on silent store %s"
 		case l.Role != topology.Learner || l.at < 0 || l.kept:
 			continue
 		case r.forbids(&p.stores[l.at]):

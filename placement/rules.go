@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/protocol/locality"
 )
 
@@ -85,12 +86,13 @@ type score struct {
 	unled    int // 1 if no replica is where the lease should be
 	regional int // pairs of replicas in one region
 	shared   int // pairs of replicas in one zone
+	lone     int // 1 if some region has two replicas, and the lease region has none to fail over to
 }
 
 func (a score) compare(b score) int {
 	return cmp.Or(
 		cmp.Compare(a.outside, b.outside), cmp.Compare(a.unled, b.unled),
-		cmp.Compare(a.regional, b.regional), cmp.Compare(a.shared, b.shared))
+		cmp.Compare(a.regional, b.regional), cmp.Compare(a.shared, b.shared), cmp.Compare(a.lone, b.lone))
 }
 
 // score judges the stores that have the range's replicas, or are about to. Those that are going don't count, nor does the
@@ -130,6 +132,9 @@ func (p *planner) score(r *plannedRange, without, with int) (s score) {
 				s.shared++
 			}
 		}
+	}
+	if s.regional > 0 && r.LeaseRegion != "" && lists.Count(zones, func(z int) bool { return p.zones[z].Region == r.LeaseRegion }) < 2 {
+		s.lone = 1
 	}
 	return s
 }
@@ -325,7 +330,7 @@ func (p *planner) moveForZones() {
 		}
 		switch from := p.improvement(r); {
 		case from == none && urgent:
-			r.waits(step, "no other node of %s is up: add a node there", r.rules().Where())
+			r.waits(step, "%s, and no other node there is up", p.zoneFault(r))
 		case from == none:
 		case pause != "" && !urgent:
 			r.waits(step, "%s", pause)
@@ -339,7 +344,7 @@ func (p *planner) moveForZones() {
 // zones, which begins only if it improves the score.
 func (p *planner) moveOff(r *plannedRange, src int, margin uint64, reason string) {
 	step := fmt.Sprintf("move its replica away from %s", p.stores[src].ID)
-	if i := slices.IndexFunc(r.voters, func(m member) bool { return !m.ready && (m.at != src || !r.Strict) }); i >= 0 {
+	if i := slices.IndexFunc(r.voters, func(m member) bool { return !m.ready && (m.at != src || !r.Strict) }); i >= 0 && !r.awaited {
 		r.waits(step, "%s", r.voters[i].whyNotReady())
 		return
 	}
@@ -374,7 +379,7 @@ func (p *planner) moveOff(r *plannedRange, src int, margin uint64, reason string
 // Tests: TestPlan, TestAlterKeyspace.
 func (p *planner) preferLeaseZone(r *plannedRange) {
 	inside := func(m member) bool { return m.mayLead && p.wantsLeaseOn(r, m.at) }
-	if r.LeaseRegion == "" && r.LeaseZone == "" || !p.leadsAsWanted(r) {
+	if r.rules().IsZero() || !p.leadsAsWanted(r) {
 		return
 	}
 	for i := range r.voters {

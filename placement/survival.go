@@ -117,7 +117,8 @@ func (d *core) strictKeyspaces() []*locuspb.StrictKeyspace {
 	stranded, outside := d.cl.lists[listStranded], d.cl.lists[listOutside]
 	either := maps.Clone(stranded)
 	maps.Copy(either, outside)
-	return lists.Map(slices.Sorted(maps.Keys(either))[:min(len(either), exampleKeyspaces)], func(id int64) *locuspb.StrictKeyspace {
+	urgentFirst := func(a, b int64) int { return cmp.Or(stranded[b].len()-stranded[a].len(), cmp.Compare(a, b)) }
+	return lists.Map(slices.SortedFunc(maps.Keys(either), urgentFirst)[:min(len(either), exampleKeyspaces)], func(id int64) *locuspb.StrictKeyspace {
 		r := either[id].from(0, 1)[0]
 		return &locuspb.StrictKeyspace{
 			Name: d.keyspaceName(r), Where: d.rulesOf(r).Where(), Underreplicated: uint64(stranded[id].len()), Outside: uint64(outside[id].len()),

@@ -53,7 +53,7 @@ func (l level) survives() string {
 	}
 	text := fmt.Sprintf("no loss of %s, which would stop %s, such as in %s", l.loss.Name, rangeCount(l.loss.Ranges), strings.Join(l.loss.Keyspaces, ", "))
 	if l.loss.Confined > 0 {
-		text += fmt.Sprintf("; %d of them may use too few %ss or replicas to survive it", l.loss.Confined, l.name)
+		text += fmt.Sprintf("; the rules or the number of replicas of %d of them allow nothing better", l.loss.Confined)
 	}
 	return text
 }

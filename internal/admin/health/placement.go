@@ -61,7 +61,7 @@ func strict(s client.Status) (lines []string) {
 			lines = append(lines, fmt.Sprintf("%s, which has too few nodes with room, so it lacks replicas of %s: start or add a node there", bound, rangeCount(k.UnderReplicated)))
 		}
 		if k.Outside > 0 {
-			lines = append(lines, fmt.Sprintf("%s, and still has replicas of %s elsewhere: they move if enough nodes there have room", bound, rangeCount(k.Outside)))
+			lines = append(lines, fmt.Sprintf("%s, and still has replicas of %s elsewhere: see the moves that wait", bound, rangeCount(k.Outside)))
 		}
 	}
 	return lines

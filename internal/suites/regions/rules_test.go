@@ -58,8 +58,11 @@ func TestStrictCreation(t *testing.T) {
 		require.ErrorAs(t, c.DB.CreateKeyspace(ctx, "people", strict), new(*client.KeyspaceExistsError))
 		require.ErrorContains(t, c.DB.DecommissionNode(ctx, 2), "keyspace people has 3 replicas and 2 nodes would be left in its regions")
 
-		// The region lacks a node, so the last replica can't move there.
+		// Two of the region's three nodes are enough to begin with, and one is not.
 		c.Nodes[7].Crash()
+		create("short", strict)
+		c.Nodes[4].Crash()
+		time.Sleep(6 * time.Second)
 		must(t, c.DB.CreateKeyspace(ctx, "loose", client.KeyspaceOptions{Regions: us}))
 		require.ErrorContains(t, c.DB.CreateKeyspace(ctx, "late", strict), "takes no writes until its replicas are in region us")
 		brief, cancel := context.WithTimeout(ctx, 2*time.Second)
