@@ -259,6 +259,10 @@ func (f *follower) read(ctx context.Context, s *segment, d *definitions, w *entr
 			if first := r; r.Dropped { // it has no name to scan it by
 				first.To = hlc.Timestamp(k.Since)
 				err = feedread.Existing(ctx, f.db, first, change)
+				if early, ok := errors.AsType[*client.TimestampUnavailableError](err); ok && early.Oldest < k.Until && k.Rules != (rules{}) {
+					k.Since, first.To = early.Oldest, hlc.Timestamp(early.Oldest) // it has no history before its moves (rule L45)
+					err = feedread.Existing(ctx, f.db, first, change)
+				}
 			} else {
 				k.Since, err = f.copy(ctx, k.keyspace, s.name, change)
 			}

@@ -63,9 +63,10 @@ func (p *planner) relocateLeases() {
 	}
 }
 
-// wantsLeaseOn says whether the range's rules want both a replica and the lease on a store.
+// wantsLeaseOn says whether the range's rules want both a replica and the lease on a store. They keep no lease on a full disk.
 func (p *planner) wantsLeaseOn(r *plannedRange, at int) bool {
-	return r.rules().Lease.Contains(p.stores[at].place()) && r.rules().Allows(p.stores[at].place())
+	rules, s := r.rules(), &p.stores[at]
+	return rules.IsZero() || rules.Lease.Contains(s.place()) && rules.Allows(s.place()) && !s.NearlyFull
 }
 
 // leadsAsWanted says whether a voter may lead the range from where its rules want the lease.

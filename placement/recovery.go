@@ -95,6 +95,12 @@ func RecoveredRecords(read ReadRecords, f *locuspb.ClusterFacts) ([]*locuspb.Mut
 		c.putSpace(ks)
 		puts = append(puts, putMessage(spaceKey(ks.Name), ks))
 	}
+	for _, id := range slices.Sorted(maps.Keys(c.unfinished)) {
+		if ks := c.byID[id]; locality.BeingPlaced(ks) { // the survivor may have missed the end of its creation, so it may have data
+			ks.CreatedBy = 0
+			puts = append(puts, putMessage(spaceKey(ks.Name), ks))
+		}
+	}
 	if c.spaces[defaultKeyspace] == nil {
 		puts = append(puts, putMessage(spaceKey(defaultKeyspace), &locuspb.Keyspace{Name: defaultKeyspace, Id: defaultKeyspaceID}))
 	}

@@ -65,13 +65,14 @@ func TestN8ARenameIsKept(t *testing.T) {
 			return nil
 		})
 		write(putNumber(keyNextKeyspace, 4), putMessage(spaceKey("o"), &locuspb.Keyspace{Name: "o", Id: 2}),
-			putMessage(spaceKey(c.recorded), &locuspb.Keyspace{Name: c.recorded, Id: 3}))
+			putMessage(spaceKey(c.recorded), &locuspb.Keyspace{Name: c.recorded, Id: 3, LeaseZone: "a", Creating: true, CreatedBy: 7}))
 		writes, err := RecoveredRecords(read, &locuspb.ClusterFacts{Keyspaces: []*locuspb.Keyspace{{Name: c.mapped, Id: 3}}})
 		require.NoError(t, err)
 		write(writes...)
 		got, err := read.catalog()
 		require.NoError(t, err)
 		require.EqualValues(t, 3, got.spaces[c.want].GetId(), c)
+		require.False(t, locality.BeingPlaced(got.spaces[c.want]), "it may have data, which backups must not leave out")
 		require.Len(t, got.spaces, 3, "both keyspaces and the default one have one name each")
 	}
 }

@@ -48,5 +48,14 @@ func TestL45CreationLosesNoHistory(t *testing.T) {
 			must(t, err)
 			follow()
 		}
+
+		// The follower sees these keyspaces only after their drop.
+		for _, zone := range []string{"eu-a", "eu-b"} {
+			must(t, c.DB.CreateKeyspace(ctx, zone, client.KeyspaceOptions{Zones: []string{zone}, Replicas: 1}))
+			_, err = c.DB.Keyspace(zone).Put(ctx, []byte("k"), nil)
+			must(t, err)
+			must(t, c.DB.DropKeyspace(ctx, zone))
+		}
+		follow()
 	})
 }
