@@ -104,7 +104,9 @@ func RecoveredRecords(read ReadRecords, f *locuspb.ClusterFacts) ([]*locuspb.Mut
 	if c.spaces[defaultKeyspace] == nil {
 		puts = append(puts, putMessage(spaceKey(defaultKeyspace), &locuspb.Keyspace{Name: defaultKeyspace, Id: defaultKeyspaceID}))
 	}
-	return puts, nil
+	slices.Reverse(puts) // a batch may have each key only once, and the last write counts
+	slices.SortStableFunc(puts, func(a, b *locuspb.Mutation) int { return slices.Compare(a.Key, b.Key) })
+	return slices.CompactFunc(puts, func(a, b *locuspb.Mutation) bool { return equalKey(a.Key, b.Key) }), nil
 }
 
 // renamesLeft returns how often a keyspace with this name can still be renamed, which tells the later of two names.

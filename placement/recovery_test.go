@@ -52,7 +52,10 @@ func TestN8ARenameIsKept(t *testing.T) {
 	} {
 		records := make(map[string]*locuspb.Mutation)
 		write := func(all ...*locuspb.Mutation) {
+			seen := map[string]bool{}
 			for _, m := range all {
+				require.False(t, seen[string(m.Key)], "%q is twice in a batch", m.Key)
+				seen[string(m.Key)] = true
 				records[string(m.Key)] = m
 			}
 		}
@@ -66,7 +69,7 @@ func TestN8ARenameIsKept(t *testing.T) {
 		})
 		write(putNumber(keyNextKeyspace, 4), putMessage(spaceKey("o"), &locuspb.Keyspace{Name: "o", Id: 2}),
 			putMessage(spaceKey(c.recorded), &locuspb.Keyspace{Name: c.recorded, Id: 3, LeaseZone: "a", Creating: true, CreatedBy: 7}))
-		writes, err := RecoveredRecords(read, &locuspb.ClusterFacts{Keyspaces: []*locuspb.Keyspace{{Name: c.mapped, Id: 3}}})
+		writes, err := RecoveredRecords(read, &locuspb.ClusterFacts{Keyspaces: []*locuspb.Keyspace{{Name: c.mapped, Id: 3, LeaseZone: "a"}}})
 		require.NoError(t, err)
 		write(writes...)
 		got, err := read.catalog()
