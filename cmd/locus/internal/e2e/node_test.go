@@ -38,7 +38,7 @@ func TestLifeOfNodes(t *testing.T) {
 		locus(t, env, "put", "-k", "orders", "e", "1").is(t, "")
 		prints(t, env, `version +zone +data\n +1 +up .* a +[\d.]+ k?B\n`, "node", "list")
 
-		locus(t, env, "keyspace", "alter", "orders").fails(t, "needs --replicas, --zones, --lease-zone, --merge or --quota")
+		locus(t, env, "keyspace", "alter", "orders").fails(t, "needs --replicas, --regions, --zones")
 		locus(t, env, "keyspace", "alter", "orders", "--quota", "much").fails(t, "expected a size")
 		prints(t, env, `size       \d+ B of 10.7 GB\n`, "keyspace", "alter", "orders", "--quota", "10GiB")
 		prints(t, env, `orders .* \d+ B of 10.7 GB\n`, "keyspace", "list")
