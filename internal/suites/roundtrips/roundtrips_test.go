@@ -85,7 +85,8 @@ func (w *world) measure(t *testing.T, o operation) (steady []float64, idle float
 		// A message that is not answered to its sender counts as a half. Shorter waits, such as for a batch, do not count.
 		return math.Round(2*float64(time.Since(began))/float64(roundTrip)) / 2
 	}
-	for range w.cluster.Nodes { // opens connections, and fills the caches of each gateway
+	// This opens connections, and fills the caches of each gateway. The client's search for slow nodes may take the turn of one.
+	for range 2*len(w.cluster.Nodes) - 1 {
 		once()
 	}
 	time.Sleep(quiet)
