@@ -95,7 +95,8 @@ func (w *world) diskStory(nodes int, capacity uint64) {
 	made := false
 	w.create(hashKeyspace("k", 12), func(*locuspb.Keyspace) { made = true })
 	// If only one voter was caught up when the keyspace was made, that store keeps its replicas for a while (founders.go).
-	w.must(foundedFor+2*time.Minute, "balance", func() bool { return made && w.replicated(3) && w.balanced() })
+	// And a range that has left a store does not return at once (rule L40).
+	w.must(max(foundedFor, leftFor)+2*time.Minute, "balance", func() bool { return made && w.replicated(3) && w.balanced() })
 	w.must(time.Minute, "rest", func() bool { return w.now-w.lastPlan > 15*time.Second })
 }
 
