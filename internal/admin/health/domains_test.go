@@ -21,7 +21,7 @@ func TestSurvivalOfZonesAndRegions(t *testing.T) {
 	require.ErrorContains(t, survives("zone"), "with --zone")
 
 	s.RegionLoss = &client.DomainLoss{Name: "region eu", Ranges: 5, Confined: 2, Keyspaces: []string{"a", "b"}}
-	require.ErrorContains(t, survives("region"), "no loss of region eu, which would stop 5 ranges, such as in a, b; 2 of them")
+	require.ErrorContains(t, survives("region"), "no loss of region eu, which would stop 5 ranges, such as in a, b; the rules or the number of replicas of 2 of them")
 	require.Contains(t, Warnings(s, nil, nodes)[0].Lines[0], "would stop 3 ranges that could survive it")
 	require.Empty(t, Missing(s, nodes), "status --check keeps its exit status")
 
