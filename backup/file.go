@@ -40,7 +40,7 @@ const (
 	formatVersion = 1
 	// These are the formats of some plans and manifests; see plan.format.
 	formatWithTables      = 2
-	formatWithStrictRules = 4 // the checksum does not cover the format, so any two differ in two bits
+	formatWithStrictRules = 4 // the checksum does not cover the format, so any two formats differ in two bits
 )
 
 // maxContent is the greatest size of the content of any file, in bytes. It is that of a manifest: 256 MiB describe some

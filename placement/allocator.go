@@ -394,8 +394,8 @@ func (p *planner) fillCost(r *plannedRange) int {
 	return fillLarge
 }
 
-// splitRanges plans the splits that leaseholders propose. A range waits while a learner catches up, which should keep
-// the bounds that its snapshot was made with.
+// splitRanges plans the splits that leaseholders propose. A range waits while a learner catches up, because the learner
+// should keep the bounds that its snapshot was made with.
 func (p *planner) splitRanges() {
 	for i := range p.ranges {
 		r := &p.ranges[i]

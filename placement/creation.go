@@ -114,8 +114,8 @@ func (d *core) upInside(ks *locuspb.Keyspace, voters []topology.Replica) int {
 // inPlace says whether all replicas of a keyspace, and optionally its leases, are where its rules want them.
 //
 // Rule L45: A keyspace with rules takes no writes before its creation has ended.
-// That of a strict one ends only when all its replicas, learners included, are inside its regions and zones. Until then its
-// replicas move without regard to history, and backups leave it out.
+// Until then its replicas move without regard to history, and backups leave it out. The creation of a strict keyspace ends
+// only when all its replicas, learners included, are inside its regions and zones.
 //
 // Without it: the first records go to the replicas of the tail, which are in any region. Or a continuous backup
 // can't read them after the moves, and gets a gap.
