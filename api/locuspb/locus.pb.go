@@ -4364,6 +4364,7 @@ type CreateKeyspaceRequest struct {
 	Strict        bool     `protobuf:"varint,52,opt,name=strict,proto3" json:"strict,omitempty"`
 	Zones         []string `protobuf:"bytes,53,rep,name=zones,proto3" json:"zones,omitempty"`
 	LeaseZone     string   `protobuf:"bytes,54,opt,name=lease_zone,json=leaseZone,proto3" json:"lease_zone,omitempty"`
+	Audited       bool     `protobuf:"varint,60,opt,name=audited,proto3" json:"audited,omitempty"` // as in Keyspace
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4515,6 +4516,13 @@ func (x *CreateKeyspaceRequest) GetLeaseZone() string {
 		return x.LeaseZone
 	}
 	return ""
+}
+
+func (x *CreateKeyspaceRequest) GetAudited() bool {
+	if x != nil {
+		return x.Audited
+	}
+	return false
 }
 
 type CreateKeyspaceResponse struct {
@@ -5948,6 +5956,7 @@ type StatusResponse struct {
 	Movement       *Movement         `protobuf:"bytes,71,opt,name=movement,proto3" json:"movement,omitempty"`                                   // absent: nothing moves or waits
 	Strict         []*StrictKeyspace `protobuf:"bytes,72,rep,name=strict,proto3" json:"strict,omitempty"`                                       // the first few
 	SystemRules    *Keyspace         `protobuf:"bytes,73,opt,name=system_rules,json=systemRules,proto3" json:"system_rules,omitempty"`          // only the placement rules of the cluster's own ranges; absent: none
+	Erasure        *EraseResponse    `protobuf:"bytes,80,opt,name=erasure,proto3" json:"erasure,omitempty"`                                     // without its stores; absent: there has been no erasure
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -6220,6 +6229,13 @@ func (x *StatusResponse) GetSystemRules() *Keyspace {
 	return nil
 }
 
+func (x *StatusResponse) GetErasure() *EraseResponse {
+	if x != nil {
+		return x.Erasure
+	}
+	return nil
+}
+
 type Damage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
@@ -6360,6 +6376,110 @@ func (*SetRetentionResponse) Descriptor() ([]byte, []int) {
 	return file_locus_v1_locus_proto_rawDescGZIP(), []int{72}
 }
 
+type AuditRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Action        string                 `protobuf:"bytes,1,opt,name=action,proto3" json:"action,omitempty"`
+	Keyspaces     []string               `protobuf:"bytes,2,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
+	Object        string                 `protobuf:"bytes,3,opt,name=object,proto3" json:"object,omitempty"`
+	Outcome       string                 `protobuf:"bytes,4,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditRequest) Reset() {
+	*x = AuditRequest{}
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditRequest) ProtoMessage() {}
+
+func (x *AuditRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
+func (*AuditRequest) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *AuditRequest) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *AuditRequest) GetKeyspaces() []string {
+	if x != nil {
+		return x.Keyspaces
+	}
+	return nil
+}
+
+func (x *AuditRequest) GetObject() string {
+	if x != nil {
+		return x.Object
+	}
+	return ""
+}
+
+func (x *AuditRequest) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
+type AuditResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditResponse) Reset() {
+	*x = AuditResponse{}
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditResponse) ProtoMessage() {}
+
+func (x *AuditResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditResponse.ProtoReflect.Descriptor instead.
+func (*AuditResponse) Descriptor() ([]byte, []int) {
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
+}
+
 type FinishUpgradeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -6368,7 +6488,7 @@ type FinishUpgradeRequest struct {
 
 func (x *FinishUpgradeRequest) Reset() {
 	*x = FinishUpgradeRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6380,7 +6500,7 @@ func (x *FinishUpgradeRequest) String() string {
 func (*FinishUpgradeRequest) ProtoMessage() {}
 
 func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[73]
+	mi := &file_locus_v1_locus_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6393,7 +6513,7 @@ func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{73}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
 }
 
 type FinishUpgradeResponse struct {
@@ -6405,7 +6525,7 @@ type FinishUpgradeResponse struct {
 
 func (x *FinishUpgradeResponse) Reset() {
 	*x = FinishUpgradeResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6417,7 +6537,7 @@ func (x *FinishUpgradeResponse) String() string {
 func (*FinishUpgradeResponse) ProtoMessage() {}
 
 func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[74]
+	mi := &file_locus_v1_locus_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6430,7 +6550,7 @@ func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{74}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *FinishUpgradeResponse) GetClusterVersion() *ClusterVersion {
@@ -6455,7 +6575,7 @@ type FullStore struct {
 
 func (x *FullStore) Reset() {
 	*x = FullStore{}
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6467,7 +6587,7 @@ func (x *FullStore) String() string {
 func (*FullStore) ProtoMessage() {}
 
 func (x *FullStore) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[75]
+	mi := &file_locus_v1_locus_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6480,7 +6600,7 @@ func (x *FullStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullStore.ProtoReflect.Descriptor instead.
 func (*FullStore) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{75}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *FullStore) GetStoreId() uint64 {
@@ -6538,7 +6658,7 @@ type RegisterFunctionRequest struct {
 
 func (x *RegisterFunctionRequest) Reset() {
 	*x = RegisterFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6550,7 +6670,7 @@ func (x *RegisterFunctionRequest) String() string {
 func (*RegisterFunctionRequest) ProtoMessage() {}
 
 func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[76]
+	mi := &file_locus_v1_locus_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6563,7 +6683,7 @@ func (x *RegisterFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{76}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *RegisterFunctionRequest) GetName() string {
@@ -6610,7 +6730,7 @@ type RegisterFunctionResponse struct {
 
 func (x *RegisterFunctionResponse) Reset() {
 	*x = RegisterFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6622,7 +6742,7 @@ func (x *RegisterFunctionResponse) String() string {
 func (*RegisterFunctionResponse) ProtoMessage() {}
 
 func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[77]
+	mi := &file_locus_v1_locus_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6635,7 +6755,7 @@ func (x *RegisterFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RegisterFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{77}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *RegisterFunctionResponse) GetFunction() *FunctionInfo {
@@ -6656,7 +6776,7 @@ type RegisterModuleRequest struct {
 
 func (x *RegisterModuleRequest) Reset() {
 	*x = RegisterModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6668,7 +6788,7 @@ func (x *RegisterModuleRequest) String() string {
 func (*RegisterModuleRequest) ProtoMessage() {}
 
 func (x *RegisterModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[78]
+	mi := &file_locus_v1_locus_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6681,7 +6801,7 @@ func (x *RegisterModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterModuleRequest.ProtoReflect.Descriptor instead.
 func (*RegisterModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{78}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RegisterModuleRequest) GetModule() []byte {
@@ -6715,7 +6835,7 @@ type RegisterModuleResponse struct {
 
 func (x *RegisterModuleResponse) Reset() {
 	*x = RegisterModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6727,7 +6847,7 @@ func (x *RegisterModuleResponse) String() string {
 func (*RegisterModuleResponse) ProtoMessage() {}
 
 func (x *RegisterModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[79]
+	mi := &file_locus_v1_locus_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6740,7 +6860,7 @@ func (x *RegisterModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterModuleResponse.ProtoReflect.Descriptor instead.
 func (*RegisterModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{79}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RegisterModuleResponse) GetStage() string {
@@ -6781,7 +6901,7 @@ type FunctionInfo struct {
 
 func (x *FunctionInfo) Reset() {
 	*x = FunctionInfo{}
-	mi := &file_locus_v1_locus_proto_msgTypes[80]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6793,7 +6913,7 @@ func (x *FunctionInfo) String() string {
 func (*FunctionInfo) ProtoMessage() {}
 
 func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[80]
+	mi := &file_locus_v1_locus_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6806,7 +6926,7 @@ func (x *FunctionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionInfo.ProtoReflect.Descriptor instead.
 func (*FunctionInfo) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{80}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *FunctionInfo) GetName() string {
@@ -6923,7 +7043,7 @@ type ListFunctionsRequest struct {
 
 func (x *ListFunctionsRequest) Reset() {
 	*x = ListFunctionsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[81]
+	mi := &file_locus_v1_locus_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6935,7 +7055,7 @@ func (x *ListFunctionsRequest) String() string {
 func (*ListFunctionsRequest) ProtoMessage() {}
 
 func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[81]
+	mi := &file_locus_v1_locus_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6948,7 +7068,7 @@ func (x *ListFunctionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsRequest.ProtoReflect.Descriptor instead.
 func (*ListFunctionsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{81}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ListFunctionsRequest) GetName() string {
@@ -6967,7 +7087,7 @@ type ListFunctionsResponse struct {
 
 func (x *ListFunctionsResponse) Reset() {
 	*x = ListFunctionsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[82]
+	mi := &file_locus_v1_locus_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6979,7 +7099,7 @@ func (x *ListFunctionsResponse) String() string {
 func (*ListFunctionsResponse) ProtoMessage() {}
 
 func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[82]
+	mi := &file_locus_v1_locus_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6992,7 +7112,7 @@ func (x *ListFunctionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFunctionsResponse.ProtoReflect.Descriptor instead.
 func (*ListFunctionsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{82}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ListFunctionsResponse) GetFunctions() []*FunctionInfo {
@@ -7011,7 +7131,7 @@ type FetchModuleRequest struct {
 
 func (x *FetchModuleRequest) Reset() {
 	*x = FetchModuleRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[83]
+	mi := &file_locus_v1_locus_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7023,7 +7143,7 @@ func (x *FetchModuleRequest) String() string {
 func (*FetchModuleRequest) ProtoMessage() {}
 
 func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[83]
+	mi := &file_locus_v1_locus_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7036,7 +7156,7 @@ func (x *FetchModuleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleRequest.ProtoReflect.Descriptor instead.
 func (*FetchModuleRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{83}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *FetchModuleRequest) GetHash() []byte {
@@ -7055,7 +7175,7 @@ type FetchModuleResponse struct {
 
 func (x *FetchModuleResponse) Reset() {
 	*x = FetchModuleResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[84]
+	mi := &file_locus_v1_locus_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7067,7 +7187,7 @@ func (x *FetchModuleResponse) String() string {
 func (*FetchModuleResponse) ProtoMessage() {}
 
 func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[84]
+	mi := &file_locus_v1_locus_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7080,7 +7200,7 @@ func (x *FetchModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchModuleResponse.ProtoReflect.Descriptor instead.
 func (*FetchModuleResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{84}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *FetchModuleResponse) GetModule() []byte {
@@ -7101,7 +7221,7 @@ type ActivateFunctionRequest struct {
 
 func (x *ActivateFunctionRequest) Reset() {
 	*x = ActivateFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[85]
+	mi := &file_locus_v1_locus_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7113,7 +7233,7 @@ func (x *ActivateFunctionRequest) String() string {
 func (*ActivateFunctionRequest) ProtoMessage() {}
 
 func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[85]
+	mi := &file_locus_v1_locus_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7126,7 +7246,7 @@ func (x *ActivateFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionRequest.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{85}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ActivateFunctionRequest) GetName() string {
@@ -7160,7 +7280,7 @@ type ActivateFunctionResponse struct {
 
 func (x *ActivateFunctionResponse) Reset() {
 	*x = ActivateFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[86]
+	mi := &file_locus_v1_locus_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7172,7 +7292,7 @@ func (x *ActivateFunctionResponse) String() string {
 func (*ActivateFunctionResponse) ProtoMessage() {}
 
 func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[86]
+	mi := &file_locus_v1_locus_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7185,7 +7305,7 @@ func (x *ActivateFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateFunctionResponse.ProtoReflect.Descriptor instead.
 func (*ActivateFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{86}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ActivateFunctionResponse) GetFunction() *FunctionInfo {
@@ -7212,7 +7332,7 @@ type RemoveFunctionRequest struct {
 
 func (x *RemoveFunctionRequest) Reset() {
 	*x = RemoveFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[87]
+	mi := &file_locus_v1_locus_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7224,7 +7344,7 @@ func (x *RemoveFunctionRequest) String() string {
 func (*RemoveFunctionRequest) ProtoMessage() {}
 
 func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[87]
+	mi := &file_locus_v1_locus_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7237,7 +7357,7 @@ func (x *RemoveFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionRequest.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{87}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *RemoveFunctionRequest) GetName() string {
@@ -7263,7 +7383,7 @@ type RemoveFunctionResponse struct {
 
 func (x *RemoveFunctionResponse) Reset() {
 	*x = RemoveFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[88]
+	mi := &file_locus_v1_locus_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7275,7 +7395,7 @@ func (x *RemoveFunctionResponse) String() string {
 func (*RemoveFunctionResponse) ProtoMessage() {}
 
 func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[88]
+	mi := &file_locus_v1_locus_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7288,7 +7408,7 @@ func (x *RemoveFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFunctionResponse.ProtoReflect.Descriptor instead.
 func (*RemoveFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{88}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *RemoveFunctionResponse) GetRemoved() []*FunctionInfo {
@@ -7307,7 +7427,7 @@ type DescribeFunctionRequest struct {
 
 func (x *DescribeFunctionRequest) Reset() {
 	*x = DescribeFunctionRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[89]
+	mi := &file_locus_v1_locus_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7319,7 +7439,7 @@ func (x *DescribeFunctionRequest) String() string {
 func (*DescribeFunctionRequest) ProtoMessage() {}
 
 func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[89]
+	mi := &file_locus_v1_locus_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7332,7 +7452,7 @@ func (x *DescribeFunctionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionRequest.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{89}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *DescribeFunctionRequest) GetName() string {
@@ -7352,7 +7472,7 @@ type DescribeFunctionResponse struct {
 
 func (x *DescribeFunctionResponse) Reset() {
 	*x = DescribeFunctionResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[90]
+	mi := &file_locus_v1_locus_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7364,7 +7484,7 @@ func (x *DescribeFunctionResponse) String() string {
 func (*DescribeFunctionResponse) ProtoMessage() {}
 
 func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[90]
+	mi := &file_locus_v1_locus_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7377,7 +7497,7 @@ func (x *DescribeFunctionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFunctionResponse.ProtoReflect.Descriptor instead.
 func (*DescribeFunctionResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{90}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *DescribeFunctionResponse) GetVersions() []*FunctionInfo {
@@ -7407,7 +7527,7 @@ type FunctionOnNode struct {
 
 func (x *FunctionOnNode) Reset() {
 	*x = FunctionOnNode{}
-	mi := &file_locus_v1_locus_proto_msgTypes[91]
+	mi := &file_locus_v1_locus_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7419,7 +7539,7 @@ func (x *FunctionOnNode) String() string {
 func (*FunctionOnNode) ProtoMessage() {}
 
 func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[91]
+	mi := &file_locus_v1_locus_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7432,7 +7552,7 @@ func (x *FunctionOnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionOnNode.ProtoReflect.Descriptor instead.
 func (*FunctionOnNode) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{91}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *FunctionOnNode) GetStoreId() uint64 {
@@ -7473,7 +7593,7 @@ type FunctionStatsRequest struct {
 
 func (x *FunctionStatsRequest) Reset() {
 	*x = FunctionStatsRequest{}
-	mi := &file_locus_v1_locus_proto_msgTypes[92]
+	mi := &file_locus_v1_locus_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7485,7 +7605,7 @@ func (x *FunctionStatsRequest) String() string {
 func (*FunctionStatsRequest) ProtoMessage() {}
 
 func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[92]
+	mi := &file_locus_v1_locus_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7498,7 +7618,7 @@ func (x *FunctionStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsRequest.ProtoReflect.Descriptor instead.
 func (*FunctionStatsRequest) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{92}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *FunctionStatsRequest) GetName() string {
@@ -7525,7 +7645,7 @@ type FunctionStatsResponse struct {
 
 func (x *FunctionStatsResponse) Reset() {
 	*x = FunctionStatsResponse{}
-	mi := &file_locus_v1_locus_proto_msgTypes[93]
+	mi := &file_locus_v1_locus_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7537,7 +7657,7 @@ func (x *FunctionStatsResponse) String() string {
 func (*FunctionStatsResponse) ProtoMessage() {}
 
 func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[93]
+	mi := &file_locus_v1_locus_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7550,7 +7670,7 @@ func (x *FunctionStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStatsResponse.ProtoReflect.Descriptor instead.
 func (*FunctionStatsResponse) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{93}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *FunctionStatsResponse) GetFunctions() []*FunctionStats {
@@ -7591,7 +7711,7 @@ type FunctionStats struct {
 
 func (x *FunctionStats) Reset() {
 	*x = FunctionStats{}
-	mi := &file_locus_v1_locus_proto_msgTypes[94]
+	mi := &file_locus_v1_locus_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7603,7 +7723,7 @@ func (x *FunctionStats) String() string {
 func (*FunctionStats) ProtoMessage() {}
 
 func (x *FunctionStats) ProtoReflect() protoreflect.Message {
-	mi := &file_locus_v1_locus_proto_msgTypes[94]
+	mi := &file_locus_v1_locus_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7616,7 +7736,7 @@ func (x *FunctionStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionStats.ProtoReflect.Descriptor instead.
 func (*FunctionStats) Descriptor() ([]byte, []int) {
-	return file_locus_v1_locus_proto_rawDescGZIP(), []int{94}
+	return file_locus_v1_locus_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *FunctionStats) GetName() string {
@@ -7714,7 +7834,7 @@ var File_locus_v1_locus_proto protoreflect.FileDescriptor
 
 const file_locus_v1_locus_proto_rawDesc = "" +
 	"\n" +
-	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x17locus/v1/activity.proto\x1a\x16locus/v1/changes.proto\x1a\x14locus/v1/check.proto\x1a\x19locus/v1/contention.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x16locus/v1/recover.proto\x1a\x14locus/v1/sinks.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
+	"\x14locus/v1/locus.proto\x12\blocus.v1\x1a\x17locus/v1/activity.proto\x1a\x16locus/v1/changes.proto\x1a\x14locus/v1/check.proto\x1a\x19locus/v1/contention.proto\x1a\x16locus/v1/erasure.proto\x1a\x1blocus/v1/function_log.proto\x1a\x13locus/v1/jobs.proto\x1a\x17locus/v1/messages.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x16locus/v1/recover.proto\x1a\x14locus/v1/sinks.proto\x1a\x14locus/v1/tasks.proto\x1a\x14locus/v1/types.proto\"S\n" +
 	"\fBatchRequest\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12-\n" +
 	"\brequests\x18\x02 \x03(\v2\x11.locus.v1.RequestR\brequests\"W\n" +
@@ -8078,7 +8198,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"^\n" +
 	"\x16LookupKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\x12\x14\n" +
-	"\x05clock\x18\x02 \x01(\x04R\x05clock\"\x81\x04\n" +
+	"\x05clock\x18\x02 \x01(\x04R\x05clock\"\x9b\x04\n" +
 	"\x15CreateKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12)\n" +
@@ -8101,7 +8221,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x06strict\x184 \x01(\bR\x06strict\x12\x14\n" +
 	"\x05zones\x185 \x03(\tR\x05zones\x12\x1d\n" +
 	"\n" +
-	"lease_zone\x186 \x01(\tR\tleaseZone\"H\n" +
+	"lease_zone\x186 \x01(\tR\tleaseZone\x12\x18\n" +
+	"\aaudited\x18< \x01(\bR\aaudited\"H\n" +
 	"\x16CreateKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"\xe7\x01\n" +
 	"\x14ListKeyspacesRequest\x12\x14\n" +
@@ -8206,7 +8327,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05nodes\x18\x01 \x03(\v2\x12.locus.v1.NodeInfoR\x05nodes\x122\n" +
 	"\n" +
 	"local_view\x18\x02 \x01(\v2\x13.locus.v1.LocalViewR\tlocalView\"\x0f\n" +
-	"\rStatusRequest\"\xad\n" +
+	"\rStatusRequest\"\xe0\n" +
 	"\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
@@ -8249,14 +8370,21 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\abackups\x18< \x03(\v2\x16.locus.v1.BackupStatusR\abackups\x12.\n" +
 	"\bmovement\x18G \x01(\v2\x12.locus.v1.MovementR\bmovement\x120\n" +
 	"\x06strict\x18H \x03(\v2\x18.locus.v1.StrictKeyspaceR\x06strict\x125\n" +
-	"\fsystem_rules\x18I \x01(\v2\x12.locus.v1.KeyspaceR\vsystemRules\"\\\n" +
+	"\fsystem_rules\x18I \x01(\v2\x12.locus.v1.KeyspaceR\vsystemRules\x121\n" +
+	"\aerasure\x18P \x01(\v2\x17.locus.v1.EraseResponseR\aerasure\"\\\n" +
 	"\x06Damage\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\x12\x1c\n" +
 	"\trepairing\x18\x03 \x01(\bR\trepairing\"%\n" +
 	"\x13SetRetentionRequest\x12\x0e\n" +
 	"\x02ms\x18\x01 \x01(\x03R\x02ms\"\x16\n" +
-	"\x14SetRetentionResponse\"\x16\n" +
+	"\x14SetRetentionResponse\"v\n" +
+	"\fAuditRequest\x12\x16\n" +
+	"\x06action\x18\x01 \x01(\tR\x06action\x12\x1c\n" +
+	"\tkeyspaces\x18\x02 \x03(\tR\tkeyspaces\x12\x16\n" +
+	"\x06object\x18\x03 \x01(\tR\x06object\x12\x18\n" +
+	"\aoutcome\x18\x04 \x01(\tR\aoutcome\"\x0f\n" +
+	"\rAuditResponse\"\x16\n" +
 	"\x14FinishUpgradeRequest\"Z\n" +
 	"\x15FinishUpgradeResponse\x12A\n" +
 	"\x0fcluster_version\x18\x01 \x01(\v2\x18.locus.v1.ClusterVersionR\x0eclusterVersion\"\xca\x01\n" +
@@ -8367,7 +8495,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x05Codec\x12\a\n" +
 	"\x03RAW\x10\x00\x12\b\n" +
 	"\x04JSON\x10\x01\x12\t\n" +
-	"\x05PROTO\x10\x022\x8a\x1d\n" +
+	"\x05PROTO\x10\x022\xfe\x1d\n" +
 	"\x05Locus\x12<\n" +
 	"\x05Batch\x12\x16.locus.v1.BatchRequest\x1a\x17.locus.v1.BatchResponse(\x010\x01\x124\n" +
 	"\x03Run\x12\x14.locus.v1.RunRequest\x1a\x15.locus.v1.RunResponse0\x01\x12F\n" +
@@ -8405,7 +8533,9 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"CheckRange\x12\x1b.locus.v1.CheckRangeRequest\x1a\x1c.locus.v1.CheckRangeResponse\x12J\n" +
 	"\vRepairRange\x12\x1c.locus.v1.RepairRangeRequest\x1a\x1d.locus.v1.RepairRangeResponse\x12P\n" +
 	"\rFinishUpgrade\x12\x1e.locus.v1.FinishUpgradeRequest\x1a\x1f.locus.v1.FinishUpgradeResponse\x12M\n" +
-	"\fSetRetention\x12\x1d.locus.v1.SetRetentionRequest\x1a\x1e.locus.v1.SetRetentionResponse\x12Y\n" +
+	"\fSetRetention\x12\x1d.locus.v1.SetRetentionRequest\x1a\x1e.locus.v1.SetRetentionResponse\x128\n" +
+	"\x05Erase\x12\x16.locus.v1.EraseRequest\x1a\x17.locus.v1.EraseResponse\x128\n" +
+	"\x05Audit\x12\x16.locus.v1.AuditRequest\x1a\x17.locus.v1.AuditResponse\x12Y\n" +
 	"\x10RegisterFunction\x12!.locus.v1.RegisterFunctionRequest\x1a\".locus.v1.RegisterFunctionResponse\x12U\n" +
 	"\x0eRegisterModule\x12\x1f.locus.v1.RegisterModuleRequest\x1a .locus.v1.RegisterModuleResponse0\x01\x12P\n" +
 	"\rListFunctions\x12\x1e.locus.v1.ListFunctionsRequest\x1a\x1f.locus.v1.ListFunctionsResponse\x12Y\n" +
@@ -8438,7 +8568,7 @@ func file_locus_v1_locus_proto_rawDescGZIP() []byte {
 }
 
 var file_locus_v1_locus_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
+var file_locus_v1_locus_proto_msgTypes = make([]protoimpl.MessageInfo, 99)
 var file_locus_v1_locus_proto_goTypes = []any{
 	(ConsistencyLevel)(0),            // 0: locus.v1.ConsistencyLevel
 	(Codec)(0),                       // 1: locus.v1.Codec
@@ -8517,100 +8647,104 @@ var file_locus_v1_locus_proto_goTypes = []any{
 	(*Damage)(nil),                   // 74: locus.v1.Damage
 	(*SetRetentionRequest)(nil),      // 75: locus.v1.SetRetentionRequest
 	(*SetRetentionResponse)(nil),     // 76: locus.v1.SetRetentionResponse
-	(*FinishUpgradeRequest)(nil),     // 77: locus.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),    // 78: locus.v1.FinishUpgradeResponse
-	(*FullStore)(nil),                // 79: locus.v1.FullStore
-	(*RegisterFunctionRequest)(nil),  // 80: locus.v1.RegisterFunctionRequest
-	(*RegisterFunctionResponse)(nil), // 81: locus.v1.RegisterFunctionResponse
-	(*RegisterModuleRequest)(nil),    // 82: locus.v1.RegisterModuleRequest
-	(*RegisterModuleResponse)(nil),   // 83: locus.v1.RegisterModuleResponse
-	(*FunctionInfo)(nil),             // 84: locus.v1.FunctionInfo
-	(*ListFunctionsRequest)(nil),     // 85: locus.v1.ListFunctionsRequest
-	(*ListFunctionsResponse)(nil),    // 86: locus.v1.ListFunctionsResponse
-	(*FetchModuleRequest)(nil),       // 87: locus.v1.FetchModuleRequest
-	(*FetchModuleResponse)(nil),      // 88: locus.v1.FetchModuleResponse
-	(*ActivateFunctionRequest)(nil),  // 89: locus.v1.ActivateFunctionRequest
-	(*ActivateFunctionResponse)(nil), // 90: locus.v1.ActivateFunctionResponse
-	(*RemoveFunctionRequest)(nil),    // 91: locus.v1.RemoveFunctionRequest
-	(*RemoveFunctionResponse)(nil),   // 92: locus.v1.RemoveFunctionResponse
-	(*DescribeFunctionRequest)(nil),  // 93: locus.v1.DescribeFunctionRequest
-	(*DescribeFunctionResponse)(nil), // 94: locus.v1.DescribeFunctionResponse
-	(*FunctionOnNode)(nil),           // 95: locus.v1.FunctionOnNode
-	(*FunctionStatsRequest)(nil),     // 96: locus.v1.FunctionStatsRequest
-	(*FunctionStatsResponse)(nil),    // 97: locus.v1.FunctionStatsResponse
-	(*FunctionStats)(nil),            // 98: locus.v1.FunctionStats
-	nil,                              // 99: locus.v1.FunctionStats.ErrorsEntry
-	nil,                              // 100: locus.v1.FunctionStats.LeftHomeEntry
-	(*TaskRequest)(nil),              // 101: locus.v1.TaskRequest
-	(*DeliverRequest)(nil),           // 102: locus.v1.DeliverRequest
-	(*SettleRequest)(nil),            // 103: locus.v1.SettleRequest
-	(*ChangesRequest)(nil),           // 104: locus.v1.ChangesRequest
-	(*Unlock)(nil),                   // 105: locus.v1.Unlock
-	(*ReservationRequest)(nil),       // 106: locus.v1.ReservationRequest
-	(*Error)(nil),                    // 107: locus.v1.Error
-	(*TaskResponse)(nil),             // 108: locus.v1.TaskResponse
-	(*DeliverResponse)(nil),          // 109: locus.v1.DeliverResponse
-	(*SettleResponse)(nil),           // 110: locus.v1.SettleResponse
-	(*ChangesResponse)(nil),          // 111: locus.v1.ChangesResponse
-	(*UnlockResponse)(nil),           // 112: locus.v1.UnlockResponse
-	(*ReservationResponse)(nil),      // 113: locus.v1.ReservationResponse
-	(*Reserve)(nil),                  // 114: locus.v1.Reserve
-	(*Span)(nil),                     // 115: locus.v1.Span
-	(*Message)(nil),                  // 116: locus.v1.Message
-	(*Txn)(nil),                      // 117: locus.v1.Txn
-	(*Route)(nil),                    // 118: locus.v1.Route
-	(*NodeInfo)(nil),                 // 119: locus.v1.NodeInfo
-	(*Keyspace)(nil),                 // 120: locus.v1.Keyspace
-	(*GroupRule)(nil),                // 121: locus.v1.GroupRule
-	(*LocalView)(nil),                // 122: locus.v1.LocalView
-	(*ClusterVersion)(nil),           // 123: locus.v1.ClusterVersion
-	(*FaultTolerance)(nil),           // 124: locus.v1.FaultTolerance
-	(*Movement)(nil),                 // 125: locus.v1.Movement
-	(*StrictKeyspace)(nil),           // 126: locus.v1.StrictKeyspace
-	(*QueryRowsRequest)(nil),         // 127: locus.v1.QueryRowsRequest
-	(*AlterKeyspaceRequest)(nil),     // 128: locus.v1.AlterKeyspaceRequest
-	(*ListActivityRequest)(nil),      // 129: locus.v1.ListActivityRequest
-	(*EndActivityRequest)(nil),       // 130: locus.v1.EndActivityRequest
-	(*MergeRangeRequest)(nil),        // 131: locus.v1.MergeRangeRequest
-	(*DrainNodeRequest)(nil),         // 132: locus.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 133: locus.v1.DecommissionNodeRequest
-	(*NodeStatusRequest)(nil),        // 134: locus.v1.NodeStatusRequest
-	(*ExplainRangeRequest)(nil),      // 135: locus.v1.ExplainRangeRequest
-	(*HotKeysRequest)(nil),           // 136: locus.v1.HotKeysRequest
-	(*PlacementLogRequest)(nil),      // 137: locus.v1.PlacementLogRequest
-	(*CheckRangeRequest)(nil),        // 138: locus.v1.CheckRangeRequest
-	(*RepairRangeRequest)(nil),       // 139: locus.v1.RepairRangeRequest
-	(*FunctionLogRequest)(nil),       // 140: locus.v1.FunctionLogRequest
-	(*CreateJobRequest)(nil),         // 141: locus.v1.CreateJobRequest
-	(*ListJobsRequest)(nil),          // 142: locus.v1.ListJobsRequest
-	(*ChangeJobRequest)(nil),         // 143: locus.v1.ChangeJobRequest
-	(*DeleteJobRequest)(nil),         // 144: locus.v1.DeleteJobRequest
-	(*ClaimSinkRequest)(nil),         // 145: locus.v1.ClaimSinkRequest
-	(*ReportSinkRequest)(nil),        // 146: locus.v1.ReportSinkRequest
-	(*PlanRecoveryRequest)(nil),      // 147: locus.v1.PlanRecoveryRequest
-	(*ApplyRecoveryRequest)(nil),     // 148: locus.v1.ApplyRecoveryRequest
-	(*QueryRowsResponse)(nil),        // 149: locus.v1.QueryRowsResponse
-	(*AlterKeyspaceResponse)(nil),    // 150: locus.v1.AlterKeyspaceResponse
-	(*ListActivityResponse)(nil),     // 151: locus.v1.ListActivityResponse
-	(*EndActivityResponse)(nil),      // 152: locus.v1.EndActivityResponse
-	(*MergeRangeResponse)(nil),       // 153: locus.v1.MergeRangeResponse
-	(*DrainNodeResponse)(nil),        // 154: locus.v1.DrainNodeResponse
-	(*DecommissionNodeResponse)(nil), // 155: locus.v1.DecommissionNodeResponse
-	(*NodeStatusResponse)(nil),       // 156: locus.v1.NodeStatusResponse
-	(*ExplainRangeResponse)(nil),     // 157: locus.v1.ExplainRangeResponse
-	(*HotKeysResponse)(nil),          // 158: locus.v1.HotKeysResponse
-	(*PlacementLogResponse)(nil),     // 159: locus.v1.PlacementLogResponse
-	(*CheckRangeResponse)(nil),       // 160: locus.v1.CheckRangeResponse
-	(*RepairRangeResponse)(nil),      // 161: locus.v1.RepairRangeResponse
-	(*FunctionLogResponse)(nil),      // 162: locus.v1.FunctionLogResponse
-	(*CreateJobResponse)(nil),        // 163: locus.v1.CreateJobResponse
-	(*ListJobsResponse)(nil),         // 164: locus.v1.ListJobsResponse
-	(*ChangeJobResponse)(nil),        // 165: locus.v1.ChangeJobResponse
-	(*DeleteJobResponse)(nil),        // 166: locus.v1.DeleteJobResponse
-	(*ClaimSinkResponse)(nil),        // 167: locus.v1.ClaimSinkResponse
-	(*ReportSinkResponse)(nil),       // 168: locus.v1.ReportSinkResponse
-	(*PlanRecoveryResponse)(nil),     // 169: locus.v1.PlanRecoveryResponse
-	(*ApplyRecoveryResponse)(nil),    // 170: locus.v1.ApplyRecoveryResponse
+	(*AuditRequest)(nil),             // 77: locus.v1.AuditRequest
+	(*AuditResponse)(nil),            // 78: locus.v1.AuditResponse
+	(*FinishUpgradeRequest)(nil),     // 79: locus.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),    // 80: locus.v1.FinishUpgradeResponse
+	(*FullStore)(nil),                // 81: locus.v1.FullStore
+	(*RegisterFunctionRequest)(nil),  // 82: locus.v1.RegisterFunctionRequest
+	(*RegisterFunctionResponse)(nil), // 83: locus.v1.RegisterFunctionResponse
+	(*RegisterModuleRequest)(nil),    // 84: locus.v1.RegisterModuleRequest
+	(*RegisterModuleResponse)(nil),   // 85: locus.v1.RegisterModuleResponse
+	(*FunctionInfo)(nil),             // 86: locus.v1.FunctionInfo
+	(*ListFunctionsRequest)(nil),     // 87: locus.v1.ListFunctionsRequest
+	(*ListFunctionsResponse)(nil),    // 88: locus.v1.ListFunctionsResponse
+	(*FetchModuleRequest)(nil),       // 89: locus.v1.FetchModuleRequest
+	(*FetchModuleResponse)(nil),      // 90: locus.v1.FetchModuleResponse
+	(*ActivateFunctionRequest)(nil),  // 91: locus.v1.ActivateFunctionRequest
+	(*ActivateFunctionResponse)(nil), // 92: locus.v1.ActivateFunctionResponse
+	(*RemoveFunctionRequest)(nil),    // 93: locus.v1.RemoveFunctionRequest
+	(*RemoveFunctionResponse)(nil),   // 94: locus.v1.RemoveFunctionResponse
+	(*DescribeFunctionRequest)(nil),  // 95: locus.v1.DescribeFunctionRequest
+	(*DescribeFunctionResponse)(nil), // 96: locus.v1.DescribeFunctionResponse
+	(*FunctionOnNode)(nil),           // 97: locus.v1.FunctionOnNode
+	(*FunctionStatsRequest)(nil),     // 98: locus.v1.FunctionStatsRequest
+	(*FunctionStatsResponse)(nil),    // 99: locus.v1.FunctionStatsResponse
+	(*FunctionStats)(nil),            // 100: locus.v1.FunctionStats
+	nil,                              // 101: locus.v1.FunctionStats.ErrorsEntry
+	nil,                              // 102: locus.v1.FunctionStats.LeftHomeEntry
+	(*TaskRequest)(nil),              // 103: locus.v1.TaskRequest
+	(*DeliverRequest)(nil),           // 104: locus.v1.DeliverRequest
+	(*SettleRequest)(nil),            // 105: locus.v1.SettleRequest
+	(*ChangesRequest)(nil),           // 106: locus.v1.ChangesRequest
+	(*Unlock)(nil),                   // 107: locus.v1.Unlock
+	(*ReservationRequest)(nil),       // 108: locus.v1.ReservationRequest
+	(*Error)(nil),                    // 109: locus.v1.Error
+	(*TaskResponse)(nil),             // 110: locus.v1.TaskResponse
+	(*DeliverResponse)(nil),          // 111: locus.v1.DeliverResponse
+	(*SettleResponse)(nil),           // 112: locus.v1.SettleResponse
+	(*ChangesResponse)(nil),          // 113: locus.v1.ChangesResponse
+	(*UnlockResponse)(nil),           // 114: locus.v1.UnlockResponse
+	(*ReservationResponse)(nil),      // 115: locus.v1.ReservationResponse
+	(*Reserve)(nil),                  // 116: locus.v1.Reserve
+	(*Span)(nil),                     // 117: locus.v1.Span
+	(*Message)(nil),                  // 118: locus.v1.Message
+	(*Txn)(nil),                      // 119: locus.v1.Txn
+	(*Route)(nil),                    // 120: locus.v1.Route
+	(*NodeInfo)(nil),                 // 121: locus.v1.NodeInfo
+	(*Keyspace)(nil),                 // 122: locus.v1.Keyspace
+	(*GroupRule)(nil),                // 123: locus.v1.GroupRule
+	(*LocalView)(nil),                // 124: locus.v1.LocalView
+	(*ClusterVersion)(nil),           // 125: locus.v1.ClusterVersion
+	(*FaultTolerance)(nil),           // 126: locus.v1.FaultTolerance
+	(*Movement)(nil),                 // 127: locus.v1.Movement
+	(*StrictKeyspace)(nil),           // 128: locus.v1.StrictKeyspace
+	(*EraseResponse)(nil),            // 129: locus.v1.EraseResponse
+	(*QueryRowsRequest)(nil),         // 130: locus.v1.QueryRowsRequest
+	(*AlterKeyspaceRequest)(nil),     // 131: locus.v1.AlterKeyspaceRequest
+	(*ListActivityRequest)(nil),      // 132: locus.v1.ListActivityRequest
+	(*EndActivityRequest)(nil),       // 133: locus.v1.EndActivityRequest
+	(*MergeRangeRequest)(nil),        // 134: locus.v1.MergeRangeRequest
+	(*DrainNodeRequest)(nil),         // 135: locus.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),  // 136: locus.v1.DecommissionNodeRequest
+	(*NodeStatusRequest)(nil),        // 137: locus.v1.NodeStatusRequest
+	(*ExplainRangeRequest)(nil),      // 138: locus.v1.ExplainRangeRequest
+	(*HotKeysRequest)(nil),           // 139: locus.v1.HotKeysRequest
+	(*PlacementLogRequest)(nil),      // 140: locus.v1.PlacementLogRequest
+	(*CheckRangeRequest)(nil),        // 141: locus.v1.CheckRangeRequest
+	(*RepairRangeRequest)(nil),       // 142: locus.v1.RepairRangeRequest
+	(*EraseRequest)(nil),             // 143: locus.v1.EraseRequest
+	(*FunctionLogRequest)(nil),       // 144: locus.v1.FunctionLogRequest
+	(*CreateJobRequest)(nil),         // 145: locus.v1.CreateJobRequest
+	(*ListJobsRequest)(nil),          // 146: locus.v1.ListJobsRequest
+	(*ChangeJobRequest)(nil),         // 147: locus.v1.ChangeJobRequest
+	(*DeleteJobRequest)(nil),         // 148: locus.v1.DeleteJobRequest
+	(*ClaimSinkRequest)(nil),         // 149: locus.v1.ClaimSinkRequest
+	(*ReportSinkRequest)(nil),        // 150: locus.v1.ReportSinkRequest
+	(*PlanRecoveryRequest)(nil),      // 151: locus.v1.PlanRecoveryRequest
+	(*ApplyRecoveryRequest)(nil),     // 152: locus.v1.ApplyRecoveryRequest
+	(*QueryRowsResponse)(nil),        // 153: locus.v1.QueryRowsResponse
+	(*AlterKeyspaceResponse)(nil),    // 154: locus.v1.AlterKeyspaceResponse
+	(*ListActivityResponse)(nil),     // 155: locus.v1.ListActivityResponse
+	(*EndActivityResponse)(nil),      // 156: locus.v1.EndActivityResponse
+	(*MergeRangeResponse)(nil),       // 157: locus.v1.MergeRangeResponse
+	(*DrainNodeResponse)(nil),        // 158: locus.v1.DrainNodeResponse
+	(*DecommissionNodeResponse)(nil), // 159: locus.v1.DecommissionNodeResponse
+	(*NodeStatusResponse)(nil),       // 160: locus.v1.NodeStatusResponse
+	(*ExplainRangeResponse)(nil),     // 161: locus.v1.ExplainRangeResponse
+	(*HotKeysResponse)(nil),          // 162: locus.v1.HotKeysResponse
+	(*PlacementLogResponse)(nil),     // 163: locus.v1.PlacementLogResponse
+	(*CheckRangeResponse)(nil),       // 164: locus.v1.CheckRangeResponse
+	(*RepairRangeResponse)(nil),      // 165: locus.v1.RepairRangeResponse
+	(*FunctionLogResponse)(nil),      // 166: locus.v1.FunctionLogResponse
+	(*CreateJobResponse)(nil),        // 167: locus.v1.CreateJobResponse
+	(*ListJobsResponse)(nil),         // 168: locus.v1.ListJobsResponse
+	(*ChangeJobResponse)(nil),        // 169: locus.v1.ChangeJobResponse
+	(*DeleteJobResponse)(nil),        // 170: locus.v1.DeleteJobResponse
+	(*ClaimSinkResponse)(nil),        // 171: locus.v1.ClaimSinkResponse
+	(*ReportSinkResponse)(nil),       // 172: locus.v1.ReportSinkResponse
+	(*PlanRecoveryResponse)(nil),     // 173: locus.v1.PlanRecoveryResponse
+	(*ApplyRecoveryResponse)(nil),    // 174: locus.v1.ApplyRecoveryResponse
 }
 var file_locus_v1_locus_proto_depIdxs = []int32{
 	8,   // 0: locus.v1.BatchRequest.requests:type_name -> locus.v1.Request
@@ -8625,219 +8759,224 @@ var file_locus_v1_locus_proto_depIdxs = []int32{
 	21,  // 9: locus.v1.Request.call:type_name -> locus.v1.CallRequest
 	26,  // 10: locus.v1.Request.clock_at:type_name -> locus.v1.ClockRequest
 	10,  // 11: locus.v1.Request.release_sessions:type_name -> locus.v1.ReleaseSessionsRequest
-	101, // 12: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
-	102, // 13: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
-	103, // 14: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
-	104, // 15: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
+	103, // 12: locus.v1.Request.task:type_name -> locus.v1.TaskRequest
+	104, // 13: locus.v1.Request.deliver:type_name -> locus.v1.DeliverRequest
+	105, // 14: locus.v1.Request.settle:type_name -> locus.v1.SettleRequest
+	106, // 15: locus.v1.Request.changes:type_name -> locus.v1.ChangesRequest
 	31,  // 16: locus.v1.Request.transact:type_name -> locus.v1.TransactRequest
 	35,  // 17: locus.v1.Request.lock:type_name -> locus.v1.LockRequest
 	37,  // 18: locus.v1.Request.advance:type_name -> locus.v1.AdvanceRequest
-	105, // 19: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
-	106, // 20: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
+	107, // 19: locus.v1.Request.unlock:type_name -> locus.v1.Unlock
+	108, // 20: locus.v1.Request.reservation:type_name -> locus.v1.ReservationRequest
 	31,  // 21: locus.v1.Request.transact_adds:type_name -> locus.v1.TransactRequest
 	21,  // 22: locus.v1.Request.procedure:type_name -> locus.v1.CallRequest
 	8,   // 23: locus.v1.Request.keyed:type_name -> locus.v1.Request
 	31,  // 24: locus.v1.Request.transact_sends:type_name -> locus.v1.TransactRequest
 	11,  // 25: locus.v1.ReleaseSessionsRequest.sessions:type_name -> locus.v1.ReleasedSession
-	107, // 26: locus.v1.Response.error:type_name -> locus.v1.Error
+	109, // 26: locus.v1.Response.error:type_name -> locus.v1.Error
 	14,  // 27: locus.v1.Response.get:type_name -> locus.v1.GetResponse
 	16,  // 28: locus.v1.Response.scan:type_name -> locus.v1.ScanResponse
 	20,  // 29: locus.v1.Response.write:type_name -> locus.v1.WriteResponse
 	22,  // 30: locus.v1.Response.call:type_name -> locus.v1.CallResponse
 	27,  // 31: locus.v1.Response.clock_at:type_name -> locus.v1.ClockResponse
-	108, // 32: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
-	109, // 33: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
-	110, // 34: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
-	111, // 35: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
+	110, // 32: locus.v1.Response.task:type_name -> locus.v1.TaskResponse
+	111, // 33: locus.v1.Response.deliver:type_name -> locus.v1.DeliverResponse
+	112, // 34: locus.v1.Response.settle:type_name -> locus.v1.SettleResponse
+	113, // 35: locus.v1.Response.changes:type_name -> locus.v1.ChangesResponse
 	36,  // 36: locus.v1.Response.lock:type_name -> locus.v1.LockResponse
 	38,  // 37: locus.v1.Response.advance:type_name -> locus.v1.AdvanceResponse
-	112, // 38: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
-	113, // 39: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
-	114, // 40: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
-	115, // 41: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
+	114, // 38: locus.v1.Response.unlock:type_name -> locus.v1.UnlockResponse
+	115, // 39: locus.v1.Response.reservation:type_name -> locus.v1.ReservationResponse
+	116, // 40: locus.v1.GetRequest.reserve:type_name -> locus.v1.Reserve
+	117, // 41: locus.v1.ScanRequest.span:type_name -> locus.v1.Span
 	2,   // 42: locus.v1.Condition.kind:type_name -> locus.v1.Condition.Kind
 	17,  // 43: locus.v1.WriteRequest.mutations:type_name -> locus.v1.Mutation
 	18,  // 44: locus.v1.WriteRequest.conditions:type_name -> locus.v1.Condition
-	115, // 45: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
+	117, // 45: locus.v1.WriteRequest.span:type_name -> locus.v1.Span
 	17,  // 46: locus.v1.WriteRequest.extra:type_name -> locus.v1.Mutation
 	1,   // 47: locus.v1.CallRequest.codec:type_name -> locus.v1.Codec
 	17,  // 48: locus.v1.CallResponse.writes:type_name -> locus.v1.Mutation
 	23,  // 49: locus.v1.CallResponse.effects:type_name -> locus.v1.Effect
 	17,  // 50: locus.v1.Effect.write:type_name -> locus.v1.Mutation
-	116, // 51: locus.v1.Effect.message:type_name -> locus.v1.Message
+	118, // 51: locus.v1.Effect.message:type_name -> locus.v1.Message
 	21,  // 52: locus.v1.SubscribeRequest.call:type_name -> locus.v1.CallRequest
 	22,  // 53: locus.v1.SubscribeResponse.result:type_name -> locus.v1.CallResponse
-	107, // 54: locus.v1.SubscribeResponse.error:type_name -> locus.v1.Error
-	115, // 55: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
+	109, // 54: locus.v1.SubscribeResponse.error:type_name -> locus.v1.Error
+	117, // 55: locus.v1.ClockRequest.span:type_name -> locus.v1.Span
 	30,  // 56: locus.v1.StoreClockResponse.coverage:type_name -> locus.v1.Coverage
-	115, // 57: locus.v1.Coverage.spans:type_name -> locus.v1.Span
+	117, // 57: locus.v1.Coverage.spans:type_name -> locus.v1.Span
 	17,  // 58: locus.v1.TransactRequest.mutations:type_name -> locus.v1.Mutation
 	18,  // 59: locus.v1.TransactRequest.conditions:type_name -> locus.v1.Condition
 	34,  // 60: locus.v1.TransactRequest.reads:type_name -> locus.v1.Read
 	21,  // 61: locus.v1.TransactRequest.call:type_name -> locus.v1.CallRequest
-	117, // 62: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
+	119, // 62: locus.v1.TransactRequest.txn:type_name -> locus.v1.Txn
 	32,  // 63: locus.v1.TransactRequest.adds:type_name -> locus.v1.Add
 	33,  // 64: locus.v1.TransactRequest.outcome:type_name -> locus.v1.Outcome
-	116, // 65: locus.v1.TransactRequest.messages:type_name -> locus.v1.Message
+	118, // 65: locus.v1.TransactRequest.messages:type_name -> locus.v1.Message
 	22,  // 66: locus.v1.Outcome.result:type_name -> locus.v1.CallResponse
-	107, // 67: locus.v1.Outcome.error:type_name -> locus.v1.Error
+	109, // 67: locus.v1.Outcome.error:type_name -> locus.v1.Error
 	18,  // 68: locus.v1.LockRequest.conditions:type_name -> locus.v1.Condition
 	34,  // 69: locus.v1.LockRequest.reads:type_name -> locus.v1.Read
-	117, // 70: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
+	119, // 70: locus.v1.LockRequest.txn:type_name -> locus.v1.Txn
 	3,   // 71: locus.v1.LockRequest.on_full_disk:type_name -> locus.v1.LockRequest.OnFullDisk
 	14,  // 72: locus.v1.LockResponse.record:type_name -> locus.v1.GetResponse
 	14,  // 73: locus.v1.LockResponse.records:type_name -> locus.v1.GetResponse
-	107, // 74: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
+	109, // 74: locus.v1.LockResponse.disk_full:type_name -> locus.v1.Error
 	1,   // 75: locus.v1.RunRequest.codec:type_name -> locus.v1.Codec
-	115, // 76: locus.v1.RunRequest.span:type_name -> locus.v1.Span
+	117, // 76: locus.v1.RunRequest.span:type_name -> locus.v1.Span
 	44,  // 77: locus.v1.RunResponse.progress:type_name -> locus.v1.Progress
-	107, // 78: locus.v1.RunResponse.error:type_name -> locus.v1.Error
-	115, // 79: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
-	115, // 80: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
+	109, // 78: locus.v1.RunResponse.error:type_name -> locus.v1.Error
+	117, // 79: locus.v1.RunResponse.covered:type_name -> locus.v1.Span
+	117, // 80: locus.v1.RunResponse.rest:type_name -> locus.v1.Span
 	41,  // 81: locus.v1.RunResponse.plan:type_name -> locus.v1.Plan
 	43,  // 82: locus.v1.RunResponse.account:type_name -> locus.v1.RangeAccount
 	42,  // 83: locus.v1.Plan.ranges:type_name -> locus.v1.PlannedRange
-	115, // 84: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
-	115, // 85: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
-	118, // 86: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
-	119, // 87: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
-	120, // 88: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	121, // 89: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
-	120, // 90: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
-	120, // 91: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
-	122, // 92: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
+	117, // 84: locus.v1.PlannedRange.span:type_name -> locus.v1.Span
+	117, // 85: locus.v1.RoutesRequest.span:type_name -> locus.v1.Span
+	120, // 86: locus.v1.RoutesResponse.routes:type_name -> locus.v1.Route
+	121, // 87: locus.v1.RoutesResponse.nodes:type_name -> locus.v1.NodeInfo
+	122, // 88: locus.v1.LookupKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	123, // 89: locus.v1.CreateKeyspaceRequest.group:type_name -> locus.v1.GroupRule
+	122, // 90: locus.v1.CreateKeyspaceResponse.keyspace:type_name -> locus.v1.Keyspace
+	122, // 91: locus.v1.ListKeyspacesResponse.keyspaces:type_name -> locus.v1.Keyspace
+	124, // 92: locus.v1.ListKeyspacesResponse.local_view:type_name -> locus.v1.LocalView
 	55,  // 93: locus.v1.RenameKeyspaceRequest.together:type_name -> locus.v1.RenameKeyspaceRequest
 	58,  // 94: locus.v1.HoldRequest.holder:type_name -> locus.v1.Holder
 	58,  // 95: locus.v1.ReleaseRequest.holder:type_name -> locus.v1.Holder
 	58,  // 96: locus.v1.AdvanceBackupRequest.holder:type_name -> locus.v1.Holder
-	119, // 97: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
-	122, // 98: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
-	79,  // 99: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
-	120, // 100: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
-	122, // 101: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
-	79,  // 102: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
-	123, // 103: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	121, // 97: locus.v1.ListNodesResponse.nodes:type_name -> locus.v1.NodeInfo
+	124, // 98: locus.v1.ListNodesResponse.local_view:type_name -> locus.v1.LocalView
+	81,  // 99: locus.v1.StatusResponse.full:type_name -> locus.v1.FullStore
+	122, // 100: locus.v1.StatusResponse.largest:type_name -> locus.v1.Keyspace
+	124, // 101: locus.v1.StatusResponse.local_view:type_name -> locus.v1.LocalView
+	81,  // 102: locus.v1.StatusResponse.without_room:type_name -> locus.v1.FullStore
+	125, // 103: locus.v1.StatusResponse.cluster_version:type_name -> locus.v1.ClusterVersion
 	74,  // 104: locus.v1.StatusResponse.damage:type_name -> locus.v1.Damage
-	124, // 105: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
+	126, // 105: locus.v1.StatusResponse.fault_tolerance:type_name -> locus.v1.FaultTolerance
 	65,  // 106: locus.v1.StatusResponse.backups:type_name -> locus.v1.BackupStatus
-	125, // 107: locus.v1.StatusResponse.movement:type_name -> locus.v1.Movement
-	126, // 108: locus.v1.StatusResponse.strict:type_name -> locus.v1.StrictKeyspace
-	120, // 109: locus.v1.StatusResponse.system_rules:type_name -> locus.v1.Keyspace
-	123, // 110: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	84,  // 111: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
-	84,  // 112: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	84,  // 113: locus.v1.RegisterModuleResponse.functions:type_name -> locus.v1.FunctionInfo
-	84,  // 114: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	84,  // 115: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
-	84,  // 116: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
-	84,  // 117: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
-	95,  // 118: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
-	98,  // 119: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
-	99,  // 120: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
-	100, // 121: locus.v1.FunctionStats.left_home:type_name -> locus.v1.FunctionStats.LeftHomeEntry
-	4,   // 122: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
-	39,  // 123: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
-	127, // 124: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
-	24,  // 125: locus.v1.Locus.Subscribe:input_type -> locus.v1.SubscribeRequest
-	45,  // 126: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
-	28,  // 127: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
-	47,  // 128: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
-	49,  // 129: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
-	51,  // 130: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
-	53,  // 131: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
-	55,  // 132: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
-	128, // 133: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
-	57,  // 134: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
-	60,  // 135: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
-	63,  // 136: locus.v1.Locus.AdvanceBackup:input_type -> locus.v1.AdvanceBackupRequest
-	129, // 137: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
-	130, // 138: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
-	66,  // 139: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
-	131, // 140: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
-	68,  // 141: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
-	70,  // 142: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
-	72,  // 143: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
-	132, // 144: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
-	133, // 145: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
-	134, // 146: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
-	135, // 147: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
-	136, // 148: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
-	137, // 149: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
-	138, // 150: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
-	139, // 151: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
-	77,  // 152: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
-	75,  // 153: locus.v1.Locus.SetRetention:input_type -> locus.v1.SetRetentionRequest
-	80,  // 154: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
-	82,  // 155: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
-	85,  // 156: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
-	89,  // 157: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
-	91,  // 158: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
-	93,  // 159: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
-	96,  // 160: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
-	140, // 161: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
-	87,  // 162: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
-	141, // 163: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
-	142, // 164: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
-	143, // 165: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
-	144, // 166: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
-	145, // 167: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
-	146, // 168: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
-	147, // 169: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
-	148, // 170: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
-	5,   // 171: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
-	40,  // 172: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
-	149, // 173: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
-	25,  // 174: locus.v1.Locus.Subscribe:output_type -> locus.v1.SubscribeResponse
-	46,  // 175: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
-	29,  // 176: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
-	48,  // 177: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
-	50,  // 178: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
-	52,  // 179: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
-	54,  // 180: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
-	56,  // 181: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
-	150, // 182: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
-	59,  // 183: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
-	61,  // 184: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
-	64,  // 185: locus.v1.Locus.AdvanceBackup:output_type -> locus.v1.AdvanceBackupResponse
-	151, // 186: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
-	152, // 187: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
-	67,  // 188: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
-	153, // 189: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
-	69,  // 190: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
-	71,  // 191: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
-	73,  // 192: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
-	154, // 193: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
-	155, // 194: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
-	156, // 195: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
-	157, // 196: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
-	158, // 197: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
-	159, // 198: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
-	160, // 199: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
-	161, // 200: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
-	78,  // 201: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
-	76,  // 202: locus.v1.Locus.SetRetention:output_type -> locus.v1.SetRetentionResponse
-	81,  // 203: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
-	83,  // 204: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
-	86,  // 205: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
-	90,  // 206: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
-	92,  // 207: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
-	94,  // 208: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
-	97,  // 209: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
-	162, // 210: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
-	88,  // 211: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
-	163, // 212: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
-	164, // 213: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
-	165, // 214: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
-	166, // 215: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
-	167, // 216: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
-	168, // 217: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
-	169, // 218: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
-	170, // 219: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
-	171, // [171:220] is the sub-list for method output_type
-	122, // [122:171] is the sub-list for method input_type
-	122, // [122:122] is the sub-list for extension type_name
-	122, // [122:122] is the sub-list for extension extendee
-	0,   // [0:122] is the sub-list for field type_name
+	127, // 107: locus.v1.StatusResponse.movement:type_name -> locus.v1.Movement
+	128, // 108: locus.v1.StatusResponse.strict:type_name -> locus.v1.StrictKeyspace
+	122, // 109: locus.v1.StatusResponse.system_rules:type_name -> locus.v1.Keyspace
+	129, // 110: locus.v1.StatusResponse.erasure:type_name -> locus.v1.EraseResponse
+	125, // 111: locus.v1.FinishUpgradeResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	86,  // 112: locus.v1.RegisterFunctionRequest.checked:type_name -> locus.v1.FunctionInfo
+	86,  // 113: locus.v1.RegisterFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	86,  // 114: locus.v1.RegisterModuleResponse.functions:type_name -> locus.v1.FunctionInfo
+	86,  // 115: locus.v1.ListFunctionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	86,  // 116: locus.v1.ActivateFunctionResponse.function:type_name -> locus.v1.FunctionInfo
+	86,  // 117: locus.v1.RemoveFunctionResponse.removed:type_name -> locus.v1.FunctionInfo
+	86,  // 118: locus.v1.DescribeFunctionResponse.versions:type_name -> locus.v1.FunctionInfo
+	97,  // 119: locus.v1.DescribeFunctionResponse.nodes:type_name -> locus.v1.FunctionOnNode
+	100, // 120: locus.v1.FunctionStatsResponse.functions:type_name -> locus.v1.FunctionStats
+	101, // 121: locus.v1.FunctionStats.errors:type_name -> locus.v1.FunctionStats.ErrorsEntry
+	102, // 122: locus.v1.FunctionStats.left_home:type_name -> locus.v1.FunctionStats.LeftHomeEntry
+	4,   // 123: locus.v1.Locus.Batch:input_type -> locus.v1.BatchRequest
+	39,  // 124: locus.v1.Locus.Run:input_type -> locus.v1.RunRequest
+	130, // 125: locus.v1.Locus.QueryRows:input_type -> locus.v1.QueryRowsRequest
+	24,  // 126: locus.v1.Locus.Subscribe:input_type -> locus.v1.SubscribeRequest
+	45,  // 127: locus.v1.Locus.Routes:input_type -> locus.v1.RoutesRequest
+	28,  // 128: locus.v1.Locus.StoreClock:input_type -> locus.v1.StoreClockRequest
+	47,  // 129: locus.v1.Locus.LookupKeyspace:input_type -> locus.v1.LookupKeyspaceRequest
+	49,  // 130: locus.v1.Locus.CreateKeyspace:input_type -> locus.v1.CreateKeyspaceRequest
+	51,  // 131: locus.v1.Locus.ListKeyspaces:input_type -> locus.v1.ListKeyspacesRequest
+	53,  // 132: locus.v1.Locus.DropKeyspace:input_type -> locus.v1.DropKeyspaceRequest
+	55,  // 133: locus.v1.Locus.RenameKeyspace:input_type -> locus.v1.RenameKeyspaceRequest
+	131, // 134: locus.v1.Locus.AlterKeyspace:input_type -> locus.v1.AlterKeyspaceRequest
+	57,  // 135: locus.v1.Locus.Hold:input_type -> locus.v1.HoldRequest
+	60,  // 136: locus.v1.Locus.Release:input_type -> locus.v1.ReleaseRequest
+	63,  // 137: locus.v1.Locus.AdvanceBackup:input_type -> locus.v1.AdvanceBackupRequest
+	132, // 138: locus.v1.Locus.ListActivity:input_type -> locus.v1.ListActivityRequest
+	133, // 139: locus.v1.Locus.EndActivity:input_type -> locus.v1.EndActivityRequest
+	66,  // 140: locus.v1.Locus.SplitRange:input_type -> locus.v1.SplitRangeRequest
+	134, // 141: locus.v1.Locus.MergeRange:input_type -> locus.v1.MergeRangeRequest
+	68,  // 142: locus.v1.Locus.TransferRange:input_type -> locus.v1.TransferRangeRequest
+	70,  // 143: locus.v1.Locus.ListNodes:input_type -> locus.v1.ListNodesRequest
+	72,  // 144: locus.v1.Locus.Status:input_type -> locus.v1.StatusRequest
+	135, // 145: locus.v1.Locus.DrainNode:input_type -> locus.v1.DrainNodeRequest
+	136, // 146: locus.v1.Locus.DecommissionNode:input_type -> locus.v1.DecommissionNodeRequest
+	137, // 147: locus.v1.Locus.NodeStatus:input_type -> locus.v1.NodeStatusRequest
+	138, // 148: locus.v1.Locus.ExplainRange:input_type -> locus.v1.ExplainRangeRequest
+	139, // 149: locus.v1.Locus.HotKeys:input_type -> locus.v1.HotKeysRequest
+	140, // 150: locus.v1.Locus.PlacementLog:input_type -> locus.v1.PlacementLogRequest
+	141, // 151: locus.v1.Locus.CheckRange:input_type -> locus.v1.CheckRangeRequest
+	142, // 152: locus.v1.Locus.RepairRange:input_type -> locus.v1.RepairRangeRequest
+	79,  // 153: locus.v1.Locus.FinishUpgrade:input_type -> locus.v1.FinishUpgradeRequest
+	75,  // 154: locus.v1.Locus.SetRetention:input_type -> locus.v1.SetRetentionRequest
+	143, // 155: locus.v1.Locus.Erase:input_type -> locus.v1.EraseRequest
+	77,  // 156: locus.v1.Locus.Audit:input_type -> locus.v1.AuditRequest
+	82,  // 157: locus.v1.Locus.RegisterFunction:input_type -> locus.v1.RegisterFunctionRequest
+	84,  // 158: locus.v1.Locus.RegisterModule:input_type -> locus.v1.RegisterModuleRequest
+	87,  // 159: locus.v1.Locus.ListFunctions:input_type -> locus.v1.ListFunctionsRequest
+	91,  // 160: locus.v1.Locus.ActivateFunction:input_type -> locus.v1.ActivateFunctionRequest
+	93,  // 161: locus.v1.Locus.RemoveFunction:input_type -> locus.v1.RemoveFunctionRequest
+	95,  // 162: locus.v1.Locus.DescribeFunction:input_type -> locus.v1.DescribeFunctionRequest
+	98,  // 163: locus.v1.Locus.FunctionStats:input_type -> locus.v1.FunctionStatsRequest
+	144, // 164: locus.v1.Locus.FunctionLog:input_type -> locus.v1.FunctionLogRequest
+	89,  // 165: locus.v1.Locus.FetchModule:input_type -> locus.v1.FetchModuleRequest
+	145, // 166: locus.v1.Locus.CreateJob:input_type -> locus.v1.CreateJobRequest
+	146, // 167: locus.v1.Locus.ListJobs:input_type -> locus.v1.ListJobsRequest
+	147, // 168: locus.v1.Locus.ChangeJob:input_type -> locus.v1.ChangeJobRequest
+	148, // 169: locus.v1.Locus.DeleteJob:input_type -> locus.v1.DeleteJobRequest
+	149, // 170: locus.v1.Locus.ClaimSink:input_type -> locus.v1.ClaimSinkRequest
+	150, // 171: locus.v1.Locus.ReportSink:input_type -> locus.v1.ReportSinkRequest
+	151, // 172: locus.v1.Locus.PlanRecovery:input_type -> locus.v1.PlanRecoveryRequest
+	152, // 173: locus.v1.Locus.ApplyRecovery:input_type -> locus.v1.ApplyRecoveryRequest
+	5,   // 174: locus.v1.Locus.Batch:output_type -> locus.v1.BatchResponse
+	40,  // 175: locus.v1.Locus.Run:output_type -> locus.v1.RunResponse
+	153, // 176: locus.v1.Locus.QueryRows:output_type -> locus.v1.QueryRowsResponse
+	25,  // 177: locus.v1.Locus.Subscribe:output_type -> locus.v1.SubscribeResponse
+	46,  // 178: locus.v1.Locus.Routes:output_type -> locus.v1.RoutesResponse
+	29,  // 179: locus.v1.Locus.StoreClock:output_type -> locus.v1.StoreClockResponse
+	48,  // 180: locus.v1.Locus.LookupKeyspace:output_type -> locus.v1.LookupKeyspaceResponse
+	50,  // 181: locus.v1.Locus.CreateKeyspace:output_type -> locus.v1.CreateKeyspaceResponse
+	52,  // 182: locus.v1.Locus.ListKeyspaces:output_type -> locus.v1.ListKeyspacesResponse
+	54,  // 183: locus.v1.Locus.DropKeyspace:output_type -> locus.v1.DropKeyspaceResponse
+	56,  // 184: locus.v1.Locus.RenameKeyspace:output_type -> locus.v1.RenameKeyspaceResponse
+	154, // 185: locus.v1.Locus.AlterKeyspace:output_type -> locus.v1.AlterKeyspaceResponse
+	59,  // 186: locus.v1.Locus.Hold:output_type -> locus.v1.HoldResponse
+	61,  // 187: locus.v1.Locus.Release:output_type -> locus.v1.ReleaseResponse
+	64,  // 188: locus.v1.Locus.AdvanceBackup:output_type -> locus.v1.AdvanceBackupResponse
+	155, // 189: locus.v1.Locus.ListActivity:output_type -> locus.v1.ListActivityResponse
+	156, // 190: locus.v1.Locus.EndActivity:output_type -> locus.v1.EndActivityResponse
+	67,  // 191: locus.v1.Locus.SplitRange:output_type -> locus.v1.SplitRangeResponse
+	157, // 192: locus.v1.Locus.MergeRange:output_type -> locus.v1.MergeRangeResponse
+	69,  // 193: locus.v1.Locus.TransferRange:output_type -> locus.v1.TransferRangeResponse
+	71,  // 194: locus.v1.Locus.ListNodes:output_type -> locus.v1.ListNodesResponse
+	73,  // 195: locus.v1.Locus.Status:output_type -> locus.v1.StatusResponse
+	158, // 196: locus.v1.Locus.DrainNode:output_type -> locus.v1.DrainNodeResponse
+	159, // 197: locus.v1.Locus.DecommissionNode:output_type -> locus.v1.DecommissionNodeResponse
+	160, // 198: locus.v1.Locus.NodeStatus:output_type -> locus.v1.NodeStatusResponse
+	161, // 199: locus.v1.Locus.ExplainRange:output_type -> locus.v1.ExplainRangeResponse
+	162, // 200: locus.v1.Locus.HotKeys:output_type -> locus.v1.HotKeysResponse
+	163, // 201: locus.v1.Locus.PlacementLog:output_type -> locus.v1.PlacementLogResponse
+	164, // 202: locus.v1.Locus.CheckRange:output_type -> locus.v1.CheckRangeResponse
+	165, // 203: locus.v1.Locus.RepairRange:output_type -> locus.v1.RepairRangeResponse
+	80,  // 204: locus.v1.Locus.FinishUpgrade:output_type -> locus.v1.FinishUpgradeResponse
+	76,  // 205: locus.v1.Locus.SetRetention:output_type -> locus.v1.SetRetentionResponse
+	129, // 206: locus.v1.Locus.Erase:output_type -> locus.v1.EraseResponse
+	78,  // 207: locus.v1.Locus.Audit:output_type -> locus.v1.AuditResponse
+	83,  // 208: locus.v1.Locus.RegisterFunction:output_type -> locus.v1.RegisterFunctionResponse
+	85,  // 209: locus.v1.Locus.RegisterModule:output_type -> locus.v1.RegisterModuleResponse
+	88,  // 210: locus.v1.Locus.ListFunctions:output_type -> locus.v1.ListFunctionsResponse
+	92,  // 211: locus.v1.Locus.ActivateFunction:output_type -> locus.v1.ActivateFunctionResponse
+	94,  // 212: locus.v1.Locus.RemoveFunction:output_type -> locus.v1.RemoveFunctionResponse
+	96,  // 213: locus.v1.Locus.DescribeFunction:output_type -> locus.v1.DescribeFunctionResponse
+	99,  // 214: locus.v1.Locus.FunctionStats:output_type -> locus.v1.FunctionStatsResponse
+	166, // 215: locus.v1.Locus.FunctionLog:output_type -> locus.v1.FunctionLogResponse
+	90,  // 216: locus.v1.Locus.FetchModule:output_type -> locus.v1.FetchModuleResponse
+	167, // 217: locus.v1.Locus.CreateJob:output_type -> locus.v1.CreateJobResponse
+	168, // 218: locus.v1.Locus.ListJobs:output_type -> locus.v1.ListJobsResponse
+	169, // 219: locus.v1.Locus.ChangeJob:output_type -> locus.v1.ChangeJobResponse
+	170, // 220: locus.v1.Locus.DeleteJob:output_type -> locus.v1.DeleteJobResponse
+	171, // 221: locus.v1.Locus.ClaimSink:output_type -> locus.v1.ClaimSinkResponse
+	172, // 222: locus.v1.Locus.ReportSink:output_type -> locus.v1.ReportSinkResponse
+	173, // 223: locus.v1.Locus.PlanRecovery:output_type -> locus.v1.PlanRecoveryResponse
+	174, // 224: locus.v1.Locus.ApplyRecovery:output_type -> locus.v1.ApplyRecoveryResponse
+	174, // [174:225] is the sub-list for method output_type
+	123, // [123:174] is the sub-list for method input_type
+	123, // [123:123] is the sub-list for extension type_name
+	123, // [123:123] is the sub-list for extension extendee
+	0,   // [0:123] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_locus_proto_init() }
@@ -8849,6 +8988,7 @@ func file_locus_v1_locus_proto_init() {
 	file_locus_v1_changes_proto_init()
 	file_locus_v1_check_proto_init()
 	file_locus_v1_contention_proto_init()
+	file_locus_v1_erasure_proto_init()
 	file_locus_v1_function_log_proto_init()
 	file_locus_v1_jobs_proto_init()
 	file_locus_v1_messages_proto_init()
@@ -8904,7 +9044,7 @@ func file_locus_v1_locus_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_locus_v1_locus_proto_rawDesc), len(file_locus_v1_locus_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   97,
+			NumMessages:   99,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -51,6 +51,8 @@ const (
 	Locus_RepairRange_FullMethodName      = "/locus.v1.Locus/RepairRange"
 	Locus_FinishUpgrade_FullMethodName    = "/locus.v1.Locus/FinishUpgrade"
 	Locus_SetRetention_FullMethodName     = "/locus.v1.Locus/SetRetention"
+	Locus_Erase_FullMethodName            = "/locus.v1.Locus/Erase"
+	Locus_Audit_FullMethodName            = "/locus.v1.Locus/Audit"
 	Locus_RegisterFunction_FullMethodName = "/locus.v1.Locus/RegisterFunction"
 	Locus_RegisterModule_FullMethodName   = "/locus.v1.Locus/RegisterModule"
 	Locus_ListFunctions_FullMethodName    = "/locus.v1.Locus/ListFunctions"
@@ -120,6 +122,10 @@ type LocusClient interface {
 	FinishUpgrade(ctx context.Context, in *FinishUpgradeRequest, opts ...grpc.CallOption) (*FinishUpgradeResponse, error)
 	// SetRetention returns when every node that the placement driver is in contact with has the new retention window.
 	SetRetention(ctx context.Context, in *SetRetentionRequest, opts ...grpc.CallOption) (*SetRetentionResponse, error)
+	// Erase starts, cancels or schedules erasures, and returns their state without waiting.
+	Erase(ctx context.Context, in *EraseRequest, opts ...grpc.CallOption) (*EraseResponse, error)
+	// Audit writes a line to the node's audit log for work that a client does by many ordinary requests, such as an export.
+	Audit(ctx context.Context, in *AuditRequest, opts ...grpc.CallOption) (*AuditResponse, error)
 	RegisterFunction(ctx context.Context, in *RegisterFunctionRequest, opts ...grpc.CallOption) (*RegisterFunctionResponse, error)
 	// RegisterModule registers all functions of a module in one write. It reports each stage, and then the versions.
 	RegisterModule(ctx context.Context, in *RegisterModuleRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RegisterModuleResponse], error)
@@ -505,6 +511,26 @@ func (c *locusClient) SetRetention(ctx context.Context, in *SetRetentionRequest,
 	return out, nil
 }
 
+func (c *locusClient) Erase(ctx context.Context, in *EraseRequest, opts ...grpc.CallOption) (*EraseResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EraseResponse)
+	err := c.cc.Invoke(ctx, Locus_Erase_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *locusClient) Audit(ctx context.Context, in *AuditRequest, opts ...grpc.CallOption) (*AuditResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AuditResponse)
+	err := c.cc.Invoke(ctx, Locus_Audit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *locusClient) RegisterFunction(ctx context.Context, in *RegisterFunctionRequest, opts ...grpc.CallOption) (*RegisterFunctionResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RegisterFunctionResponse)
@@ -734,6 +760,10 @@ type LocusServer interface {
 	FinishUpgrade(context.Context, *FinishUpgradeRequest) (*FinishUpgradeResponse, error)
 	// SetRetention returns when every node that the placement driver is in contact with has the new retention window.
 	SetRetention(context.Context, *SetRetentionRequest) (*SetRetentionResponse, error)
+	// Erase starts, cancels or schedules erasures, and returns their state without waiting.
+	Erase(context.Context, *EraseRequest) (*EraseResponse, error)
+	// Audit writes a line to the node's audit log for work that a client does by many ordinary requests, such as an export.
+	Audit(context.Context, *AuditRequest) (*AuditResponse, error)
 	RegisterFunction(context.Context, *RegisterFunctionRequest) (*RegisterFunctionResponse, error)
 	// RegisterModule registers all functions of a module in one write. It reports each stage, and then the versions.
 	RegisterModule(*RegisterModuleRequest, grpc.ServerStreamingServer[RegisterModuleResponse]) error
@@ -864,6 +894,12 @@ func (UnimplementedLocusServer) FinishUpgrade(context.Context, *FinishUpgradeReq
 }
 func (UnimplementedLocusServer) SetRetention(context.Context, *SetRetentionRequest) (*SetRetentionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetRetention not implemented")
+}
+func (UnimplementedLocusServer) Erase(context.Context, *EraseRequest) (*EraseResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Erase not implemented")
+}
+func (UnimplementedLocusServer) Audit(context.Context, *AuditRequest) (*AuditResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Audit not implemented")
 }
 func (UnimplementedLocusServer) RegisterFunction(context.Context, *RegisterFunctionRequest) (*RegisterFunctionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RegisterFunction not implemented")
@@ -1481,6 +1517,42 @@ func _Locus_SetRetention_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Locus_Erase_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EraseRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).Erase(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_Erase_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).Erase(ctx, req.(*EraseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Locus_Audit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AuditRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocusServer).Audit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locus_Audit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocusServer).Audit(ctx, req.(*AuditRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Locus_RegisterFunction_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RegisterFunctionRequest)
 	if err := dec(in); err != nil {
@@ -1898,6 +1970,14 @@ var Locus_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetRetention",
 			Handler:    _Locus_SetRetention_Handler,
+		},
+		{
+			MethodName: "Erase",
+			Handler:    _Locus_Erase_Handler,
+		},
+		{
+			MethodName: "Audit",
+			Handler:    _Locus_Audit_Handler,
 		},
 		{
 			MethodName: "RegisterFunction",

@@ -1138,8 +1138,9 @@ type HeartbeatRequest struct {
 	Removed       []uint64               `protobuf:"varint,22,rep,packed,name=removed,proto3" json:"removed,omitempty"`                           // with a base: ids of ranges that have lost theirs
 	// first: this is the first page of a full report, and the next pages have a base. Its own base is 1, so that a driver
 	// that takes no pages ignores it (rule L34).
-	First         bool `protobuf:"varint,23,opt,name=first,proto3" json:"first,omitempty"`
-	More          bool `protobuf:"varint,24,opt,name=more,proto3" json:"more,omitempty"` // the pages so far do not list all replicas of the store
+	First         bool          `protobuf:"varint,23,opt,name=first,proto3" json:"first,omitempty"`
+	More          bool          `protobuf:"varint,24,opt,name=more,proto3" json:"more,omitempty"`      // the pages so far do not list all replicas of the store
+	Erasure       *StoreErasure `protobuf:"bytes,80,opt,name=erasure,proto3" json:"erasure,omitempty"` // unset: the store takes part in no erasure
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1305,6 +1306,13 @@ func (x *HeartbeatRequest) GetMore() bool {
 		return x.More
 	}
 	return false
+}
+
+func (x *HeartbeatRequest) GetErasure() *StoreErasure {
+	if x != nil {
+		return x.Erasure
+	}
+	return nil
 }
 
 // AuthReport says which policy a node enforces, also after a restart.
@@ -1697,6 +1705,7 @@ type HeartbeatResponse struct {
 	AuthPolicy           []byte          `protobuf:"bytes,18,opt,name=auth_policy,json=authPolicy,proto3,oneof" json:"auth_policy,omitempty"`  // locus.auth.v1.Policy; only if the node has reported an earlier revision
 	AuthCompared         bool            `protobuf:"varint,19,opt,name=auth_compared,json=authCompared,proto3" json:"auth_compared,omitempty"` // the driver has read the policy, and compared it with the node's
 	RetentionMs          uint64          `protobuf:"varint,60,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`    // the retention window of the cluster; 0: it was never set
+	Erasure              *Erasure        `protobuf:"bytes,80,opt,name=erasure,proto3" json:"erasure,omitempty"`                                // unset: there has been no erasure
 	Page                 *MapPage        `protobuf:"bytes,30,opt,name=page,proto3" json:"page,omitempty"`                                      // unset: the request has no position, or the driver's release knows no pages
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -1877,6 +1886,13 @@ func (x *HeartbeatResponse) GetRetentionMs() uint64 {
 		return x.RetentionMs
 	}
 	return 0
+}
+
+func (x *HeartbeatResponse) GetErasure() *Erasure {
+	if x != nil {
+		return x.Erasure
+	}
+	return nil
 }
 
 func (x *HeartbeatResponse) GetPage() *MapPage {
@@ -3587,7 +3603,7 @@ var File_locus_v1_node_proto protoreflect.FileDescriptor
 
 const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x13locus/v1/node.proto\x12\blocus.v1\x1a\x14locus/v1/check.proto\x1a\x16locus/v1/history.proto\x1a\x13locus/v1/jobs.proto\x1a\x1blocus/v1/function_log.proto\x1a\x12locus/v1/map.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x16locus/v1/recover.proto\x1a\x14locus/v1/types.proto\x1a\x14locus/v1/locus.proto\"\xb0\x01\n" +
+	"\x13locus/v1/node.proto\x12\blocus.v1\x1a\x14locus/v1/check.proto\x1a\x16locus/v1/erasure.proto\x1a\x16locus/v1/history.proto\x1a\x13locus/v1/jobs.proto\x1a\x1blocus/v1/function_log.proto\x1a\x12locus/v1/map.proto\x1a\x17locus/v1/pipeline.proto\x1a\x18locus/v1/placement.proto\x1a\x16locus/v1/recover.proto\x1a\x14locus/v1/types.proto\x1a\x14locus/v1/locus.proto\"\xb0\x01\n" +
 	"\tRaftFrame\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1d\n" +
@@ -3697,7 +3713,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x14\n" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12\x16\n" +
-	"\x06active\x18\x03 \x01(\bR\x06active\"\x9e\x05\n" +
+	"\x06active\x18\x03 \x01(\bR\x06active\"\xd0\x05\n" +
 	"\x10HeartbeatRequest\x12&\n" +
 	"\x04node\x18\x01 \x01(\v2\x12.locus.v1.NodeInfoR\x04node\x12\x14\n" +
 	"\x05clock\x18\x02 \x01(\x04R\x05clock\x12/\n" +
@@ -3719,7 +3735,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\x05added\x18\x15 \x03(\x04R\x05added\x12\x18\n" +
 	"\aremoved\x18\x16 \x03(\x04R\aremoved\x12\x14\n" +
 	"\x05first\x18\x17 \x01(\bR\x05first\x12\x12\n" +
-	"\x04more\x18\x18 \x01(\bR\x04more\"f\n" +
+	"\x04more\x18\x18 \x01(\bR\x04more\x120\n" +
+	"\aerasure\x18P \x01(\v2\x16.locus.v1.StoreErasureR\aerasure\"f\n" +
 	"\n" +
 	"AuthReport\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
@@ -3744,7 +3761,7 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"conf_epoch\x18\x02 \x01(\x04R\tconfEpoch\x12!\n" +
 	"\fbounds_epoch\x18\x03 \x01(\x04R\vboundsEpoch\x12%\n" +
-	"\x05error\x18\x04 \x01(\v2\x0f.locus.v1.ErrorR\x05error\"\x85\a\n" +
+	"\x05error\x18\x04 \x01(\v2\x0f.locus.v1.ErrorR\x05error\"\xb2\a\n" +
 	"\x11HeartbeatResponse\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x04R\x05clock\x12\x1f\n" +
 	"\vmap_version\x18\x02 \x01(\x04R\n" +
@@ -3769,7 +3786,8 @@ const file_locus_v1_node_proto_rawDesc = "" +
 	"\vauth_policy\x18\x12 \x01(\fH\x00R\n" +
 	"authPolicy\x88\x01\x01\x12#\n" +
 	"\rauth_compared\x18\x13 \x01(\bR\fauthCompared\x12!\n" +
-	"\fretention_ms\x18< \x01(\x04R\vretentionMs\x12%\n" +
+	"\fretention_ms\x18< \x01(\x04R\vretentionMs\x12+\n" +
+	"\aerasure\x18P \x01(\v2\x11.locus.v1.ErasureR\aerasure\x12%\n" +
 	"\x04page\x18\x1e \x01(\v2\x11.locus.v1.MapPageR\x04pageB\x0e\n" +
 	"\f_auth_policy\"P\n" +
 	"\vGoneReplica\x12\x19\n" +
@@ -3990,36 +4008,38 @@ var file_locus_v1_node_proto_goTypes = []any{
 	(*NodeInfo)(nil),                // 50: locus.v1.NodeInfo
 	(*ClusterVersion)(nil),          // 51: locus.v1.ClusterVersion
 	(*MapPosition)(nil),             // 52: locus.v1.MapPosition
-	(*Error)(nil),                   // 53: locus.v1.Error
-	(*Route)(nil),                   // 54: locus.v1.Route
-	(*Keyspace)(nil),                // 55: locus.v1.Keyspace
-	(*FunctionInfo)(nil),            // 56: locus.v1.FunctionInfo
-	(*MapPage)(nil),                 // 57: locus.v1.MapPage
-	(Codec)(0),                      // 58: locus.v1.Codec
-	(*Part)(nil),                    // 59: locus.v1.Part
-	(*LostOutputs)(nil),             // 60: locus.v1.LostOutputs
-	(*Output)(nil),                  // 61: locus.v1.Output
-	(*FunctionLogRequest)(nil),      // 62: locus.v1.FunctionLogRequest
-	(*FunctionOnNode)(nil),          // 63: locus.v1.FunctionOnNode
-	(*FunctionStats)(nil),           // 64: locus.v1.FunctionStats
-	(*FunctionLogResponse)(nil),     // 65: locus.v1.FunctionLogResponse
-	(*JobOrder)(nil),                // 66: locus.v1.JobOrder
-	(*ReadOutputRequest)(nil),       // 67: locus.v1.ReadOutputRequest
-	(*KeepOutputsRequest)(nil),      // 68: locus.v1.KeepOutputsRequest
-	(*DigestRangeRequest)(nil),      // 69: locus.v1.DigestRangeRequest
-	(*RangeLocksRequest)(nil),       // 70: locus.v1.RangeLocksRequest
-	(*SurveyStoreRequest)(nil),      // 71: locus.v1.SurveyStoreRequest
-	(*RecoverStoreRequest)(nil),     // 72: locus.v1.RecoverStoreRequest
-	(*HistoryRequest)(nil),          // 73: locus.v1.HistoryRequest
-	(*JobReport)(nil),               // 74: locus.v1.JobReport
-	(*ReadOutputResponse)(nil),      // 75: locus.v1.ReadOutputResponse
-	(*KeepOutputsResponse)(nil),     // 76: locus.v1.KeepOutputsResponse
-	(*DigestRangeResponse)(nil),     // 77: locus.v1.DigestRangeResponse
-	(*RangeLocksResponse)(nil),      // 78: locus.v1.RangeLocksResponse
-	(*SurveyStoreResponse)(nil),     // 79: locus.v1.SurveyStoreResponse
-	(*SurveyPart)(nil),              // 80: locus.v1.SurveyPart
-	(*RecoverStoreResponse)(nil),    // 81: locus.v1.RecoverStoreResponse
-	(*HistoryResponse)(nil),         // 82: locus.v1.HistoryResponse
+	(*StoreErasure)(nil),            // 53: locus.v1.StoreErasure
+	(*Error)(nil),                   // 54: locus.v1.Error
+	(*Route)(nil),                   // 55: locus.v1.Route
+	(*Keyspace)(nil),                // 56: locus.v1.Keyspace
+	(*FunctionInfo)(nil),            // 57: locus.v1.FunctionInfo
+	(*Erasure)(nil),                 // 58: locus.v1.Erasure
+	(*MapPage)(nil),                 // 59: locus.v1.MapPage
+	(Codec)(0),                      // 60: locus.v1.Codec
+	(*Part)(nil),                    // 61: locus.v1.Part
+	(*LostOutputs)(nil),             // 62: locus.v1.LostOutputs
+	(*Output)(nil),                  // 63: locus.v1.Output
+	(*FunctionLogRequest)(nil),      // 64: locus.v1.FunctionLogRequest
+	(*FunctionOnNode)(nil),          // 65: locus.v1.FunctionOnNode
+	(*FunctionStats)(nil),           // 66: locus.v1.FunctionStats
+	(*FunctionLogResponse)(nil),     // 67: locus.v1.FunctionLogResponse
+	(*JobOrder)(nil),                // 68: locus.v1.JobOrder
+	(*ReadOutputRequest)(nil),       // 69: locus.v1.ReadOutputRequest
+	(*KeepOutputsRequest)(nil),      // 70: locus.v1.KeepOutputsRequest
+	(*DigestRangeRequest)(nil),      // 71: locus.v1.DigestRangeRequest
+	(*RangeLocksRequest)(nil),       // 72: locus.v1.RangeLocksRequest
+	(*SurveyStoreRequest)(nil),      // 73: locus.v1.SurveyStoreRequest
+	(*RecoverStoreRequest)(nil),     // 74: locus.v1.RecoverStoreRequest
+	(*HistoryRequest)(nil),          // 75: locus.v1.HistoryRequest
+	(*JobReport)(nil),               // 76: locus.v1.JobReport
+	(*ReadOutputResponse)(nil),      // 77: locus.v1.ReadOutputResponse
+	(*KeepOutputsResponse)(nil),     // 78: locus.v1.KeepOutputsResponse
+	(*DigestRangeResponse)(nil),     // 79: locus.v1.DigestRangeResponse
+	(*RangeLocksResponse)(nil),      // 80: locus.v1.RangeLocksResponse
+	(*SurveyStoreResponse)(nil),     // 81: locus.v1.SurveyStoreResponse
+	(*SurveyPart)(nil),              // 82: locus.v1.SurveyPart
+	(*RecoverStoreResponse)(nil),    // 83: locus.v1.RecoverStoreResponse
+	(*HistoryResponse)(nil),         // 84: locus.v1.HistoryResponse
 }
 var file_locus_v1_node_proto_depIdxs = []int32{
 	1,  // 0: locus.v1.RaftFrame.envelopes:type_name -> locus.v1.RaftEnvelope
@@ -4041,91 +4061,93 @@ var file_locus_v1_node_proto_depIdxs = []int32{
 	15, // 16: locus.v1.HeartbeatRequest.silences:type_name -> locus.v1.Silences
 	14, // 17: locus.v1.HeartbeatRequest.auth:type_name -> locus.v1.AuthReport
 	52, // 18: locus.v1.HeartbeatRequest.position:type_name -> locus.v1.MapPosition
-	16, // 19: locus.v1.Silences.silent:type_name -> locus.v1.Silence
-	18, // 20: locus.v1.Holds.held:type_name -> locus.v1.Held
-	53, // 21: locus.v1.RefusedOperator.error:type_name -> locus.v1.Error
-	54, // 22: locus.v1.HeartbeatResponse.routes:type_name -> locus.v1.Route
-	50, // 23: locus.v1.HeartbeatResponse.nodes:type_name -> locus.v1.NodeInfo
-	55, // 24: locus.v1.HeartbeatResponse.keyspaces:type_name -> locus.v1.Keyspace
-	56, // 25: locus.v1.HeartbeatResponse.functions:type_name -> locus.v1.FunctionInfo
-	22, // 26: locus.v1.HeartbeatResponse.operators:type_name -> locus.v1.Operator
-	21, // 27: locus.v1.HeartbeatResponse.gone:type_name -> locus.v1.GoneReplica
-	17, // 28: locus.v1.HeartbeatResponse.holds:type_name -> locus.v1.Holds
-	15, // 29: locus.v1.HeartbeatResponse.silences:type_name -> locus.v1.Silences
-	51, // 30: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
-	48, // 31: locus.v1.HeartbeatResponse.lost:type_name -> locus.v1.Span
-	57, // 32: locus.v1.HeartbeatResponse.page:type_name -> locus.v1.MapPage
-	23, // 33: locus.v1.Operator.add_learner:type_name -> locus.v1.AddLearner
-	24, // 34: locus.v1.Operator.replace:type_name -> locus.v1.ReplaceVoters
-	25, // 35: locus.v1.Operator.transfer:type_name -> locus.v1.TransferLease
-	26, // 36: locus.v1.Operator.remove:type_name -> locus.v1.RemoveReplica
-	27, // 37: locus.v1.Operator.split:type_name -> locus.v1.SplitAt
-	28, // 38: locus.v1.Operator.merge:type_name -> locus.v1.MergeRight
-	58, // 39: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
-	48, // 40: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
-	53, // 41: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
-	59, // 42: locus.v1.RunPartRequest.part:type_name -> locus.v1.Part
-	29, // 43: locus.v1.RunPartRequest.read:type_name -> locus.v1.RunRangeRequest
-	53, // 44: locus.v1.RunPartResponse.error:type_name -> locus.v1.Error
-	60, // 45: locus.v1.RunPartResponse.lost:type_name -> locus.v1.LostOutputs
-	61, // 46: locus.v1.RunPartResponse.output:type_name -> locus.v1.Output
-	30, // 47: locus.v1.RunPartResponse.read:type_name -> locus.v1.RunRangeResponse
-	42, // 48: locus.v1.AddVersionsRequest.versions:type_name -> locus.v1.NewVersion
-	56, // 49: locus.v1.NewVersion.info:type_name -> locus.v1.FunctionInfo
-	56, // 50: locus.v1.AddVersionsResponse.functions:type_name -> locus.v1.FunctionInfo
-	62, // 51: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
-	63, // 52: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
-	64, // 53: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
-	65, // 54: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
-	0,  // 55: locus.v1.Node.Raft:input_type -> locus.v1.RaftFrame
-	5,  // 56: locus.v1.Node.Snapshot:input_type -> locus.v1.SnapshotChunk
-	8,  // 57: locus.v1.Node.Join:input_type -> locus.v1.JoinRequest
-	13, // 58: locus.v1.Node.Heartbeat:input_type -> locus.v1.HeartbeatRequest
-	35, // 59: locus.v1.Node.AskForHeartbeat:input_type -> locus.v1.AskForHeartbeatRequest
-	29, // 60: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
-	33, // 61: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
-	37, // 62: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
-	46, // 63: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
-	39, // 64: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
-	44, // 65: locus.v1.Node.KeepVersion:input_type -> locus.v1.KeepVersionRequest
-	41, // 66: locus.v1.Node.AddVersions:input_type -> locus.v1.AddVersionsRequest
-	66, // 67: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
-	31, // 68: locus.v1.Node.RunPart:input_type -> locus.v1.RunPartRequest
-	67, // 69: locus.v1.Node.ReadOutput:input_type -> locus.v1.ReadOutputRequest
-	68, // 70: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
-	69, // 71: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
-	70, // 72: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
-	71, // 73: locus.v1.Node.SurveyStore:input_type -> locus.v1.SurveyStoreRequest
-	71, // 74: locus.v1.Node.SurveyStoreInParts:input_type -> locus.v1.SurveyStoreRequest
-	72, // 75: locus.v1.Node.RecoverStore:input_type -> locus.v1.RecoverStoreRequest
-	73, // 76: locus.v1.Node.History:input_type -> locus.v1.HistoryRequest
-	4,  // 77: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
-	7,  // 78: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
-	9,  // 79: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
-	20, // 80: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
-	36, // 81: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
-	30, // 82: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
-	34, // 83: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
-	38, // 84: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
-	47, // 85: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
-	40, // 86: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
-	45, // 87: locus.v1.Node.KeepVersion:output_type -> locus.v1.KeepVersionResponse
-	43, // 88: locus.v1.Node.AddVersions:output_type -> locus.v1.AddVersionsResponse
-	74, // 89: locus.v1.Node.Job:output_type -> locus.v1.JobReport
-	32, // 90: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
-	75, // 91: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
-	76, // 92: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
-	77, // 93: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
-	78, // 94: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
-	79, // 95: locus.v1.Node.SurveyStore:output_type -> locus.v1.SurveyStoreResponse
-	80, // 96: locus.v1.Node.SurveyStoreInParts:output_type -> locus.v1.SurveyPart
-	81, // 97: locus.v1.Node.RecoverStore:output_type -> locus.v1.RecoverStoreResponse
-	82, // 98: locus.v1.Node.History:output_type -> locus.v1.HistoryResponse
-	77, // [77:99] is the sub-list for method output_type
-	55, // [55:77] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	53, // 19: locus.v1.HeartbeatRequest.erasure:type_name -> locus.v1.StoreErasure
+	16, // 20: locus.v1.Silences.silent:type_name -> locus.v1.Silence
+	18, // 21: locus.v1.Holds.held:type_name -> locus.v1.Held
+	54, // 22: locus.v1.RefusedOperator.error:type_name -> locus.v1.Error
+	55, // 23: locus.v1.HeartbeatResponse.routes:type_name -> locus.v1.Route
+	50, // 24: locus.v1.HeartbeatResponse.nodes:type_name -> locus.v1.NodeInfo
+	56, // 25: locus.v1.HeartbeatResponse.keyspaces:type_name -> locus.v1.Keyspace
+	57, // 26: locus.v1.HeartbeatResponse.functions:type_name -> locus.v1.FunctionInfo
+	22, // 27: locus.v1.HeartbeatResponse.operators:type_name -> locus.v1.Operator
+	21, // 28: locus.v1.HeartbeatResponse.gone:type_name -> locus.v1.GoneReplica
+	17, // 29: locus.v1.HeartbeatResponse.holds:type_name -> locus.v1.Holds
+	15, // 30: locus.v1.HeartbeatResponse.silences:type_name -> locus.v1.Silences
+	51, // 31: locus.v1.HeartbeatResponse.cluster_version:type_name -> locus.v1.ClusterVersion
+	48, // 32: locus.v1.HeartbeatResponse.lost:type_name -> locus.v1.Span
+	58, // 33: locus.v1.HeartbeatResponse.erasure:type_name -> locus.v1.Erasure
+	59, // 34: locus.v1.HeartbeatResponse.page:type_name -> locus.v1.MapPage
+	23, // 35: locus.v1.Operator.add_learner:type_name -> locus.v1.AddLearner
+	24, // 36: locus.v1.Operator.replace:type_name -> locus.v1.ReplaceVoters
+	25, // 37: locus.v1.Operator.transfer:type_name -> locus.v1.TransferLease
+	26, // 38: locus.v1.Operator.remove:type_name -> locus.v1.RemoveReplica
+	27, // 39: locus.v1.Operator.split:type_name -> locus.v1.SplitAt
+	28, // 40: locus.v1.Operator.merge:type_name -> locus.v1.MergeRight
+	60, // 41: locus.v1.RunRangeRequest.codec:type_name -> locus.v1.Codec
+	48, // 42: locus.v1.RunRangeRequest.span:type_name -> locus.v1.Span
+	54, // 43: locus.v1.RunRangeResponse.error:type_name -> locus.v1.Error
+	61, // 44: locus.v1.RunPartRequest.part:type_name -> locus.v1.Part
+	29, // 45: locus.v1.RunPartRequest.read:type_name -> locus.v1.RunRangeRequest
+	54, // 46: locus.v1.RunPartResponse.error:type_name -> locus.v1.Error
+	62, // 47: locus.v1.RunPartResponse.lost:type_name -> locus.v1.LostOutputs
+	63, // 48: locus.v1.RunPartResponse.output:type_name -> locus.v1.Output
+	30, // 49: locus.v1.RunPartResponse.read:type_name -> locus.v1.RunRangeResponse
+	42, // 50: locus.v1.AddVersionsRequest.versions:type_name -> locus.v1.NewVersion
+	57, // 51: locus.v1.NewVersion.info:type_name -> locus.v1.FunctionInfo
+	57, // 52: locus.v1.AddVersionsResponse.functions:type_name -> locus.v1.FunctionInfo
+	64, // 53: locus.v1.FunctionStateRequest.log:type_name -> locus.v1.FunctionLogRequest
+	65, // 54: locus.v1.FunctionStateResponse.ready:type_name -> locus.v1.FunctionOnNode
+	66, // 55: locus.v1.FunctionStateResponse.stats:type_name -> locus.v1.FunctionStats
+	67, // 56: locus.v1.FunctionStateResponse.log:type_name -> locus.v1.FunctionLogResponse
+	0,  // 57: locus.v1.Node.Raft:input_type -> locus.v1.RaftFrame
+	5,  // 58: locus.v1.Node.Snapshot:input_type -> locus.v1.SnapshotChunk
+	8,  // 59: locus.v1.Node.Join:input_type -> locus.v1.JoinRequest
+	13, // 60: locus.v1.Node.Heartbeat:input_type -> locus.v1.HeartbeatRequest
+	35, // 61: locus.v1.Node.AskForHeartbeat:input_type -> locus.v1.AskForHeartbeatRequest
+	29, // 62: locus.v1.Node.RunRange:input_type -> locus.v1.RunRangeRequest
+	33, // 63: locus.v1.Node.AllocateIDs:input_type -> locus.v1.AllocateIDsRequest
+	37, // 64: locus.v1.Node.AwaitMap:input_type -> locus.v1.AwaitMapRequest
+	46, // 65: locus.v1.Node.FunctionState:input_type -> locus.v1.FunctionStateRequest
+	39, // 66: locus.v1.Node.PrepareFunction:input_type -> locus.v1.PrepareFunctionRequest
+	44, // 67: locus.v1.Node.KeepVersion:input_type -> locus.v1.KeepVersionRequest
+	41, // 68: locus.v1.Node.AddVersions:input_type -> locus.v1.AddVersionsRequest
+	68, // 69: locus.v1.Node.Job:input_type -> locus.v1.JobOrder
+	31, // 70: locus.v1.Node.RunPart:input_type -> locus.v1.RunPartRequest
+	69, // 71: locus.v1.Node.ReadOutput:input_type -> locus.v1.ReadOutputRequest
+	70, // 72: locus.v1.Node.KeepOutputs:input_type -> locus.v1.KeepOutputsRequest
+	71, // 73: locus.v1.Node.DigestRange:input_type -> locus.v1.DigestRangeRequest
+	72, // 74: locus.v1.Node.RangeLocks:input_type -> locus.v1.RangeLocksRequest
+	73, // 75: locus.v1.Node.SurveyStore:input_type -> locus.v1.SurveyStoreRequest
+	73, // 76: locus.v1.Node.SurveyStoreInParts:input_type -> locus.v1.SurveyStoreRequest
+	74, // 77: locus.v1.Node.RecoverStore:input_type -> locus.v1.RecoverStoreRequest
+	75, // 78: locus.v1.Node.History:input_type -> locus.v1.HistoryRequest
+	4,  // 79: locus.v1.Node.Raft:output_type -> locus.v1.RaftAck
+	7,  // 80: locus.v1.Node.Snapshot:output_type -> locus.v1.SnapshotAck
+	9,  // 81: locus.v1.Node.Join:output_type -> locus.v1.JoinResponse
+	20, // 82: locus.v1.Node.Heartbeat:output_type -> locus.v1.HeartbeatResponse
+	36, // 83: locus.v1.Node.AskForHeartbeat:output_type -> locus.v1.AskForHeartbeatResponse
+	30, // 84: locus.v1.Node.RunRange:output_type -> locus.v1.RunRangeResponse
+	34, // 85: locus.v1.Node.AllocateIDs:output_type -> locus.v1.AllocateIDsResponse
+	38, // 86: locus.v1.Node.AwaitMap:output_type -> locus.v1.AwaitMapResponse
+	47, // 87: locus.v1.Node.FunctionState:output_type -> locus.v1.FunctionStateResponse
+	40, // 88: locus.v1.Node.PrepareFunction:output_type -> locus.v1.PrepareFunctionResponse
+	45, // 89: locus.v1.Node.KeepVersion:output_type -> locus.v1.KeepVersionResponse
+	43, // 90: locus.v1.Node.AddVersions:output_type -> locus.v1.AddVersionsResponse
+	76, // 91: locus.v1.Node.Job:output_type -> locus.v1.JobReport
+	32, // 92: locus.v1.Node.RunPart:output_type -> locus.v1.RunPartResponse
+	77, // 93: locus.v1.Node.ReadOutput:output_type -> locus.v1.ReadOutputResponse
+	78, // 94: locus.v1.Node.KeepOutputs:output_type -> locus.v1.KeepOutputsResponse
+	79, // 95: locus.v1.Node.DigestRange:output_type -> locus.v1.DigestRangeResponse
+	80, // 96: locus.v1.Node.RangeLocks:output_type -> locus.v1.RangeLocksResponse
+	81, // 97: locus.v1.Node.SurveyStore:output_type -> locus.v1.SurveyStoreResponse
+	82, // 98: locus.v1.Node.SurveyStoreInParts:output_type -> locus.v1.SurveyPart
+	83, // 99: locus.v1.Node.RecoverStore:output_type -> locus.v1.RecoverStoreResponse
+	84, // 100: locus.v1.Node.History:output_type -> locus.v1.HistoryResponse
+	79, // [79:101] is the sub-list for method output_type
+	57, // [57:79] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_locus_v1_node_proto_init() }
@@ -4134,6 +4156,7 @@ func file_locus_v1_node_proto_init() {
 		return
 	}
 	file_locus_v1_check_proto_init()
+	file_locus_v1_erasure_proto_init()
 	file_locus_v1_history_proto_init()
 	file_locus_v1_jobs_proto_init()
 	file_locus_v1_function_log_proto_init()

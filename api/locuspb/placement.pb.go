@@ -513,6 +513,7 @@ type AlterKeyspaceRequest struct {
 	Regions       []string `protobuf:"bytes,10,rep,name=regions,proto3" json:"regions,omitempty"`                            // empty: any
 	LeaseRegion   string   `protobuf:"bytes,11,opt,name=lease_region,json=leaseRegion,proto3" json:"lease_region,omitempty"` // empty: any
 	Strict        bool     `protobuf:"varint,12,opt,name=strict,proto3" json:"strict,omitempty"`
+	Audited       bool     `protobuf:"varint,13,opt,name=audited,proto3" json:"audited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -627,6 +628,13 @@ func (x *AlterKeyspaceRequest) GetLeaseRegion() string {
 func (x *AlterKeyspaceRequest) GetStrict() bool {
 	if x != nil {
 		return x.Strict
+	}
+	return false
+}
+
+func (x *AlterKeyspaceRequest) GetAudited() bool {
+	if x != nil {
+		return x.Audited
 	}
 	return false
 }
@@ -1631,7 +1639,7 @@ const file_locus_v1_placement_proto_rawDesc = "" +
 	"\x0ewaiting_ranges\x18\r \x01(\x04R\rwaitingRanges\"=\n" +
 	"\bObstacle\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xcf\x02\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xe9\x02\n" +
 	"\x14AlterKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\achanges\x18\x02 \x03(\tR\achanges\x12\x1a\n" +
@@ -1647,7 +1655,8 @@ const file_locus_v1_placement_proto_rawDesc = "" +
 	"\aregions\x18\n" +
 	" \x03(\tR\aregions\x12!\n" +
 	"\flease_region\x18\v \x01(\tR\vleaseRegion\x12\x16\n" +
-	"\x06strict\x18\f \x01(\bR\x06strict\"G\n" +
+	"\x06strict\x18\f \x01(\bR\x06strict\x12\x18\n" +
+	"\aaudited\x18\r \x01(\bR\aaudited\"G\n" +
 	"\x15AlterKeyspaceResponse\x12.\n" +
 	"\bkeyspace\x18\x01 \x01(\v2\x12.locus.v1.KeyspaceR\bkeyspace\"_\n" +
 	"\x11MergeRangeRequest\x12\x19\n" +

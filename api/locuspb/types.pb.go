@@ -330,6 +330,7 @@ type Keyspace struct {
 	Regions       []string `protobuf:"bytes,50,rep,name=regions,proto3" json:"regions,omitempty"`                            // where its replicas should be; empty: anywhere
 	LeaseRegion   string   `protobuf:"bytes,51,opt,name=lease_region,json=leaseRegion,proto3" json:"lease_region,omitempty"` // where its leases should be; empty: anywhere
 	Strict        bool     `protobuf:"varint,52,opt,name=strict,proto3" json:"strict,omitempty"`                             // no replica is made outside regions and zones
+	Audited       bool     `protobuf:"varint,60,opt,name=audited,proto3" json:"audited,omitempty"`                           // nodes count all requests for it in their audit logs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -542,6 +543,13 @@ func (x *Keyspace) GetLeaseRegion() string {
 func (x *Keyspace) GetStrict() bool {
 	if x != nil {
 		return x.Strict
+	}
+	return false
+}
+
+func (x *Keyspace) GetAudited() bool {
+	if x != nil {
+		return x.Audited
 	}
 	return false
 }
@@ -2083,7 +2091,7 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"\tdelimiter\x18\x01 \x01(\rR\tdelimiter\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x16\n" +
 	"\x06length\x18\x03 \x01(\rR\x06length\x12\x1a\n" +
-	"\belements\x18\x04 \x01(\rR\belements\"\x91\x06\n" +
+	"\belements\x18\x04 \x01(\rR\belements\"\xab\x06\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x1c\n" +
@@ -2117,7 +2125,8 @@ const file_locus_v1_types_proto_rawDesc = "" +
 	"dropped_at\x18) \x01(\x04R\tdroppedAt\x12\x18\n" +
 	"\aregions\x182 \x03(\tR\aregions\x12!\n" +
 	"\flease_region\x183 \x01(\tR\vleaseRegion\x12\x16\n" +
-	"\x06strict\x184 \x01(\bR\x06strictB\b\n" +
+	"\x06strict\x184 \x01(\bR\x06strict\x12\x18\n" +
+	"\aaudited\x18< \x01(\bR\aauditedB\b\n" +
 	"\x06_bytes\"\x9f\x02\n" +
 	"\x05Route\x129\n" +
 	"\n" +

@@ -97,11 +97,13 @@ const (
 	Apps Number = 18
 	// Regions adds placement rules that name regions, are strict, or apply to the system range, and rules at creation.
 	Regions Number = 19
+	// Erasure adds erasures, audited keyspaces, and compressed blocks in the engine.
+	Erasure Number = 20
 )
 
 // Supported is the highest version that this program supports: it has all that belongs to the version, and a new cluster
 // begins with it.
-const Supported = Regions
+const Supported = Erasure
 
 // Gate knows the version at which the cluster runs, as far as this node has heard. It only ever rises. The zero value
 // is at First. It is safe for concurrent use.
