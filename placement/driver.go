@@ -68,7 +68,7 @@ type core struct {
 
 	pool      idPool
 	creations map[ids.KeyspaceID]*creation
-	erasure   erasure
+	deletion  deletion
 	quotas    quotas
 	pending   []*pendingOperator
 	lost      lostRanges
@@ -152,7 +152,7 @@ func (d *Driver) Tick() {
 			c.advance(now)
 			c.finishPropagations(now)
 			c.sweepNames(now)
-			c.eraseDropped(now)
+			c.deleteDropped(now)
 			c.forgetSaved()
 			c.judgeQuotas()
 			c.expire()

@@ -11,7 +11,7 @@ import (
 )
 
 // A continuous backup saves the last changes of a keyspace after its drop (rule O22). The backup's hold keeps the versions
-// that the erasers delete, so the driver only has to keep the keyspace's record until all positions have passed
+// that the deleters delete, so the driver only has to keep the keyspace's record until all positions have passed
 // Keyspace.DroppedAt or have lapsed. Meanwhile nodes serve the keyspace's history, and its ranges do not merge.
 
 // dropPending is the Keyspace.DroppedAt of a keyspace that some node may still serve.
@@ -38,7 +38,7 @@ func (d *core) dateDrop(ks *locuspb.Keyspace) {
 		},
 		commit: func() {
 			d.cat.dropped[ids.KeyspaceID(ks.Id)] = dated
-			d.beginErasure(dated, d.o.Now())
+			d.beginDeletion(dated, d.o.Now())
 		},
 		done: func(err error) {
 			if err != nil {
@@ -48,17 +48,17 @@ func (d *core) dateDrop(ks *locuspb.Keyspace) {
 	})
 }
 
-// forgetSaved deletes the records of the erased keyspaces that no backup needs.
+// forgetSaved deletes the records of the deleted keyspaces that no backup needs.
 func (d *core) forgetSaved() {
-	if len(d.erasure.kept) == 0 {
+	if len(d.deletion.kept) == 0 {
 		return
 	}
 	saved := d.backedUpTo()
-	d.erasure.kept = slices.DeleteFunc(d.erasure.kept, func(g *keyspaceGC) bool {
-		if g.droppedAt > saved || len(d.jobs) >= maxErasers { // the queue stays short for the requests of users
+	d.deletion.kept = slices.DeleteFunc(d.deletion.kept, func(g *keyspaceGC) bool {
+		if g.droppedAt > saved || len(d.jobs) >= maxDeleters { // the queue stays short for the requests of users
 			return false
 		}
-		d.forgetErased(g)
+		d.forgetDeleted(g)
 		return true
 	})
 }

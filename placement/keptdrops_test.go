@@ -25,11 +25,11 @@ func TestO22TheNextDriverDatesADrop(t *testing.T) {
 	b = b.next()
 	for _, store := range []uint64{1, 2, 3, 1, 2, 3} {
 		require.Equal(t, uint64(dropPending), droppedAt())
-		require.Empty(t, b.core.erasure.waiting)
+		require.Empty(t, b.core.deletion.waiting)
 		b.take(store)
 	}
 	confirmed := b.clock
 	b = b.next()
 	require.Equal(t, confirmed, droppedAt())
-	require.Len(t, b.core.erasure.waiting, 1)
+	require.Len(t, b.core.deletion.waiting, 1)
 }

@@ -75,7 +75,7 @@ func TestL37ATickDoesNotGrowWithTheDroppedKeyspaces(t *testing.T) {
 		}
 		o.dropAll(names...)
 		o.round()
-		require.Len(t, rec.erase, eraseSteps)
+		require.Len(t, rec.erase, deleteSteps)
 		o.rounds(n, func() bool { return len(o.core.cat.dropped) == 0 })
 		require.Len(t, rec.erase, n)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/version"
 )
 
-// rulesOf returns the placement rules of a range. A strict keyspace that was dropped keeps its rules until it is erased.
+// rulesOf returns the placement rules of a range. A strict keyspace that was dropped keeps its rules until it is deleted.
 func (d *core) rulesOf(r *rangeState) locality.Rules {
 	switch id, _ := keys.KeyspaceOf(r.desc.Span.Start); {
 	case r.id == ids.SystemRange || d.cat.own[id]:

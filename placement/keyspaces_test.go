@@ -340,8 +340,8 @@ func TestDrop(t *testing.T) {
 	}
 }
 
-// TestALargeKeyspaceIsErasedQuickly checks that one tick begins eraseSteps steps of a deletion.
-func TestALargeKeyspaceIsErasedQuickly(t *testing.T) {
+// TestALargeKeyspaceIsDeletedQuickly checks that one tick begins deleteSteps steps of a deletion.
+func TestALargeKeyspaceIsDeletedQuickly(t *testing.T) {
 	rec := newTable()
 	o := newOneStore(t, rec)
 	o.round()
@@ -351,12 +351,12 @@ func TestALargeKeyspaceIsErasedQuickly(t *testing.T) {
 	o.DropKeyspace(&locuspb.DropKeyspaceRequest{Name: "a"}, func(error) {})
 	rec.more = 1000
 	o.rounds(60, func() bool { return len(rec.erase) > 0 })
-	if n := len(rec.erase); n != eraseSteps {
+	if n := len(rec.erase); n != deleteSteps {
 		t.Errorf("the first tick began %d steps", n)
 	}
 	o.now += time.Second
 	o.Tick()
-	if n := len(rec.erase); n != 2*eraseSteps {
+	if n := len(rec.erase); n != 2*deleteSteps {
 		t.Errorf("two ticks began %d steps", n)
 	}
 }

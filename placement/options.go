@@ -23,7 +23,7 @@ type Records interface {
 	Write(w *locuspb.WriteRequest, done func(error))
 }
 
-// Eraser deletes the data of dropped keyspaces.
+// Eraser deletes the records of dropped keyspaces by ordinary writes. Driver.Erase removes them from the files.
 type Eraser interface {
 	// Erase deletes up to limit keys of a span, and says whether keys are left. As far as the driver knows, the span
 	// lies in one range. If it does not, Erase must fail. The rules for done are those of Records.

@@ -95,12 +95,12 @@ func (d *core) addPage(resp *locuspb.HeartbeatResponse, at *locuspb.MapPosition)
 	return p.MoreKeyspaces || p.Position.Routes < d.cl.log.last
 }
 
-// erase forgets a dropped keyspace. Its entry stays in the log for the nodes that have not heard of the drop. When most
+// forget removes a dropped keyspace. Its entry stays in the log for the nodes that have not heard of the drop. When most
 // entries are of this kind, the log begins anew without them, and all nodes get the whole list.
-func (c *catalog) erase(id ids.KeyspaceID) {
-	const leastErased = 1024
+func (c *catalog) forget(id ids.KeyspaceID) {
+	const leastForgotten = 1024
 	delete(c.dropped, id)
-	if c.log.note(id); len(c.log.numbers) < 2*(len(c.byID)+len(c.dropped))+leastErased {
+	if c.log.note(id); len(c.log.numbers) < 2*(len(c.byID)+len(c.dropped))+leastForgotten {
 		return
 	}
 	c.logBegins = c.log.last

@@ -131,7 +131,7 @@ func (d *Driver) FinishRecovery(lost []uint64, done func(error)) {
 // Rule N9: The lost stores are decommissioned.
 // The placement driver does this however few nodes remain, provided that the cluster's version has decommissions. It
 // also splits off each keyspace that shares a range because its split was lost. Ranges of dropped keyspaces are
-// recovered like others, so their replicas can be erased and moved.
+// recovered like others, so their replicas can be emptied and moved.
 //
 // Without it: a single survivor lists two dead nodes for ever, or a replica without a leader keeps its node from
 // leaving.
