@@ -377,6 +377,29 @@ func ExampleDB_SetRetention() {
 	// Output: 2h0m0s
 }
 
+// The request is fulfilled when Status.Erasure.ErasedBefore has reached Requested.
+func ExampleDB_Erase() {
+	_, db := startNode()
+	request := must(db.Erase(ctx)).Requested
+	fmt.Println("erased:", must(db.Status(ctx)).Erasure.ErasedBefore >= request)
+	// Output: erased: false
+}
+
+func ExampleDB_CancelErasure() {
+	_, db := startNode()
+	fmt.Printf("%q\n", must(db.Erase(ctx)).Phase)
+	fmt.Printf("%q\n", must(db.CancelErasure(ctx)).Phase)
+	// Output:
+	// "starting"
+	// ""
+}
+
+func ExampleDB_EraseEvery() {
+	_, db := startNode()
+	fmt.Println(must(db.EraseEvery(ctx, 7*24*time.Hour)).Every)
+	// Output: 168h0m0s
+}
+
 // A hold with a name replaces the one that an earlier run of the program has left.
 func ExampleDB_Activities() {
 	_, db := startNode()

@@ -78,6 +78,7 @@ type Status struct {
 	ZoneLoss, RegionLoss *DomainLoss
 	Strict               []StrictKeyspace // up to five
 	Movement             Movement
+	Erasure              Erasure
 }
 
 // DomainLoss describes the loss of a zone or a region. If Ranges is 0, the cluster survives the loss of any one.
@@ -184,7 +185,7 @@ func (db *DB) Status(ctx context.Context) (Status, error) {
 		ClusterID: m.ClusterId, NodeID: m.NodeId, Store: StoreID(m.StoreId), Version: m.Version, Ranges: m.Ranges,
 		UnderReplicated: m.Underreplicated, Unavailable: m.Unavailable, LiveNodes: m.LiveNodes, DeadNodes: m.DeadNodes, SuspectNodes: m.SuspectNodes,
 		DriverAddress: m.DriverAddress, Keyspaces: m.Keyspaces, WantedReplicas: m.WantedReplicas,
-		SystemRules: systemRules(m.SystemRules),
-		Holds:       m.Holds, OldestHold: Timestamp(m.OldestHold), Upgrade: upgradeOf(m), Misplaced: m.Misplaced, Damage: convert(m.Damage, damageOf),
+		SystemRules: systemRules(m.SystemRules), Erasure: erasureOf(m.Erasure),
+		Holds: m.Holds, OldestHold: Timestamp(m.OldestHold), Upgrade: upgradeOf(m), Misplaced: m.Misplaced, Damage: convert(m.Damage, damageOf),
 	}, nil
 }

@@ -72,6 +72,7 @@ type node struct {
 	leftBefore *usage
 	// succeeded says that a new store has joined at its address since its last heartbeat.
 	succeeded bool
+	erasure   *locuspb.StoreErasure // of the latest heartbeat
 }
 
 // rangeState is a range with the operator that is under way for it, or a hole in the tiling.

@@ -14,11 +14,12 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/placement/internal/erasure"
 	"github.com/locuskv/locus/placement/internal/slowness"
 )
 
 // Driver is the placement driver for one driver term. It is safe for concurrent use. It starts no goroutine, has no
-// clock but Options.Now, and does I/O only through Options.Records and Options.Eraser.
+// clocks but those of its Options, and does I/O only through Options.Records and Options.Eraser.
 //
 // Methods with a done parameter call it exactly once: before they return, or when the records have been written, on the
 // goroutine that completes the write, or when the term ends, with *api.NotDriverError. Await makes such a method
@@ -69,6 +70,7 @@ type core struct {
 	pool      idPool
 	creations map[ids.KeyspaceID]*creation
 	deletion  deletion
+	erasures  erasure.Tracker
 	quotas    quotas
 	pending   []*pendingOperator
 	lost      lostRanges
@@ -162,6 +164,7 @@ func (d *Driver) Tick() {
 			c.beginRepairs()
 			c.findSlow(now)
 			c.giveNotices(now)
+			c.advanceErasure()
 		}
 	})
 }

@@ -43,6 +43,7 @@ func (d *core) heartbeat(now time.Duration, req *locuspb.HeartbeatRequest) (*loc
 	d.takeSilences(now, req.Silences)
 	current := d.cl.observe(now, n, req, d.o.SuspectAfter)
 	if current {
+		n.erasure = req.Erasure
 		d.recordAddress(n)
 		d.forgetEnded()
 	}
@@ -52,7 +53,7 @@ func (d *core) heartbeat(now time.Duration, req *locuspb.HeartbeatRequest) (*loc
 	d.finishPropagations(now)
 	resp := &locuspb.HeartbeatResponse{
 		Operators: d.handOut(now, n), Gone: d.cl.gone(n), FunctionsMs: d.functionMapLease().Milliseconds(),
-		Silences: d.silences(now, n), ClusterVersion: d.cat.version.told(), RetentionMs: d.cat.retentionMs,
+		Silences: d.silences(now, n), ClusterVersion: d.cat.version.told(), RetentionMs: d.cat.retentionMs, Erasure: d.cat.erasure,
 	}
 	if current && n.taken {
 		resp.Taken = req.Clock

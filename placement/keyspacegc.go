@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 )
@@ -47,6 +48,7 @@ type deletion struct {
 	waiting  []droppedPart // ordered by due
 	deleters [maxDeleters]deleter
 	kept     []*keyspaceGC // deleted, but a backup may need their history
+	lastStep hlc.Timestamp // when a step last succeeded
 }
 
 // droppedPart is a span of a dropped keyspace that may still have keys.
@@ -137,7 +139,7 @@ func (d *core) stepEnded(e *deleter, more bool, err error) {
 	now := d.o.Now()
 	if err != nil {
 		d.giveBack(e, now+deleteRetry)
-	} else if !more {
+	} else if d.deletion.lastStep = d.clock; !more {
 		d.endPart(e)
 	}
 	d.deleteStep(e, now)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 )
 
@@ -41,6 +42,8 @@ type Options struct {
 	// Now is a monotonic clock; only differences count. It must not jump, because silence is measured with it. Awake
 	// makes a clock that leaves out the time in which the process was stopped.
 	Now func() time.Duration
+	// Clock is the node's clock, which dates erasures. Without it, they cover only what precedes the last heartbeat.
+	Clock *hlc.Clock
 
 	// SuspectAfter is the silence after which a node is suspect and gets no new replicas and leases. Default 5 s.
 	SuspectAfter time.Duration

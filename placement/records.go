@@ -39,6 +39,7 @@ import (
 //	conf/retention   the retention window in milliseconds; absent until it is set
 //	conf/repair      Repairs; absent until a damaged replica is found
 //	conf/rules       Keyspace with the placement rules of the cluster's own ranges; absent until they are set
+//	conf/erasure     Erasure; absent until one is requested or scheduled
 //
 // Numbers in values are 8 bytes, big endian.
 const (
@@ -59,6 +60,7 @@ const (
 	keyRetention    = prefixConf + "retention"
 	keyRepair       = prefixConf + "repair"
 	keyRules        = prefixConf + "rules"
+	keyErasure      = prefixConf + "erasure"
 )
 
 // loadedSpans have the records that a driver loads when it begins its term. Neighbours share a request.
@@ -125,6 +127,7 @@ type catalog struct {
 
 	retentionMs uint64            // 0: it was never set
 	systemRules *locuspb.Keyspace // nil: they were never set
+	erasure     *locuspb.Erasure  // nil: there was none; responses share it, so it is never modified
 
 	live       ordered.Map[ids.KeyspaceID, struct{}] // the keys of byID
 	own        map[ids.KeyspaceID]bool               // those that belong to the cluster itself
@@ -203,6 +206,9 @@ func (c *catalog) parse(user string, v []byte) error {
 			return err
 		}
 		c.repairs = m.Repairs
+	case user == keyErasure:
+		c.erasure = &locuspb.Erasure{}
+		return proto.Unmarshal(v, c.erasure)
 	case user == keyRules:
 		c.systemRules = &locuspb.Keyspace{}
 		return proto.Unmarshal(v, c.systemRules)

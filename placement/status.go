@@ -130,6 +130,9 @@ func (d *core) status() *locuspb.StatusResponse {
 	d.describeVersion(s)
 	d.describeDamage(s)
 	d.describeBackups(s)
+	if d.cat.erasure != nil {
+		s.Erasure = d.erasures.Describe(d.cat.erasure, d.erasureFacts())
+	}
 	return s
 }
 

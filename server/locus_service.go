@@ -324,6 +324,17 @@ func (s *locusService) SetRetention(ctx context.Context, req *locuspb.SetRetenti
 		})
 }
 
+func (s *locusService) Erase(ctx context.Context, req *locuspb.EraseRequest) (*locuspb.EraseResponse, error) {
+	return heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
+		func(ctx context.Context, d *placement.Driver) (*locuspb.EraseResponse, error) {
+			return placement.Await(ctx, func(done func(*locuspb.EraseResponse, error)) { d.Erase(req, done) })
+		},
+		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.EraseResponse, error) {
+			resp, err := locuspb.NewLocusClient(conn).Erase(ctx, req)
+			return resp, explainOlderDriver(ctx, conn, err, "does not support erasures")
+		})
+}
+
 func (s *locusService) Hold(ctx context.Context, req *locuspb.HoldRequest) (*locuspb.HoldResponse, error) {
 	req.Holder = holderOf(ctx, req.Holder)
 	resp, err := heartbeat.CallCurrentDriver(ctx, s.n.driverHost,

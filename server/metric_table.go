@@ -274,6 +274,9 @@ var metricTable = []struct {
 	{"locus_driver_backup_age_seconds", "Age of the newest restorable moment of the continuous backup that is furthest behind, if the placement driver runs here; 0: none.", gauge, backupAge},
 	{"locus_driver_holds", "Timestamps that are held in the whole cluster, if the placement driver runs here.", gauge, func(s *sample) float64 { return float64(s.driverHeld.count) }},
 	{"locus_driver_oldest_hold_age_seconds", "Age of the oldest timestamp that is held, if the placement driver runs here; 0: none.", gauge, func(s *sample) float64 { return s.driverHeld.age.Seconds() }},
+	{"locus_driver_erased_before_seconds", "Unix time before which all deleted data is erased, if the placement driver runs here; 0: none.", gauge, func(s *sample) float64 {
+		return float64(hlc.Timestamp(s.cluster.GetErasure().GetErasure().GetErasedBefore()).Time().Unix())
+	}},
 
 	{"locus_transport_envelopes_sent_total", "Raft messages sent to other stores.", counter, func(s *sample) float64 { return float64(s.transport.Sent) }},
 	{"locus_transport_envelopes_dropped_total", "Raft messages dropped: the queue was full or the peer not reachable.", counter, func(s *sample) float64 { return float64(s.transport.Dropped) }},

@@ -123,6 +123,21 @@ func (f Files) makeRoom(size int64) error {
 	return nil
 }
 
+// RemoveBefore durably removes the reports on data that is older than a timestamp.
+func (f Files) RemoveBefore(limit hlc.Timestamp) error {
+	entries, err := os.ReadDir(f.Dir)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	for _, e := range entries {
+		stamp, _, _ := strings.Cut(e.Name(), "-r")
+		if at, ours := hlc.Parse(stamp); ours && at < limit {
+			err = cmp.Or(err, os.Remove(filepath.Join(f.Dir, e.Name())))
+		}
+	}
+	return cmp.Or(err, vfs.OS().SyncDir(f.Dir))
+}
+
 func (f Files) encode(r *Report) reportFile {
 	out := reportFile{
 		Format: 1, Range: uint64(r.Range), Timestamp: r.Timestamp.String(), Time: r.Timestamp.Time().UTC(), Result: ResultName(r.Result),

@@ -72,7 +72,7 @@ func NewRoot(env *cli.Env) *cobra.Command {
 		backupcmd.BackupCommand(env), backupcmd.RestoreCommand(env), backupcmd.RewindCommand(env))
 	group("Cluster administration", startcmd.InitCommand(env), admincmd.StatusCommand(env), activitycmd.Command(env),
 		admincmd.NodeCommand(env), admincmd.RangeCommand(env),
-		admincmd.PlacementCommand(env), admincmd.RetentionCommand(env),
+		admincmd.PlacementCommand(env), admincmd.RetentionCommand(env), admincmd.EraseCommand(env),
 		admincmd.UpgradeCommand(env), admincmd.RecoverCommand(env), startcmd.CertCommand(env))
 	group("Users and permissions", authcmd.AuthCommand(env), authcmd.UserCommand(env), authcmd.TokenCommand(env),
 		authcmd.GrantCommand(env), authcmd.RevokeCommand(env))

@@ -26,8 +26,11 @@ func filterActivity(s *scope, _, resp any) any {
 	return resp
 }
 
-// filterStatus removes the names of other users' continuous backups.
+// filterStatus removes the names of other users' continuous backups, and the obstacles of an erasure, which have names too.
 func filterStatus(s *scope, _, resp any) any {
+	if e := resp.(*locuspb.StatusResponse).Erasure; len(e.GetObstacles()) > 0 {
+		e.Obstacles = []string{"the erasure has an obstacle, which an administrator can see"}
+	}
 	for _, b := range resp.(*locuspb.StatusResponse).Backups {
 		if b.Owner != s.user.Name || s.user.MonitorsOnly() {
 			b.Name, b.Owner = "", ""

@@ -61,6 +61,7 @@ type StatusJSON struct {
 	RegionLoss *client.DomainLoss      `json:"region_loss"` // null: not known
 	Strict     []client.StrictKeyspace `json:"strict_keyspaces,omitempty"`
 	Movement   client.Movement         `json:"movement"`
+	Erasure    erasureJSON             `json:"erasure,omitzero"`
 	localViewJSON
 }
 
@@ -254,12 +255,15 @@ func printStatus(env *cli.Env, st client.Status, nodes []client.NodeInfo, missin
 			DeadNodes: st.DeadNodes, SurvivesFailures: survives, Retention: st.Retention.Seconds(),
 			Keyspaces: st.Keyspaces, Ranges: st.Ranges, WantedReplicas: st.WantedReplicas,
 			UnderReplicated: st.UnderReplicated, Unavailable: st.Unavailable, Misplaced: st.Misplaced, Driver: st.DriverAddress,
-			ZoneLoss: st.ZoneLoss, RegionLoss: st.RegionLoss, Strict: st.Strict, Movement: st.Movement,
+			ZoneLoss: st.ZoneLoss, RegionLoss: st.RegionLoss, Strict: st.Strict, Movement: st.Movement, Erasure: toErasureJSON(st.Erasure),
 			AnsweredBy: st.NodeID, Version: st.Version, ClusterVersion: st.Upgrade.Version,
 		})
 	}
 	if rules := rulesText(st.SystemRules); rules != "" {
 		text += "system     " + strings.TrimLeft(rules, ", ") + "\n"
+	}
+	if st.Erasure.Requested != 0 {
+		text = fmt.Sprintf("erasure    %s\n%s", erasureText(st.Erasure), text)
 	}
 	if st.Retention != 0 {
 		text = fmt.Sprintf("retention  %s\n%s", duration.Format(st.Retention), text)

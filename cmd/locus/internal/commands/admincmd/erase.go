@@ -1,0 +1,134 @@
+package admincmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/text/duration"
+)
+
+// obstacleWait is how long "locus erase" waits for obstacles to pass. It is enough for the restart of a node.
+const obstacleWait = 2 * time.Minute
+
+// EraseCommand returns "locus erase".
+func EraseCommand(env *cli.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "erase", Short: "Remove deleted, overwritten, expired and dropped data from the files of all nodes",
+		Long: `Remove from the files of all nodes what has been deleted, overwritten, expired or dropped so far. That takes at
+least the retention window. The command fails if an obstacle, such as a hold or an absent node, lasts for two minutes.
+The erasure continues without the command, and "locus status" shows its state.`,
+		Example: "  locus erase\n  locus erase --every 7d", Args: cli.ExactArgs(0),
+	}
+	wait := c.Flags().Bool("wait", false, "follow the last erasure without requesting another")
+	cancel := c.Flags().Bool("cancel", false, "cancel the running erasure")
+	every := c.Flags().String("every", "", "schedule erasures at this `interval`, such as 7d; 0 ends the schedule")
+	c.MarkFlagsMutuallyExclusive("wait", "cancel", "every")
+	c.RunE = env.WithChosenDeadline(func([]string) (_ cli.Action, err error) {
+		var interval time.Duration
+		if c.Flags().Changed("every") {
+			interval, err = duration.Parse(*every)
+		}
+		return func(ctx context.Context, db *client.DB) (err error) {
+			var e client.Erasure
+			switch {
+			case *cancel:
+				e, err = db.CancelErasure(ctx)
+			case *every != "":
+				e, err = db.EraseEvery(ctx, interval)
+			case *wait:
+				e, err = followErasure(ctx, env, db.Status, 0)
+			default:
+				if e, err = db.Erase(ctx); err == nil {
+					fmt.Fprintln(env.Err, `the erasure continues if this command ends; "locus erase --wait" follows it again`)
+					e, err = followErasure(ctx, env, db.Status, e.Requested)
+				}
+			}
+			if err != nil {
+				return err
+			}
+			return env.PrintResult(toErasureJSON(e), "%s\n", erasureText(e))
+		}, err
+	})
+	return c
+}
+
+// followErasure prints the progress until the request with a timestamp is fulfilled. 0 means the last request.
+func followErasure(ctx context.Context, env *cli.Env, status func(context.Context) (client.Status, error), request client.Timestamp) (client.Erasure, error) {
+	for shown, unblocked := "", time.Now(); ; {
+		st, err := status(ctx)
+		e := st.Erasure
+		request = cmp.Or(request, e.Requested)
+		line := erasurePhase(e)
+		switch {
+		case err != nil && (ctx.Err() != nil || cli.ExitStatus(err) != cli.StatusUnavailable):
+			return e, err
+		case err != nil || st.LocalView != nil:
+			line = "no placement driver answers"
+		case request != 0 && e.ErasedBefore >= request:
+			return e, nil
+		case e.Phase == "":
+			return e, errors.New(`the erasure was canceled or never requested: "locus erase" starts one`)
+		case len(e.Obstacles) > 0:
+			line = strings.Join(e.Obstacles, "\n")
+		default:
+			unblocked = time.Now()
+		}
+		if time.Since(unblocked) > obstacleWait {
+			return e, fmt.Errorf(`the erasure is blocked: %s; it then continues, and "locus erase --wait" follows it`, line)
+		}
+		if line != shown {
+			fmt.Fprintln(env.Err, line)
+		}
+		shown = line
+		_ = retry.Sleep(ctx, progressEvery) // the next request reports the end of ctx
+	}
+}
+
+func erasurePhase(e client.Erasure) string {
+	switch e.Phase {
+	case "retaining":
+		return "waiting for the retention window, until " + e.Until.Time().UTC().Format(time.RFC3339)
+	case "rewriting":
+		return "rewriting files, " + output.Bytes(e.BytesLeft) + " left"
+	}
+	return "deleting dropped and expired records"
+}
+
+func erasureText(e client.Erasure) string {
+	text := "no erasure has completed"
+	if e.ErasedBefore != 0 {
+		text = "everything deleted before " + e.ErasedBefore.Time().UTC().Format(time.RFC3339) + " is erased"
+	}
+	if e.Phase != "" {
+		text += "; an erasure is " + erasurePhase(e)
+	}
+	if e.Every != 0 {
+		text += "; erasures run every " + duration.Format(e.Every)
+	}
+	return text
+}
+
+// erasureJSON is the state of erasures in --output json.
+type erasureJSON struct {
+	ErasedBefore time.Time `json:"erased_before,omitzero"`
+	Phase        string    `json:"phase,omitempty"`
+	Every        float64   `json:"every_seconds,omitempty"`
+}
+
+func toErasureJSON(e client.Erasure) erasureJSON {
+	out := erasureJSON{Phase: e.Phase, Every: e.Every.Seconds()}
+	if e.ErasedBefore != 0 {
+		out.ErasedBefore = e.ErasedBefore.Time().UTC()
+	}
+	return out
+}

@@ -1,0 +1,66 @@
+package placement
+
+import (
+	"time"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/placement/internal/erasure"
+)
+
+// Erase starts, cancels or schedules erasures, and calls done with their state as soon as the request is durable.
+func (d *Driver) Erase(req *locuspb.EraseRequest, done func(*locuspb.EraseResponse, error)) {
+	d.step(func(c *core) {
+		var resp *locuspb.EraseResponse
+		err := c.ready()
+		if ms, hour := req.GetEveryMs(), time.Hour.Milliseconds(); ms != 0 && (ms < hour || ms > 365*24*hour) {
+			err = invalid("the time between erasures must be between an hour and 365 days, or 0 for no schedule")
+		}
+		if err != nil {
+			c.effect(func() { done(nil, err) })
+			return
+		}
+		c.changeErasure(func() (*locuspb.Erasure, error) {
+			facts, rec := c.erasureFacts(), c.cat.erasure
+			if req.Start || req.Cancel || req.EveryMs != nil {
+				rec = erasure.Apply(rec, req, facts.Horizon)
+			}
+			resp = c.erasures.Describe(rec, facts)
+			return rec, c.needVersion(version.Erasure)
+		}, func(err error) { done(resp, err) })
+	})
+}
+
+// advanceErasure records the next step of an erasure, if one is due. While jobs are waiting, a later tick does that.
+func (d *core) advanceErasure() {
+	if d.cat.erasure != nil && len(d.jobs) == 0 {
+		d.changeErasure(func() (*locuspb.Erasure, error) { return d.erasures.Next(d.cat.erasure, d.erasureFacts()), nil }, nil)
+	}
+}
+
+// changeErasure writes the record that decide returns when it is its turn, unless that is the current one.
+func (d *core) changeErasure(decide func() (*locuspb.Erasure, error), done func(error)) {
+	var rec *locuspb.Erasure
+	d.enqueue(job{
+		prepare: func() (_ []*locuspb.Mutation, err error) {
+			if rec, err = decide(); err != nil || rec == d.cat.erasure {
+				return nil, err
+			}
+			return []*locuspb.Mutation{putMessage(recordKey(keyErasure), rec)}, nil
+		},
+		commit: func() { d.cat.erasure = rec },
+		done:   done,
+	})
+}
+
+func (d *core) erasureFacts() erasure.Cluster {
+	c := erasure.Cluster{Clock: d.clock, Horizon: d.clock, Holds: d.cat.holds.All(), Dropped: d.cat.dropped, LastDelete: d.deletion.lastStep}
+	if clock := d.o.Clock; clock != nil {
+		c.Horizon = max(d.clock, clock.Now()).Add(clock.MaxOffset() + time.Millisecond)
+	}
+	for _, id := range d.cl.storeIDs() {
+		n := d.cl.nodes[id]
+		c.Members = append(c.Members, erasure.Member{Node: n.info, Report: n.erasure, Absent: n.silence(d.o.Now()) >= d.o.SuspectAfter})
+	}
+	return c
+}
