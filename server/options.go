@@ -23,6 +23,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/rangesize"
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/server/checker"
 	"github.com/locuskv/locus/server/internal/auth/certs"
 	"github.com/locuskv/locus/server/internal/compute/functions"
@@ -219,6 +220,9 @@ type Options struct {
 	// ShuffleMemory bounds the memory in which pipelines sort, join and keep rows. What does not fit goes to the disk. More lets
 	// more parts work at the same time: one for each 64 MiB. Default: a share of Memory; at least 128 MiB.
 	ShuffleMemory int64
+	// Compression is the codec of the engine's new files: "none", "snappy" or "zstd". It saves disk space and costs CPU
+	// time. It may differ between nodes and between starts, and takes effect from cluster version 20. Default "none".
+	Compression string
 
 	// Version is what the node calls itself in status and gossip. Default "dev".
 	Version string
@@ -374,6 +378,9 @@ func (o Options) Validate() error {
 	}
 	if o.Reads != readLease && o.Reads != readIndex {
 		return optionError("--reads", "%q is neither %s nor %s", o.Reads, readLease, readIndex)
+	}
+	if engine.Compression(o.Compression).Validate() != nil {
+		return optionError("--compression", "%q is not none, snappy or zstd", o.Compression)
 	}
 	if err := o.validateNumbers(); err != nil {
 		return err

@@ -1,9 +1,11 @@
 package server
 
 import (
+	"cmp"
 	"syscall"
 
 	"github.com/locuskv/locus/internal/base/vfs"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/raftstore/raftlog"
 	"github.com/locuskv/locus/server/internal/member/datadir"
@@ -64,14 +66,24 @@ func (l measuredLog) Sync() error { return l.meter.Sync(l.Log.Sync) }
 // engineOptions returns the options of the node's engine.
 func (n *node) engineOptions(reserve *vfs.Reserve) engine.BadgerOptions {
 	plan, stagger := n.o.memoryPlan(), staggerOf(n.address)
-	return engine.BadgerOptions{
+	o := engine.BadgerOptions{
 		Dir:           n.dir.File(datadir.EngineDir),
 		MemTableBytes: min(mostMemTable, n.o.MemTableBytes+int64(stagger)<<20),
 		MemTables:     plan.QueuedMemTables,
 		Tuning:        engineTuning(n.capacity(), plan.Table, stagger),
 		Reserve:       reserve,
 		Logger:        n.log,
+
+		Compression:      engine.Compression(n.o.Compression),
+		DeferCompression: n.dir.Format() < version.Erasure,
 	}
+	if o.Compression.Enabled() {
+		o.Tuning.TableBytes = min(cmp.Or(o.Tuning.TableBytes, 2<<20), plan.Table/4) // see engine.Tuning.TableBytes
+		if o.DeferCompression && !n.dir.Fresh {
+			n.log.Warn("compression begins after \"locus upgrade finish\"", "compression", o.Compression)
+		}
+	}
+	return o
 }
 
 // staggerOf returns a number from 0 to 4 that differs for consecutive hosts or ports. Replicas receive the same bytes, so

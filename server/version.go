@@ -7,6 +7,8 @@ import (
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/raftstore/engine"
+	"github.com/locuskv/locus/server/internal/member/datadir"
 )
 
 // The steps in which a node takes over a version of the cluster (placement/version.go):
@@ -32,7 +34,7 @@ func (n *node) hearVersion(m *locuspb.ClusterVersion) {
 	}
 	if next > n.dir.Format() {
 		n.o.watchVersion(stepHeard)
-		if err := n.dir.RaiseFormat(next); err != nil {
+		if err := raiseFormat(n.dir, n.engine, next); err != nil {
 			if n.versionFailure != err.Error() { // the next answer tries again
 				n.versionFailure = err.Error()
 				n.log.Warn("preparing the data directory for the cluster's next version failed", "version", next, "error", err)
@@ -51,6 +53,16 @@ func (n *node) hearVersion(m *locuspb.ClusterVersion) {
 	}
 }
 
+// raiseFormat makes the data directory ready for a version. The engine compresses only after the directory has durably
+// locked out the releases that would take a compressed table for a damaged one.
+func raiseFormat(dir *datadir.Dir, e *engine.Badger, to version.Number) error {
+	err := dir.RaiseFormat(to)
+	if err == nil && to >= version.Erasure {
+		e.StartCompression()
+	}
+	return err
+}
+
 // formatFor returns the version for which the data directory has to be ready. A version that is being prepared counts only
 // if this program supports it: a member may return with an older program, and the driver then waits for a newer one.
 func (n *node) formatFor(m *locuspb.ClusterVersion) version.Number {
@@ -64,7 +76,7 @@ func (n *node) formatFor(m *locuspb.ClusterVersion) version.Number {
 // beginAt makes a new store's directory and log ready for the version at which its cluster is, or begins. The store has
 // no identity yet, so an older program that finds the directory refuses it, or begins it anew.
 func (n *node) beginAt(m *locuspb.ClusterVersion) error {
-	if err := n.dir.RaiseFormat(n.formatFor(m)); err != nil {
+	if err := raiseFormat(n.dir, n.engine, n.formatFor(m)); err != nil {
 		return &DirectoryError{Path: n.dir.Path, Cause: plain(err)}
 	}
 	return raftstore.WriteClusterVersion(n.raftLog, max(version.First, version.Number(m.GetNumber())))

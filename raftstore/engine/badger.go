@@ -30,6 +30,8 @@ type Badger struct {
 	tables *tableWatcher
 	limits Limits
 
+	compression Compression
+
 	damage   *damageState
 	synced   *syncedLogs
 	scrubber *scrub.Scrubber

@@ -121,6 +121,9 @@ func (b *Badger) open(o BadgerOptions) error {
 		b.synced.written(b.logs.active, b.tables.pacer.tree.MemTableVersion())
 		b.logs.onRotate()
 	}
+	if b.compression = o.Compression; !o.DeferCompression {
+		b.StartCompression()
+	}
 	b.maxSeq.Store(b.db.MaxVersion())
 	return nil
 }

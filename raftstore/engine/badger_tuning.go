@@ -31,6 +31,10 @@ func badgerOptions(o BadgerOptions, log badger.Logger) badger.Options {
 	b.BaseTableSize, b.TableSizeMultiplier = t.TableBytes, 1
 	// Twice Badger's default halves the indexes, which are read at each open and should stay in the page cache.
 	b.BlockSize = 8 << 10
+	if o.Compression == Snappy {
+		// A get decodes a whole block. With 8 KiB it takes three times the CPU time of a plain get, and saves a tenth of the space.
+		b.BlockSize = 4 << 10
+	}
 	b.NumCompactors = fewestCompacts // compactionGuard.onCompacted relies on there being two
 	b.NumGoroutines = numGoroutines
 	// No value goes to the value log: its garbage collection has lost and resurrected data before, and reads

@@ -115,3 +115,11 @@ func RewindManifest(t testing.TB, dir string, manifest []byte) {
 
 // Fail stops the engine as a failure of its background work does.
 func (b *Badger) Fail(err error) { b.log.fail(&BackgroundError{Err: err}) }
+
+// TableBytes is the size of all tables' files.
+func (b *Badger) TableBytes() (total int64) {
+	for _, l := range b.tables.pacer.tree.Levels() {
+		total += l.Size
+	}
+	return total
+}

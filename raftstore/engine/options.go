@@ -25,6 +25,11 @@ type BadgerOptions struct {
 	// SkipVerify turns off the checks of tables that nobody reads: that of the newest tables at open, and the scrub.
 	// Reads and compactions still notice damage (see doc.go).
 	SkipVerify bool
+	// Compression is the codec of new tables. Tables of every codec are readable, so it may change from one open to the
+	// next. Default: none.
+	Compression Compression
+	// DeferCompression leaves new tables uncompressed until StartCompression is called.
+	DeferCompression bool
 	// Tuning adjusts how the engine uses memory and the disk.
 	Tuning Tuning
 	// Reserve is space on the engine's disk that is released when the disk is full. Default: none.
@@ -69,5 +74,5 @@ func (o BadgerOptions) Validate() error {
 	case d.MinBatchBytes < 0:
 		return fmt.Errorf("engine: MinBatchBytes %d must not be negative", d.MinBatchBytes)
 	}
-	return nil
+	return o.Compression.Validate()
 }

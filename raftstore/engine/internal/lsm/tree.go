@@ -31,6 +31,7 @@ import (
 // Tree is the LSM tree of one database. It is safe for concurrent use.
 type Tree struct {
 	db      *badger.DB
+	options *badger.Options
 	levels  []level
 	buffers *z.AllocatorPool
 
@@ -69,7 +70,7 @@ func Attach(db *badger.DB) (t *Tree, err error) {
 	controller := root.FieldByName("lc").Elem()
 	status := controller.FieldByName("cstatus")
 	t = &Tree{
-		db: db, filters: new(sync.Map), buffers: *field[*z.AllocatorPool](root, "allocPool"),
+		db: db, filters: new(sync.Map), buffers: *field[*z.AllocatorPool](root, "allocPool"), options: field[badger.Options](root, "opt"),
 		memTables: findMemTables(root), indexField: findPointerField[fb.TableIndex](reflect.TypeFor[table.Table](), "_index"),
 		compactingMu: field[sync.RWMutex](status, "RWMutex"), compacting: field[map[uint64]struct{}](status, "tables"),
 	}

@@ -165,9 +165,8 @@ func (c *Cursor) load(block int) bool {
 	c.index.Offsets(&entry, block)
 	c.start = int(entry.Offset())
 	c.end = c.start + int(entry.Len())
-	*c.buffer = append((*c.buffer)[:0], c.blocks[c.start:c.end]...)
-	content, checksum, ok := cutChecksum(*c.buffer)
-	if !ok || !matches(content, checksum) {
+	content, ok := unpack(c.buffer, c.blocks[c.start:c.end])
+	if !ok {
 		c.Err = &DamageError{int64(c.start), "a block does not match its checksum"}
 		return false
 	}

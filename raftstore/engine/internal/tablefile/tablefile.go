@@ -1,13 +1,15 @@
 // Package tablefile verifies Badger's table files (*.sst). It does not use Badger's reader, which panics on some kinds
 // of damage and maps the file, so that it can't read a table that Badger may truncate.
 //
-// Tables are neither compressed nor encrypted. Lengths are big-endian u32, and a checksum is a protobuf message that
+// Tables are not encrypted. Lengths are big-endian u32, and a checksum is a protobuf message that
 // holds a CRC-32C:
 //
 //	table:  block ... | index | length of the index | checksum of the index | length of the checksum
 //	block:  records | their offsets | their number | checksum of all that | length of the checksum
 //
-// Verify covers every bit of a file. Cursor and Filter read a table that Badger has mapped.
+// A block may be compressed as a whole, with its checksum, by Snappy or zstd. The index is never compressed.
+//
+// Verify covers every bit that affects what a file decodes to. Cursor and Filter read a table that Badger has mapped.
 package tablefile
 
 import (
@@ -37,7 +39,7 @@ type Verifier struct {
 	// Pace, if set, is called after each read with its size in bytes. An error ends Verify, which returns it.
 	Pace func(bytes int) error
 
-	buffer, index []byte
+	buffer, index, block []byte
 }
 
 // Verify reads a whole table and checks its footer, its index and all blocks. A table that is truncated meanwhile is
@@ -101,7 +103,7 @@ func verifyBlocks(r *reader, f footer, rawIndex []byte, first func(blocks int) i
 		if err != nil {
 			return Info{}, err
 		}
-		if content, checksum, ok := cutChecksum(block); !ok || !matches(content, checksum) {
+		if _, ok := unpack(&r.v.block, block); !ok {
 			return Info{}, &DamageError{start, fmt.Sprintf("the block that begins with key %.64q does not match its checksum", y.ParseKey(entry.KeyBytes()))}
 		}
 	}

@@ -86,6 +86,7 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	f.BoolVar(&o.SmallFiles, "small-files", false, "preallocate little disk space, for tests and trials; the node may not recover from a full disk")
 	f.Uint64Var(&o.MinFreeBytes, "min-free-bytes", 0, "free disk space in bytes below which ranges with a replica here reject puts (default: 5%, at least 1 GiB and at most 4 GiB; on small disks 20%, or up to half if a compaction needs it)")
 	f.Var((*cli.SizeFlag)(&o.Memory), "memory", "memory budget that sizes all caches and queues, such as 4GiB; the page cache comes on top (default: half of the container's limit, or a quarter of the machine; at least 768MiB)")
+	f.StringVar(&o.Compression, "compression", "none", "codec of the engine's new files: none, snappy or zstd; it saves disk space, costs CPU time, and may change at any restart")
 	f.Int64Var(&o.ShuffleMemory, "shuffle-memory", 0, "bytes of memory for query sorts and joins; the rest spills to disk (default: a share of --memory, at least 128 MiB)")
 	f.Int64Var(&o.ScanCacheBytes, "scan-cache-bytes", 0, "bytes of memory for caching the scanned data and results of functions (default: a share of --memory; negative disables the cache)")
 	f.BoolVar(&bench, "bench-functions", false, "also register the native functions of \"locus bench\"")
