@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"encoding/hex"
 	"fmt"
 	"maps"
@@ -63,11 +64,7 @@ func (d *Driver) Holds() (all []*locuspb.Hold, err error) {
 }
 
 func (d *core) hold(req *locuspb.HoldRequest, done func(*locuspb.HoldResponse, error)) {
-	err := d.ready()
-	if err == nil {
-		err = validateHold(req)
-	}
-	if err != nil {
+	if err := cmp.Or(d.ready(), validateHold(req)); err != nil {
 		d.effect(func() { done(nil, err) })
 		return
 	}

@@ -174,9 +174,7 @@ func (s *locusService) LookupKeyspace(ctx context.Context, req *locuspb.LookupKe
 			}
 			return &locuspb.LookupKeyspaceResponse{Keyspace: k, Clock: uint64(s.n.clock.Hint())}, nil
 		},
-		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.LookupKeyspaceResponse, error) {
-			return locuspb.NewLocusClient(conn).LookupKeyspace(ctx, req)
-		})
+		forwarding(locuspb.LocusClient.LookupKeyspace, req))
 }
 
 func (s *locusService) CreateKeyspace(ctx context.Context, req *locuspb.CreateKeyspaceRequest) (*locuspb.CreateKeyspaceResponse, error) {
@@ -209,9 +207,7 @@ func (n *node) createKeyspace(ctx context.Context, req *locuspb.CreateKeyspaceRe
 			k, err := placement.Await(ctx, func(done func(*locuspb.Keyspace, error)) { create(req, done) })
 			return &locuspb.CreateKeyspaceResponse{Keyspace: k}, err
 		},
-		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.CreateKeyspaceResponse, error) {
-			return locuspb.NewLocusClient(conn).CreateKeyspace(ctx, req)
-		})
+		forwarding(locuspb.LocusClient.CreateKeyspace, req))
 	n.reporter.Refresh()
 	return resp, err
 }
@@ -250,37 +246,23 @@ func (s *locusService) keyspaces(ctx context.Context, req *locuspb.ListKeyspaces
 			}
 			return list, err
 		},
-		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.ListKeyspacesResponse, error) {
-			return locuspb.NewLocusClient(conn).ListKeyspaces(ctx, req)
-		})
+		forwarding(locuspb.LocusClient.ListKeyspaces, req))
 }
 
 func (s *locusService) DropKeyspace(ctx context.Context, req *locuspb.DropKeyspaceRequest) (*locuspb.DropKeyspaceResponse, error) {
 	resp, err := heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.DropKeyspaceResponse, error) {
-			_, err := placement.Await(ctx, func(done func(struct{}, error)) {
-				d.DropKeyspace(req, func(err error) { done(struct{}{}, err) })
-			})
-			return &locuspb.DropKeyspaceResponse{}, err
+			return &locuspb.DropKeyspaceResponse{}, awaitDriver(ctx, func(done func(error)) { d.DropKeyspace(req, done) })
 		},
-		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.DropKeyspaceResponse, error) {
-			return locuspb.NewLocusClient(conn).DropKeyspace(ctx, req)
-		})
+		forwarding(locuspb.LocusClient.DropKeyspace, req))
 	s.n.reporter.Refresh()
 	return resp, err
 }
 
 func (s *locusService) RenameKeyspace(ctx context.Context, req *locuspb.RenameKeyspaceRequest) (*locuspb.RenameKeyspaceResponse, error) {
-	resp, err := heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
+	resp, err := driverRPC(ctx, s.n, req, "can't rename keyspaces", locuspb.LocusClient.RenameKeyspace,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.RenameKeyspaceResponse, error) {
-			_, err := placement.Await(ctx, func(done func(struct{}, error)) {
-				d.RenameKeyspace(req, func(err error) { done(struct{}{}, err) })
-			})
-			return &locuspb.RenameKeyspaceResponse{Together: true}, err
-		},
-		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.RenameKeyspaceResponse, error) {
-			resp, err := locuspb.NewLocusClient(conn).RenameKeyspace(ctx, req)
-			return resp, explainOlderDriver(ctx, conn, err, "can't rename keyspaces")
+			return &locuspb.RenameKeyspaceResponse{Together: true}, awaitDriver(ctx, func(done func(error)) { d.RenameKeyspace(req, done) })
 		})
 	s.n.reporter.Refresh()
 	return resp, err
@@ -300,38 +282,24 @@ func explainOlderDriver(ctx context.Context, conn grpc.ClientConnInterface, err 
 }
 
 func (s *locusService) FinishUpgrade(ctx context.Context, req *locuspb.FinishUpgradeRequest) (*locuspb.FinishUpgradeResponse, error) {
-	return heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
+	return driverRPC(ctx, s.n, req, "does not support cluster versions", locuspb.LocusClient.FinishUpgrade,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.FinishUpgradeResponse, error) {
 			v, err := placement.Await(ctx, d.FinishUpgrade)
 			return &locuspb.FinishUpgradeResponse{ClusterVersion: v}, err
-		},
-		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.FinishUpgradeResponse, error) {
-			resp, err := locuspb.NewLocusClient(conn).FinishUpgrade(ctx, req)
-			return resp, explainOlderDriver(ctx, conn, err, "does not support cluster versions")
 		})
 }
 
 func (s *locusService) SetRetention(ctx context.Context, req *locuspb.SetRetentionRequest) (*locuspb.SetRetentionResponse, error) {
-	return heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
+	return driverRPC(ctx, s.n, req, "can't change the retention window", locuspb.LocusClient.SetRetention,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.SetRetentionResponse, error) {
-			return placement.Await(ctx, func(done func(*locuspb.SetRetentionResponse, error)) {
-				d.SetRetention(req.Ms, func(err error) { done(&locuspb.SetRetentionResponse{}, err) })
-			})
-		},
-		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.SetRetentionResponse, error) {
-			resp, err := locuspb.NewLocusClient(conn).SetRetention(ctx, req)
-			return resp, explainOlderDriver(ctx, conn, err, "can't change the retention window")
+			return &locuspb.SetRetentionResponse{}, awaitDriver(ctx, func(done func(error)) { d.SetRetention(req.Ms, done) })
 		})
 }
 
 func (s *locusService) Erase(ctx context.Context, req *locuspb.EraseRequest) (*locuspb.EraseResponse, error) {
-	return heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
+	return driverRPC(ctx, s.n, req, "does not support erasures", locuspb.LocusClient.Erase,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.EraseResponse, error) {
 			return placement.Await(ctx, func(done func(*locuspb.EraseResponse, error)) { d.Erase(req, done) })
-		},
-		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.EraseResponse, error) {
-			resp, err := locuspb.NewLocusClient(conn).Erase(ctx, req)
-			return resp, explainOlderDriver(ctx, conn, err, "does not support erasures")
 		})
 }
 
@@ -345,9 +313,7 @@ func (s *locusService) Hold(ctx context.Context, req *locuspb.HoldRequest) (*loc
 			req.Clock = uint64(s.n.clock.Now())
 			return placement.Await(ctx, func(done func(*locuspb.HoldResponse, error)) { d.Hold(req, done) })
 		},
-		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.HoldResponse, error) {
-			return locuspb.NewLocusClient(conn).Hold(ctx, req)
-		})
+		forwarding(locuspb.LocusClient.Hold, req))
 	if err != nil {
 		return nil, err
 	}
@@ -366,13 +332,9 @@ func (s *locusService) AdvanceBackup(ctx context.Context, req *locuspb.AdvanceBa
 			if err := s.n.clock.Update(hlc.Timestamp(max(req.Timestamp, req.Restorable))); err != nil {
 				return nil, err
 			}
-			return placement.Await(ctx, func(done func(*locuspb.AdvanceBackupResponse, error)) {
-				d.AdvanceBackup(req, s.n.clock.Now(), func(err error) { done(&locuspb.AdvanceBackupResponse{}, err) })
-			})
+			return &locuspb.AdvanceBackupResponse{}, awaitDriver(ctx, func(done func(error)) { d.AdvanceBackup(req, s.n.clock.Now(), done) })
 		},
-		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.AdvanceBackupResponse, error) {
-			return locuspb.NewLocusClient(conn).AdvanceBackup(ctx, req)
-		})
+		forwarding(locuspb.LocusClient.AdvanceBackup, req))
 }
 
 // holderOf returns who asks for a hold or its release. Only a node is believed when it names somebody.
@@ -388,14 +350,9 @@ func (s *locusService) Release(ctx context.Context, req *locuspb.ReleaseRequest)
 	req.Holder = holderOf(ctx, req.Holder)
 	return heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.ReleaseResponse, error) {
-			_, err := placement.Await(ctx, func(done func(struct{}, error)) {
-				d.Release(req, func(err error) { done(struct{}{}, err) })
-			})
-			return &locuspb.ReleaseResponse{}, err
+			return &locuspb.ReleaseResponse{}, awaitDriver(ctx, func(done func(error)) { d.Release(req, done) })
 		},
-		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.ReleaseResponse, error) {
-			return locuspb.NewLocusClient(conn).Release(ctx, req)
-		})
+		forwarding(locuspb.LocusClient.Release, req))
 }
 
 func (s *locusService) SplitRange(ctx context.Context, req *locuspb.SplitRangeRequest) (*locuspb.SplitRangeResponse, error) {
@@ -417,14 +374,9 @@ func (s *locusService) SplitRange(ctx context.Context, req *locuspb.SplitRangeRe
 func (s *locusService) TransferRange(ctx context.Context, req *locuspb.TransferRangeRequest) (*locuspb.TransferRangeResponse, error) {
 	resp, err := heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.TransferRangeResponse, error) {
-			_, err := placement.Await(ctx, func(done func(struct{}, error)) {
-				d.TransferRange(req, func(err error) { done(struct{}{}, err) })
-			})
-			return &locuspb.TransferRangeResponse{}, err
+			return &locuspb.TransferRangeResponse{}, awaitDriver(ctx, func(done func(error)) { d.TransferRange(req, done) })
 		},
-		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.TransferRangeResponse, error) {
-			return locuspb.NewLocusClient(conn).TransferRange(ctx, req)
-		})
+		forwarding(locuspb.LocusClient.TransferRange, req))
 	s.n.reporter.Refresh()
 	if err == nil {
 		s.n.reporter.Propagate(ctx)
@@ -449,9 +401,7 @@ func (s *locusService) nodes(ctx context.Context, req *locuspb.ListNodesRequest)
 			nodes, err := d.Nodes()
 			return &locuspb.ListNodesResponse{Nodes: nodes}, err
 		},
-		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.ListNodesResponse, error) {
-			return locuspb.NewLocusClient(conn).ListNodes(ctx, req)
-		})
+		forwarding(locuspb.LocusClient.ListNodes, req))
 }
 
 // Status returns the driver's view of the cluster, with the ids and version of the node that was asked.
@@ -485,9 +435,7 @@ func (s *locusService) status(ctx context.Context, req *locuspb.StatusRequest) (
 			}
 			return resp, err
 		},
-		func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.StatusResponse, error) {
-			return locuspb.NewLocusClient(conn).Status(ctx, req)
-		})
+		forwarding(locuspb.LocusClient.Status, req))
 }
 
 // refetchKeyspaces fetches keyspaces that this node does not know yet from the driver's node.

@@ -29,12 +29,24 @@ func driverRPC[Req, Resp any](ctx context.Context, n *node, req Req, lacks strin
 	})
 }
 
+// forwarding returns a function that sends a request to another node.
+func forwarding[Req, Resp any](method func(locuspb.LocusClient, context.Context, Req, ...grpc.CallOption) (Resp, error), req Req,
+) func(context.Context, grpc.ClientConnInterface) (Resp, error) {
+	return func(ctx context.Context, conn grpc.ClientConnInterface) (Resp, error) {
+		return method(locuspb.NewLocusClient(conn), ctx, req)
+	}
+}
+
+// awaitDriver is placement.Await for a method without a result.
+func awaitDriver(ctx context.Context, start func(done func(error))) error {
+	_, err := placement.Await(ctx, func(done func(any, error)) { start(func(err error) { done(nil, err) }) })
+	return err
+}
+
 func (s *locusService) DecommissionNode(ctx context.Context, req *locuspb.DecommissionNodeRequest) (*locuspb.DecommissionNodeResponse, error) {
 	resp, err := driverRPC(ctx, s.n, req, "can't decommission nodes", locuspb.LocusClient.DecommissionNode,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.DecommissionNodeResponse, error) {
-			return placement.Await(ctx, func(done func(*locuspb.DecommissionNodeResponse, error)) {
-				d.Decommission(req, func(err error) { done(&locuspb.DecommissionNodeResponse{}, err) })
-			})
+			return &locuspb.DecommissionNodeResponse{}, awaitDriver(ctx, func(done func(error)) { d.Decommission(req, done) })
 		})
 	if err == nil {
 		s.n.reporter.Propagate(ctx)
@@ -118,9 +130,7 @@ func (s *locusService) PlacementLog(ctx context.Context, req *locuspb.PlacementL
 	var wg sync.WaitGroup
 	for i, other := range others {
 		wg.Go(func() {
-			answers[i], _ = heartbeat.AskStore(ctx, s.n.finder, ids.StoreID(other.StoreId), func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.PlacementLogResponse, error) {
-				return locuspb.NewLocusClient(conn).PlacementLog(ctx, req)
-			})
+			answers[i], _ = heartbeat.AskStore(ctx, s.n.finder, ids.StoreID(other.StoreId), forwarding(locuspb.LocusClient.PlacementLog, req))
 		})
 	}
 	wg.Wait()
