@@ -32,8 +32,6 @@ const (
 	gatherFor = 5 * time.Second
 	// stuckAfter is the time without progress after which the deletion of dropped keyspaces is an obstacle.
 	stuckAfter = time.Minute
-	// maxHolds bounds the holds that are named as obstacles.
-	maxHolds = 5
 )
 
 // Cluster is what the driver knows at one moment.
@@ -111,11 +109,10 @@ func (t *Tracker) dropsDeleted(running uint64, c Cluster) bool {
 
 // progress returns how far the member is with the running erasure.
 func (m Member) progress(rec *locuspb.Erasure) *locuspb.StoreErasure {
-	p := &locuspb.StoreErasure{StoreId: m.Node.StoreId}
-	if m.Report.GetBarrier() == rec.Barrier {
-		proto.Merge(p, m.Report)
+	if m.Report != nil && m.Report.Barrier == rec.Barrier {
+		return m.Report
 	}
-	return p
+	return &locuspb.StoreErasure{StoreId: m.Node.StoreId}
 }
 
 // Describe returns the record with the progress and the obstacles of the running erasure. A hold is an obstacle only once
@@ -144,11 +141,11 @@ func (t *Tracker) Describe(rec *locuspb.Erasure, c Cluster) *locuspb.EraseRespon
 	if t.running == rec.Running && len(t.drops) > 0 && c.Clock.Sub(max(t.listed, c.LastDelete)) >= stuckAfter {
 		add(`the drop of keyspace %q waits for an unavailable range or a continuous backup: see "locus status"`, c.Dropped[t.drops[0]].GetName())
 	}
-	limit := len(resp.Obstacles) + maxHolds
 	for _, h := range c.Holds {
-		if h.Timestamp < heldBelow && h.Deadline > uint64(c.Clock) && len(resp.Obstacles) < limit {
+		if h.Timestamp < heldBelow && h.Deadline > uint64(c.Clock) {
 			add(`the hold %q keeps the data of %s: wait for its owner, or run "locus activity end %s-%x"`,
 				cmp.Or(h.Name, h.Owner, h.Holder), hlc.Timestamp(h.Timestamp).Time().UTC().Format(time.RFC3339), api.ActivityHold, h.Id)
+			break // there may be thousands, and "locus activity" lists them
 		}
 	}
 	return resp

@@ -95,13 +95,15 @@ func followErasure(ctx context.Context, env *cli.Env, status func(context.Contex
 }
 
 func erasurePhase(e client.Erasure) string {
-	switch e.Phase {
+	switch until := e.Until.Time().UTC().Format(time.RFC3339); e.Phase {
+	case "deleting":
+		return "deleting expired records and kept results, until at least " + until
 	case "retaining":
-		return "waiting for the retention window, until " + e.Until.Time().UTC().Format(time.RFC3339)
+		return "waiting for the retention window, until " + until
 	case "rewriting":
 		return "rewriting files, " + output.Bytes(e.BytesLeft) + " left"
 	}
-	return "deleting dropped and expired records"
+	return "waiting for dropped keyspaces to be deleted, and for all nodes to begin"
 }
 
 func erasureText(e client.Erasure) string {
