@@ -89,12 +89,11 @@ func (s *Store) reclaimDue(discard ids.Seq) {
 	c.applied = applied
 	dead, retained := c.Advance(discard)
 	switch {
-	case s.opts.ReclaimKeys < 0:
 	case c.ended.Swap(false):
 		now := s.opts.Monotonic()
 		c.running, c.notBefore = false, now+(reclaimTimeShare-1)*(now-c.began)
 		s.checkpoint(raftlog.Batch{}, nil) // so that a restart does not repeat the rewrite
-	case c.running:
+	case c.running || s.opts.ReclaimKeys < 0:
 	case s.worthReclaiming(dead):
 		// An idle store waits until the discard sequence has passed all deletions, to reclaim all of the space at once.
 		settled := c.idle >= reclaimIdleRounds && retained == 0

@@ -207,6 +207,8 @@ type Options struct {
 	// retention window has passed. A record counts once more for each 64 bytes. The records must also make up a quarter of
 	// the engine, unless the disk is nearly full. Default 100,000. If it is negative, the store never does this.
 	ReclaimKeys int64
+	// Eraser takes the orders for erasures, which need an engine.Eraser and a raftlog.Purger. Each store needs a new one.
+	Eraser *Eraser
 	// Retention is how far back a timestamp can be read at least; see Store.SetWindow. Default 10 minutes.
 	Retention time.Duration
 	// UnreadKept bounds how long changes are kept for a trigger or a window job that does not read them (rule Y4). Default 1 hour.
@@ -257,6 +259,7 @@ func (o *Options) setDefaults() {
 	setDefault(&o.LogBytes, 256<<20)
 	setDefault(&o.MaxLagBytes, 32<<20)
 	setDefault(&o.ReclaimKeys, 100_000)
+	setDefault(&o.Eraser, &Eraser{})
 	setDefault(&o.Retention, 10*time.Minute)
 	setDefault(&o.UnreadKept, time.Hour)
 	setDefault(&o.Logger, slog.New(slog.DiscardHandler))

@@ -146,6 +146,7 @@ func (g *ingest) next(step func()) {
 const longestIngestPause = 50 * time.Millisecond
 
 func (g *ingest) put(op engine.Op) {
+	g.a.s.opts.Eraser.ingesting(op)
 	g.batch.Ops = append(g.batch.Ops, op)
 	g.size += len(op.Key) + len(op.Value)
 }

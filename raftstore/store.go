@@ -314,6 +314,7 @@ func (s *Store) housekeeping() {
 	s.gaps.Merge(max(discard, s.holds.SeqAt(oldest)), oldest)
 	s.followWindow()
 	s.checkpointDue()
+	s.opts.Eraser.tick()
 	s.reclaimDue(discard)
 	s.recountDue(visited)
 	s.countDeadDue(visited)

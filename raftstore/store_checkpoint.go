@@ -113,6 +113,7 @@ func (s *Store) checkpointNow(extra raftlog.Batch, durable func()) {
 	cut.Samples = s.holds.SavedSamples(s.opts.Retention)
 	s.checkpoints.wanted.Store(false)
 	records, applied := s.cutChangedRanges()
+	records = append(records, s.opts.Eraser.records()...)
 	extra = joinBatches(joinBatches(extra, s.checkpoints.ended), raftlog.Batch{Store: records})
 	s.checkpoints.ended = raftlog.Batch{}
 	for _, u := range s.holds.Undone() {

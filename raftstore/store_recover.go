@@ -100,6 +100,9 @@ func Open(o Options) (*Store, error) {
 	if err := s.openFlow(); err != nil {
 		return nil, err
 	}
+	if err := o.Eraser.open(s); err != nil {
+		return nil, err
+	}
 	if err := s.removeLeftovers(); err != nil {
 		return nil, err
 	}

@@ -134,7 +134,8 @@ func (n *node) storeOptions() raftstore.Options {
 	plan := n.o.memoryPlan()
 	n.diskAdmission = &datadir.Admission{Self: n.ident.StoreID, Disk: n.disk, Map: n.cmap}
 	return raftstore.Options{
-		Ident: n.ident, Engine: n.buffered, Log: measuredLog{n.raftLog, n.raftLog.(raftlog.Compactor), &n.speed}, Files: n.dir.FS, SnapshotDir: n.dir.File(datadir.SnapshotDir),
+		Ident: n.ident, Engine: n.buffered, Files: n.dir.FS, SnapshotDir: n.dir.File(datadir.SnapshotDir),
+		Log:   measuredLog{n.raftLog, n.raftLog.(raftlog.Compactor), n.raftLog.(raftlog.Purger), &n.speed},
 		Clock: n.clock, Monotonic: n.o.machine.Monotonic, Stopwatch: n.executor.Elapsed, TickInterval: n.o.TickInterval, Reads: n.o.readMode(), Executor: n.executor, Transport: n.raft, Logger: n.log, OnFatal: n.fail,
 		Retention: n.o.Retention, UnreadKept: n.o.unreadKept, CheckpointTicks: n.o.checkpointTicks,
 		ScanCacheBytes: n.o.ScanCacheBytes, DiskNearlyFull: func() bool { return n.disk.State().NearlyFull },

@@ -58,6 +58,7 @@ func (n *node) raftLogOptions(reserve *vfs.Reserve) raftlog.Options {
 type measuredLog struct {
 	raftlog.Log
 	raftlog.Compactor
+	raftlog.Purger
 	meter *speed.Meter
 }
 

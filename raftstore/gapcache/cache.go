@@ -299,6 +299,17 @@ func (c *Cache) join(parts []*gap) {
 	c.keep(whole)
 }
 
+// Clear forgets all gaps and hints, and the result of a running search.
+func (c *Cache) Clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ordered.AsSet(c.mu.gaps).Clear()
+	c.mu.bytes, c.mu.stats.Dead, c.mu.hints = 0, 0, nil
+	if s := c.mu.search; s != nil {
+		s.written = s.Span.Start
+	}
+}
+
 // updateWatching sets watching. REQUIRES: mu.
 func (c *Cache) updateWatching() {
 	c.watching.Store(ordered.AsSet(c.mu.gaps).Len() > 0 || c.mu.search != nil)

@@ -22,6 +22,34 @@ type Compactor interface {
 	BeginCompaction() (*Compaction, error)
 }
 
+// Purger is a Log that can remove truncated entries and replaced records from its files on request. The Log that Open
+// returns is one.
+type Purger interface {
+	// Purge begins a new segment, and makes compactions drop all earlier ones. Only the log's writer may call it.
+	Purge() error
+	// Purged reports whether they are gone. Any goroutine may call it.
+	Purged() bool
+}
+
+// Purge implements Purger.
+func (l *log) Purge() error {
+	if l.err != nil {
+		return l.err
+	}
+	if err := l.rotate(0); err != nil {
+		return l.fail(err)
+	}
+	l.purgeBelow.Store(l.active.id)
+	return nil
+}
+
+// Purged implements Purger.
+func (l *log) Purged() bool {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return !l.mu.closed && l.mu.segments[0].id >= l.purgeBelow.Load()
+}
+
 // Compaction is one step of compaction: it either removes empty segments or copies about a mebibyte of entries. Call Run
 // and then Finish. A step may be abandoned if the log is closed next.
 type Compaction struct {
@@ -43,7 +71,7 @@ func (l *log) BeginCompaction() (*Compaction, error) {
 }
 
 // beginCompaction copies only if the full segments have at least slack dead bytes, and at least as many dead as live
-// ones. So on average each copied byte frees two.
+// ones. So on average each copied byte frees two. A purge copies whatever it has to.
 //
 // Crash: the copies and truncations that emptied a segment are synced before its file is removed.
 func (l *log) beginCompaction(slack int64) (*Compaction, error) {
@@ -65,7 +93,7 @@ func (l *log) beginCompaction(slack int64) (*Compaction, error) {
 			return nil, err
 		}
 		return &Compaction{l: l, empty: full[:empty]}, nil
-	case live > 0 && dead >= max(live, slack):
+	case live > 0 && (dead >= max(live, slack) || !l.Purged()):
 		return &Compaction{l: l, source: full[0]}, nil
 	}
 	return nil, nil

@@ -6,6 +6,7 @@ import (
 	"io"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/locuskv/locus/internal/ids"
 )
@@ -28,6 +29,8 @@ type log struct {
 
 	syncedFile syncedFile
 	dataEnd    position // the end of the newest batch; during recovery, the position in syncedFile
+
+	purgeBelow atomic.Uint64 // the segments with lower ids are to be dropped
 
 	staging staging
 	records []record

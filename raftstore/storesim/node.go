@@ -39,6 +39,7 @@ type Node struct {
 
 	answered []answeredRequest // the latest requests (timelines.go)
 
+	eraser  *raftstore.Eraser
 	checker *replicacheck.Checker
 	started uint64 // identifies the process, as NodeInfo.started does
 
@@ -124,6 +125,7 @@ func (n *Node) open(proc *sim.Process) (*raftstore.Store, error) {
 		return nil, err
 	}
 	n.log, n.hlc = l, hlc.NewSteadyClock(n.wall, n.clock.Monotonic, 0)
+	n.eraser = &raftstore.Eraser{}
 	gate := &clusterversion.Gate{}
 	gate.Raise(clusterversion.Supported)
 	return raftstore.Open(raftstore.Options{
@@ -131,7 +133,7 @@ func (n *Node) open(proc *sim.Process) (*raftstore.Store, error) {
 		Clock: n.hlc, Monotonic: n.clock.Monotonic, TickInterval: tickInterval,
 		Reads: n.c.reads, MaxClockDrift: leaseDrift, RowCacheBytes: n.c.rowCache, ScanCacheBytes: n.c.scanCache, CellBytes: n.c.cellBytes, GapRecords: n.c.gapRecords,
 		Executor: executor{n, proc}, Transport: &transport{n}, Evaluator: counter{}, Carry: n.post, Windows: windows{n.c}, Logger: n.c.logger,
-		AdmitCall: admitCall, RunProcedure: n.runProcedure,
+		AdmitCall: admitCall, RunProcedure: n.runProcedure, Eraser: n.eraser,
 		Rand:    rand.New(rand.NewPCG(n.c.W.Rand.Uint64(), 1)),
 		OnFatal: func(err error) { n.failed(proc, err) },
 		// The bounds are small, so that a short run reaches them.

@@ -194,6 +194,9 @@ func (r *run) play() error {
 	}
 	r.compare()
 	r.sendMaps()
+	if r.Seed%3 == 0 {
+		r.erase()
+	}
 	w.After(r.Chaos, "the end of chaos", func() {
 		r.chaos = false
 		r.endLull()

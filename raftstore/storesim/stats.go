@@ -28,6 +28,7 @@ type Stats struct {
 	Restarts          uint64
 	Undone            uint64 `must:"happen"` // apply sequences that recovery undid
 	Checkpoints       uint64 `must:"happen"`
+	Erasures          uint64 `must:"happen"`
 	LeaseReads        uint64 `must:"happen"`
 	CachedScans       uint64 `must:"happen"` // blocks that were read from the scan cache
 	EndedBlocks       uint64 `must:"happen"` // blocks of the scan cache that a write invalidated

@@ -121,6 +121,19 @@ func decodeDelta(b []byte) (Delta, error) {
 	return s, d.End("session record")
 }
 
+// KeepsText returns when a session ends if one of its records has a result from a timestamp or earlier that may contain
+// keys or values. Otherwise it returns 0. The result of a write has only numbers.
+func KeepsText(record []byte, from hlc.Timestamp) (until hlc.Timestamp, err error) {
+	d, err := decodeDelta(record)
+	for _, r := range d.Results {
+		var w locuspb.WriteResponse
+		if r.TS <= from && (r.Kind == Refused || w.UnmarshalVT(r.Result) != nil || len(w.ProtoReflect().GetUnknown()) > 0) {
+			return d.TS.Add(Window), err
+		}
+	}
+	return 0, err
+}
+
 // Suffix is the first byte of the suffix of a session record's key. The session's id and the record's slot follow
 // (see Table.Record).
 const Suffix = 's'

@@ -57,6 +57,8 @@ const (
 	// RecordApplied is a range's part of the latest checkpoint: locuspb.AppliedIndex, by range id. The record of range 0 has
 	// the sequence of that checkpoint as its index.
 	RecordApplied = 10
+	// RecordErasure is the progress of the running erasure.
+	RecordErasure = 11
 )
 
 // DataKey returns the engine key of a global key.

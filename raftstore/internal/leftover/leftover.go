@@ -1,0 +1,129 @@
+// Package leftover recognizes the stored records that an erasure has to wait for.
+//
+// Such a record is not deleted yet, but may have the key or the value of a user's record that was dead at the erasure's
+// barrier. Ranges delete all of them by themselves within about an hour. Records that users can still list, such as tasks
+// that are waiting or dead, are live data and no leftovers.
+package leftover
+
+import (
+	"encoding/binary"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
+	"github.com/locuskv/locus/internal/record/keyrecord"
+	"github.com/locuskv/locus/raftstore/engine"
+	"github.com/locuskv/locus/raftstore/internal/jobeval"
+	"github.com/locuskv/locus/raftstore/internal/session"
+	"github.com/locuskv/locus/raftstore/internal/storefmt"
+)
+
+// Survey collects the leftovers among engine records.
+type Survey struct {
+	Barrier hlc.Timestamp
+	// TaskKept is how long a finished task stays.
+	TaskKept time.Duration
+
+	// Until is when the last leftover may be deleted, and at least Barrier. It is 0 if there is none.
+	Until hlc.Timestamp
+	// Ranges has the ranges that need a log entry to catch up with the barrier, or to delete expired records or sessions.
+	Ranges []ids.RangeID
+	// Key is the global key of one of the key records among the leftovers.
+	Key []byte
+}
+
+// Scan adds all of an engine's records at a sequence. It reads no user data, because a range's applied state has a lower
+// bound of its expiry times.
+func (s *Survey) Scan(e engine.Engine, seq ids.Seq) error {
+	span := keys.Span{Start: []byte{storefmt.PrefixRecord}, End: []byte{storefmt.PrefixLocal + 1}}
+	it := e.NewIterator(engine.IterOptions{Span: span, Seq: seq})
+	defer it.Close()
+	for ; it.Valid(); it.Next() {
+		if err := s.Add(it.Key(), it.Value()); err != nil {
+			return err
+		}
+	}
+	return it.Err()
+}
+
+// Add adds one record. Records must come in key order.
+func (s *Survey) Add(key, value []byte) error {
+	switch key[0] {
+	case storefmt.PrefixLocal:
+		return s.addLocal(ids.RangeID(binary.BigEndian.Uint64(key[1:])), key[1+8], value)
+	case storefmt.PrefixRecord:
+		rec, err := keyrecord.Decode(key[1:], value)
+		if err != nil {
+			return err
+		}
+		written, err := s.writtenAt(rec)
+		if written <= s.Barrier {
+			s.Until, s.Key = max(s.Until, s.Barrier, rec.Due), rec.Key
+		}
+		return err
+	}
+	return nil
+}
+
+func (s *Survey) addLocal(id ids.RangeID, suffix byte, value []byte) (err error) {
+	var until hlc.Timestamp
+	switch suffix {
+	case storefmt.SuffixSession:
+		until, err = session.KeepsText(value, s.Barrier)
+	case storefmt.SuffixApplied:
+		var applied storefmt.AppliedState
+		if applied, err = storefmt.DecodeApplied(value); Behind(&applied, s.Barrier) {
+			until = s.Barrier
+		}
+	}
+	if until != 0 {
+		s.Until = max(s.Until, s.Barrier, until)
+		if n := len(s.Ranges); n == 0 || s.Ranges[n-1] != id {
+			s.Ranges = append(s.Ranges, id)
+		}
+	}
+	return err
+}
+
+// Behind reports whether a replica may lack a delete from before a barrier, or have a record that had expired by then.
+func Behind(a *storefmt.AppliedState, barrier hlc.Timestamp) bool {
+	return min(a.TS, a.Expiries.First) <= barrier
+}
+
+// writtenAt returns when a temporary key record was written, or hlc.Max for one that is live data.
+func (s *Survey) writtenAt(rec *keyrecord.Record) (hlc.Timestamp, error) {
+	switch rec.Kind {
+	case keyrecord.Lock:
+		return hlc.Timestamp(rec.Revision), nil
+	case keyrecord.Exclusive: // without a body, it lasts as long as its lock
+		return leadingTimestamp(rec.Body), nil
+	case keyrecord.Receipt:
+		return leadingTimestamp(rec.ID), nil
+	case keyrecord.Outcome:
+		var resp locuspb.Response
+		err := resp.UnmarshalVT(rec.Body[idempotency.SumLen:])
+		return hlc.Timestamp(resp.Timestamp), err
+	case keyrecord.Outbox:
+		var m locuspb.Message
+		if err := proto.Unmarshal(rec.Body, &m); err != nil || m.Unlock != nil {
+			return hlc.Timestamp(m.Unlock.GetCommit()), err
+		}
+	case keyrecord.Task:
+		if t, err := jobeval.DecodeTask(rec); err != nil || t.State == locuspb.Task_DONE {
+			return rec.Due.Add(-s.TaskKept), err
+		}
+	}
+	return hlc.Max, nil
+}
+
+func leadingTimestamp(b []byte) hlc.Timestamp {
+	if len(b) < 8 {
+		return hlc.Max
+	}
+	return hlc.Timestamp(binary.BigEndian.Uint64(b))
+}
