@@ -146,7 +146,7 @@ func (n *node) storeOptions() raftstore.Options {
 		RowCacheBytes: plan.RowCache, MaxQueuedBytes: int(min(32<<20, plan.Commands/4)), TailBytes: plan.Tails / 16,
 		WaitingBytes: share.Each(plan.Waiting), ExpiryBytes: plan.Expiries,
 		Flow: raftstore.FlowOptions{CommandBytes: plan.Commands, BacklogBytes: plan.Backlog},
-		Gate: &n.gate, RaiseFormat: n.dir.RaiseFormat,
+		Gate: &n.gate, RaiseFormat: n.dir.RaiseFormat, Eraser: &n.eraser,
 		Evaluator: functions.NewEvaluator(n.background, n.functions, n.loads, n.refetchKeyspaces),
 		AdmitCall: n.admitCall, Carry: n.carry, RangeEnd: n.rangeEnd, OnContention: n.loads.Contended, OnRoundTrip: n.speed.RoundTrip,
 		NameKey:       func(key []byte) string { return views.NameKey(n.cmap, key) },
@@ -196,6 +196,7 @@ func (n *node) connectStore(s *raftstore.Store) {
 		OnVersion: n.hearVersion, MergeAfter: max(n.o.MergeAfter, s.Retention()+2*n.clock.MaxOffset()),
 		Auth: n.authority.Report, OnAuth: n.hearPolicy, OnMap: n.recovery.SaveKeyspaces,
 		OnLeaseRenewed: n.functions.Lease.Renew, LeaseWanted: n.functions.Lease.Wanted,
+		Eraser: &n.eraser, EraseReports: checker.Files{Dir: n.dir.File(datadir.DamageDir)}.RemoveBefore,
 		OnFunctions: func(list []*locuspb.FunctionInfo) {
 			n.preparer.Update(list)
 			n.subscribed.Review()

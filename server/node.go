@@ -112,6 +112,7 @@ type node struct {
 	tracker    *tracing.Tracker
 	alerts     alerts.Board
 	speed      speed.Meter
+	eraser     raftstore.Eraser
 	activity   *activity.Registry
 	runner     *rangerun.Runner
 	gateway    *gateway.Gateway

@@ -82,7 +82,7 @@ func (f Files) write(path string, content []byte) error {
 	if err := os.MkdirAll(f.Dir, 0o700); err != nil {
 		return err
 	}
-	if err := f.makeRoom(int64(len(content))); err != nil {
+	if err := f.prune(int64(len(content)), 0); err != nil {
 		return err
 	}
 	file, err := os.CreateTemp(f.Dir, filepath.Base(path)+".*.tmp") // its mode is 0600
@@ -100,8 +100,8 @@ func (f Files) write(path string, content []byte) error {
 	return errors.Join(vfs.OS().SyncDir(f.Dir), vfs.OS().SyncDir(filepath.Dir(f.Dir)))
 }
 
-// makeRoom removes the oldest reports, as far as the bounds need that for another of a size. Other files are left alone.
-func (f Files) makeRoom(size int64) error {
+// prune removes the reports from before limit, and the oldest ones until another of a size fits. Other files are left alone.
+func (f Files) prune(size int64, limit hlc.Timestamp) error {
 	entries, err := os.ReadDir(f.Dir) // sorted by name, and so by time
 	if err != nil {
 		return err
@@ -110,10 +110,11 @@ func (f Files) makeRoom(size int64) error {
 	for _, e := range slices.Backward(entries) {
 		stamp, _, _ := strings.Cut(e.Name(), "-r")
 		info, err := e.Info()
-		if _, ours := hlc.Parse(stamp); !ours || err != nil {
+		at, ours := hlc.Parse(stamp)
+		if !ours || err != nil {
 			continue
 		}
-		if files, size = files+1, size+info.Size(); files <= maxFiles && size <= maxFileBytes {
+		if files, size = files+1, size+info.Size(); files <= maxFiles && size <= maxFileBytes && at >= limit {
 			continue
 		}
 		if err := os.Remove(filepath.Join(f.Dir, e.Name())); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -125,17 +126,10 @@ func (f Files) makeRoom(size int64) error {
 
 // RemoveBefore durably removes the reports on data that is older than a timestamp.
 func (f Files) RemoveBefore(limit hlc.Timestamp) error {
-	entries, err := os.ReadDir(f.Dir)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
+	if err := f.prune(0, limit); !errors.Is(err, os.ErrNotExist) {
+		return cmp.Or(err, vfs.OS().SyncDir(f.Dir))
 	}
-	for _, e := range entries {
-		stamp, _, _ := strings.Cut(e.Name(), "-r")
-		if at, ours := hlc.Parse(stamp); ours && at < limit {
-			err = cmp.Or(err, os.Remove(filepath.Join(f.Dir, e.Name())))
-		}
-	}
-	return cmp.Or(err, vfs.OS().SyncDir(f.Dir))
+	return nil
 }
 
 func (f Files) encode(r *Report) reportFile {

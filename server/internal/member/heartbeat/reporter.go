@@ -84,6 +84,9 @@ type Config struct {
 	Loads  *load.Tracker
 	// MergeAfter is how long the data of a range must be unchanged before it is reported as cold.
 	MergeAfter time.Duration
+	Eraser     *raftstore.Eraser
+	// EraseReports removes the damage reports from before a barrier, which quote records.
+	EraseReports func(barrier hlc.Timestamp) error
 }
 
 // Reporter sends this node's heartbeats to the placement driver, wherever that runs, and acts on the answers: it
@@ -263,6 +266,11 @@ func (r *Reporter) request() *draft {
 	req.Refused, req.FunctionsUsed = r.takeRefusals(), r.LeaseWanted()
 	req.FunctionsTag = r.Map.FunctionsTag()
 	r.holder.report(req)
+	if req.Erasure = r.Eraser.Progress(); req.Erasure.GetPhase() == locuspb.StoreErasure_PHASE_DONE {
+		if err := r.EraseReports(hlc.Timestamp(req.Erasure.Barrier)); err != nil {
+			req.Erasure.Phase, req.Erasure.Obstacle = locuspb.StoreErasure_PHASE_REWRITING, err.Error()
+		}
+	}
 	// The clock is read last, so that it orders consecutive heartbeats.
 	req.Clock = uint64(r.Clock.Now())
 	return d
@@ -324,6 +332,7 @@ func (r *Reporter) handleAnswer(began time.Duration, resp *locuspb.HeartbeatResp
 	known := r.Map.Version()
 	if r.Map.Apply(resp) {
 		r.OnMap(resp)
+		r.Eraser.Order(hlc.Timestamp(resp.Erasure.GetBarrier()))
 		if resp.MapVersion != known { // the watchers of a dropped keyspace are told before its name can be used again
 			r.Store.CheckWatchers()
 		}

@@ -122,15 +122,11 @@ func erasureText(e client.Erasure) string {
 
 // erasureJSON is the state of erasures in --output json.
 type erasureJSON struct {
-	ErasedBefore time.Time `json:"erased_before,omitzero"`
-	Phase        string    `json:"phase,omitempty"`
-	Every        float64   `json:"every_seconds,omitempty"`
+	ErasedBefore int64   `json:"erased_before_seconds,omitempty"` // Unix time
+	Phase        string  `json:"phase,omitempty"`
+	Every        float64 `json:"every_seconds,omitempty"`
 }
 
 func toErasureJSON(e client.Erasure) erasureJSON {
-	out := erasureJSON{Phase: e.Phase, Every: e.Every.Seconds()}
-	if e.ErasedBefore != 0 {
-		out.ErasedBefore = e.ErasedBefore.Time().UTC()
-	}
-	return out
+	return erasureJSON{e.ErasedBefore.Time().Unix(), e.Phase, e.Every.Seconds()}
 }
