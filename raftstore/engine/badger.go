@@ -41,6 +41,7 @@ type Badger struct {
 	maxSeq    atomic.Uint64
 	iterators atomic.Int64
 
+	purging     machine.Mutex // held by Reclaim, Rewrite and Erase; taken before flattening
 	flattening  machine.Mutex // held while Badger's Flatten runs
 	reclaimEnds chan struct{} // closed by EndReclaim
 	endReclaim  sync.Once
@@ -297,6 +298,8 @@ func (b *Badger) Close() error {
 	b.EndReclaim()
 	b.hooks.stopScrub()
 	b.tables.detach()
+	b.purging.Lock()
+	defer b.purging.Unlock()
 	if err := b.logs.claimLastTable(); err != nil {
 		return fmt.Errorf("engine: close: %w", &BackgroundError{Err: err})
 	}

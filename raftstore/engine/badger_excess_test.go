@@ -27,7 +27,7 @@ func TestC18ExcessVersions(t *testing.T) {
 			require.NoError(t, e.Apply([]Batch{{Seq: e.MaxSeq() + 1, Ops: ops}}))
 		}
 		e.SetDiscard(max(1, ids.Seq(e.discard.Load())))
-		require.NoError(t, e.flush())
+		require.NoError(t, e.flush(t.Context()))
 	}
 	overwrite(limit * 3 / 4)
 	require.Zero(t, e.ExcessVersions())

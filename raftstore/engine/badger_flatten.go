@@ -12,6 +12,8 @@ import (
 // Reclaim ends it once reclaimRotations memtables were filled since it began; Badger's normal compactions then free the
 // rest.
 func (b *Badger) Reclaim() error {
+	b.purging.Lock() // Flatten fails if it meets a reserved table
+	defer b.purging.Unlock()
 	until := b.logs.rotations.Load() + reclaimRotations
 	var err error
 	select {
@@ -41,7 +43,7 @@ func (b *Badger) startFlatten(enough func() bool) <-chan error {
 	return done
 }
 
-// EndReclaim makes a running Reclaim or Rewrite return at once, and later ones do nothing. The compaction step that is running is
+// EndReclaim makes a running Reclaim, Rewrite or Erase return, and later ones do nothing. The compaction step that is running is
 // finished before Close returns.
 func (b *Badger) EndReclaim() { b.endReclaim.Do(func() { close(b.reclaimEnds) }) }
 

@@ -27,8 +27,8 @@ type badgerLogger struct {
 	// onTable: a compaction has collected the records of a table, and creates its file next. skipped is how many records
 	// it dropped on the way.
 	onTable func(compactor int, records, skipped uint64)
-	// onCompacted: a compaction out of a level has ended, and its inputs are deleted.
-	onCompacted func(compactor, level int)
+	// onCompacted: a compaction has ended, and its inputs are deleted.
+	onCompacted func(compactor int)
 	// onTablesBegun: one part of a compaction has started to write all of its tables. The compaction goes on, and
 	// replaces its inputs, only after the callback returns.
 	onTablesBegun func()
@@ -58,7 +58,7 @@ func newBadgerLogger(to *slog.Logger) *badgerLogger {
 	nothing := func() {}
 	return &badgerLogger{
 		to: to, failed: make(chan struct{}),
-		onRotate: nothing, onTable: func(int, uint64, uint64) {}, onCompacted: func(int, int) {}, onTablesBegun: nothing, onFlatten: nothing, onFailure: nothing,
+		onRotate: nothing, onTable: func(int, uint64, uint64) {}, onCompacted: func(int) {}, onTablesBegun: nothing, onFlatten: nothing, onFailure: nothing,
 	}
 }
 
@@ -140,7 +140,7 @@ func (l *badgerLogger) Debugf(format string, args ...any) {
 	case msgTable:
 		l.onTable(args[0].(int), args[1].(uint64), args[2].(uint64))
 	case msgCompacted:
-		l.onCompacted(args[0].(int), args[1].(int))
+		l.onCompacted(args[0].(int))
 	case msgTablesBegun:
 		l.onTablesBegun()
 	}

@@ -89,9 +89,9 @@ func (b *Badger) open(o BadgerOptions) error {
 		guard.hold(guard.onTablesBegun())
 		b.tables.onTablesBegun()
 	}
-	b.log.onCompacted = func(compactor, level int) {
+	b.log.onCompacted = func(compactor int) {
 		guard.onCompacted(compactor)
-		b.tables.onCompacted(compactor, level)
+		b.tables.onCompacted(compactor)
 	}
 	var recording sync.Mutex // several goroutines can fail together, and would share one temporary file
 	b.log.onFailure = func() {

@@ -39,8 +39,6 @@ type pacer struct {
 	tuning   Tuning
 	memTable int64
 	stats    atomic.Pointer[CompactionStats]
-	// steps counts the finished compactions out of each level.
-	steps []atomic.Int64
 
 	stopped chan struct{}
 	stop    func() // ends all pacing, and all use of the tables; it may be called again
@@ -53,7 +51,7 @@ func startPacer(db *badger.DB, tuning Tuning) (*pacer, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &pacer{tree: tree, tuning: tuning, memTable: db.Opts().MemTableSize, steps: make([]atomic.Int64, db.Opts().MaxLevels), stopped: make(chan struct{})}
+	p := &pacer{tree: tree, tuning: tuning, memTable: db.Opts().MemTableSize, stopped: make(chan struct{})}
 	p.refresh()
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -114,12 +112,6 @@ func tablePause(bytes, rate int64, debt float64) time.Duration {
 		return 0
 	}
 	return time.Duration(float64(time.Second) * float64(bytes) / float64(rate) / math.Exp2(2*max(0, debt-1)))
-}
-
-// compacted is called at the end of a compaction out of a level.
-func (p *pacer) compacted(level int) {
-	p.steps[level].Add(1)
-	p.tree.TrimBuffers(tablesInFlight, 2*p.tuning.TableBytes)
 }
 
 // CompactionStats returns the state of the LSM tree. It does not wait.

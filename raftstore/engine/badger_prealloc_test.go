@@ -113,6 +113,7 @@ func TestRewriteEndsWhenTheDiskFillsUp(t *testing.T) {
 	complete, err := e.Rewrite()
 	require.NoError(t, err)
 	require.False(t, complete)
+	require.ErrorIs(t, e.Erase(t.Context(), last, func(int64) { t.Error("progress on a full disk") }), engine.ErrEraseInterrupted)
 	before := lastTable(t, dir)
 
 	require.NoError(t, os.Remove(other))

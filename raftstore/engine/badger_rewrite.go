@@ -1,10 +1,10 @@
 package engine
 
 import (
-	"crypto/rand"
-	"encoding/binary"
+	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/locuskv/locus/internal/ids"
@@ -20,83 +20,70 @@ type Rewriter interface {
 
 var _ Rewriter = (*Badger)(nil)
 
-// A compaction takes one table and all tables of the next level that it overlaps. A table with few keys that lie far
-// apart would take the whole store with it, in one step that needs as much free space and holds up level 0. Badger ends a
-// table early if it overlaps fenceTables tables of the level below, but checks that only once in fenceKeys keys. So
-// Rewrite writes a fence of that many tombstones at every fenceTables-th table of the last level.
-const (
-	fenceTables = 10
-	fenceKeys   = 5000
-	// fencePrefix bounds the part of a fence's keys that is taken from a real key.
-	fencePrefix = 2048
-	// markerSeq is the version of fences and fillers. It is at or below the discard sequence, so neither Versions nor
-	// Undo sees them, and the last level drops them. It is below every later version of a real key.
-	markerSeq ids.Seq = 1
-)
+// markerSeq is the version of fillers. It is at or below the discard sequence, so neither Versions nor Undo sees them.
+const markerSeq ids.Seq = 1
 
-// errRewriteEnded reports that EndReclaim was called, or that a compaction lacks disk space.
-var errRewriteEnded = errors.New("the rewrite was ended")
-
-// Rewrite implements Rewriter. It writes fences, flushes them, and has Badger's own compactors move one level after
-// another down to the last one, at their usual pace.
+// Rewrite implements Rewriter.
 func (b *Badger) Rewrite() (complete bool, err error) {
-	if complete = b.hasRoomForFillers() && b.discard.Load() >= uint64(markerSeq); complete {
-		if err = b.writeFences(); err == nil {
-			err = b.flush()
-		}
-	}
-	if err == nil {
-		err = b.compactLevel0()
-	}
-	for level := 1; err == nil && level < b.lastLevel(); level++ {
-		err = b.drain(level)
-	}
-	if errors.Is(err, errRewriteEnded) {
+	err = b.purge(context.Background(), ids.Seq(b.discard.Load()), func(int64) {})
+	if errors.Is(err, ErrEraseInterrupted) {
 		return false, nil
 	}
-	return complete && err == nil, err
+	return err == nil, err
+}
+
+// purge removes the dead entries at or below seq from the tree. Without room for a flush, it still frees what it can.
+func (b *Badger) purge(ctx context.Context, seq ids.Seq, progress func(left int64)) (err error) {
+	b.purging.Lock()
+	defer b.purging.Unlock()
+	s := &sweeper{Badger: b, tree: b.tables.pacer.tree, seq: uint64(seq), progress: progress, clean: map[uint64]bool{}}
+	hasRoom := b.hasRoomForFillers()
+	if hasRoom && seq >= markerSeq {
+		err = b.flush(ctx)
+	}
+	if err == nil {
+		err = b.compactLevel0(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	s.report()
+	for range 2 {
+		s.unfinished = false
+		for level := 1; level <= b.lastLevel(); level++ {
+			if err := s.sweep(ctx, level); err != nil {
+				return err
+			}
+		}
+		if hasRoom && !s.unfinished {
+			progress(0)
+			return nil
+		}
+	}
+	return ErrEraseInterrupted
 }
 
 func (b *Badger) lastLevel() int { return b.db.Opts().MaxLevels - 1 }
 
-// writeFences writes tombstones of keys that nobody uses, because they contain 128 random bits.
-func (b *Badger) writeFences() error {
-	const batchKeys = 250 // within the smallest engine's limit of a batch
-	first, unique := b.tables.pacer.tree.FirstKeys(b.lastLevel()), []byte(rand.Text())
-	for i := fenceTables; i < len(first); i += fenceTables {
-		prefix := slices.Clip(slices.Concat(first[i][:min(len(first[i]), fencePrefix)], unique))
-		ops := make([]Op, fenceKeys)
-		for n := range ops {
-			ops[n] = Op{Key: binary.BigEndian.AppendUint16(prefix, uint16(n)), Delete: true}
-		}
-		for batch := range slices.Chunk(ops, batchKeys) {
-			if _, err := b.writeMarkers(batch); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// flush fills the active memtable, and waits until it is a table.
-func (b *Badger) flush() error {
+// flush fills the active memtable, and waits until it is a table and its log is deleted.
+func (b *Badger) flush(ctx context.Context) error {
 	for n, first := 0, -1; ; n++ {
-		active, err := b.writeMarkers(b.Filler(n)[fillerOps/2:])
+		active, err := b.writeMarkers(ctx, b.Filler(n)[fillerOps/2:])
 		switch {
 		case err != nil:
 			return err
 		case first < 0:
 			first = active
 		case active > first:
-			return b.poll(func() (bool, error) { return b.Flushed(active) })
+			return b.poll(ctx, func() (bool, error) { return b.Flushed(active) })
 		}
 	}
 }
 
 // writeMarkers writes tombstones between two calls of Apply, and returns the number of the memtable that has them.
-func (b *Badger) writeMarkers(ops []Op) (memtable int, err error) {
+func (b *Badger) writeMarkers(ctx context.Context, ops []Op) (memtable int, err error) {
 	// Markers are not subject to admission control, so they must stay clear of a stall themselves.
-	if err := b.poll(func() (bool, error) { return b.Pressure() < 1, nil }); err != nil {
+	if err := b.poll(ctx, func() (bool, error) { return b.Pressure() < 1, nil }); err != nil {
 		return 0, err
 	}
 	batch := Batch{Seq: markerSeq, Ops: ops}
@@ -109,18 +96,19 @@ func (b *Badger) writeMarkers(ops []Op) (memtable int, err error) {
 }
 
 // compactLevel0 compacts the tables that are in level 0 now, however few they are.
-func (b *Badger) compactLevel0() error {
+func (b *Badger) compactLevel0(ctx context.Context) error {
 	if b.rewriteEnded() {
-		return errRewriteEnded // Flatten would stop the other compactor, and wait for the one that lacks room
+		return ErrEraseInterrupted // Flatten would stop the other compactor, and wait for the one that lacks room
 	}
 	tree := b.tables.pacer.tree
-	old := tree.TableIDs(0)
+	// The tables are listed once Flatten has stopped the compactors, which might merge them within level 0.
+	old := sync.OnceValue(func() []uint64 { return tree.TableIDs(0) })
 	tree.Pad(b.lastLevel(), 1) // Flatten does nothing unless two levels have data
-	defer tree.Pad(b.lastLevel(), 0)
+	defer tree.Pad(b.lastLevel(), -1)
 	done := b.startFlatten(func() bool {
-		return !slices.ContainsFunc(tree.TableIDs(0), func(id uint64) bool { return slices.Contains(old, id) })
+		return !slices.ContainsFunc(old(), func(id uint64) bool { return slices.Contains(tree.TableIDs(0), id) })
 	})
-	return b.poll(func() (bool, error) {
+	return b.poll(ctx, func() (bool, error) {
 		select {
 		case err := <-done:
 			return true, err
@@ -130,35 +118,16 @@ func (b *Badger) compactLevel0() error {
 	})
 }
 
-// drain has the compactors move as many tables out of a level as it has now. It pauses while level 0 needs them.
-func (b *Badger) drain(level int) error {
-	p := b.tables.pacer
-	defer p.tree.Pad(level, 0)
-	goal := p.steps[level].Load() + int64(p.tree.Levels()[level].NumTables)
-	return b.poll(func() (bool, error) {
-		levels := p.tree.Levels()
-		l, padding := levels[level], int64(0)
-		if l.NumTables == 0 || p.steps[level].Load() >= goal {
-			return true, nil
-		}
-		if levels[0].NumTables < p.tuning.Level0Tables {
-			padding = max(0, l.TargetSize-l.Size)
-		}
-		p.tree.Pad(level, padding)
-		return false, nil
-	})
-}
-
 func (b *Badger) rewriteEnded() bool { return b.reclaimEnded() || b.tables.room.waiting.Load() > 0 }
 
 // poll waits for a condition, unless the engine fails or the rewrite has to end.
-func (b *Badger) poll(done func() (bool, error)) error {
+func (b *Badger) poll(ctx context.Context, done func() (bool, error)) error {
 	for ; ; time.Sleep(20 * time.Millisecond) {
 		if err := b.log.failure(); err != nil {
 			return err
 		}
-		if b.rewriteEnded() {
-			return errRewriteEnded
+		if ctx.Err() != nil || b.rewriteEnded() {
+			return ErrEraseInterrupted
 		}
 		if ok, err := done(); ok || err != nil {
 			return err

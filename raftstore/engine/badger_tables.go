@@ -149,16 +149,22 @@ func (t *tableWatcher) onTable(compactor int, records, skipped uint64) {
 		p.await(size)
 	}
 	t.awaitSpace(size + spareBytes(size))
+	t.expect(records)
+}
+
+func (t *tableWatcher) expect(records uint64) *expectedTable {
+	e := &expectedTable{records: records, made: make(chan struct{})}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.mu.expected = append(t.mu.expected, &expectedTable{records: records, made: make(chan struct{})})
+	t.mu.expected = append(t.mu.expected, e)
+	return e
 }
 
 // onCompacted implements badgerLogger.onCompacted.
-func (t *tableWatcher) onCompacted(compactor, level int) {
+func (t *tableWatcher) onCompacted(compactor int) {
 	t.room.end(compactor)
 	if p := t.paced(); p != nil {
-		p.compacted(level)
+		p.tree.TrimBuffers(tablesInFlight, 2*t.tuning.TableBytes)
 	}
 }
 

@@ -26,9 +26,18 @@ func grownTree(t *testing.T) *Badger {
 	t.Cleanup(func() { require.NoError(t, e.Close()) })
 	writeEvery(t, e, 1, treeRecords, false)
 	e.SetDiscard(e.MaxSeq())
-	rewrite(t, e)
+	sink(t, e)
 	require.Greater(t, len(e.tables.pacer.tree.TableIDs(e.lastLevel())), 150*treeRecords/40_000)
 	return e
+}
+
+// sink moves everything to the last level.
+func sink(t *testing.T, e *Badger) {
+	t.Helper()
+	require.NoError(t, e.flush(t.Context()))
+	e.tables.pacer.tree.Pad(e.lastLevel(), 1)
+	defer e.tables.pacer.tree.Pad(e.lastLevel(), -1)
+	require.NoError(t, e.Reclaim())
 }
 
 func writeEvery(t *testing.T, e *Badger, step, end int, remove bool) {
@@ -53,13 +62,13 @@ func countKeys(t *testing.T, e *Badger, o IterOptions) (n int) {
 	return n
 }
 
-// TestRewriteTakesSmallSteps: without fences, one compaction takes the whole last level. The tombstones have reached that
+// TestRewriteTakesSmallSteps: no compaction takes the whole last level. The tombstones have reached that
 // level while they were still needed, so no ordinary compaction would drop them.
 func TestRewriteTakesSmallSteps(t *testing.T) {
 	e := grownTree(t)
 	before := e.MaxSeq()
 	writeEvery(t, e, 2, treeRecords, true)
-	rewrite(t, e)
+	sink(t, e)
 	require.Equal(t, treeRecords, countKeys(t, e, IterOptions{Seq: before}), "versions above the discard sequence stay")
 	size := e.Size()
 
@@ -76,11 +85,8 @@ func TestRewriteTakesSmallSteps(t *testing.T) {
 	}
 	e.SetDiscard(last)
 	rewrite(t, e)
-	// A step takes the tables between two fences and their neighbours, and each compactor may be in a step.
-	bound := int64(e.db.Opts().NumCompactors * (fenceTables + 3) * treeTableBytes)
-	require.Less(t, bound, size/2)
-	require.Less(t, largest.Load(), bound)
-	require.Zero(t, leaked.Load(), "a change feed must not see fences")
+	require.Less(t, largest.Load(), size/10)
+	require.Zero(t, leaked.Load(), "a change feed must not see fillers")
 	require.Less(t, e.Size(), size*6/10)
 	require.Equal(t, last, e.MaxSeq())
 	require.Equal(t, treeRecords/2, countKeys(t, e, IterOptions{Span: keys.Span{Start: []byte("d"), End: []byte("e")}, Seq: last, Tombstones: true}))
@@ -151,7 +157,7 @@ func TestPressureComesBeforeTheStall(t *testing.T) {
 	seen := map[float64]bool{}
 	for e.Pressure() < 1 {
 		writeEvery(t, e, 1, 1000, false)
-		require.NoError(t, e.poll(func() (bool, error) { return e.Flushed(e.Memtable()) }))
+		require.NoError(t, e.poll(t.Context(), func() (bool, error) { return e.Flushed(e.Memtable()) }))
 		e.tables.pacer.refresh()
 		seen[e.Pressure()] = true
 	}

@@ -54,7 +54,7 @@
 //   - The MANIFEST keeps a change whose sync failed, although the tables that it names were deleted. The next open
 //     removes the change (badger_manifest.go).
 //   - Flatten runs for as long as new tables are written, and has no way to be cancelled. Reclaim ends it from within
-//     one of its log calls. Rewrite uses it for level 0 only (badger_rewrite.go).
+//     one of its log calls. Rewrite and Erase use it for level 0 only, and replace other tables themselves (badger_erase.go).
 //   - Compactions run at full speed, their memory has no bound, and writes go from full speed to none when they fall
 //     behind. Therefore they are paced, and their debt is reported as Pressure (badger_pacer.go, internal/lsm).
 //   - A damaged block reads as the end of its table, without an error, and an index is verified only when its table is

@@ -11,7 +11,7 @@ import (
 type Eraser interface {
 	// Erase returns nil when no file has a tombstone at or below seq, or a version that another one at or below seq has
 	// replaced, and a crash cannot bring them back. It calls progress from time to time with the bytes that it has yet to
-	// rewrite. After an error or a restart, a call with the same seq continues the work.
+	// check. After an error or a restart, another call reads all files again, but rewrites only those that still need it.
 	//
 	// It returns ErrEraseInterrupted if ctx ends, the engine is closing, or the disk is too full. Other errors are fatal.
 	//

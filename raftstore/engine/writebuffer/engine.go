@@ -2,6 +2,8 @@ package writebuffer
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"iter"
 	"sync"
 	"sync/atomic"
@@ -160,6 +162,18 @@ func (e *Engine) Rewrite() (complete bool, err error) {
 		return false, err
 	}
 	return e.base.Rewrite()
+}
+
+// Erase implements engine.Eraser. It returns errors.ErrUnsupported if the base does not.
+func (e *Engine) Erase(ctx context.Context, seq ids.Seq, progress func(left int64)) error {
+	base, ok := e.base.(engine.Eraser)
+	if !ok {
+		return errors.ErrUnsupported
+	}
+	if err := e.flush(); err != nil {
+		return err
+	}
+	return base.Erase(ctx, seq, progress)
 }
 
 // ExcessVersions implements engine.Crowded.

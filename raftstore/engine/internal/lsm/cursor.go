@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/dgraph-io/badger/v4/skl"
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
 
@@ -46,11 +47,15 @@ type Cursor struct {
 // NB: entries move from the memtables down through the levels, and are added to their new place before they leave the
 // old one. Sources are therefore collected in that order, so that an entry may be found twice but is never missed.
 func (t *Tree) NewCursor(o CursorOptions) *Cursor {
+	return t.newCursor(o, t.memTables.retain(nil), 0, len(t.levels))
+}
+
+// newCursor merges retained memtables and the levels in [from, to).
+func (t *Tree) newCursor(o CursorOptions, lists []*skl.Skiplist, from, to int) *Cursor {
 	c := &Cursor{reverse: o.Reverse}
-	lists := t.memTables.retain(nil)
 	runs := make([][]*table.Table, 0, 16)
-	for i, l := range t.levels {
-		tables := l.retain(nil, &o, i > 0)
+	for i := from; i < to; i++ {
+		tables := t.levels[i].retain(nil, &o, i > 0)
 		if i == 0 {
 			for j := range tables { // they overlap
 				runs = append(runs, tables[j:j+1])

@@ -1,15 +1,15 @@
 // Package lsm observes and steers the LSM tree of an open Badger database, where Badger has no option for it.
-// It bounds the memory of compactions, disables read-ahead, and empties a level while other compactions continue.
+// It bounds the memory of compactions, disables read-ahead, and replaces single tables while other compactions continue.
 //
 // It finds a few unexported fields by reflection: the tables of each level, the tables that are being compacted, the pool
-// of buffers for building tables, the memtables, and the index of each table. Attach checks the name and type of each,
-// so a release of Badger that changes them fails to open instead of misbehaving. The fields are accessed under
+// of buffers for building tables, the memtables, the MANIFEST, and the index of each table. Attach checks the name and type
+// of each, so a release of Badger that changes them fails to open instead of misbehaving. The fields are accessed under
 // Badger's own locks.
 //
-// Nothing here changes what Badger stores. Cursor and Get read it. The rest only influences which compactions Badger
+// Only Replace changes what Badger stores. Cursor and Get read it. The rest only influences which compactions Badger
 // chooses, how much memory it keeps, and how the kernel reads its files.
 //
-// Lock order: Tree.mu, then one of Badger's locks at a time.
+// Lock order: Tree.mu, then the lock of one level, then that of the running compactions.
 package lsm
 
 import (
@@ -34,6 +34,7 @@ type Tree struct {
 	options *badger.Options
 	levels  []level
 	buffers *z.AllocatorPool
+	catalog catalog
 
 	memTables  memTables
 	indexField pointerField[fb.TableIndex] // of a table
@@ -47,7 +48,6 @@ type Tree struct {
 	mu struct {
 		sync.Mutex
 		detached bool
-		padding  []int64 // by level: what Pad has added to its size
 		advice   map[uint64]advice
 	}
 }
@@ -72,13 +72,13 @@ func Attach(db *badger.DB) (t *Tree, err error) {
 	t = &Tree{
 		db: db, filters: new(sync.Map), buffers: *field[*z.AllocatorPool](root, "allocPool"), options: field[badger.Options](root, "opt"),
 		memTables: findMemTables(root), indexField: findPointerField[fb.TableIndex](reflect.TypeFor[table.Table](), "_index"),
-		compactingMu: field[sync.RWMutex](status, "RWMutex"), compacting: field[map[uint64]struct{}](status, "tables"),
+		compactingMu: field[sync.RWMutex](status, "RWMutex"), compacting: field[map[uint64]struct{}](status, "tables"), catalog: findCatalog(root),
 	}
 	for _, l := range controller.FieldByName("levels").Seq2() {
 		l = l.Elem()
 		t.levels = append(t.levels, level{field[sync.RWMutex](l, "RWMutex"), field[[]*table.Table](l, "tables"), field[int64](l, "totalSize")})
 	}
-	t.mu.padding, t.mu.advice = make([]int64, len(t.levels)), map[uint64]advice{}
+	t.mu.advice = map[uint64]advice{}
 	t.MemTableVersion() // checks the field
 	return t, nil
 }
@@ -114,34 +114,24 @@ func (l level) each(f func(*table.Table)) {
 	}
 }
 
-// Levels is DB.Levels, with sizes that exclude what Pad has added.
-func (t *Tree) Levels() []badger.LevelInfo {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	levels := t.db.Levels()
-	for i := range levels {
-		levels[i].Size -= t.mu.padding[i]
-	}
-	return levels
-}
+// Levels is DB.Levels.
+func (t *Tree) Levels() []badger.LevelInfo { return t.db.Levels() }
 
-// Pad makes a level seem larger than it is by so many bytes, in place of any earlier padding. Badger's compactors move
-// tables out of a level, oldest first, while it has its target size or more.
+// Pad adds bytes to the size that Badger has for a level.
 func (t *Tree) Pad(level int, bytes int64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	l := t.levels[level]
 	l.Lock()
 	defer l.Unlock()
-	*l.bytes += bytes - t.mu.padding[level]
-	t.mu.padding[level] = bytes
+	*l.bytes += bytes
 }
 
-// FirstKeys returns the first key of each table of a level. Except in level 0 they are in order. The caller must not
-// modify them.
-func (t *Tree) FirstKeys(level int) (keys [][]byte) {
-	t.levels[level].each(func(tb *table.Table) { keys = append(keys, y.ParseKey(tb.Smallest())) })
-	return keys
+// TableSizes returns the bytes of each table, by its id.
+func (t *Tree) TableSizes() map[uint64]int64 {
+	sizes := map[uint64]int64{}
+	for _, l := range t.levels {
+		l.each(func(tb *table.Table) { sizes[tb.ID()] = tb.Size() })
+	}
+	return sizes
 }
 
 // SampleVersions returns versions by key, one for every step bytes of the tables of level 0, and of other tables that have more

@@ -1,0 +1,191 @@
+package engine
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/dgraph-io/badger/v4/table"
+	"github.com/dgraph-io/badger/v4/y"
+
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/raftstore/engine/internal/lsm"
+)
+
+// Erase implements Eraser. It waits for the iterators that use replaced files.
+//
+// Rule C22: An engine reports an erasure only after it has read its tables and found no dead entry left.
+// It first empties the memtables and level 0 of what they hold. Then it reads each level in key order, from the top down, and
+// replaces every table that has dead entries. Compactions only move entries down, so none gets behind this sweep. A tombstone
+// stays while a lower level has its key, and a second sweep removes it. Last, the replaced files must be durably deleted.
+//
+// Without it: Badger never compacts a table that no write overlaps, and an iterator keeps a replaced file on the disk.
+//
+// Tests: TestEraseLeavesNoTrace, TestEraseWaitsForIterators, TestEraseFindsWhatADroppedVersionReplaced in raftstore/engine.
+func (b *Badger) Erase(ctx context.Context, seq ids.Seq, progress func(left int64)) error {
+	if d := ids.Seq(b.discard.Load()); d < seq {
+		return fmt.Errorf("engine: erase: sequence %d is above the discard sequence %d", seq, d)
+	}
+	if !b.hasRoomForFillers() {
+		return ErrEraseInterrupted
+	}
+	if err := b.purge(ctx, seq, progress); err != nil {
+		return err
+	}
+	// A file that is not in the tree is either replaced, or the output of a running flush or compaction.
+	files, err := tableFiles(b.dir)
+	if err != nil {
+		return err
+	}
+	return b.poll(ctx, func() (bool, error) {
+		present, err := tableFiles(b.dir)
+		live := b.tables.pacer.tree.TableSizes()
+		maps.DeleteFunc(files, func(id uint64, _ bool) bool { return !present[id] || live[id] > 0 })
+		if err != nil || len(files) > 0 {
+			return false, err
+		}
+		return true, fsync(b.dir)
+	})
+}
+
+// sweeper removes the dead entries at or below seq from the tables. It replaces one table at a time within its level, because
+// a compaction takes all tables that its input overlaps, which can be the whole store.
+type sweeper struct {
+	*Badger
+	tree     *lsm.Tree
+	seq      uint64
+	progress func(left int64)
+
+	clean      map[uint64]bool // tables that need not be read again
+	unfinished bool            // the current sweep had to keep a tombstone
+	written    int64           // bytes since the last pause
+}
+
+// A reserved table can hold up the compaction of level 0. So a sweep pauses after each sweepSlice of work, for at least twice
+// the interval at which Badger's compactors look for work.
+const sweepSlice, sweepPause = 500 * time.Millisecond, 100 * time.Millisecond
+
+func (s *sweeper) sweep(ctx context.Context, level int) error {
+	defer s.tree.Release(level)
+	var tb, last *table.Table
+	for worked := time.Duration(0); ; last = tb {
+		err := s.poll(ctx, func() (free bool, _ error) {
+			tb, free = s.tree.Reserve(level, last)
+			return free || s.clean[tb.ID()], nil
+		})
+		if err != nil || tb == nil {
+			return err
+		}
+		began := time.Now()
+		if !s.clean[tb.ID()] {
+			if err := s.sift(&lsm.Sieve{Tree: s.tree, Level: level, Table: tb, Version: s.seq, Discard: s.discard.Load}); err != nil {
+				return err
+			}
+		}
+		worked += time.Since(began)
+		if paced := tablePause(s.written, s.tables.tuning.CompactionRate, 0); max(worked, paced) >= sweepSlice {
+			s.tree.Release(level)
+			s.report()
+			s.tables.pacer.sleep(max(sweepPause, paced-worked))
+			worked, s.written = 0, 0
+		}
+	}
+}
+
+func (s *sweeper) report() {
+	left := int64(0)
+	for id, size := range s.tree.TableSizes() {
+		if !s.clean[id] {
+			left += size
+		}
+	}
+	s.progress(left)
+}
+
+// sift reads a table, and replaces it if it has a dead entry.
+func (s *sweeper) sift(sieve *lsm.Sieve) (err error) {
+	var copies []*table.Table
+	dead := false
+	for _, dead = range sieve.All {
+		if dead {
+			break
+		}
+	}
+	if dead {
+		copies, err = s.copyLive(sieve)
+	}
+	if sieve.Err != nil {
+		err = s.damage.failRead(sieve.Damaged, sieve.Err)
+	}
+	if err != nil {
+		for _, tb := range copies {
+			_ = tb.DecrRef() // deletes the file, which the next open does otherwise
+		}
+		return err
+	}
+	s.unfinished = s.unfinished || sieve.KeptTombstone
+	for _, tb := range append(copies, sieve.Table) {
+		s.clean[tb.ID()] = !sieve.KeptTombstone
+	}
+	if !dead {
+		return nil
+	}
+	return s.stopOn(s.tree.Replace(sieve.Level, sieve.Table, copies))
+}
+
+// copyLive writes the entries that are not dead to new tables. There can be several if the options have changed.
+func (s *sweeper) copyLive(sieve *lsm.Sieve) (copies []*table.Table, err error) {
+	c := tableCopy{Builder: s.tree.NewBuilder()}
+	for e, dead := range sieve.All {
+		if dead {
+			continue
+		}
+		if c.ReachedCapacity() && !bytes.Equal(e.Key, y.ParseKey(c.lastKey)) { // all versions of a key stay in one table
+			if copies, err = s.create(copies, c); err != nil {
+				return copies, err
+			}
+			c = tableCopy{Builder: s.tree.NewBuilder()}
+		}
+		c.lastKey = y.KeyWithTs(e.Key, e.Version)
+		c.Add(c.lastKey, y.ValueStruct{Meta: e.Meta, Value: e.Value}, 0)
+		c.records++
+	}
+	return s.create(copies, c)
+}
+
+type tableCopy struct {
+	*table.Builder
+	records uint64
+	lastKey []byte
+}
+
+// create makes a table durable and appends it to copies, unless it is empty.
+func (s *sweeper) create(copies []*table.Table, c tableCopy) ([]*table.Table, error) {
+	defer c.Close()
+	if c.records == 0 {
+		c.Done() // ends the builder's goroutines
+		return copies, nil
+	}
+	if size := s.tables.tuning.TableBytes; s.tables.claim(size+spareBytes(size), s.tables.keep) != nil {
+		c.Done()
+		return copies, ErrEraseInterrupted
+	}
+	expected := s.tables.expect(c.records) // or the watcher could take it for a table that a compaction has lost
+	tb, err := table.CreateTable(table.NewFilename(s.tree.NewID(), s.dir), c.Builder)
+	if err != nil {
+		return copies, s.stopOn(err)
+	}
+	s.tables.await(expected)
+	s.written += tb.Size()
+	return append(copies, tb), s.stopOn(fsync(s.dir))
+}
+
+// stopOn stops the engine if there is an error, and returns the engine's failure.
+func (s *sweeper) stopOn(err error) error {
+	if err != nil {
+		s.log.fail(&BackgroundError{Err: fmt.Errorf("replace a table: %w", err)})
+	}
+	return s.log.failure()
+}
