@@ -113,7 +113,7 @@ func (s *Store) reclaimDue(discard ids.Seq) {
 
 // worthReclaiming reports whether so many dead bytes justify rewriting the engine's files.
 func (s *Store) worthReclaiming(dead int64) bool {
-	return dead/deletedKeyBytes >= s.opts.ReclaimKeys && (s.opts.DiskNearlyFull() || dead >= s.engine.Size()/reclaimDeadShare)
+	return dead/deletedKeyBytes >= s.opts.ReclaimKeys && (s.opts.DiskNearlyFull() || dead >= engine.UncompressedSize(s.engine)/reclaimDeadShare)
 }
 
 // rewriteEngine frees the space of dead bytes. If the disk is too full to free all of it, they stay in the count, and a

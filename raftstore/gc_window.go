@@ -89,7 +89,7 @@ func (s *Store) followWindow() {
 // only compactions free overwritten versions, and these need new writes, which a full disk refuses. Nothing counts such
 // versions, so the estimate is everything that is not live.
 func (s *Store) countHistoryAsGarbage(before hlc.Timestamp) {
-	garbage := s.engine.Size()
+	garbage := engine.UncompressedSize(s.engine)
 	for _, r := range s.Ranges() {
 		garbage -= int64(r.Bytes)
 	}

@@ -235,6 +235,8 @@ var metricTable = []struct {
 	{"locus_ranges_unclear", "Ranges led here whose replicas differ and have no agreeing majority.", gauge, func(s *sample) float64 { return float64(len(s.checks.Unclear)) }},
 	{"locus_range_check_age_seconds", "Longest time since the last conclusive consistency check of a range led here; excludes ranges with one voter.", gauge, func(s *sample) float64 { return float64(s.checks.OldestMs) / 1000 }},
 	{"locus_engine_bytes", "Approximate size of the engine's files in bytes.", gauge, func(s *sample) float64 { return float64(s.engineBytes) }},
+	{"locus_engine_compression", "Codec in effect for new files: 0 none, 1 snappy, 2 zstd.", gauge, func(s *sample) float64 { return float64(s.tree.Codec) }},
+	{"locus_engine_compression_saved_bytes", "Disk space that compression saves.", gauge, func(s *sample) float64 { return float64(s.tree.SavedBytes) }},
 	{"locus_disk_available_bytes", "Bytes that are free for the store.", gauge, func(s *sample) float64 { return float64(s.disk.Available) }},
 	{"locus_disk_min_free_bytes", "Bytes that must stay free (see --min-free-bytes).", gauge, func(s *sample) float64 { return float64(s.disk.Limit) }},
 	{"locus_disk_nearly_full", "1 if free disk space is below the minimum: ranges with a replica here reject puts.", gauge, func(s *sample) float64 { return boolValue(s.disk.NearlyFull) }},

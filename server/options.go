@@ -379,7 +379,7 @@ func (o Options) Validate() error {
 	if o.Reads != readLease && o.Reads != readIndex {
 		return optionError("--reads", "%q is neither %s nor %s", o.Reads, readLease, readIndex)
 	}
-	if engine.Compression(o.Compression).Validate() != nil {
+	if !engine.Compression(o.Compression).Valid() {
 		return optionError("--compression", "%q is not none, snappy or zstd", o.Compression)
 	}
 	if err := o.validateNumbers(); err != nil {

@@ -2,6 +2,7 @@ package server
 
 import (
 	"cmp"
+	"runtime"
 	"syscall"
 
 	"github.com/locuskv/locus/internal/base/vfs"
@@ -15,7 +16,11 @@ import (
 
 // memoryPlan divides Memory. REQUIRES: Memory and MemTableBytes have their defaults.
 func (o Options) memoryPlan() memory.Plan {
-	return memory.Divide(max(o.Memory, memory.Least), o.MemTableBytes)
+	codec := map[engine.Compression]int64{
+		engine.Snappy: 2 * o.MemTableBytes,                                    // a flush holds its blocks twice
+		engine.Zstd:   2*o.MemTableBytes + int64(runtime.GOMAXPROCS(0))*8<<20, // and each encoder has a window
+	}
+	return memory.Divide(max(o.Memory, memory.Least), o.MemTableBytes, codec[engine.Compression(o.Compression)])
 }
 
 // HeapLimit returns the limit for Go's garbage collector that keeps a node within Memory, plus what other options give
@@ -80,6 +85,7 @@ func (n *node) engineOptions(reserve *vfs.Reserve) engine.BadgerOptions {
 	}
 	if o.Compression.Enabled() {
 		o.Tuning.TableBytes = min(cmp.Or(o.Tuning.TableBytes, 2<<20), plan.Table/4) // see engine.Tuning.TableBytes
+		o.Tuning.KeyBytes /= 2                                                      // a compaction holds its blocks twice
 		if o.DeferCompression && !n.dir.Fresh {
 			n.log.Warn("compression begins after \"locus upgrade finish\"", "compression", o.Compression)
 		}

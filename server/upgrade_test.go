@@ -136,3 +136,33 @@ func TestTransactionsBeforeTheirVersion(t *testing.T) {
 		require.Len(t, valuesOf(t, ks), 4)
 	})
 }
+
+// An earlier release takes a compressed table for a damaged one, so a node writes none while a rollback is possible.
+func TestCompressionWaitsForItsVersion(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t, t.TempDir())
+		o.Compression, o.supports = "snappy", version.Regions
+		n := startNode(t, o)
+		o.supports = version.Erasure
+		savedAfterRestart := func() int64 {
+			_, err := openClient(t, []*node{n}).Keyspace("default").Put(t.Context(), []byte("k"), make([]byte, 100_000))
+			require.NoError(t, err)
+			stopNode(t, n)
+			n = startNode(t, o)
+			return n.engine.CompactionStats().SavedBytes
+		}
+		require.Zero(t, savedAfterRestart())
+		require.Zero(t, savedAfterRestart())
+		db := openClient(t, []*node{n})
+		eventually(t, "the upgrade begins", func() bool { return db.FinishUpgrade(t.Context()) == nil })
+		eventually(t, "the gate opens", func() bool { return n.gate.Refuse(version.Erasure) == nil })
+		require.Greater(t, savedAfterRestart(), int64(90_000))
+
+		joining := testOptions(t, t.TempDir())
+		joining.Compression, joining.Join = "snappy", []string{n.address}
+		for _, n := range []*node{n, startNode(t, joining)} {
+			eventually(t, "the node compresses", func() bool { return n.engine.CompactionStats().Codec == 1 })
+		}
+	})
+}

@@ -52,8 +52,10 @@ func twoTablesKey(i int) string { return fmt.Sprintf("k%03d", i) }
 
 func twoTablesValue(i int, seq ids.Seq) string { return fmt.Sprintf("%050d%050d", i, seq) }
 
-func newTwoTables(t *testing.T) *twoTables {
-	return writeTwoTables(t, func(e *engine.Badger, seq ids.Seq) { fillTwoTables(t, e, seq) })
+func newTwoTables(t *testing.T) *twoTables { return compressedTwoTables(t, engine.NoCompression) }
+
+func compressedTwoTables(t *testing.T, codec engine.Compression) *twoTables {
+	return writeTwoTables(t, codec, func(e *engine.Badger, seq ids.Seq) { fillTwoTables(t, e, seq) })
 }
 
 func fillTwoTables(t *testing.T, e *engine.Badger, seq ids.Seq) {
@@ -65,10 +67,10 @@ func fillTwoTables(t *testing.T, e *engine.Badger, seq ids.Seq) {
 }
 
 // writeTwoTables calls fill for the contents of tables 1 and 2.
-func writeTwoTables(t *testing.T, fill func(e *engine.Badger, table ids.Seq)) *twoTables {
+func writeTwoTables(t *testing.T, codec engine.Compression, fill func(e *engine.Badger, table ids.Seq)) *twoTables {
 	dir := t.TempDir()
 	for table := ids.Seq(1); table <= 2; table++ {
-		e := openSmall(t, dir)
+		e := openWithCodec(t, dir, codec)
 		fill(e, table)
 		require.NoError(t, e.Close())
 	}
@@ -89,7 +91,11 @@ func describeTables(t *testing.T, dir string) *twoTables {
 		var o fb.BlockOffset
 		index.Offsets(&o, i)
 		end := int(o.Offset() + o.Len())
-		s.blocks = append(s.blocks, blockSpan{int(o.Offset()), before(end), end})
+		trailer := end - 10 // roughly, in a compressed block
+		if b[o.Offset()] == 0 {
+			trailer = before(end)
+		}
+		s.blocks = append(s.blocks, blockSpan{int(o.Offset()), trailer, end})
 	}
 	return s
 }

@@ -12,9 +12,17 @@ import (
 // into one table. Small records beside them, which have many more blocks, do not hide them.
 func TestC18ExcessVersions(t *testing.T) {
 	t.Parallel()
+	for _, codec := range []Compression{NoCompression, Snappy, Zstd} {
+		t.Run(string(codec), func(t *testing.T) { testExcessVersions(t, codec) })
+	}
+}
+
+func testExcessVersions(t *testing.T, codec Compression) {
+	t.Parallel()
 	const limit, valueBytes = 8 << 20, 64 << 10
 	e, err := OpenBadger(BadgerOptions{
 		Dir: t.TempDir(), MemTableBytes: 4 << 20, MinBatchBytes: 512 << 10, Tuning: Tuning{TableBytes: 256 << 10, Level0Tables: 20, KeyBytes: limit},
+		Compression: codec,
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, e.Close()) })

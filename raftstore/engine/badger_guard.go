@@ -69,7 +69,8 @@ func (g *compactionGuard) onTablesBegun() error {
 	part, known := g.mu.parts[id]
 	delete(g.mu.parts, id)
 	sibling := func(p compactionPart) bool { return p.compactor == part.compactor }
-	switch {
+	switch tree := g.tree.Load(); {
+	case tree != nil && tree.EndPart(): // a part that has waited for its turn runs next
 	case !known: // it has found no record, perhaps because of damage
 		clear(g.mu.verified)
 	case !slices.ContainsFunc(slices.Collect(maps.Values(g.mu.parts)), sibling):

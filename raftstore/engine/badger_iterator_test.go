@@ -36,7 +36,7 @@ func TestVersionsFailsAtADamagedTrailer(t *testing.T) {
 func TestNoScanOfAHotKeySucceedsOverADamagedTrailer(t *testing.T) {
 	t.Parallel()
 	const newest = 200
-	s := writeTwoTables(t, func(e *engine.Badger, table ids.Seq) {
+	s := writeTwoTables(t, engine.NoCompression, func(e *engine.Badger, table ids.Seq) {
 		apply(t, e, table, put("a", ""), put("hot", "outdated"))
 		for seq := table + 1; table == 2 && seq <= newest; seq++ {
 			apply(t, e, seq, put("hot", twoTablesValue(0, seq)))

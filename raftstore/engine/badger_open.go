@@ -59,10 +59,11 @@ func openLocked(o BadgerOptions, lock *dirLock) (*Badger, error) {
 	if err := checkRecordedDamage(o.Dir); err != nil {
 		return nil, openError(o.Dir, err)
 	}
-	flushed, err := verifyAtOpen(o)
+	flushed, compressed, err := verifyAtOpen(o)
 	if err != nil {
 		return nil, openError(o.Dir, err)
 	}
+	o.watchReads = compressed || o.Compression.Enabled()
 	b := &Badger{hooks: &hooks{}, dir: o.Dir, lock: lock, log: newBadgerLogger(o.Logger), reclaimEnds: make(chan struct{})}
 	b.damage = &damageState{dir: o.Dir, log: b.log}
 	if b.synced, err = openSyncedLogs(o.Dir, flushed); err != nil {
@@ -108,6 +109,7 @@ func (b *Badger) open(o BadgerOptions) error {
 	}
 	if err = b.tables.attach(b.db); err == nil {
 		guard.tree.Store(b.tables.pacer.tree)
+		b.tables.pacer.tree.WatchReads(func(table uint64, err error) { guard.hold(b.damage.failRead(table, err)) })
 		err = b.check(o)
 	}
 	if err == nil {

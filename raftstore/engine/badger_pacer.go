@@ -29,7 +29,9 @@ const (
 type CompactionStats struct {
 	Tables, Level0Tables int
 	// Debt is the work that waits for compactions. They begin at 1, and writers are slowed from 2.25.
-	Debt float64
+	Debt       float64
+	Codec      int   // in effect for new tables: 0 for none, 1 for Snappy, 2 for zstd
+	SavedBytes int64 // by compression
 }
 
 // pacer spreads compactions over time, so that they leave disk and CPU time to requests. It also looks after the tree
@@ -80,7 +82,13 @@ func (p *pacer) sleep(d time.Duration) bool {
 func (p *pacer) refresh() {
 	p.tree.PreventMerges()
 	p.tree.Advise(time.Now())
-	p.stats.Store(new(compactionStats(p.tree.Levels(), p.tuning.Level0Tables, p.memTable)))
+	// The work of a compaction depends on its uncompressed bytes, so the base level shrinks as much as the data does.
+	stored, plain := p.tree.Sizes()
+	flushed := int64(float64(p.memTable) * (float64(stored+1) / float64(plain+1)))
+	p.tree.SetBaseLevelSize(int64(p.tuning.BaseMemTables) * flushed)
+	s := compactionStats(p.tree.Levels(), p.tuning.Level0Tables, flushed)
+	s.Codec, s.SavedBytes = int(p.tree.Codec()), plain-stored
+	p.stats.Store(&s)
 }
 
 // compactionStats computes the debt. Deeper levels count through the base level, which Badger does not compact while

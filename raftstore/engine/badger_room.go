@@ -76,12 +76,12 @@ func (c *compactionRoom) end(compactor int) {
 // CompactionRoom is how much disk space the engine needs for the next compaction of its first level. With less free
 // space that compaction would not begin, and later nothing could be written any more.
 func (b *Badger) CompactionRoom() int64 {
-	levels, memTable := b.tables.pacer.tree.Levels(), b.db.Opts().MemTableSize
+	tree, memTable := b.tables.pacer.tree, b.db.Opts().MemTableSize
 	// Level 0 is compacted as a whole, however far it has grown, and more memtables are on their way there.
-	room := levels[0].Size + int64(b.tables.tuning.Level0Tables)*memTable
-	for _, l := range levels {
+	room := tree.RewrittenBytes(0) + int64(b.tables.tuning.Level0Tables)*memTable
+	for _, l := range tree.Levels() {
 		if l.IsBaseLevel {
-			room += l.Size
+			room += tree.RewrittenBytes(l.Level)
 		}
 	}
 	return room

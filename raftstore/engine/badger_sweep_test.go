@@ -54,8 +54,9 @@ func (s *twoTables) damages(t *testing.T, n int) (sample []patch, repair patch) 
 		}
 		return kind
 	}
-	var trailers []patch
+	var headers, trailers []patch
 	for _, b := range s.blocks {
+		headers = append(headers, flips(b.start, b.start+10, 1)...)
 		trailers = append(trailers, flips(b.trailer-4, b.end, 1)...)
 	}
 	const root, footer = 64, 14
@@ -64,7 +65,7 @@ func (s *twoTables) damages(t *testing.T, n int) (sample []patch, repair patch) 
 		flips(0, s.index, 1001), trailers,
 		flips(s.index, s.index+root, 1), flips(s.index+root, s.size-footer, 1), flips(s.size-footer, s.size, 1),
 		zeros(0, sector, sector), zeros(s.index-sector, sector, 7), // in a larger index, a sector may begin anywhere
-		zeros(s.index, 16, 4),
+		zeros(s.index, 16, 4), headers,
 	} {
 		for _, i := range rng.Perm(len(kind))[:min(n, len(kind))] {
 			sample = append(sample, kind[i])
@@ -74,7 +75,10 @@ func (s *twoTables) damages(t *testing.T, n int) (sample []patch, repair patch) 
 }
 
 func sweepReads(t *testing.T, n int) {
-	s := newTwoTables(t)
+	eachCodec(t, func(t *testing.T, codec engine.Compression) { sweepReadsOf(t, compressedTwoTables(t, codec), n) })
+}
+
+func sweepReadsOf(t *testing.T, s *twoTables, n int) {
 	e := openSmall(t, s.dir)
 	require.NoError(t, readsOfTwoTables[0](e)) // so that the damage comes after the filter's first use
 	damages, repair := s.damages(t, n)
@@ -126,7 +130,7 @@ type compactionCase struct {
 const compactionCaseVariable = "LOCUS_TEST_COMPACTION"
 
 // newTwoLevels has the older version in the last level, in enough tables that a compaction has several parts.
-func newTwoLevels(t *testing.T) *twoTables {
+func newTwoLevels(t *testing.T, codec engine.Compression) *twoTables {
 	o := smallBadger(t.TempDir())
 	e := openSmall(t, o.Dir)
 	fillTwoTables(t, e, 1)
@@ -136,17 +140,22 @@ func newTwoLevels(t *testing.T) *twoTables {
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { return e.Compacted(t, 1) }, time.Minute, 10*time.Millisecond)
 	require.NoError(t, e.Close())
-	e = openSmall(t, o.Dir)
+	e = openWithCodec(t, o.Dir, codec)
 	fillTwoTables(t, e, 2)
 	require.NoError(t, e.Close())
 	return describeTables(t, o.Dir)
 }
 
 func sweepCompactions(t *testing.T, n int) {
-	s := newTwoLevels(t)
+	eachCodec(t, func(t *testing.T, codec engine.Compression) { sweepCompactionsOf(t, codec, n) })
+}
+
+func sweepCompactionsOf(t *testing.T, codec engine.Compression, n int) {
+	s := newTwoLevels(t, codec)
 	damages, repair := s.damages(t, n)
-	skipped := patch{s.blocks[len(s.blocks)-1].end - 4, []byte{1}} // Badger does not compare this block's checksum
-	for _, damage := range append(damages, skipped, patch{}) {
+	skipped := patch{s.blocks[len(s.blocks)-1].end - 4, []byte{1}}         // Badger does not compare this block's checksum
+	huge := patch{s.blocks[2].start, []byte{0xff, 0xff, 0xff, 0xff, 0x0f}} // a Snappy block of 4 GiB
+	for _, damage := range append(damages, skipped, huge, patch{}) {
 		for _, during := range []bool{false, true} {
 			dir := copyDir(t, s.dir)
 			c := compactionCase{filepath.Join(dir, filepath.Base(s.newer)), damage, during}
@@ -156,6 +165,7 @@ func sweepCompactions(t *testing.T, n int) {
 			child.Env = append(os.Environ(), compactionCaseVariable+"="+string(text))
 			if out, err := child.CombinedOutput(); err != nil {
 				require.Regexp(t, `badger/v4/table\.|Assert failed`, string(out), "%+v", c)
+				require.False(t, codec.Enabled() && damage.At+len(damage.Bytes) <= s.index, "Badger read a damaged block: %s", out)
 				t.Logf("Badger ended the process: %v", damage)
 			}
 			if _, err := os.Stat(c.Table); err == nil {

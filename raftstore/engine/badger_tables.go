@@ -1,12 +1,12 @@
 package engine
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,13 +14,11 @@ import (
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
-	"github.com/dgraph-io/badger/v4/fb"
-	"github.com/dgraph-io/badger/v4/pb"
-	"github.com/dgraph-io/badger/v4/y"
-	"google.golang.org/protobuf/proto"
+	"github.com/dgraph-io/badger/v4/options"
 
 	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/base/vfs"
+	"github.com/locuskv/locus/raftstore/engine/internal/tablefile"
 )
 
 // A compaction of Badger 4.9.6 that fails to create one of its tables (no file descriptor is left, the name is taken, a
@@ -139,7 +137,12 @@ func (t *tableWatcher) onTable(compactor int, records, skipped uint64) {
 	}
 	p, size := t.paced(), t.tuning.TableBytes
 	if p != nil {
-		size = min(size, int64(p.tree.Inputs().RecordBytes*float64(records)))
+		record := p.tree.Inputs().RecordBytes
+		if p.tree.Codec() != options.None {
+			// A table can exceed its size by the blocks that wait to be compressed, of which Badger allows six for each core.
+			size += 6 * int64(runtime.NumCPU()) * int64(record)
+		}
+		size = min(size, int64(record*float64(records)))
 		t.room.await(t, compactor, float64(records)/float64(records+skipped))
 	}
 	t.turn.Lock()
@@ -361,47 +364,10 @@ func (t *tableWatcher) finished(f *os.File) (records uint64, err error) {
 				return 0, err
 			}
 		}
-		if records, ok := tableRecords(f, size); ok {
+		if records, ok := tablefile.Records(f, size); ok {
 			return records, nil
 		}
 		time.Sleep(tablePoll)
 	}
 	return 0, errUnfinished
-}
-
-// tableRecords reads a table's number of records from its index, which Badger writes last. ok is false until the index
-// is complete.
-//
-//	blocks | index | length of the index, u32 | checksum of the index | length of the checksum, u32
-func tableRecords(f io.ReaderAt, size int64) (records uint64, ok bool) {
-	end := size
-	part := func() ([]byte, bool) {
-		var length [4]byte
-		if _, err := f.ReadAt(length[:], end-4); err != nil {
-			return nil, false
-		}
-		n := int64(binary.BigEndian.Uint32(length[:]))
-		if end -= 4 + n; n == 0 || end < 0 {
-			return nil, false
-		}
-		content := make([]byte, n)
-		_, err := f.ReadAt(content, end)
-		return content, err == nil
-	}
-	if size < 8 {
-		return 0, false
-	}
-	sum, ok := part()
-	if !ok || end < 4 {
-		return 0, false
-	}
-	index, ok := part()
-	if !ok {
-		return 0, false
-	}
-	var checksum pb.Checksum
-	if proto.Unmarshal(sum, &checksum) != nil || y.VerifyChecksum(index, &checksum) != nil {
-		return 0, false
-	}
-	return uint64(fb.GetRootAsTableIndex(index, 0).KeyCount()), true
 }

@@ -47,11 +47,14 @@ func badgerOptions(o BadgerOptions, log badger.Logger) badger.Options {
 	// panics when it finds damage.
 	b.ChecksumVerificationMode = options.OnBlockRead
 	b.VerifyValueChecksum = true
-	b.Compression = options.None
+	b.Compression = options.None // until StartCompression
 	// No block cache. A block of an uncompressed table is a sub-slice of the mapped file, and Badger 4.9.6 counts its
 	// capacity, which reaches to the end of the file: some megabytes for a block of 4 KiB. So a cache of 64 MiB held
 	// ten blocks.
 	b.BlockCacheSize = 0
+	if o.watchReads {
+		b.BlockCacheSize = 1 // holds nothing, and exists for lsm.Tree.WatchReads
+	}
 	b.MetricsEnabled = false
 
 	b.ExternalMagicVersion = FormatVersion

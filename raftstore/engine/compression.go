@@ -1,9 +1,10 @@
 package engine
 
 import (
-	"fmt"
-
 	"github.com/dgraph-io/badger/v4/options"
+	"github.com/dgraph-io/badger/v4/y"
+
+	"github.com/locuskv/locus/raftstore/engine/internal/tablefile"
 )
 
 // Compression names the codec for the blocks of new tables. The empty string means NoCompression.
@@ -16,18 +17,31 @@ const (
 	Zstd          Compression = "zstd"
 )
 
-var codecs = map[Compression]options.CompressionType{"": options.None, NoCompression: options.None, Snappy: options.Snappy, Zstd: options.ZSTD}
+var codecs = map[Compression]options.CompressionType{Snappy: options.Snappy, Zstd: options.ZSTD}
 
-// Validate returns an error unless c names a codec.
-func (c Compression) Validate() error {
-	if _, ok := codecs[c]; !ok {
-		return fmt.Errorf("compression %q must be none, snappy or zstd", c)
-	}
-	return nil
-}
+// Valid reports whether c names a codec.
+func (c Compression) Valid() bool { return c == "" || c == NoCompression || c.Enabled() }
 
 // Enabled reports whether c compresses.
 func (c Compression) Enabled() bool { return codecs[c] != options.None }
 
 // StartCompression ends the effect of BadgerOptions.DeferCompression.
 func (b *Badger) StartCompression() { b.tables.pacer.tree.SetCodec(codecs[b.compression]) }
+
+// UncompressedSize returns what Size would be without compression.
+func (b *Badger) UncompressedSize() int64 { return b.Size() + b.CompactionStats().SavedBytes }
+
+// UncompressedSize returns the size of an engine that is comparable with the lengths of its keys and values.
+func UncompressedSize(e Engine) int64 {
+	if c, ok := e.(interface{ UncompressedSize() int64 }); ok {
+		return c.UncompressedSize()
+	}
+	return e.Size()
+}
+
+// InitZstd creates the encoder and the decoder that Badger shares within a process. Tests call it before they use Zstd
+// under package synctest, because both have channels, which would otherwise belong to the first bubble.
+func InitZstd() {
+	packed, _ := y.ZSTDCompress(nil, []byte{0}, tablefile.ZstdLevel)
+	_, _ = y.ZSTDDecompress(nil, packed)
+}

@@ -65,7 +65,8 @@
 //     Therefore Sync records how far each log is durable, and OpenBadger refuses a log that ends before that
 //     (badger_synced.go). The same holds for the end of the MANIFEST.
 //
-// Compression is off, because a machine with two cores needs its CPU time elsewhere. There is no block cache either,
+// Compression is off by default, because it slows scans. Badger trusts the lengths in a compressed block, and its memory
+// for a table grows with the compression ratio; internal/lsm/parts.go guards against both. There is no block cache,
 // because the operating system caches the mapped file.
 //
 // # The in-memory engine

@@ -123,3 +123,11 @@ func (b *Badger) TableBytes() (total int64) {
 	}
 	return total
 }
+
+// LargestUncompressedTable is the largest uncompressed size of a table.
+func (b *Badger) LargestUncompressedTable() (size int64) {
+	for _, t := range b.db.Tables() {
+		size = max(size, int64(t.UncompressedSize))
+	}
+	return size
+}

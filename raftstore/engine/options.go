@@ -38,6 +38,7 @@ type BadgerOptions struct {
 	Logger *slog.Logger
 
 	tableTimeout time.Duration // set by tests only
+	watchReads   bool          // there are compressed tables, or will be
 }
 
 const (
@@ -73,6 +74,8 @@ func (o BadgerOptions) Validate() error {
 		return fmt.Errorf("engine: MemTables %d must be between 1 and 16", d.MemTables)
 	case d.MinBatchBytes < 0:
 		return fmt.Errorf("engine: MinBatchBytes %d must not be negative", d.MinBatchBytes)
+	case !d.Compression.Valid():
+		return fmt.Errorf("engine: Compression %q must be none, snappy or zstd", d.Compression)
 	}
-	return o.Compression.Validate()
+	return nil
 }

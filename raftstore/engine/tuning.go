@@ -6,7 +6,7 @@ import "cmp"
 // change from one open to the next.
 type Tuning struct {
 	// TableBytes is the size of the tables that compactions write, a power of two. Each table needs a file descriptor and
-	// a mapping, and compactions need about 24 times TableBytes of memory. Default 2 MiB.
+	// a mapping, and compactions need about 24 times TableBytes of memory, or four times that with compression. Default 2 MiB.
 	TableBytes int64
 	// Level0Tables is the number of flushed memtables that are compacted together. With more, data is rewritten less
 	// often, but reads search more tables and a compaction needs more free disk space. Default 5.

@@ -55,11 +55,12 @@ func verifyTables(v *tablefile.Verifier, dir string, tables ...uint64) error {
 // that a disk that ignores syncs loses in a crash.
 const newestBytes = 64 << 20
 
-// verifyAtOpen checks the tail of every table, and the newest tables completely. It returns their highest sequence.
-func verifyAtOpen(o BadgerOptions) (maxSeq uint64, err error) {
+// verifyAtOpen checks the tail of every table, and the newest tables completely. It returns their highest sequence, and
+// whether any table is compressed.
+func verifyAtOpen(o BadgerOptions) (maxSeq uint64, compressed bool, err error) {
 	tables, err := liveTables(o.Dir)
 	if err != nil {
-		return 0, err
+		return 0, false, err
 	}
 	var v tablefile.Verifier
 	verified := int64(0)
@@ -71,11 +72,11 @@ func verifyAtOpen(o BadgerOptions) (maxSeq uint64, err error) {
 			err = v.Verify(path)
 		}
 		if err != nil && !errors.Is(err, os.ErrNotExist) { // Badger reports a missing table
-			return 0, tableError(path, err)
+			return 0, false, tableError(path, err)
 		}
-		maxSeq = max(maxSeq, info.MaxVersion)
+		maxSeq, compressed = max(maxSeq, info.MaxVersion), compressed || info.Compressed
 	}
-	return maxSeq, nil
+	return maxSeq, compressed, nil
 }
 
 var tableName = regexp.MustCompile(`\d+\.sst`)

@@ -176,6 +176,9 @@ func (e *Engine) Erase(ctx context.Context, seq ids.Seq, progress func(left int6
 	return base.Erase(ctx, seq, progress)
 }
 
+// UncompressedSize serves engine.UncompressedSize.
+func (e *Engine) UncompressedSize() int64 { return engine.UncompressedSize(e.base) }
+
 // ExcessVersions implements engine.Crowded.
 func (e *Engine) ExcessVersions() ids.Seq {
 	if base, ok := e.base.(engine.Crowded); ok {

@@ -1,10 +1,63 @@
 package lsm
 
-import "github.com/dgraph-io/badger/v4/options"
+import (
+	"github.com/dgraph-io/badger/v4/options"
+	"github.com/dgraph-io/badger/v4/table"
+)
 
-// SetCodec sets the codec of the tables that Badger begins from here on. Badger reads the option without a lock, once for
-// each table, and records that copy in the MANIFEST. Go's memory model guarantees that such a read of a single word sees
-// the old or the new value.
+// SetCodec sets the codec of the tables that Badger begins from here on. REQUIRES: WatchReads, unless the codec is None.
+func (t *Tree) SetCodec(codec options.CompressionType) {
+	t.parts.Lock()
+	defer t.parts.Unlock()
+	t.codec.Store(uint32(codec))
+	t.applyCodecLocked()
+}
+
+// Codec returns the argument of the last SetCodec.
+func (t *Tree) Codec() options.CompressionType { return options.CompressionType(t.codec.Load()) }
+
+// applyCodecLocked changes an option that Badger reads without a lock, once for each table. Go's memory model guarantees that
+// such a read of a single word sees the old or the new value.
 //
 //go:norace
-func (t *Tree) SetCodec(codec options.CompressionType) { t.options.Compression = codec }
+func (t *Tree) applyCodecLocked() {
+	codec := t.Codec()
+	for _, c := range t.parts.running {
+		if c.dense {
+			codec = min(codec, options.Snappy)
+		}
+	}
+	t.options.Compression = codec
+}
+
+// SetBaseLevelSize sets the target size of the level that receives level 0, in the way of applyCodecLocked.
+//
+//go:norace
+func (t *Tree) SetBaseLevelSize(bytes int64) { t.options.BaseLevelSize = bytes }
+
+// plainSize is the size that a table has without compression, or its actual size if that is larger.
+func plainSize(tb *table.Table) int64 {
+	return max(tb.Size(), int64(tb.UncompressedSize())+int64(tb.IndexSize()))
+}
+
+// rewrittenSize estimates the size of a table after a compaction. Codecs are numbered from the weakest to the strongest.
+func (t *Tree) rewrittenSize(tb *table.Table) int64 {
+	if tb.CompressionType() > t.Codec() {
+		return plainSize(tb)
+	}
+	return tb.Size()
+}
+
+// RewrittenBytes estimates the size of a level's tables after a compaction that drops nothing.
+func (t *Tree) RewrittenBytes(level int) (bytes int64) {
+	t.levels[level].each(func(tb *table.Table) { bytes += t.rewrittenSize(tb) })
+	return bytes
+}
+
+// Sizes returns the bytes of all tables as they are stored, and without compression.
+func (t *Tree) Sizes() (stored, plain int64) {
+	for _, l := range t.levels {
+		l.each(func(tb *table.Table) { stored, plain = stored+tb.Size(), plain+plainSize(tb) })
+	}
+	return stored, plain
+}

@@ -9,23 +9,29 @@ import (
 
 // Inputs describes the tables that the running compactions read.
 type Inputs struct {
-	Bytes int64
-	// RecordBytes is the largest average size of a record in one of the tables.
+	Bytes int64 // once they are rewritten with the current codec
+	// RecordBytes is the largest average uncompressed size of a record in one of the tables.
 	RecordBytes float64
 }
 
 // Inputs returns the inputs of all running compactions together.
 func (t *Tree) Inputs() (in Inputs) {
+	t.eachInput(func(tb *table.Table) {
+		in.Bytes += t.rewrittenSize(tb)
+		in.RecordBytes = max(in.RecordBytes, float64(plainSize(tb))/float64(max(1, tb.KeyCount())))
+	})
+	return in
+}
+
+func (t *Tree) eachInput(f func(*table.Table)) {
 	ids := t.inputs()
 	for _, l := range t.levels {
 		l.each(func(tb *table.Table) {
 			if _, ok := ids[tb.ID()]; ok {
-				in.Bytes += tb.Size()
-				in.RecordBytes = max(in.RecordBytes, float64(tb.Size())/float64(max(1, tb.KeyCount())))
+				f(tb)
 			}
 		})
 	}
-	return in
 }
 
 // InputIDs returns the ids of the tables that running compactions read, ascending.

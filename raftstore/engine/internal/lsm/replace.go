@@ -94,7 +94,7 @@ func (t *Tree) NewBuilder() *table.Builder {
 	o := t.db.Opts()
 	return table.NewTableBuilder(table.Options{
 		TableSize: uint64(o.BaseTableSize), BlockSize: o.BlockSize, BloomFalsePositive: o.BloomFalsePositive, AllocPool: t.buffers,
-		ChkMode: o.ChecksumVerificationMode, Compression: o.Compression, ZSTDCompressionLevel: o.ZSTDCompressionLevel,
+		ChkMode: o.ChecksumVerificationMode, Compression: o.Compression, ZSTDCompressionLevel: o.ZSTDCompressionLevel, BlockCache: t.cache,
 	})
 }
 

@@ -13,16 +13,19 @@
 package lsm
 
 import (
+	"bytes"
 	"fmt"
 	"reflect"
-	"sort"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/fb"
+	"github.com/dgraph-io/badger/v4/options"
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
+	"github.com/dgraph-io/ristretto/v2"
 	"github.com/dgraph-io/ristretto/v2/z"
 
 	"github.com/locuskv/locus/raftstore/engine/internal/tablefile"
@@ -41,6 +44,10 @@ type Tree struct {
 	// filters maps the id of a table to its *tablefile.Filter, from the first Get until the table is garbage. It is a
 	// pointer so that the cleanups do not keep the tree alive.
 	filters *sync.Map
+
+	codec atomic.Uint32
+	cache *ristretto.Cache[[]byte, *table.Block] // may be nil
+	parts parts                                  // its lock comes after all others
 
 	compactingMu *sync.RWMutex
 	compacting   *map[uint64]struct{} // ids of the inputs of running compactions
@@ -79,6 +86,8 @@ func Attach(db *badger.DB) (t *Tree, err error) {
 		t.levels = append(t.levels, level{field[sync.RWMutex](l, "RWMutex"), field[[]*table.Table](l, "tables"), field[int64](l, "totalSize")})
 	}
 	t.mu.advice = map[uint64]advice{}
+	t.parts = parts{running: map[string]*compaction{}, reads: map[uint64]tableRead{}}
+	t.cache = *field[*ristretto.Cache[[]byte, *table.Block]](root, "blockCache")
 	t.MemTableVersion() // checks the field
 	return t, nil
 }
@@ -134,24 +143,29 @@ func (t *Tree) TableSizes() map[uint64]int64 {
 	return sizes
 }
 
-// SampleVersions returns versions by key, one for every step bytes of the tables of level 0, and of other tables that have more
-// than large bytes. It reads only their indexes.
+// SampleVersions returns versions by key, one for every step uncompressed bytes of the keys that fill whole blocks. It covers
+// level 0, and other tables that have more than large bytes or unusually much uncompressed data.
 func (t *Tree) SampleVersions(step, large int64) map[string][]uint64 {
-	samples := map[string][]uint64{}
+	samples, unsampled := map[string][]uint64{}, step/2
 	for n, l := range t.levels {
 		l.each(func(tb *table.Table) {
-			if n > 0 && tb.Size() <= large {
+			if n > 0 && tb.Size() <= large && plainSize(tb) <= large/2*denseRatio {
 				return
 			}
 			if t.mapped(tb).VerifyIndex() != nil {
 				return // a read, the compaction of the table or the scrub reports it
 			}
 			index, block := t.mapped(tb).Index, new(fb.BlockOffset)
-			for at := step / 2; at < tb.Size(); at += step {
-				after := sort.Search(index.OffsetsLength(), func(i int) bool { return index.Offsets(block, i) && int64(block.Offset()) > at })
-				index.Offsets(block, after-1) // the first block is at offset 0
-				key := string(y.ParseKey(block.KeyBytes()))
-				samples[key] = append(samples[key], y.ParseTs(block.KeyBytes()))
+			var previous []byte
+			for i := range index.OffsetsLength() {
+				index.Offsets(block, i)
+				key := y.ParseKey(block.KeyBytes())
+				if bytes.Equal(key, previous) {
+					for unsampled += tablefile.PlainLen(tb.Data[block.Offset():][:block.Len()]); unsampled >= step; unsampled -= step {
+						samples[string(key)] = append(samples[string(key)], y.ParseTs(block.KeyBytes()))
+					}
+				}
+				previous = key
 			}
 		})
 	}
@@ -184,6 +198,9 @@ func (t *Tree) PreventMerges() {
 // REQUIRES: it is called from within a compaction, so that the pool is open.
 func (t *Tree) TrimBuffers(keep int, bytes int64) {
 	const fresh = 512 // the size of the buffer that an empty pool creates for Get(0)
+	if t.Codec() != options.None {
+		bytes *= 8 // a buffer also holds the uncompressed blocks
+	}
 	var kept []*z.Allocator
 	for empty := false; !empty; {
 		a := t.buffers.Get(0, "")

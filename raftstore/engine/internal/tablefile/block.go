@@ -2,8 +2,9 @@ package tablefile
 
 import (
 	"bytes"
-	"slices"
+	"encoding/binary"
 
+	"github.com/dgraph-io/badger/v4/y"
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
 )
@@ -11,6 +12,9 @@ import (
 // maxBlockBytes bounds what a damaged length can make a decoder allocate. The largest block has a single record, and
 // Badger keeps no value of more than 1 MiB in a table.
 const maxBlockBytes = 2 << 20
+
+// ZstdLevel is Badger's default. Badger has one encoder for the process, which keeps the level of its first use.
+const ZstdLevel = 1
 
 var (
 	zstdMagic = []byte{0x28, 0xb5, 0x2f, 0xfd}
@@ -32,21 +36,48 @@ func unpack(buffer *[]byte, stored []byte) (content []byte, ok bool) {
 		block = append(block, stored...)
 	case bytes.HasPrefix(stored, zstdMagic):
 		block, err = zstdDecoder.DecodeAll(stored, block)
-	default:
-		block, err = decodeSnappy(block, stored)
-	}
-	if err != nil {
-		return nil, false
+	case PlainLen(stored) < maxBlockBytes:
+		block, err = s2.Decode(block, stored)
 	}
 	*buffer = block
 	content, checksum, ok := cutChecksum(block)
-	return content, ok && len(content) > lengthBytes && matches(content, checksum)
+	return content, err == nil && ok && len(content) > lengthBytes && matches(content, checksum)
 }
 
-func decodeSnappy(buffer, stored []byte) ([]byte, error) {
-	n, err := s2.DecodedLen(stored)
-	if err != nil || n > maxBlockBytes {
-		return nil, s2.ErrCorrupt
+// VerifyBlock returns a *DamageError unless a block is intact at this moment.
+func (t Mapped) VerifyBlock(block int) error {
+	var c Cursor
+	defer c.Close()
+	c.Reset(t)
+	c.load(block)
+	return c.Err
+}
+
+// DenseBytes estimates, from a sample, the uncompressed size of the blocks that zstd shrinks more than ratio times. It stops
+// at damage.
+func (t Mapped) DenseBytes(ratio int) (dense int64) {
+	const step = 16
+	var c Cursor
+	defer c.Close()
+	defer c.checkIndex()
+	c.Reset(t)
+	var packed []byte
+	for block := 0; block < t.Index.OffsetsLength() && c.load(block); block += step {
+		if packed, _ = y.ZSTDCompress(packed, *c.buffer, ZstdLevel); len(*c.buffer) > ratio*len(packed) {
+			dense += int64(min(step, t.Index.OffsetsLength()-block) * len(*c.buffer))
+		}
 	}
-	return s2.Decode(slices.Grow(buffer, n), stored)
+	return dense
+}
+
+// PlainLen returns the uncompressed length that a block states, without verifying it. A tiny zstd block may state 0.
+func PlainLen(stored []byte) int64 {
+	var header zstd.Header
+	n, _ := binary.Uvarint(stored) // Snappy's header
+	if !compressed(stored) {
+		n = uint64(len(stored))
+	} else if header.Decode(stored) == nil && !header.Skippable {
+		n = header.FrameContentSize
+	}
+	return int64(min(n, maxBlockBytes))
 }

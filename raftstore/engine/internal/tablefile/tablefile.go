@@ -17,6 +17,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"os"
 
 	"github.com/dgraph-io/badger/v4/fb"
 	"github.com/dgraph-io/badger/v4/y"
@@ -53,6 +54,7 @@ func (v *Verifier) Verify(path string) error {
 type Info struct {
 	Size       int64
 	MaxVersion uint64
+	Compressed bool
 }
 
 // VerifyTail checks the footer, the index and the last block. Badger reads those when it opens a table, and panics if their
@@ -68,24 +70,26 @@ func (v *Verifier) verify(path string, ahead int64, first func(blocks int) int) 
 		return Info{}, err
 	}
 	defer r.close()
-	f, err := readFooter(r)
+	start, index, err := readIndex(r)
 	if err != nil {
 		return Info{}, err
 	}
-	raw, err := r.read(f.indexStart, f.indexLen)
+	v.index, r.ahead = append(v.index[:0], index...), ahead
+	return verifyBlocks(r, start, v.index, first)
+}
+
+// Records returns a table's number of records. ok is false until the index, which Badger writes last, is complete.
+func Records(f *os.File, size int64) (records uint64, ok bool) {
+	_, index, err := readIndex(&reader{v: new(Verifier), file: f, size: size})
 	if err != nil {
-		return Info{}, err
+		return 0, false
 	}
-	if !matches(raw, f.checksum) {
-		return Info{}, &DamageError{f.indexStart, "the index does not match its checksum"}
-	}
-	v.index, r.ahead = append(v.index[:0], raw...), ahead
-	return verifyBlocks(r, f, v.index, first)
+	return uint64(fb.GetRootAsTableIndex(index, 0).KeyCount()), true
 }
 
 // verifyBlocks checks the blocks that an index lists. first chooses the block to begin with, given their number.
-func verifyBlocks(r *reader, f footer, rawIndex []byte, first func(blocks int) int) (info Info, err error) {
-	malformed := &DamageError{f.indexStart, "the index is malformed"}
+func verifyBlocks(r *reader, indexStart int64, rawIndex []byte, first func(blocks int) int) (info Info, err error) {
+	malformed := &DamageError{indexStart, "the index is malformed"}
 	defer func() {
 		if recover() != nil { // FlatBuffers follows offsets without checking them
 			err = malformed
@@ -96,7 +100,7 @@ func verifyBlocks(r *reader, f footer, rawIndex []byte, first func(blocks int) i
 	for i, n := first(index.OffsetsLength()), index.OffsetsLength(); i < n; i++ {
 		index.Offsets(&entry, i)
 		start, length := int64(entry.Offset()), int64(entry.Len())
-		if start+length > f.indexStart {
+		if start+length > indexStart {
 			return Info{}, malformed
 		}
 		block, err := r.read(start, length)
@@ -106,8 +110,9 @@ func verifyBlocks(r *reader, f footer, rawIndex []byte, first func(blocks int) i
 		if _, ok := unpack(&r.v.block, block); !ok {
 			return Info{}, &DamageError{start, fmt.Sprintf("the block that begins with key %.64q does not match its checksum", y.ParseKey(entry.KeyBytes()))}
 		}
+		info = Info{Size: r.size, MaxVersion: index.MaxVersion(), Compressed: compressed(block)}
 	}
-	return Info{Size: r.size, MaxVersion: index.MaxVersion()}, nil
+	return info, nil
 }
 
 const (
@@ -117,25 +122,24 @@ const (
 	maxChecksumBytes = 1 + binary.MaxVarintLen32
 )
 
-type footer struct {
-	indexStart, indexLen int64
-	checksum             []byte
-}
-
-func readFooter(r *reader) (footer, error) {
+// readIndex returns the verified index and its offset. The index is valid until the next read.
+func readIndex(r *reader) (offset int64, index []byte, err error) {
 	start := max(0, r.size-2*lengthBytes-maxChecksumBytes)
 	tail, err := r.read(start, r.size-start)
 	if err != nil {
-		return footer{}, err
+		return 0, nil, err
 	}
-	if rest, checksum, ok := cutChecksum(tail); ok && len(rest) >= lengthBytes {
+	if rest, checksum, ok := cutChecksum(bytes.Clone(tail)); ok && len(rest) >= lengthBytes {
 		at := len(rest) - lengthBytes
 		length := int64(binary.BigEndian.Uint32(rest[at:]))
-		if end := start + int64(at); 0 < length && length < end {
-			return footer{indexStart: end - length, indexLen: length, checksum: bytes.Clone(checksum)}, nil
+		if offset = start + int64(at) - length; length > 0 && offset > 0 {
+			if index, err = r.read(offset, length); err == nil && !matches(index, checksum) {
+				err = &DamageError{offset, "the index does not match its checksum"}
+			}
+			return offset, index, err
 		}
 	}
-	return footer{}, &DamageError{start, "the footer is malformed"}
+	return 0, nil, &DamageError{start, "the footer is malformed"}
 }
 
 // cutChecksum splits off the checksum and its length at the end of b.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
+	"github.com/klauspost/compress/s2"
 	"github.com/stretchr/testify/require"
 )
 
@@ -62,6 +63,20 @@ func TestBytesRead(t *testing.T) {
 		require.NoError(t, v.Verify(path))
 		require.InEpsilon(t, len(content), read, 0.05)
 	}
+}
+
+func FuzzUnpack(f *testing.F) {
+	block := build(1, 100)
+	packed, err := y.ZSTDCompress(nil, block, ZstdLevel)
+	require.NoError(f, err)
+	f.Add(packed)
+	f.Add(s2.EncodeSnappy(nil, block))
+	f.Add(s2.EncodeSnappy(nil, make([]byte, 3*maxBlockBytes)))
+	f.Fuzz(func(t *testing.T, stored []byte) {
+		var buffer []byte
+		unpack(&buffer, stored)
+		require.LessOrEqual(t, len(buffer), max(len(stored), maxBlockBytes))
+	})
 }
 
 func FuzzVerify(f *testing.F) {

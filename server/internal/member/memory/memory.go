@@ -77,7 +77,8 @@ type Plan struct {
 	// QueuedMemTables is the number of full memtables that may wait for the one that is being flushed.
 	QueuedMemTables int
 	// Table is the largest size of tables that compactions have the memory for.
-	Table int64
+	Table       int64
+	compression int64
 
 	RowCache, ScanCache, LogCache int64
 	Shuffle                       int64 // sorts and joins of pipelines
@@ -93,9 +94,9 @@ type Plan struct {
 	Procedures                    int64 // the arguments, reads and writes of running procedures; views get as much again
 }
 
-// Divide divides a budget, given the size of the engine's memtables.
-func Divide(budget, memTable int64) Plan {
-	p := Plan{QueuedMemTables: 1, Table: min(64*mib, int64(1)<<(bits.Len64(uint64(budget/128))-1))}
+// Divide divides a budget, given the size of the engine's memtables and the memory that compression adds.
+func Divide(budget, memTable, compression int64) Plan {
+	p := Plan{compression: compression, QueuedMemTables: 1, Table: min(64*mib, int64(1)<<(bits.Len64(uint64(budget/128))-1))}
 	if budget >= 32*memTable {
 		p.QueuedMemTables = 2
 	}
@@ -116,5 +117,5 @@ func Divide(budget, memTable int64) Plan {
 // Engine returns the most that the engine takes: its write buffer, its memtables with their overhead, the buffer of a
 // flush, and the buffers of twelve tables that compactions are building or writing.
 func (p Plan) Engine(memTable int64) int64 {
-	return WriteBuffer + int64(p.QueuedMemTables+2)*memTable*13/10 + 2*memTable + 12*2*p.Table
+	return WriteBuffer + int64(p.QueuedMemTables+2)*memTable*13/10 + 2*memTable + 12*2*p.Table + p.compression
 }

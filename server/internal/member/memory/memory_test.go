@@ -19,7 +19,7 @@ func TestDefault(t *testing.T) {
 // TestPartsFit: what reads and writes fill fits every budget. From 2 GiB on, all parts can be full at once.
 func TestPartsFit(t *testing.T) {
 	for budget := int64(Least); budget <= 64*gib; budget += 64 * mib {
-		p := Divide(budget, 64*mib)
+		p := Divide(budget, 64*mib, 0)
 		sum := p.Engine(64*mib) + p.RowCache + p.ScanCache + p.LogCache + p.Expiries + p.Commands + p.Backlog + 2*p.PeerQueue
 		if budget >= 2*gib {
 			sum += p.Shuffle + p.Instances + 2*p.Procedures + p.Partials + p.Tails + 2*p.Waiting + p.Waiting/8 + 2*p.Frontend
