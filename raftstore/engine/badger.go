@@ -95,20 +95,18 @@ func (b *Badger) write(batches []Batch, bytes, ops int64) error {
 	}
 	commits := commits{ended: make(chan struct{})}
 	commits.underWay.Store(1) // keeps ended open until all are sent
-	for i := range batches {
-		if err := b.send(&batches[i], &commits); err != nil {
-			commits.fail(err)
-			break
-		}
+	var err error
+	for i := 0; i < len(batches) && err == nil; i++ {
+		err = b.send(&batches[i], &commits)
 	}
-	commits.done(nil)
+	commits.done(err)
 	select {
 	case <-commits.ended:
 	case <-b.log.failed:
 		// Apply may be waiting for a flush that has failed and is not retried.
 		return b.log.failure()
 	}
-	if err := commits.failure(); err != nil {
+	if err := commits.err; err != nil {
 		return fmt.Errorf("engine: apply: %w", err)
 	}
 	return nil
@@ -140,31 +138,17 @@ func (b *Badger) send(batch *Batch, c *commits) error {
 type commits struct {
 	underWay atomic.Int64
 	ended    chan struct{} // closed when all transactions are done
-	mu       struct {
-		sync.Mutex
-		err error
-	}
+	failing  sync.Once
+	err      error // may be read once ended is closed
 }
 
 func (c *commits) done(err error) {
-	c.fail(err)
+	if err != nil {
+		c.failing.Do(func() { c.err = err })
+	}
 	if c.underWay.Add(-1) == 0 {
 		close(c.ended)
 	}
-}
-
-func (c *commits) fail(err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.mu.err == nil {
-		c.mu.err = err
-	}
-}
-
-func (c *commits) failure() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.mu.err
 }
 
 // Get implements Engine.

@@ -140,19 +140,13 @@ func recordUnmade(dir string) error {
 		changes, _ := readChanges(manifest)
 		return missingTables(changes, files), err
 	}
-	first, err := missing()
-	if err != nil {
-		return err
-	}
-	second, err := missing()
-	if err != nil {
+	first, firstErr := missing()
+	second, secondErr := missing()
+	known, err := readUnmade(dir)
+	if err := errors.Join(firstErr, secondErr, err); err != nil {
 		return err
 	}
 	maps.DeleteFunc(first, func(id uint64, _ bool) bool { return !second[id] })
-	known, err := readUnmade(dir)
-	if err != nil {
-		return err
-	}
 	maps.Copy(first, known)
 	text, err := json.Marshal(slices.Sorted(maps.Keys(first)))
 	if err != nil {

@@ -155,9 +155,6 @@ func ensureSpaceToOpen(o BadgerOptions) error {
 // two steps; a process that is killed in between leaves an empty file, which Badger refuses to open.
 func removeEmptyLogs(dir string) error {
 	entries, err := os.ReadDir(dir)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
 	if err != nil {
 		return &OpenError{Dir: dir, Detail: err.Error(), Err: ErrUnusable}
 	}

@@ -17,9 +17,7 @@ import (
 // table. If many were deleted, it needs little room, and frees much.
 type compactionRoom struct {
 	waiting atomic.Int32 // compactions that lack room
-
-	mu    sync.Mutex
-	begun map[int]*beginning // by the number of Badger's compactor, which runs one compaction at a time
+	begun   sync.Map     // a *beginning for each of Badger's compactors, which runs one compaction at a time
 }
 
 // beginning is a compaction's wait for room. Several parts of a compaction may wait at once.
@@ -34,16 +32,8 @@ func spareBytes(table int64) int64 { return table/8 + fileSlack }
 // await waits until there is room for the compaction that writes its next table. It gives up when the engine can't go on
 // without the compaction: then it begins, and each of its tables waits on its own.
 func (c *compactionRoom) await(t *tableWatcher, compactor int, kept float64) {
-	c.mu.Lock()
-	if c.begun == nil {
-		c.begun = map[int]*beginning{}
-	}
-	b := c.begun[compactor]
-	if b == nil {
-		b = &beginning{}
-		c.begun[compactor] = b
-	}
-	c.mu.Unlock()
+	stored, _ := c.begun.LoadOrStore(compactor, &beginning{})
+	b := stored.(*beginning)
 	b.Lock()
 	defer b.Unlock()
 	if b.over {
@@ -67,11 +57,7 @@ func (c *compactionRoom) await(t *tableWatcher, compactor int, kept float64) {
 }
 
 // end is called when a compaction has ended.
-func (c *compactionRoom) end(compactor int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.begun, compactor)
-}
+func (c *compactionRoom) end(compactor int) { c.begun.Delete(compactor) }
 
 // CompactionRoom is how much disk space the engine needs for the next compaction of its first level. With less free
 // space that compaction would not begin, and later nothing could be written any more.

@@ -233,13 +233,9 @@ func (t *tableWatcher) allocate(f *os.File, size int64) error {
 func (t *tableWatcher) releaseClaim(size int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	best := -1
-	for i, p := range t.mu.claims {
-		if best < 0 || fits(p, t.mu.claims[best], size) {
-			best = i
-		}
-	}
-	if best >= 0 {
+	if len(t.mu.claims) > 0 {
+		slices.Sort(t.mu.claims)
+		best, _ := slices.BinarySearch(t.mu.claims[:len(t.mu.claims)-1], size) // the smallest that suffices, or the last
 		t.disk.ReleaseClaim(t.mu.claims[best])
 		t.mu.claims = slices.Delete(t.mu.claims, best, best+1)
 	} else {
@@ -268,15 +264,6 @@ func (t *tableWatcher) claimForFlush(bytes int64) error {
 		t.releaseClaim(bytes)
 	}
 	return nil
-}
-
-// fits says whether claim a fits a table better than claim b. The best claim is the smallest one that is large enough,
-// or else the largest.
-func fits(a, b, size int64) bool {
-	if b < size {
-		return a > b
-	}
-	return a >= size && a < b
 }
 
 // onTablesBegun implements badgerLogger.onTablesBegun.
