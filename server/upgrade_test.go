@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/server/internal/member/datadir"
 )
 
@@ -140,9 +141,10 @@ func TestTransactionsBeforeTheirVersion(t *testing.T) {
 // An earlier release takes a compressed table for a damaged one, so a node writes none while a rollback is possible.
 func TestCompressionWaitsForItsVersion(t *testing.T) {
 	t.Parallel()
+	engine.InitZstd()
 	synctest.Test(t, func(t *testing.T) {
 		o := testOptions(t, t.TempDir())
-		o.Compression, o.supports = "snappy", version.Regions
+		o.Compression, o.supports = "zstd", version.Regions
 		n := startNode(t, o)
 		o.supports = version.Erasure
 		savedAfterRestart := func() int64 {
@@ -160,9 +162,9 @@ func TestCompressionWaitsForItsVersion(t *testing.T) {
 		require.Greater(t, savedAfterRestart(), int64(90_000))
 
 		joining := testOptions(t, t.TempDir())
-		joining.Compression, joining.Join = "snappy", []string{n.address}
+		joining.Compression, joining.Join = "zstd", []string{n.address}
 		for _, n := range []*node{n, startNode(t, joining)} {
-			eventually(t, "the node compresses", func() bool { return n.engine.CompactionStats().Codec == 1 })
+			eventually(t, "the node compresses", func() bool { return n.engine.CompactionStats().Codec == 2 })
 		}
 	})
 }

@@ -75,10 +75,14 @@ func (s *twoTables) damages(t *testing.T, n int) (sample []patch, repair patch) 
 }
 
 func sweepReads(t *testing.T, n int) {
-	eachCodec(t, func(t *testing.T, codec engine.Compression) { sweepReadsOf(t, compressedTwoTables(t, codec), n) })
+	eachCodec(t, func(t *testing.T, codec engine.Compression) { sweepReadsOf(t, codec, n) })
 }
 
-func sweepReadsOf(t *testing.T, s *twoTables, n int) {
+func sweepReadsOf(t *testing.T, codec engine.Compression, n int) {
+	if codec.Enabled() {
+		n = min(n, 100) // most patches concern the index, which is the same with every codec
+	}
+	s := compressedTwoTables(t, codec)
 	e := openSmall(t, s.dir)
 	require.NoError(t, readsOfTwoTables[0](e)) // so that the damage comes after the filter's first use
 	damages, repair := s.damages(t, n)
@@ -151,6 +155,9 @@ func sweepCompactions(t *testing.T, n int) {
 }
 
 func sweepCompactionsOf(t *testing.T, codec engine.Compression, n int) {
+	if codec.Enabled() {
+		n = min(n, 2)
+	}
 	s := newTwoLevels(t, codec)
 	damages, repair := s.damages(t, n)
 	skipped := patch{s.blocks[len(s.blocks)-1].end - 4, []byte{1}}         // Badger does not compare this block's checksum

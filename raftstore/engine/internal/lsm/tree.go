@@ -4,7 +4,7 @@
 // It finds a few unexported fields by reflection: the tables of each level, the tables that are being compacted, the pool
 // of buffers for building tables, the memtables, the MANIFEST, and the index of each table. Attach checks the name and type
 // of each, so a release of Badger that changes them fails to open instead of misbehaving. The fields are accessed under
-// Badger's own locks.
+// Badger's own locks, except for two options (codec.go) and a hook in the block cache (parts.go).
 //
 // Only Replace changes what Badger stores. Cursor and Get read it. The rest only influences which compactions Badger
 // chooses, how much memory it keeps, and how the kernel reads its files.
