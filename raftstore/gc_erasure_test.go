@@ -189,6 +189,7 @@ func TestC21ASnapshotWithLeftovers(t *testing.T) {
 			c.tick(20)
 			require.NotZero(t, strings.Count(n.remains(), marked))
 			c.cut(n.id)
+			c.must(n.eng.Sync())
 			for range 2 {
 				n.crash(true)
 				n.start()
