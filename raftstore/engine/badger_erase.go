@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -23,7 +24,7 @@ import (
 //
 // Without it: Badger never compacts a table that no write overlaps, and an iterator keeps a replaced file on the disk.
 //
-// Tests: TestEraseLeavesNoTrace, TestEraseWaitsForIterators, TestEraseFindsWhatADroppedVersionReplaced in raftstore/engine.
+// Tests: TestEraseLeavesNoTrace, TestEraseWaitsForIterators, TestErasePowerLoss in raftstore/engine.
 func (b *Badger) Erase(ctx context.Context, seq ids.Seq, progress func(left int64)) error {
 	if d := ids.Seq(b.discard.Load()); d < seq {
 		return fmt.Errorf("engine: erase: sequence %d is above the discard sequence %d", seq, d)
@@ -63,14 +64,14 @@ type sweeper struct {
 	written    int64           // bytes since the last pause
 }
 
-// A reserved table can hold up the compaction of level 0. So a sweep pauses after each sweepSlice of work, for at least twice
+// A reserved table can hold up the compaction of level 0. So a sweep pauses after each sweepSlice, for at least twice
 // the interval at which Badger's compactors look for work.
 const sweepSlice, sweepPause = 500 * time.Millisecond, 100 * time.Millisecond
 
 func (s *sweeper) sweep(ctx context.Context, level int) error {
 	defer s.tree.Release(level)
 	var tb, last *table.Table
-	for worked := time.Duration(0); ; last = tb {
+	for began := (time.Time{}); ; last = tb {
 		err := s.poll(ctx, func() (free bool, _ error) {
 			tb, free = s.tree.Reserve(level, last)
 			return free || s.clean[tb.ID()], nil
@@ -78,18 +79,18 @@ func (s *sweeper) sweep(ctx context.Context, level int) error {
 		if err != nil || tb == nil {
 			return err
 		}
-		began := time.Now()
+		began = cmp.Or(began, time.Now()) // the first wait does not count, so that a busy level still gets a whole slice
 		if !s.clean[tb.ID()] {
 			if err := s.sift(&lsm.Sieve{Tree: s.tree, Level: level, Table: tb, Version: s.seq, Discard: s.discard.Load}); err != nil {
 				return err
 			}
 		}
-		worked += time.Since(began)
+		worked := time.Since(began)
 		if paced := tablePause(s.written, s.tables.tuning.CompactionRate, 0); max(worked, paced) >= sweepSlice {
 			s.tree.Release(level)
 			s.report()
 			s.tables.pacer.sleep(max(sweepPause, paced-worked))
-			worked, s.written = 0, 0
+			began, s.written = time.Time{}, 0
 		}
 	}
 }

@@ -35,11 +35,15 @@ type erasable struct {
 }
 
 func newErasable(t *testing.T) *erasable {
+	t.Parallel()
+	return openErasable(t, t.TempDir())
+}
+
+func openErasable(t *testing.T, dir string) *erasable {
 	e := &erasable{t: t, values: map[string]string{}, options: BadgerOptions{
-		Dir: t.TempDir(), MemTableBytes: 4 << 20, MinBatchBytes: 512 << 10,
+		Dir: dir, MemTableBytes: 4 << 20, MinBatchBytes: 512 << 10,
 		Tuning: Tuning{TableBytes: 512 << 10, Level0Tables: 2, BaseMemTables: 1},
 	}}
-	t.Parallel()
 	e.reopen()
 	t.Cleanup(func() { require.NoError(t, e.Close()) })
 	return e
@@ -300,6 +304,62 @@ func TestEraseAcrossCodecs(t *testing.T) {
 		require.NoError(t, e.erase(t.Context(), e.MaxSeq()))
 		require.Equal(t, codec.Enabled(), e.tables.pacer.tree.Levels()[e.lastLevel()].Size < 2<<20)
 		e.requireState(e.MaxSeq(), e.values)
+	}
+	require.Zero(t, e.traces(e.values))
+}
+
+// TestEraseLetsLevel0BeCompacted: the sweep pauses in the level that receives level 0, and the new writes span all of its keys.
+func TestEraseLetsLevel0BeCompacted(t *testing.T) {
+	e := coldErasable(t)
+	e.options.Tuning.BaseMemTables, e.options.Tuning.CompactionRate = 2, 1<<20
+	e.reopen()
+	e.write(false, numbers(0, 10_000, 10)...)
+	e.write(true, numbers(1, 10_000, 10)...)
+	e.SetDiscard(e.MaxSeq())
+	tree, compacted := e.tables.pacer.tree, false
+	var base []uint64
+	require.NoError(t, e.Erase(t.Context(), e.MaxSeq(), func(left int64) {
+		if now := tree.TableIDs(e.lastLevel() - 1); base == nil {
+			base = now
+		} else if !compacted && left > 0 && !slices.Equal(base, now) {
+			require.NoError(t, e.flush(t.Context()))
+			require.NoError(t, e.flush(t.Context()))
+			require.Eventually(t, func() bool { return len(tree.TableIDs(0)) == 0 }, 30*time.Second, 20*time.Millisecond)
+			compacted = true
+		}
+	}))
+	require.True(t, compacted)
+	require.Zero(t, e.traces(e.values))
+}
+
+// EraseWithPowerLosses cuts the power at several points of an erasure, and right after its end. The disk keeps nothing of
+// what is written between freeze and cut.
+func EraseWithPowerLosses(t *testing.T, dir string, freeze, cut func()) {
+	e := openErasable(t, dir)
+	e.write(false, numbers(0, 10_000, 1)...)
+	e.SetDiscard(e.MaxSeq())
+	sink(t, e.Badger)
+	e.write(true, numbers(0, 10_000, 10)...)
+	seq := e.MaxSeq()
+	require.NoError(t, e.Sync())
+	for events, erased := uint64(1), false; !erased; events += 3 { // a table has two events, so the cuts alternate
+		ended := make(chan error, 1)
+		go func() { ended <- e.erase(t.Context(), seq) }()
+		for len(ended) == 0 && e.tables.events.Load() < events {
+			time.Sleep(time.Millisecond)
+		}
+		returned := len(ended) > 0
+		freeze()
+		require.NoError(t, e.Close())
+		if err := <-ended; err != nil {
+			require.ErrorIs(t, err, ErrEraseInterrupted)
+		} else {
+			erased = returned
+		}
+		cut()
+		e.reopen()
+		e.requireState(seq, e.values)
+		t.Logf("a cut after %d events leaves %d traces", events, e.traces(e.values))
 	}
 	require.Zero(t, e.traces(e.values))
 }

@@ -68,7 +68,15 @@ func (b *Badger) lastLevel() int { return b.db.Opts().MaxLevels - 1 }
 // flush fills the active memtable, and waits until it is a table and its log is deleted.
 func (b *Badger) flush(ctx context.Context) error {
 	for n, first := 0, -1; ; n++ {
-		active, err := b.writeMarkers(ctx, b.Filler(n)[fillerOps/2:])
+		// Fillers are not subject to admission control, so they must stay clear of a stall themselves.
+		if err := b.poll(ctx, func() (bool, error) { return b.Pressure() < 1, nil }); err != nil {
+			return err
+		}
+		batch := Batch{Seq: markerSeq, Ops: b.Filler(n)[fillerOps/2:]}
+		b.writing.Lock()
+		err := b.write([]Batch{batch}, batch.Bytes(), int64(len(batch.Ops)))
+		active := b.logs.active
+		b.writing.Unlock()
 		switch {
 		case err != nil:
 			return err
@@ -78,21 +86,6 @@ func (b *Badger) flush(ctx context.Context) error {
 			return b.poll(ctx, func() (bool, error) { return b.Flushed(active) })
 		}
 	}
-}
-
-// writeMarkers writes tombstones between two calls of Apply, and returns the number of the memtable that has them.
-func (b *Badger) writeMarkers(ctx context.Context, ops []Op) (memtable int, err error) {
-	// Markers are not subject to admission control, so they must stay clear of a stall themselves.
-	if err := b.poll(ctx, func() (bool, error) { return b.Pressure() < 1, nil }); err != nil {
-		return 0, err
-	}
-	batch := Batch{Seq: markerSeq, Ops: ops}
-	b.writing.Lock()
-	defer b.writing.Unlock()
-	if err := b.write([]Batch{batch}, batch.Bytes(), int64(len(ops))); err != nil {
-		return 0, err
-	}
-	return b.logs.active, nil
 }
 
 // compactLevel0 compacts the tables that are in level 0 now, however few they are.

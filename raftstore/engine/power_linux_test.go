@@ -159,3 +159,15 @@ func testPowerLoss(t *testing.T, d *mountedDisk, open opener, buffered bool) {
 	}, enginetest.ModelOptions{Steps: testflag.Size(500, 2000), LargeValues: true, Crasher: d, TornBatches: buffered})
 	require.NoError(t, last.Close())
 }
+
+// TestErasePowerLoss: no record is lost or returns, and a finished erasure stays finished.
+func TestErasePowerLoss(t *testing.T) {
+	d := mountDisk(t, buildPower(t), 1)
+	engine.EraseWithPowerLosses(t, d.dir, func() { d.command("freeze") }, func() {
+		if d.rng.Intn(2) == 0 {
+			d.command("cut")
+		} else {
+			d.command(fmt.Sprintf("cut %d", d.rng.Uint32()))
+		}
+	})
+}
