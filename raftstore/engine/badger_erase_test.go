@@ -53,9 +53,9 @@ func (e *erasable) reopen() {
 	if e.Badger != nil {
 		require.NoError(e.t, e.Close())
 	}
-	var err error
-	e.Badger, err = OpenBadger(e.options)
+	opened, err := OpenBadger(e.options)
 	require.NoError(e.t, err)
+	e.Badger = opened
 }
 
 const markPrefix, markLen = "MARK", 20

@@ -39,7 +39,10 @@ func (b *Badger) purge(ctx context.Context, seq ids.Seq, progress func(left int6
 	s := &sweeper{Badger: b, tree: b.tables.pacer.tree, seq: uint64(seq), progress: progress, clean: map[uint64]bool{}}
 	hasRoom := b.hasRoomForFillers()
 	if hasRoom && seq >= markerSeq {
-		err = b.flush(ctx)
+		// Crash: Sync forgets the flushed logs. If their last writes were dropped first, the next open could report them as lost.
+		if err = b.flush(ctx); err == nil {
+			err = b.Sync()
+		}
 	}
 	if err == nil {
 		err = b.compactLevel0(ctx)

@@ -57,7 +57,9 @@ func (t *Tree) Reserve(level int, after *table.Table) (tb *table.Table, free boo
 	defer t.compactingMu.Unlock()
 	c.release(level)
 	tables := *l.tables
-	at := sort.Search(len(tables), func(i int) bool { return after == nil || y.CompareKeys(tables[i].Biggest(), spanEnd(after)) > 0 })
+	at := sort.Search(len(tables), func(i int) bool {
+		return after == nil || y.CompareKeys(tables[i].Biggest(), y.KeyWithTs(y.ParseKey(after.Biggest()), 0)) > 0
+	})
 	if at == len(tables) {
 		return nil, true
 	}
@@ -68,9 +70,6 @@ func (t *Tree) Reserve(level int, after *table.Table) (tb *table.Table, free boo
 	_, busy := (*t.compacting)[tb.ID()]
 	return tb, !busy
 }
-
-// spanEnd sorts after all versions of a table's last key.
-func spanEnd(tb *table.Table) []byte { return y.KeyWithTs(y.ParseKey(tb.Biggest()), 0) }
 
 // Release ends the reservation in a level, if there is one.
 func (t *Tree) Release(level int) {
