@@ -18,13 +18,10 @@ import (
 	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/testutil/simnet"
-	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/guestcache"
 )
-
-func init() { engine.InitZstd() }
 
 // timeout limits a start and each request of Cluster.DB. It is long so that a busy machine does not fail a test.
 const timeout = 2 * time.Minute

@@ -15,7 +15,6 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/protocol/version"
-	"github.com/locuskv/locus/raftstore/engine"
 	"github.com/locuskv/locus/server/internal/member/datadir"
 )
 
@@ -141,7 +140,6 @@ func TestTransactionsBeforeTheirVersion(t *testing.T) {
 // An earlier release takes a compressed table for a damaged one, so a node writes none while a rollback is possible.
 func TestCompressionWaitsForItsVersion(t *testing.T) {
 	t.Parallel()
-	engine.InitZstd()
 	synctest.Test(t, func(t *testing.T) {
 		o := testOptions(t, t.TempDir())
 		o.Compression, o.supports = "zstd", version.Regions

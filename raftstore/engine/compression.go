@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"testing"
+
 	"github.com/dgraph-io/badger/v4/options"
 	"github.com/dgraph-io/badger/v4/y"
 
@@ -39,9 +41,11 @@ func UncompressedSize(e Engine) int64 {
 	return e.Size()
 }
 
-// InitZstd creates the encoder and the decoder that Badger shares within a process. Tests call it before they use Zstd
-// under package synctest, because both have channels, which would otherwise belong to the first bubble.
-func InitZstd() {
-	packed, _ := y.ZSTDCompress(nil, []byte{0}, tablefile.ZstdLevel)
-	_, _ = y.ZSTDDecompress(nil, packed)
+// Badger creates one zstd encoder and one decoder for the process, at their first use. Both have channels, which under
+// package synctest would belong to the first bubble and crash the next.
+func init() {
+	if testing.Testing() {
+		packed, _ := y.ZSTDCompress(nil, []byte{0}, tablefile.ZstdLevel)
+		_, _ = y.ZSTDDecompress(nil, packed)
+	}
 }
