@@ -87,7 +87,7 @@ func (e *Eraser) beginLocked(from savedErasure) {
 		return
 	}
 	e.run = &erasure{Eraser: e, savedErasure: from}
-	if e.run.next = e.run.survey; from.Seq != 0 {
+	if e.run.next = e.run.begin; from.Seq != 0 {
 		e.run.next = e.run.awaitDiscard
 	}
 }
@@ -190,11 +190,33 @@ func (x *erasure) newSurvey() *leftover.Survey {
 	return &leftover.Survey{Barrier: x.Barrier, TaskKept: taskResultKept}
 }
 
+// begin takes a checkpoint, without which the discard sequence of an idle store is too low for forgetBounds.
+func (x *erasure) begin() { x.s.checkpoint(raftlog.Batch{}, func() { x.then(x.survey, 0) }) }
+
+// forgetBounds removes former range boundaries, which are users' keys, from the lineages. REQUIRES: the apply queue.
+func (a *applier) forgetBounds() {
+	for _, r := range a.s.allReplicas() {
+		if st := r.snapshot(); st.desc == nil || st.gone || st.ingesting {
+			continue
+		}
+		if h := r.history.WithoutBounds(a.s.holds.Discarded()); h != nil {
+			r.update(func(*replicaState) { r.history = h })
+			a.seq++
+			op := engine.Op{Key: storefmt.LocalKey(r.id, storefmt.SuffixLineage), Value: h.Encode()}
+			if err := a.s.commit(engine.Batch{Seq: a.seq, Ops: []engine.Op{op}}); err != nil {
+				a.s.fatal(err)
+				return
+			}
+		}
+	}
+}
+
 // survey searches the newest state for leftovers.
 func (x *erasure) survey() {
 	s := x.s
 	s.applier.run(func() {
 		s.applier.whenNoIngest(func() {
+			s.applier.forgetBounds()
 			wiping := slices.ContainsFunc(s.allReplicas(), func(r *Replica) bool { return r.snapshot().gone })
 			s.mu.RLock()
 			wiping = wiping || len(s.mu.wiping) > 0

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/raftstore/engine"
 )
 
@@ -117,6 +118,17 @@ func TestC20NothingRemains(t *testing.T) {
 			c.tick(150)
 			require.Contains(c.t, c.node(1).storedKeys(), marked)
 		},
+		"a former boundary": func(c *testCluster) {
+			for _, n := range c.nodes {
+				n.RaiseClusterVersion(version.Merges)
+				n.ConfirmHolds()
+			}
+			c.split(testRange, marked, mergedRange)
+			c.elect(mergedRange, 1)
+			c.tick(130)
+			c.must(c.merge(mergedRange))
+			c.tick(130)
+		},
 		"a result in an idle range": func(c *testCluster) {
 			s := newTestSession('a', c.node(1).clock.Now().Add(2*time.Second-SessionWindow))
 			c.ok(testRange, s.with(1, call("f", "n", "")))
@@ -200,7 +212,7 @@ func TestC21ASnapshotWithLeftovers(t *testing.T) {
 			continue
 		}
 		c.addVoter(testRange, n.id)
-		c.tick(10)
+		c.tick(30)
 		require.Equal(t, deleting, n.erasurePhase())
 		c.pass(59 * time.Minute)
 		c.tick(1000)

@@ -1,6 +1,8 @@
 package retention
 
 import (
+	"slices"
+
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/invariant"
@@ -48,6 +50,18 @@ func (s Side) unchanged(discard ids.Seq) (parts []*locuspb.UnchangedSpan) {
 		return []*locuspb.UnchangedSpan{{Span: api.SpanToProto(s.Span), Since: uint64(s.LastWrite)}}
 	}
 	return parts
+}
+
+// WithoutBounds returns an equivalent history without the keys at which merged ranges began. It returns nil if there are
+// none, or if readers at or above the discard sequence still need them.
+func (h *History) WithoutBounds(discard ids.Seq) *History {
+	last := len(h.lineage) - 1
+	if len(h.lineage[last].unchanged) < 2 || h.lineage[last].hi >= discard {
+		return nil
+	}
+	lineage := slices.Clone(h.lineage)
+	lineage[last].unchanged = []*locuspb.UnchangedSpan{{Span: &locuspb.Span{}, Since: uint64(h.MergeFloor())}}
+	return &History{lineage: lineage}
 }
 
 // lastWriteIn returns the latest write of the parts that overlap a span.
