@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/internal/admin/feedread"
 	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
 // CreateOptions configure Create. The zero value is a backup of all keyspaces.
@@ -85,7 +86,8 @@ var usual = pace{
 //
 // An error after the backup has begun is an *IncompleteError. What it leaves in the repository does not count as a
 // backup.
-func Create(ctx context.Context, db *client.DB, r *Repository, o CreateOptions) (Info, error) {
+func Create(ctx context.Context, db *client.DB, r *Repository, o CreateOptions) (_ Info, err error) {
+	defer rawclient.Of(db).Audit(ctx, "backup", r.name, o.Keyspaces...)(&err)
 	return create(ctx, db, r, o, usual)
 }
 

@@ -103,7 +103,7 @@ const attempts = 3
 // Tests: TestPausedRestoreWakesUp.
 func (f *filler) create(ctx context.Context, createKeyspace func(context.Context, string, client.KeyspaceOptions, rawclient.FormerIDs) error) (err error) {
 	o := client.KeyspaceOptions{
-		Group: client.GroupRule(f.layout().Group), Replicas: f.Replicas, Quota: f.quota, Protected: f.Protected,
+		Group: client.GroupRule(f.layout().Group), Replicas: f.Replicas, Quota: f.quota, Protected: f.Protected, Audited: f.Audited,
 	}
 	if f.version >= jobsAndMerges {
 		o.Merge = client.MergePolicy(f.Merge)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 	"github.com/locuskv/locus/internal/protocol/version"
 )
 
@@ -58,10 +59,11 @@ func (o FollowOptions) Validate() error {
 // Follow keeps its state in the repository. It may be killed at any time, and several may run at once. It outlasts outages
 // of the cluster and of the repository, which it reports to Note, and returns when ctx ends or the cluster refuses its
 // user. With Once, every failure is returned.
-func Follow(ctx context.Context, db *client.DB, r *Repository, o FollowOptions) error {
+func Follow(ctx context.Context, db *client.DB, r *Repository, o FollowOptions) (err error) {
 	if err := o.Validate(); err != nil {
 		return err
 	}
+	defer rawclient.Of(db).Audit(ctx, "continuous_backup", r.name, o.Keyspaces...)(&err)
 	o.Interval, o.FullEvery, o.Hold = cmp.Or(o.Interval, 5*time.Second), cmp.Or(o.FullEvery, 24*time.Hour), cmp.Or(o.Hold, time.Hour)
 	f := &follower{db: db, o: o, selection: selection{nameSet(o.Keyspaces), nameSet(o.Exclude)}, notes: &notes{to: o.Note}}
 	if err := f.begin(ctx, r); err != nil {

@@ -12,7 +12,7 @@ import (
 
 // Omission names something that a backup does not have, or that a restore has not brought back.
 type Omission struct {
-	Kind     string `json:"kind"`               // "sink", "trigger", "schedule", "window", "job", "tasks", "jobs" for all of them, "messages", "function", "versions", "users", "locks", "quota", "rules" or "atomicity"
+	Kind     string `json:"kind"`               // "sink", "trigger", "schedule", "window", "job", "tasks", "jobs" for all of them, "messages", "function", "versions", "users", "locks", "quota", "audit", "rules" or "atomicity"
 	Name     string `json:"name,omitempty"`     // the id of a job, or the name of a function
 	Keyspace string `json:"keyspace,omitempty"` // its name in the backup
 	Reason   string `json:"reason"`

@@ -78,6 +78,7 @@ type keyspace struct {
 	Merge     uint32 `json:"merge,omitempty"` // a client.MergePolicy; 0: the default
 	Quota     uint64 `json:"quota,omitempty,string"`
 	Protected bool   `json:"protected,omitempty"`
+	Audited   bool   `json:"audited,omitempty"`
 	Rules     rules  `json:"rules,omitzero"`
 
 	Former rawclient.FormerIDs `json:"former_ids,omitzero"`
@@ -139,7 +140,7 @@ func newKeyspace(db *client.DB, k client.KeyspaceInfo) keyspace {
 	return keyspace{
 		Name: k.Name, ID: k.ID, Hashed: k.Partition == client.PartitionHash, Replicas: k.Replicas, Merge: uint32(k.Merge),
 		Delimiter: k.Group.Delimiter, Depth: k.Group.Depth, Length: k.Group.Length, Elements: k.Group.Elements, Quota: k.Quota, Protected: k.Protected,
-		Former: rawclient.Of(db).FormerIDs(k), Rules: rulesOf(k),
+		Former: rawclient.Of(db).FormerIDs(k), Rules: rulesOf(k), Audited: k.Audited,
 	}
 }
 

@@ -89,7 +89,7 @@ func (m *Moment) Keyspace(name string) (client.KeyspaceInfo, bool) {
 	k, ok := m.manifest.named(name)
 	info := client.KeyspaceInfo{
 		Name: k.Name, ID: k.ID, Group: client.GroupRule(k.layout().Group), Replicas: k.Replicas, Merge: client.MergePolicy(k.Merge),
-		Quota: k.Quota, Protected: k.Protected,
+		Quota: k.Quota, Protected: k.Protected, Audited: k.Audited,
 	}
 	if k.Hashed {
 		info.Partition = client.PartitionHash

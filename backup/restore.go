@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
 // RestoreOptions configure Restore. The zero value restores all that a backup has, under the old names.
@@ -94,13 +96,15 @@ type RestoredKeyspace struct {
 //
 // Finally the triggers, schedules and window jobs of the keyspaces are created, paused (see RestoredJob.Continues). Each
 // replaces a job with its id whose keyspace is gone. If any other job has the id, "." and the keyspace's name are appended.
-func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o RestoreOptions) (Restored, error) {
+func Restore(ctx context.Context, db *client.DB, r *Repository, id string, o RestoreOptions) (_ Restored, err error) {
 	s := &restorer{db: db, o: o}
 	if err := s.prepare(ctx, r, id); err != nil {
 		return Restored{}, err
 	}
 	defer s.Close()
-	err := s.fill(ctx)
+	names := lists.Map(s.targets, func(t *target) string { return t.name })
+	defer rawclient.Of(db).Audit(ctx, "restore", s.place.id+" from "+r.name, names...)(&err)
+	err = s.fill(ctx)
 	if err == nil {
 		err = s.markBeginnings(ctx)
 	}

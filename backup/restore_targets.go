@@ -10,6 +10,7 @@ import (
 	"github.com/locuskv/locus/backup/internal/pending"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/version"
 )
 
 // choose lists the keyspaces to restore, and checks that they can have their names.
@@ -60,6 +61,9 @@ func (s *restorer) choose(ctx context.Context) error {
 		if t.quota > 0 && s.version < quotas {
 			reason := fmt.Sprintf("a quota of %d bytes needs cluster version %d: see locus upgrade", t.quota, quotas)
 			t.quota, s.done.Omitted = 0, append(s.done.Omitted, Omission{Kind: "quota", Keyspace: k.Name, Reason: reason})
+		}
+		if t.Audited && version.Number(s.version) < version.Erasure {
+			t.Audited, s.done.Omitted = false, append(s.done.Omitted, Omission{Kind: "audit", Keyspace: k.Name, Reason: "it needs cluster version 20"})
 		}
 		if free, err := s.isFree(ctx, t); err != nil {
 			return err

@@ -67,6 +67,8 @@ type KeyspaceOptions struct {
 	Quota uint64
 	// Protected lets only tables write to the keyspace; see KeyspaceChange.Protected.
 	Protected bool
+	// Audited makes the nodes log all access; see KeyspaceChange.Audited.
+	Audited bool
 	// These are the placement rules; see KeyspaceChange. They need cluster version 19. The keyspace takes no writes
 	// until its creation has ended. If the name belongs to a keyspace with other rules, the error is *InvalidArgumentError.
 	Regions, Zones         []string
@@ -90,6 +92,7 @@ type KeyspaceInfo struct {
 	Quota          uint64 // in bytes; 0: none
 	OverQuota      bool   // writes that add data fail with *DiskFullError
 	Protected      bool   // only tables write to it
+	Audited        bool   // the nodes log all access to it, and to its indexes
 	BeingPlaced    bool   // it is new and empty, and takes no writes until it has moved to where its rules want it
 	former         rawclient.FormerIDs
 }
@@ -123,7 +126,7 @@ func (r raw) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions,
 			Delimiter: uint32(o.Group.Delimiter), Depth: uint32(o.Group.Depth), Length: uint32(o.Group.Length),
 			Elements: uint32(o.Group.Elements),
 		},
-		Regions: o.Regions, Zones: o.Zones, LeaseRegion: o.LeaseRegion, LeaseZone: o.LeaseZone, Strict: o.Strict,
+		Regions: o.Regions, Zones: o.Zones, LeaseRegion: o.LeaseRegion, LeaseZone: o.LeaseZone, Strict: o.Strict, Audited: o.Audited,
 		FormerIds: slices.DeleteFunc(former[:], func(id uint32) bool { return id == 0 }),
 	}
 	if k := idempotency.From(ctx); k != nil && k.Request != nil { // the keyspace's record keeps the ID
@@ -139,11 +142,13 @@ func (r raw) CreateKeyspace(ctx context.Context, name string, o KeyspaceOptions,
 	defer cancel()
 	m, err := call(ctx, r.db, false, rpc(service.CreateKeyspace, req))
 	withoutRules := !locality.RulesOf(req).IsZero() && locality.RulesOf(m.GetKeyspace()).IsZero()
-	if k := keyspaceInfo(m.GetKeyspace()); err == nil && (withoutRules || o.Protected && !k.Protected || k.Group.Elements != o.Group.Elements) {
+	if k := keyspaceInfo(m.GetKeyspace()); err == nil && (withoutRules || o.Audited && !k.Audited || o.Protected && !k.Protected || k.Group.Elements != o.Group.Elements) {
 		// An earlier release has ignored the fields (rule R3), and a group rule can't be added afterwards.
 		_, err = call(ctx, r.db, false, rpc(service.DropKeyspace, &locuspb.DropKeyspaceRequest{Name: name, Id: &k.ID}))
 		reason := "protection and groups of tuple elements need cluster version 14: upgrade all nodes, and run locus upgrade finish"
-		if withoutRules {
+		if o.Audited {
+			reason = "audited keyspaces need cluster version 20: upgrade all nodes, and run locus upgrade finish"
+		} else if withoutRules {
 			reason = "placement rules at creation need cluster version 19: upgrade all nodes, and run locus upgrade finish"
 		}
 		if err != nil {
@@ -228,7 +233,7 @@ func keyspaceInfo(k *locuspb.Keyspace) KeyspaceInfo {
 		Quota: k.GetQuotaBytes(), OverQuota: k.GetOverQuota(), BeingPlaced: locality.BeingPlaced(k),
 		regions: strings.Join(k.GetRegions(), ","), LeaseRegion: k.GetLeaseRegion(), Strict: k.GetStrict(),
 		zones: strings.Join(k.GetZones(), ","), LeaseZone: k.GetLeaseZone(), Merge: cmp.Or(MergePolicy(k.GetMerge()), MergeOff),
-		Group: GroupRule(message.Layout(k).Group), Protected: k.GetProtected(), former: former,
+		Group: GroupRule(message.Layout(k).Group), Protected: k.GetProtected(), Audited: k.GetAudited(), former: former,
 	}
 }
 

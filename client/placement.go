@@ -39,6 +39,9 @@ type KeyspaceChange struct {
 	// It also keeps the keyspace from being dropped. The two keyspaces of a table must both have it, or neither. The
 	// cluster must be at version 14.
 	Protected *bool
+	// Audited makes the nodes count all requests for the keyspace and its indexes in their audit logs. Only an administrator
+	// of the cluster may turn it off. The cluster must be at version 20.
+	Audited *bool
 }
 
 // AlterKeyspace changes where the replicas and leases of a keyspace should be. It returns when the change is recorded; the
@@ -99,6 +102,9 @@ func (db *DB) alter(ctx context.Context, name string, c KeyspaceChange) error {
 	}
 	if c.Quota != nil {
 		req.Changes, req.QuotaBytes = append(req.Changes, api.AlterQuota), *c.Quota
+	}
+	if c.Audited != nil {
+		req.Changes, req.Audited = append(req.Changes, "audited"), *c.Audited
 	}
 	if c.Protected != nil {
 		req.Changes, req.Protected = append(req.Changes, api.AlterProtected), *c.Protected

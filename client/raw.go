@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/protocol/clientcore"
 	"github.com/locuskv/locus/internal/protocol/rawclient"
@@ -20,6 +21,25 @@ func (r raw) Do(ctx context.Context, op clientcore.Op) clientcore.Done {
 	done := r.db.driver.Do(ctx, op)
 	done.Err = public(done.Err, nil)
 	return done
+}
+
+// Audit reports to the audit log that some work starts, and returns the function that reports its outcome. The work goes
+// ahead if no node takes a report, because earlier releases take none.
+func (r raw) Audit(ctx context.Context, action, object string, keyspaces ...string) (finish func(*error)) {
+	report := func(ctx context.Context, outcome string) {
+		ctx, cancel := context.WithTimeout(ctx, attemptTimeout*3/2) // enough to pass over one silent node
+		defer cancel()
+		req := &locuspb.AuditRequest{Action: action, Object: api.Text(object), Keyspaces: keyspaces, Outcome: outcome}
+		_, _ = callNew(ctx, r.db, "audit reports", rpc(service.Audit, req))
+	}
+	report(ctx, "started")
+	return func(err *error) {
+		outcome := "succeeded"
+		if *err != nil {
+			outcome = "failed"
+		}
+		report(context.WithoutCancel(ctx), outcome)
+	}
 }
 
 // SetLocal makes o the options of a client that runs in a node. It precedes Open, so it works with a zero DB.

@@ -109,6 +109,11 @@ func (d *core) changed(old *locuspb.Keyspace, req *locuspb.AlterKeyspaceRequest)
 					return nil, err
 				}
 			}
+		case "audited":
+			if err := d.needVersion(version.Erasure); err != nil {
+				return nil, err
+			}
+			ks.Audited = req.Audited
 		case api.AlterPauseLocks, api.AlterResumeLocks:
 			if ks.Id != req.Id {
 				return nil, &api.KeyspaceExistsError{Name: req.Name}

@@ -127,3 +127,14 @@ func TestL46IndexesKeepTheirReplicasAndTheirOwnBinding(t *testing.T) {
 		require.ErrorContains(t, alter(1, "us"), "must be too")
 	})
 }
+
+func TestAuditNeedsItsVersion(t *testing.T) {
+	var created error
+	withRegions(t, func(d *core) {
+		d.cat.version.at = version.Erasure - 1
+		_, err := d.prepareAlter(&locuspb.AlterKeyspaceRequest{Name: "k", Changes: []string{"audited"}, Audited: true})
+		require.ErrorContains(t, err, "version 20")
+		d.create(&locuspb.CreateKeyspaceRequest{Name: "n", Audited: true}, func(_ *locuspb.Keyspace, err error) { created = err })
+	})
+	require.ErrorContains(t, created, "version 20")
+}

@@ -77,6 +77,9 @@ func (d *core) create(req *locuspb.CreateKeyspaceRequest, done func(*locuspb.Key
 	if err == nil && (req.Protected || req.Group.GetElements() > 0) {
 		err = d.needVersion(version.Applications)
 	}
+	if err == nil && req.Audited {
+		err = d.needVersion(version.Erasure)
+	}
 	if err != nil {
 		d.effect(func() { done(nil, err) })
 		return
@@ -160,7 +163,7 @@ func (d *core) prepareCreate(req *locuspb.CreateKeyspaceRequest) (*locuspb.Keysp
 func newKeyspace(req *locuspb.CreateKeyspaceRequest, id uint32) *locuspb.Keyspace {
 	ks := &locuspb.Keyspace{
 		Name: req.Name, Id: id, Partition: req.Partition, Replicas: req.Replicas, QuotaBytes: req.QuotaBytes, Creating: true,
-		Protected: req.Protected,
+		Protected: req.Protected, Audited: req.Audited,
 	}
 	locality.RulesOf(req).Apply(ks)
 	if g := req.Group; g.GetDepth() > 0 || g.GetLength() > 0 || g.GetElements() > 0 {

@@ -99,6 +99,7 @@ func (d *core) prepareRename(req *locuspb.RenameKeyspaceRequest, all []*locuspb.
 	}
 	renamed = proto.CloneOf(from)
 	renamed.Name, renamed.RenamedFrom = req.To, req.From
+	renamed.Audited = from.Audited || to.GetAudited() // the backup may be older than the audit
 	if d.limitsHistory(req.To) {
 		renamed.NamedAt = NamePending
 	}

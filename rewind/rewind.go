@@ -24,6 +24,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/tableclient"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/udf/operators"
 )
@@ -93,7 +94,8 @@ func Plan(ctx context.Context, db *client.DB, o Options) (Report, error) {
 //
 // After any error the report has the writes that are known to be made, and Apply can be called again. Each call takes its
 // own snapshot, so without OnlyMissing it also undoes what others have written during an earlier call.
-func Apply(ctx context.Context, db *client.DB, o Options) (Report, error) {
+func Apply(ctx context.Context, db *client.DB, o Options) (_ Report, err error) {
+	defer rawclient.Of(db).Audit(ctx, "rewind", o.Table, o.Keyspace)(&err)
 	report, err := with(ctx, db, o, func(r *run) error { return r.apply(ctx, maxWaiting) })
 	if err == nil && report.Refused > 0 {
 		err = fmt.Errorf("%w: %d of the records could not be rewound", ErrIncomplete, report.Refused)

@@ -25,6 +25,7 @@ import (
 	"github.com/locuskv/locus/server/gateway"
 	"github.com/locuskv/locus/server/gossip"
 	"github.com/locuskv/locus/server/internal/auth"
+	"github.com/locuskv/locus/server/internal/auth/audit"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/compute/fnservice"
 	"github.com/locuskv/locus/server/internal/compute/fuel"
@@ -89,7 +90,7 @@ func (n *node) assemble(context.Context) error {
 	n.functions = functions.NewManager(functions.Config{
 		Node: n.ident.NodeID, Native: n.o.Functions.With(append(operators.Functions(), redisfunc.Function(), queuefunc.Gated(&n.gate), lockfunc.Function(), procedure.Do(), procedure.List())...),
 		Compiler: compiler, Limit: n.o.maxCompiled, Map: n.cmap, Store: n.ident.StoreID,
-		FS: n.dir.FS, Dir: n.dir.File(datadir.ModuleDir),
+		FS: n.dir.FS, Dir: n.dir.File(datadir.ModuleDir), Audit: audit.Access{Log: n.auditLog, Map: n.cmap},
 		Gate: &n.gate, List: n.fnService.VersionsOf, Clock: boottime.Now, Refresh: n.refreshMap,
 		Fetch: func(ctx context.Context, hash string) ([]byte, error) { return n.catalog.Module(ctx, hash) },
 		Exempt: func(ctx context.Context, req *locuspb.KeepVersionRequest) error {

@@ -77,12 +77,14 @@ func (s *authService) WhoAmI(ctx context.Context, _ *authpb.WhoAmIRequest) (*aut
 	return resp, nil
 }
 
+func (s *locusService) Audit(ctx context.Context, req *locuspb.AuditRequest) (*locuspb.AuditResponse, error) {
+	return &locuspb.AuditResponse{}, authorize.Report(authorize.CallerOf(ctx), req)
+}
+
 // openAuthority opens the audit log and the node's copy of the users.
 func (n *node) openAuthority(context.Context) (err error) {
-	if n.o.AuditLog != "" {
-		if n.auditLog, err = audit.Open(n.o.AuditLog, n.log); err != nil {
-			return optionError("--audit-log", "%v", err)
-		}
+	if n.auditLog, err = audit.Open(n.o.AuditLog, n.log); err != nil {
+		return optionError("--audit-log", "%v", err)
 	}
 	n.authority, err = auth.Open(auth.Config{
 		FS: n.dir.FS, Path: n.dir.File(datadir.AuthFile), Predates: n.dir.Fresh || n.dir.Format() < version.Users,

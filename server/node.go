@@ -94,7 +94,7 @@ type node struct {
 	receiver       *transport.Receiver
 	store          *raftstore.Store
 
-	auditLog  *audit.Log // nil without Options.AuditLog
+	auditLog  *audit.Log
 	authority *auth.Authority
 	keeper    *auth.Keeper
 	checker   *authorize.Checker

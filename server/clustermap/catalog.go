@@ -17,8 +17,9 @@ type catalog struct {
 	namedAt ordered.Map[uint64, int] // counts the keyspaces with each Keyspace.NamedAt
 	// maxID is the highest keyspace id that the driver has ever sent with a map. Ids rise and are never reused, so a
 	// keyspace with an id up to this one that the map does not list has been dropped.
-	maxID ids.KeyspaceID
-	own   ids.KeyspaceID // see Map.Own
+	maxID   ids.KeyspaceID
+	own     ids.KeyspaceID // see Map.Own
+	audited bool           // see Map.HasAudited
 }
 
 func (c *catalog) get(id ids.KeyspaceID) *locuspb.Keyspace {
@@ -57,6 +58,7 @@ func (c *catalog) put(k *locuspb.Keyspace) {
 	id := ids.KeyspaceID(k.GetId())
 	c.remove(id)
 	ordered.AsMap(&c.byID).Set(id, k)
+	c.audited = c.audited || k.GetAudited()
 	if strings.HasPrefix(k.GetName(), "~") { // there is one at most, the jobs'
 		c.own = id
 	}

@@ -367,6 +367,18 @@ func (m *Map) ProtectedKey(id ids.KeyspaceID, key []byte) error {
 	return m.Protected(id)
 }
 
+// HasAudited reports whether any keyspace is audited. It may stay true after the last audit has ended.
+func (m *Map) HasAudited() bool { return m.load().keyspaces.audited }
+
+// Audited reports whether a keyspace is audited, or has the indexes of one that is.
+func (m *Map) Audited(id ids.KeyspaceID) bool {
+	k := m.load().keyspaces.get(id)
+	if records, ok := strings.CutSuffix(k.GetName(), keys.IndexSuffix); ok && !k.Audited {
+		k, _ = m.Keyspace(records)
+	}
+	return k.GetAudited()
+}
+
 // Own reports whether a keyspace belongs to the cluster itself, beside the system keyspace: its name begins with "~". Users
 // can't access it.
 func (m *Map) Own(id ids.KeyspaceID) bool { return id != 0 && id == m.load().keyspaces.own }

@@ -24,6 +24,8 @@ type Procedure struct {
 	// Sequenced says that the run holds up the sequencer of a range. It then has the limits of a call on a key, and
 	// fails with context.DeadlineExceeded if it takes longer than one may.
 	Sequenced bool
+	// OnAccess, unless it is nil, is called with the keyspace of each successful access.
+	OnAccess func(keyspace string)
 
 	// Used counts what the run has read and written. Log holds the lines that it has logged.
 	Used Usage
@@ -49,7 +51,7 @@ func (p *Procedure) Run(ctx context.Context, tx txn.Tx) (udf.Outcome, error) {
 		ctx = limited
 	}
 	p.Log.Context = ctx
-	counted := fulltx.Wrap(tx, (*usageHooks)(&p.Used))
+	counted := fulltx.Wrap(tx, (*usageHooks)(p))
 	out, err := f.CallProcedure(&p.Log, &counted, p.Info, p.Codec, p.Argument)
 	if p.Sequenced && ctx.Err() != nil {
 		err = ctx.Err()
@@ -58,14 +60,17 @@ func (p *Procedure) Run(ctx context.Context, tx txn.Tx) (udf.Outcome, error) {
 }
 
 // usageHooks records the usage of a transaction. A write counts even if it fails.
-type usageHooks Usage
+type usageHooks Procedure
 
-func (u *usageHooks) Before(*fulltx.Access) error { return nil }
+func (h *usageHooks) Before(*fulltx.Access) error { return nil }
 
-func (u *usageHooks) After(a *fulltx.Access, err error) error { return cmp.Or(err, a.Each(u.count)) }
+func (h *usageHooks) After(a *fulltx.Access, err error) error { return cmp.Or(err, a.Each(h.count)) }
 
-func (u *usageHooks) count(a *fulltx.Access) error {
-	switch a.Kind {
+func (h *usageHooks) count(a *fulltx.Access) error {
+	if h.OnAccess != nil {
+		h.OnAccess(a.Keyspace)
+	}
+	switch u := &h.Used; a.Kind {
 	case fulltx.Send: // a message is not a record
 	case fulltx.Read, fulltx.ReadNext:
 		if a.Found {

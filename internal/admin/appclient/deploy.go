@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/namepattern"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/structures/appdef"
 	"github.com/locuskv/locus/internal/structures/appfmt"
@@ -87,6 +88,7 @@ func Deploy(ctx context.Context, db *client.DB, app string, m Module, o Options)
 	if err != nil || o.DryRun || len(d.Steps) == 0 {
 		return d.Plan, err
 	}
+	defer rawclient.Of(db).Audit(ctx, "deploy", "hash="+d.hash, app)(&err)
 	for _, k := range absent {
 		if k.ID == 0 {
 			err = db.CreateKeyspace(ctx, k.Name, client.KeyspaceOptions{Protected: true, Group: k.Group})

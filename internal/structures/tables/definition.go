@@ -1,11 +1,15 @@
 package tables
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/txn"
 )
@@ -163,7 +167,32 @@ func (t *Table) definitionKey() (keyspace string, key []byte) {
 		key, _ = tuple.Append(make([]byte, 0, usualKeyBytes), nil, copyTag, t.member)
 		return t.keyspace, key
 	}
-	return t.keyspace + IndexSuffix, tuple.MustPack(0, "definition")
+	return t.keyspace + IndexSuffix, []byte(plainDefinitionKey)
+}
+
+var plainDefinitionKey = string(tuple.MustPack(0, "definition"))
+
+// DescribeWrite returns the name of a table and its new definition, if a write stores or deletes that, and otherwise "".
+// It also returns "" for the progress of Partition, which is the key of a record.
+func DescribeWrite(keyspace string, partitioned bool, key, value []byte) string {
+	name, ofIndexes := strings.CutSuffix(keyspace, IndexSuffix)
+	if member, ok := bytes.CutPrefix(key, []byte(appfmt.Definitions)); ok && partitioned {
+		elements, err := tuple.Unpack(member)
+		if err != nil || len(elements) != 1 {
+			return ""
+		}
+		name = appfmt.Name(keyspace, fmt.Sprint(elements[0]))
+	} else if !ofIndexes || string(key) != plainDefinitionKey {
+		return ""
+	}
+	var s stored
+	if json.Unmarshal(value, &s) != nil {
+		return name + " dropped"
+	} else if s.Boundary != nil {
+		return ""
+	}
+	known, _ := json.Marshal(s) // it has just been decoded
+	return name + " " + string(known)
 }
 
 // loadAny reads the definition. It returns nil if there is none, and also returns one that is being dropped.

@@ -264,6 +264,7 @@ type auditEvent struct {
 	Action, Keyspace, Object  string
 	Outcome, Reason           string
 	Count                     uint64
+	Reported                  bool
 }
 
 func TestAuditLog(t *testing.T) {
@@ -291,6 +292,9 @@ func TestAuditLog(t *testing.T) {
 		for line := range strings.Lines(string(text)) {
 			var e auditEvent
 			require.NoError(t, json.Unmarshal([]byte(line), &e))
+			if e.Outcome == "counted" {
+				continue
+			}
 			require.True(t, !e.Time.IsZero() && e.Credential != "" && strings.HasPrefix(e.Address, "127.0.0.1:"), line)
 			e.Time, e.Credential, e.Address = time.Time{}, "", ""
 			events = append(events, e)
@@ -305,7 +309,7 @@ func TestAuditLog(t *testing.T) {
 				User: "root", Action: "RegisterModule", Object: fmt.Sprintf("hash=%x inactive=false", sha256.Sum256(nil)),
 				Outcome: "failed", Reason: "the module was refused: it is empty",
 			},
-			{User: "alice", Action: "write", Keyspace: ks, Outcome: "refused", Reason: `needs write on prefix "k" of keyspace "` + ks + `"`},
+			{User: "alice", Action: "write", Keyspace: ks, Outcome: "refused", Reason: `needs write on keyspace "` + ks + `"`},
 			{Action: "Batch", Outcome: "refused", Reason: "authentication failed: the token is not valid: it has been revoked, has expired, or belongs to another cluster"},
 		})
 	})

@@ -93,7 +93,7 @@ func TestEveryRequest(t *testing.T) {
 				assert.Equal(t, allowed, !errors.Is(err, api.ErrPermission), "%s as %s: %v", what, user, err)
 			}
 			err := send(t.Context(), conn.as(monitor.Secret), row)
-			observes := slices.Contains(observations, path.Base(row.method))
+			observes := slices.Contains(observations, path.Base(row.method)) || row.method == pb.Locus_Erase_FullMethodName && proto.Size(row.request) == 0
 			assert.Equal(t, observes, !errors.Is(err, api.ErrPermission), "%s with a token for monitoring: %v", what, err)
 			for _, token := range []string{"", "locus_0", "for:726f6f74"} { // the last one is a frontend's token for root
 				assert.ErrorIs(t, send(t.Context(), conn.as(token), row), api.ErrPermission, "%s with the token %q", what, token)
@@ -267,6 +267,12 @@ func methodRows(l, other keys.Layout, name, job, sink string) []row {
 		{pb.Locus_CreateKeyspace_FullMethodName, &pb.CreateKeyspaceRequest{Name: name, QuotaBytes: 1 << 40}, nobody},
 		{pb.Locus_AlterKeyspace_FullMethodName, &pb.AlterKeyspaceRequest{Name: name, Changes: []string{api.AlterQuota}}, nobody},
 		{pb.Locus_DropKeyspace_FullMethodName, &pb.DropKeyspaceRequest{Name: name, Id: new(uint32(0))}, "owner"},
+		{pb.Locus_AlterKeyspace_FullMethodName, &pb.AlterKeyspaceRequest{Name: name, Changes: []string{"audited"}, Audited: true}, "owner"},
+		{pb.Locus_AlterKeyspace_FullMethodName, &pb.AlterKeyspaceRequest{Name: name, Changes: []string{"audited"}}, nobody},
+		{pb.Locus_Audit_FullMethodName, empty, everybody},
+		{pb.Locus_Erase_FullMethodName, empty, nobody},
+		{pb.Locus_Erase_FullMethodName, &pb.EraseRequest{Cancel: true}, nobody},
+		{pb.Locus_Erase_FullMethodName, &pb.EraseRequest{EveryMs: new(int64)}, nobody},
 		{pb.Locus_SetRetention_FullMethodName, empty, nobody},
 		{pb.Locus_FinishUpgrade_FullMethodName, empty, nobody},
 	}

@@ -22,6 +22,7 @@ type keyspaceInfo struct {
 	GroupLen      int      `json:"group_len,omitempty"`
 	GroupElements int      `json:"group_elements,omitempty"`
 	Protected     bool     `json:"protected,omitempty"`
+	Audited       bool     `json:"audited,omitempty"`
 	Replicas      int      `json:"replicas"`
 	Zones         []string `json:"zones,omitempty"`
 	LeaseZone     string   `json:"lease_zone,omitempty"`
@@ -49,7 +50,7 @@ func keyspaceInfoOf(k client.KeyspaceSize) keyspaceInfo {
 	out := keyspaceInfo{
 		Name: k.Name, Partition: "range", GroupDepth: k.Group.Depth, GroupLen: k.Group.Length,
 		Replicas: cmp.Or(k.Replicas, defaultReplicas), Zones: k.Zones(), LeaseZone: k.LeaseZone, Merge: k.Merge.String(),
-		Regions: k.Regions(), LeaseRegion: k.LeaseRegion, Strict: k.Strict,
+		Regions: k.Regions(), LeaseRegion: k.LeaseRegion, Strict: k.Strict, Audited: k.Audited,
 		Bytes: k.Bytes, Quota: k.Quota, OverQuota: k.OverQuota, GroupElements: k.Group.Elements, Protected: k.Protected,
 	}
 	if k.Partition == client.PartitionHash {

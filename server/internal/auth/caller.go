@@ -236,7 +236,9 @@ func (c *Caller) Refused(action string, err error) {
 	c.a.refused.Add(1)
 	e := audit.Event{Action: action, Reason: strings.TrimPrefix(err.Error(), "locus: ")}
 	if denied, ok := errors.AsType[*api.DeniedError](err); ok && denied.Needs.Permission != "" {
-		e.Keyspace, e.Reason = denied.Needs.Keyspace, "needs "+denied.Needs.String()
+		needs := denied.Needs
+		needs.Prefix = nil // it may be the key of a record
+		e.Keyspace, e.Reason = needs.Keyspace, "needs "+needs.String()
 	}
 	c.a.Audit.RecordRefusal(c.signed(e))
 }

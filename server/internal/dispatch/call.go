@@ -102,6 +102,7 @@ func (d *Dispatcher) AdmitOwnCall(req *locuspb.Request, done func(release func()
 		return ready, err
 	}, func() {
 		cancel()
+		d.c.Functions.Audit.CountKey(req.GetCall().Caller, "task_run", req.GetCall().Key)
 		if held.IsProcedure() {
 			req.Op = &locuspb.Request_Procedure{Procedure: req.GetCall()}
 		}

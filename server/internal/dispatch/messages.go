@@ -48,6 +48,7 @@ func (d *Dispatcher) deliver(ctx context.Context, req *locuspb.Request, m *locus
 		code := api.CodeOf(err)
 		switch {
 		case err == nil:
+			d.c.Functions.Audit.CountKey(x.Caller, "message", m.Key)
 			x.Function, x.Version, x.Procedure = call.Function, call.Version, f.IsProcedure()
 		case code == api.CodeKeyspaceNotFound, message.Retryable(err), code == api.CodeDiskFull, ctx.Err() != nil:
 			if i == 0 {

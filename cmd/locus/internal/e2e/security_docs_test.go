@@ -5,6 +5,7 @@ package e2e
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/locuskv/locus/bench/cluster/clustertest"
 	"github.com/locuskv/locus/internal/testutil/testflag"
+	"github.com/locuskv/locus/locustest"
+	"github.com/locuskv/locus/server"
 )
 
 // TestSecurityPage runs the commands of docs/operations/security.md as they are printed, in one shell. They have a network of
@@ -78,4 +81,19 @@ func shellBlocks(page string) string {
 		}
 	}
 	return out.String()
+}
+
+func TestAuditCommands(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		file := filepath.Join(t.TempDir(), "audit")
+		c := locustest.New(t, locustest.Configure(func(_ int, o *server.Options) { o.AuditLog = file }))
+		env := map[string]string{"LOCUS_ADDR": c.Nodes[0].Addr()}
+		prints(t, env, `audited +all access`, "keyspace", "create", "orders", "--audit")
+		prints(t, env, `orders \(audited\)`, "keyspace", "list")
+		succeeds(t, env, "export -k orders -")
+		prints(t, env, `group .*\nmerge`, "keyspace", "alter", "orders", "--audit=false")
+		log, err := os.ReadFile(file)
+		require.NoError(t, err)
+		require.Contains(t, string(log), `"action":"export","keyspace":"orders","object":"-","outcome":"succeeded","reported":true`)
+	})
 }

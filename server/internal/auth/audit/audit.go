@@ -1,4 +1,4 @@
-// Package audit writes a node's audit log: one line of JSON for each administrative action and each refusal.
+// Package audit writes a node's audit log: one line of JSON for each administrative action, refusal and count of requests.
 //
 // A line that can't be written goes to the node's log instead, and the action goes ahead. Otherwise a full disk would
 // keep administrators from dropping a keyspace to make room.
@@ -9,11 +9,16 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/server/clustermap"
 )
 
 // Outcomes of an Event.
@@ -22,13 +27,19 @@ const (
 	Succeeded  = "succeeded"
 	Failed     = "failed"
 	Refused    = "refused"
+	Counted    = "counted"    // stands for Count requests in the minute that begins at Time
 	Suppressed = "suppressed" // stands for Count refusals that were not written
 )
 
-// refusalsPerSecond bounds the lines that strangers can cause.
-const refusalsPerSecond = 10
+const (
+	refusalsPerSecond = 10      // bounds the lines that strangers can cause
+	reportBurst       = 100     // reports of clients that get their own lines before the limit of one per second applies
+	maxCounts         = 1 << 16 // lines for a minute; further requests are counted without their user and keyspace
+)
 
-// Event is one line. It never has a value of a record, an argument of a call, or a token.
+type countKey struct{ user, action, keyspace string }
+
+// Event is one line. It never has a key or a value of a record, an argument of a call, or a token.
 type Event struct {
 	Time       time.Time `json:"time"`
 	User       string    `json:"user,omitempty"`
@@ -40,19 +51,25 @@ type Event struct {
 	Outcome    string    `json:"outcome"`
 	Reason     string    `json:"reason,omitempty"`
 	Count      uint64    `json:"count,omitempty"`
+	Reported   bool      `json:"reported,omitempty"` // a client has said so, and the node has verified only its identity
 }
 
-// Log is an audit log. A nil Log discards all events.
+// Log is an audit log. One without a file writes counts to the node's log, and discards all other events.
 type Log struct {
 	path     string
 	fallback *slog.Logger
 	limiter  *rate.Limiter
+	reports  *rate.Limiter
 	refusals chan Event
 	stop     chan struct{}
 	writer   sync.WaitGroup
 
 	suppressed, failures atomic.Uint64
 
+	counts struct {
+		sync.Mutex
+		by map[countKey]uint64
+	}
 	mu struct {
 		sync.Mutex
 		file *os.File // nil after a failure, and after Close
@@ -60,22 +77,30 @@ type Log struct {
 	}
 }
 
-// Open appends to the file at path, and creates it if necessary. The caller must close the log.
+// Open appends to the file at path, and creates it if necessary. The path may be empty. The caller must close the log.
 func Open(path string, fallback *slog.Logger) (*Log, error) {
 	l := &Log{
 		path: path, fallback: fallback, limiter: rate.NewLimiter(refusalsPerSecond, refusalsPerSecond),
-		refusals: make(chan Event, 4*refusalsPerSecond), stop: make(chan struct{}),
+		refusals: make(chan Event, 4*refusalsPerSecond), stop: make(chan struct{}), reports: rate.NewLimiter(1, reportBurst),
 	}
-	if err := l.reopen(); err != nil {
+	l.counts.by = make(map[countKey]uint64)
+	if err := l.reopen(); err != nil && l.HasFile() {
 		return nil, err
 	}
-	l.writer.Go(l.writeRefusals)
+	l.writer.Go(l.writeInBackground)
 	return l, nil
 }
 
-// Record writes an event, and returns when it is durable.
+// HasFile reports whether the log, which may be nil, keeps all kinds of events.
+func (l *Log) HasFile() bool { return l != nil && l.path != "" }
+
+// Record writes an event, and returns when it is durable. If there are too many reported events, it only counts them.
 func (l *Log) Record(e Event) {
-	if l != nil {
+	switch {
+	case !l.HasFile():
+	case e.Reported && !l.reports.Allow():
+		l.Count(e.User, "reported "+e.Action, "")
+	default:
 		e.Time = time.Now()
 		l.write(e, true)
 	}
@@ -83,7 +108,7 @@ func (l *Log) Record(e Event) {
 
 // RecordRefusal writes an event in the background, or only counts it if there are too many. It never blocks.
 func (l *Log) RecordRefusal(e Event) {
-	if l == nil {
+	if !l.HasFile() {
 		return
 	}
 	e.Time, e.Outcome = time.Now(), Refused
@@ -97,6 +122,17 @@ func (l *Log) RecordRefusal(e Event) {
 	l.suppressed.Add(1)
 }
 
+// Count adds a request to the line that is written for its user, action and keyspace when the minute ends. It does no I/O.
+func (l *Log) Count(user, action, keyspace string) {
+	l.counts.Lock()
+	defer l.counts.Unlock()
+	key := countKey{user, action, keyspace}
+	if len(l.counts.by) >= maxCounts && l.counts.by[key] == 0 {
+		key = countKey{action: action}
+	}
+	l.counts.by[key]++
+}
+
 // Failures returns the number of events that could not be written to the file.
 func (l *Log) Failures() uint64 {
 	if l == nil {
@@ -105,7 +141,7 @@ func (l *Log) Failures() uint64 {
 	return l.failures.Load()
 }
 
-// Close writes the remaining refusals. REQUIRES: no call of Record is running or follows.
+// Close writes the remaining refusals and counts. REQUIRES: no call of Record is running or follows.
 func (l *Log) Close() error {
 	if l == nil {
 		return nil
@@ -117,20 +153,25 @@ func (l *Log) Close() error {
 	return l.closeFile()
 }
 
-func (l *Log) writeRefusals() {
+func (l *Log) writeInBackground() {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	for {
+	for minute := time.Now().Truncate(time.Minute); ; {
 		select {
 		case e := <-l.refusals:
 			l.write(e, false)
 		case <-tick.C:
 			l.writeSuppressed()
+			if next := time.Now().Truncate(time.Minute); !next.Equal(minute) {
+				l.writeCounts(minute)
+				minute = next
+			}
 		case <-l.stop:
 			for range len(l.refusals) {
 				l.write(<-l.refusals, false)
 			}
 			l.writeSuppressed()
+			l.writeCounts(minute)
 			return
 		}
 	}
@@ -142,9 +183,24 @@ func (l *Log) writeSuppressed() {
 	}
 }
 
+func (l *Log) writeCounts(minute time.Time) {
+	l.counts.Lock()
+	by := l.counts.by
+	l.counts.by = make(map[countKey]uint64)
+	l.counts.Unlock()
+	for k, n := range by {
+		delete(by, k) // the last line syncs all
+		l.write(Event{Time: minute, User: k.user, Action: k.action, Keyspace: k.keyspace, Outcome: Counted, Count: n}, len(by) == 0)
+	}
+}
+
 func (l *Log) write(e Event, durably bool) {
 	e.Time = e.Time.UTC()
 	line, _ := json.Marshal(e) // strings, a number and the present time can't fail
+	if !l.HasFile() {
+		l.fallback.Warn("an audited keyspace was accessed, and the node has no --audit-log", "event", string(line))
+		return
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.append(line, durably); err != nil {
@@ -197,4 +253,42 @@ func (l *Log) closeFile() error {
 		return nil
 	}
 	return f.Close()
+}
+
+// Access counts the requests for audited keyspaces. The zero value counts nothing.
+// The node that authorizes a request counts it for each keyspace that it names. Procedures, views, jobs, tasks and messages
+// are also counted where they run, because their requests don't name all that they access.
+type Access struct {
+	Log *Log
+	Map *clustermap.Map
+}
+
+// Count counts a request for each of the keyspaces that is audited. user is an owner, as in share.Claimant.
+func (a Access) Count(user, action string, keyspaces ...ids.KeyspaceID) {
+	for _, id := range keyspaces {
+		if a.Map != nil && a.Map.HasAudited() && a.Map.Audited(id) {
+			a.Log.Count(user, action, a.Map.NameOf(id))
+		}
+	}
+}
+
+// CountKey is Count for the keyspace of a global key.
+func (a Access) CountKey(user, action string, key []byte) {
+	id, _ := keys.KeyspaceOf(key)
+	a.Count(user, action, id)
+}
+
+// CountRun returns a value for host.Procedure.OnAccess, which counts one run once for each keyspace that it accesses.
+func (a Access) CountRun(user, action string) func(keyspace string) {
+	if a.Map == nil || !a.Map.HasAudited() {
+		return nil
+	}
+	var seen []string
+	return func(name string) {
+		if !slices.Contains(seen, name) {
+			seen = append(seen, name)
+			k, _ := a.Map.Keyspace(name)
+			a.Count(user, action, ids.KeyspaceID(k.GetId()))
+		}
+	}
 }

@@ -6,7 +6,10 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strconv"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -60,4 +63,58 @@ func TestRotationAndFailure(t *testing.T) {
 	l.Record(Event{Action: "fourth"})
 	require.NoError(t, l.Close())
 	require.Equal(t, "fourth", read(t, name)[0].Action)
+}
+
+func TestCountsByMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		name, began := filepath.Join(t.TempDir(), "audit"), time.Now().UTC()
+		l, err := Open(name, slog.Default())
+		require.NoError(t, err)
+		for range 10 {
+			l.Count("ann", "get", "orders")
+			time.Sleep(7 * time.Second)
+		}
+		first := Event{Time: began, User: "ann", Action: "get", Keyspace: "orders", Outcome: Counted, Count: 9}
+		require.Equal(t, []Event{first}, read(t, name))
+		require.NoError(t, l.Close())
+		second := first
+		second.Time, second.Count = began.Add(time.Minute), 1
+		require.Equal(t, []Event{first, second}, read(t, name))
+	})
+}
+
+func TestCountsAreBounded(t *testing.T) {
+	var l Log
+	l.counts.by = make(map[countKey]uint64)
+	for i := range maxCounts + 5 {
+		l.Count(strconv.Itoa(i), "get", "orders")
+	}
+	require.Len(t, l.counts.by, maxCounts+1)
+	require.EqualValues(t, 5, l.counts.by[countKey{action: "get"}])
+}
+
+func TestOnlyCountsGoToTheNodesLog(t *testing.T) {
+	var fallback bytes.Buffer
+	l, err := Open("", slog.New(slog.NewTextHandler(&fallback, nil)))
+	require.NoError(t, err)
+	l.Record(Event{Action: "other"})
+	l.RecordRefusal(Event{Action: "other"})
+	l.Count("ann", "get", "orders")
+	require.NoError(t, l.Close())
+	require.Contains(t, fallback.String(), "orders")
+	require.NotContains(t, fallback.String(), "other")
+}
+
+func TestTooManyReportsAreCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		name := filepath.Join(t.TempDir(), "audit")
+		l, err := Open(name, slog.Default())
+		require.NoError(t, err)
+		for range reportBurst + 1000 {
+			l.Record(Event{User: "ann", Action: "export", Reported: true})
+		}
+		require.NoError(t, l.Close())
+		want := Event{Time: time.Now().UTC(), User: "ann", Action: "reported export", Outcome: Counted, Count: 1000}
+		require.Equal(t, []Event{want}, read(t, name)[reportBurst:])
+	})
 }

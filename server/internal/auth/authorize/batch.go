@@ -35,8 +35,8 @@ func (c *Checker) Requests(ctx context.Context, next Executor) Executor {
 // stream is the Batch stream of one caller.
 type stream struct {
 	*Checker
-	caller *auth.Caller
-	next   Executor
+	caller   *auth.Caller
+	executor Executor // is called through next
 }
 
 // execute does not block, and allocates nothing for a get or a put that is allowed.

@@ -99,9 +99,13 @@ func actionOf(method string) string {
 	return api.Text(name[:min(len(name), 64)])
 }
 
-// admit checks a request. It returns the context for its execution, and a scope if its responses must be filtered.
+// admit checks and counts a request. It returns the context for its execution, and a scope if its responses must be filtered.
 func (c *Checker) admit(ctx context.Context, caller *auth.Caller, method string, req any) (_ context.Context, s *scope, err error) {
-	defer func() { caller.Refused(actionOf(method), err) }()
+	defer func() {
+		if caller.Refused(actionOf(method), err); err == nil {
+			err = c.countCall(ctx, caller, method, req)
+		}
+	}()
 	r, listed := methods[method]
 	if !listed {
 		return ctx, nil, api.ErrPermission
@@ -140,7 +144,7 @@ func (c *Checker) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo
 		return nil, err
 	}
 	r := methods[info.FullMethod]
-	if r.audited {
+	if r.audited && !pollsErasure(req) {
 		finish := c.audit(caller, actionOf(info.FullMethod), req)
 		defer func() { finish(err) }()
 	}

@@ -51,6 +51,7 @@ var methods = map[string]rule{
 	locuspb.Locus_StoreClock_FullMethodName:       plumbing, // it shows no more than routes do
 	locuspb.Locus_LookupKeyspace_FullMethodName:   plumbing,
 	locuspb.Locus_Release_FullMethodName:          plumbing, // the placement driver checks the owner (rule U19)
+	locuspb.Locus_Audit_FullMethodName:            plumbing, // the log has a limit of its own
 	locuspb.Locus_Hold_FullMethodName:             anyUser,
 	locuspb.Locus_AdvanceBackup_FullMethodName:    anyUser, // each user has positions of its own (rule C17)
 	locuspb.Locus_ListKeyspaces_FullMethodName:    anyUser,
@@ -76,7 +77,7 @@ var methods = map[string]rule{
 	locuspb.Locus_DrainNode_FullMethodName:        administration,
 	locuspb.Locus_DecommissionNode_FullMethodName: administration,
 	locuspb.Locus_SetRetention_FullMethodName:     administration,
-	locuspb.Locus_Erase_FullMethodName:            administration,
+	locuspb.Locus_Erase_FullMethodName:            {check: on(checkErase), audited: true},
 	locuspb.Locus_FinishUpgrade_FullMethodName:    administration,
 	locuspb.Locus_ApplyRecovery_FullMethodName:    administration,
 	locuspb.Locus_RegisterFunction_FullMethodName: administration,
@@ -104,12 +105,13 @@ var methods = map[string]rule{
 
 var keyspaceAdministration = rule{check: on(checkKeyspaceChange), audited: true}
 
-// checkKeyspaceChange lets the administrators of a keyspace change everything but its quota. The rules of the system range
-// are for the cluster's administrators.
+// checkKeyspaceChange lets the administrators of a keyspace change everything but its quota and the end of its audit.
+// Those, and the rules of the system range, are for the cluster's administrators.
 func checkKeyspaceChange(s *scope, req interface{ GetName() string }) {
 	create, _ := req.(*locuspb.CreateKeyspaceRequest)
 	alter, _ := req.(*locuspb.AlterKeyspaceRequest)
-	if create.GetQuotaBytes() != 0 || slices.Contains(alter.GetChanges(), api.AlterQuota) || req.GetName() == locality.System {
+	endsAudit := slices.Contains(alter.GetChanges(), "audited") && !alter.GetAudited()
+	if endsAudit || create.GetQuotaBytes() != 0 || slices.Contains(alter.GetChanges(), api.AlterQuota) || req.GetName() == locality.System {
 		s.adminOnly()
 		return
 	}

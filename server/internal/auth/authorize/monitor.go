@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/api/locuspb/accesspb"
@@ -39,12 +41,27 @@ var observing = map[string]bool{
 	locuspb.Locus_ListFunctions_FullMethodName:    true,
 	locuspb.Locus_DescribeFunction_FullMethodName: true,
 	locuspb.Locus_FunctionStats_FullMethodName:    true,
+	locuspb.Locus_Erase_FullMethodName:            true,
 	locuspb.Locus_ListJobs_FullMethodName:         true,
 }
 
 // onlyMonitors refuses a request with a token for monitoring.
 func onlyMonitors(u *policy.User) error {
 	return &api.DeniedError{User: u.Name, Reason: "the token is only for monitoring; this request needs one that was created without --monitor"}
+}
+
+// pollsErasure reports whether a request only asks for the state of erasures.
+func pollsErasure(req any) bool {
+	r, ok := req.(*locuspb.EraseRequest)
+	return ok && proto.Size(r) == 0
+}
+
+func checkErase(s *scope, r *locuspb.EraseRequest) {
+	if !pollsErasure(r) {
+		s.adminOnly()
+	} else if !s.user.Monitors() {
+		s.deny(api.MonitorGrant(""), "")
+	}
 }
 
 func checkFunctionStats(s *scope, r *locuspb.FunctionStatsRequest) {

@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/internal/auth/audit"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -32,6 +33,7 @@ type Config struct {
 	Native   *udf.Registry
 	Compiler Compiler
 	Map      *clustermap.Map
+	Audit    audit.Access // is shared by all components that run functions or admit requests
 	FS       vfs.FS
 	Dir      string // of modules on disk, by hash
 	// List fetches the versions of a function from the driver's node, and Exempt calls Catalog.Keep there. Fetch reads the

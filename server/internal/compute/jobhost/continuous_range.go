@@ -63,6 +63,7 @@ func (w *jobWorker) results(ctx context.Context, job *locuspb.Window) (keys.Layo
 }
 
 func (s *continuousRange) Follow(f *raftstore.Follow) (raftstore.Followed, error) {
+	s.w.Functions.Audit.Count(s.run.job.Owner, "job", s.layout.ID)
 	f.Job, f.Span = s.run.name, s.run.span
 	if f.Calls != nil && s.run.function.IsProcedure() {
 		if out, passed := s.run.followWithProcedure(s.desc.ID, f); passed {
@@ -74,6 +75,7 @@ func (s *continuousRange) Follow(f *raftstore.Follow) (raftstore.Followed, error
 }
 
 func (s *continuousRange) Fire(t *raftstore.Tick) (hlc.Timestamp, error) {
+	s.w.Functions.Audit.Count(s.run.job.Owner, "job", s.layout.ID)
 	t.Job, t.Deadline = s.run.name, s.run.awaitLease()
 	if s.run.function.IsProcedure() {
 		t.Task.Procedure, t.Task.Caller = true, s.run.job.Owner

@@ -99,6 +99,9 @@ func (p *jobPipeline) Make(ctx context.Context, lost ids.StoreID) (rows jobs.Row
 	if lost != 0 {
 		p.run.Lost(ctx, lost)
 	}
+	for _, span := range sourcesOf(api.JobPipeline(p.job.Work)) {
+		p.host.Functions.Audit.CountKey(p.job.Owner, "job", span.Start)
+	}
 	p.run.Adopt(ctx) // of an earlier coordinator, or of a node that is back
 	if rows.Outputs, err = p.run.Rows(ctx); err == nil && p.run.HasRead() {
 		rows.Summary, err = p.run.Summary()

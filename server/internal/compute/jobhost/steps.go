@@ -36,6 +36,7 @@ func (r *jobRun) visit(i raftstore.RangeInfo) {
 				return
 			}
 		}
+		r.w.Functions.Audit.Count(r.job.Owner, "job", r.layout.ID)
 		deadline := r.deadline()
 		step := raftstore.Step{Job: r.name, Span: r.span, Deadline: deadline, Seen: seen, MaxKeys: most, Work: work}
 		out, err := r.stepOrSkip(id, step, failing)

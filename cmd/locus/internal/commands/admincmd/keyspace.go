@@ -41,6 +41,7 @@ type keyspaceFlags struct {
 	merge     mergeFlag
 	quota     cli.SizeFlag
 	rules     ruleFlags
+	audit     bool
 }
 
 func keyspaceCreate(env *cli.Env) *cobra.Command {
@@ -71,6 +72,7 @@ partitioned tables needs --group-elements 1, and that of queues --group-delim / 
 	c.Flags().IntVar(&f.replicas, "replicas", defaultReplicas, "replicas of each range, up to 7")
 	c.Flags().Var(&f.merge, "merge", mergeUsage+" (default on)")
 	c.Flags().Var(&f.quota, "quota", quotaUsage)
+	c.Flags().BoolVar(&f.audit, "audit", false, auditUsage)
 	f.rules.add(c)
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
 		o, err := f.options(env.Keys())
@@ -100,7 +102,7 @@ func explainMissingReplicas(ctx context.Context, env *cli.Env, db *client.DB, er
 
 // options validates the flags and translates them to the client's options.
 func (f *keyspaceFlags) options(keys output.Keys) (client.KeyspaceOptions, error) {
-	o := client.KeyspaceOptions{SplitInto: f.splitInto, Merge: client.MergePolicy(f.merge), Quota: uint64(f.quota)}
+	o := client.KeyspaceOptions{SplitInto: f.splitInto, Merge: client.MergePolicy(f.merge), Quota: uint64(f.quota), Audited: f.audit}
 	o.Regions, o.Zones = trimmed(f.rules.regions), trimmed(f.rules.zones)
 	o.LeaseRegion, o.LeaseZone, o.Strict = f.rules.leaseRegion, f.rules.leaseZone, f.rules.strict
 	if f.replicas < 1 {
@@ -206,6 +208,9 @@ func keyspaceList(env *cli.Env) *cobra.Command {
 			if k.Protected {
 				cells[0] += " (protected)"
 			}
+			if k.Audited {
+				cells[0] += " (audited)"
+			}
 			t.Row(append(cells, k.Merge.String(), sizeText(k))...)
 		}
 		return t.Write(env.Out, "")
@@ -253,6 +258,7 @@ type keyspaceJSON struct {
 	GroupLen      int         `json:"group_len,omitempty"`
 	GroupElements int         `json:"group_elements,omitempty"`
 	Protected     bool        `json:"protected,omitempty"`
+	Audited       bool        `json:"audited,omitempty"`
 	Replicas      int         `json:"replicas"`
 	Zones         []string    `json:"zones,omitempty"`
 	LeaseZone     string      `json:"lease_zone,omitempty"`
@@ -270,7 +276,7 @@ func toKeyspaceJSON(k client.KeyspaceSize) keyspaceJSON {
 	out := keyspaceJSON{
 		Name: k.Name, Partition: partitionName(k.Partition), GroupDepth: k.Group.Depth, GroupLen: k.Group.Length,
 		Replicas: cmp.Or(k.Replicas, defaultReplicas), Zones: k.Zones(), LeaseZone: k.LeaseZone, Merge: k.Merge.String(),
-		Regions: k.Regions(), LeaseRegion: k.LeaseRegion, Strict: k.Strict,
+		Regions: k.Regions(), LeaseRegion: k.LeaseRegion, Strict: k.Strict, Audited: k.Audited,
 		Bytes: k.Bytes, Quota: k.Quota, OverQuota: k.OverQuota, GroupElements: k.Group.Elements, Protected: k.Protected,
 	}
 	if k.Group.Depth > 0 {
@@ -305,6 +311,9 @@ func showKeyspace(ctx context.Context, env *cli.Env, db *client.DB, name string)
 	}
 	if info.Protected {
 		rules += "protected  only tables write to it\n"
+	}
+	if info.Audited {
+		rules += "audited    all access is logged\n"
 	}
 	if info.Quota > 0 {
 		rules += "size       " + sizeText(size) + "\n"

@@ -20,6 +20,8 @@ const defaultReplicas = 3
 
 const quotaUsage = "size of keys and values above which the keyspace takes no more data, such as 10GiB; 0 means no quota"
 
+const auditUsage = "count all requests for the keyspace and its indexes in the nodes' audit logs"
+
 var errNoReplicas = errors.New("--replicas must be at least 1")
 
 func keyspaceAlter(env *cli.Env) *cobra.Command {
@@ -27,11 +29,12 @@ func keyspaceAlter(env *cli.Env) *cobra.Command {
 		replicas int
 		rules    ruleFlags
 		system   bool
+		audit    bool
 		merge    mergeFlag
 		quota    cli.SizeFlag
 	)
 	c := &cobra.Command{
-		Use: "alter NAME", Short: "Change a keyspace's replicas, placement rules, merge policy or quota",
+		Use: "alter NAME", Short: "Change a keyspace's replicas, placement rules, merge policy, quota or audit",
 		Long: `Change where the replicas and leases of a keyspace should be. Omitted settings are unchanged. The command returns when the
 change is recorded. The ranges then follow, each by adding replicas before it removes any; "locus status" counts those that
 have not yet, and "locus range explain" says what one waits for.
@@ -44,7 +47,7 @@ With --merge on, small ranges merge after an hour without writes, but the bounda
 "locus range split" stay. --merge all removes those too.
 
 A keyspace above its --quota refuses writes that add data, as on a nearly full disk, until records are deleted or the quota is
-raised. Only an administrator of the cluster may change a quota.`,
+raised. Only an administrator of the cluster may change a quota, or end an audit with --audit=false.`,
 		Example: "  locus keyspace alter orders --replicas 5 --zones a,b,c --lease-zone a\n  locus keyspace alter orders --zones '' --lease-zone ''\n" +
 			"  locus keyspace alter orders --quota 10GiB\n  locus keyspace alter --system --lease-region eu",
 		Args: func(c *cobra.Command, args []string) error {
@@ -59,15 +62,16 @@ raised. Only an administrator of the cluster may change a quota.`,
 	rules.add(c)
 	c.Flags().Var(&merge, "merge", mergeUsage)
 	c.Flags().Var(&quota, "quota", quotaUsage)
+	c.Flags().BoolVar(&audit, "audit", false, auditUsage)
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
 		change := client.KeyspaceChange{Replicas: replicas, Merge: client.MergePolicy(merge)}
 		if c.Flags().Changed("replicas") && replicas < 1 {
 			return nil, errNoReplicas
 		}
-		change.Quota = ifGiven(c, "quota", uint64(quota))
+		change.Quota, change.Audited = ifGiven(c, "quota", uint64(quota)), ifGiven(c, "audit", audit)
 		rules.change(c, &change)
-		if !slices.ContainsFunc([]string{"replicas", "regions", "zones", "lease-region", "lease-zone", "strict", "merge", "quota"}, c.Flags().Changed) {
-			return nil, errors.New("locus keyspace alter needs --replicas, --regions, --zones, --lease-region, --lease-zone, --strict, --merge or --quota")
+		if !slices.ContainsFunc([]string{"replicas", "regions", "zones", "lease-region", "lease-zone", "strict", "audit", "merge", "quota"}, c.Flags().Changed) {
+			return nil, errors.New("locus keyspace alter needs --replicas, --regions, --zones, --lease-region, --lease-zone, --strict, --audit, --merge or --quota")
 		}
 		return func(ctx context.Context, db *client.DB) error {
 			if system {

@@ -14,6 +14,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/files/exporter"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
+	"github.com/locuskv/locus/internal/protocol/rawclient"
 )
 
 // ExportCommand returns "locus export".
@@ -55,7 +56,8 @@ hour.`,
 		if err == nil && args[0] != toOutput {
 			err = exporter.Check(args[0], replace)
 		}
-		return func(ctx context.Context, db *client.DB) error {
+		return func(ctx context.Context, db *client.DB) (err error) {
+			defer rawclient.Of(db).Audit(ctx, "export", args[0], env.Keyspace)(&err)
 			ts, err := at.Resolve(ctx, db)
 			if err != nil {
 				return err
