@@ -111,7 +111,7 @@ func (c *Checker) admit(ctx context.Context, caller *auth.Caller, method string,
 		return ctx, nil, api.ErrPermission
 	}
 	u, err := caller.User()
-	if err == nil && u.MonitorsOnly() && !observing[method] {
+	if err == nil && u.MonitorsOnly() && !r.observes {
 		err = onlyMonitors(u)
 	}
 	if err == nil && !r.free {

@@ -184,8 +184,9 @@ func (s *scope) lookUp(ctx context.Context, id string, created uint64) *locuspb.
 	return j
 }
 
-// changeJob checks a change of a job. Whoever lets it run, or chooses its function's version, must be allowed to create it.
-func (s *scope) changeJob(ctx context.Context, req *locuspb.ChangeJobRequest) {
+// checkChangeJob checks a change of a job. Whoever lets it run, or chooses its function's version, must be allowed to create it.
+func checkChangeJob(ctx context.Context, s *scope, r any) {
+	req := r.(*locuspb.ChangeJobRequest)
 	j := s.lookUp(ctx, req.Id, 0)
 	if j == nil {
 		return

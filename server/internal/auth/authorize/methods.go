@@ -23,22 +23,26 @@ type rule struct {
 	free bool
 	// functions is set if the RPC may run functions, and so uses fuel.
 	functions bool
+	// observes is set if a token for monitoring may call the RPC (rule U21). The check applies to it too.
+	observes bool
 }
 
 var (
 	anyUser        = rule{}
 	plumbing       = rule{free: true}
+	observation    = rule{observes: true}
+	discovery      = rule{free: true, observes: true}
 	inspection     = rule{check: func(_ context.Context, s *scope, _ any) { s.adminOnly() }}
 	administration = rule{check: inspection.check, audited: true}
 )
 
 // methods has a rule for each RPC that clients may call.
 var methods = map[string]rule{
-	accesspb.Access_Identify_FullMethodName: plumbing,
-	accesspb.Access_Init_FullMethodName:     plumbing, // a member only says which cluster it belongs to
-	accesspb.Access_Tunnel_FullMethodName:   plumbing, // the node at the other end checks the calls inside
+	accesspb.Access_Identify_FullMethodName: discovery,
+	accesspb.Access_Init_FullMethodName:     discovery, // a member only says which cluster it belongs to
+	accesspb.Access_Tunnel_FullMethodName:   discovery, // the node at the other end checks the calls inside
 
-	authpb.Auth_WhoAmI_FullMethodName:    plumbing,
+	authpb.Auth_WhoAmI_FullMethodName:    discovery,
 	authpb.Auth_GetPolicy_FullMethodName: inspection,
 	authpb.Auth_Change_FullMethodName:    {check: inspection.check, audited: true, free: true}, // or a limit could not be lifted
 
@@ -47,22 +51,22 @@ var methods = map[string]rule{
 	locuspb.Locus_QueryRows_FullMethodName: {check: on(func(s *scope, r *locuspb.QueryRowsRequest) { s.pipeline(r.Pipeline) }), functions: true},
 	locuspb.Locus_Subscribe_FullMethodName: {check: on(func(s *scope, r *locuspb.SubscribeRequest) { s.call(r.Call) }), functions: true}, // and Checker.View for each run
 
-	locuspb.Locus_Routes_FullMethodName:           {filter: filterRoutes, free: true},
-	locuspb.Locus_StoreClock_FullMethodName:       plumbing, // it shows no more than routes do
-	locuspb.Locus_LookupKeyspace_FullMethodName:   plumbing,
+	locuspb.Locus_Routes_FullMethodName:           {filter: filterRoutes, free: true, observes: true},
+	locuspb.Locus_StoreClock_FullMethodName:       discovery, // it shows no more than routes do
+	locuspb.Locus_LookupKeyspace_FullMethodName:   discovery,
 	locuspb.Locus_Release_FullMethodName:          plumbing, // the placement driver checks the owner (rule U19)
 	locuspb.Locus_Audit_FullMethodName:            plumbing, // the log has a limit of its own
 	locuspb.Locus_Hold_FullMethodName:             anyUser,
 	locuspb.Locus_AdvanceBackup_FullMethodName:    anyUser, // each user has positions of its own (rule C17)
-	locuspb.Locus_ListKeyspaces_FullMethodName:    anyUser,
-	locuspb.Locus_ListNodes_FullMethodName:        anyUser,
-	locuspb.Locus_NodeStatus_FullMethodName:       anyUser,
-	locuspb.Locus_Status_FullMethodName:           {filter: filterStatus},
-	locuspb.Locus_ListFunctions_FullMethodName:    anyUser,
-	locuspb.Locus_DescribeFunction_FullMethodName: anyUser,
-	locuspb.Locus_ListActivity_FullMethodName:     {check: on(checkListActivity), filter: filterActivity},
+	locuspb.Locus_ListKeyspaces_FullMethodName:    observation,
+	locuspb.Locus_ListNodes_FullMethodName:        observation,
+	locuspb.Locus_NodeStatus_FullMethodName:       observation,
+	locuspb.Locus_Status_FullMethodName:           {filter: filterStatus, observes: true},
+	locuspb.Locus_ListFunctions_FullMethodName:    observation,
+	locuspb.Locus_DescribeFunction_FullMethodName: observation,
+	locuspb.Locus_ListActivity_FullMethodName:     {check: on(checkListActivity), filter: filterActivity, observes: true},
 	locuspb.Locus_EndActivity_FullMethodName:      {audited: true}, // it finds only what the user may end
-	locuspb.Locus_HotKeys_FullMethodName:          {check: on(checkHotKeys), filter: filterHotKeys},
+	locuspb.Locus_HotKeys_FullMethodName:          {check: on(checkHotKeys), filter: filterHotKeys, observes: true},
 
 	locuspb.Locus_CreateKeyspace_FullMethodName: keyspaceAdministration,
 	locuspb.Locus_DropKeyspace_FullMethodName:   keyspaceAdministration,
@@ -77,7 +81,7 @@ var methods = map[string]rule{
 	locuspb.Locus_DrainNode_FullMethodName:        administration,
 	locuspb.Locus_DecommissionNode_FullMethodName: administration,
 	locuspb.Locus_SetRetention_FullMethodName:     administration,
-	locuspb.Locus_Erase_FullMethodName:            {check: on(checkErase), audited: true},
+	locuspb.Locus_Erase_FullMethodName:            {check: on(checkErase), audited: true, observes: true},
 	locuspb.Locus_FinishUpgrade_FullMethodName:    administration,
 	locuspb.Locus_ApplyRecovery_FullMethodName:    administration,
 	locuspb.Locus_RegisterFunction_FullMethodName: administration,
@@ -87,7 +91,7 @@ var methods = map[string]rule{
 	locuspb.Locus_RemoveFunction_FullMethodName:   {check: on(checkFunctionChange), audited: true},
 
 	locuspb.Locus_FunctionLog_FullMethodName:   {check: on(checkFunctionLog), filter: filterFunctionLog},
-	locuspb.Locus_FunctionStats_FullMethodName: {check: on(checkFunctionStats), filter: filterFunctionStats},
+	locuspb.Locus_FunctionStats_FullMethodName: {check: on(checkFunctionStats), filter: filterFunctionStats, observes: true},
 
 	// These show keys or code.
 	locuspb.Locus_ExplainRange_FullMethodName: inspection,
@@ -98,7 +102,7 @@ var methods = map[string]rule{
 	locuspb.Locus_CreateJob_FullMethodName:  {check: on((*scope).createJob), filter: filterJobs, audited: true},
 	locuspb.Locus_ChangeJob_FullMethodName:  {check: checkChangeJob, filter: filterJobs, audited: true},
 	locuspb.Locus_DeleteJob_FullMethodName:  {check: checkDeleteJob, audited: true},
-	locuspb.Locus_ListJobs_FullMethodName:   {check: checkListJobs, filter: filterJobs},
+	locuspb.Locus_ListJobs_FullMethodName:   {check: checkListJobs, filter: filterJobs, observes: true},
 	locuspb.Locus_ClaimSink_FullMethodName:  {check: checkSink},
 	locuspb.Locus_ReportSink_FullMethodName: {check: checkSink, free: true},
 }
@@ -153,10 +157,6 @@ func filterHotKeys(s *scope, _, resp any) any {
 	r := resp.(*locuspb.HotKeysResponse)
 	r.Busiest, r.Contended = readable(r.Busiest), readable(r.Contended)
 	return r
-}
-
-func checkChangeJob(ctx context.Context, s *scope, req any) {
-	s.changeJob(ctx, req.(*locuspb.ChangeJobRequest))
 }
 
 func checkDeleteJob(ctx context.Context, s *scope, req any) {

@@ -8,44 +8,20 @@ import (
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
-	"github.com/locuskv/locus/api/locuspb/accesspb"
-	"github.com/locuskv/locus/api/locuspb/authpb"
 	"github.com/locuskv/locus/server/internal/auth/policy"
 	"github.com/locuskv/locus/udf"
 )
 
-// observing lists the RPCs that a token for monitoring may call. Their own rules apply too.
+// onlyMonitors refuses a request with a token for monitoring.
 //
 // Rule U21: A token for monitoring only observes.
-// Such a token has no other grants of its user than those of monitor. It can call only the RPCs of this list, and no
+// Such a token has no other grants of its user than those of monitor. It can call only the RPCs with rule.observes, and no
 // operation of the Batch stream, so it can't change what its user owns either. A frontend passes the restriction on
 // (auth.Caller.Delegation). Creating such a token is an operation of its own, which needs cluster version 13.
 //
 // Without it: whoever reads the configuration of Prometheus has an administrator's token.
 //
 // Tests: in internal/suites/permissions, TestEveryRequest; in server, TestFrontendPermissions, TestSharedAccessNeedsItsVersion.
-var observing = map[string]bool{
-	accesspb.Access_Identify_FullMethodName:       true,
-	accesspb.Access_Init_FullMethodName:           true,
-	accesspb.Access_Tunnel_FullMethodName:         true,
-	authpb.Auth_WhoAmI_FullMethodName:             true,
-	locuspb.Locus_Routes_FullMethodName:           true,
-	locuspb.Locus_StoreClock_FullMethodName:       true,
-	locuspb.Locus_LookupKeyspace_FullMethodName:   true,
-	locuspb.Locus_ListKeyspaces_FullMethodName:    true,
-	locuspb.Locus_ListNodes_FullMethodName:        true,
-	locuspb.Locus_NodeStatus_FullMethodName:       true,
-	locuspb.Locus_Status_FullMethodName:           true,
-	locuspb.Locus_ListActivity_FullMethodName:     true,
-	locuspb.Locus_HotKeys_FullMethodName:          true,
-	locuspb.Locus_ListFunctions_FullMethodName:    true,
-	locuspb.Locus_DescribeFunction_FullMethodName: true,
-	locuspb.Locus_FunctionStats_FullMethodName:    true,
-	locuspb.Locus_Erase_FullMethodName:            true,
-	locuspb.Locus_ListJobs_FullMethodName:         true,
-}
-
-// onlyMonitors refuses a request with a token for monitoring.
 func onlyMonitors(u *policy.User) error {
 	return &api.DeniedError{User: u.Name, Reason: "the token is only for monitoring; this request needs one that was created without --monitor"}
 }
