@@ -138,7 +138,7 @@ func (s *sweeper) sift(sieve *lsm.Sieve) (err error) {
 
 // copyLive writes the entries that are not dead to new tables. There can be several if the options have changed.
 func (s *sweeper) copyLive(sieve *lsm.Sieve) (copies []*table.Table, err error) {
-	c := tableCopy{Builder: s.tree.NewBuilder()}
+	c := tableCopy{Builder: s.tree.NewBuilder(sieve.Table)}
 	for e, dead := range sieve.All {
 		if dead {
 			continue
@@ -147,7 +147,7 @@ func (s *sweeper) copyLive(sieve *lsm.Sieve) (copies []*table.Table, err error) 
 			if copies, err = s.create(copies, c); err != nil {
 				return copies, err
 			}
-			c = tableCopy{Builder: s.tree.NewBuilder()}
+			c = tableCopy{Builder: s.tree.NewBuilder(sieve.Table)}
 		}
 		c.lastKey = y.KeyWithTs(e.Key, e.Version)
 		c.Add(c.lastKey, y.ValueStruct{Meta: e.Meta, Value: e.Value}, 0)

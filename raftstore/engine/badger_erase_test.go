@@ -302,7 +302,7 @@ func TestEraseAcrossCodecs(t *testing.T) {
 		e.write(true, numbers(i, 10_000, 4)...)
 		e.write(false, 10_000) // keeps MaxSeq from falling at the next open
 		require.NoError(t, e.erase(t.Context(), e.MaxSeq()))
-		require.Equal(t, codec.Enabled(), e.tables.pacer.tree.Levels()[e.lastLevel()].Size < 2<<20)
+		require.Less(t, e.tables.pacer.tree.Levels()[e.lastLevel()].Size, int64(2<<20), "an erasure decompresses nothing")
 		e.requireState(e.MaxSeq(), e.values)
 	}
 	require.Zero(t, e.traces(e.values))

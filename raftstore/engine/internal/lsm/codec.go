@@ -42,7 +42,7 @@ func plainSize(tb *table.Table) int64 {
 
 // rewrittenSize estimates the size of a table after a compaction. Codecs are numbered from the weakest to the strongest.
 func (t *Tree) rewrittenSize(tb *table.Table) int64 {
-	if tb.CompressionType() > t.Codec() {
+	if tb.CompressionType() > t.options.Compression { // unlike Codec, it includes the fallback to Snappy
 		return plainSize(tb)
 	}
 	return tb.Size()

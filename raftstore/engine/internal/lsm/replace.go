@@ -88,9 +88,10 @@ func (c *catalog) release(level int) {
 	c.ranges[level].Set(others)
 }
 
-// NewBuilder returns a builder like that of a compaction.
-func (t *Tree) NewBuilder() *table.Builder {
+// NewBuilder returns a builder for the replacement of a table. It never takes a weaker codec, which could fill the disk.
+func (t *Tree) NewBuilder(old *table.Table) *table.Builder {
 	o := t.db.Opts()
+	o.Compression = max(o.Compression, old.CompressionType())
 	return table.NewTableBuilder(table.Options{
 		TableSize: uint64(o.BaseTableSize), BlockSize: o.BlockSize, BloomFalsePositive: o.BloomFalsePositive, AllocPool: t.buffers,
 		ChkMode: o.ChecksumVerificationMode, Compression: o.Compression, ZSTDCompressionLevel: o.ZSTDCompressionLevel, BlockCache: t.cache,
