@@ -47,6 +47,10 @@ type erasure struct {
 	notBefore time.Duration
 	cancel    context.CancelFunc // ends the rewrite of the engine's files
 
+	// ranges had leftovers at the last survey, and shrunk is when that number last fell. Only surveys use them.
+	ranges int
+	shrunk hlc.Timestamp
+
 	phase     locuspb.StoreErasure_Phase
 	until     hlc.Timestamp
 	bytesLeft int64
@@ -63,8 +67,10 @@ type savedErasure struct {
 const (
 	// surveyPause is the pause after a search for leftovers, as a multiple of the time that it took.
 	surveyPause = 20
-	// leftoversOverdue is how long leftovers may outlast their expiry before they count as an obstacle.
+	// leftoversOverdue is how long leftovers may outlast their expiry, without becoming fewer, before they count as an obstacle.
 	leftoversOverdue = 3 * outcomeScanEvery
+	// maxWaitingSteps bounds the steps that surveys queue in a range that evaluates none.
+	maxWaitingSteps = 100
 	// erasureRetry is the pause before a step is repeated that has met an obstacle.
 	erasureRetry = 10 * time.Second
 )
@@ -240,27 +246,40 @@ func (x *erasure) surveyAt(seq ids.Seq, wiping bool) {
 		s.checkpoint(raftlog.Batch{}, func() { x.then(x.awaitDiscard, 0) })
 		return
 	}
-	x.hurry(s.replicasOf(found.Ranges))
-	if r, ok := s.Lookup(found.Key); ok && found.Key != nil {
-		found.Ranges = append(found.Ranges, r.Descriptor.ID)
-	}
-	obstacle := ""
-	if len(found.Ranges) > 0 && now.Sub(found.Until) > leftoversOverdue {
-		obstacle = fmt.Sprintf("range %s is unavailable, or has not finished deleting what has expired", found.Ranges[0])
-	}
-	x.report(locuspb.StoreErasure_PHASE_DELETING, found.Until, obstacle)
-	x.then(x.survey, surveyPause*(s.opts.Monotonic()-began))
+	x.report(locuspb.StoreErasure_PHASE_DELETING, found.Until, x.obstacleIn(found, now))
+	leading := slices.DeleteFunc(s.replicasOf(found.Ranges), func(r *Replica) bool {
+		return now <= x.Barrier || !r.snapshot().leaseholder || r.seq.steps.length.Load() > maxWaitingSteps
+	})
+	x.hurry(leading, surveyPause*(s.opts.Monotonic()-began))
 }
 
-// hurry makes the leaseholders among some replicas write the entries that an idle range would put off.
-func (x *erasure) hurry(replicas []*Replica) {
-	s := x.s
-	if s.clock.Wall() <= x.Barrier {
-		return
+func (x *erasure) obstacleIn(found *leftover.Survey, now hlc.Timestamp) string {
+	ranges := found.Ranges
+	if r, ok := x.s.Lookup(found.Key); ok && found.Key != nil {
+		ranges = append(ranges, r.Descriptor.ID)
 	}
-	replicas = slices.DeleteFunc(replicas, func(r *Replica) bool { return !r.snapshot().leaseholder || r.seq.steps.length.Load() > 0 })
-	for _, r := range replicas[:min(len(replicas), s.opts.PacedReplicas)] {
+	if len(ranges) < x.ranges {
+		x.shrunk = now
+	}
+	switch x.ranges = len(ranges); {
+	case found.Backlog:
+		return `a restored job has yet to handle old changes: see "locus job list", and resume or delete it`
+	case len(ranges) > 0 && now.Sub(max(found.Until, x.shrunk)) > leftoversOverdue:
+		return fmt.Sprintf("range %s is unavailable, or has not finished deleting what has expired", ranges[0])
+	}
+	return ""
+}
+
+// hurry makes leaseholders write the entries that an idle range would put off, a few at a time. A survey follows after a pause.
+func (x *erasure) hurry(leading []*Replica, pause time.Duration) {
+	s, n := x.s, min(len(leading), x.s.opts.PacedReplicas)
+	for _, r := range leading[:n] {
 		r.seq.queueStep(&command{share: sweepShare, act: x.tidy, done: func(*locuspb.Response) { s.dueQueues.sweeper.schedule(r) }})
+	}
+	if n < len(leading) {
+		x.then(func() { x.hurry(leading[n:], pause) }, 0)
+	} else {
+		x.then(x.survey, pause)
 	}
 }
 
@@ -275,7 +294,10 @@ func (x *erasure) tidy(b *batch) (*locuspb.Response, error) {
 	} else if leftover.Behind(&applied, x.Barrier) {
 		b.entry.Sweep = &entry.Sweep{Left: left}
 	}
-	return &locuspb.Response{}, nil
+	if b.empty() && len(b.order) == 0 {
+		return &locuspb.Response{}, nil
+	}
+	return &locuspb.Response{}, b.jobs().AdvanceIdleJobs(nil) // or a paused trigger would need history for this entry (rule Y5)
 }
 
 // awaitDiscard waits until no reader, hold or retention window needs the versions below the sequence without leftovers.

@@ -41,10 +41,12 @@ func (e *erasingEngine) Erase(_ context.Context, seq ids.Seq, _ func(int64)) err
 	return nil
 }
 
+func withErasures(o *Options) {
+	o.Engine, o.Retention = &erasingEngine{Memory: o.Engine.(*engine.Memory)}, 10*time.Second
+}
+
 func newErasingCluster(t *testing.T) *testCluster {
-	c := newTestCluster(t, 3, func(o *Options) {
-		o.Engine, o.Retention = &erasingEngine{Memory: o.Engine.(*engine.Memory)}, 10*time.Second
-	})
+	c := newTestCluster(t, 3, withErasures)
 	c.eval = func(call *locuspb.CallRequest, tx Tx) (*locuspb.CallResponse, error) {
 		_, err := addOne(call, tx)
 		return &locuspb.CallResponse{Result: []byte(marked)}, err
@@ -179,6 +181,21 @@ func TestC20AHoldAndARestart(t *testing.T) {
 	n.ConfirmHolds()
 	c.tick(90)
 	c.wantErased(c.nodes...)
+}
+
+// The erasure's entry must not make a paused trigger on an idle range need history, which it would lose after an hour.
+func TestC20APausedTriggerStaysAtRest(t *testing.T) {
+	c := newTriggerCluster(t, 1, withErasures, func(o *Options) { o.PacedReplicas = 1 })
+	c.beginSweeps()
+	f := c.follower(testRange, "one")
+	c.ok(testRange, put("z", ""))
+	for range 3 {
+		f.catchUp()
+		c.busy(3)
+	}
+	c.erase()
+	c.wantErased(c.nodes...)
+	require.Equal(t, c.node(1).replica(testRange).snapshot().applied.TS, c.follower(testRange, "one").saved.Frontier.Resolved())
 }
 
 func TestC21ASnapshotWithLeftovers(t *testing.T) {

@@ -131,7 +131,7 @@ func (e Eval) Follow(f *Follow, attempt Attempt) (out Followed, err error) {
 	}
 	p.advance(done, counts)
 	if f.Calls == nil && len(f.Parts) == 0 && e.advanceIdle(p) {
-		if err := e.advanceIdleJobs(f.Job); err != nil {
+		if err := e.AdvanceIdleJobs(f.Job); err != nil {
 			return out, err
 		}
 	}
@@ -182,8 +182,8 @@ func (e Eval) advanceIdle(p *progress) bool {
 	return true
 }
 
-// advanceIdleJobs applies advanceIdle to the range's other jobs in the same entry (rule Y5).
-func (e Eval) advanceIdleJobs(job []byte) error {
+// AdvanceIdleJobs applies advanceIdle to the range's other jobs in the same entry (rule Y5).
+func (e Eval) AdvanceIdleJobs(job []byte) error {
 	var others []*progress
 	var failed error
 	err := e.Records(keyrecord.Progress, e.Span, func(r *keyrecord.Record) bool {

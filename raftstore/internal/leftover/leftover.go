@@ -1,8 +1,8 @@
 // Package leftover recognizes the stored records that an erasure has to wait for.
 //
 // Such a record is not deleted yet, but may have the key or the value of a user's record that was dead at the erasure's
-// barrier. Ranges delete all of them by themselves within about an hour. Records that users can still list, such as tasks
-// that are waiting or dead, are live data and no leftovers.
+// barrier. Ranges delete nearly all of them by themselves within about an hour. Messages, and tasks that are waiting or
+// dead, are live data and no leftovers.
 package leftover
 
 import (
@@ -35,6 +35,8 @@ type Survey struct {
 	Ranges []ids.RangeID
 	// Key is the global key of one of the key records among the leftovers.
 	Key []byte
+	// Backlog says that a restored job has changes to handle. They stay for as long as the job is paused.
+	Backlog bool
 }
 
 // Scan adds all of an engine's records at a sequence. It reads no user data, because a range's applied state has a lower
@@ -64,6 +66,7 @@ func (s *Survey) Add(key, value []byte) error {
 		written, err := s.writtenAt(rec)
 		if written <= s.Barrier {
 			s.Until, s.Key = max(s.Until, s.Barrier, rec.Due), rec.Key
+			s.Backlog = s.Backlog || rec.Kind == keyrecord.Backlog
 		}
 		return err
 	}
@@ -98,6 +101,8 @@ func Behind(a *storefmt.AppliedState, barrier hlc.Timestamp) bool {
 // writtenAt returns when a temporary key record was written, or hlc.Max for one that is live data.
 func (s *Survey) writtenAt(rec *keyrecord.Record) (hlc.Timestamp, error) {
 	switch rec.Kind {
+	case keyrecord.Backlog:
+		return 0, nil
 	case keyrecord.Lock:
 		return hlc.Timestamp(rec.Revision), nil
 	case keyrecord.Exclusive: // without a body, it lasts as long as its lock
