@@ -294,18 +294,12 @@ func (l *Load) judgeHistories() (Verdict, error) {
 	if err == nil {
 		err = history.CheckKeys(ops)
 	}
-	var (
-		order  *history.LinearizabilityError
-		value  *history.ValueError
-		keyErr *history.OrderError
-	)
-	switch {
-	case errors.As(err, &order):
-		key = order.Key
-	case errors.As(err, &value):
-		key = value.Read.Input.Key
-	case errors.As(err, &keyErr):
-		key = keyErr.Key
+	if e, ok := errors.AsType[*history.LinearizabilityError](err); ok {
+		key = e.Key
+	} else if e, ok := errors.AsType[*history.ValueError](err); ok {
+		key = e.Read.Input.Key
+	} else if e, ok := errors.AsType[*history.OrderError](err); ok {
+		key = e.Key
 	}
 	if err != nil {
 		return v, &Violation{Key: key, Reason: err}

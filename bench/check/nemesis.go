@@ -12,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // Fault is a kind of fault.
@@ -412,9 +413,5 @@ func (n *Nemesis) Report() string {
 var Heading = fmt.Sprintf("%9s  %-9s %-36s %8s %8s %8s %8s %8s %8s %8s", "at", "fault", "of", "lasted", "serve", "ready", "writes", "pause", "(least)", "accounts")
 
 func names(nodes []*cluster.Node) string {
-	var out []string
-	for _, x := range nodes {
-		out = append(out, x.Name())
-	}
-	return strings.Join(out, ",")
+	return strings.Join(lists.Map(nodes, (*cluster.Node).Name), ",")
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/locuskv/locus/bench/cluster"
@@ -145,12 +146,7 @@ func (n *Nemesis) killDuring(ctx context.Context, i *Incident) error {
 
 // startDead starts the nodes that are not running.
 func (n *Nemesis) startDead(ctx context.Context) error {
-	var dead []*cluster.Node
-	for _, x := range n.Cluster.Nodes() {
-		if !x.Running() {
-			dead = append(dead, x)
-		}
-	}
+	dead := slices.DeleteFunc(slices.Clone(n.Cluster.Nodes()), (*cluster.Node).Running)
 	return cluster.StartAll(ctx, dead...)
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/history"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // Operations counts what clients did, by outcome.
@@ -39,11 +40,7 @@ func (l *Load) Operations() Operations {
 	for _, c := range l.counters {
 		c.mu.Lock()
 		o.Calls += len(c.adds)
-		for _, a := range c.adds {
-			if a.Optimistic {
-				o.Optimistic++
-			}
-		}
+		o.Optimistic += lists.Count(c.adds, func(a history.Addition) bool { return a.Optimistic })
 		o.Ambiguous += len(c.unknown)
 		c.mu.Unlock()
 	}

@@ -66,10 +66,6 @@ func (p *peer) enqueue(envelopes []*locuspb.RaftEnvelope) {
 		}
 	}
 	p.mu.Unlock()
-	p.signal()
-}
-
-func (p *peer) signal() {
 	mailbox.Signal(p.wake)
 }
 
@@ -91,7 +87,7 @@ func (p *peer) take() []*locuspb.RaftEnvelope {
 	p.mu.queue = p.mu.queue[n:]
 	p.mu.bytes -= bytes
 	if len(p.mu.queue) > 0 {
-		p.signal()
+		mailbox.Signal(p.wake)
 	} else {
 		p.mu.queue = nil
 	}
@@ -135,7 +131,7 @@ func (p *peer) waitForWork() bool {
 	case <-p.t.ctx.Done():
 		return false
 	case <-p.wake:
-		p.signal()
+		mailbox.Signal(p.wake)
 		return true
 	}
 }

@@ -3,6 +3,7 @@ package local
 import (
 	"bytes"
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -211,10 +212,7 @@ func (t *tx) Scan(span keys.Span, strip int, f func(batch []byte) bool) error {
 
 // list returns the writes in key order.
 func (t *tx) list() []Write {
-	out := make([]Write, 0, len(t.writes))
-	for _, w := range t.writes {
-		out = append(out, w)
-	}
+	out := slices.AppendSeq([]Write{}, maps.Values(t.writes))
 	slices.SortFunc(out, func(a, b Write) int { return cmp.Compare(string(a.Key), string(b.Key)) })
 	return out
 }

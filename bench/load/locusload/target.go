@@ -89,33 +89,24 @@ func Classify(err error) error {
 }
 
 func kind(err error) string {
-	var (
-		ambiguous   *client.AmbiguousError
-		overloaded  *client.OverloadedError
-		unavailable *client.UnavailableError
-		function    *client.FunctionError
-		missing     *client.FunctionNotFoundError
-		keyspace    *client.KeyspaceNotFoundError
-		limit       *client.LimitError
-	)
 	switch {
-	case errors.As(err, &ambiguous): // must precede its cause, which is often a timeout
+	case errors.As(err, new(*client.AmbiguousError)): // must precede its cause, which is often a timeout
 		return load.KindAmbiguous
 	case errors.Is(err, load.ErrNotFound):
 		return load.KindNotFound
-	case errors.As(err, &overloaded):
+	case errors.As(err, new(*client.OverloadedError)):
 		return "overloaded"
 	case errors.Is(err, context.DeadlineExceeded):
 		return load.KindTimeout
-	case errors.As(err, &unavailable):
+	case errors.As(err, new(*client.UnavailableError)):
 		return "unavailable"
-	case errors.As(err, &function):
+	case errors.As(err, new(*client.FunctionError)):
 		return "function failed"
-	case errors.As(err, &missing):
+	case errors.As(err, new(*client.FunctionNotFoundError)):
 		return "no such function"
-	case errors.As(err, &keyspace):
+	case errors.As(err, new(*client.KeyspaceNotFoundError)):
 		return "no such keyspace"
-	case errors.As(err, &limit):
+	case errors.As(err, new(*client.LimitError)):
 		return "limit"
 	}
 	return load.KindOther

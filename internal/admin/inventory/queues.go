@@ -1,5 +1,5 @@
 // Package inventory finds the work queues and locks of a cluster, and describes them. It only reads. The command line,
-// the HTTP API and the metrics of a node share it.
+// the HTTP API and the metrics of a node share it. It also has the JSON forms of keyspaces and functions.
 //
 // Queues and locks are ordinary records, and nothing registers them. So a record counts only if both its key and its
 // value have their exact form, and every search and count is bounded.

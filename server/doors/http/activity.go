@@ -15,10 +15,7 @@ func listActivity(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	report, err := db.Activities(r.Context(), f)
-	if err == nil {
-		writeJSON(w, report)
-	}
-	return err
+	return respond(w, report, err)
 }
 
 func endActivity(db *client.DB, w http.ResponseWriter, r *http.Request) error {
@@ -31,8 +28,5 @@ func endActivity(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	result, err := db.EndActivities(r.Context(), id)
-	if err == nil {
-		writeJSON(w, result)
-	}
-	return err
+	return respond(w, result, err)
 }

@@ -100,23 +100,23 @@ func New(o Options) *Door {
 	d.handle("/v1/kv/{keyspace}", map[string]operation{
 		http.MethodGet: d.read, http.MethodHead: d.read, http.MethodPut: d.put, http.MethodDelete: d.delete,
 	})
-	d.handle("/v1/request-id", map[string]operation{http.MethodPost: unconditional(d.requestID)})
+	d.handle("/v1/request-id", map[string]operation{http.MethodPost: unconditional(withoutParameters(d.requestID))})
 	d.handle("/v1/call/{function}", map[string]operation{http.MethodPost: unconditional(d.call)})
 	d.handle(subscribePath+"{function}", map[string]operation{http.MethodGet: unconditional(d.subscribe), http.MethodPost: unconditional(d.subscribe)})
 	d.handle("/v1/run/{function}", map[string]operation{http.MethodPost: unconditional(d.run)})
-	d.handle("/v1/get/{keyspace}", map[string]operation{http.MethodPost: unconditional(d.getMany)})
-	d.handle("/v1/view", map[string]operation{http.MethodPost: unconditional(d.view)})
-	d.handle("/v1/txn", map[string]operation{http.MethodPost: unconditional(d.transact)})
+	d.handle("/v1/get/{keyspace}", map[string]operation{http.MethodPost: d.withObject(d.getMany)})
+	d.handle("/v1/view", map[string]operation{http.MethodPost: d.withObject(d.view)})
+	d.handle("/v1/txn", map[string]operation{http.MethodPost: d.withObject(d.transact)})
 	d.handle(watchPath+"{keyspace}", map[string]operation{http.MethodGet: unconditional(d.watch)})
-	d.handle("/v1/query/{keyspace}", map[string]operation{http.MethodPost: unconditional(d.query)})
-	d.handle("/v1/keyspaces", map[string]operation{http.MethodGet: listKeyspaces})
+	d.handle("/v1/query/{keyspace}", map[string]operation{http.MethodPost: d.withObject(d.query)})
+	d.handle("/v1/keyspaces", map[string]operation{http.MethodGet: withoutParameters(listKeyspaces)})
 	d.handle("/v1/keyspaces/{keyspace}", map[string]operation{
-		http.MethodGet: showKeyspace, http.MethodPut: unconditional(d.createKeyspace),
-		http.MethodPatch: unconditional(d.alterKeyspace), http.MethodDelete: unconditional(d.dropKeyspace),
+		http.MethodGet: withoutParameters(showKeyspace), http.MethodPut: d.withObject(d.createKeyspace),
+		http.MethodPatch: d.withObject(d.alterKeyspace), http.MethodDelete: unconditional(d.dropKeyspace),
 	})
-	d.handle("/v1/functions", map[string]operation{http.MethodGet: listFunctions, http.MethodPost: unconditional(d.register)})
+	d.handle("/v1/functions", map[string]operation{http.MethodGet: withoutParameters(listFunctions), http.MethodPost: unconditional(d.register)})
 	d.handle("/v1/functions/{function}", map[string]operation{
-		http.MethodGet: showFunction, http.MethodPut: unconditional(d.register), http.MethodDelete: unconditional(d.remove),
+		http.MethodGet: withoutParameters(showFunction), http.MethodPut: unconditional(d.register), http.MethodDelete: unconditional(d.remove),
 	})
 	d.handle("/v1/functions/{function}/activate", map[string]operation{http.MethodPost: unconditional(d.activate)})
 	d.handle("/v1/functions/{function}/rollback", map[string]operation{http.MethodPost: unconditional(d.rollback)})
@@ -124,7 +124,7 @@ func New(o Options) *Door {
 	d.handleLocks()
 	d.handleTables()
 	d.handle("/v1/activity", map[string]operation{http.MethodGet: listActivity, http.MethodDelete: unconditional(endActivity)})
-	d.handle("/v1/openapi.json", map[string]operation{http.MethodGet: describeAPI})
+	d.handle("/v1/openapi.json", map[string]operation{http.MethodGet: withoutParameters(describeAPI)})
 	d.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { writeError(w, r, errNoPath) })
 	return d
 }

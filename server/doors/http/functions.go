@@ -71,9 +71,7 @@ func withNotes(query []byte) []byte {
 // failsWithNotes says whether a query may succeed if it is repeated without notes, which nodes of earlier releases don't
 // know.
 func failsWithNotes(err error) bool {
-	var request *client.InvalidArgumentError
-	var merge *client.FunctionError
-	return errors.As(err, &request) || errors.As(err, &merge)
+	return errors.As(err, new(*client.InvalidArgumentError)) || errors.As(err, new(*client.FunctionError))
 }
 
 // hintRaw tells how to call a function that takes raw bytes.
@@ -232,23 +230,17 @@ func (d *Door) argument(w http.ResponseWriter, r *http.Request) ([]byte, func(),
 }
 
 func writeResult(w http.ResponseWriter, r *http.Request, result []byte) {
-	h := w.Header()
-	if isRaw(r.Header) {
-		h.Set("Content-Type", rawType)
-		h.Set("Content-Length", strconv.Itoa(len(result)))
-		_, _ = w.Write(result) // a client that has gone needs no answer
+	if !isRaw(r.Header) {
+		writeJSON(w, encoded(result))
 		return
 	}
-	h.Set("Content-Type", "application/json")
-	h.Set("Content-Length", strconv.Itoa(len(result)+1))
-	_, _ = w.Write(append(result, '\n')) // a client that has gone needs no answer
+	w.Header().Set("Content-Type", rawType)
+	w.Header().Set("Content-Length", strconv.Itoa(len(result)))
+	_, _ = w.Write(result) // a client that has gone needs no answer
 }
 
 // requestID returns a new id for Idempotency-Key. It is text, so that a shell needs no program to read it.
 func (d *Door) requestID(db *client.DB, w http.ResponseWriter, r *http.Request) error {
-	if err := parametersOf(r).end(); err != nil {
-		return err
-	}
 	id, err := db.NewRequestID(r.Context())
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/inventory"
 	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/protocol/idempotency"
 	"github.com/locuskv/locus/server/doors"
@@ -15,25 +16,8 @@ import (
 
 // keyspaceInfo is a keyspace in an answer, with the fields of "locus keyspace list --output json".
 type keyspaceInfo struct {
-	Name          string   `json:"name"`
-	Partition     string   `json:"partition"`
-	GroupDelim    string   `json:"group_delim,omitempty"`
-	GroupDepth    int      `json:"group_depth,omitempty"`
-	GroupLen      int      `json:"group_len,omitempty"`
-	GroupElements int      `json:"group_elements,omitempty"`
-	Protected     bool     `json:"protected,omitempty"`
-	Audited       bool     `json:"audited,omitempty"`
-	Replicas      int      `json:"replicas"`
-	Zones         []string `json:"zones,omitempty"`
-	LeaseZone     string   `json:"lease_zone,omitempty"`
-	Regions       []string `json:"regions,omitempty"`
-	LeaseRegion   string   `json:"lease_region,omitempty"`
-	Strict        bool     `json:"strict,omitempty"`
-	Merge         string   `json:"merge"`
-	Bytes         uint64   `json:"bytes"`
-	Quota         uint64   `json:"quota,omitempty"`
-	OverQuota     bool     `json:"over_quota,omitempty"`
-	Size          *size    `json:"size,omitempty"` // not in lists
+	inventory.Keyspace
+	Size *size `json:"size,omitempty"` // not in lists
 }
 
 // size is the sum over the ranges of a keyspace.
@@ -43,40 +27,12 @@ type size struct {
 	Bytes   uint64 `json:"bytes"`
 }
 
-// defaultReplicas is what 0 replicas stand for in the client.
-const defaultReplicas = 3
-
-func keyspaceInfoOf(k client.KeyspaceSize) keyspaceInfo {
-	out := keyspaceInfo{
-		Name: k.Name, Partition: "range", GroupDepth: k.Group.Depth, GroupLen: k.Group.Length,
-		Replicas: cmp.Or(k.Replicas, defaultReplicas), Zones: k.Zones(), LeaseZone: k.LeaseZone, Merge: k.Merge.String(),
-		Regions: k.Regions(), LeaseRegion: k.LeaseRegion, Strict: k.Strict, Audited: k.Audited,
-		Bytes: k.Bytes, Quota: k.Quota, OverQuota: k.OverQuota, GroupElements: k.Group.Elements, Protected: k.Protected,
-	}
-	if k.Partition == client.PartitionHash {
-		out.Partition = "hash"
-	}
-	if k.Group.Depth > 0 {
-		out.GroupDelim = string(rune(k.Group.Delimiter))
-	}
-	return out
-}
-
 func listKeyspaces(db *client.DB, w http.ResponseWriter, r *http.Request) error {
-	if err := parametersOf(r).end(); err != nil {
-		return err
-	}
 	all, err := db.KeyspaceSizes(r.Context())
-	if err == nil {
-		writeJSON(w, map[string]any{"keyspaces": lists.Map(all, keyspaceInfoOf)})
-	}
-	return err
+	return respond(w, map[string]any{"keyspaces": lists.Map(all, inventory.KeyspaceOf)}, err)
 }
 
 func showKeyspace(db *client.DB, w http.ResponseWriter, r *http.Request) error {
-	if err := parametersOf(r).end(); err != nil {
-		return err
-	}
 	ks := db.Keyspace(r.PathValue("keyspace"))
 	info, err := ks.Info(r.Context())
 	if err != nil {
@@ -86,7 +42,7 @@ func showKeyspace(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out := keyspaceInfoOf(client.KeyspaceSize{KeyspaceInfo: info})
+	out := keyspaceInfo{Keyspace: inventory.KeyspaceOf(client.KeyspaceSize{KeyspaceInfo: info})}
 	out.Size = &size{Ranges: len(ranges)}
 	for _, each := range ranges {
 		out.Size.Records += each.Records
@@ -99,17 +55,13 @@ func showKeyspace(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 
 // createKeyspace answers without a body, like alterKeyspace. A failure to look the keyspace up afterwards would have a status
 // which says that nothing was done.
-func (d *Door) createKeyspace(db *client.DB, w http.ResponseWriter, r *http.Request) error {
-	o, release, err := d.object(w, r)
-	defer release()
-	if err != nil {
-		return err
-	}
+func (d *Door) createKeyspace(db *client.DB, w http.ResponseWriter, r *http.Request, o *object) error {
 	options := keyspaceOptionsOf(o)
 	if err := cmp.Or(o.end(), d.checkWanted(r)); err != nil {
 		return err
 	}
-	if err = db.CreateKeyspace(r.Context(), r.PathValue("keyspace"), options); err == nil {
+	err := db.CreateKeyspace(r.Context(), r.PathValue("keyspace"), options)
+	if err == nil {
 		w.WriteHeader(http.StatusCreated)
 	}
 	return err
@@ -170,12 +122,7 @@ func quotaOf(o *object) *uint64 {
 	return new(uint64(n))
 }
 
-func (d *Door) alterKeyspace(db *client.DB, w http.ResponseWriter, r *http.Request) error {
-	o, release, err := d.object(w, r)
-	defer release()
-	if err != nil {
-		return err
-	}
+func (d *Door) alterKeyspace(db *client.DB, w http.ResponseWriter, r *http.Request, o *object) error {
 	if len(o.fields) == 0 {
 		return invalid("the body must have at least one of replicas, regions, zones, lease_region, lease_zone, strict, merge and quota")
 	}
@@ -193,7 +140,7 @@ func (d *Door) alterKeyspace(db *client.DB, w http.ResponseWriter, r *http.Reque
 	if err := cmp.Or(o.end(), d.checkWanted(r)); err != nil {
 		return err
 	}
-	err = db.AlterKeyspace(r.Context(), r.PathValue("keyspace"), change)
+	err := db.AlterKeyspace(r.Context(), r.PathValue("keyspace"), change)
 	switch doors.Code(err) {
 	case doors.CodeTimeout, doors.CodeUnavailable, doors.CodeStopping:
 		err = &client.AmbiguousError{Cause: err} // the client repeats this change, and reports only the last attempt

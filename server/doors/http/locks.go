@@ -12,21 +12,15 @@ import (
 func (d *Door) handleLocks() {
 	const path = "/v1/locks/{keyspace}/{lock}"
 	d.handle("/v1/locks", map[string]operation{http.MethodGet: listOperation("locks", inventory.Locks)})
-	d.handle(path, map[string]operation{http.MethodGet: showLock})
+	d.handle(path, map[string]operation{http.MethodGet: withoutParameters(showLock)})
 	for verb, parse := range map[string]bodyOperation{"acquire": d.acquire, "renew": renew, "release": releaseLock} {
 		d.handle(path+"/"+verb, map[string]operation{http.MethodPost: d.withBody(parse)})
 	}
 }
 
 func showLock(db *client.DB, w http.ResponseWriter, r *http.Request) error {
-	if err := parametersOf(r).end(); err != nil {
-		return err
-	}
 	state, err := inventory.DescribeLock(r.Context(), db.Keyspace(r.PathValue("keyspace")), r.PathValue("lock"))
-	if err == nil {
-		writeJSON(w, state)
-	}
-	return err
+	return respond(w, state, err)
 }
 
 func mutexOf(db *client.DB, r *http.Request, o lock.Options) *lock.Mutex {

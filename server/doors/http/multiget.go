@@ -11,12 +11,7 @@ import (
 const maxKeys = 10_000
 
 // getMany reads several keys of a keyspace at one timestamp.
-func (d *Door) getMany(db *client.DB, w http.ResponseWriter, r *http.Request) error {
-	o, release, err := d.object(w, r)
-	defer release()
-	if err != nil {
-		return err
-	}
+func (d *Door) getMany(db *client.DB, w http.ResponseWriter, r *http.Request, o *object) error {
 	wanted, at := o.keys("keys", maxKeys), timeOf(r.Context(), db, o, "at")
 	if err := o.end(); err != nil {
 		return err

@@ -30,24 +30,30 @@ type object struct {
 	err    *error   // the first error of the whole body
 }
 
-// object reads the body of a request that has no parameters. An empty body counts as {}. The caller calls release when
-// it has answered, also after an error.
-func (d *Door) object(w http.ResponseWriter, r *http.Request) (_ *object, release func(), _ error) {
-	if err := cmp.Or(parametersOf(r).end(), checkJSON(r.Header)); err != nil {
-		return nil, func() {}, err
-	}
-	body, release, err := d.bodies.read(w, r, maxArgument)
-	if err != nil {
-		return nil, release, err
-	}
-	if len(body) == 0 {
-		body = []byte("{}")
-	}
-	if !json.Valid(body) {
-		return nil, release, invalid("the body is not JSON: %v", json.Unmarshal(body, new(any)))
-	}
-	o := newObject("", body, new(error))
-	return o, release, *o.err
+// withObject returns an unconditional operation without parameters, whose body is a JSON object. An empty body counts as
+// {}. The body's memory stays reserved until serve returns.
+func (d *Door) withObject(serve func(*client.DB, http.ResponseWriter, *http.Request, *object) error) operation {
+	return unconditional(func(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+		if err := cmp.Or(parametersOf(r).end(), checkJSON(r.Header)); err != nil {
+			return err
+		}
+		body, release, err := d.bodies.read(w, r, maxArgument)
+		defer release()
+		if err != nil {
+			return err
+		}
+		if len(body) == 0 {
+			body = []byte("{}")
+		}
+		if !json.Valid(body) {
+			return invalid("the body is not JSON: %v", json.Unmarshal(body, new(any)))
+		}
+		o := newObject("", body, new(error))
+		if *o.err != nil {
+			return *o.err
+		}
+		return serve(db, w, r, o)
+	})
 }
 
 // newObject splits a value into its fields. REQUIRES: it is valid JSON.

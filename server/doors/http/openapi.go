@@ -15,9 +15,6 @@ import (
 var OpenAPI string
 
 func describeAPI(_ *client.DB, w http.ResponseWriter, r *http.Request) error {
-	if err := parametersOf(r).end(); err != nil {
-		return err
-	}
 	w.Header().Set("Content-Type", jsonType)
 	_, _ = io.WriteString(w, OpenAPI) // a client that has gone needs no answer
 	return nil

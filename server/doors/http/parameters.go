@@ -37,10 +37,18 @@ func parametersOf(r *http.Request) *parameters {
 	return p
 }
 
-func (p *parameters) fail(format string, args ...any) {
-	if p.err == nil {
-		p.err = invalid(format, args...)
+// withoutParameters refuses a request whose URL has any.
+func withoutParameters(serve operation) operation {
+	return func(db *client.DB, w http.ResponseWriter, r *http.Request) error {
+		if err := parametersOf(r).end(); err != nil {
+			return err
+		}
+		return serve(db, w, r)
 	}
+}
+
+func (p *parameters) fail(format string, args ...any) {
+	p.refuse(invalid(format, args...))
 }
 
 // refuse records an error, which may be nil, unless there is an earlier one.

@@ -13,12 +13,7 @@ import (
 
 // query runs a query as a pipeline, which takes joins and any number of rows. The answer is one JSON object, whose rows are
 // sent as they arrive.
-func (d *Door) query(db *client.DB, w http.ResponseWriter, r *http.Request) error {
-	o, release, err := d.object(w, r)
-	defer release()
-	if err != nil {
-		return err
-	}
+func (d *Door) query(db *client.DB, w http.ResponseWriter, r *http.Request, o *object) error {
 	span, scope := sourceOf(r.Context(), db, r.PathValue("keyspace"), o, tableclient.Scope{})
 	q := queryOf(r.Context(), db, o, scope)
 	q.Where = scope.And(q.Where)

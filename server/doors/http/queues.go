@@ -17,7 +17,7 @@ func (d *Door) handleQueues() {
 	const path = "/v1/queues/{keyspace}/{queue}"
 	d.handle("/v1/queues", map[string]operation{http.MethodGet: listOperation("queues", inventory.Queues)})
 	d.handle(path, map[string]operation{
-		http.MethodGet: reading(showQueue), http.MethodPut: d.withBody(onName(queue.Create)), http.MethodDelete: d.withBody(onName(queue.Drop)),
+		http.MethodGet: reading(withoutParameters(showQueue)), http.MethodPut: d.withBody(onName(queue.Create)), http.MethodDelete: d.withBody(onName(queue.Drop)),
 	})
 	d.handle(path+"/dead", map[string]operation{http.MethodGet: reading(listDeadLetters)})
 	for verb, parse := range map[string]bodyOperation{
@@ -35,12 +35,7 @@ type action func(db *client.DB, r *http.Request) (answer any, _ error)
 type bodyOperation func(o *object) action
 
 func (d *Door) withBody(parse bodyOperation) operation {
-	return unconditional(func(db *client.DB, w http.ResponseWriter, r *http.Request) error {
-		o, release, err := d.object(w, r)
-		defer release()
-		if err != nil {
-			return err
-		}
+	return d.withObject(func(db *client.DB, w http.ResponseWriter, r *http.Request, o *object) error {
 		act := parse(o)
 		if err := cmp.Or(o.end(), d.checkWanted(r)); err != nil {
 			return err
@@ -88,10 +83,7 @@ func listOperation[T any](field string, list func(context.Context, *client.DB, i
 			return err
 		}
 		all, more, err := list(r.Context(), db, f)
-		if err == nil {
-			writeJSON(w, map[string]any{field: all, "truncated": more})
-		}
-		return err
+		return respond(w, map[string]any{field: all, "truncated": more}, err)
 	}
 }
 
@@ -121,16 +113,10 @@ func onName(act func(ctx context.Context, db *client.DB, keyspace, name string) 
 }
 
 func showQueue(db *client.DB, w http.ResponseWriter, r *http.Request) error {
-	if err := parametersOf(r).end(); err != nil {
-		return err
-	}
 	state, err := onQueue(func(ctx context.Context, q *queue.Queue) (any, error) {
 		return inventory.DescribeQueue(ctx, db.Keyspace(q.Ref().Keyspace), q.Ref().Name, nil)
 	})(db, r)
-	if err == nil {
-		writeJSON(w, state)
-	}
-	return err
+	return respond(w, state, err)
 }
 
 func enqueue(o *object) action {

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/internal/text/recordtext"
@@ -79,6 +80,14 @@ func writeJSON(w http.ResponseWriter, value any) {
 	w.Header().Set("Content-Type", jsonType)
 	w.Header().Set("Content-Length", strconv.Itoa(len(text)))
 	_, _ = w.Write(text) // a client that has gone needs no answer
+}
+
+// respond answers a request that has succeeded with a value, and returns the error of one that has not.
+func respond(w http.ResponseWriter, value any, err error) error {
+	if err == nil {
+		writeJSON(w, value)
+	}
+	return err
 }
 
 // encoded is valid JSON, which writeJSON sends as it is.
@@ -153,10 +162,7 @@ func (r *reads) collect(scan iter.Seq2[client.Item, error]) ([]client.Item, erro
 }
 
 func (r *reads) count(items ...client.Item) error {
-	var size int64
-	for _, item := range items {
-		size += int64(len(item.Value))
-	}
+	size := lists.Sum(items, func(item client.Item) int64 { return int64(len(item.Value)) })
 	switch {
 	case r.bytes+size > maxReadBytes:
 		return exceeds("the values that the request reads are larger than the limit of %d bytes; nothing was done", maxReadBytes)

@@ -4,30 +4,12 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/inventory"
 	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/protocol/idempotency"
 )
-
-// functionInfo is a version of a function in an answer, with the fields of "locus fn list --output json".
-type functionInfo struct {
-	Name       string    `json:"name"`
-	Version    uint32    `json:"version"`
-	Kind       string    `json:"kind"`
-	Codec      string    `json:"codec,omitempty"`
-	Runtime    string    `json:"runtime"`
-	Hash       string    `json:"hash,omitempty"`
-	Size       uint64    `json:"size,omitempty"`
-	Active     bool      `json:"active"`
-	Previous   bool      `json:"previous"`
-	Registered time.Time `json:"registered,omitzero"`
-}
-
-func functionInfoOf(f client.FunctionInfo) functionInfo {
-	return functionInfo{f.Name, f.Version, f.Kind, f.Codec, f.Runtime, f.Hash, f.Size, f.Active, f.Previous, f.Registered.UTC()}
-}
 
 // activation is the answer to a change of the active version. Before is 0 if no version was active.
 type activation struct {
@@ -36,25 +18,13 @@ type activation struct {
 }
 
 func listFunctions(db *client.DB, w http.ResponseWriter, r *http.Request) error {
-	if err := parametersOf(r).end(); err != nil {
-		return err
-	}
 	all, err := db.Functions(r.Context())
-	if err == nil {
-		writeJSON(w, map[string]any{"functions": lists.Map(all, functionInfoOf)})
-	}
-	return err
+	return respond(w, map[string]any{"functions": lists.Map(all, inventory.FunctionOf)}, err)
 }
 
 func showFunction(db *client.DB, w http.ResponseWriter, r *http.Request) error {
-	if err := parametersOf(r).end(); err != nil {
-		return err
-	}
 	details, err := db.DescribeFunction(r.Context(), r.PathValue("function"))
-	if err == nil {
-		writeJSON(w, map[string]any{"versions": lists.Map(details.Versions, functionInfoOf)})
-	}
-	return err
+	return respond(w, map[string]any{"versions": lists.Map(details.Versions, inventory.FunctionOf)}, err)
 }
 
 // register stores the body, a WebAssembly module, as a version of the function in the path, or else of all its functions.
@@ -74,16 +44,10 @@ func (d *Door) register(db *client.DB, w http.ResponseWriter, r *http.Request) e
 	}
 	if r.PathValue("function") == "" {
 		all, err := db.RegisterModule(r.Context(), module, opts...)
-		if err == nil {
-			writeJSON(w, map[string]any{"functions": lists.Map(all, functionInfoOf)})
-		}
-		return err
+		return respond(w, map[string]any{"functions": lists.Map(all, inventory.FunctionOf)}, err)
 	}
 	info, err := db.RegisterFunction(r.Context(), r.PathValue("function"), module, opts...)
-	if err == nil {
-		writeJSON(w, functionInfoOf(info))
-	}
-	return err
+	return respond(w, inventory.FunctionOf(info), err)
 }
 
 func (d *Door) activate(db *client.DB, w http.ResponseWriter, r *http.Request) error {
@@ -96,10 +60,7 @@ func (d *Door) activate(db *client.DB, w http.ResponseWriter, r *http.Request) e
 		return err
 	}
 	before, err := db.ActivateFunction(r.Context(), r.PathValue("function"), version)
-	if err == nil {
-		writeJSON(w, activation{version, before})
-	}
-	return err
+	return respond(w, activation{version, before}, err)
 }
 
 func (d *Door) rollback(db *client.DB, w http.ResponseWriter, r *http.Request) error {
@@ -121,10 +82,7 @@ func (d *Door) rollback(db *client.DB, w http.ResponseWriter, r *http.Request) e
 		now, planned.Before, err = db.RollbackFunction(ctx, name)
 		planned.Version = now.Version
 	}
-	if err == nil {
-		writeJSON(w, planned)
-	}
-	return err
+	return respond(w, planned, err)
 }
 
 // planRollback returns the change that a rollback would make.

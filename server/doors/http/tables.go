@@ -128,10 +128,7 @@ func listTables(db *client.DB, w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	all, err := tableclient.List(r.Context(), db, limit)
-	if err == nil {
-		writeJSON(w, map[string]any{"tables": append([]tableclient.Described{}, all[:min(len(all), limit)]...), "truncated": len(all) > limit})
-	}
-	return err
+	return respond(w, map[string]any{"tables": append([]tableclient.Described{}, all[:min(len(all), limit)]...), "truncated": len(all) > limit}, err)
 }
 
 // changeTable answers with the definition after a change, which may be nil.

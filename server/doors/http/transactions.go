@@ -72,14 +72,10 @@ type outcome struct {
 }
 
 // transact runs a transaction. The client makes it serializable, and repeats it after a conflict.
-func (d *Door) transact(db *client.DB, w http.ResponseWriter, r *http.Request) error {
-	o, release, err := d.object(w, r)
-	defer release()
-	if err != nil {
-		return err
-	}
+func (d *Door) transact(db *client.DB, w http.ResponseWriter, r *http.Request, o *object) error {
 	t := transactionOf(db, o)
-	if err = o.end(); err == nil && (slices.ContainsFunc(t.then, step.mayWrite) || len(t.otherwise) > 0) {
+	err := o.end()
+	if err == nil && (slices.ContainsFunc(t.then, step.mayWrite) || len(t.otherwise) > 0) {
 		err = d.checkWanted(r) // it costs a system call, which a read does not need
 	}
 	if err != nil {

@@ -11,12 +11,7 @@ import (
 )
 
 // view takes the reading steps of a transaction on a snapshot, which later requests can name by its timestamp.
-func (d *Door) view(db *client.DB, w http.ResponseWriter, r *http.Request) error {
-	o, release, err := d.object(w, r)
-	defer release()
-	if err != nil {
-		return err
-	}
+func (d *Door) view(db *client.DB, w http.ResponseWriter, r *http.Request, o *object) error {
 	ctx := r.Context()
 	steps, keyspaces := viewStepsOf(db, o)
 	at := timeOf(ctx, db, o, "at")
@@ -32,6 +27,7 @@ func (d *Door) view(db *client.DB, w http.ResponseWriter, r *http.Request) error
 		}
 		return err
 	}
+	var err error
 	switch {
 	case at != 0:
 		var snapshot *client.Snapshot

@@ -231,12 +231,8 @@ func (b *batchStream) cork(corked bool) {
 	waiting := !corked && len(b.mu.done) > 0
 	b.mu.Unlock()
 	if waiting {
-		b.wakeSender()
+		mailbox.Signal(b.wake)
 	}
-}
-
-func (b *batchStream) wakeSender() {
-	mailbox.Signal(b.wake)
 }
 
 // weightOf estimates the memory that a request occupies until it is answered.
@@ -322,7 +318,7 @@ func (b *batchStream) answer(a answered) {
 	corked := b.mu.corked
 	b.mu.Unlock()
 	if !corked {
-		b.wakeSender()
+		mailbox.Signal(b.wake)
 	}
 }
 

@@ -173,6 +173,20 @@ func (env *Env) Printf(format string, args ...any) error {
 	return err
 }
 
+// Println writes a line to the standard output.
+func (env *Env) Println(args ...any) error {
+	_, err := fmt.Fprintln(env.Out, args...)
+	return err
+}
+
+// PrintResultLine is PrintResult with the JSON on one line.
+func (env *Env) PrintResultLine(value any, format string, args ...any) error {
+	if env.JSON() {
+		return output.JSONLine(env.Out, value)
+	}
+	return env.Printf(format, args...)
+}
+
 // PrintResult writes a value with --output json, and else a text.
 func (env *Env) PrintResult(value any, format string, args ...any) error {
 	if env.JSON() {

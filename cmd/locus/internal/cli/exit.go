@@ -43,11 +43,7 @@ func (e *usageError) Unwrap() error { return e.error }
 // Usage marks an error that was found before a node was asked as a usageError. Unreadable files, wrong input and
 // interruptions are not errors in the command line and stay as they are.
 func Usage(err error) error {
-	var (
-		file  *fs.PathError
-		input *inputError
-	)
-	if err == nil || errors.As(err, &file) || errors.As(err, &input) || errors.Is(err, ErrInterrupted) {
+	if err == nil || errors.As(err, new(*fs.PathError)) || errors.As(err, new(*inputError)) || errors.Is(err, ErrInterrupted) {
 		return err
 	}
 	return &usageError{err}

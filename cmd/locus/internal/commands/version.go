@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"cmp"
 	"runtime"
 	"runtime/debug"
 
@@ -38,9 +39,7 @@ func version() versionJSON {
 			}
 		}
 	}
-	if release != "" {
-		v.Version = release
-	}
+	v.Version = cmp.Or(release, v.Version)
 	return v
 }
 

@@ -1,6 +1,7 @@
 package heartbeat
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -84,12 +85,7 @@ func (f *Finder) Candidates() []string {
 
 // hint returns the most likely address of the driver's node, other than this one; empty if none is known.
 func (f *Finder) hint() string {
-	for _, a := range f.Candidates() {
-		if a != "" {
-			return a
-		}
-	}
-	return ""
+	return cmp.Or(f.Candidates()...)
 }
 
 // takeLast returns the address of the other node whose driver answered last, if the driver has not run here since. The

@@ -1,7 +1,6 @@
 package admincmd
 
 import (
-	"cmp"
 	"context"
 	"encoding/csv"
 	"errors"
@@ -17,6 +16,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/commands/querycmd"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/internal/admin/health"
+	"github.com/locuskv/locus/internal/admin/inventory"
 	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/text/units"
 )
@@ -69,7 +69,7 @@ partitioned tables needs --group-elements 1, and that of queues --group-delim / 
 	c.Flags().IntVar(&f.elements, "group-elements", 0, "how many tuple elements a group's prefix has")
 	c.Flags().Var((*keyList)(&f.splitAt), "split-at", "keys at which ranges begin, KEY,... or one tuple (range partitioning); may be repeated")
 	c.Flags().IntVar(&f.splitInto, "split-into", 0, "initial number of ranges (hash partitioning)")
-	c.Flags().IntVar(&f.replicas, "replicas", defaultReplicas, "replicas of each range, up to 7")
+	c.Flags().IntVar(&f.replicas, "replicas", inventory.DefaultReplicas, "replicas of each range, up to 7")
 	c.Flags().Var(&f.merge, "merge", mergeUsage+" (default on)")
 	c.Flags().Var(&f.quota, "quota", quotaUsage)
 	c.Flags().BoolVar(&f.audit, "audit", false, auditUsage)
@@ -108,7 +108,7 @@ func (f *keyspaceFlags) options(keys output.Keys) (client.KeyspaceOptions, error
 	if f.replicas < 1 {
 		return o, errNoReplicas
 	}
-	if f.replicas != defaultReplicas {
+	if f.replicas != inventory.DefaultReplicas {
 		o.Replicas = f.replicas
 	}
 	switch f.partition {
@@ -204,7 +204,7 @@ func keyspaceList(env *cli.Env) *cobra.Command {
 		}
 		t := output.NewTable(append(headings, "merge", "size")...)
 		for _, k := range spaces {
-			cells := []string{k.Name, partitionName(k.Partition), groupText(k.Group), replicasText(k.KeyspaceInfo)}[:len(headings)]
+			cells := []string{k.Name, inventory.KeyspaceOf(k).Partition, groupText(k.Group), replicasText(k.KeyspaceInfo)}[:len(headings)]
 			if k.Protected {
 				cells[0] += " (protected)"
 			}
@@ -251,35 +251,13 @@ off from the cluster does not learn of the drop before its lease ends.`,
 
 // keyspaceJSON is a keyspace in --output json.
 type keyspaceJSON struct {
-	Name          string      `json:"name"`
-	Partition     string      `json:"partition"`
-	GroupDelim    string      `json:"group_delim,omitempty"`
-	GroupDepth    int         `json:"group_depth,omitempty"`
-	GroupLen      int         `json:"group_len,omitempty"`
-	GroupElements int         `json:"group_elements,omitempty"`
-	Protected     bool        `json:"protected,omitempty"`
-	Audited       bool        `json:"audited,omitempty"`
-	Replicas      int         `json:"replicas"`
-	Zones         []string    `json:"zones,omitempty"`
-	LeaseZone     string      `json:"lease_zone,omitempty"`
-	Regions       []string    `json:"regions,omitempty"`
-	LeaseRegion   string      `json:"lease_region,omitempty"`
-	Strict        bool        `json:"strict,omitempty"`
-	Merge         string      `json:"merge"`
-	Bytes         uint64      `json:"bytes"`
-	Quota         uint64      `json:"quota,omitempty"`
-	OverQuota     bool        `json:"over_quota,omitempty"`
-	Ranges        []RangeJSON `json:"ranges,omitempty"`
+	inventory.Keyspace
+	Ranges []RangeJSON `json:"ranges,omitempty"`
 }
 
 func toKeyspaceJSON(k client.KeyspaceSize) keyspaceJSON {
-	out := keyspaceJSON{
-		Name: k.Name, Partition: partitionName(k.Partition), GroupDepth: k.Group.Depth, GroupLen: k.Group.Length,
-		Replicas: cmp.Or(k.Replicas, defaultReplicas), Zones: k.Zones(), LeaseZone: k.LeaseZone, Merge: k.Merge.String(),
-		Regions: k.Regions(), LeaseRegion: k.LeaseRegion, Strict: k.Strict, Audited: k.Audited,
-		Bytes: k.Bytes, Quota: k.Quota, OverQuota: k.OverQuota, GroupElements: k.Group.Elements, Protected: k.Protected,
-	}
-	if k.Group.Depth > 0 {
+	out := keyspaceJSON{Keyspace: inventory.KeyspaceOf(k)}
+	if k.Group.Depth > 0 { // unlike in the HTTP API, a delimiter above 0x7f is not taken as a code point
 		out.GroupDelim = string([]byte{k.Group.Delimiter})
 	}
 	return out
@@ -319,7 +297,7 @@ func showKeyspace(ctx context.Context, env *cli.Env, db *client.DB, name string)
 		rules += "size       " + sizeText(size) + "\n"
 	}
 	if _, err := fmt.Fprintf(env.Out, "keyspace   %s\npartition  %s\ngroup      %s\n%smerge      %s\nranges     %d\n",
-		info.Name, partitionName(info.Partition), groupText(info.Group), rules, info.Merge, len(ranges)); err != nil {
+		info.Name, inventory.KeyspaceOf(size).Partition, groupText(info.Group), rules, info.Merge, len(ranges)); err != nil {
 		return err
 	}
 	return rangeTable(env, ranges).Write(env.Out, "  ")
@@ -334,13 +312,6 @@ func sizeText(k client.KeyspaceSize) string {
 		return fmt.Sprintf("%s of %s", units.Bytes(k.Bytes), units.Bytes(k.Quota))
 	}
 	return units.Bytes(k.Bytes)
-}
-
-func partitionName(p client.Partition) string {
-	if p == client.PartitionHash {
-		return "hash"
-	}
-	return "range"
 }
 
 // groupText describes a group rule in words.

@@ -12,11 +12,9 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/internal/admin/inventory"
 	"github.com/locuskv/locus/internal/protocol/locality"
 )
-
-// defaultReplicas is the number of replicas of a keyspace that names none.
-const defaultReplicas = 3
 
 const quotaUsage = "size of keys and values above which the keyspace takes no more data, such as 10GiB; 0 means no quota"
 
@@ -128,7 +126,7 @@ func hasRules(k client.KeyspaceInfo) bool {
 
 // replicasText describes where a keyspace wants its replicas.
 func replicasText(k client.KeyspaceInfo) string {
-	return fmt.Sprint(cmp.Or(k.Replicas, defaultReplicas)) + rulesText(k)
+	return fmt.Sprint(cmp.Or(k.Replicas, inventory.DefaultReplicas)) + rulesText(k)
 }
 
 // rulesText describes the placement rules of a keyspace, as the end of a phrase. It is empty if there are none.

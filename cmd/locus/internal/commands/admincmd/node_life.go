@@ -214,8 +214,7 @@ func printNodeStatus(env *cli.Env, st client.NodeStatus) error {
 	}
 	text += obstacleLines("safe to stop   no: ", st.Unsafe, st.UnsafeRanges, " would have no majority, because ")
 	text += obstacleLines("waits          ", st.Waits, st.WaitingRanges, ": ")
-	_, err := fmt.Fprintln(env.Out, text)
-	return err
+	return env.Println(text)
 }
 
 // remainderText says how much of a decommission is left.

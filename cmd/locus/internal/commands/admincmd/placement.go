@@ -124,8 +124,7 @@ func rangeExplain(env *cli.Env) *cobra.Command {
 					toRangesJSON(env, []client.RangeInfo{e.Range})[0], e.Wanted, e.Next, e.Waits, toStepsJSON(last), toLocksJSON(env, e.Locks),
 				})
 			}
-			_, err = fmt.Fprint(env.Out, explanationText(env, e, last)+locksText(env, e))
-			return err
+			return env.Printf("%s", explanationText(env, e, last)+locksText(env, e))
 		}, err
 	})
 	return c

@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/admin/inventory"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/placement/simulate"
@@ -158,7 +159,7 @@ func liveCluster(ctx context.Context, db *client.DB) (*simulate.Cluster, error) 
 		})
 	}
 	for _, k := range spaces {
-		k.Replicas = cmp.Or(k.Replicas, defaultReplicas)
+		k.Replicas = cmp.Or(k.Replicas, inventory.DefaultReplicas)
 		rules[k.Name] = k
 	}
 	for _, r := range ranges {

@@ -138,11 +138,7 @@ func (k *rangeChecker) check(ctx context.Context, id client.RangeID) (client.Ran
 	if err != nil {
 		return check, err
 	}
-	if k.env.JSON() {
-		return check, output.JSONLine(k.env.Out, toRangeCheckJSON(check))
-	}
-	_, err = fmt.Fprintf(k.env.Out, "range %d: %s\n", id, checkText(check))
-	return check, err
+	return check, k.env.PrintResultLine(toRangeCheckJSON(check), "range %d: %s\n", id, checkText(check))
 }
 
 // mayPass says whether another attempt may bring a verdict soon: the range has several voters, and all their nodes are up.

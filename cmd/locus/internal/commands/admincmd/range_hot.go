@@ -81,19 +81,12 @@ func hottest(ranges []client.RangeInfo, limit int) []client.RangeInfo {
 
 func writeHot(env *cli.Env, hot []client.RangeInfo) error {
 	if len(hot) == 0 {
-		_, err := fmt.Fprintln(env.Out, "no range has had work lately")
-		return err
-	}
-	key := func(b []byte) string {
-		if b == nil {
-			return "-"
-		}
-		return env.Keys().Text(b)
+		return env.Println("no range has had work lately")
 	}
 	t := output.NewTable(">range", "keyspace", "from", "to", ">store", ">cpu", ">requests/s", "hot group")
 	for _, r := range hot {
-		t.Row(strconv.FormatUint(uint64(r.ID), 10), cmp.Or(r.Keyspace, "-"), key(r.Start), key(r.End), strconv.FormatUint(uint64(r.Leaseholder), 10),
-			fmt.Sprintf("%.1f%%", 100*float64(r.Work)/float64(time.Second)), output.Count(r.Requests), key(r.HotGroup))
+		t.Row(strconv.FormatUint(uint64(r.ID), 10), cmp.Or(r.Keyspace, "-"), keyOrDash(env, r.Start), keyOrDash(env, r.End), strconv.FormatUint(uint64(r.Leaseholder), 10),
+			fmt.Sprintf("%.1f%%", 100*float64(r.Work)/float64(time.Second)), output.Count(r.Requests), keyOrDash(env, r.HotGroup))
 	}
 	if err := t.Write(env.Out, ""); err != nil {
 		return err
@@ -101,6 +94,5 @@ func writeHot(env *cli.Env, hot []client.RangeInfo) error {
 	if !slices.ContainsFunc(hot, func(r client.RangeInfo) bool { return r.HotGroup != nil }) {
 		return nil
 	}
-	_, err := fmt.Fprintln(env.Out, "A hot group has more than half of its range's work. Groups are never split: spread that work over more of them.")
-	return err
+	return env.Println("A hot group has more than half of its range's work. Groups are never split: spread that work over more of them.")
 }

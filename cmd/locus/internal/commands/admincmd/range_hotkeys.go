@@ -66,8 +66,7 @@ func writeHotKeys(env *cli.Env, hot client.HotKeys, limit int) error {
 	}
 	fmt.Fprintln(env.Out)
 	if len(hot.Contended) == 0 {
-		_, err := fmt.Fprintln(env.Out, "no key has had conflicts or waits lately")
-		return err
+		return env.Println("no key has had conflicts or waits lately")
 	}
 	return contended.Write(env.Out, "")
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 )
 
 func rangeMerge(env *cli.Env) *cobra.Command {
@@ -26,10 +25,7 @@ To merge all small ranges of a keyspace, use "locus keyspace alter NAME --merge 
 			if err := db.MergeRange(ctx, client.RangeID(id)); err != nil {
 				return err
 			}
-			if env.JSON() {
-				return output.JSONLine(env.Out, mergeJSON{id})
-			}
-			return env.Printf("range %d has taken over the keys of its right neighbour\n", id)
+			return env.PrintResultLine(mergeJSON{id}, "range %d has taken over the keys of its right neighbour\n", id)
 		}, err
 	})
 	return c

@@ -27,21 +27,19 @@ func rangeList(env *cli.Env) *cobra.Command {
 		Long:    "List ranges in key order: those of --keyspace if it is given, else all, the system's included.",
 		Example: "  locus range list\n  locus range list -k flights", Args: cli.ExactArgs(0),
 	}
-	c.RunE = func(cmd *cobra.Command, args []string) error {
-		return env.WithDeadline(cli.Plain(func(ctx context.Context, db *client.DB) error {
-			ranges, err := chosenRanges(ctx, env, cmd, db)
-			if err != nil {
-				return err
-			}
-			if env.JSON() {
-				return output.JSON(env.Out, toRangesJSON(env, ranges))
-			}
-			if len(ranges) > 0 {
-				noteLocalView(env, ranges[0].LocalView)
-			}
-			return rangeTable(env, ranges).Write(env.Out, "")
-		}))(cmd, args)
-	}
+	c.RunE = env.WithDeadline(cli.Plain(func(ctx context.Context, db *client.DB) error {
+		ranges, err := chosenRanges(ctx, env, c, db)
+		if err != nil {
+			return err
+		}
+		if env.JSON() {
+			return output.JSON(env.Out, toRangesJSON(env, ranges))
+		}
+		if len(ranges) > 0 {
+			noteLocalView(env, ranges[0].LocalView)
+		}
+		return rangeTable(env, ranges).Write(env.Out, "")
+	}))
 	return c
 }
 
@@ -111,12 +109,6 @@ func toRangesJSON(env *cli.Env, ranges []client.RangeInfo) []RangeJSON {
 // its role.
 func rangeTable(env *cli.Env, ranges []client.RangeInfo) *output.Table {
 	t := output.NewTable(">range", "keyspace", "from", "to", "stores", ">records", ">size", "epoch")
-	bound := func(b []byte) string {
-		if b == nil {
-			return "-"
-		}
-		return env.Keys().Text(b)
-	}
 	for _, r := range ranges {
 		var stores []string
 		for _, x := range r.Replicas {
@@ -130,10 +122,17 @@ func rangeTable(env *cli.Env, ranges []client.RangeInfo) *output.Table {
 			stores = append(stores, text)
 		}
 		name := cmp.Or(r.Keyspace, "-")
-		t.Row(strconv.FormatUint(uint64(r.ID), 10), name, bound(r.Start), bound(r.End), strings.Join(stores, " "),
+		t.Row(strconv.FormatUint(uint64(r.ID), 10), name, keyOrDash(env, r.Start), keyOrDash(env, r.End), strings.Join(stores, " "),
 			output.Count(r.Records), output.Bytes(r.Bytes), fmt.Sprintf("%d.%d", r.ConfEpoch, r.BoundsEpoch))
 	}
 	return t
+}
+
+func keyOrDash(env *cli.Env, key []byte) string {
+	if key == nil {
+		return "-"
+	}
+	return env.Keys().Text(key)
 }
 
 func rangeSplit(env *cli.Env) *cobra.Command {
@@ -155,10 +154,7 @@ func rangeSplit(env *cli.Env) *cobra.Command {
 				return err
 			}
 			key := env.Keys().Text(made.Key)
-			if env.JSON() {
-				return output.JSONLine(env.Out, splitJSON{uint64(made.Left), uint64(made.Right), key})
-			}
-			return env.Printf("range %d ends at %s, where range %d begins\n", made.Left, key, made.Right)
+			return env.PrintResultLine(splitJSON{uint64(made.Left), uint64(made.Right), key}, "range %d ends at %s, where range %d begins\n", made.Left, key, made.Right)
 		}, err
 	})
 	return c
@@ -200,10 +196,7 @@ func rangeTransfer(env *cli.Env) *cobra.Command {
 			if err := db.TransferRange(ctx, client.RangeID(id), client.StoreID(store)); err != nil {
 				return err
 			}
-			if env.JSON() {
-				return output.JSONLine(env.Out, transferJSON{id, store})
-			}
-			return env.Printf("range %d is led by store %d\n", id, store)
+			return env.PrintResultLine(transferJSON{id, store}, "range %d is led by store %d\n", id, store)
 		}, cmp.Or(err1, err2)
 	})
 	return c

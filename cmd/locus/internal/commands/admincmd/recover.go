@@ -157,10 +157,8 @@ func applyRecovery(ctx context.Context, env *cli.Env, db *client.DB, plan client
 	if err != nil {
 		return err
 	}
-	if env.JSON() {
-		return output.JSON(env.Out, map[string]any{"recovered_ranges": len(plan.Ranges), "lost_stores": plan.LostStores})
-	}
-	_, err = fmt.Fprintf(env.Out, `recovered %s; every range serves
+	result := map[string]any{"recovered_ranges": len(plan.Ranges), "lost_stores": plan.LostStores}
+	return env.PrintResult(result, `recovered %s; every range serves
 1. Wipe the data directories of %s before their machines start again: among themselves they would serve old data.
 2. Start new nodes with empty directories and --join, and run "locus status --wait --survive 1".
 3. Run "locus job list", and resynchronize sinks, triggers and watchers with --existing. It sends no deletes, so
@@ -168,7 +166,6 @@ func applyRecovery(ctx context.Context, env *cli.Env, db *client.DB, plan client
 4. If the cluster has users, check "locus user list" and "locus token list", and repeat recent revocations.
 5. Run "locus table repair" on each table with a recovered range: its records and its indexes may disagree.
 `, output.Quantity(len(plan.Ranges), "range"), lostStores(plan))
-	return err
 }
 
 func lostStores(plan client.RecoveryPlan) string {

@@ -3,14 +3,12 @@ package admincmd
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
-	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/internal/text/duration"
 )
 
@@ -36,14 +34,10 @@ merges of ranges shorten it, and so does a disk that is nearly full.`,
 			} else {
 				window, err = currentRetention(ctx, db)
 			}
-			switch {
-			case err != nil:
-			case env.JSON():
-				err = output.JSON(env.Out, map[string]float64{"retention_seconds": window.Seconds()})
-			default:
-				_, err = fmt.Fprintln(env.Out, "the retention window is", duration.Format(window))
+			if err != nil {
+				return err
 			}
-			return err
+			return env.PrintResult(map[string]float64{"retention_seconds": window.Seconds()}, "the retention window is %s\n", duration.Format(window))
 		}, err
 	})
 	return c

@@ -64,8 +64,7 @@ func tokenCreate(env *cli.Env) *cobra.Command {
 				}{t.Secret, toTokenJSON(t.TokenInfo, user), changeJSON{append([]client.StoreID{}, t.Pending...)}})
 			}
 			fmt.Fprintf(env.Err, "created token %s for %q; it expires %s\n", t.ID, user, expiryText(t.TokenInfo)+purposeText(t.TokenInfo))
-			_, err = fmt.Fprintln(env.Out, t.Secret)
-			return err
+			return env.Println(t.Secret)
 		}, required("--user NAME", user)
 	})
 	return c

@@ -191,8 +191,7 @@ func printUser(env *cli.Env, u client.User, credential string) error {
 	for _, t := range u.Tokens {
 		line("token", t.ID+", expires "+expiryText(t)+purposeText(t))
 	}
-	_, err := fmt.Fprint(env.Out, text.String())
-	return err
+	return env.Printf("%s", text.String())
 }
 
 func limitsText(l client.UserLimits) string {

@@ -4,6 +4,7 @@ package benchcmd
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -22,6 +23,7 @@ import (
 	"github.com/locuskv/locus/bench/load/children"
 	"github.com/locuskv/locus/bench/load/sidebyside"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 )
 
 // BenchCommand returns "locus bench".
@@ -89,14 +91,21 @@ func etcdAddrs(env *cli.Env, cmd *cobra.Command) []string {
 	return []string{"127.0.0.1:2379"}
 }
 
-// onEtcd runs the helper binary with a verb and returns its report.
-func onEtcd(env *cli.Env, cmd *cobra.Command, t benchTarget, verb string, args []string) ([]byte, error) {
+// onEtcd runs the helper binary with a verb and decodes its output into report.
+func onEtcd(env *cli.Env, cmd *cobra.Command, t benchTarget, verb string, args []string, report any) error {
 	line := live(env)
 	defer line.done()
 	all := slices.Concat([]string{
 		verb, "--addr=" + strings.Join(etcdAddrs(env, cmd), ","), "--timeout=" + cmp.Or(env.Timeout, cli.Never).String(), fmt.Sprintf("--live=%t", line.on),
 	}, args)
-	return runHelper(cmd.Context(), children.Spec{Name: "etcd", Path: t.helper, Args: all}, line)
+	out, err := runHelper(cmd.Context(), children.Spec{Name: "etcd", Path: t.helper, Args: all}, line)
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(out, report); err != nil {
+		return fmt.Errorf("parsing the helper's report: %w", err)
+	}
+	return nil
 }
 
 // runHelper returns the output of the helper binary, which it builds if the path is empty.
@@ -170,5 +179,19 @@ func withProgress(ctx context.Context, env *cli.Env, f func(ctx context.Context,
 			return nil // f has finished although a line could not be written
 		}
 		return errors.Join(writeErr, err)
+	})
+}
+
+// measure runs a benchmark under withProgress, and prints its result as JSON or with printText.
+func measure[R any](ctx context.Context, env *cli.Env, run func(context.Context, func(string)) (R, error), printText func(*cli.Env, R) error) error {
+	return withProgress(ctx, env, func(ctx context.Context, report func(string)) error {
+		r, err := run(ctx, report)
+		if err != nil {
+			return err
+		}
+		if env.JSON() {
+			return output.JSON(env.Out, r)
+		}
+		return printText(env, r)
 	})
 }

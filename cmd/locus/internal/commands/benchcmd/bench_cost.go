@@ -53,17 +53,11 @@ func countCost(ctx context.Context, env *cli.Env, o cost.Options, before *cost.R
 	if o.Binary, err = childBinary(&o.Parent); err != nil {
 		return err
 	}
-	return withProgress(ctx, env, func(ctx context.Context, report func(string)) error {
+	run := func(ctx context.Context, report func(string)) (*cost.Report, error) {
 		o.Log = report
-		r, err := cost.Run(ctx, o)
-		if err != nil {
-			return err
-		}
-		if env.JSON() {
-			return output.JSON(env.Out, r)
-		}
-		return printCost(env, r, before)
-	})
+		return cost.Run(ctx, o)
+	}
+	return measure(ctx, env, run, func(env *cli.Env, r *cost.Report) error { return printCost(env, r, before) })
 }
 
 func printCost(env *cli.Env, r, before *cost.Report) error {
@@ -87,8 +81,7 @@ func printCost(env *cli.Env, r, before *cost.Report) error {
 		t.Row(cells...)
 	}
 	b.WriteString(t.Text(""))
-	_, err := env.Out.Write([]byte(b.String()))
-	return err
+	return env.Printf("%s", b.String())
 }
 
 // significant formats a number with three digits, or without a fraction if it is longer.

@@ -105,8 +105,7 @@ func printFunctions(env *cli.Env, r *functions.Report) error {
 	for _, row := range r.Rows {
 		printRow(&b, row)
 	}
-	_, err := env.Out.Write([]byte(b.String()))
-	return err
+	return env.Printf("%s", b.String())
 }
 
 func printRow(b *strings.Builder, row *functions.Row) {

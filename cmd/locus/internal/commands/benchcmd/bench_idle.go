@@ -47,17 +47,11 @@ func measureIdle(ctx context.Context, env *cli.Env, o idle.Options) (err error) 
 	if o.Binary, err = childBinary(&o.Parent); err != nil {
 		return err
 	}
-	return withProgress(ctx, env, func(ctx context.Context, report func(string)) error {
+	run := func(ctx context.Context, report func(string)) (*idle.Report, error) {
 		o.Log = report
-		r, err := idle.Run(ctx, o)
-		if err != nil {
-			return err
-		}
-		if env.JSON() {
-			return output.JSON(env.Out, r)
-		}
-		return printIdle(env, r)
-	})
+		return idle.Run(ctx, o)
+	}
+	return measure(ctx, env, run, printIdle)
 }
 
 func printIdle(env *cli.Env, r *idle.Report) error {
@@ -83,6 +77,5 @@ func printIdle(env *cli.Env, r *idle.Report) error {
 		fmt.Fprintf(&b, "\nA read from each range took %.1f s; %.1f s after the kill of a node; %.1f s after a restart of all\n", f.Reading, f.Killed, f.Restarted)
 		fmt.Fprintf(&b, "With one node down, the others used %.2f%% of a core\n", f.DownCPUPercent)
 	}
-	_, err := env.Out.Write([]byte(b.String()))
-	return err
+	return env.Printf("%s", b.String())
 }

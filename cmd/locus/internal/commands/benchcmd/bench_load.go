@@ -2,7 +2,6 @@ package benchcmd
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"time"
 
@@ -47,13 +46,9 @@ and is an error after ten minutes. Without --ranges, the keyspace must exist.`,
 			return fmt.Errorf("--ranges %d is not between 0 and %d", ranges, locusload.MaxRanges)
 		}
 		if t.name == targetEtcd {
-			out, err := onEtcd(env, cmd, t, "load", o.DataArgs())
-			if err != nil {
-				return err
-			}
 			var l loadgen.Loaded
-			if err := json.Unmarshal(out, &l); err != nil {
-				return fmt.Errorf("parsing the helper's report: %w", err)
+			if err := onEtcd(env, cmd, t, "load", o.DataArgs(), &l); err != nil {
+				return err
 			}
 			return printLoaded(env, l, t.name)
 		}
@@ -87,10 +82,7 @@ func prepareKeyspace(ctx context.Context, env *cli.Env, db *client.DB, ranges in
 }
 
 func printLoaded(env *cli.Env, l loadgen.Loaded, where string) error {
-	if env.JSON() {
-		return output.JSON(env.Out, l)
-	}
 	took := time.Duration(l.Seconds * float64(time.Second))
-	return env.Printf("loaded %s keys with values of %s into %s in %s: %s\n", output.Count(l.Keys), output.Bytes(l.ValueSize),
+	return env.PrintResult(l, "loaded %s keys with values of %s into %s in %s: %s\n", output.Count(l.Keys), output.Bytes(l.ValueSize),
 		where, output.Duration(took), output.Rate(int64(l.Keys), took))
 }

@@ -136,19 +136,13 @@ func comparePeers(ctx context.Context, env *cli.Env, o sidebyside.Options) (err 
 	if o.Locus, err = childBinary(&o.Helper, &o.Parent); err != nil {
 		return err
 	}
-	return withProgress(ctx, env, func(ctx context.Context, report func(string)) error {
+	run := func(ctx context.Context, report func(string)) (*sidebyside.Comparison, error) {
 		o.Log = report
 		o.Log(fmt.Sprintf("%d measurements of %s with %s of warm-up: about %s, plus loading", o.Turns(), o.Duration, o.Warmup,
 			(time.Duration(o.Turns()) * (o.Duration + o.Warmup + turnTime)).Round(time.Second)))
-		c, err := sidebyside.Run(ctx, o)
-		if err != nil {
-			return err
-		}
-		if env.JSON() {
-			return output.JSON(env.Out, c)
-		}
-		return PrintComparison(env, c)
-	})
+		return sidebyside.Run(ctx, o)
+	}
+	return measure(ctx, env, run, PrintComparison)
 }
 
 // turnTime is roughly what a turn takes besides its duration and warm-up: waiting until the nodes are quiet, and
@@ -206,8 +200,7 @@ func PrintComparison(env *cli.Env, c *sidebyside.Comparison) error {
 	for _, line := range comparisonErrors(c) {
 		b.WriteString(line + "\n")
 	}
-	_, err := env.Out.Write([]byte(b.String()))
-	return err
+	return env.Printf("%s", b.String())
 }
 
 func rateTable(c *sidebyside.Comparison, p peer) *output.Table {

@@ -2,7 +2,6 @@ package benchcmd
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -54,13 +53,9 @@ and their latency is included. Failed operations are counted by kind, and are no
 			return err
 		}
 		if t.name == targetEtcd {
-			out, err := onEtcd(env, cmd, t, "run", o.Args())
-			if err != nil {
-				return err
-			}
 			var r loadgen.Report
-			if err := json.Unmarshal(out, &r); err != nil {
-				return fmt.Errorf("parsing the helper's report: %w", err)
+			if err := onEtcd(env, cmd, t, "run", o.Args(), &r); err != nil {
+				return err
 			}
 			return printReport(env, &r)
 		}
@@ -132,8 +127,7 @@ func printReport(env *cli.Env, r *loadgen.Report) error {
 	for _, line := range reportNotes(r) {
 		b.WriteString(line + "\n")
 	}
-	_, err := env.Out.Write([]byte(b.String()))
-	return err
+	return env.Printf("%s", b.String())
 }
 
 func seconds(s float64) string { return output.Duration(time.Duration(s * float64(time.Second))) }

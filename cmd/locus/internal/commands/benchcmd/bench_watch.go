@@ -2,7 +2,6 @@ package benchcmd
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"strings"
 	"time"
@@ -29,9 +28,8 @@ An operation that fails, or a change that is not delivered, ends the command wit
 			"  locus bench watch --rows delay,triggers --ranges 12 --output json",
 		Args: cli.ExactArgs(0),
 	}
-	f, shared := c.Flags(), flag.NewFlagSet("", flag.ContinueOnError)
-	o.Flags(shared)
-	f.AddGoFlagSet(shared)
+	goFlags(c, o.Flags)
+	f := c.Flags()
 	f.IntVar(&o.Rounds, "rounds", o.Rounds, "number of measurements per row")
 	f.StringSliceVar(&o.Rows, "rows", o.Rows, "rows to measure, in addition to their baselines")
 	f.IntVar(&o.Ranges, "ranges", o.Ranges, "how many ranges each keyspace has")
@@ -51,17 +49,11 @@ func measureWatch(ctx context.Context, env *cli.Env, o watchbench.Options) (err 
 	if o.Binary, err = childBinary(&o.Helper, &o.Parent); err != nil {
 		return err
 	}
-	return withProgress(ctx, env, func(ctx context.Context, report func(string)) error {
+	run := func(ctx context.Context, report func(string)) (*watchbench.Report, error) {
 		o.Log = report
-		r, err := watchbench.Run(ctx, o)
-		if err != nil {
-			return err
-		}
-		if env.JSON() {
-			return output.JSON(env.Out, r)
-		}
-		return PrintWatchReport(env, r)
-	})
+		return watchbench.Run(ctx, o)
+	}
+	return measure(ctx, env, run, PrintWatchReport)
 }
 
 func PrintWatchReport(env *cli.Env, r *watchbench.Report) error {
@@ -89,8 +81,7 @@ func PrintWatchReport(env *cli.Env, r *watchbench.Report) error {
 		}
 	}
 	b.WriteString(t.Text(""))
-	_, err := env.Out.Write([]byte(b.String()))
-	return err
+	return env.Printf("%s", b.String())
 }
 
 func rateCells(x watchbench.Side) []string {

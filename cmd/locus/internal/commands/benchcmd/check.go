@@ -1,6 +1,7 @@
 package benchcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // checkFlags holds the flags of "locus check".
@@ -60,10 +62,7 @@ Partitions need every address of 127.0.0.0/8 to belong to this machine, as on Li
 		Example: "  locus check\n  locus check --rtt 20ms\n  locus check --time 10m --nemesis partition,kill --verbose\n  locus check --nodes 5 --clients 16 --seed 42 --output json",
 		Args:    cli.ExactArgs(0),
 	}
-	var all []string
-	for _, f := range check.Faults() {
-		all = append(all, string(f))
-	}
+	all := lists.Map(check.Faults(), func(f check.Fault) string { return string(f) })
 	d := check.Options{}.WithDefaults()
 	f := c.Flags()
 	f.DurationVar(&o.Time, "time", d.Time, "how long to run clients and inject faults; at most 1h")
@@ -181,9 +180,6 @@ func printCheck(w io.Writer, s check.Summary, ok bool) {
 			faults = append(faults, fmt.Sprintf("%d %s", n, f))
 		}
 	}
-	if len(faults) == 0 {
-		faults = []string{"none"}
-	}
 	fmt.Fprintf(w, "%d nodes, %d clients, %s, seed %d\n", s.Nodes, s.Clients, s.Took.Round(100*time.Millisecond), s.Seed)
 	if s.RTTMS > 0 {
 		fmt.Fprintf(w, "links          delayed by %.3g ms per round trip; measured: %.3g ms\n", s.RTTMS, s.MeasuredRTTMS)
@@ -193,7 +189,7 @@ func printCheck(w io.Writer, s check.Summary, ok bool) {
 	fmt.Fprintf(w, "snapshots      %s fresh ones of all ranges, and %s read again\n", output.Count(int64(o.Snapshots)), output.Count(int64(o.Again)))
 	fmt.Fprintf(w, "otherwise      %s comparisons did not hold, %s outcomes unknown, %s refused\n",
 		output.Count(int64(o.Conflicts)), output.Count(int64(o.Ambiguous)), output.Count(int64(o.Refused)))
-	fmt.Fprintf(w, "faults         %s\n", strings.Join(faults, ", "))
+	fmt.Fprintf(w, "faults         %s\n", cmp.Or(strings.Join(faults, ", "), "none"))
 	fmt.Fprintf(w, "longest pause  %s without a write to one of the ranges\n", s.LongestPause.Round(time.Millisecond))
 	printTransactions(w, s.Transactions)
 	if s.Dir != "" {

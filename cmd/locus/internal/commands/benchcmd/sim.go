@@ -1,6 +1,7 @@
 package benchcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,10 +68,7 @@ func simulate(ctx context.Context, env *cli.Env, o simulation) error {
 	// A simulation allocates a lot and retains little, about 10 MiB per running seed.
 	defer debug.SetGCPercent(debug.SetGCPercent(1500))
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(2 << 30))
-	c := storesim.Campaign{First: o.first, Seeds: o.seeds, Parallel: o.parallel}
-	if c.Parallel == 0 {
-		c.Parallel = runtime.GOMAXPROCS(0)
-	}
+	c := storesim.Campaign{First: o.first, Seeds: o.seeds, Parallel: cmp.Or(o.parallel, runtime.GOMAXPROCS(0))}
 	c.Options.Operations = o.steps
 	c.Options.Chaos = max(perSteps/defaultSteps*time.Duration(o.steps), 10*time.Second)
 	if o.verbose {

@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
 	"github.com/locuskv/locus/examples/flights"
 	"github.com/locuskv/locus/internal/admin/health"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // nodes is the number of nodes of the demo: the fewest that lose no data and stay available when one is killed.
@@ -206,10 +207,7 @@ func (d *demo) summary(begun time.Time, peak int64) error {
 
 // advice prints how to use and how to end a cluster that keeps running.
 func (d *demo) advice() {
-	var pids []string
-	for _, pid := range d.cluster.PIDs() {
-		pids = append(pids, fmt.Sprint(pid))
-	}
+	pids := lists.Map(d.cluster.PIDs(), func(pid int) string { return fmt.Sprint(pid) })
 	d.say("The cluster stays: %s", strings.Join(d.cluster.Addrs(), " "))
 	d.say("In a browser: http://%s/", d.cluster.Nodes()[0].Block().HTTP)
 	d.say("What to try next:")

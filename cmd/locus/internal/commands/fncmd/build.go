@@ -2,6 +2,7 @@ package fncmd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 
@@ -32,9 +33,7 @@ func functionBuild(env *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if to != "" {
-			p.Output = to
-		}
+		p.Output = cmp.Or(to, p.Output)
 		return cli.CancelOnSignal(cmd.Context(), func(ctx context.Context) error {
 			module, err := build(ctx, env, p)
 			if err != nil {

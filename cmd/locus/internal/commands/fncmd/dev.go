@@ -18,6 +18,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/build/project"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/internal/admin/appclient"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/udf/wasm"
 )
@@ -123,10 +124,7 @@ func (d *devLoop) register(ctx context.Context, module []byte, began time.Time) 
 	if err != nil {
 		return err
 	}
-	var names []string
-	for _, f := range registered {
-		names = append(names, fmt.Sprintf("%s@%d", f.Name, f.Version))
-	}
+	names := lists.Map(registered, func(f client.FunctionInfo) string { return fmt.Sprintf("%s@%d", f.Name, f.Version) })
 	fmt.Fprintf(d.env.Err, "registered %s after %.1f s\n", strings.Join(names, ", "), time.Since(began).Seconds())
 	d.follow(ctx, registered)
 	noteJobs(ctx, d.env, d.db, registered)

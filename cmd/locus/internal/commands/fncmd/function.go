@@ -158,11 +158,10 @@ type writeJSON struct {
 	TTL float64 `json:"ttl_seconds,omitempty"`
 }
 
-func toWriteJSON(key string, value []byte, del bool, ttl time.Duration) writeJSON {
-	out := writeJSON{Key: key, Delete: del, TTL: ttl.Seconds()}
+func toWriteJSON(keyspace, key string, value []byte, del bool, ttl time.Duration) writeJSON {
+	out := writeJSON{Keyspace: keyspace, Key: key, Delete: del, TTL: ttl.Seconds()}
 	if !del {
-		v := output.NewValue(value)
-		out.Value = &v
+		out.Value = new(output.NewValue(value))
 	}
 	return out
 }
@@ -173,9 +172,7 @@ func printDryRun(env *cli.Env, r client.Result[[]byte], raw bool) error {
 	if env.JSON() {
 		writes := make([]writeJSON, 0, len(r.Writes))
 		for _, w := range r.Writes {
-			j := toWriteJSON(env.Keys().Text(w.Key), w.Value, w.Delete, w.TTL)
-			j.Keyspace = w.Keyspace
-			writes = append(writes, j)
+			writes = append(writes, toWriteJSON(w.Keyspace, env.Keys().Text(w.Key), w.Value, w.Delete, w.TTL))
 		}
 		var sent []sentJSON
 		for _, m := range r.Messages {

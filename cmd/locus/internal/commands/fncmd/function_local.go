@@ -286,9 +286,7 @@ func newTrialJSON(r *local.Report) trialJSON {
 		out.Outputs = append(out.Outputs, output.NewValue(o))
 	}
 	for _, w := range r.Writes {
-		write := toWriteJSON(output.Printable(w.Key), w.Value, w.Deleted, w.TTL)
-		write.Keyspace = w.Keyspace
-		out.Writes = append(out.Writes, write)
+		out.Writes = append(out.Writes, toWriteJSON(w.Keyspace, output.Printable(w.Key), w.Value, w.Deleted, w.TTL))
 	}
 	for _, m := range r.Sent {
 		out.Sent = append(out.Sent, sentJSON{m.Keyspace, output.Printable(m.Key), m.Function, shown(m.Codec, m.Argument)})
@@ -332,8 +330,7 @@ func printTrial(env *cli.Env, r *local.Report) error {
 		line("records", "%s (%s)", output.Count(r.Records), output.Bytes(r.Bytes))
 	}
 	line("fuel", "%s", output.Count(r.Fuel))
-	_, err := fmt.Fprintln(env.Out, strings.Join(lines, "\n"))
-	return err
+	return env.Println(strings.Join(lines, "\n"))
 }
 
 // shown formats a result as one line.

@@ -14,33 +14,14 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/commands/jobcmd"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/admin/inventory"
 	"github.com/locuskv/locus/internal/base/lists"
 )
 
-// functionJSON is a version of a function, in --output json.
-type functionJSON struct {
-	Name       string `json:"name"`
-	Version    uint32 `json:"version"`
-	Kind       string `json:"kind"`
-	Codec      string `json:"codec,omitempty"`
-	Runtime    string `json:"runtime"`
-	Hash       string `json:"hash,omitempty"`
-	Size       uint64 `json:"size,omitempty"`
-	Active     bool   `json:"active"`
-	Previous   bool   `json:"previous"`
-	Registered string `json:"registered,omitempty"`
-}
-
-func toFunctionJSON(f client.FunctionInfo) functionJSON {
-	out := functionJSON{f.Name, f.Version, f.Kind, f.Codec, f.Runtime, f.Hash, f.Size, f.Active, f.Previous, ""}
-	if !f.Registered.IsZero() {
-		out.Registered = f.Registered.UTC().Format(time.RFC3339)
-	}
-	return out
-}
-
-func toFunctionsJSON(list []client.FunctionInfo) []functionJSON {
-	return lists.Map(list, toFunctionJSON)
+// toFunctionJSON returns a version of a function for --output json, which has its time in whole seconds.
+func toFunctionJSON(f client.FunctionInfo) inventory.Function {
+	f.Registered = f.Registered.Truncate(time.Second)
+	return inventory.FunctionOf(f)
 }
 
 // functionVersions returns the versions of a registered function, for warnings: if they can't be read, there are none.
@@ -84,7 +65,7 @@ func functionList(env *cli.Env) *cobra.Command {
 			return err
 		}
 		if env.JSON() {
-			return output.JSON(env.Out, toFunctionsJSON(functions))
+			return output.JSON(env.Out, lists.Map(functions, toFunctionJSON))
 		}
 		t := output.NewTable("name", ">version", "active", "kind", "runtime", ">size", "hash")
 		for _, f := range functions {
@@ -127,10 +108,10 @@ func functionDescribe(env *cli.Env) *cobra.Command {
 					nodes = append(nodes, nodeFunctionJSON{uint64(n.Store), n.Native, append([]uint32{}, n.Compiled...), n.Silent})
 				}
 				return output.JSON(env.Out, struct {
-					Name     string             `json:"name"`
-					Versions []functionJSON     `json:"versions"`
-					Nodes    []nodeFunctionJSON `json:"nodes"`
-				}{args[0], toFunctionsJSON(d.Versions), nodes})
+					Name     string               `json:"name"`
+					Versions []inventory.Function `json:"versions"`
+					Nodes    []nodeFunctionJSON   `json:"nodes"`
+				}{args[0], lists.Map(d.Versions, toFunctionJSON), nodes})
 			}
 			return printFunction(env, d)
 		}, nil
@@ -190,16 +171,13 @@ type activationJSON struct {
 // reportActivation prints a change of the active version, and names the jobs that do not follow it.
 func reportActivation(ctx context.Context, env *cli.Env, db *client.DB, a activationJSON) error {
 	noteJobs(ctx, env, db, []client.FunctionInfo{{Name: a.Name, Version: a.Active}})
-	if env.JSON() {
-		return output.JSON(env.Out, a)
-	}
 	instead := ""
 	switch a.Before {
 	case 0, a.Active:
 	default:
 		instead = fmt.Sprintf(" instead of %d", a.Before)
 	}
-	return env.Printf("version %d of %s is active%s\n", a.Active, a.Name, instead)
+	return env.PrintResult(a, "version %d of %s is active%s\n", a.Active, a.Name, instead)
 }
 
 func functionActivate(env *cli.Env) *cobra.Command {

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // registerTimeout bounds "fn register". A module has up to 8 MiB, and waits with the other writes of a busy cluster.
@@ -64,7 +65,7 @@ func functionRegister(env *cli.Env) *cobra.Command {
 			case env.JSON() && len(args) == 2:
 				return output.JSON(env.Out, toFunctionJSON(registered[0]))
 			case env.JSON():
-				return output.JSON(env.Out, toFunctionsJSON(registered))
+				return output.JSON(env.Out, lists.Map(registered, toFunctionJSON))
 			}
 			for _, f := range registered {
 				if _, err := fmt.Fprintf(env.Out, "registered %s version %d (%s, %s)\n", f.Name, f.Version, f.Kind, output.Bytes(f.Size)); err != nil {

@@ -1,6 +1,7 @@
 package fncmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -106,8 +107,7 @@ func printStats(env *cli.Env, r client.FunctionReport, ranges bool) error {
 	if err := t.Write(env.Out, ""); err != nil {
 		return err
 	}
-	_, err := fmt.Fprint(env.Out, warning)
-	return err
+	return env.Printf("%s", warning)
 }
 
 func orDash(n uint64) string {
@@ -120,8 +120,5 @@ func orDash(n uint64) string {
 // errorCounts lists errors by kind.
 func errorCounts(by map[string]uint64) string {
 	out := lists.Map(slices.Sorted(maps.Keys(by)), func(kind string) string { return fmt.Sprintf("%d %s", by[kind], kind) })
-	if len(out) == 0 {
-		return "-"
-	}
-	return strings.Join(out, ", ")
+	return cmp.Or(strings.Join(out, ", "), "-")
 }

@@ -42,11 +42,8 @@ func tryProject(env *cli.Env, cmd *cobra.Command, o Trial, args []string) error 
 		return tryFunction(cmd.Context(), env, cmd, o, module, args[2:])
 	case len(passed) == 0:
 		return fmt.Errorf(`the project has no tests; "locus fn test --help" shows how to write %s`, project.TestsFile)
-	case env.JSON():
-		return output.JSON(env.Out, map[string]any{"passed": passed})
 	}
-	_, err = fmt.Fprintln(env.Out, "passed", strings.Join(passed, " and "))
-	return err
+	return env.PrintResult(map[string]any{"passed": passed}, "passed %s\n", strings.Join(passed, " and "))
 }
 
 // testProject runs the calls in a project's file of tests, and then its test program. It prints each call that fails,

@@ -235,8 +235,7 @@ func showJob(ctx context.Context, env *cli.Env, job *client.Job) error {
 	for _, w := range j.WaitsFor {
 		l.add("waits", output.Printable([]byte(w)))
 	}
-	_, err = fmt.Fprint(env.Out, l.String())
-	return err
+	return env.Printf("%s", l.String())
 }
 
 // argumentText returns a job's argument; "" if it has none. A long one is cut, unless it is needed to create a schedule again.

@@ -15,6 +15,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/commands/jobcmd"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/hlc"
 )
 
@@ -49,12 +50,7 @@ func (f *conditionFlags) register(c *cobra.Command, deletes bool) {
 
 // options returns the write option for the condition, if there is one. --if-exists has none: see ifExists.
 func (f *conditionFlags) options(c *cobra.Command) (opts []client.WriteOption, err error) {
-	n := 0
-	for _, name := range []string{"if-absent", "if-exists", "if-value", "if-timestamp"} {
-		if c.Flags().Changed(name) {
-			n++
-		}
-	}
+	n := lists.Count([]string{"if-absent", "if-exists", "if-value", "if-timestamp"}, c.Flags().Changed)
 	if n > 1 {
 		return nil, errors.New("--if-absent, --if-exists, --if-value and --if-timestamp cannot be combined")
 	}

@@ -82,8 +82,7 @@ func printGrant(env *cli.Env, g lock.Grant, err error) error {
 		return output.JSONLine(env.Out, g)
 	}
 	fmt.Fprintf(env.Err, "the lock is held for %s\n", output.Duration(g.ValidFor))
-	_, err = fmt.Fprintln(env.Out, g.Token)
-	return err
+	return env.Println(g.Token)
 }
 
 func withStatus(err error) error {

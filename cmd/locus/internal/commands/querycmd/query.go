@@ -223,11 +223,8 @@ func answerCSV(env *cli.Env, r *client.QueryResult) error {
 	return w.Flush()
 }
 
-func columnNames(columns []client.Column) (names []string) {
-	for _, c := range columns {
-		names = append(names, c.Name)
-	}
-	return names
+func columnNames(columns []client.Column) []string {
+	return lists.Map(columns, func(c client.Column) string { return c.Name })
 }
 
 // csvRow formats a row for CSV. null is an empty cell.

@@ -163,11 +163,7 @@ func deadCommand(env *cli.Env) *cobra.Command {
 
 // printLine prints a value as JSON, or its fields with tabs between them.
 func printLine(env *cli.Env, value any, fields ...string) error {
-	if env.JSON() {
-		return output.JSONLine(env.Out, value)
-	}
-	_, err := fmt.Fprintln(env.Out, strings.Join(fields, "\t"))
-	return err
+	return env.PrintResultLine(value, "%s\n", strings.Join(fields, "\t"))
 }
 
 func removeCommand(env *cli.Env, verb, short string, remove func(*queue.Queue, context.Context, string) error) *cobra.Command {

@@ -1,6 +1,7 @@
 package startcmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -224,7 +225,7 @@ func printShown(env *cli.Env, list []certs.Shown) error {
 		out = append(out, shownJSON{
 			c.File, c.Kind, c.Name, c.Hosts, c.From.UTC().Format(time.RFC3339), c.Until.UTC().Format(time.RFC3339), c.Signer, c.Key, c.Problems,
 		})
-		t.Row(c.File, c.Kind, printable(c.Name), printable(textOrDash(strings.Join(c.Hosts, " "))), endText(c.Until), printable(textOrDash(c.Signer)), textOrDash(c.Key))
+		t.Row(c.File, c.Kind, printable(c.Name), printable(cmp.Or(strings.Join(c.Hosts, " "), "-")), endText(c.Until), printable(cmp.Or(c.Signer, "-")), cmp.Or(c.Key, "-"))
 		for _, p := range c.Problems {
 			problems = append(problems, fmt.Errorf("%s: %s", c.File, p))
 		}
@@ -237,10 +238,3 @@ func printShown(env *cli.Env, list []certs.Shown) error {
 
 // printable escapes what would mislead a terminal: certificates may come from anywhere.
 func printable(text string) string { return output.Printable([]byte(text)) }
-
-func textOrDash(text string) string {
-	if text == "" {
-		return "-"
-	}
-	return text
-}

@@ -2,6 +2,7 @@
 package startcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,6 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/commands/startcmd/nodelog"
 	"github.com/locuskv/locus/cmd/locus/internal/commands/startcmd/otlp"
 	"github.com/locuskv/locus/cmd/locus/internal/commands/startcmd/readiness"
-	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/examples/functions"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/udf"
@@ -99,9 +99,7 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	f.StringVar(&collector, "otlp-endpoint", "", "export the spans of traced requests to the OpenTelemetry collector at this `URL`, with OTLP over HTTP, such as http://localhost:4318 (default: none; OTEL_EXPORTER_OTLP_ENDPOINT)")
 	run := func(ctx context.Context) error {
 		o.TLS = server.TLSFiles{CA: env.TLS.CA, Cert: env.TLS.Cert, Key: env.TLS.Key}
-		if o.GossipKey == "" {
-			o.GossipKey = env.Getenv("LOCUS_GOSSIP_KEY")
-		}
+		o.GossipKey = cmp.Or(o.GossipKey, env.Getenv("LOCUS_GOSSIP_KEY"))
 		if o.CompiledDir == "" {
 			o.CompiledDir = env.Getenv(cli.CompiledDirVariable)
 		}
@@ -314,9 +312,5 @@ func announce(env *cli.Env, n *server.Node, o server.Options) error {
 func announceLeft(env *cli.Env, n *server.Node, o server.Options) error {
 	text := fmt.Sprintf("store %d has been decommissioned and has left the cluster; its directory %s can be deleted. "+
 		"The next start needs --join: without it, the node would create a new cluster", n.StoreID(), o.Data)
-	if env.JSON() {
-		return output.JSONLine(env.Out, map[string]any{"msg": text, "store": n.StoreID(), "left": true})
-	}
-	_, err := fmt.Fprintln(env.Out, text)
-	return err
+	return env.PrintResultLine(map[string]any{"msg": text, "store": n.StoreID(), "left": true}, "%s\n", text)
 }

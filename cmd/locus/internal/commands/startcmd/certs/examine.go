@@ -58,13 +58,8 @@ func Examine(files []string) (out []Shown, err error) {
 	return out, errors.Join(failed...)
 }
 
-func onlyAuthorities(list []*x509.Certificate) (out []*x509.Certificate) {
-	for _, c := range list {
-		if c.IsCA {
-			out = append(out, c)
-		}
-	}
-	return out
+func onlyAuthorities(list []*x509.Certificate) []*x509.Certificate {
+	return slices.DeleteFunc(slices.Clone(list), func(c *x509.Certificate) bool { return !c.IsCA })
 }
 
 func show(file string, c *x509.Certificate, authorities []*x509.Certificate) Shown {
