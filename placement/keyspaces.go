@@ -70,10 +70,7 @@ func (d *Driver) LookupKeyspace(name string) (ks *locuspb.Keyspace, err error) {
 }
 
 func (d *core) create(req *locuspb.CreateKeyspaceRequest, done func(*locuspb.Keyspace, error)) {
-	err := d.ready()
-	if err == nil {
-		err = cmp.Or(validateCreate(req), d.checkMergePolicy(req.Merge), d.checkQuota(req.QuotaBytes))
-	}
+	err := cmp.Or(d.ready(), validateCreate(req), d.checkMergePolicy(req.Merge), d.checkQuota(req.QuotaBytes))
 	if err == nil && (req.Protected || req.Group.GetElements() > 0) {
 		err = d.needVersion(version.Applications)
 	}

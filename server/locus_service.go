@@ -252,7 +252,7 @@ func (s *locusService) keyspaces(ctx context.Context, req *locuspb.ListKeyspaces
 func (s *locusService) DropKeyspace(ctx context.Context, req *locuspb.DropKeyspaceRequest) (*locuspb.DropKeyspaceResponse, error) {
 	resp, err := heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.DropKeyspaceResponse, error) {
-			return &locuspb.DropKeyspaceResponse{}, awaitDriver(ctx, func(done func(error)) { d.DropKeyspace(req, done) })
+			return &locuspb.DropKeyspaceResponse{}, heartbeat.Await(ctx, func(done func(error)) { d.DropKeyspace(req, done) })
 		},
 		forwarding(locuspb.LocusClient.DropKeyspace, req))
 	s.n.reporter.Refresh()
@@ -262,7 +262,7 @@ func (s *locusService) DropKeyspace(ctx context.Context, req *locuspb.DropKeyspa
 func (s *locusService) RenameKeyspace(ctx context.Context, req *locuspb.RenameKeyspaceRequest) (*locuspb.RenameKeyspaceResponse, error) {
 	resp, err := driverRPC(ctx, s.n, req, "can't rename keyspaces", locuspb.LocusClient.RenameKeyspace,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.RenameKeyspaceResponse, error) {
-			return &locuspb.RenameKeyspaceResponse{Together: true}, awaitDriver(ctx, func(done func(error)) { d.RenameKeyspace(req, done) })
+			return &locuspb.RenameKeyspaceResponse{Together: true}, heartbeat.Await(ctx, func(done func(error)) { d.RenameKeyspace(req, done) })
 		})
 	s.n.reporter.Refresh()
 	return resp, err
@@ -292,7 +292,7 @@ func (s *locusService) FinishUpgrade(ctx context.Context, req *locuspb.FinishUpg
 func (s *locusService) SetRetention(ctx context.Context, req *locuspb.SetRetentionRequest) (*locuspb.SetRetentionResponse, error) {
 	return driverRPC(ctx, s.n, req, "can't change the retention window", locuspb.LocusClient.SetRetention,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.SetRetentionResponse, error) {
-			return &locuspb.SetRetentionResponse{}, awaitDriver(ctx, func(done func(error)) { d.SetRetention(req.Ms, done) })
+			return &locuspb.SetRetentionResponse{}, heartbeat.Await(ctx, func(done func(error)) { d.SetRetention(req.Ms, done) })
 		})
 }
 
@@ -332,7 +332,7 @@ func (s *locusService) AdvanceBackup(ctx context.Context, req *locuspb.AdvanceBa
 			if err := s.n.clock.Update(hlc.Timestamp(max(req.Timestamp, req.Restorable))); err != nil {
 				return nil, err
 			}
-			return &locuspb.AdvanceBackupResponse{}, awaitDriver(ctx, func(done func(error)) { d.AdvanceBackup(req, s.n.clock.Now(), done) })
+			return &locuspb.AdvanceBackupResponse{}, heartbeat.Await(ctx, func(done func(error)) { d.AdvanceBackup(req, s.n.clock.Now(), done) })
 		},
 		forwarding(locuspb.LocusClient.AdvanceBackup, req))
 }
@@ -350,7 +350,7 @@ func (s *locusService) Release(ctx context.Context, req *locuspb.ReleaseRequest)
 	req.Holder = holderOf(ctx, req.Holder)
 	return heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.ReleaseResponse, error) {
-			return &locuspb.ReleaseResponse{}, awaitDriver(ctx, func(done func(error)) { d.Release(req, done) })
+			return &locuspb.ReleaseResponse{}, heartbeat.Await(ctx, func(done func(error)) { d.Release(req, done) })
 		},
 		forwarding(locuspb.LocusClient.Release, req))
 }
@@ -374,7 +374,7 @@ func (s *locusService) SplitRange(ctx context.Context, req *locuspb.SplitRangeRe
 func (s *locusService) TransferRange(ctx context.Context, req *locuspb.TransferRangeRequest) (*locuspb.TransferRangeResponse, error) {
 	resp, err := heartbeat.CallCurrentDriver(ctx, s.n.driverHost,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.TransferRangeResponse, error) {
-			return &locuspb.TransferRangeResponse{}, awaitDriver(ctx, func(done func(error)) { d.TransferRange(req, done) })
+			return &locuspb.TransferRangeResponse{}, heartbeat.Await(ctx, func(done func(error)) { d.TransferRange(req, done) })
 		},
 		forwarding(locuspb.LocusClient.TransferRange, req))
 	s.n.reporter.Refresh()

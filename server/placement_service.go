@@ -37,16 +37,10 @@ func forwarding[Req, Resp any](method func(locuspb.LocusClient, context.Context,
 	}
 }
 
-// awaitDriver is placement.Await for a method without a result.
-func awaitDriver(ctx context.Context, start func(done func(error))) error {
-	_, err := placement.Await(ctx, func(done func(any, error)) { start(func(err error) { done(nil, err) }) })
-	return err
-}
-
 func (s *locusService) DecommissionNode(ctx context.Context, req *locuspb.DecommissionNodeRequest) (*locuspb.DecommissionNodeResponse, error) {
 	resp, err := driverRPC(ctx, s.n, req, "can't decommission nodes", locuspb.LocusClient.DecommissionNode,
 		func(ctx context.Context, d *placement.Driver) (*locuspb.DecommissionNodeResponse, error) {
-			return &locuspb.DecommissionNodeResponse{}, awaitDriver(ctx, func(done func(error)) { d.Decommission(req, done) })
+			return &locuspb.DecommissionNodeResponse{}, heartbeat.Await(ctx, func(done func(error)) { d.Decommission(req, done) })
 		})
 	if err == nil {
 		s.n.reporter.Propagate(ctx)

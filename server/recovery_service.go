@@ -47,7 +47,7 @@ func (s *nodeService) RecoverStore(ctx context.Context, req *locuspb.RecoverStor
 	if len(req.Decommission) > 0 {
 		return heartbeat.CallDriver(ctx, s.n.driverHost,
 			func(ctx context.Context, d *placement.Driver) (*locuspb.RecoverStoreResponse, error) {
-				return resp, recoverer.Await(ctx, func(done func(error)) { d.FinishRecovery(req.Decommission, done) })
+				return resp, heartbeat.Await(ctx, func(done func(error)) { d.FinishRecovery(req.Decommission, done) })
 			},
 			func(ctx context.Context, conn grpc.ClientConnInterface) (*locuspb.RecoverStoreResponse, error) {
 				return locuspb.NewNodeClient(conn).RecoverStore(ctx, req)

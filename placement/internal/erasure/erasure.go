@@ -1,8 +1,6 @@
 // Package erasure decides how the placement driver's record of erasures changes, and what keeps an erasure from ending.
 // It does no I/O. The stores do the work, once heartbeat responses bring them the barrier.
 //
-//	idle ── request or schedule ──▶ running ── dropped keyspaces are deleted ──▶ barrier ── all stores are done ──▶ idle
-//
 // Rule C23: An erasure ends only when all members are done at the same time.
 // Its barrier is above the deletes of all keyspaces that were dropped before it. Every store that has not left the cluster,
 // even a dead one, must have recently reported to this driver that it is done with this barrier.

@@ -76,3 +76,9 @@ func AskStore[T any](ctx context.Context, f *Finder, store ids.StoreID, call fun
 	}
 	return AskOne(ctx, f, rpc.Control, address, nil, call)
 }
+
+// Await is placement.Await for a method without a result.
+func Await(ctx context.Context, start func(done func(error))) error {
+	_, err := placement.Await(ctx, func(done func(struct{}, error)) { start(func(err error) { done(struct{}{}, err) }) })
+	return err
+}

@@ -73,7 +73,11 @@ func (l *Local) save() error {
 }
 
 func (l *Local) write(name string, list []*locuspb.Keyspace) error {
-	data, err := proto.Marshal(&locuspb.ClusterFacts{Keyspaces: list, MapVersion: l.Map.Version()})
+	facts := proto.CloneOf(&locuspb.ClusterFacts{Keyspaces: list, MapVersion: l.Map.Version()})
+	for _, k := range facts.Keyspaces {
+		k.SplitAt = nil // these are users' keys, and no erasure rewrites the file
+	}
+	data, err := proto.Marshal(facts)
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/internal/member/datadir"
+	"github.com/locuskv/locus/server/internal/member/heartbeat"
 )
 
 // Local is one node's part of a recovery.
@@ -41,7 +42,7 @@ func (l *Local) Survey(ctx context.Context) (*locuspb.SurveyStoreResponse, error
 func (l *Local) Recover(ctx context.Context, req *locuspb.RecoverStoreRequest) (failed error) {
 	if len(req.Exclude) > 0 {
 		l.Log.Warn("recovery: stores are excluded from the cluster for good", "stores", req.Exclude)
-		if err := Await(ctx, func(done func(error)) { l.Store.Exclude(req.Exclude, func() { done(nil) }) }); err != nil {
+		if err := heartbeat.Await(ctx, func(done func(error)) { l.Store.Exclude(req.Exclude, func() { done(nil) }) }); err != nil {
 			return err
 		}
 	}
@@ -61,14 +62,8 @@ func (l *Local) take(ctx context.Context, step *locuspb.RecoveryStep, facts *loc
 			return err
 		}
 	}
-	if err = Await(ctx, func(done func(error)) { l.Store.Recover(step, puts, done) }); err == nil {
+	if err = heartbeat.Await(ctx, func(done func(error)) { l.Store.Recover(step, puts, done) }); err == nil {
 		l.Log.Info("recovery", "step", step.Kind, "range", cmp.Or(step.Replica.GetRangeId(), step.Descriptor_.GetRangeId()))
 	}
-	return err
-}
-
-// Await is placement.Await for a method without a result.
-func Await(ctx context.Context, start func(done func(error))) error {
-	_, err := placement.Await(ctx, func(done func(struct{}, error)) { start(func(err error) { done(struct{}{}, err) }) })
 	return err
 }
