@@ -64,6 +64,15 @@ func testOpens(t *testing.T, directories ...string) {
 				f, err := db.DescribeFunction(ctx, "area")
 				require.NoError(t, err)
 				require.Len(t, f.Versions, 2)
+				if strings.HasPrefix(how, "format20") {
+					k, err := db.Keyspace("people").Info(ctx)
+					require.NoError(t, err)
+					require.True(t, k.Audited)
+					status, err := db.Status(ctx)
+					require.NoError(t, err)
+					require.NotZero(t, status.Erasure.ErasedBefore)
+					require.Equal(t, 365*24*time.Hour, status.Erasure.Every)
+				}
 				if strings.HasPrefix(how, "format19") {
 					k, err := db.Keyspace("people-indexes").Info(ctx)
 					require.NoError(t, err)
@@ -107,7 +116,7 @@ func testOpens(t *testing.T, directories ...string) {
 				if strings.HasPrefix(how, "format") {
 					requireFormat2(ctx, t, db)
 				}
-				if strings.HasPrefix(how, "format") && !strings.HasPrefix(how, "format2") {
+				if strings.HasPrefix(how, "format") && !strings.HasPrefix(how, "format2/") {
 					requireFormat3(ctx, t, db)
 				}
 				if strings.HasPrefix(how, "format4") {

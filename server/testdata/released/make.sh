@@ -21,7 +21,8 @@
 # both are at version 15. make.sh BINARY ../format16 has instead a window and the paused job of a query, which compare a
 # table's field as a time. make.sh BINARY ../format17 has instead a view, and a table with an index on an array.
 # make.sh BINARY ../format18 has instead an app with two sales. make.sh BINARY ../format19 has instead a table that is
-# strictly bound to a region, and rules for the system range.
+# strictly bound to a region, and rules for the system range. make.sh BINARY ../format20 has instead compressed tables, an
+# audited keyspace, a completed erasure and a running one.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -35,6 +36,7 @@ flags=()
 if [[ ${2:-} == *format4 ]]; then flags=(--zone a); fi
 if [[ ${2:-} == *format9 ]]; then flags=(--retention 20s); fi
 if [[ ${2:-} == *format19 ]]; then flags=(--region eu --zone a); fi
+if [[ ${2:-} == *format20 ]]; then flags=(--compression snappy --retention 5s --audit-log "$work/audit"); fi
 
 for how in stopped killed; do
 	"$binary" start --insecure --data "$work/$how" --listen $address "${flags[@]}" &
@@ -61,6 +63,7 @@ for how in stopped killed; do
 	run put -k carts ann/1 apple
 	run put -k carts ann/2 pear
 	run put -k carts bob/1 plum
+	if [[ ${2:-} == *format20 ]]; then run erase; fi # it also writes the tables
 	run fn register area $examples/guests/c/square.wasm
 	run fn register --inactive area $examples/guests/c/transfer.wasm
 	run fn call counter --key visits 41
@@ -71,7 +74,7 @@ for how in stopped killed; do
 		run put -k sales other none
 		run fn apply counter 1 -k sales --job stuck || true # at the key "other"
 	fi
-	if [[ ${2:-} == *format[3-9] || ${2:-} == *format1[0-9] ]]; then
+	if [[ ${2:-} == *format[3-9] || ${2:-} == *format[12][0-9] ]]; then
 		run keyspace create visits
 		run keyspace create days
 		run schedule create daily counter 1 -k sales --key days --cron @daily
@@ -201,6 +204,11 @@ for how in stopped killed; do
 		run table create people --key id:integer --index by-mail=mail:string
 		run table put people '{"id":1,"mail":"ann"}'
 		run keyspace alter --system --lease-region eu
+	fi
+	if [[ ${2:-} == *format20 ]]; then
+		run keyspace create people --audit
+		run erase --every 365d
+		run erase --timeout 10 || true
 	fi
 	if [[ $how == stopped ]]; then kill -TERM $pid; else kill -9 $pid; fi
 	wait || true
