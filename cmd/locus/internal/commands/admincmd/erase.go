@@ -71,7 +71,7 @@ func followErasure(ctx context.Context, env *cli.Env, status func(context.Contex
 		line := erasurePhase(e)
 		switch {
 		case err != nil && (ctx.Err() != nil || cli.ExitStatus(err) != cli.StatusUnavailable):
-			return e, err
+			return e, cmp.Or(ctx.Err(), err)
 		case err != nil || st.LocalView != nil:
 			line = "no placement driver answers"
 		case request != 0 && e.ErasedBefore >= request:
