@@ -212,7 +212,8 @@ type Options struct {
 	// of the machine's memory; at least 768 MiB. See also HeapLimit.
 	Memory int64
 	// MemTableBytes sizes the engine's memtables: 15% of it is the largest entry, which has to hold a range's
-	// session table twice when it splits. Nodes add up to 4 MiB, so that they flush at different times. Default 64 MiB.
+	// session table twice when it splits. Nodes add up to 4 MiB, so that they flush at different times. Default 64 MiB,
+	// or 51 MiB with Compression.
 	MemTableBytes int64
 	// ScanCacheBytes bounds the cache of the records that functions have scanned, which are read from it when
 	// functions run again. Default: a share of Memory; a negative value disables the cache.
@@ -292,6 +293,10 @@ func (o Options) withDefaults() Options {
 	}
 	o.MaxRangeRequests = cmp.Or(o.MaxRangeRequests, DefaultMaxRangeRequests)
 	o.loadSampling = cmp.Or(o.loadSampling, load.DefaultSampling)
+	if engine.Compression(o.Compression).Enabled() {
+		// The buffer of a flush grows by doubling, and with 64 MiB the compressed copies would make it double once more.
+		o.MemTableBytes = cmp.Or(o.MemTableBytes, leastMemTable)
+	}
 	o.MemTableBytes = cmp.Or(o.MemTableBytes, 64<<20)
 	if o.Memory == 0 {
 		o.Memory = memory.Default()
