@@ -11,6 +11,7 @@ const (
 	AlterMerge       = "merge"
 	AlterQuota       = "quota"
 	AlterProtected   = "protected"
+	AlterAudited     = "audited"
 	// A client pauses the distributed locks of a keyspace while it copies them to the keyspace that replaces it.
 	AlterPauseLocks  = "pause_locks"
 	AlterResumeLocks = "resume_locks"

@@ -104,7 +104,7 @@ func (db *DB) alter(ctx context.Context, name string, c KeyspaceChange) error {
 		req.Changes, req.QuotaBytes = append(req.Changes, api.AlterQuota), *c.Quota
 	}
 	if c.Audited != nil {
-		req.Changes, req.Audited = append(req.Changes, "audited"), *c.Audited
+		req.Changes, req.Audited = append(req.Changes, api.AlterAudited), *c.Audited
 	}
 	if c.Protected != nil {
 		req.Changes, req.Protected = append(req.Changes, api.AlterProtected), *c.Protected

@@ -109,7 +109,7 @@ func (d *core) changed(old *locuspb.Keyspace, req *locuspb.AlterKeyspaceRequest)
 					return nil, err
 				}
 			}
-		case "audited":
+		case api.AlterAudited:
 			if err := d.needVersion(version.Erasure); err != nil {
 				return nil, err
 			}

@@ -132,7 +132,7 @@ func TestAuditNeedsItsVersion(t *testing.T) {
 	var created error
 	withRegions(t, func(d *core) {
 		d.cat.version.at = version.Erasure - 1
-		_, err := d.prepareAlter(&locuspb.AlterKeyspaceRequest{Name: "k", Changes: []string{"audited"}, Audited: true})
+		_, err := d.prepareAlter(&locuspb.AlterKeyspaceRequest{Name: "k", Changes: []string{api.AlterAudited}, Audited: true})
 		require.ErrorContains(t, err, "version 20")
 		d.create(&locuspb.CreateKeyspaceRequest{Name: "n", Audited: true}, func(_ *locuspb.Keyspace, err error) { created = err })
 	})

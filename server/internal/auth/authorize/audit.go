@@ -91,7 +91,7 @@ func (c *Checker) describe(req any) (keyspace, object string) {
 		if !r.Strict && slices.Contains(r.Changes, api.AlterStrict) {
 			detail += " strict=false"
 		}
-		if !r.Audited && slices.Contains(r.Changes, "audited") {
+		if !r.Audited && slices.Contains(r.Changes, api.AlterAudited) {
 			detail += " audited=false"
 		}
 		return r.Name, strings.TrimSpace(detail)

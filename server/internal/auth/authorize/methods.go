@@ -114,7 +114,7 @@ var keyspaceAdministration = rule{check: on(checkKeyspaceChange), audited: true}
 func checkKeyspaceChange(s *scope, req interface{ GetName() string }) {
 	create, _ := req.(*locuspb.CreateKeyspaceRequest)
 	alter, _ := req.(*locuspb.AlterKeyspaceRequest)
-	endsAudit := slices.Contains(alter.GetChanges(), "audited") && !alter.GetAudited()
+	endsAudit := slices.Contains(alter.GetChanges(), api.AlterAudited) && !alter.GetAudited()
 	if endsAudit || create.GetQuotaBytes() != 0 || slices.Contains(alter.GetChanges(), api.AlterQuota) || req.GetName() == locality.System {
 		s.adminOnly()
 		return
