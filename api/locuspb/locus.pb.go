@@ -5956,7 +5956,7 @@ type StatusResponse struct {
 	Movement       *Movement         `protobuf:"bytes,71,opt,name=movement,proto3" json:"movement,omitempty"`                                   // absent: nothing moves or waits
 	Strict         []*StrictKeyspace `protobuf:"bytes,72,rep,name=strict,proto3" json:"strict,omitempty"`                                       // the first few
 	SystemRules    *Keyspace         `protobuf:"bytes,73,opt,name=system_rules,json=systemRules,proto3" json:"system_rules,omitempty"`          // only the placement rules of the cluster's own ranges; absent: none
-	Erasure        *EraseResponse    `protobuf:"bytes,80,opt,name=erasure,proto3" json:"erasure,omitempty"`                                     // without its stores; absent: there has been no erasure
+	Erasure        *EraseResponse    `protobuf:"bytes,80,opt,name=erasure,proto3" json:"erasure,omitempty"`                                     // absent: there has been no erasure
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -6378,10 +6378,10 @@ func (*SetRetentionResponse) Descriptor() ([]byte, []int) {
 
 type AuditRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Action        string                 `protobuf:"bytes,1,opt,name=action,proto3" json:"action,omitempty"`
+	Action        string                 `protobuf:"bytes,1,opt,name=action,proto3" json:"action,omitempty"` // backup, continuous_backup, export, restore, rewind or deploy
 	Keyspaces     []string               `protobuf:"bytes,2,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
-	Object        string                 `protobuf:"bytes,3,opt,name=object,proto3" json:"object,omitempty"`
-	Outcome       string                 `protobuf:"bytes,4,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	Object        string                 `protobuf:"bytes,3,opt,name=object,proto3" json:"object,omitempty"`   // such as a file or a repository
+	Outcome       string                 `protobuf:"bytes,4,opt,name=outcome,proto3" json:"outcome,omitempty"` // started, succeeded or failed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -252,7 +252,6 @@ func TestWorkOfClientsIsLogged(t *testing.T) {
 
 		conn := dial(t, c, 0)
 		node, asRoot := pb.NewLocusClient(conn), conn.as(c.Token(t, locustest.Admin)).context(ctx)
-		require.NoError(t, errOf(node.Erase(conn.as(c.Token(t, "idle")).context(ctx), &pb.EraseRequest{})))
 		require.NoError(t, errOf(node.Erase(asRoot, &pb.EraseRequest{EveryMs: new(int64)})))
 		require.Error(t, errOf(node.Audit(asRoot, &pb.AuditRequest{Action: "DropKeyspace", Outcome: "succeeded"})))
 		require.NoError(t, errOf(node.Audit(asRoot, &pb.AuditRequest{Action: "export", Outcome: "started", Object: strings.Repeat("x", 200) + secret})))

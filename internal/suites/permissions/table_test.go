@@ -93,7 +93,7 @@ func TestEveryRequest(t *testing.T) {
 				assert.Equal(t, allowed, !errors.Is(err, api.ErrPermission), "%s as %s: %v", what, user, err)
 			}
 			err := send(t.Context(), conn.as(monitor.Secret), row)
-			observes := slices.Contains(observations, path.Base(row.method)) || row.method == pb.Locus_Erase_FullMethodName && proto.Size(row.request) == 0
+			observes := slices.Contains(observations, path.Base(row.method))
 			assert.Equal(t, observes, !errors.Is(err, api.ErrPermission), "%s with a token for monitoring: %v", what, err)
 			for _, token := range []string{"", "locus_0", "for:726f6f74"} { // the last one is a frontend's token for root
 				assert.ErrorIs(t, send(t.Context(), conn.as(token), row), api.ErrPermission, "%s with the token %q", what, token)

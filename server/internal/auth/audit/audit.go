@@ -9,16 +9,11 @@ import (
 	"errors"
 	"log/slog"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
-
-	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/keys"
-	"github.com/locuskv/locus/server/clustermap"
 )
 
 // Outcomes of an Event.
@@ -253,42 +248,4 @@ func (l *Log) closeFile() error {
 		return nil
 	}
 	return f.Close()
-}
-
-// Access counts the requests for audited keyspaces. The zero value counts nothing.
-// The node that authorizes a request counts it for each keyspace that it names. Procedures, views, jobs, tasks and messages
-// are also counted where they run, because their requests don't name all that they access.
-type Access struct {
-	Log *Log
-	Map *clustermap.Map
-}
-
-// Count counts a request for each of the keyspaces that is audited. user is an owner, as in share.Claimant.
-func (a Access) Count(user, action string, keyspaces ...ids.KeyspaceID) {
-	for _, id := range keyspaces {
-		if a.Map != nil && a.Map.HasAudited() && a.Map.Audited(id) {
-			a.Log.Count(user, action, a.Map.NameOf(id))
-		}
-	}
-}
-
-// CountKey is Count for the keyspace of a global key.
-func (a Access) CountKey(user, action string, key []byte) {
-	id, _ := keys.KeyspaceOf(key)
-	a.Count(user, action, id)
-}
-
-// CountRun returns a value for host.Procedure.OnAccess, which counts one run once for each keyspace that it accesses.
-func (a Access) CountRun(user, action string) func(keyspace string) {
-	if a.Map == nil || !a.Map.HasAudited() {
-		return nil
-	}
-	var seen []string
-	return func(name string) {
-		if !slices.Contains(seen, name) {
-			seen = append(seen, name)
-			k, _ := a.Map.Keyspace(name)
-			a.Count(user, action, ids.KeyspaceID(k.GetId()))
-		}
-	}
 }

@@ -144,7 +144,7 @@ func (c *Checker) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo
 		return nil, err
 	}
 	r := methods[info.FullMethod]
-	if r.audited && !pollsErasure(req) {
+	if r.audited {
 		finish := c.audit(caller, actionOf(info.FullMethod), req)
 		defer func() { finish(err) }()
 	}

@@ -81,7 +81,7 @@ var methods = map[string]rule{
 	locuspb.Locus_DrainNode_FullMethodName:        administration,
 	locuspb.Locus_DecommissionNode_FullMethodName: administration,
 	locuspb.Locus_SetRetention_FullMethodName:     administration,
-	locuspb.Locus_Erase_FullMethodName:            {check: on(checkErase), audited: true, observes: true},
+	locuspb.Locus_Erase_FullMethodName:            administration,
 	locuspb.Locus_FinishUpgrade_FullMethodName:    administration,
 	locuspb.Locus_ApplyRecovery_FullMethodName:    administration,
 	locuspb.Locus_RegisterFunction_FullMethodName: administration,

@@ -4,8 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/server/internal/auth/policy"
@@ -24,20 +22,6 @@ import (
 // Tests: in internal/suites/permissions, TestEveryRequest; in server, TestFrontendPermissions, TestSharedAccessNeedsItsVersion.
 func onlyMonitors(u *policy.User) error {
 	return &api.DeniedError{User: u.Name, Reason: "the token is only for monitoring; this request needs one that was created without --monitor"}
-}
-
-// pollsErasure reports whether a request only asks for the state of erasures.
-func pollsErasure(req any) bool {
-	r, ok := req.(*locuspb.EraseRequest)
-	return ok && proto.Size(r) == 0
-}
-
-func checkErase(s *scope, r *locuspb.EraseRequest) {
-	if !pollsErasure(r) {
-		s.adminOnly()
-	} else if !s.user.Monitors() {
-		s.deny(api.MonitorGrant(""), "")
-	}
 }
 
 func checkFunctionStats(s *scope, r *locuspb.FunctionStatsRequest) {
