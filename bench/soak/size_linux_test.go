@@ -144,13 +144,14 @@ func (s *sizeRun) load(ctx context.Context) (_ int64, err error) {
 	return s.state.Loaded - first, s.settle(ctx)
 }
 
-// settle waits until the node's table files have stayed the same for five seconds.
+// settle waits until no compaction is due, and the node's table files have stayed the same for five seconds.
 func (s *sizeRun) settle(ctx context.Context) error {
 	var last string
 	for range retry.Pace(ctx, 5*time.Second) {
 		tables := strings.Join(s.files().tables, " ")
-		if tables == last {
-			break
+		metrics, err := s.node.Metrics(ctx)
+		if err != nil || tables == last && metrics["locus_engine_compaction_debt"] < 1 {
+			return err
 		}
 		last = tables
 	}
