@@ -138,12 +138,14 @@ func (s *sweeper) sift(sieve *lsm.Sieve) (err error) {
 
 // copyLive writes the entries that are not dead to new tables. There can be several if the options have changed.
 func (s *sweeper) copyLive(sieve *lsm.Sieve) (copies []*table.Table, err error) {
+	// A compressed table often exceeds the target size slightly, and cutting its copy would leave a tiny second file.
+	oversized := sieve.Table.Size() > s.tables.tuning.TableBytes*9/8
 	c := tableCopy{Builder: s.tree.NewBuilder(sieve.Table)}
 	for e, dead := range sieve.All {
 		if dead {
 			continue
 		}
-		if c.ReachedCapacity() && !bytes.Equal(e.Key, y.ParseKey(c.lastKey)) { // all versions of a key stay in one table
+		if oversized && c.ReachedCapacity() && !bytes.Equal(e.Key, y.ParseKey(c.lastKey)) { // all versions of a key stay in one table
 			if copies, err = s.create(copies, c); err != nil {
 				return copies, err
 			}

@@ -363,3 +363,20 @@ func EraseWithPowerLosses(t *testing.T, dir string, freeze, cut func()) {
 	}
 	require.Zero(t, e.traces(e.values))
 }
+
+// TestEraseKeepsTablesWhole: compressed tables exceed their target size by chance, for which a slightly lower target stands
+// here. If their copies were cut at the target, each of them would leave a tiny second file.
+func TestEraseKeepsTablesWhole(t *testing.T) {
+	e := coldErasable(t)
+	tablesAfterErasure := func(first int, tableBytes int64) int {
+		e.options.Tuning.TableBytes = tableBytes
+		e.reopen()
+		e.write(true, numbers(first, 10_000, 200)...)
+		e.write(false, 10_000) // keeps MaxSeq from falling at the next open
+		require.NoError(t, e.erase(t.Context(), e.MaxSeq()))
+		return len(e.tables.pacer.tree.TableIDs(e.lastLevel()))
+	}
+	before := len(e.tables.pacer.tree.TableIDs(e.lastLevel()))
+	require.Equal(t, before, tablesAfterErasure(0, 480<<10))
+	require.Greater(t, tablesAfterErasure(1, 256<<10), before, "much larger tables are cut")
+}
