@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/internal/testutil/testflag"
+	"github.com/locuskv/locus/raftstore/engine"
 )
 
 // mountExt4 is mountTmpfs for a file system that has blocks and a journal.
@@ -33,7 +34,7 @@ func mountExt4(t *testing.T, size int64) string {
 
 func TestBadgerOnAFullExt4Disk(t *testing.T) {
 	t.Parallel()
-	testOnAFullDisk(t, mountExt4(t, 256<<20))
+	testOnAFullDisk(t, mountExt4(t, 256<<20), engine.NoCompression)
 }
 
 func TestBadgerClosesOnAFullExt4DiskWithoutAReserve(t *testing.T) {

@@ -24,7 +24,9 @@ func TestBadgerOnAFullDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it writes much, in one goroutine")
 	}
-	testOnAFullDisk(t, mountTmpfs(t, 256<<20))
+	for _, codec := range []engine.Compression{engine.NoCompression, engine.Snappy, engine.Zstd} {
+		t.Run(string(codec), func(t *testing.T) { testOnAFullDisk(t, mountTmpfs(t, 256<<20), codec) })
+	}
 }
 
 // TestCompactionAwaitsRoomForAllTables: a compaction that ran out of space in the middle would keep its inputs and what

@@ -66,12 +66,12 @@ func fillUp(t *testing.T, name string) {
 	require.NoError(t, f.Close())
 }
 
-func testOnAFullDisk(t *testing.T, disk string) {
+func testOnAFullDisk(t *testing.T, disk string, codec engine.Compression) {
 	reserve := vfs.NewReserve(filepath.Join(disk, "RESERVE"), 64<<20)
 	require.NoError(t, reserve.Refill(0))
 	require.EqualValues(t, 64<<20, reserve.Held())
 	o := smallBadger(filepath.Join(disk, "engine"))
-	o.Reserve = reserve
+	o.Reserve, o.Compression = reserve, codec
 	e, err := engine.OpenBadger(o)
 	require.NoError(t, err)
 	last := writeKeys(t, e, 0, 0, 100_000)

@@ -37,6 +37,7 @@ var appRow = &row{
 		expiredToken:  endsWith("expired"),
 		endedActivity: goesOn,
 		merge:         goesOn,
+		erasure:       goesOn,
 		dayApart:      goesOn,
 	},
 }

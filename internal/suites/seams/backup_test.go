@@ -34,6 +34,7 @@ var backupRow = &row{
 		expiredToken:  endsWith("token.*expired"),
 		endedActivity: goesOn,
 		merge:         goesOn,
+		erasure:       goesOn,
 		dayApart:      endsWith("history expires"),
 	},
 }

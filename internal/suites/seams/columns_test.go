@@ -259,6 +259,22 @@ var merge = &column{
 	},
 }
 
+// erasure is "locus erase" on a node with compression. No row may keep it from ending.
+var erasure = &column{
+	name:      "erasure",
+	configure: func(_ *world, o *server.Options) { o.Retention, o.Compression = time.Minute, "snappy" },
+	end: func(w *world) {
+		e, err := w.admin().Erase(w.t.Context())
+		require.NoError(w.t, err)
+		for began := time.Now(); e.ErasedBefore == 0; time.Sleep(10 * time.Second) {
+			require.Less(w.t, time.Since(began), 75*time.Minute, "%+v", e) // some results are kept for an hour
+			status, err := w.admin().Status(w.t.Context())
+			require.NoError(w.t, err)
+			e = status.Erasure
+		}
+	},
+}
+
 // dayApart cuts the rows' programs off for a day, while world.admin can still write. The node runs at both ends of that
 // day, so the programs return to a cluster that has ended their holds and sessions, and discarded old versions.
 //

@@ -32,6 +32,7 @@ var followRow = &row{
 		expiredToken:  endsWith("token.*expired"),
 		endedActivity: goesOn,
 		merge:         goesOn,
+		erasure:       goesOn,
 		dayApart:      goesOn, // after a gap
 	},
 }

@@ -41,6 +41,7 @@ var httpWatchRow = &row{
 		expiredToken:  endsWith("unauthenticated"),
 		endedActivity: goesOn, // an EventSource reconnects after the failure
 		merge:         goesOn,
+		erasure:       goesOn,
 		dayApart:      endsWith("timestamp_unavailable"),
 	},
 }

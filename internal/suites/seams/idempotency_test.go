@@ -30,6 +30,7 @@ var idempotencyRow = &row{
 		expiredToken:  endsWith("expired"),
 		endedActivity: goesOn,
 		merge:         goesOn,
+		erasure:       goesOn,
 		dayApart:      goesOn,
 	},
 }

@@ -40,6 +40,7 @@ var tableRow = &row{
 		expiredToken:  endsWith("expired"),
 		endedActivity: goesOn,
 		merge:         goesOn,
+		erasure:       goesOn,
 		dayApart:      goesOn,
 	},
 }

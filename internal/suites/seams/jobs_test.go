@@ -27,6 +27,7 @@ func jobExpectations(recovered expectation) expectations {
 		expiredToken:  goesOn,
 		endedActivity: goesOn,
 		merge:         goesOn,
+		erasure:       goesOn,
 		dayApart:      goesOn,
 	}
 }

@@ -37,6 +37,7 @@ var holderRow = &row{
 		expiredToken:  endsWith("may have been lost.*expired"),
 		endedActivity: goesOn,
 		merge:         goesOn,
+		erasure:       goesOn,
 		dayApart:      endsWith("may have been lost"),
 	},
 }
@@ -99,6 +100,7 @@ var waiting = expectations{
 	expiredToken:  endsWith("expired"),
 	endedActivity: endsWith("was ended by"),
 	merge:         goesOn,
+	erasure:       goesOn,
 	dayApart:      goesOn,
 }
 

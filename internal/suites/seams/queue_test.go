@@ -33,6 +33,7 @@ var queueRow = &row{
 		expiredToken:  endsWith("expired"),
 		endedActivity: goesOn,
 		merge:         goesOn,
+		erasure:       goesOn,
 		dayApart:      goesOn,
 	},
 }

@@ -41,6 +41,7 @@ var redisRow = &row{
 		expiredToken:  endsWith("^NOAUTH.*(expired at|has expired)"),
 		endedActivity: endsWith("broken pipe|EOF|reset"), // the row's client does not reconnect
 		merge:         goesOn,
+		erasure:       goesOn,
 		dayApart:      goesOn,
 	},
 }

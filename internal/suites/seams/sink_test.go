@@ -34,6 +34,7 @@ var sinkRow = &row{
 		expiredToken:  endsWith("token.*expired"),
 		endedActivity: endsWith("was ended by"),
 		merge:         goesOn,
+		erasure:       goesOn,
 		dayApart:      endsWith(`is paused until .*--existing.*history expires`),
 	},
 }

@@ -37,6 +37,7 @@ var subscriptionRow = &row{
 		expiredToken:  endsWith("expired"),
 		endedActivity: endsWith("was ended by"),
 		merge:         goesOn,
+		erasure:       goesOn,
 		dayApart:      goesOn,
 	},
 }

@@ -35,7 +35,7 @@ var rows = []*row{
 
 var columns = []*column{
 	restore, rename, recreate, flush, recovery, rebuild, fullDisk, rateLimit, revokedGrant, expiredToken, merge, dayApart,
-	endedActivity, quota,
+	endedActivity, quota, erasure,
 }
 
 var (

@@ -50,6 +50,7 @@ var tenantRow = &row{
 		expiredToken:  endsWith("expired"),
 		endedActivity: goesOn,
 		merge:         goesOn,
+		erasure:       goesOn,
 		dayApart:      goesOn,
 	},
 }

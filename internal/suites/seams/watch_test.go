@@ -29,6 +29,7 @@ var watchRow = &row{
 		expiredToken:  endsWith("expired"),
 		endedActivity: endsWith("was ended by"),
 		merge:         goesOn,
+		erasure:       goesOn,
 		dayApart:      endsWith("history expires"),
 	},
 }
