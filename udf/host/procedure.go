@@ -24,8 +24,8 @@ type Procedure struct {
 	// Sequenced says that the run holds up the sequencer of a range. It then has the limits of a call on a key, and
 	// fails with context.DeadlineExceeded if it takes longer than one may.
 	Sequenced bool
-	// OnAccess, unless it is nil, is called with the keyspace of each successful access.
-	OnAccess func(keyspace string)
+	// OnAccess, unless it is nil, is called with the keyspace of each successful access, and "read" or "write".
+	OnAccess func(keyspace, access string)
 
 	// Used counts what the run has read and written. Log holds the lines that it has logged.
 	Used Usage
@@ -67,8 +67,10 @@ func (h *usageHooks) Before(*fulltx.Access) error { return nil }
 func (h *usageHooks) After(a *fulltx.Access, err error) error { return cmp.Or(err, a.Each(h.count)) }
 
 func (h *usageHooks) count(a *fulltx.Access) error {
-	if h.OnAccess != nil {
-		h.OnAccess(a.Keyspace)
+	if h.OnAccess != nil && (a.Kind == fulltx.Read || a.Kind == fulltx.ReadNext) {
+		h.OnAccess(a.Keyspace, "read")
+	} else if h.OnAccess != nil {
+		h.OnAccess(a.Keyspace, "write")
 	}
 	switch u := &h.Used; a.Kind {
 	case fulltx.Send: // a message is not a record

@@ -148,11 +148,11 @@ func TestEveryAccessIsCounted(t *testing.T) {
 			{"pipeline", "vault job", func() error { return errOf(db.QueryInto(ctx, open.All(), join(), db.Keyspace("results"), "{id}")) }},
 			{"call", "vault call", func() error { return errOf(fn("idle").Call(ctx, vault.Key(key), secret)) }},
 			{"task", "vault task", func() error { return errOf(fn("idle").Later(ctx, vault.Key(key), secret)) }},
-			{"procedure", "vault procedure_run", func() error { return errOf(fn("fetch").Call(ctx, open.Home(key), secret)) }},
-			{"later", "vault procedure_run", func() error { return errOf(fn("fetch").Later(ctx, open.Home(key), secret)) }},
-			{"view", "vault view_run", func() error { return errOf(fn("view").Call(ctx, open.Home(key), secret)) }},
-			{"subscription", "vault view_run", func() error { return firstErr(fn("view").Subscribe(ctx, open.Home(key), secret)) }},
-			{"app", salesapp.Name + " procedure_run", func() error { return errOf(salesapp.Sell(ctx, db, salesapp.Sale{})) }},
+			{"procedure", "vault procedure_read", func() error { return errOf(fn("fetch").Call(ctx, open.Home(key), secret)) }},
+			{"later", "vault procedure_read", func() error { return errOf(fn("fetch").Later(ctx, open.Home(key), secret)) }},
+			{"view", "vault view_read", func() error { return errOf(fn("view").Call(ctx, open.Home(key), secret)) }},
+			{"subscription", "vault view_read", func() error { return firstErr(fn("view").Subscribe(ctx, open.Home(key), secret)) }},
+			{"app", salesapp.Name + " procedure_write", func() error { return errOf(salesapp.Sell(ctx, db, salesapp.Sale{})) }},
 			{"job", "vault job", func() error { return errOf(fn("idle").Apply(ctx, vault.All(), secret)) }},
 			{"trigger", "vault job", func() error {
 				return errOf(db.CreateTrigger(ctx, "t", client.Trigger{On: vault.Prefix(key), Run: "idle", Existing: true}))

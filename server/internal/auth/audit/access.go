@@ -31,17 +31,18 @@ func (a Access) CountKey(user, action string, key []byte) {
 	a.Count(user, action, id)
 }
 
-// CountRun returns a value for host.Procedure.OnAccess, which counts one run once for each keyspace that it accesses.
-func (a Access) CountRun(user, action string) func(keyspace string) {
+// CountRun returns a value for host.Procedure.OnAccess, which counts one run once for each keyspace that it reads, and once
+// for each that it writes.
+func (a Access) CountRun(user, kind string) func(keyspace, access string) {
 	if a.Map == nil || !a.Map.HasAudited() {
 		return nil
 	}
-	var seen []string
-	return func(name string) {
-		if !slices.Contains(seen, name) {
-			seen = append(seen, name)
+	var seen [][2]string
+	return func(name, access string) {
+		if next := [2]string{name, access}; !slices.Contains(seen, next) {
+			seen = append(seen, next)
 			k, _ := a.Map.Keyspace(name)
-			a.Count(user, action, ids.KeyspaceID(k.GetId()))
+			a.Count(user, kind+"_"+access, ids.KeyspaceID(k.GetId()))
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -88,11 +89,11 @@ func (c *Checker) describe(req any) (keyspace, object string) {
 		return r.Name, ""
 	case *locuspb.AlterKeyspaceRequest:
 		detail := scalars(r, "name") + replicasIn(r)
-		if !r.Strict && slices.Contains(r.Changes, api.AlterStrict) {
-			detail += " strict=false"
-		}
-		if !r.Audited && slices.Contains(r.Changes, api.AlterAudited) {
-			detail += " audited=false"
+		on := map[string]bool{api.AlterStrict: r.Strict, api.AlterAudited: r.Audited, api.AlterProtected: r.Protected}
+		for _, change := range slices.Sorted(maps.Keys(on)) {
+			if slices.Contains(r.Changes, change) && !on[change] {
+				detail += " " + change + "=false"
+			}
 		}
 		return r.Name, strings.TrimSpace(detail)
 	case *locuspb.ApplyRecoveryRequest:

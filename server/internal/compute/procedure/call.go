@@ -186,7 +186,7 @@ func (c *call) prepare(home []byte, now udf.Timestamp) {
 	copy(info.ID[:16], c.req.Session.Id)
 	binary.BigEndian.PutUint64(info.ID[16:], c.req.Session.Number)
 	c.last = &host.Procedure{Function: c.function, Info: info, Codec: udf.Codec(q.Codec), Argument: bytes.Clone(q.Argument)}
-	c.last.OnAccess = c.r.Functions.Audit.CountRun(q.Caller, "procedure_run")
+	c.last.OnAccess = c.r.Functions.Audit.CountRun(q.Caller, "procedure")
 }
 
 // runOn executes the prepared run, and notes its usage and its result. refetch is for Principal.Restrict.

@@ -245,7 +245,7 @@ func (c *call) run(ctx context.Context, from txn.Reader, in ids.RangeID) (*locus
 	info := udf.Info{Key: bytes.Clone(c.home), Timestamp: udf.Timestamp(c.r.c.Clock()), Caller: caller.Name}
 	rand.Read(info.ID[:])
 	p := &host.Procedure{Function: c.function, Info: info, Codec: udf.Codec(c.q.Codec), Argument: bytes.Clone(c.q.Argument)}
-	p.OnAccess = c.r.c.Functions.Audit.CountRun(c.q.Caller, "view_run")
+	p.OnAccess = c.r.c.Functions.Audit.CountRun(c.q.Caller, "view")
 	out, err := p.Run(ctx, tx)
 	if err != nil && ctx.Err() != nil {
 		err = ctx.Err() // the interruption may have caused the error
