@@ -21,10 +21,8 @@ func (d *Driver) Erase(req *locuspb.EraseRequest, done func(*locuspb.EraseRespon
 			return
 		}
 		c.changeErasure(func() (*locuspb.Erasure, error) {
-			facts, rec := c.erasureFacts(), c.cat.erasure
-			if req.Start || req.Cancel || req.EveryMs != nil {
-				rec = erasure.Apply(rec, req, facts.Horizon)
-			}
+			facts := c.erasureFacts()
+			rec := erasure.Apply(c.cat.erasure, req, facts.Horizon)
 			resp = c.erasures.Describe(rec, facts)
 			return rec, c.needVersion(version.Erasure)
 		}, func(err error) { done(resp, err) })
@@ -55,6 +53,7 @@ func (d *core) changeErasure(decide func() (*locuspb.Erasure, error), done func(
 
 func (d *core) erasureFacts() erasure.Cluster {
 	c := erasure.Cluster{Clock: d.clock, Horizon: d.clock, Holds: d.cat.holds.All(), Dropped: d.cat.dropped, LastDelete: d.deletion.lastStep}
+	c.EraseJobs = d.o.EraseJobs
 	if clock := d.o.Clock; clock != nil {
 		c.Horizon = max(d.clock, clock.Now()).Add(clock.MaxOffset() + time.Millisecond)
 	}

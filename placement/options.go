@@ -44,6 +44,8 @@ type Options struct {
 	Now func() time.Duration
 	// Clock is the node's clock, which dates erasures. Without it, they cover only what precedes the last heartbeat.
 	Clock *hlc.Clock
+	// EraseJobs has the jobs that had ended by a timestamp removed, and reports whether they are gone. It must not block, and may be nil.
+	EraseJobs func(by hlc.Timestamp) bool
 
 	// SuspectAfter is the silence after which a node is suspect and gets no new replicas and leases. Default 5 s.
 	SuspectAfter time.Duration

@@ -180,7 +180,10 @@ func (n *node) connectStore(s *raftstore.Store) {
 		OnHeartbeat: n.keeper.Heartbeat,
 		Store:       s, KV: n.system, Catalog: n.catalog, Self: n.self, Finder: n.finder, Log: n.log,
 		KnownRanges: n.views.KnownRanges, AskForRanges: n.views.AskForRanges, Awaited: make(chan struct{}, 1),
-		Options: placement.Options{ClusterID: n.ident.ClusterID, Clock: n.clock, DeadAfter: n.o.DeadAfter, Limits: placement.Limits{MaxRangeBytes: sizes.Small, LargeRangeBytes: sizes.Large}},
+		Options: placement.Options{
+			ClusterID: n.ident.ClusterID, DeadAfter: n.o.DeadAfter, Limits: placement.Limits{MaxRangeBytes: sizes.Small, LargeRangeBytes: sizes.Large},
+			Clock: n.clock, EraseJobs: func(by hlc.Timestamp) bool { return n.jobs.EraseHistory(by) },
+		},
 		Announce: func(term ids.Term) {
 			if err := n.gossip.SetDriver(term); err != nil {
 				n.log.Debug("gossiping the placement driver's location failed", "error", err)

@@ -51,6 +51,20 @@ func TestAScheduledErasureOutlivesCrashesOfAllNodes(t *testing.T) {
 	})
 }
 
+// The record of a job that deletes a prefix has that prefix, and would stay for a week.
+func TestAnErasureRemovesFinishedJobs(t *testing.T) {
+	inErasableWorld(t, func(t *testing.T, w *world) {
+		w.ok(w.ks.Put(w.ctx, mark("customer"), nil))
+		job, err := w.DB.DeleteSpan(w.ctx, w.ks.Prefix(mark("customer")))
+		require.NoError(t, err)
+		require.NoError(t, job.Wait(w.ctx))
+		w.requireMarks("customer")
+		w.ok(w.DB.Erase(w.ctx))
+		w.awaitErasure(fulfilled)
+		w.requireMarks()
+	})
+}
+
 func TestAnErasureNamesAHold(t *testing.T) {
 	inErasableWorld(t, func(t *testing.T, w *world) {
 		w.put(string(mark("held")))

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 var rows = []*row{
@@ -57,7 +59,9 @@ func TestTable(t *testing.T) {
 	}
 	for _, col := range columns {
 		t.Run(col.name, func(t *testing.T) {
-			t.Parallel()
+			if t.Parallel(); col == erasure {
+				testflag.SoakOnly(t, "runs all rows for more than an hour of fake time")
+			}
 			for _, together := range clusters(col, selected) {
 				synctest.Test(t, func(t *testing.T) { runColumn(t, col, together) })
 			}

@@ -2,7 +2,7 @@
 // It does no I/O. The stores do the work, once heartbeat responses bring them the barrier.
 //
 // Rule C23: An erasure ends only when all members are done at the same time.
-// Its barrier is above the deletes of all keyspaces that were dropped before it. Every store that has not left the cluster,
+// Its barrier is above the deletes of all dropped keyspaces and finished jobs. Every store that has not left the cluster,
 // even a dead one, must have recently reported to this driver that it is done with this barrier.
 //
 // Without it: a dead node returns with erased records, or a store that was done has since received them in a snapshot.
@@ -29,7 +29,8 @@ const (
 	// gatherFor is how long each driver lets further requests join a new erasure, so that a retry causes no second one.
 	gatherFor = 5 * time.Second
 	// stuckAfter is the time without progress after which the deletion of dropped keyspaces is an obstacle.
-	stuckAfter = time.Minute
+	stuckAfter     = time.Minute
+	jobsStuckAfter = 5 * time.Minute // removing them normally takes up to two
 )
 
 // Cluster is what the driver knows at one moment.
@@ -40,6 +41,7 @@ type Cluster struct {
 	Holds      []*locuspb.Hold                      // the oldest first
 	Dropped    map[ids.KeyspaceID]*locuspb.Keyspace // those that have records, or history that a backup needs
 	LastDelete hlc.Timestamp                        // when the deletion of their records last made progress
+	EraseJobs  func(by hlc.Timestamp) bool          // as in placement.Options
 }
 
 // Member is a store that has not left the cluster.
@@ -93,7 +95,8 @@ func (t *Tracker) Next(old *locuspb.Erasure, c Cluster) *locuspb.Erasure {
 	return rec
 }
 
-// dropsDeleted reports whether the keyspaces that were dropped before an erasure are gone. Later drops do not delay it.
+// dropsDeleted reports whether the keyspaces that were dropped and the jobs that ended before an erasure are gone. Later ones
+// do not delay it.
 func (t *Tracker) dropsDeleted(running uint64, c Cluster) bool {
 	if t.running != running {
 		*t = Tracker{running: running, noticed: max(c.Horizon, hlc.Timestamp(running))}
@@ -102,7 +105,7 @@ func (t *Tracker) dropsDeleted(running uint64, c Cluster) bool {
 		t.listed, t.drops = c.Clock, slices.Sorted(maps.Keys(c.Dropped))
 	}
 	t.drops = slices.DeleteFunc(t.drops, func(id ids.KeyspaceID) bool { return c.Dropped[id] == nil })
-	return t.listed != 0 && len(t.drops) == 0
+	return t.listed != 0 && (c.EraseJobs == nil || c.EraseJobs(t.listed)) && len(t.drops) == 0
 }
 
 // progress returns how far the member is with the running erasure.
@@ -138,6 +141,8 @@ func (t *Tracker) Describe(rec *locuspb.Erasure, c Cluster) *locuspb.EraseRespon
 	}
 	if t.running == rec.Running && len(t.drops) > 0 && c.Clock.Sub(max(t.listed, c.LastDelete)) >= stuckAfter {
 		add(`the drop of keyspace %q waits for an unavailable range or a continuous backup: see "locus status"`, c.Dropped[t.drops[0]].GetName())
+	} else if t.running == rec.Running && rec.Barrier == 0 && len(t.drops) == 0 && c.Clock.Sub(t.noticed) >= jobsStuckAfter {
+		add(`the removal of finished jobs waits for an unavailable range: see "locus status"`)
 	}
 	for _, h := range c.Holds {
 		if h.Timestamp < heldBelow && h.Deadline > uint64(c.Clock) {

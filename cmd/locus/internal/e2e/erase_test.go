@@ -39,7 +39,7 @@ func TestErase(t *testing.T) {
 		do("erase --every 0").is(t, done.out)
 		require.NotZero(t, do("erase --timeout 1").code)
 		require.Contains(t, do("status").out, "; an erasure is ")
-		do("erase --cancel").is(t, done.out)
+		do("erase --cancel").is(t, "canceled: no erasure is running\n")
 		do("erase --wait").fails(t, "canceled")
 	})
 }

@@ -40,6 +40,18 @@ func (e *Entry) expires() int64 {
 	return e.Job.EndedMs + historyTime.Milliseconds()
 }
 
+func (e *Entry) removable(now time.Time) bool {
+	return e.Job.Forgotten && now.Sub(time.UnixMilli(e.Job.EndedMs)) >= grace
+}
+
+// EndedBy returns those jobs that had ended by a time and may be removed now. none reports that no job had ended by then.
+func (c *Catalog) EndedBy(t, now time.Time) (removable []*Entry, none bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ended := slices.DeleteFunc(c.ended(), func(e *Entry) bool { return e.Job.EndedMs > t.UnixMilli() })
+	return slices.DeleteFunc(ended, func(e *Entry) bool { return !e.removable(now) }), len(ended) == 0
+}
+
 // Outdated returns up to most finished jobs whose records are to be removed: those that have expired and, while the
 // history is too large, the oldest of whichever owner has the most of it. It leaves out jobs that still have progress
 // in the ranges (rule R13), but does not choose another owner's in their place.
@@ -53,7 +65,7 @@ func (c *Catalog) Outdated(now time.Time, most int) (out []*Entry) {
 	excess := h.weight - historyBytes
 	remove := func(e *Entry) {
 		excess -= e.weight
-		if len(out) < most && e.Job.Forgotten && now.Sub(time.UnixMilli(e.Job.EndedMs)) >= grace {
+		if len(out) < most && e.removable(now) {
 			out = append(out, e)
 		}
 	}

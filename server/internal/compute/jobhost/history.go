@@ -9,6 +9,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/share"
 	"github.com/locuskv/locus/internal/protocol/version"
@@ -50,20 +51,34 @@ func (h *Host) TendHistory(ctx context.Context) {
 		}
 		if n, err := h.prune(ctx); err != nil {
 			h.Log.Debug("removing the records of finished jobs failed", "error", err)
-		} else if n == pruneBatch {
+		} else if n == pruneBatch || h.erased.Load() < h.toErase.Load() {
 			pause = prunePause
 		}
 	}
+}
+
+// EraseHistory has the records of the jobs that had ended by a timestamp removed, and reports whether they are gone. It does
+// no I/O. An erasure needs this, because the job that deleted a customer's keys has their prefix.
+func (h *Host) EraseHistory(by hlc.Timestamp) bool {
+	h.toErase.Store(uint64(by))
+	_, exists := h.Map.Keyspace(Keyspace)
+	return !exists || h.erased.Load() >= uint64(by)
 }
 
 // prune removes one batch of records, and returns its size.
 func (h *Host) prune(ctx context.Context) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, kvclient.DefaultTimeout)
 	defer cancel()
+	toErase := h.toErase.Load()
 	if err := h.refreshCatalog(ctx); err != nil {
 		return 0, err
 	}
 	outdated := h.catalog.Outdated(time.Now(), pruneBatch)
+	if erasable, none := h.catalog.EndedBy(hlc.Timestamp(toErase).Time(), time.Now()); none {
+		h.erased.Store(toErase)
+	} else if len(erasable) > 0 {
+		outdated = erasable[:min(len(erasable), pruneBatch)]
+	}
 	return len(outdated), parallel.Limited(ctx, len(outdated), readsAtOnce, func(ctx context.Context, i int) error {
 		e := outdated[i]
 		j, raw, err := h.Records.Job(ctx, e.ID)

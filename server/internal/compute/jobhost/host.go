@@ -159,6 +159,7 @@ type Host struct {
 	// These are the jobs.Counts of the jobs whose records lie here.
 	unfinished, stuck, notReading atomic.Int64
 	survey                        consumerSurvey
+	toErase, erased               atomic.Uint64 // timestamps of EraseHistory: the last argument, and the last one that was fulfilled
 }
 
 // New returns a host whose background work ends with life. It coordinates no job until Run is called.

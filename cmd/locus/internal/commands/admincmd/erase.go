@@ -26,7 +26,7 @@ func EraseCommand(env *cli.Env) *cobra.Command {
 		Use: "erase", Short: "Remove deleted, overwritten, expired and dropped data from the files of all nodes",
 		Long: `Remove from the files of all nodes what has been deleted, overwritten, expired or dropped so far. That takes at
 least the retention window. The command fails if an obstacle, such as a hold or an absent node, lasts for two minutes.
-The erasure continues without the command, and "locus status" shows its state.`,
+It also deletes finished jobs. The erasure continues without the command, and "locus status" shows its state.`,
 		Example: "  locus erase\n  locus erase --every 7d", Args: cli.ExactArgs(0),
 	}
 	wait := c.Flags().Bool("wait", false, "follow the last erasure without requesting another")
@@ -42,7 +42,9 @@ The erasure continues without the command, and "locus status" shows its state.`,
 			var e client.Erasure
 			switch {
 			case *cancel:
-				e, err = db.CancelErasure(ctx)
+				if e, err = db.CancelErasure(ctx); err == nil {
+					return env.PrintResult(toErasureJSON(e), "canceled: no erasure is running\n")
+				}
 			case *every != "":
 				e, err = db.EraseEvery(ctx, interval)
 			case *wait:
@@ -97,13 +99,13 @@ func followErasure(ctx context.Context, env *cli.Env, status func(context.Contex
 func erasurePhase(e client.Erasure) string {
 	switch until := e.Until.Time().UTC().Format(time.RFC3339); e.Phase {
 	case "deleting":
-		return "deleting expired records and kept results, until at least " + until
+		return "deleting expired records and the results kept for retries, idempotency keys and tasks, until at least " + until
 	case "retaining":
 		return "waiting for the retention window, until " + until
 	case "rewriting":
-		return "rewriting files, " + output.Bytes(e.BytesLeft) + " left"
+		return "rewriting files: " + output.Bytes(e.BytesLeft) + " of tables left, and then the Raft logs"
 	}
-	return "waiting for dropped keyspaces to be deleted, and for all nodes to begin"
+	return "waiting for dropped keyspaces and finished jobs to be deleted, and for all nodes to begin"
 }
 
 func erasureText(e client.Erasure) string {
