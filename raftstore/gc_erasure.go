@@ -263,7 +263,7 @@ func (x *erasure) obstacleIn(found *leftover.Survey, now hlc.Timestamp) string {
 	}
 	switch x.ranges = len(ranges); {
 	case found.Backlog:
-		return `a restored job has yet to handle old changes: see "locus job list", and resume or delete it`
+		return `a restored job has yet to handle old changes: see "locus job list", and let it catch up or cancel it`
 	case len(ranges) > 0 && now.Sub(max(found.Until, x.shrunk)) > leftoversOverdue:
 		return fmt.Sprintf("range %s is unavailable, or has not finished deleting what has expired", ranges[0])
 	}

@@ -314,7 +314,9 @@ func (b *batch) sweep(candidates [][]byte) (deleted uint64) {
 // endScan is sweep for the last step of a scan. Its entry records the result even if it deletes nothing.
 func (b *batch) endScan(candidates [][]byte) {
 	index, deleted := b.q.expiring.Load(), b.sweep(candidates)
-	index.EndScan()
+	if index.EndScan(); deleted == 0 {
+		_ = b.jobs().AdvanceIdleJobs(nil) // they stay at rest (rule Y5); b.failed has any error
+	}
 	b.entry.Sweep = &entry.Sweep{Bytes: deleted, Left: index.State()}
 }
 

@@ -73,6 +73,23 @@ func TestOnlyForgottenJobsAreOutdated(t *testing.T) {
 	require.ElementsMatch(t, []string{"deleted", "kept"}, idsOf(c.Outdated(now.Add(historyTime), 10)))
 }
 
+// A new sink learns from the record of its predecessor that its receiver has missed changes.
+func TestAnErasureSparesContinuousJobs(t *testing.T) {
+	c, sink := New(nil), finished("sink", "ann", time.Hour, 0)
+	sink.Work.Options = &locuspb.JobOptions{Sink: &locuspb.Sink{}}
+	put(t, c, sink)
+	put(t, c, finished("bulk", "ann", 0, 0))
+	_, none := c.EndedBy(now.Add(-time.Second), now)
+	require.True(t, none)
+	removable, none := c.EndedBy(now, now)
+	require.False(t, none)
+	require.Empty(t, removable, "a program may still wait for the job")
+	sink.Deleted = true
+	put(t, c, sink)
+	removable, _ = c.EndedBy(now, now.Add(grace))
+	require.ElementsMatch(t, []string{"bulk", "sink"}, idsOf(removable))
+}
+
 func TestOrdinaryRequestsDoNotVisitFinishedJobs(t *testing.T) {
 	allocations := func(size int) float64 {
 		c, work := New(nil), &locuspb.JobWork{}

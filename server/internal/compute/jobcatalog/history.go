@@ -3,6 +3,8 @@ package jobcatalog
 import (
 	"slices"
 	"time"
+
+	"github.com/locuskv/locus/api"
 )
 
 // The history is what is kept of finished jobs.
@@ -45,10 +47,11 @@ func (e *Entry) removable(now time.Time) bool {
 }
 
 // EndedBy returns those jobs that had ended by a time and may be removed now. none reports that no job had ended by then.
+// Continuous jobs count only if they are deleted, because their records tell alerts and later sinks of lost changes.
 func (c *Catalog) EndedBy(t, now time.Time) (removable []*Entry, none bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	ended := slices.DeleteFunc(c.ended(), func(e *Entry) bool { return e.Job.EndedMs > t.UnixMilli() })
+	ended := slices.DeleteFunc(c.ended(), func(e *Entry) bool { return e.Job.EndedMs > t.UnixMilli() || api.Standing(e.Job.Work) && !e.hidden() })
 	return slices.DeleteFunc(ended, func(e *Entry) bool { return !e.removable(now) }), len(ended) == 0
 }
 

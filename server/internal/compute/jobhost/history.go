@@ -49,9 +49,9 @@ func (h *Host) TendHistory(ctx context.Context) {
 		if _, exists := h.Map.Keyspace(Keyspace); !exists {
 			continue
 		}
-		if n, err := h.prune(ctx); err != nil {
+		if more, err := h.prune(ctx); err != nil {
 			h.Log.Debug("removing the records of finished jobs failed", "error", err)
-		} else if n == pruneBatch || h.erased.Load() < h.toErase.Load() {
+		} else if more {
 			pause = prunePause
 		}
 	}
@@ -65,21 +65,22 @@ func (h *Host) EraseHistory(by hlc.Timestamp) bool {
 	return !exists || h.erased.Load() >= uint64(by)
 }
 
-// prune removes one batch of records, and returns its size.
-func (h *Host) prune(ctx context.Context) (int, error) {
+// prune removes one batch of records, and reports whether more are to follow.
+func (h *Host) prune(ctx context.Context) (more bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, kvclient.DefaultTimeout)
 	defer cancel()
-	toErase := h.toErase.Load()
+	toErase := h.toErase.Swap(0) // an erasure repeats its request, unless it is canceled
 	if err := h.refreshCatalog(ctx); err != nil {
-		return 0, err
+		return false, err
 	}
 	outdated := h.catalog.Outdated(time.Now(), pruneBatch)
 	if erasable, none := h.catalog.EndedBy(hlc.Timestamp(toErase).Time(), time.Now()); none {
-		h.erased.Store(toErase)
+		h.erased.Store(max(toErase, h.erased.Load()))
 	} else if len(erasable) > 0 {
 		outdated = erasable[:min(len(erasable), pruneBatch)]
 	}
-	return len(outdated), parallel.Limited(ctx, len(outdated), readsAtOnce, func(ctx context.Context, i int) error {
+	more = len(outdated) == pruneBatch || h.erased.Load() < toErase
+	return more, parallel.Limited(ctx, len(outdated), readsAtOnce, func(ctx context.Context, i int) error {
 		e := outdated[i]
 		j, raw, err := h.Records.Job(ctx, e.ID)
 		if err != nil || j == nil || j.Created != e.Job.Created || !j.Forgotten {
