@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/bench/cluster"
 	"github.com/locuskv/locus/bench/history"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/protocol/version"
 )
@@ -162,10 +163,7 @@ func (l *Load) Close() error {
 	if l.events != nil {
 		l.events.watching.Wait()
 	}
-	var errs []error
-	for _, w := range l.clients {
-		errs = append(errs, w.db.Close())
-	}
+	errs := lists.Map(l.clients, func(w *worker) error { return w.db.Close() })
 	if l.admin != nil {
 		errs = append(errs, l.admin.Close())
 	}
@@ -271,8 +269,7 @@ func (l *Load) outcomeOf(what string, err error) outcome {
 		return acknowledged
 	}
 	l.errors.add(what, err)
-	var unknown *client.AmbiguousError
-	if errors.As(err, &unknown) || errors.Is(err, client.ErrSessionExpired) {
+	if errors.As(err, new(*client.AmbiguousError)) || errors.Is(err, client.ErrSessionExpired) {
 		return ambiguous
 	}
 	return refused

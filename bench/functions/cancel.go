@@ -8,6 +8,7 @@ import (
 
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/internal/base/retry"
 )
@@ -86,11 +87,7 @@ func (b *bench) awaitWork(ctx context.Context, wanted func(ranges int) bool) err
 		if err != nil {
 			return err
 		}
-		ok := true
-		for _, ranges := range n {
-			ok = ok && wanted(ranges)
-		}
-		if ok {
+		if lists.Count(n, wanted) == len(n) {
 			return nil
 		}
 		if retry.Sleep(ctx, pollWork-time.Since(asked)) != nil {

@@ -141,16 +141,12 @@ func readMeasured(text string) (m measured, err error) {
 	return m, errors.Join(err1, err2)
 }
 
-// enough returns the number of requests that take about as long as d.
-func (r *redis) enough(ctx context.Context, d time.Duration, clients, keys int, args ...string) (int, error) {
-	const trial = 200
-	m, err := r.measure(ctx, clients, trial, keys, args...)
-	return max(trial, int(m.rate*d.Seconds())), err
-}
-
-// rates returns a contender whose turns are runs of redis-benchmark.
+// rates returns a contender whose turns are runs of redis-benchmark. A trial finds the number of requests that take about
+// as long as d.
 func (r *redis) rates(ctx context.Context, state, name, unit string, clients, keys int, d time.Duration, args ...string) (*contender, error) {
-	n, err := r.enough(ctx, d, clients, keys, args...)
+	const trial = 200
+	tried, err := r.measure(ctx, clients, trial, keys, args...)
+	n := max(trial, int(tried.rate*d.Seconds()))
 	return &contender{state: state, name: name, unit: unit, turn: func(ctx context.Context) (float64, error) {
 		m, err := r.measure(ctx, clients, n, keys, args...)
 		return m.rate, err

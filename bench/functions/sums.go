@@ -15,16 +15,15 @@ const fixedSum = "fixedsum"
 
 // sumFunction is a range function that sums a field.
 type sumFunction struct {
-	name, function string
-	module         []byte // nil: native
-	aimed          bool
-	sum            func(ctx context.Context, span client.Span, offset uint32) (native.Total, error)
+	name  string
+	aimed bool
+	sum   func(ctx context.Context, span client.Span, offset uint32) (native.Total, error)
 }
 
 var sumFunctions = []sumFunction{
-	{name: operatorsName, function: operators, aimed: true, sum: sumByOperators},
-	{name: "native function", function: native.Sum, sum: sumByFunction(native.Sum)},
-	{name: "guest in C", function: fixedSum, module: guests.FixedSum, aimed: true, sum: sumByFunction(fixedSum)},
+	{name: operatorsName, aimed: true, sum: sumByOperators},
+	{name: "native function", sum: sumByFunction(native.Sum)},
+	{name: "guest in C", aimed: true, sum: sumByFunction(fixedSum)},
 }
 
 func sumByFunction(name string) func(context.Context, client.Span, uint32) (native.Total, error) {
@@ -34,9 +33,9 @@ func sumByFunction(name string) func(context.Context, client.Span, uint32) (nati
 	}
 }
 
-// availableSums returns the functions of sumFunctions that the nodes have, after it has registered the guests.
+// availableSums returns the functions of sumFunctions that the nodes have, after it has registered the guest.
 func (b *bench) availableSums(ctx context.Context, row *Row, state string) ([]sumFunction, error) {
-	if err := b.registerSumFunctions(ctx); err != nil {
+	if err := b.register(ctx, []nodeFunction{{function: fixedSum, module: guests.FixedSum}}); err != nil {
 		return nil, err
 	}
 	var out []sumFunction
@@ -52,14 +51,6 @@ func (b *bench) availableSums(ctx context.Context, row *Row, state string) ([]su
 		out = append(out, s)
 	}
 	return out, nil
-}
-
-func (b *bench) registerSumFunctions(ctx context.Context) error {
-	var all []nodeFunction
-	for _, s := range sumFunctions {
-		all = append(all, nodeFunction{function: s.function, module: s.module})
-	}
-	return b.register(ctx, all)
 }
 
 // run sums the records [from, to) and checks the answer.

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"encoding/binary"
 	"encoding/hex"
 	"math/bits"
 	"math/rand/v2"
@@ -21,9 +22,7 @@ func AppendKey(b []byte, number uint64) []byte { return appendKey(b, Scramble(nu
 
 func appendKey(b []byte, place uint64) []byte {
 	var raw [8]byte
-	for i := range raw {
-		raw[i] = byte(place >> (56 - 8*i))
-	}
+	binary.BigEndian.PutUint64(raw[:], place)
 	return hex.AppendEncode(append(b, KeyPrefix...), raw[:])
 }
 
@@ -54,9 +53,7 @@ const noiseSize = 256 << 10
 
 func newNoise(seed uint64, valueSize int) noise {
 	var key [32]byte
-	for i := range 8 {
-		key[i] = byte(seed >> (8 * i))
-	}
+	binary.LittleEndian.PutUint64(key[:], seed)
 	out := make(noise, noiseSize+valueSize)
 	_, _ = rand.NewChaCha8(key).Read(out) // it never fails
 	return out

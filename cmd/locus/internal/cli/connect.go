@@ -31,22 +31,13 @@ type Prepare func(args []string) (Action, error)
 type RunE = func(cmd *cobra.Command, args []string) error
 
 // WithDeadline runs a command that makes one request: --timeout bounds the whole command.
-func (env *Env) WithDeadline(p Prepare) RunE {
-	return func(cmd *cobra.Command, args []string) error {
-		env.allowQuestions(cmd.Context())
-		f, err := p.read(cmd.Context(), args)
-		if err != nil {
-			return err
-		}
-		begun := time.Now()
-		ctx, cancel := env.WithTimeout(cmd.Context())
-		defer cancel()
-		return env.explainTimeout(cmd, begun, env.WithClient(ctx, f))
-	}
-}
+func (env *Env) WithDeadline(p Prepare) RunE { return env.runWithin(env.WithTimeout, p) }
 
 // WithoutDeadline runs a command that takes as long as its data requires: --timeout bounds each request.
-func (env *Env) WithoutDeadline(p Prepare) RunE {
+func (env *Env) WithoutDeadline(p Prepare) RunE { return env.runWithin(context.WithCancel, p) }
+
+// runWithin prepares a command, and then runs its action in the context that limit derives.
+func (env *Env) runWithin(limit func(context.Context) (context.Context, context.CancelFunc), p Prepare) RunE {
 	return func(cmd *cobra.Command, args []string) error {
 		env.allowQuestions(cmd.Context())
 		f, err := p.read(cmd.Context(), args)
@@ -54,7 +45,9 @@ func (env *Env) WithoutDeadline(p Prepare) RunE {
 			return err
 		}
 		begun := time.Now()
-		return env.explainTimeout(cmd, begun, env.WithClient(cmd.Context(), f))
+		ctx, cancel := limit(cmd.Context())
+		defer cancel()
+		return env.explainTimeout(cmd, begun, env.WithClient(ctx, f))
 	}
 }
 

@@ -74,14 +74,12 @@ keyspaces that tests drop and create again, which would make a backup fail.`,
 	o.at.Register(c, "save the keyspaces that exist now with their records as of this time")
 	c.Flags().StringVar(&o.resume, "resume", "", "resume this incomplete backup")
 	_ = c.RegisterFlagCompletionFunc("resume", env.BackupIDs) // the flag exists
-	c.RunE = func(cmd *cobra.Command, args []string) error {
-		return env.WithoutDeadline(func(args []string) (cli.Action, error) {
-			repo, err := o.check(cmd, args[0])
-			return func(ctx context.Context, db *client.DB) error {
-				return createBackup(ctx, env, db, repo, chosen(), o)
-			}, err
-		})(cmd, args)
-	}
+	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
+		repo, err := o.check(c, args[0])
+		return func(ctx context.Context, db *client.DB) error {
+			return createBackup(ctx, env, db, repo, chosen(), o)
+		}, err
+	})
 	return c
 }
 

@@ -83,25 +83,23 @@ continue at once, except in a keyspace that gets another name.`,
 	c.Flags().BoolVar(&f.noJobs, "no-jobs", false, "leave out triggers, schedules, windows, tasks and messages")
 	c.Flags().BoolVar(&f.resumeJobs, "resume-jobs", false, "resume the triggers, schedules and windows that were running and can continue")
 	c.Flags().BoolVar(&f.users, "users", false, "also add the backup's users, grants and limits; does not enable permissions")
-	c.RunE = func(cmd *cobra.Command, args []string) error {
-		return env.WithoutDeadline(func(args []string) (cli.Action, error) {
-			o, err := f.options(chosen())
-			if err != nil {
-				return nil, err
+	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
+		o, err := f.options(chosen())
+		if err != nil {
+			return nil, err
+		}
+		repo, err := f.open(args[0])
+		id := strings.Join(args[1:], "")
+		return func(ctx context.Context, db *client.DB) (err error) {
+			if o.At, err = f.at.Resolve(ctx, db); err != nil {
+				return err
 			}
-			repo, err := f.open(args[0])
-			id := strings.Join(args[1:], "")
-			return func(ctx context.Context, db *client.DB) (err error) {
-				if o.At, err = f.at.Resolve(ctx, db); err != nil {
-					return err
-				}
-				if f.at.newest {
-					o.At = backup.Newest
-				}
-				return restore(ctx, env, db, repo, id, o)
-			}, err
-		})(cmd, args)
-	}
+			if f.at.newest {
+				o.At = backup.Newest
+			}
+			return restore(ctx, env, db, repo, id, o)
+		}, err
+	})
 	return c
 }
 

@@ -69,33 +69,21 @@ func (d *demo) failure(ctx context.Context) error {
 	return d.restart(ctx, node, places)
 }
 
-// place is a range and the store that leads it.
-type place struct {
-	id     client.RangeID
-	leader client.StoreID // 0: not known at the moment
-	start  []byte
-	end    []byte
-}
-
 // places returns the ranges of a keyspace in key order. There may be more than the keyspace was created with, because
 // large or busy ranges are split.
-func (d *demo) places(ctx context.Context, name string) ([]place, error) {
+func (d *demo) places(ctx context.Context, name string) ([]client.RangeInfo, error) {
 	ranges, err := d.db.Keyspace(name).Ranges(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("listing ranges: %w", err)
 	}
-	out := make([]place, 0, len(ranges))
-	for _, r := range ranges {
-		out = append(out, place{id: r.ID, leader: r.Leaseholder, start: r.Start, end: r.End})
-	}
-	return out, nil
+	return ranges, nil
 }
 
 // busiest returns the store that leads most ranges; of several, the one with the lowest id.
-func busiest(places []place) (store client.StoreID, leads int) {
+func busiest(places []client.RangeInfo) (store client.StoreID, leads int) {
 	count := map[client.StoreID]int{}
 	for _, p := range places {
-		s := p.leader
+		s := p.Leaseholder
 		if s == 0 {
 			continue
 		}
@@ -108,12 +96,12 @@ func busiest(places []place) (store client.StoreID, leads int) {
 }
 
 // firstRecords returns the first record of each range, in key order.
-func (d *demo) firstRecords(ctx context.Context, places []place) ([]client.Item, error) {
+func (d *demo) firstRecords(ctx context.Context, places []client.RangeInfo) ([]client.Item, error) {
 	ks := d.db.Keyspace(keyspace)
 	var out []client.Item
 	for _, s := range places {
 		found := false
-		for item, err := range ks.Scan(ctx, ks.Span(s.start, s.end), client.Limit(1)) {
+		for item, err := range ks.Scan(ctx, ks.Span(s.Start, s.End), client.Limit(1)) {
 			if err != nil {
 				return nil, fmt.Errorf("reading the first record of a range: %w", err)
 			}
@@ -121,7 +109,7 @@ func (d *demo) firstRecords(ctx context.Context, places []place) ([]client.Item,
 			found = true
 		}
 		if !found {
-			return nil, fmt.Errorf("the range starting at %q is empty", s.start)
+			return nil, fmt.Errorf("the range starting at %q is empty", s.Start)
 		}
 	}
 	return out, nil
@@ -140,10 +128,10 @@ func (d *demo) awaitWrites(ctx context.Context, w *prober) error {
 	return err
 }
 
-func (d *demo) reportPause(w *prober, places []place, victim client.StoreID, since time.Duration) {
+func (d *demo) reportPause(w *prober, places []client.RangeInfo, victim client.StoreID, since time.Duration) {
 	w.stop()
-	lost, acks := w.longest(func(i int) bool { return places[i].leader == victim })
-	other, _ := w.longest(func(i int) bool { return places[i].leader != victim })
+	lost, acks := w.longest(func(i int) bool { return places[i].Leaseholder == victim })
+	other, _ := w.longest(func(i int) bool { return places[i].Leaseholder != victim })
 	d.say("writes to its ranges paused for %s at most, those to other ranges for %s (%s writes acknowledged, none failed, %s after the kill)",
 		output.Duration(lost), output.Duration(other), output.Count(acks), output.Duration(since))
 }
@@ -151,7 +139,7 @@ func (d *demo) reportPause(w *prober, places []place, victim client.StoreID, sin
 // restart starts the node again and transfers the ranges back that it led before. A leader transfers its lease only to
 // a replica that has its whole log, so this proves that the node has caught up. Then the job runs once more, partly on
 // this node.
-func (d *demo) restart(ctx context.Context, node int, before []place) error {
+func (d *demo) restart(ctx context.Context, node int, before []client.RangeInfo) error {
 	p := d.cluster.Nodes()[node]
 	step := d.progress.Step("starting it again", 0, progress.Things)
 	defer step.Done()
@@ -182,15 +170,15 @@ func (d *demo) restart(ctx context.Context, node int, before []place) error {
 const transferEvery = 100 * time.Millisecond
 
 // transferBack makes a store the leaseholder of the ranges that it led before, and returns how many.
-func (d *demo) transferBack(ctx context.Context, to client.StoreID, before []place) (int, error) {
+func (d *demo) transferBack(ctx context.Context, to client.StoreID, before []client.RangeInfo) (int, error) {
 	step := d.progress.Step("giving it back its ranges", 0, progress.Things)
 	defer step.Done()
 	led := 0
 	for _, p := range before {
-		if p.leader != to {
+		if p.Leaseholder != to {
 			continue
 		}
-		if err := d.transfer(ctx, keyspace, p.id, to); err != nil {
+		if err := d.transfer(ctx, keyspace, p.ID, to); err != nil {
 			return 0, err
 		}
 		led++
@@ -206,9 +194,9 @@ func (d *demo) transfer(ctx context.Context, name string, id client.RangeID, to 
 	for {
 		err := d.db.TransferRange(ctx, id, to)
 		if err == nil {
-			var now []place
+			var now []client.RangeInfo
 			now, err = d.places(ctx, name)
-			if slices.ContainsFunc(now, func(p place) bool { return p.id == id && p.leader == to }) {
+			if slices.ContainsFunc(now, func(p client.RangeInfo) bool { return p.ID == id && p.Leaseholder == to }) {
 				return nil
 			}
 		}

@@ -42,7 +42,7 @@ func (d *demo) startSale(ctx context.Context, on client.StoreID) (*sale, error) 
 	if err != nil {
 		return nil, err
 	}
-	if err := d.transfer(ctx, salesapp.Name, places[0].id, on); err != nil {
+	if err := d.transfer(ctx, salesapp.Name, places[0].ID, on); err != nil {
 		return nil, err
 	}
 	s := &sale{}

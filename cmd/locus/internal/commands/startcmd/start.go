@@ -100,15 +100,11 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	run := func(ctx context.Context) error {
 		o.TLS = server.TLSFiles{CA: env.TLS.CA, Cert: env.TLS.Cert, Key: env.TLS.Key}
 		o.GossipKey = cmp.Or(o.GossipKey, env.Getenv("LOCUS_GOSSIP_KEY"))
-		if o.CompiledDir == "" {
-			o.CompiledDir = env.Getenv(cli.CompiledDirVariable)
-		}
+		o.CompiledDir = cmp.Or(o.CompiledDir, env.Getenv(cli.CompiledDirVariable))
 		if !f.Changed("listen") {
 			o.Listen = "" // the default depends on --expose
 		}
-		if o.SlowRequestThreshold == 0 {
-			o.SlowRequestThreshold = -1 // in Options, 0 selects the default
-		}
+		o.SlowRequestThreshold = cmp.Or(o.SlowRequestThreshold, -1) // in Options, 0 selects the default
 		o.Version = env.Version
 		native := functions.All()
 		if bench {

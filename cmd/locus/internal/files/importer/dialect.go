@@ -408,10 +408,6 @@ func (v view) better(o view) bool {
 
 // spaced says whether a space follows each separator of a header.
 func spaced(header []string) bool {
-	for _, name := range header[1:] {
-		if name != "" && name[0] != ' ' {
-			return false
-		}
-	}
-	return len(header) > 1
+	unspaced := func(name string) bool { return name != "" && name[0] != ' ' }
+	return len(header) > 1 && !slices.ContainsFunc(header[1:], unspaced)
 }

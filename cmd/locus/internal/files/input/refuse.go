@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"unicode/utf8"
+
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // foreign lists frequent file types that are not text, by their first bytes.
@@ -93,13 +95,9 @@ func (f *form) refuseBinary(head []byte) error {
 
 // controls counts control characters that don't occur in texts.
 func controls(head []byte) int {
-	n := 0
-	for _, b := range head {
-		if b < ' ' && b != '\t' && b != '\n' && b != '\r' && b != '\f' && b != 0x1b {
-			n++
-		}
-	}
-	return n
+	return lists.Count(head, func(b byte) bool {
+		return b < ' ' && b != '\t' && b != '\n' && b != '\r' && b != '\f' && b != 0x1b
+	})
 }
 
 // validStart says whether b is valid UTF-8, apart from an incomplete character at its end.
