@@ -17,6 +17,7 @@ import (
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
 	"github.com/locuskv/locus/server/clustermap"
+	"github.com/locuskv/locus/server/internal/compute/functions"
 	"github.com/locuskv/locus/server/rpc"
 )
 
@@ -60,7 +61,7 @@ func TestJ5ARunLooksOnlyAtItsOwnRanges(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			store := &oneRangeEach{}
 			layout := func(context.Context, []byte) (keys.Layout, error) { return keys.Layout{}, nil }
-			w := &jobWorker{Config: Config{Store: store, Clock: hlc.NewClock(time.Now, 0), Map: &clustermap.Map{}, Layout: layout}, life: t.Context()}
+			w := &jobWorker{Config: Config{Functions: &functions.Manager{}, Store: store, Clock: hlc.NewClock(time.Now, 0), Map: &clustermap.Map{}, Layout: layout}, life: t.Context()}
 			t.Cleanup(w.wg.Wait)
 			for id := range runs {
 				job := &locuspb.Job{Deadline: uint64(hlc.Max), Work: &locuspb.JobWork{Span: api.SpanToProto(keys.KeyspaceSpan(id + 1)), Delete: true}}

@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/topology"
 	"github.com/locuskv/locus/raftstore"
+	"github.com/locuskv/locus/server/internal/compute/functions"
 )
 
 // heldSteps evaluates each step at once, and answers when the test says so.
@@ -40,7 +41,7 @@ func TestAllStepsAreWaitedFor(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				store := &heldSteps{}
-				r := &jobRun{w: &jobWorker{Config: Config{Store: store}, life: t.Context()}}
+				r := &jobRun{w: &jobWorker{Config: Config{Functions: &functions.Manager{}, Store: store}, life: t.Context()}, job: &locuspb.Job{}}
 				r.ctx, r.cancel = context.WithCancel(t.Context())
 				ended := make(chan error, 1)
 				go func() {
@@ -81,7 +82,7 @@ func TestShortStepsKeepTheRateOfAJob(t *testing.T) {
 	for _, rate := range []uint64{50, 5000} {
 		synctest.Test(t, func(t *testing.T) {
 			store, job := &shortSteps{left: 2 * int(rate)}, &locuspb.Job{Work: &locuspb.JobWork{Delete: true}}
-			r := newJobRun(&jobWorker{Config: Config{Store: store}, life: t.Context()}, nil, job)
+			r := newJobRun(&jobWorker{Config: Config{Functions: &functions.Manager{}, Store: store}, life: t.Context()}, nil, job)
 			r.renew(&locuspb.JobOrder{Job: job, Rate: rate})
 			began := time.Now() // on the fake clock
 			r.visit(raftstore.RangeInfo{Descriptor: &topology.Descriptor{ID: 1}})
