@@ -92,7 +92,9 @@ func (g *compactionGuard) onCompacted(compactor int) {
 // hold stops the engine and never returns if there is an error, because Badger has no way to abort a compaction.
 func (g *compactionGuard) hold(err error) {
 	if err != nil {
-		g.damage.log.fail(&BackgroundError{Err: fmt.Errorf("verify the inputs of a compaction: %w", err)})
+		if g.damage.err() == nil { // damage has stopped the engine already
+			g.damage.log.fail(&BackgroundError{Err: fmt.Errorf("verify the inputs of a compaction: %w", err)})
+		}
 		select {}
 	}
 }
