@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -45,7 +46,13 @@ func (b *busyNode) AllocateIDs(context.Context, *locuspb.AllocateIDsRequest) (*l
 // TestHeartbeatsPassRangeFunctions: a connection takes 8,192 calls at a time, and a further one waits until one of
 // them ends. If heartbeats shared a connection with range functions, a node with that many functions under way on the
 // driver's node would fall silent, and count as dead.
+//
+// It runs in fake time, because on a busy machine the watchdog would take the peer for unresponsive and cancel the calls.
 func TestHeartbeatsPassRangeFunctions(t *testing.T) {
+	synctest.Test(t, testHeartbeatsPassRangeFunctions)
+}
+
+func testHeartbeatsPassRangeFunctions(t *testing.T) {
 	listener, err := simnet.Machine(t).Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	node := &busyNode{}
