@@ -129,7 +129,7 @@ func (g *compactionGuard) verifyInputs() (err error) {
 		if tree != g.tree.Load() {
 			return g.verifyInputs()
 		}
-		if !g.mu.verified[id] {
+		if !g.mu.verified[id] && (tree == nil || tree.Has(id)) { // the other compaction may have committed meanwhile
 			if err := verifyTables(&g.mu.verifier, g.damage.dir, id); err != nil {
 				return err
 			}

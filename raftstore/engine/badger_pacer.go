@@ -41,6 +41,8 @@ type pacer struct {
 	tuning   Tuning
 	memTable int64
 	stats    atomic.Pointer[CompactionStats]
+	flushed  atomic.Int64 // the estimated size of a memtable as a table
+	saved    atomic.Int64 // by compression
 
 	stopped chan struct{}
 	stop    func() // ends all pacing, and all use of the tables; it may be called again
@@ -79,15 +81,21 @@ func (p *pacer) sleep(d time.Duration) bool {
 	}
 }
 
+// refresh visits every table, so it must not run for each table that is written.
 func (p *pacer) refresh() {
 	p.tree.PreventMerges()
 	p.tree.Advise(time.Now())
 	// The work of a compaction depends on its uncompressed bytes, so the base level shrinks as much as the data does.
 	stored, plain := p.tree.Sizes()
-	flushed := int64(float64(p.memTable) * (float64(stored+1) / float64(plain+1)))
-	p.tree.SetBaseLevelSize(int64(p.tuning.BaseMemTables) * flushed)
-	s := compactionStats(p.tree.Levels(), p.tuning.Level0Tables, flushed)
-	s.Codec, s.SavedBytes = int(p.tree.Codec()), plain-stored
+	p.flushed.Store(int64(float64(p.memTable) * (float64(stored+1) / float64(plain+1))))
+	p.saved.Store(plain - stored)
+	p.tree.SetBaseLevelSize(int64(p.tuning.BaseMemTables) * p.flushed.Load())
+	p.updateStats()
+}
+
+func (p *pacer) updateStats() {
+	s := compactionStats(p.tree.Levels(), p.tuning.Level0Tables, p.flushed.Load())
+	s.Codec, s.SavedBytes = int(p.tree.Codec()), p.saved.Load()
 	p.stats.Store(&s)
 }
 
@@ -107,7 +115,7 @@ func compactionStats(levels []badger.LevelInfo, trigger int, memTable int64) Com
 
 // await delays a compaction that is about to write a table. REQUIRES: tableWatcher.turn.
 func (p *pacer) await(bytes int64) {
-	p.refresh()
+	p.updateStats()
 	p.tree.TrimBuffers(tablesInFlight, 2*p.tuning.TableBytes)
 	p.sleep(time.Until(p.next))
 	p.next = time.Now().Add(tablePause(bytes, p.tuning.CompactionRate, p.stats.Load().Debt))

@@ -16,15 +16,29 @@ type Inputs struct {
 
 // Inputs returns the inputs of all running compactions together.
 func (t *Tree) Inputs() (in Inputs) {
-	t.eachInput(func(tb *table.Table) {
+	for _, tb := range t.inputTables() {
 		in.Bytes += t.rewrittenSize(tb)
 		in.RecordBytes = max(in.RecordBytes, float64(plainSize(tb))/float64(max(1, tb.KeyCount())))
-	})
+	}
 	return in
 }
 
-func (t *Tree) eachInput(f func(*table.Table)) {
-	ids := t.inputs()
+// inputTables returns the inputs of running compactions by id, and turns read-ahead on for them. It searches the levels only
+// after a compaction has begun or ended. The caller may read the files of its own compaction only, as others can be unmapped.
+func (t *Tree) inputTables() map[uint64]*table.Table {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if ids := t.inputs(); !maps.Equal(ids, t.mu.inputIDs) {
+		t.mu.inputIDs, t.mu.inputs = ids, map[uint64]*table.Table{}
+		t.eachOf(ids, func(tb *table.Table) {
+			t.mu.inputs[tb.ID()] = tb
+			t.adviseLocked(tb, t.mu.advice[tb.ID()], false)
+		})
+	}
+	return t.mu.inputs
+}
+
+func (t *Tree) eachOf(ids map[uint64]struct{}, f func(*table.Table)) {
 	for _, l := range t.levels {
 		l.each(func(tb *table.Table) {
 			if _, ok := ids[tb.ID()]; ok {

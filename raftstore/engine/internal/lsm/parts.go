@@ -76,11 +76,7 @@ func (t *Tree) beforeRead(id uint64, block int) *table.Table {
 		read.input = nil
 		if bytes.Contains(debug.Stack(), []byte(").subcompact(")) {
 			t.beginPart(id)
-			t.eachInput(func(tb *table.Table) {
-				if tb.ID() == id {
-					read.input = tb
-				}
-			})
+			read.input = t.inputTables()[id]
 		}
 	}
 	t.parts.Lock()
@@ -114,7 +110,7 @@ func (t *Tree) beginPart(first uint64) {
 // hasDenseInputs covers all running compactions, because Badger does not say which inputs belong to the caller.
 func (t *Tree) hasDenseInputs() bool {
 	inputs, dense := []*table.Table{}, int64(0)
-	t.eachInput(func(tb *table.Table) {
+	t.eachOf(t.inputs(), func(tb *table.Table) {
 		tb.IncrRef()
 		inputs = append(inputs, tb)
 	})

@@ -46,6 +46,14 @@ func findCatalog(db reflect.Value) catalog {
 	return c
 }
 
+// Has reports whether the MANIFEST names a table.
+func (t *Tree) Has(id uint64) bool {
+	t.catalog.appending.Lock()
+	defer t.catalog.appending.Unlock()
+	_, ok := t.catalog.manifest.Tables[id]
+	return ok
+}
+
 // Reserve returns the first table of a sorted level that has keys beyond the table after, or nil at the end of the level. It
 // keeps new compactions away from that table until the next Reserve or Release. If a running compaction has the table, free is
 // false, and the caller asks again. Only one level may have a reservation at a time.

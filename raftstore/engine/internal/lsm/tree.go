@@ -56,6 +56,8 @@ type Tree struct {
 		sync.Mutex
 		detached bool
 		advice   map[uint64]advice
+		inputIDs map[uint64]struct{}     // as of the last inputTables
+		inputs   map[uint64]*table.Table // its result
 	}
 }
 
