@@ -209,11 +209,11 @@ func callNew[T any](ctx context.Context, db *DB, what string, f func(context.Con
 
 // ifSupported wraps the attempts of one call, so that it passes over the nodes that don't know its request.
 func ifSupported[T any](db *DB, what string, f func(context.Context, service) (T, error)) func(context.Context, service) (T, error) {
-	untried := len(db.nodes.order())
+	refused := 0
 	return func(ctx context.Context, c service) (T, error) {
 		resp, err := f(ctx, c)
 		if status.Code(err) == codes.Unimplemented {
-			if untried--; untried > 0 {
+			if refused++; refused < len(db.nodes.order()) {
 				return resp, &UnavailableError{Reason: "the node runs an earlier release, which does not support " + what}
 			}
 			err = &InvalidArgumentError{Reason: "the cluster runs an earlier release, which does not support " + what + ": upgrade all nodes first"}

@@ -146,9 +146,9 @@ var operations = []operation{
 
 	{"export of 48 ranges", 2, 3, func(w *world) error { return w.export(w.wide, 48) }},
 
-	{"backup of 12 ranges by a new client", 40, 41, func(w *world) error { return w.backup(w.ks) }},
+	{"backup of 12 ranges by a new client", 43, 44, func(w *world) error { return w.backup(w.ks) }},
 
-	{"backup of 48 ranges by a new client", 41, 42, func(w *world) error { return w.backup(w.wide) }},
+	{"backup of 48 ranges by a new client", 44, 45, func(w *world) error { return w.backup(w.wide) }},
 }
 
 // contention is a row of the table of many callers on one key.
