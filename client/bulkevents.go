@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"hash/maphash"
+	"slices"
 	"sync"
 
 	"github.com/locuskv/locus/api"
@@ -84,12 +85,7 @@ func (t *ownWrites) own(key []byte, at Timestamp) bool {
 		return false
 	}
 	block, bits := t.place(key)
-	for _, bit := range bits {
-		if block[bit/64]&(1<<(bit%64)) == 0 {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(bits[:], func(bit uint64) bool { return block[bit/64]&(1<<(bit%64)) == 0 })
 }
 
 // place returns a key's block in the filter, and the positions of the key's bits there.

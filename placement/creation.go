@@ -188,12 +188,7 @@ func (d *core) complete(id ids.KeyspaceID) bool {
 	if len(t.holesIn(span)) > 0 {
 		return false
 	}
-	for _, r := range t.in(span) {
-		if d.cl.leaseholder(r) == 0 || d.underreplicated(r) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(t.in(span), func(r *rangeState) bool { return d.cl.leaseholder(r) == 0 || d.underreplicated(r) })
 }
 
 // underreplicated says whether a range has fewer voters on stores that are not dead than it should: the wanted number,

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"errors"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -39,12 +40,9 @@ func (r *Replica) overrules(m *raftpb.Message) bool {
 	if r.contradicts(m, &applied, m.GetIndex(), m.GetLogTerm()) {
 		return true
 	}
-	for _, e := range m.GetEntries() {
-		if r.contradicts(m, &applied, e.GetIndex(), e.GetTerm()) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(m.GetEntries(), func(e *raftpb.Entry) bool {
+		return r.contradicts(m, &applied, e.GetIndex(), e.GetTerm())
+	})
 }
 
 // contradicts reports whether an entry of the sender's log has another term than the one that was applied here. The terms

@@ -3,6 +3,7 @@ package raftlog
 import (
 	"encoding/binary"
 	"hash/crc32"
+	"slices"
 )
 
 // The layout of files is described byte by byte in docs/internals/format.md, "Raft log".
@@ -157,10 +158,5 @@ func allZero(b []byte) bool {
 		}
 		b = b[8:]
 	}
-	for _, c := range b {
-		if c != 0 {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(b, func(c byte) bool { return c != 0 })
 }

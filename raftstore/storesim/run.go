@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	mrand "math/rand/v2"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	"github.com/locuskv/locus/api/locuspb"
@@ -373,12 +374,9 @@ func (r *run) read(key []byte) (*locuspb.GetResponse, error) {
 // replicated says whether every range has exactly its wanted voters, none of them on a lost store, and no change under
 // way.
 func (r *run) replicated() bool {
-	for _, d := range r.c.Descriptors() {
-		if d.Joint() || len(d.Voters()) != r.voters || len(d.Replicas) != r.voters || r.lost(d) != 0 {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(r.c.Descriptors(), func(d *topology.Descriptor) bool {
+		return d.Joint() || len(d.Voters()) != r.voters || len(d.Replicas) != r.voters || r.lost(d) != 0
+	})
 }
 
 // lost is a replica on a store that never returns, or one that is damaged (rule O13), or 0 if there is none.

@@ -5,6 +5,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // OS returns the file system of the machine.
@@ -31,11 +33,7 @@ func (osFS) List(dir string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	names := make([]string, len(entries))
-	for i, e := range entries {
-		names[i] = e.Name()
-	}
-	return names, nil
+	return lists.Map(entries, os.DirEntry.Name), nil
 }
 
 // MkdirAll syncs the parent of every directory that it creates; os.MkdirAll would leave them unsynced.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/txn"
 )
@@ -88,11 +89,7 @@ func get(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
 }
 
 func getMany(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
-	keys := make([][]any, len(o.Keys))
-	for i, key := range o.Keys {
-		keys[i] = values(key)
-	}
-	rows, err := t.GetMany(tx, o.Index, keys)
+	rows, err := t.GetMany(tx, o.Index, lists.Map(o.Keys, values))
 	records := make([]json.RawMessage, len(rows))
 	for i, row := range rows {
 		if records[i] = json.RawMessage("null"); row != nil {

@@ -3,6 +3,7 @@ package importer
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -71,12 +72,9 @@ func (v *view) hasRare(at int, separator string) bool {
 	if v.width > 1 || n == 0 || at+1 == len(v.rows) {
 		return false
 	}
-	for _, r := range v.rows[at:] {
-		if strings.Count(r.cells[0], separator) != n || strings.Contains(r.cells[0], separator+" ") {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(v.rows[at:], func(r viewRow) bool {
+		return strings.Count(r.cells[0], separator) != n || strings.Contains(r.cells[0], separator+" ")
+	})
 }
 
 // hasWords says whether each row of a table with one column has the same number of words, with numbers in one place. The
