@@ -59,7 +59,7 @@ type path struct {
 	inUse context.Context
 	leave context.CancelFunc
 
-	unanswered atomic.Bool // the latest ping on this path has failed or is late
+	unanswered atomic.Bool // a ping on this path has failed or is late, and none has been answered since
 	checking   atomic.Bool // a check owns the path; only that check replaces it
 }
 
@@ -148,8 +148,10 @@ func (p *Pool) members(address string) (store ids.StoreID, relays []string) {
 func (p *Pool) pingPeer(ctx context.Context, address string) bool {
 	way := p.current(address)
 	missed := func() {
-		way.unanswered.Store(true)
-		if p.detours.Dial != nil && !way.checking.Swap(true) {
+		if way.relay != "" {
+			way.unanswered.Store(true)
+		} else if p.detours.Dial != nil && !way.checking.Swap(true) {
+			way.unanswered.Store(true) // only once for a check, because every ping on a slow link is late
 			p.watchdog.Go(func(ctx context.Context) { p.check(ctx, address, way) })
 		}
 	}

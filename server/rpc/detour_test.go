@@ -193,6 +193,20 @@ func TestDetours(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			require.Zero(t, w.relays[0].open.Load()+w.relays[1].open.Load())
 		},
+		// The check of each late ping ends while the next ping is late.
+		"a slow link that answers keeps its connections": func(t *testing.T, w *detourWorld) {
+			require.NoError(t, w.call(Heartbeats))
+			require.NotEmpty(t, w.pool.findRelay(t.Context(), w.peer.address).relay)
+			for _, m := range append(w.relays, w.peer) {
+				w.net.Delay(w.self, m.host, 900*time.Millisecond)
+			}
+			direct := w.pool.current(w.peer.address)
+			for range 10 {
+				require.True(t, w.pool.pingPeer(t.Context(), w.peer.address))
+				require.NoError(t, direct.inUse.Err())
+				time.Sleep(500 * time.Millisecond)
+			}
+		},
 		"a slow call and its connection share one ping": func(t *testing.T, w *detourWorld) {
 			require.NoError(t, w.call(Control))
 			require.Equal(t, codes.DeadlineExceeded, w.slowCall(900*time.Millisecond))
