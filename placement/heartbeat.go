@@ -116,12 +116,9 @@ func (d *core) reportSoon(now time.Duration, n *node) bool {
 	if len(d.creations) > 0 || len(d.pending) > 0 || d.mapAwaited(n) || d.holdsAwaited(n) || d.awaitsReady(n) {
 		return true
 	}
-	for _, r := range d.cl.list(listMoving).all() {
-		if r.leader == n.id && len(r.desc.Voters()) < len(r.desc.Replicas) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(d.cl.list(listMoving).all(), func(r *rangeState) bool {
+		return r.leader == n.id && len(r.desc.Voters()) < len(r.desc.Replicas)
+	})
 }
 
 // recordAddress records the new address or version of a node, for the map of the next term.
