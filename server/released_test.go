@@ -427,11 +427,11 @@ func unpack(t *testing.T, path, dir string) {
 // requireFormat18 checks that an app's code finds its rows, and that the jobs and later calls of its sales arrive.
 func requireFormat18(ctx context.Context, t *testing.T, db *client.DB) {
 	for _, sale := range []salesapp.Sale{{Tenant: 0, Seat: 1, Buyer: "ann"}, {Tenant: 1, Seat: 1, Buyer: "bob"}} {
-		free, err := salesapp.Sell(ctx, db, sale)
+		free, err := salesapp.Tickets.Sell(ctx, db, sale)
 		require.NoError(t, err)
 		require.False(t, free)
 		eventually(t, "the effects of a sale", func() bool {
-			all, err := salesapp.Read(ctx, db)
+			all, err := salesapp.Tickets.Read(ctx, db)
 			require.NoError(t, err)
 			return all[sale].Entries == 1 && all[sale].Jobs == 1 && all[sale].Reminders == 1
 		})

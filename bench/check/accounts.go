@@ -123,7 +123,7 @@ func (w *worker) transfer(ctx context.Context, b bank, rng *rand.Rand) {
 		at, done = w.transferByProcedure(ctx, native.TransferProcedure+native.AtHome, accounts, amount, rng)
 	case !w.load.transactions.procedures || rng.IntN(2) == 0:
 		at, done = w.transferByPuts(ctx, accounts, amount, rng)
-	case rng.IntN(2) == 0:
+	case rng.IntN(2) == 0 && w.load.transactions.native:
 		at, done = w.transferByProcedure(ctx, native.TransferProcedure, accounts, amount, rng)
 	default:
 		at, done = w.transferByAdds(ctx, accounts, amount)
@@ -137,22 +137,22 @@ func (w *worker) transfer(ctx context.Context, b bank, rng *rand.Rand) {
 }
 
 // transferOf returns a transfer that reserves the first account and adds to the others.
-func transferOf(accounts []place, amount int) native.Transfer {
-	t := native.Transfer{From: accounts[0].portable(), Amount: int64(amount)}
+func (w *worker) transferOf(accounts []place, amount int) native.Transfer {
+	t := native.Transfer{From: accounts[0].portable(w.load.scratch), Amount: int64(amount)}
 	for _, p := range accounts[1:] {
-		t.To = append(t.To, p.portable())
+		t.To = append(t.To, p.portable(w.load.scratch))
 	}
 	return t
 }
 
 func (w *worker) transferByProcedure(ctx context.Context, name string, accounts []place, amount int, rng *rand.Rand) (client.Timestamp, bool) {
-	r, o := callProcedure[bool](ctx, w, name, accounts[rng.IntN(len(accounts))], transferOf(accounts, amount))
+	r, o := callProcedure[bool](ctx, w, name, accounts[rng.IntN(len(accounts))], w.transferOf(accounts, amount))
 	return r.Timestamp, o == acknowledged && r.Value
 }
 
 func (w *worker) transferByAdds(ctx context.Context, accounts []place, amount int) (at client.Timestamp, done bool) {
 	at, o, _ := w.transact(ctx, "transfer by adds", func(tx *client.Tx) (err error) {
-		done, err = transferOf(accounts, amount).Run(tx.Portable())
+		done, err = w.transferOf(accounts, amount).Run(tx.Portable())
 		return err
 	})
 	return at, o == acknowledged && done

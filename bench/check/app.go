@@ -9,9 +9,10 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/salesapp"
-	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/tuple"
 )
+
+const salesApp = "check-sales"
 
 // The tenants below restingTenant sell all the time. That tenant and the next one pause, so that their ranges can merge.
 const restingTenant = 4
@@ -27,6 +28,7 @@ type AppCounts struct {
 // to one goroutine.
 type appLoad struct {
 	load    *Load
+	app     salesapp.App
 	pause   time.Duration // between two sales of a tenant
 	counts  AppCounts
 	tenants [restingTenant + 2]struct {
@@ -37,10 +39,11 @@ type appLoad struct {
 
 // startApp adds the workload. REQUIRES: no fault has been injected yet.
 func (l *Load) startApp(ctx context.Context, o Options) error {
-	if err := salesapp.Deploy(ctx, l.admin, 0); err != nil {
+	app := salesapp.App(l.scratch.name(salesApp))
+	if err := app.Deploy(ctx, l.admin.DB, 0); err != nil {
 		return fmt.Errorf("deploying the app: %w", err)
 	}
-	a := &appLoad{load: l, pause: max(100*time.Millisecond, o.Time/2000)}
+	a := &appLoad{load: l, app: app, pause: max(100*time.Millisecond, o.Time/2000)}
 	for i := range a.tenants {
 		a.tenants[i].told = map[salesapp.Sale]bool{}
 	}
@@ -61,7 +64,7 @@ func (a *appLoad) sell(ctx context.Context, tenant, _ int, rng *rand.Rand) {
 	defer l.sleep(a.pause)
 	t.tried++
 	sale := salesapp.Sale{Tenant: int64(tenant), Seat: t.tried, Buyer: fmt.Sprint("buyer", rng.IntN(10))}
-	free, err := salesapp.Sell(ctx, l.clients[rng.IntN(len(l.clients))].db, sale)
+	free, err := a.app.Sell(ctx, l.clients[rng.IntN(len(l.clients))].db.DB, sale)
 	switch o := l.outcomeOf("sale", err); {
 	case o == ambiguous:
 		t.told[sale] = false
@@ -76,8 +79,8 @@ func (a *appLoad) sell(ctx context.Context, tenant, _ int, rng *rand.Rand) {
 }
 
 // view returns a violation if a view misses an acknowledged sale of a tenant, or counts one that was not made.
-func (a *appLoad) view(ctx context.Context, db *client.DB, tenant int) error {
-	n, err := salesapp.Count(ctx, db, int64(tenant))
+func (a *appLoad) view(ctx context.Context, db conn, tenant int) error {
+	n, err := a.app.Count(ctx, db.DB, int64(tenant))
 	if t := &a.tenants[tenant]; err == nil && (n < t.sold || n > int64(len(t.told))) {
 		return violates("", "a view counts %d sales of tenant %d, which has at least %d and at most %d", n, tenant, t.sold, len(t.told))
 	}
@@ -86,7 +89,7 @@ func (a *appLoad) view(ctx context.Context, db *client.DB, tenant int) error {
 
 // deploy deploys the next edition, whether or not the previous deploy has finished.
 func (a *appLoad) deploy(ctx context.Context, _, n int, rng *rand.Rand) {
-	if a.load.outcomeOf("deploy", salesapp.Deploy(ctx, a.load.admin, n+1)) == acknowledged {
+	if a.load.outcomeOf("deploy", a.app.Deploy(ctx, a.load.admin.DB, n+1)) == acknowledged {
 		a.counts.Deploys++
 	}
 	a.load.sleep(time.Duration(rng.IntN(60)) * a.pause)
@@ -94,14 +97,14 @@ func (a *appLoad) deploy(ctx context.Context, _, n int, rng *rand.Rand) {
 
 // split lets a range begin with a tenant. That fails while nodes are down.
 func (a *appLoad) split(ctx context.Context, tenant int) {
-	_, err := a.load.admin.Keyspace(salesapp.Name).Split(ctx, tuple.MustPack(tenant))
+	_, err := a.load.admin.Keyspace(salesApp).Split(ctx, tuple.MustPack(tenant))
 	a.load.outcomeOf("split of the app", err)
 }
 
 // splitAndMerge tries to merge the ranges of the resting tenants. When they share one, it sells and separates them.
 func (a *appLoad) splitAndMerge(ctx context.Context, _, n int, rng *rand.Rand) {
 	defer a.load.sleep(time.Second)
-	ranges, err := a.load.admin.Keyspace(salesapp.Name).Ranges(ctx)
+	ranges, err := a.load.admin.Keyspace(salesApp).Ranges(ctx)
 	if err != nil {
 		return
 	}
@@ -128,10 +131,10 @@ func (a *appLoad) judge(ctx context.Context) (AppCounts, error) {
 	}
 	var wrong error
 	err := Poll(ctx, eventsPatience, func() (bool, error) {
-		if err := salesapp.Deploy(ctx, a.load.admin, 0); err != nil { // it is refused until a failed deploy's lease ends
+		if err := a.app.Deploy(ctx, a.load.admin.DB, 0); err != nil { // it is refused until a failed deploy's lease ends
 			return false, err
 		}
-		effects, err := salesapp.Read(ctx, a.load.admin)
+		effects, err := a.app.Read(ctx, a.load.admin.DB)
 		if err == nil {
 			wrong = effects.Check(told)
 		}
@@ -140,7 +143,7 @@ func (a *appLoad) judge(ctx context.Context) (AppCounts, error) {
 	if wrong != nil {
 		err = &Violation{Reason: wrong}
 	} else if err == nil {
-		_, err = a.load.scanEqualReplicas(ctx, salesapp.Name)
+		_, err = a.load.scanEqualReplicas(ctx, salesApp)
 	}
 	for tenant := 0; tenant < len(a.tenants) && err == nil; tenant++ { // without faults, a view must not fail either
 		err = a.view(ctx, a.load.admin, tenant)

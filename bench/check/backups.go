@@ -115,7 +115,7 @@ func (b *backups) sample(_ context.Context, _, _ int, rng *rand.Rand) {
 }
 
 func (b *backups) addMoment(ctx context.Context, opts ...client.ReadOption) error {
-	m, err := readMoment(ctx, b.load.admin, opts...)
+	m, err := readMoment(ctx, b.load.admin.DB, opts...)
 	if err == nil {
 		b.moments = append(b.moments, m)
 	}

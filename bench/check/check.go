@@ -192,7 +192,7 @@ func startWorkloads(ctx context.Context, l *Load, o Options) error {
 }
 
 func run(ctx context.Context, c *cluster.Cluster, o Options, s *Summary) (err error) {
-	l, err := startLoad(ctx, c, o.Clients, o.every(), o.retention())
+	l, err := startLoad(ctx, ownTarget(c), o.Clients, o.every(), o.retention())
 	if err != nil {
 		return err
 	}

@@ -24,7 +24,7 @@ type record struct {
 }
 
 // scan reads a whole keyspace.
-func scan(ctx context.Context, db *client.DB, name string) ([]record, error) {
+func scan(ctx context.Context, db conn, name string) ([]record, error) {
 	var out []record
 	for item, err := range db.Keyspace(name).Scan(ctx, db.Keyspace(name).All()) {
 		if err != nil {
@@ -112,7 +112,7 @@ func (l *Load) scanReplica(ctx context.Context, name string, round int) (records
 }
 
 // lead transfers the lease of each range of a keyspace to another replica in each round.
-func lead(ctx context.Context, db *client.DB, name string, round int) error {
+func lead(ctx context.Context, db conn, name string, round int) error {
 	ranges, err := db.Keyspace(name).Ranges(ctx)
 	if err != nil {
 		return err
@@ -146,7 +146,7 @@ func replica(r client.RangeInfo, i int) (client.StoreID, error) {
 	return stores[i%copies], nil
 }
 
-func leads(ctx context.Context, db *client.DB, name string, round int) (bool, error) {
+func leads(ctx context.Context, db conn, name string, round int) (bool, error) {
 	ranges, err := db.Keyspace(name).Ranges(ctx)
 	if err != nil {
 		return false, err
@@ -284,7 +284,7 @@ func (l *Load) judgeHistories() (Verdict, error) {
 	ops := l.clock.Operations()
 	v := Verdict{Operations: len(ops), Registers: int(l.register.generations.Load()) * registers}
 	var key string
-	err := history.CheckRegisters(ops, filepath.Join(l.cluster.Dir(), "history.html"))
+	err := history.CheckRegisters(ops, filepath.Join(l.dir, "history.html"))
 	if err == nil {
 		err = history.CheckValues(ops)
 	}

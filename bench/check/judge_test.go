@@ -17,7 +17,7 @@ import (
 func recordedLoad(t *testing.T) *Load {
 	c, err := cluster.Make(cluster.Options{In: t.TempDir()})
 	require.NoError(t, err)
-	l := &Load{cluster: c, clock: history.NewRecorder(), writers: []*ledger{{}}, clients: []*worker{{}}}
+	l := &Load{target: ownTarget(c), clock: history.NewRecorder(), writers: []*ledger{{}}, clients: []*worker{{}}}
 	l.writers[0].add(acknowledged, 7)
 	l.writers[0].add(ambiguous, 0)
 	l.writers[0].add(refused, 0)

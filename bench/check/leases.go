@@ -29,10 +29,12 @@ func lease(i int) native.Lease {
 
 // useLeases acquires or releases a lease, or checks all of them.
 func (w *worker) useLeases(ctx context.Context, rng *rand.Rand) {
-	switch l, p := lease(rng.IntN(leases)), rng.IntN(8); {
+	l := lease(rng.IntN(leases))
+	l.Keyspace = w.db.name(l.Keyspace)
+	switch p := rng.IntN(8); {
 	case p < 3:
 		w.acquire(ctx, l)
-	case p == 3:
+	case p == 3, p == 4 && !w.load.transactions.native:
 		_, _, _ = w.transact(ctx, "releasing a lease", func(tx *client.Tx) error {
 			_, err := l.Release(tx.Portable())
 			return err
@@ -68,7 +70,7 @@ func (w *worker) acquire(ctx context.Context, l native.Lease) {
 	}
 }
 
-func (t *transactions) viewLeases(ctx context.Context, db *client.DB) error {
+func (t *transactions) viewLeases(ctx context.Context, db conn) error {
 	written, count := make(map[string]client.Timestamp), "0"
 	at, err := db.View(ctx, func(tx *client.ReadTx) error {
 		for item, err := range tx.Scan(db.Keyspace(leaseKeyspace).Prefix(nil)) {

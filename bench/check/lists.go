@@ -88,7 +88,7 @@ func (w *worker) useLists(ctx context.Context, id, _ int, rng *rand.Rand) {
 		w.callOnLists(ctx, x, native.ListsProcedure+native.AtHome, lists[0], planSteps(lists, rng))
 	default:
 		plan := listPlan{givesUp: p >= 95, reserves: rng.IntN(3) == 0, steps: planSteps(lists, rng)}
-		if p < 58 && w.load.transactions.procedures {
+		if p < 58 && w.load.transactions.native {
 			w.callOnLists(ctx, x, native.ListsProcedure, lists[rng.IntN(len(lists))], plan.steps)
 			return
 		}

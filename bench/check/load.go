@@ -30,17 +30,17 @@ const writersPerClient = 2
 
 // Load is a set of clients that work until Stop, and a record of what they were told.
 type Load struct {
-	cluster *cluster.Cluster
-	every   time.Duration   // minimum time between the starts of a goroutine's operations
-	ctx     context.Context // ends with the first violation, which is its cause
-	fail    context.CancelCauseFunc
-	quit    chan struct{}
-	once    sync.Once // closes quit
-	wg      sync.WaitGroup
-	clock   *history.Recorder // history of the registers; all of the load uses its clock
-	acks    acks
-	admin   *client.DB
-	errors  errorCounts
+	target
+	every  time.Duration   // minimum time between the starts of a goroutine's operations
+	ctx    context.Context // ends with the first violation, which is its cause
+	fail   context.CancelCauseFunc
+	quit   chan struct{}
+	once   sync.Once // closes quit
+	wg     sync.WaitGroup
+	clock  *history.Recorder // history of the registers; all of the load uses its clock
+	acks   acks
+	admin  conn
+	errors errorCounts
 
 	clients  []*worker
 	writers  []*ledger
@@ -70,7 +70,7 @@ type Load struct {
 // worker is one client.
 type worker struct {
 	load    *Load
-	db      *client.DB
+	db      conn
 	ks      *client.Keyspace
 	session session
 	process *process // the client as the registers' history sees it
@@ -89,12 +89,12 @@ func writersOfEach(clients int) int { return max(writersPerClient, (prefixes+cli
 // Start creates the keyspace and starts the clients. every is the minimum time between the starts of a goroutine's
 // operations; 0 means no limit. The caller must call Stop to end the load, and Close to close its connections.
 func Start(ctx context.Context, c *cluster.Cluster, clients int, every time.Duration) (*Load, error) {
-	return startLoad(ctx, c, clients, every, defaultRetention)
+	return startLoad(ctx, ownTarget(c), clients, every, defaultRetention)
 }
 
 // startLoad is Start with the retention window that applies if the nodes are of a release that does not report it.
-func startLoad(ctx context.Context, c *cluster.Cluster, clients int, every, retention time.Duration) (*Load, error) {
-	l := &Load{cluster: c, every: every, retention: retention, quit: make(chan struct{}), clock: history.NewRecorder()}
+func startLoad(ctx context.Context, t target, clients int, every, retention time.Duration) (*Load, error) {
+	l := &Load{target: t, every: every, retention: retention, quit: make(chan struct{}), clock: history.NewRecorder()}
 	l.ctx, l.fail = context.WithCancelCause(ctx)
 	if err := l.connect(ctx, clients); err != nil {
 		return nil, errors.Join(err, l.Close())
@@ -145,14 +145,6 @@ func (l *Load) connect(ctx context.Context, clients int) error {
 	return nil
 }
 
-// open returns a client whose operations may take as long as any recovery. attempt is the timeout of one attempt; 0 is
-// the default.
-func (l *Load) open(ctx context.Context, attempt time.Duration) (*client.DB, error) {
-	return client.Open(ctx, client.Options{
-		Addrs: l.cluster.Addrs(), Timeout: opTimeout, Retry: client.RetryOptions{Attempt: attempt},
-	})
-}
-
 // abandon cancels the operations under way.
 func (l *Load) abandon() { l.fail(nil) }
 
@@ -164,7 +156,7 @@ func (l *Load) Close() error {
 		l.events.watching.Wait()
 	}
 	errs := lists.Map(l.clients, func(w *worker) error { return w.db.Close() })
-	if l.admin != nil {
+	if l.admin.DB != nil {
 		errs = append(errs, l.admin.Close())
 	}
 	return errors.Join(errs...)
@@ -174,7 +166,7 @@ func (l *Load) Close() error {
 func (l *Load) Context() context.Context { return l.ctx }
 
 // Admin returns a client for inspecting the cluster while the load runs.
-func (l *Load) Admin() *client.DB { return l.admin }
+func (l *Load) Admin() *client.DB { return l.admin.DB }
 
 // run calls step repeatedly, with increasing numbers, until the load stops.
 func (l *Load) run(step func(ctx context.Context, id, n int, rng *rand.Rand), id int) {

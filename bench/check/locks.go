@@ -73,7 +73,7 @@ func (w *worker) useLock(ctx context.Context, judge *fenceJudge, previous lock.T
 func (w *worker) fencedWrite(ctx context.Context, judge *fenceJudge, token lock.Token) bool {
 	at, o, err := w.transact(ctx, "a fenced write", func(tx *client.Tx) error {
 		tx.Put(w.db.Keyspace(lockKeyspace).Key([]byte("data")), []byte(token.String()))
-		err := lock.Require(tx.Portable(), lockKeyspace, lockName, token)
+		err := lock.Require(tx.Portable(), w.db.name(lockKeyspace), lockName, token)
 		if errors.Is(err, lock.ErrNotHeld) {
 			return errGiveUp
 		}

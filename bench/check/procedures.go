@@ -10,8 +10,8 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-func (p place) portable() txn.Key {
-	return txn.Key{Keyspace: txnKeyspaces[p.keyspace], Key: []byte(p.key)}
+func (p place) portable(s scratch) txn.Key {
+	return txn.Key{Keyspace: s.name(txnKeyspaces[p.keyspace]), Key: []byte(p.key)}
 }
 
 // callProcedure calls a procedure, and counts its outcome.
@@ -39,7 +39,7 @@ func (w *worker) callOnLists(ctx context.Context, x history.Transaction, name st
 	t := w.load.transactions
 	steps := make([]native.ListStep, len(plan))
 	for i, s := range plan {
-		if steps[i].List = s.list.portable(); s.appends {
+		if steps[i].List = s.list.portable(w.load.scratch); s.appends {
 			steps[i].Append = t.number.Add(1)
 		}
 	}

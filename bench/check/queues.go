@@ -40,7 +40,7 @@ type queueLoad struct {
 
 // startQueue adds the queue workload to a load.
 func (l *Load) startQueue(ctx context.Context) (*queueLoad, error) {
-	if err := queue.CreateKeyspace(ctx, l.admin, queueKeyspace); err != nil {
+	if err := queue.CreateKeyspace(ctx, l.admin.DB, l.admin.name(queueKeyspace)); err != nil {
 		return nil, err
 	}
 	if err := l.admin.CreateKeyspace(ctx, effectKeyspace, client.KeyspaceOptions{}); err != nil {
@@ -68,8 +68,8 @@ func (l *Load) startQueue(ctx context.Context) (*queueLoad, error) {
 	return ql, nil
 }
 
-func openQueue(ctx context.Context, db *client.DB) (*queue.Queue, error) {
-	return queue.Open(ctx, db, queueKeyspace, "jobs", queue.Options{VisibilityTimeout: jobTimeout, MaxDeliveries: 3})
+func openQueue(ctx context.Context, db conn) (*queue.Queue, error) {
+	return queue.Open(ctx, db.DB, db.name(queueKeyspace), "jobs", queue.Options{VisibilityTimeout: jobTimeout, MaxDeliveries: 3})
 }
 
 func (ql *queueLoad) produce(ctx context.Context, id, _ int, rng *rand.Rand) {
@@ -128,7 +128,7 @@ func (ql *queueLoad) consume(ctx context.Context, id, _ int, rng *rand.Rand) {
 	}
 }
 
-func (ql *queueLoad) complete(ctx context.Context, db *client.DB, job *queue.Job) error {
+func (ql *queueLoad) complete(ctx context.Context, db conn, job *queue.Job) error {
 	_, err := db.Transact(ctx, func(tx *client.Tx) error {
 		tx.Add(db.Keyspace(effectKeyspace).Key(job.Payload), 1)
 		return job.AckTx(tx.Portable())

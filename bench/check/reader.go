@@ -10,7 +10,7 @@ import (
 
 // reader reads in a transaction, at a timestamp, or the newest data.
 type reader struct {
-	db  *client.DB
+	db  conn
 	get func(place) (client.Item, error)
 	// many is GetMany. Outside of a transaction, it makes a call for each keyspace, and the places must be in their order.
 	many func([]place) ([]client.Item, error)
@@ -24,7 +24,7 @@ type readingTx interface {
 	Scan(client.Span, ...client.ReadOption) iter.Seq2[client.Item, error]
 }
 
-func readerIn(db *client.DB, tx readingTx) reader {
+func readerIn(db conn, tx readingTx) reader {
 	return reader{
 		db:  db,
 		get: func(p place) (client.Item, error) { return tx.Get(p.in(db)) },
@@ -36,7 +36,7 @@ func readerIn(db *client.DB, tx readingTx) reader {
 	}
 }
 
-func readerWith(ctx context.Context, db *client.DB, o client.ReadOption) reader {
+func readerWith(ctx context.Context, db conn, o client.ReadOption) reader {
 	return reader{
 		db:  db,
 		get: func(p place) (client.Item, error) { return p.keyspaceIn(db).Get(ctx, []byte(p.key), o) },

@@ -47,15 +47,15 @@ type memberTable struct {
 	chosen         atomic.Int64 // calls of choose, which determine the number of tenants
 }
 
-func plainMembers() *memberTable {
-	return (&memberTable{name: "check-table", key: []string{"id"}}).define(
+func plainMembers(s scratch) *memberTable {
+	return (&memberTable{name: s.name("check-table"), key: []string{"id"}}).define(
 		table.Index{Name: "by-name", Fields: []string{"name"}, Unique: true},
 		table.Index{Name: "by-team", Fields: []string{"team"}},
 		table.Index{Name: "by-score", Fields: []string{"score", "team"}})
 }
 
-func partitionedMembers() *memberTable {
-	return (&memberTable{name: "check-tenants:" + partitionedName, partitioned: true, key: []string{"tenant", "id"}}).define(
+func partitionedMembers(s scratch) *memberTable {
+	return (&memberTable{name: s.name("check-tenants:" + partitionedName), partitioned: true, key: []string{"tenant", "id"}}).define(
 		table.Index{Name: "by-name", Fields: []string{"tenant", "name"}, Unique: true},
 		table.Index{Name: "by-team", Fields: []string{"tenant", "team"}},
 		table.Index{Name: "by-score", Fields: []string{"tenant", "score", "team"}},
@@ -92,9 +92,9 @@ func (t *memberTable) choose(rng *rand.Rand) member {
 
 // startTables adds the workload for the tables that the cluster's version supports.
 func (t *transactions) startTables(ctx context.Context, at version.Number) error {
-	l, all := t.load, []*memberTable{plainMembers()}
+	l, all := t.load, []*memberTable{plainMembers(t.load.scratch)}
 	if at >= version.Applications {
-		all = append(all, partitionedMembers())
+		all = append(all, partitionedMembers(l.scratch))
 	}
 	for _, members := range all {
 		members.load = l
@@ -111,7 +111,7 @@ func (t *transactions) startTables(ctx context.Context, at version.Number) error
 	return nil
 }
 
-func (t *memberTable) create(ctx context.Context, db *client.DB) error {
+func (t *memberTable) create(ctx context.Context, db conn) error {
 	o := [2]client.KeyspaceOptions{{SplitAt: [][]byte{tuple.MustPack(memberCount / 2)}}, {SplitAt: [][]byte{tuple.MustPack(2)}}}
 	if t.partitioned { // the first range has only the definition
 		o = [2]client.KeyspaceOptions{{SplitAt: [][]byte{tuple.MustPack(0), tuple.MustPack(memberCount / perTenant)}, Group: client.GroupRule{Elements: 1}}}
@@ -121,15 +121,15 @@ func (t *memberTable) create(ctx context.Context, db *client.DB) error {
 			return err
 		}
 	}
-	err := tabledb.Create(ctx, db, t.older)
+	err := tabledb.Create(ctx, db.DB, t.older)
 	if err == nil && t.partitioned {
-		err = tabledb.SetTTL(ctx, db, t.older, 0)
+		err = tabledb.SetTTL(ctx, db.DB, t.older, 0)
 	}
 	if err != nil {
 		return err
 	}
 	rng := rand.New(rand.NewPCG(0, 0))
-	return tabledb.Runner(db).Transact(ctx, func(tx txn.Tx) (err error) {
+	return tabledb.Runner(db.DB).Transact(ctx, func(tx txn.Tx) (err error) {
 		for n := 0; n < memberCount && err == nil; n++ {
 			err = t.older.Insert(tx, t.member(n, rng))
 		}
@@ -141,7 +141,7 @@ func (t *memberTable) create(ctx context.Context, db *client.DB) error {
 // is finished or undone by a later turn.
 func (t *memberTable) toggleIndex(ctx context.Context, _, n int, _ *rand.Rand) {
 	t.load.sleep(leastBetweenIndexes)
-	run, toggled := tabledb.Runner(t.load.admin), t.indexes[permanentIndexes:]
+	run, toggled := tabledb.Runner(t.load.admin.DB), t.indexes[permanentIndexes:]
 	if name := toggled[n%len(toggled)].Name; n/len(toggled)%2 == 1 {
 		t.load.sleep(leastBetweenIndexes)
 		if err := t.current.DropIndex(ctx, run, name); err != nil {

@@ -27,7 +27,7 @@ func TestCheckPlainTable(t *testing.T) {
 	check := func(state string, change func(snapshotOfTable)) error {
 		s := snapshotOfTable{key(1, 0, "definition"): definitionWith(state), key(0, 7): ann(0, 7), key(1, 1, "ann", 7): {}, key(1, 2, 2, 7): {}}
 		change(s)
-		return plainMembers().check(1, s)
+		return plainMembers("").check(1, s)
 	}
 	with := func(entries ...tableKey) func(snapshotOfTable) {
 		return func(s snapshotOfTable) {
@@ -71,7 +71,7 @@ func TestCheckPartitionedTable(t *testing.T) {
 			key(0, 4, "members", 7): ann(4, 7), key(0, 4, 1, "members", 1, "ann", 4, 7): {}, key(0, 4, 1, "members", 2, 2, 4, 7): {},
 		}
 		change(s)
-		if err := partitionedMembers().check(at, s); want == "" {
+		if err := partitionedMembers("").check(at, s); want == "" {
 			require.NoError(t, err)
 		} else {
 			require.ErrorContains(t, err, want)

@@ -109,19 +109,19 @@ func (t *memberTable) writeTyped(tx txn.Tx, x memberWrite) error {
 }
 
 // writeJSON writes as "locus table" and the HTTP API do. In a partitioned table, that calls the procedure locus.do.
-func (t *memberTable) writeJSON(ctx context.Context, db *client.DB, x memberWrite) (err error) {
+func (t *memberTable) writeJSON(ctx context.Context, db conn, x memberWrite) (err error) {
 	switch op := (txops.Op{Table: t.name}); {
 	case x.deletes:
 		op.Op = "table.delete"
-		_, err = tableclient.WriteKey(ctx, db, op, x.values(t.key))
+		_, err = tableclient.WriteKey(ctx, db.DB, op, x.values(t.key))
 	case x.frees:
 		op.Op, op.Set = "table.update", fmt.Appendf(nil, `{"name":%q,"score":%d}`, x.Name, x.Score)
-		_, err = tableclient.WriteKey(ctx, db, op, x.values(t.key))
+		_, err = tableclient.WriteKey(ctx, db.DB, op, x.values(t.key))
 	default:
 		if op.Op, op.Record = "table.put", x.json(); x.ttl != 0 {
 			op.TTL = x.ttl.String()
 		}
-		_, err = tableclient.Write(ctx, db, op)
+		_, err = tableclient.Write(ctx, db.DB, op)
 	}
 	return err
 }
@@ -184,7 +184,7 @@ func (t *memberTable) addEntry(tx txn.Tx, x storedIndex, m member) error {
 
 // bypass tries a plain put into a keyspace of the protected table. If one with an unknown outcome takes effect, the next
 // view finds it.
-func (t *memberTable) bypass(ctx context.Context, db *client.DB, m member, rng *rand.Rand) {
+func (t *memberTable) bypass(ctx context.Context, db conn, m member, rng *rand.Rand) {
 	ks, key, value := db.Keyspace(t.current.Keyspaces()[rng.IntN(2)]), []byte(t.recordKey(m).key), []byte("bypass")
 	var err error
 	if rng.IntN(2) == 0 {

@@ -31,11 +31,11 @@ type place struct {
 
 func (p place) String() string { return txnKeyspaces[p.keyspace] + ":" + p.key }
 
-func (p place) keyspaceIn(db *client.DB) *client.Keyspace {
+func (p place) keyspaceIn(db conn) *client.Keyspace {
 	return db.Keyspace(txnKeyspaces[p.keyspace])
 }
 
-func (p place) in(db *client.DB) client.Key { return p.keyspaceIn(db).Key([]byte(p.key)) }
+func (p place) in(db conn) client.Key { return p.keyspaceIn(db).Key([]byte(p.key)) }
 
 // transactions is the workloads for transactions, and a record of what they were told. The record is bounded like the
 // rest of the load: the clients of long runs work more slowly.
@@ -47,6 +47,7 @@ type transactions struct {
 	begun  atomic.Int64     // operations on lists, which determine the generation
 	// procedures is set if the cluster supports procedures, and with them Tx.Add on the nodes.
 	procedures bool
+	native     bool       // the nodes have the procedures of package native
 	atHome     bool       // the nodes have the procedures with native.AtHome
 	queue      *queueLoad // nil if the nodes may lack the function of queues
 	tables     []*memberTable
@@ -119,7 +120,8 @@ func (l *Load) StartTransactions(ctx context.Context) error {
 		}
 	}
 	t := &transactions{load: l, procedures: version.Number(s.Upgrade.Version) >= version.Procedures}
-	t.atHome = version.Number(s.Upgrade.Version) >= version.Ceilings
+	t.native = t.procedures && !l.existing()
+	t.atHome = t.native && version.Number(s.Upgrade.Version) >= version.Ceilings
 	if t.procedures {
 		o := client.KeyspaceOptions{SplitAt: [][]byte{[]byte(leasePrefix), []byte(receiptPrefix)}}
 		if err := l.admin.CreateKeyspace(ctx, leaseKeyspace, o); err != nil {

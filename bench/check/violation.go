@@ -49,12 +49,12 @@ func (l *Load) Write(err error) error {
 	for _, x := range lines {
 		fmt.Fprintln(&out, x.text)
 	}
-	path := filepath.Join(l.cluster.Dir(), "history.txt")
+	path := filepath.Join(l.dir, "history.txt")
 	if err := os.WriteFile(path, []byte(out.String()), 0o600); err != nil {
 		return err
 	}
 	v.Files = []string{path}
-	picture := filepath.Join(l.cluster.Dir(), "history.html")
+	picture := filepath.Join(l.dir, "history.html")
 	if _, err := os.Stat(picture); !errors.Is(err, fs.ErrNotExist) {
 		v.Files = append(v.Files, picture)
 	}

@@ -20,8 +20,14 @@ import (
 	"github.com/locuskv/locus/tuple"
 )
 
-// Name is the name of the app.
-const Name = "tickets"
+// App is the app under a name.
+type App string
+
+// Tickets is the app under its usual name.
+const (
+	Name        = "tickets"
+	Tickets App = Name
+)
 
 //go:embed guest/sales.wasm
 var module []byte
@@ -41,23 +47,23 @@ func (s Sale) table() string {
 }
 
 // Deploy deploys an edition of the app. Successive editions have different code, and replace the index of seats.
-func Deploy(ctx context.Context, db *client.DB, edition int) error {
+func (a App) Deploy(ctx context.Context, db *client.DB, edition int) error {
 	code := bytes.ReplaceAll(module, []byte("edition0"), fmt.Append(nil, "edition", edition%10))
 	_, manifest, _ := bytes.Cut(code, []byte("\napp "))
 	definition, _, _ := bytes.Cut(manifest, []byte("\n"))
-	_, err := appclient.Deploy(ctx, db, Name, appclient.Module{Code: code, Definition: string(definition)}, appclient.Options{Prune: true})
+	_, err := appclient.Deploy(ctx, db, string(a), appclient.Module{Code: code, Definition: string(definition)}, appclient.Options{Prune: true})
 	return err
 }
 
 // Sell calls the procedure, and reports whether the seat was free.
-func Sell(ctx context.Context, db *client.DB, s Sale) (bool, error) {
-	return client.NewFunc[Sale, bool]("sell-"+s.table()).Call(ctx, db.App(Name), s)
+func (a App) Sell(ctx context.Context, db *client.DB, s Sale) (bool, error) {
+	return client.NewFunc[Sale, bool]("sell-"+s.table()).Call(ctx, db.App(string(a)), s)
 }
 
 // Count calls the view that counts a tenant's sales in an index.
-func Count(ctx context.Context, db *client.DB, tenant int64) (int64, error) {
+func (a App) Count(ctx context.Context, db *client.DB, tenant int64) (int64, error) {
 	s := Sale{Tenant: tenant}
-	return client.NewFunc[Sale, int64]("count-"+s.table()).Call(ctx, db.App(Name), s)
+	return client.NewFunc[Sale, int64]("count-"+s.table()).Call(ctx, db.App(string(a)), s)
 }
 
 // Effects is what the app has stored for each sale.
@@ -67,8 +73,8 @@ type Effects map[Sale]Counts
 type Counts struct{ Rows, Entries, Jobs, Reminders, Tallies int }
 
 // Read reads one snapshot of the app as plain records, so that it does not rely on the code of tables and queues.
-func Read(ctx context.Context, db *client.DB) (Effects, error) {
-	ks, e := db.Keyspace(Name), Effects{}
+func (a App) Read(ctx context.Context, db *client.DB) (Effects, error) {
+	ks, e := db.Keyspace(string(a)), Effects{}
 	for item, err := range ks.Scan(ctx, ks.All()) {
 		if err != nil {
 			return nil, err

@@ -111,7 +111,7 @@ func TestEveryAccessIsCounted(t *testing.T) {
 			require.NoError(t, c.DB.CreateKeyspace(ctx, name, o))
 			require.NoError(t, errOf(c.DB.Keyspace(name).Put(ctx, key, value)))
 		}
-		require.NoError(t, salesapp.Deploy(ctx, c.DB, 1))
+		require.NoError(t, salesapp.Tickets.Deploy(ctx, c.DB, 1))
 		require.NoError(t, c.DB.AlterKeyspace(ctx, salesapp.Name, client.KeyspaceChange{Audited: new(true)}))
 		var (
 			db          *client.DB
@@ -152,7 +152,7 @@ func TestEveryAccessIsCounted(t *testing.T) {
 			{"later", "vault procedure_read", func() error { return errOf(fn("fetch").Later(ctx, open.Home(key), secret)) }},
 			{"view", "vault view_read", func() error { return errOf(fn("view").Call(ctx, open.Home(key), secret)) }},
 			{"subscription", "vault view_read", func() error { return firstErr(fn("view").Subscribe(ctx, open.Home(key), secret)) }},
-			{"app", salesapp.Name + " procedure_write", func() error { return errOf(salesapp.Sell(ctx, db, salesapp.Sale{})) }},
+			{"app", salesapp.Name + " procedure_write", func() error { return errOf(salesapp.Tickets.Sell(ctx, db, salesapp.Sale{})) }},
 			{"job", "vault job", func() error { return errOf(fn("idle").Apply(ctx, vault.All(), secret)) }},
 			{"trigger", "vault job", func() error {
 				return errOf(db.CreateTrigger(ctx, "t", client.Trigger{On: vault.Prefix(key), Run: "idle", Existing: true}))
@@ -246,8 +246,8 @@ func TestWorkOfClientsIsLogged(t *testing.T) {
 			require.NoError(t, table.DropIndex(ctx, tableclient.Runner(db), "age"))
 			require.NoError(t, tableclient.Drop(ctx, db, table))
 		}
-		require.NoError(t, salesapp.Deploy(ctx, db, 1))
-		require.NoError(t, salesapp.Deploy(ctx, idle, 1))
+		require.NoError(t, salesapp.Tickets.Deploy(ctx, db, 1))
+		require.NoError(t, salesapp.Tickets.Deploy(ctx, idle, 1))
 		require.Error(t, errOf(db.DeleteSpan(ctx, db.Keyspace("late").All(), client.Where(secret+"("))))
 
 		conn := dial(t, c, 0)

@@ -50,7 +50,7 @@ func runApp(c *cell) error {
 			seat++
 			sale := salesapp.Sale{Tenant: tenant, Seat: seat, Buyer: "ann"}
 			undone := closed(c.begun) && !closed(c.over) && c.column.rewinds
-			free, err := salesapp.Sell(c.ctx, db, sale)
+			free, err := salesapp.Tickets.Sell(c.ctx, db, sale)
 			if err == nil || errors.As(err, new(*client.AmbiguousError)) {
 				told[sale] = err == nil && !undone
 			}
@@ -65,7 +65,7 @@ func runApp(c *cell) error {
 	change := func(db *client.DB, edition, splitAt int) {
 		require.NoError(c, sell(db))
 		require.NoError(c, failure(c.adminKeyspace().Split(c.ctx, tuple.MustPack(splitAt))))
-		require.NoError(c, salesapp.Deploy(c.ctx, db, edition))
+		require.NoError(c, salesapp.Tickets.Deploy(c.ctx, db, edition))
 		require.NoError(c, sell(db))
 	}
 	var skipped int64 // the triggers may have missed the sales up to this seat
@@ -74,7 +74,7 @@ func runApp(c *cell) error {
 		for range 60 {
 			time.Sleep(time.Second)
 			var err error
-			effects, err = salesapp.Read(c.ctx, c.admin())
+			effects, err = salesapp.Tickets.Read(c.ctx, c.admin())
 			require.NoError(c, err)
 			for sale, n := range effects {
 				if sale.Seat <= skipped {
@@ -89,19 +89,19 @@ func runApp(c *cell) error {
 		require.NoError(c, effects.Check(told))
 		var counted int64
 		for tenant := range int64(tenants) {
-			n, err := salesapp.Count(c.ctx, c.admin(), tenant)
+			n, err := salesapp.Tickets.Count(c.ctx, c.admin(), tenant)
 			require.NoError(c, err)
 			counted += n
 		}
 		require.Len(c, effects, int(counted))
 	}
 
-	require.NoError(c, salesapp.Deploy(c.ctx, c.db, 0))
+	require.NoError(c, salesapp.Tickets.Deploy(c.ctx, c.db, 0))
 	change(c.db, 1, 1)
 	var seller <-chan error
 	c.event(func() {
 		if c.column == restore { // the restore has to bring back the code that fits its index
-			require.NoError(c, salesapp.Deploy(c.ctx, c.db, 2))
+			require.NoError(c, salesapp.Tickets.Deploy(c.ctx, c.db, 2))
 		}
 		seller = c.keepDoing(func() error { return sell(c.db) })
 	})
@@ -121,7 +121,7 @@ func runApp(c *cell) error {
 	}
 	if c.column.empties && c.column != flush {
 		clear(told)
-		require.NoError(c, salesapp.Deploy(c.ctx, c.admin(), 1))
+		require.NoError(c, salesapp.Tickets.Deploy(c.ctx, c.admin(), 1))
 	}
 	audit()
 	change(c.admin(), 3, 0)

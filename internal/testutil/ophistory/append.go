@@ -47,6 +47,8 @@ type Transaction struct {
 	Steps        []Step
 	Outcome      Outcome
 	Call, Return Instant
+	// Via says how the client ran it, such as "HTTP callback". It may be empty, and no check uses it.
+	Via string
 }
 
 func (t Transaction) String() string {

@@ -14,7 +14,7 @@ var buyers = [...]string{"ann", "bob", "eve"}
 
 // prepareSale deploys the app.
 func (d *demo) prepareSale(ctx context.Context) error {
-	if err := salesapp.Deploy(ctx, d.db, 0); err != nil {
+	if err := salesapp.Tickets.Deploy(ctx, d.db, 0); err != nil {
 		return fmt.Errorf("deploying the app: %w", err)
 	}
 	d.say("deployed the app %q, whose module defines its tables, its queue and its triggers", salesapp.Name)
@@ -51,7 +51,7 @@ func (d *demo) startSale(ctx context.Context, on client.StoreID) (*sale, error) 
 		o := &s.orders[i]
 		o.tried++
 		order := salesapp.Sale{Seat: o.tried, Buyer: buyers[i]}
-		if free, err := salesapp.Sell(ctx, d.db, order); err != nil {
+		if free, err := salesapp.Tickets.Sell(ctx, d.db, order); err != nil {
 			o.err = err
 		} else if free {
 			o.bought = append(o.bought, order)
@@ -74,7 +74,7 @@ func (d *demo) endSale(ctx context.Context, s *sale) error {
 		}
 	}
 	err := check.Poll(ctx, stepTimeout, func() (bool, error) { // until the trigger and the later calls have run
-		effects, err := salesapp.Read(ctx, d.db)
+		effects, err := salesapp.Tickets.Read(ctx, d.db)
 		if err == nil {
 			err = effects.Check(told)
 		}
