@@ -66,6 +66,8 @@ type (
 	Anomaly = ophistory.Anomaly
 	// AppendError reports an anomaly. Its text calls the transaction with index i "Ti".
 	AppendError = ophistory.AppendError
+	// Dependency is a reason why one transaction must precede another.
+	Dependency = ophistory.Dependency
 )
 
 // The outcomes.

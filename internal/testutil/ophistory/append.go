@@ -89,6 +89,15 @@ type AppendError struct {
 	Transactions []int
 	// Reason explains the anomaly, and then lists the transactions, one on each line.
 	Reason string
+	// Cycle has the dependency that leads from each of Transactions to the next, and from the last to the first. It is nil
+	// if the anomaly is not a cycle.
+	Cycle []Dependency
+}
+
+// Dependency is a reason why one transaction must precede another.
+type Dependency struct {
+	Kind string // "ww", "wr", "rw" or "real time"
+	Key  string // empty for real time
 }
 
 func (e *AppendError) Error() string { return fmt.Sprintf("history: %s: %s", e.Anomaly, e.Reason) }
@@ -295,9 +304,12 @@ func (h *appendHistory) checkReads() error {
 				continue
 			}
 			if other, ok := updaters[r.length]; ok {
-				return h.anomaly(LostUpdate, l.key, []int{other, r.reader},
+				err := h.anomaly(LostUpdate, l.key, []int{other, r.reader},
 					"T%d and T%d both found %s in %q and appended to it, so each must precede the other",
 					other, r.reader, formatList(l.order[:r.length]), l.key)
+				missed := edge{kind: readWrite, list: l}.dependency()
+				err.Cycle = []Dependency{missed, missed}
+				return err
 			}
 			updaters[r.length] = r.reader
 		}
@@ -321,7 +333,7 @@ func (h *appendHistory) checkRead(l *list, r listRead) error {
 	return nil
 }
 
-func (h *appendHistory) anomaly(a Anomaly, key string, involved []int, format string, args ...any) error {
+func (h *appendHistory) anomaly(a Anomaly, key string, involved []int, format string, args ...any) *AppendError {
 	var reason strings.Builder
 	fmt.Fprintf(&reason, format, args...)
 	involved = slices.Compact(involved)

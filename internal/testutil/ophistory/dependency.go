@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sort"
 	"strings"
+
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 // dependency is a reason why one transaction must precede another. checkCycles relies on the order of the constants.
@@ -206,7 +208,16 @@ func (h *appendHistory) explain(cycle []edge) error {
 		}
 		involved, reasons = append(involved, e.from), append(reasons, e.String())
 	}
-	return h.anomaly(classify(cycle), key, involved, "no serial order exists, because %s", strings.Join(reasons, "; and "))
+	err := h.anomaly(classify(cycle), key, involved, "no serial order exists, because %s", strings.Join(reasons, "; and "))
+	err.Cycle = lists.Map(cycle, edge.dependency)
+	return err
+}
+
+func (e edge) dependency() Dependency {
+	if e.kind == realTime {
+		return Dependency{Kind: "real time"}
+	}
+	return Dependency{[...]string{writeWrite: "ww", writeRead: "wr", readWrite: "rw"}[e.kind], e.list.key}
 }
 
 func (e edge) String() string {
