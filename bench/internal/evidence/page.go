@@ -1,0 +1,84 @@
+package evidence
+
+import (
+	_ "embed"
+	"errors"
+	"html/template"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/locuskv/locus/bench/history"
+)
+
+//go:embed page.html
+var pageSource string
+
+// pageTemplate is parsed on first use, so that other commands do not pay for it.
+var pageTemplate = sync.OnceValue(func() *template.Template {
+	return template.Must(template.New(PageFile).Parse(pageSource))
+})
+
+// These bound the size of the page, together with the limits on the length of texts in the template.
+const (
+	maxNodes = 40 // transactions of an anomaly
+	maxSteps = 12 // of each
+)
+
+// page is the data of the template.
+type page struct {
+	Findings
+	Error    string
+	Anomaly  *history.AppendError
+	Nodes    []node
+	Height   int // of all nodes
+	Timeline timeline
+}
+
+// node is the box of a transaction in the picture of an anomaly. The boxes form a column.
+type node struct {
+	history.Transaction
+	ID, Y, Height int
+	From, Took    time.Duration
+	Lines         []stepLine
+	Omitted       int                 // steps
+	Edge          *history.Dependency // to the next node, or back to the first
+	Last          bool
+}
+
+type stepLine struct {
+	history.Step
+	Y        int
+	Involved bool // the anomaly is about its key
+}
+
+// Draw writes the page of a run, given the results of Check.
+func (r *Run) Draw(path string, f Findings) error {
+	p := page{Findings: f, Error: r.Error, Timeline: r.timeline()}
+	if errors.As(f.Lists, &p.Anomaly) {
+		p.Nodes, p.Height = r.nodes(p.Anomaly)
+	}
+	return writeFile(path, func(w io.Writer) error { return pageTemplate().Execute(w, p) })
+}
+
+func (r *Run) nodes(a *history.AppendError) (nodes []node, height int) {
+	const lineHeight, gap = 18, 56 // pixels; the template draws the edges into the gaps
+	involved := map[string]bool{a.Key: true}
+	for _, d := range a.Cycle {
+		involved[d.Key] = true
+	}
+	for i, id := range a.Transactions[:min(len(a.Transactions), maxNodes)] {
+		t := r.Transactions[id]
+		n := node{Transaction: t, ID: id, Y: height, From: time.Duration(t.Call), Took: time.Duration(t.Return - t.Call)}
+		n.Omitted = max(0, len(t.Steps)-maxSteps)
+		for j, s := range t.Steps[:len(t.Steps)-n.Omitted] {
+			n.Lines = append(n.Lines, stepLine{s, (j + 2) * lineHeight, involved[s.Key]})
+		}
+		if n.Height = (len(n.Lines)+1)*lineHeight + 10; a.Cycle != nil {
+			n.Edge = &a.Cycle[i]
+		}
+		nodes, height = append(nodes, n), height+n.Height+gap
+	}
+	nodes[len(nodes)-1].Last = true
+	return nodes, height
+}

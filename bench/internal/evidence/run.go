@@ -1,0 +1,85 @@
+// Package evidence saves the histories of a run of "locus check", reads them again, and draws them.
+//
+//	Run.Write ─▶ lists.edn      Jepsen's operations for Elle's list-append model ─┬─▶ Read ─▶ Run
+//	          └▶ registers.edn  the same for Knossos's cas-register, key by key  ─┘
+//	Run.Check ─▶ Findings ─▶ Run.Draw ─▶ one HTML page without scripts or links
+//
+// A history that was read gets the same verdict, with the same numbers of transactions, as the one that was written.
+// Read accepts only what Write has written; it is not a general reader of EDN.
+package evidence
+
+import (
+	"time"
+
+	"github.com/locuskv/locus/bench/history"
+	"github.com/locuskv/locus/internal/base/lists"
+)
+
+// The names of the files in a directory of evidence.
+const (
+	ListsFile     = "lists.edn"
+	RegistersFile = "registers.edn"
+	PageFile      = "report.html"
+)
+
+// Run is what a run has recorded.
+type Run struct {
+	Transactions []history.Transaction // on lists
+	Operations   []history.Operation   // on registers
+	Faults       []Fault
+	// Versioned says that the cluster promises that a timestamp names one version of a register.
+	Versioned bool
+	// Error is what the run ended with, which may concern a workload whose history is not saved. It is empty if the run passed.
+	Error string
+}
+
+// Fault is a fault that was injected or observed.
+type Fault struct {
+	Kind, What string
+	At, Lasted time.Duration // on the clock of the histories
+}
+
+// Findings are the results of the checks of a Run.
+type Findings struct {
+	Lists, Registers error
+	// Transactions counts those that committed, and Operations those that were answered. The others prove nothing alone.
+	Transactions, Operations int
+}
+
+// Check checks the lists and the registers.
+func (r *Run) Check() Findings {
+	return Findings{
+		Lists:        history.CheckAppends(r.Transactions),
+		Registers:    r.checkRegisters(),
+		Transactions: lists.Count(r.Transactions, func(t history.Transaction) bool { return t.Outcome == history.Committed }),
+		Operations:   lists.Count(r.Operations, func(o history.Operation) bool { return !o.Output.Unknown }),
+	}
+}
+
+func (r *Run) checkRegisters() error {
+	err := history.CheckRegisters(r.Operations, "")
+	if err == nil {
+		err = history.CheckValues(r.Operations)
+	}
+	if err == nil && r.Versioned {
+		err = history.CheckVersions(r.Operations)
+	}
+	if err == nil {
+		err = history.CheckKeys(r.Operations)
+	}
+	return err
+}
+
+// end returns the last instant of the run.
+func (r *Run) end() (end history.Instant) {
+	for _, t := range r.Transactions {
+		end = max(end, t.Call, t.Return%history.Never) // Never counts as 0
+	}
+	for _, o := range r.Operations {
+		end = max(end, o.Call, o.Return%history.Never)
+	}
+	for _, f := range r.Faults {
+		end = max(end, history.Instant(f.At+f.Lasted))
+	}
+	return end
+}
