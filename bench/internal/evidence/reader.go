@@ -124,7 +124,7 @@ func (r *reader) steps() (steps []history.Step) {
 		f, s := r.next(), history.Step{Key: r.text()}
 		if f == ":append" {
 			s.Append = r.number(64)
-		} else if !r.take("nil") {
+		} else if f == ":r" && !r.take("nil") {
 			for r.expect("["); r.err == nil && !r.take("]"); {
 				s.List = append(s.List, r.number(64))
 			}
