@@ -1,11 +1,11 @@
 package evidence
 
 import (
-	"cmp"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"text/scanner"
 	"time"
 
 	"github.com/locuskv/locus/bench/history"
@@ -28,28 +28,18 @@ func Read(path string) (*Run, error) {
 	return &r.run, nil
 }
 
-type reader struct {
-	*lexer
-	run          Run
-	transactions map[int]history.Transaction // by id
-	operations   map[int]history.Operation   // by id
-	calls        map[string]history.Instant  // by process: when its open operation was invoked
-}
-
 func inOrder[T any](byID map[int]T) []T {
 	return lists.Map(slices.Sorted(maps.Keys(byID)), func(id int) T { return byID[id] })
 }
 
-// line is one of Jepsen's operations.
-type line struct {
-	index, id, client, lasted int
-	time                      history.Instant
-	typ, process, f           string
-	via, what                 string
-	versioned                 bool
-	steps                     []history.Step
-	in                        history.Input // New is the :value of all but transactions
-	out                       history.Output
+type reader struct {
+	*parser
+	line         map[keyword]any
+	now          history.Instant         // of line
+	calls        map[int]history.Instant // by process: when its open operation was invoked
+	run          Run
+	transactions map[int]history.Transaction // by id
+	operations   map[int]history.Operation   // by id
 }
 
 func (r *reader) readFile(name string) error {
@@ -58,130 +48,114 @@ func (r *reader) readFile(name string) error {
 		return err
 	}
 	defer f.Close()
-	r.lexer, r.calls, r.run.Faults = newLexer(name, f), make(map[string]history.Instant), nil
-	for last := (line{index: -1}); r.err == nil && last.f != ":end"; {
-		l := r.line()
-		r.require(l.index == last.index+1 && l.time >= last.time, "the :index or :time is out of order, so lines were lost or moved")
-		r.add(l)
-		last = l
+	r.parser, r.line, r.now, r.calls, r.run.Faults = newParser(name, f), nil, 0, make(map[int]history.Instant), nil
+	for index := 0; r.err == nil && r.line[":f"] != keyword(":end"); index++ {
+		r.line = as[map[keyword]any](r.parser, r.parse(r.source.Scan(), 1), "operation")
+		now := history.Instant(r.count(":time"))
+		r.require(r.count(":index") == index && now >= r.now, "the :index or :time is out of order, so lines were lost or moved")
+		r.now = now
+		r.add()
 	}
 	r.require(len(r.calls) == 0, "the history ends before all operations have completed")
-	r.require(r.token == "", "the file continues after the end of the history")
+	r.require(r.source.Scan() == scanner.EOF, "the file continues after the end of the history")
 	return r.err
 }
 
-func (r *reader) line() (l line) {
-	for r.expect("{"); r.err == nil && !r.take("}"); {
-		switch key := r.next(); key {
-		case ":index":
-			l.index = r.count()
-		case ":time":
-			l.time = history.Instant(r.count())
-		case ":type":
-			l.typ = r.next()
-		case ":process":
-			l.process = r.next()
-		case ":f":
-			l.f = r.next()
-		case ":value", ":observed":
-			if l.f == ":txn" {
-				l.steps = r.steps()
-			} else if l.f == ":cas" {
-				r.expect("[")
-				l.in.Old, l.in.New = r.value(), r.value()
-				r.expect("]")
-			} else {
-				l.in.New = r.value()
-			}
-		case ":id":
-			l.id = r.count()
-		case ":client":
-			l.client = r.count()
-		case ":via":
-			l.via = r.text()
-		case ":key":
-			l.in.Key = r.text()
-		case ":timestamp":
-			l.out.Timestamp = r.number(64)
-		case ":found":
-			l.out.Value = r.value()
-		case ":what":
-			l.what = r.text()
-		case ":lasted":
-			l.lasted = r.count()
-		case ":versioned":
-			l.versioned = r.next() == "true"
-		default:
-			r.unexpected(key, "a key of an operation")
-		}
-	}
-	return l
-}
-
-func (r *reader) steps() (steps []history.Step) {
-	for r.expect("["); r.err == nil && !r.take("]"); r.expect("]") {
-		r.expect("[")
-		f, s := r.next(), history.Step{Key: r.text()}
-		if f == ":append" {
-			s.Append = r.number(64)
-		} else if f == ":r" && !r.take("nil") {
-			for r.expect("["); r.err == nil && !r.take("]"); {
-				s.List = append(s.List, r.number(64))
-			}
-		}
-		r.require(f == ":r" || s.Append != 0, "a step must be :r, or :append with a number above 0")
-		steps = append(steps, s)
-	}
-	return steps
-}
-
-func (r *reader) value() history.Value {
-	if r.take("nil") {
-		return history.Value{}
-	}
-	return history.Of(r.text())
-}
-
-// add adds a line to the run.
-func (r *reader) add(l line) {
-	call, open := r.calls[l.process]
-	switch {
-	case l.f == ":start":
-		r.run.Faults = append(r.run.Faults, Fault{l.in.New.Data, l.what, time.Duration(l.time), time.Duration(l.lasted)})
-	case l.f == ":stop":
-	case l.f == ":end":
-		r.run.Error, r.run.Versioned = cmp.Or(r.run.Error, l.in.New.Data), l.versioned
-	case l.typ == ":invoke":
-		r.require(!open, "the process has not completed its previous operation")
-		r.calls[l.process] = l.time
+// add adds the current line to the run.
+func (r *reader) add() {
+	switch f := field[keyword](r, ":f"); f {
+	case ":start":
+		fault := Fault{field[string](r, ":value"), field[string](r, ":what"), time.Duration(r.now), time.Duration(r.count(":lasted"))}
+		r.run.Faults = append(r.run.Faults, fault)
+	case ":stop":
+	case ":end":
+		r.run.Error, r.run.Versioned = field[string](r, ":value"), r.line[":versioned"] == keyword("true")
 	default:
-		r.require(open && slices.Contains(types, l.typ), "this is not the :ok, :fail or :info of an invoked operation")
-		delete(r.calls, l.process)
-		before := len(r.transactions) + len(r.operations)
-		r.complete(l, call, history.Outcome(slices.Index(types, l.typ)))
+		process, typ := r.count(":process"), field[keyword](r, ":type")
+		call, open := r.calls[process]
+		if typ == ":invoke" {
+			r.require(!open, "the process has not completed its previous operation")
+			r.calls[process] = r.now
+			return
+		}
+		delete(r.calls, process)
+		outcome, before := history.Outcome(slices.Index(types, string(typ))), len(r.transactions)+len(r.operations)
+		r.require(open && outcome >= 0, "this is not the :ok, :fail or :info of an invoked operation")
+		if f == ":txn" {
+			r.transactions[r.count(":id")] = r.transaction(call, outcome)
+		} else {
+			r.operations[r.count(":id")] = r.operation(f, call, outcome)
+		}
 		r.require(len(r.transactions)+len(r.operations) > before, "an earlier operation has the same :id")
 	}
 }
 
-func (r *reader) complete(l line, call history.Instant, outcome history.Outcome) {
-	o := history.Operation{Client: l.client, Input: l.in, Output: l.out, Call: call, Return: l.time}
-	switch {
-	case l.f == ":txn":
-		r.transactions[l.id] = history.Transaction{Client: l.client, Steps: l.steps, Outcome: outcome, Call: call, Return: l.time, Via: l.via}
-		return
-	case l.f == ":read":
-		o.Input.New, o.Output.Value = history.Value{}, l.in.New
-	case l.f == ":cas":
-		o.Input.Kind, o.Output.Failed = history.CompareAndSwap, outcome == history.Aborted
-	case l.f == ":write" && l.in.New.Exists:
-		o.Input.Kind = history.Put
+func (r *reader) transaction(call history.Instant, outcome history.Outcome) history.Transaction {
+	t := history.Transaction{Client: r.count(":client"), Outcome: outcome, Call: call, Return: r.now, Via: field[string](r, ":via")}
+	steps := keyword(":value")
+	if outcome != history.Committed {
+		steps = ":observed"
+	}
+	for _, item := range field[[]any](r, steps) {
+		step := r.tuple(item, 3)
+		s := history.Step{Key: as[string](r.parser, step[1], "key of a step")}
+		if step[0] == keyword(":r") {
+			for _, n := range as[[]any](r.parser, step[2], "list of a read") {
+				s.List = append(s.List, as[uint64](r.parser, n, "number in a list"))
+			}
+		} else {
+			s.Append, _ = step[2].(uint64)
+			r.require(step[0] == keyword(":append") && s.Append != 0, "a step must be :r, or :append with a number above 0")
+		}
+		t.Steps = append(t.Steps, s)
+	}
+	r.require(len(t.Steps) > 0, "a transaction has no steps")
+	return t
+}
+
+func (r *reader) operation(f keyword, call history.Instant, outcome history.Outcome) history.Operation {
+	in := history.Input{Key: field[string](r, ":key")}
+	out := history.Output{Unknown: outcome == history.Indeterminate, Timestamp: field[uint64](r, ":timestamp")}
+	switch v := r.line[":value"]; {
+	case f == ":cas":
+		pair := r.tuple(v, 2)
+		in.Kind, in.Old, in.New = history.CompareAndSwap, r.value(pair[0]), r.value(pair[1])
+		out.Failed, out.Value = outcome == history.Aborted, r.value(r.line[":found"])
+	case outcome == history.Aborted || f != ":read" && f != ":write":
+		r.require(false, "an operation must be a :txn or :cas, or a :read or :write that did not fail")
+	case f == ":read":
+		out.Value = r.value(v)
+	case v == nil:
+		in.Kind = history.Delete
 	default:
-		r.require(l.f == ":write", "the :f is none of :txn, :read, :write and :cas")
-		o.Input.Kind = history.Delete
+		in.Kind, in.New = history.Put, r.value(v)
 	}
-	r.require(outcome != history.Aborted || o.Output.Failed, "only :txn and :cas can fail")
-	if outcome == history.Indeterminate {
-		o.Output.Unknown, o.Return = true, history.Never
+	o := history.Operation{Client: r.count(":client"), Input: in, Output: out, Call: call, Return: r.now}
+	if out.Unknown {
+		o.Return = history.Never
 	}
-	r.operations[l.id] = o
+	return o
+}
+
+func field[T any](r *reader, key keyword) T { return as[T](r.parser, r.line[key], key) }
+
+// count returns a field with a number that is small enough to be added to another.
+func (r *reader) count(key keyword) int {
+	n := field[uint64](r, key)
+	r.require(n < 1<<62, "a number is too large")
+	return int(n)
+}
+
+// tuple returns a vector of n elements, even after an error.
+func (r *reader) tuple(v any, n int) []any {
+	items, _ := v.([]any)
+	r.require(len(items) == n, "a step needs three elements, and the :value of a :cas two")
+	return append(items, nil, nil, nil)[:n]
+}
+
+func (r *reader) value(v any) history.Value {
+	if v == nil {
+		return history.Value{}
+	}
+	return history.Of(as[string](r.parser, v, "value of a register"))
 }
