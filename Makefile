@@ -1,6 +1,6 @@
 # Shortcuts for those who work on Locus. Users need none of them: go run ./cmd/locus demo, go test ./...
 
-.PHONY: help test integration soak race lint fuzz proto guests demo ci
+.PHONY: help test integration soak race lint fuzz proto guests demo dist ci
 
 help: ## print this
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 14
@@ -39,6 +39,10 @@ guests: ## rebuild the WebAssembly modules of the examples
 
 demo: ## three nodes, real data, a function that runs where the data lives
 	go run ./cmd/locus demo
+
+dist: ## the archives, Debian packages, npm tarball and wheel, with checksums, in dist/
+	rm -rf dist
+	deploy/packages/build dist
 
 ci: ## everything that is checked before a change goes to main
 	.ci/run

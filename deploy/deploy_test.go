@@ -34,3 +34,19 @@ func TestServiceRestartsAfterACrash(t *testing.T) {
 	require.Contains(t, unit, "\nRestart=on-failure\n")
 	require.NotContains(t, unit, "RestartPreventExitStatus")
 }
+
+// A client that is installed from a checkout takes its version from these files. make dist overwrites it in a copy.
+func TestClientsHaveTheNumberOfTheNextRelease(t *testing.T) {
+	number := strings.TrimSpace(read(t, "../VERSION"))
+	require.Regexp(t, `^\d+\.\d+\.\d+$`, number)
+	version := regexp.MustCompile(`locuskv(?:/client)?",?\s+"?version"?(?::| =) "(.*)"`)
+	for _, name := range []string{
+		"package.json", "client/typescript/package.json", "client/typescript/package-lock.json", "client/python/pyproject.toml",
+	} {
+		matches := version.FindAllStringSubmatch(read(t, "../"+name), -1)
+		require.NotEmpty(t, matches, name)
+		for _, m := range matches {
+			require.Equal(t, number, m[1], "%s differs from the file VERSION", name)
+		}
+	}
+}

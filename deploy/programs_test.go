@@ -46,3 +46,22 @@ func TestService(t *testing.T) {
 		require.Empty(t, run(t, nil, "systemd-analyze", "verify", file))
 	}
 }
+
+// Only a clean checkout of the release's tag may call itself the release.
+func TestVersionOfABuild(t *testing.T) {
+	testflag.Program(t, "git")
+	dir := t.TempDir()
+	env := []string{"GIT_CONFIG_GLOBAL=" + os.DevNull, "GIT_COMMITTER_DATE=2001-02-03T04:05:06+01:00"}
+	after := func(script string) string {
+		return strings.TrimSpace(run(t, env, "bash", "-ec", `cd "$0"; `+script+"; deploy/packages/version || echo failed", dir))
+	}
+	const commit = "git -c user.name=test -c user.email=test@example.com commit -q --allow-empty -am change"
+	require.NoError(t, os.CopyFS(filepath.Join(dir, "deploy/packages"), os.DirFS("packages")))
+
+	untagged := after("echo 1.2.3 >VERSION; git init -q; git add .; " + commit)
+	require.Regexp(t, `^1\.2\.3-dev\.20010203030506\+g[0-9a-f]{8}$`, untagged)
+	require.Equal(t, "1.2.3", after("git tag v1.2.3"))
+	require.Equal(t, untagged+".dirty", after("touch new.go"))
+	require.Regexp(t, `(?s)already released.*failed`, after("rm new.go; "+commit))
+	require.Regexp(t, `^1\.3\.0-dev\.`, after("echo 1.3.0 >VERSION; "+commit))
+}
