@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -51,6 +52,26 @@ func (env *Env) Guard(c *cobra.Command, describe Describe, run func(Prepare) Run
 		}
 		return run(p)(cmd, args)
 	}
+}
+
+// DryRunFlag adds --dry-run to a command whose effect is not a Removal. In a dry run, the command calls Would instead of acting.
+func DryRunFlag(c *cobra.Command) *bool {
+	return c.Flags().Bool("dry-run", false, "show what the command would do; change nothing")
+}
+
+// IsDryRun reports whether the command line has --dry-run.
+func IsDryRun(c *cobra.Command) bool {
+	dry, _ := c.Flags().GetBool("dry-run") // false if the command has no such flag
+	return dry
+}
+
+// Would prints the steps of a dry run, each of which continues the word "would".
+func (env *Env) Would(steps ...string) error {
+	text := "would change nothing"
+	if len(steps) > 0 {
+		text = "would " + strings.Join(steps, "\nwould ")
+	}
+	return env.PrintResult(map[string][]string{"steps": append([]string{}, steps...)}, "%s\n", text)
 }
 
 // preview prints the number of records of a removal and their first keys. That is the result of a dry run. Before a

@@ -12,7 +12,7 @@ import (
 	"github.com/locuskv/locus/client"
 )
 
-// The exit statuses that scripts rely on. ExitHelp lists them for users.
+// The exit statuses that scripts rely on. "locus help exit-status" lists them for users.
 const (
 	StatusFailed      = 1
 	StatusUsage       = 2
@@ -23,17 +23,6 @@ const (
 	StatusDenied      = 7
 	statusSignal      = 128 // plus the signal's number, as in shells
 )
-
-const ExitHelp = `Exit status:
-  0    done
-  1    failed, for a reason that has no status of its own
-  2    invalid command line; no request was sent
-  3    a key was not found
-  4    a condition failed (--if-absent, --if-value and so on); nothing was written
-  5    unavailable or timed out; the operation was not performed
-  6    the outcome is unknown: the operation may or may not have taken effect
-  7    permission denied, or the token or the user is not valid
-  130  interrupted by Ctrl-C (143: by SIGTERM)`
 
 // usageError marks an error in the command line.
 type usageError struct{ error }

@@ -42,41 +42,34 @@ func Run(ctx context.Context, args []string, streams cli.Streams) int {
 // NewRoot returns the command tree, in the groups that "locus --help" shows.
 func NewRoot(env *cli.Env) *cobra.Command {
 	root := &cobra.Command{
-		Use:   "locus",
-		Short: "A distributed ordered key-value store that runs functions where the data lives",
-		Long: "Locus is a distributed ordered key-value store that runs functions where the data lives.\n" +
-			"Begin with \"locus demo\", or with \"locus start --insecure\" and \"locus put hello world\".\n\n" +
-			"Results go to standard output, everything else to standard error. For tab completion of names and flags, run\n" +
-			"  source <(locus completion bash)      or see locus completion --help for zsh, fish and PowerShell\n\n" + cli.ExitHelp,
-		Example: "  locus demo\n  locus start --insecure\n  locus put greeting hello && locus get greeting",
+		Use:     "locus",
+		Short:   "A distributed ordered key-value store that runs functions where the data lives",
 		Version: version().line(),
 	}
 	root.SetVersionTemplate("locus {{.Version}}\n")
 	env.Version = version().Version
 	group := func(title string, commands ...*cobra.Command) {
-		root.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
+		root.AddGroup(&cobra.Group{ID: title, Title: title})
 		for _, c := range commands {
 			c.GroupID = title
 		}
 		root.AddCommand(commands...)
 	}
-	group("Getting started", startcmd.DemoCommand(env), startcmd.StartCommand(env), shell.Command(env, NewRoot))
-	group("Apps", fncmd.DeployCommand(env), fncmd.AppCommand(env))
-	group("Reading and writing", kvcmd.GetCommand(env), kvcmd.PutCommand(env), kvcmd.DeleteCommand(env), kvcmd.ScanCommand(env),
+	group("Apps", fncmd.DeployCommand(env), fncmd.AppCommand(env), fncmd.FunctionCommand(env))
+	group("Keys", kvcmd.GetCommand(env), kvcmd.PutCommand(env), kvcmd.DeleteCommand(env), kvcmd.ScanCommand(env),
 		kvcmd.TxnCommand(env), jobcmd.ExpireCommand(env), admincmd.KeyspaceCommand(env))
-	group("Tables, queues and locks", tablecmd.Command(env, importcmd.TableCommand(env)), queuecmd.Command(env), lockcmd.Command(env), lockcmd.LocksCommand(env))
-	group("Queries, functions and jobs", querycmd.QueryCommand(env), fncmd.FunctionCommand(env), jobcmd.JobCommand(env))
-	group("Change feeds and events", jobcmd.WatchCommand(env), jobcmd.SinkCommand(env), jobcmd.TriggerCommand(env),
-		jobcmd.ScheduleCommand(env), jobcmd.WindowCommand(env), jobcmd.TaskCommand(env))
-	group("Import, export and backup", importcmd.ImportCommand(env), importcmd.ExportCommand(env),
-		backupcmd.BackupCommand(env), backupcmd.RestoreCommand(env), backupcmd.RewindCommand(env))
-	group("Cluster administration", startcmd.InitCommand(env), admincmd.StatusCommand(env), activitycmd.Command(env),
-		admincmd.NodeCommand(env), admincmd.RangeCommand(env),
-		admincmd.PlacementCommand(env), admincmd.RetentionCommand(env), admincmd.EraseCommand(env),
-		admincmd.UpgradeCommand(env), admincmd.RecoverCommand(env), startcmd.CertCommand(env))
-	group("Users and permissions", authcmd.AuthCommand(env), authcmd.UserCommand(env), authcmd.TokenCommand(env),
+	group("Other data", tablecmd.Command(env, importcmd.TableCommand(env)), querycmd.QueryCommand(env), queuecmd.Command(env),
+		lockcmd.Command(env), lockcmd.LocksCommand(env), importcmd.ImportCommand(env), importcmd.ExportCommand(env))
+	group("Events, jobs", jobcmd.WatchCommand(env), jobcmd.SinkCommand(env), jobcmd.TriggerCommand(env),
+		jobcmd.ScheduleCommand(env), jobcmd.WindowCommand(env), jobcmd.JobCommand(env), jobcmd.TaskCommand(env))
+	group("Cluster", startcmd.StartCommand(env), startcmd.InitCommand(env), admincmd.StatusCommand(env), activitycmd.Command(env),
+		admincmd.NodeCommand(env), admincmd.RangeCommand(env), admincmd.PlacementCommand(env), admincmd.UpgradeCommand(env))
+	group("Backup", backupcmd.BackupCommand(env), backupcmd.RestoreCommand(env), backupcmd.RewindCommand(env),
+		admincmd.RecoverCommand(env), admincmd.RetentionCommand(env), admincmd.EraseCommand(env))
+	group("Security", startcmd.CertCommand(env), authcmd.AuthCommand(env), authcmd.UserCommand(env), authcmd.TokenCommand(env),
 		authcmd.GrantCommand(env), authcmd.RevokeCommand(env))
-	group("Benchmarks and fault testing", benchcmd.BenchCommand(env), benchcmd.CheckCommand(env), benchcmd.SimCommand(env))
-	root.AddCommand(versionCommand(env))
-	return env.Bind(root)
+	group("Tools", startcmd.DemoCommand(env), shell.Command(env, NewRoot), benchcmd.BenchCommand(env), benchcmd.CheckCommand(env),
+		benchcmd.SimCommand(env), versionCommand(env))
+	addHelp(env.Bind(root))
+	return root
 }

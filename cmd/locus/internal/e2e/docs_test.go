@@ -45,15 +45,19 @@ func TestDocumentedCommandsExist(t *testing.T) {
 	require.Greater(t, found, 100)
 }
 
-// documentedRoot returns the command tree, including the completion command that cobra adds at run time.
+// documentedRoot returns the command tree, including the help and completion commands that cobra adds at run time.
 func documentedRoot() *cobra.Command {
 	root := commands.NewRoot(&cli.Env{Streams: cli.Streams{In: strings.NewReader(""), Out: io.Discard, Err: io.Discard, Getenv: func(string) string { return "" }}})
+	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	return root
 }
 
 // unknownIn returns the first word of a command line that should be a command or flag and does not exist.
 func unknownIn(c *cobra.Command, words []string) string {
+	if len(words) > 1 && words[0] == "help" && words[1] != "COMMAND" {
+		words = words[1:]
+	}
 	for len(words) > 0 && c.HasSubCommands() {
 		next := slices.IndexFunc(c.Commands(), func(sub *cobra.Command) bool { return sub.Name() == words[0] || sub.HasAlias(words[0]) })
 		if next < 0 {

@@ -50,8 +50,8 @@ func TestExitStatus(t *testing.T) {
 			require.Equal(t, cli.StatusUsage, locus(t, env, args...).code, args)
 		}
 		locus(t, env, "get", "a").is(t, "1\n")
-		help := locus(t, nil, "--help").out
-		for _, n := range []int{0, cli.StatusFailed, cli.StatusUsage, cli.StatusNotFound, cli.StatusCondition, cli.StatusUnavailable, cli.StatusUnknown, 130} {
+		help := locus(t, nil, "help", "exit-status").out
+		for _, n := range []int{0, cli.StatusFailed, cli.StatusUsage, cli.StatusNotFound, cli.StatusCondition, cli.StatusUnavailable, cli.StatusUnknown, cli.StatusDenied, 130} {
 			require.Regexp(t, fmt.Sprintf(`(?m)^  %d +\w`, n), help)
 		}
 	})

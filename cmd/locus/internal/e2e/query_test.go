@@ -74,7 +74,7 @@ func TestTableDeleteWhere(t *testing.T) {
 		command := []string{"table", "delete", "box:t"}
 		for _, args := range [][]string{
 			{"--where", ""}, {"--where", "idd == null"}, {"--where", "idd == null", "--dry-run"}, {"", "--where", "true"},
-			{"a", "7", "--where", "true"}, {"--all", "--where", "false"}, {"--all", "--dry-run"}, {"a", "7", "--dry-run"},
+			{"a", "7", "--where", "true"}, {"--all", "--where", "false"}, {"a", "--dry-run"},
 		} {
 			require.NotZero(t, locus(t, env, append(command, args...)...).code, args)
 		}

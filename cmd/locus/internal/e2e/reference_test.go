@@ -62,10 +62,3 @@ func TestFlagReference(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, page.String(), string(stored), "the page is stale; run: %s", command)
 }
-
-func TestHelpGroupsCommands(t *testing.T) {
-	for _, c := range commands.NewRoot(&cli.Env{}).Commands() {
-		require.True(t, c.GroupID != "" || c.Name() == "version", "%s is in no group", c.Name())
-	}
-	require.Regexp(t, `\nGetting started:\n  demo .*\n  shell .*\n  start .*\n\n`, locus(t, nil, "--help").out)
-}

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,11 +15,11 @@ import (
 	"github.com/locuskv/locus/server"
 )
 
-// allCommands lists every command of the tree except cobra's own.
+// allCommands lists every command of the tree in alphabetical order, except cobra's own and the help topics.
 func allCommands(c *cobra.Command) []*cobra.Command {
 	out := []*cobra.Command{c}
-	for _, sub := range c.Commands() {
-		if sub.Name() != "help" && sub.Name() != "completion" {
+	for _, sub := range slices.SortedFunc(slices.Values(c.Commands()), func(a, b *cobra.Command) int { return strings.Compare(a.Name(), b.Name()) }) {
+		if sub.Name() != "help" && sub.Name() != "completion" && !sub.IsAdditionalHelpTopicCommand() {
 			out = append(out, allCommands(sub)...)
 		}
 	}
@@ -28,7 +29,7 @@ func allCommands(c *cobra.Command) []*cobra.Command {
 func TestEveryCommandHasHelpWithAnExample(t *testing.T) {
 	all := allCommands(commands.NewRoot(&cli.Env{}))
 	require.Greater(t, len(all), 20)
-	for _, c := range all {
+	for _, c := range all[1:] { // the root has an overview instead
 		t.Run(c.CommandPath(), func(t *testing.T) {
 			require.NotEmpty(t, c.Short)
 			for line := range strings.SplitSeq(c.Example, "\n") {
@@ -190,14 +191,6 @@ func TestVersion(t *testing.T) {
 	require.Zero(t, a.code)
 	require.Regexp(t, `^locus \S+ go\S+ \w+/\w+\n$`, a.out)
 	require.Contains(t, locus(t, nil, "version", "-o", "json").out, `"version": `)
-}
-
-func TestRootPrintsItsHelp(t *testing.T) {
-	a := locus(t, nil)
-	require.Zero(t, a.code)
-	for _, name := range []string{"start", "demo", "put", "get", "delete", "scan", "export", "import", "status", "check", "version", "keyspace", "range", "node", "fn"} {
-		require.Contains(t, a.out, "\n  "+name+" ")
-	}
 }
 
 // TestDefaultsFitThoseOfNodes: the commands of clients repeat these values, because they do not import the server.

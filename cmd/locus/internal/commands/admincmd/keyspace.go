@@ -62,7 +62,7 @@ partitioned tables needs --group-elements 1, and that of queues --group-delim / 
 			"  locus keyspace create sessions --partition hash --split-into 8",
 		Args: cli.ExactArgs(1),
 	}
-	c.Flags().StringVar(&f.partition, "partition", "range", "range or hash")
+	c.Flags().StringVar(&f.partition, "partition", "range", "how keys are assigned to ranges: range or hash")
 	c.Flags().StringVar(&f.delimiter, "group-delim", "", "delimiter that ends a group's prefix, one byte")
 	c.Flags().IntVar(&f.depth, "group-depth", 0, "how many delimiters a group's prefix has")
 	c.Flags().IntVar(&f.length, "group-len", 0, "length of a group's prefix in bytes")

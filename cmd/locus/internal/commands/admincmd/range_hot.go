@@ -29,7 +29,8 @@ func rangeHot(env *cli.Env) *cobra.Command {
 			"sampled, and watches and followers are not counted. It is too low for 10 s after a lease transfer or a split.\n\n" +
 			"The rates of keys are averaged over about 10 s. One request in 64 is sampled, so keys below about 20 requests a second\n" +
 			"rarely appear. Conflicts are transactions that were rejected because the key had changed. Waits are those for a lock\n" +
-			"or a reservation, and \"waiting\" is the average number of waiting requests.",
+			"or a reservation, and \"waiting\" is the average number of waiting requests. Each node tracks 128 keys for each list,\n" +
+			"and a scan, a batch or a commit counts for only one key.",
 		Example: "  locus range hot\n  locus range hot -k flights --limit 3\n  locus range hot --by-key", Args: cli.ExactArgs(0),
 	}
 	c.Flags().IntVar(&limit, "limit", 10, "maximum number of ranges or keys; 0 lists all that have load")

@@ -36,7 +36,7 @@ but such a transaction may be applied in only some of its ranges. Check the appl
 
 // RecoverCommand returns "locus recover".
 func RecoverCommand(env *cli.Env) *cobra.Command {
-	return cli.CommandGroup("recover", "Bring back ranges that have permanently lost their majority", recoverExample, recoverPlan(env), recoverApply(env))
+	return cli.CommandGroup("recover", "Bring back ranges that have permanently lost their majority, from the surviving replicas", recoverExample, recoverPlan(env), recoverApply(env))
 }
 
 func recoverPlan(env *cli.Env) *cobra.Command {

@@ -186,7 +186,18 @@ func backupDelete(env *cli.Env) *cobra.Command {
 	flags.register(c)
 	var alone bool
 	c.Flags().BoolVar(&alone, "without-cluster", false, "delete incomplete backups even if their cluster is unreachable; it then retains their old versions for up to an hour")
+	dry := cli.DryRunFlag(c)
 	c.RunE = inRepository(env, &flags, func(ctx context.Context, repo *backup.Repository, ids []string) error {
+		if *dry {
+			var steps []string
+			for _, id := range ids {
+				if _, _, err := repo.Hold(ctx, id); err != nil { // the backup is not there
+					return err
+				}
+				steps = append(steps, "delete backup "+id)
+			}
+			return env.Would(steps...)
+		}
 		var failed []error
 		for _, id := range ids {
 			cluster, hold, _ := repo.Hold(ctx, id) // Delete returns the same error, if there is one

@@ -66,7 +66,9 @@ the cluster has none of its name; it gets a new number.
 
 Triggers, schedules and windows are restored paused: "locus job resume" or --resume-jobs continues them exactly once. Sinks
 and other jobs are not in a backup, and the restore names those that the keyspaces had. Tasks and undelivered messages
-continue at once, except in a keyspace that gets another name.`,
+continue at once, except in a keyspace that gets another name.
+
+To undo changes within a keyspace, see "locus rewind". For ranges that have lost their majority, see "locus recover".`,
 		Example: "  locus restore /mnt/backups/locus\n" +
 			"  locus restore /mnt/backups/locus --at 2026-12-18T09:41:00Z --replace\n" +
 			"  locus restore s3://backups/locus 20261218T035700Z-7c1e09ab -k orders --replace\n" +

@@ -37,7 +37,7 @@ type rewindFlags struct {
 func RewindCommand(env *cli.Env) *cobra.Command {
 	var f rewindFlags
 	c := &cobra.Command{
-		Use: "rewind {--at TIME | --job ID | --backup ID}", Short: "Put a keyspace, a span or a table back to an earlier time",
+		Use: "rewind {--at TIME | --job ID | --backup ID}", Short: "Undo the recent changes of a keyspace, a span or a table, while it is in use",
 		Long: `Put a keyspace, a span or a table back to an earlier time: deleted records are put back, changed ones are reverted, and
 newer ones are deleted. Without --apply, the command only shows what it would change. With --only-missing, it keeps what has
 been written since.
@@ -69,6 +69,8 @@ Do not rewind both a trigger's source and what the trigger maintains, because th
 	c.Flags().StringVar(&f.backup, "backup", "", "the id of the full backup to begin with, which may be of another cluster; default: the last before the time")
 	c.Flags().StringVar(&f.job, "job", "", "put back the missing records that this delete job has selected")
 	c.Flags().BoolVar(&f.apply, "apply", false, "make the changes, instead of showing them")
+	c.Flags().Bool("dry-run", false, "only show the changes, which is the default")
+	c.MarkFlagsMutuallyExclusive("apply", "dry-run")
 	c.Flags().BoolVar(&f.OnlyMissing, "only-missing", false, "only put back deleted records; change and delete none")
 	c.Flags().IntVar(&f.Rate, "rate", 0, "keys written per second; 0: no limit")
 	c.RunE = env.WithoutDeadline(func([]string) (cli.Action, error) {

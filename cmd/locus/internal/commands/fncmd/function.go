@@ -21,11 +21,11 @@ import (
 
 // FunctionCommand returns "locus fn".
 func FunctionCommand(env *cli.Env) *cobra.Command {
-	return cli.CommandGroup("fn", "Register, list, call and run functions",
-		"  locus fn call square 5\n  locus fn run flights-delays -k flights",
-		functionNew(env), functionBuild(env), FunctionTest(env), functionDev(env),
-		functionRegister(env), functionList(env), functionDescribe(env), functionActivate(env), functionRollback(env), functionRemove(env),
-		functionCall(env), functionSubscribe(env), jobcmd.FunctionApply(env), functionRun(env), functionLogs(env), functionStats(env))
+	return cli.CommandGroup("fn", "Create, test and call procedures, views and other functions",
+		"  locus fn new --app --lang ts shop && cd shop && npm install\n  locus fn test\n  locus deploy\n  locus fn call shop:NAME ARG",
+		functionNew(env), functionBuild(env), FunctionTest(env), functionDev(env), functionRegister(env),
+		functionCall(env), functionSubscribe(env), functionRun(env), jobcmd.FunctionApply(env), functionLogs(env), functionStats(env),
+		functionList(env), functionDescribe(env), functionActivate(env), functionRollback(env), functionRemove(env))
 }
 
 func functionCall(env *cli.Env) *cobra.Command {
@@ -37,16 +37,16 @@ func functionCall(env *cli.Env) *cobra.Command {
 		opt  bool
 	)
 	c := &cobra.Command{
-		Use: "call NAME[@VERSION] [ARG]", Short: "Call a function without a key, on one key or on several keys",
-		Long: "Call a function and print its result. Without --key it cannot access keys, and any node runs it. With --key\n" +
+		Use: "call NAME[@VERSION] [ARG]", Short: "Call a procedure, a view or another function",
+		Long: "Call a function and print its result. A procedure or view of an app is called as APP:NAME, without further flags.\n\n" +
+			"Any other function cannot access keys without --key, and any node runs it. With --key\n" +
 			"it reads and writes that key's group, atomically and exactly once. The argument is JSON; without one it is null.\n" +
 			"\"-\" takes it from standard input.\n\n" +
 			"With --key more than once the call is a transaction: the function gets, puts and deletes exactly these keys, in whatever\n" +
 			"ranges they are. Name the busiest key first.\n\n" +
-			"A procedure needs --home instead. It runs on the leaseholder of that key, as a transaction over any keys of its keyspaces.\n" +
-			"A view reads one snapshot of its keyspaces. It takes no --key, and --home is optional.\n\n" +
-			"A procedure or view of an app is called as APP:NAME, without any of these flags.",
-		Example: "  locus fn call square 5\n  locus fn call counter --key visits 1\n  locus fn call counter@3 --key visits 1\n" +
+			"A procedure outside an app needs --home instead. It runs on the leaseholder of that key, as a transaction over its keyspaces.\n" +
+			"A view reads one snapshot of its keyspaces. It takes no --key, and --home is optional.",
+		Example: "  locus fn call shop:hold '{\"id\":7}'\n  locus fn call square 5\n  locus fn call counter --key visits 1\n  locus fn call counter@3 --key visits 1\n" +
 			"  locus fn call transfer --key accounts/ann --key accounts/bob --raw 5\n" +
 			"  locus fn call checkout -k carts --home ann --raw",
 		Args: cli.NameAndArgument,

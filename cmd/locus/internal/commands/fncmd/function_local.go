@@ -26,7 +26,7 @@ import (
 func functionNew(env *cli.Env) *cobra.Command {
 	var language string
 	c := &cobra.Command{
-		Use: "new NAME", Short: "Create a project that builds a WebAssembly function",
+		Use: "new NAME", Short: "Create a project for an app or a function",
 		Long: "Create a folder NAME with the source of a function in TypeScript, Go, Rust or C, its tests, the SDK, and a README.\n" +
 			"A TypeScript project needs \"npm install\" once. Apart from that, \"locus fn build\" needs no network.",
 		Example: "  locus fn new --app --lang ts shop\n  locus fn new --lang c counter && locus fn test counter",

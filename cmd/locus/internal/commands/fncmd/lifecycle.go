@@ -227,10 +227,18 @@ func functionRemove(env *cli.Env) *cobra.Command {
 			"are deleted; version numbers are not reused.",
 		Example: "  locus fn remove flights-delays@1\n  locus fn remove flights-delays", Args: cli.ExactArgs(1),
 	}
+	dry := cli.DryRunFlag(c)
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
 		name, version, err := cli.NameAndVersion(args[0])
 		return func(ctx context.Context, db *client.DB) (err error) {
-			if version != 0 {
+			if *dry {
+				d, err := db.DescribeFunction(ctx, name)
+				if err != nil {
+					return err
+				}
+				gone := slices.DeleteFunc(d.Versions, func(f client.FunctionInfo) bool { return version != 0 && (f.Version != version || f.Active) })
+				return env.Would(fmt.Sprintf("remove %s of function %q", output.Quantity(len(gone), "version"), name))
+			} else if version != 0 {
 				err = db.RemoveFunctionVersion(ctx, name, version)
 			} else {
 				_, err = db.RemoveFunction(ctx, name)

@@ -26,8 +26,10 @@ func functionRegister(env *cli.Env) *cobra.Command {
 		Long: "Store a WebAssembly module as the next version of all its functions, and activate them together: calls that begin\n" +
 			"afterwards run them, on every node. With NAME, register only that function, or give that name to the module's only one.\n" +
 			"Registering a module again adds no version, but activates those that it has, which rolls a deployment back.\n" +
-			"Versions before the latest ten are pruned, unless they are in use.",
-		Example: "  locus fn register app.wasm\n  locus fn register --inactive total total.wasm",
+			"For an app, use \"locus deploy\" instead.\n\n" +
+			"Versions before the latest ten are pruned, unless they are active, are needed for a rollback or a job, or have run in the last\n" +
+			"hour. Those that a task, trigger or schedule has named stay until \"locus fn remove\".",
+		Example: "  locus fn register app.wasm\n  locus fn register --inactive total total.wasm && locus fn run total@2 && locus fn activate total 2",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 || len(args) == 2 {
 				return nil

@@ -33,7 +33,7 @@ type importOptions struct {
 
 // keyFlags registers the flags that a table does not need, because it derives the keys.
 func (o *importOptions) keyFlags(f *pflag.FlagSet) {
-	f.StringVar(&o.key, "key", "", "how a record's key is built from its fields (required, except for exported records and dumps)")
+	f.StringVar(&o.key, "key", "", "a template that builds a record's key from its fields (required, except for exported records and dumps)")
 	f.BoolVar(&o.jsonKeys, "json-keys", false, `use the JSON of the _id or primary key as the key, so that 1 and "1" differ`)
 	f.BoolVar(&o.metadata, "metadata", false, "import the flags, revisions and leases of etcd or Consul as JSON instead of the values; use another keyspace")
 }

@@ -67,7 +67,8 @@ func TriggerCommand(env *cli.Env) *cobra.Command {
 		Long: "Call a read-write function for each change of --keyspace, or a part of it, from now on: exactly once, and in order for each\n" +
 			"key. Its argument is the change. It may write the group of the changed key, and send calls to other keys. A procedure\n" +
 			"gets the key as its home, and may write all its keyspaces. A change on which the function fails three times becomes\n" +
-			"a dead task (\"locus task list --dead\").",
+			"a dead task (\"locus task list --dead\"). The trigger ignores its own writes unless it is --recursive, but sees those of the\n" +
+			"messages that it sends. In a loop of triggers and messages, the 17th call fails.",
 		Example: "  locus trigger create by-email index -k users --previous\n  locus trigger create stock reserve@2 -k orders --where 'status == \"new\"'",
 		Args:    cli.ExactArgs(2),
 	}
@@ -94,7 +95,10 @@ func ScheduleCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "create NAME FUNCTION[@VERSION] [ARG]", Short: "Call a function on a key at the times of a cron expression",
 		Long: "Call a read-write function or a procedure on --key once at each time that matches --cron. After an outage it runs once\n" +
-			"for all the times that it has missed. Times are UTC, unless the expression begins with a time zone.",
+			"for all the times that it has missed. Times are UTC, unless the expression begins with a time zone.\n\n" +
+			"An expression with six fields begins with the second. Only one of the two day fields has to match, unless one begins with *.\n" +
+			"A time that daylight saving skips is due right after the gap, and one that occurs twice is due only once. So */5 * * * *\n" +
+			"pauses for an hour each autumn in such a zone, while @every 5m does not.",
 		Example: "  locus schedule create ticks counter 1 --key ticks --cron '@every 10s'\n" +
 			"  locus schedule create nightly tidy -k users --key tidy --cron 'CRON_TZ=Europe/Berlin 30 2 * * *'",
 		Args: func(c *cobra.Command, args []string) error {
@@ -134,7 +138,13 @@ func WindowCommand(env *cli.Env) *cobra.Command {
 		Use: "create NAME", Short: "Aggregate the puts of a keyspace over windows of time, into another keyspace",
 		Long: "Group the puts of --keyspace, or a part of it, by --group and by time, and put the aggregates of each group and window into\n" +
 			"--into, about a second after the window's end: as JSON, under a key like shop-7/2026-01-02T15:00:00Z. A put's time is that\n" +
-			"of its commit, or the field --time.",
+			"of its commit, or the field --time. The command warns if another job writes to --into.\n\n" +
+			"Values that print the same, such as \"7\" and 7, form one group, and a missing value is null. In a key, / becomes %2F and % becomes\n" +
+			"%25. A value of the wrong type counts as missing, and \"locus job show\" lists its put as invalid. A put is skipped if its group\n" +
+			"exceeds 1 KiB, or if its time is missing or more than a year ahead. It counts in at most 60 sliding windows. A window has no\n" +
+			"result if it has no puts or is open when the job is canceled, and one with \"error\" if its state exceeds 256 KiB.\n\n" +
+			"To backfill old data, choose a --lateness that covers it, and write in time order. Recreate such a job with --existing, or a\n" +
+			"late put replaces an earlier job's result with one computed from that put alone.",
 		Example: "  locus window create sales -k orders --into stats --size 1m --group shop --agg 'count(), sum(total)'\n" +
 			"  locus window create delays -k flights --into hourly --size 1h --time date --lateness 36500d --agg 'mean(delay)' --existing",
 		Args: cli.ExactArgs(1),

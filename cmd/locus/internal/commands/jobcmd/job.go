@@ -320,7 +320,7 @@ func JobCommand(env *cli.Env) *cobra.Command {
 		})
 		return c
 	}
-	return cli.CommandGroup("job", "List, pause, resume, cancel and delete jobs",
+	return cli.CommandGroup("job", "List, pause, resume and cancel background jobs (for the jobs of a queue, see queue)",
 		"  locus job list\n  locus job resume users-v2 --version 3",
 		jobList(env),
 		simple("show", "Print a job's definition and progress", func(j *client.Job, ctx context.Context) error { return showJob(ctx, env, j) }),

@@ -46,7 +46,10 @@ func webhookCommand(env *cli.Env) *cobra.Command {
 			"resumes from it, on any machine, within an hour. A second process stands by, and takes over if the first is unresponsive.\n" +
 			"Only the scheme and the host of the URL are stored or printed. Other users of a machine can read command lines: pass\n" +
 			"secrets with LOCUS_WEBHOOK_URL and --header-file.\n\n" +
-			"With --secret-file or LOCUS_WEBHOOK_SECRET, requests are signed as Standard Webhooks describes. Status 410 pauses the job.\n\n" +
+			"With --secret-file or LOCUS_WEBHOOK_SECRET, requests are signed as Standard Webhooks describes. Status 410 pauses the job.\n" +
+			"Create a secret with: echo \"whsec_$(openssl rand -base64 32)\". The file is read for every request, and can hold a second secret\n" +
+			"during a rotation. Use --batch 1 if the receiver expects a single JSON document or deduplicates by webhook-id: the ID is a hash\n" +
+			"of the sink's name and the body, so it changes if a restarted sink forms different batches.\n\n" +
 			"A batch ends at --batch changes or 512 KiB, and is split in half after status 400, 413 or 422. Retries back off from\n" +
 			"0.2 s to 30 s, or follow Retry-After for up to 10 minutes. HTTPS_PROXY and HTTP_PROXY apply, and a user name and\n" +
 			"password in the URL are sent with basic authentication.\n\n" +

@@ -116,14 +116,21 @@ func taskChange(env *cli.Env, verb, short string, state client.TaskState, change
 	c.Flags().BoolVar(&all, "all", false, fmt.Sprintf("all %s tasks of the keyspace", state))
 	var keys cli.SpanFlags
 	keys.Register(c)
+	dry := cli.DryRunFlag(c)
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		span, err := keys.SpanToChange(env)
-		if !all && slices.ContainsFunc([]string{"prefix", "start", "end"}, c.Flags().Changed) {
-			err = errors.New("--prefix, --start and --end require --all")
+		if !all && (*dry || slices.ContainsFunc([]string{"prefix", "start", "end"}, c.Flags().Changed)) {
+			err = errors.New("--dry-run, --prefix, --start and --end require --all")
 		}
 		return func(ctx context.Context, db *client.DB) error {
 			if all {
-				return changeAllTasks(ctx, env, db, span, state, change)
+				ids, err := taskIDs(ctx, db.Keyspace(env.Keyspace), span, state)
+				if err != nil {
+					return err
+				} else if *dry {
+					return env.Would(verb + " " + output.Quantity(len(ids), "task"))
+				}
+				return changeAllTasks(ctx, env, db, ids, change)
 			}
 			for _, id := range args {
 				changed, err := change(db, ctx, id)
@@ -140,18 +147,22 @@ func taskChange(env *cli.Env, verb, short string, state client.TaskState, change
 	return c
 }
 
-// changeAllTasks changes the tasks of a span that have a state, in the order of their list, and prints their number.
-func changeAllTasks(ctx context.Context, env *cli.Env, db *client.DB, span func(*client.Keyspace) client.Span, state client.TaskState, change taskChanger) error {
-	ks := db.Keyspace(env.Keyspace)
-	var ids []string // all are listed first, so that a task that fails again at once is not retried twice
+// taskIDs lists the tasks of a span that have a state.
+func taskIDs(ctx context.Context, ks *client.Keyspace, span func(*client.Keyspace) client.Span, state client.TaskState) (ids []string, _ error) {
 	for t, err := range ks.TasksIn(ctx, span(ks), state == client.TaskDead) {
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if t.State == state {
 			ids = append(ids, t.ID)
 		}
 	}
+	return ids, nil
+}
+
+// changeAllTasks changes tasks in order, and prints their number. It takes a complete list, so that a task that fails again
+// at once is not retried twice.
+func changeAllTasks(ctx context.Context, env *cli.Env, db *client.DB, ids []string, change taskChanger) error {
 	var count int64
 	for i, id := range ids {
 		changed, err := change(db, ctx, id)

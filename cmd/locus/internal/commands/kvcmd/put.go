@@ -227,7 +227,13 @@ func DeleteCommand(env *cli.Env) *cobra.Command {
 	span := jobcmd.DeleteSpan(env, c, &part, &job)
 	list := overKeys(env, func(args []string) (cli.Action, error) {
 		opts, err := cond.options(c)
+		if err == nil && cli.IsDryRun(c) && (len(opts) > 0 || cond.exists) {
+			err = errors.New("--dry-run cannot be combined with a condition")
+		}
 		return func(ctx context.Context, db *client.DB) error {
+			if cli.IsDryRun(c) {
+				return previewKeys(ctx, env, db.Keyspace(env.Keyspace), args)
+			}
 			for list, err := range env.KeyLists(ctx, args) {
 				if err != nil {
 					return err
@@ -243,8 +249,6 @@ func DeleteCommand(env *cli.Env) *cobra.Command {
 		switch {
 		case !asJob() && job != (jobcmd.Flags{}):
 			return cli.Usage(errors.New("--job, --rate and --detach require --prefix, --start, --end or --where"))
-		case !asJob() && cmd.Flags().Changed("dry-run"):
-			return cli.Usage(errors.New("--dry-run requires --prefix, --start, --end or --where instead of keys"))
 		case !asJob():
 			return list(cmd, args)
 		}
@@ -254,6 +258,22 @@ func DeleteCommand(env *cli.Env) *cobra.Command {
 		return span(cmd, args)
 	}
 	return c
+}
+
+// previewKeys prints how many of the keys exist.
+func previewKeys(ctx context.Context, env *cli.Env, ks *client.Keyspace, args []string) error {
+	found := 0
+	for list, err := range env.KeyLists(ctx, args) {
+		if err != nil {
+			return err
+		}
+		items, err := ks.GetMany(ctx, list)
+		if err != nil {
+			return err
+		}
+		found += len(slices.DeleteFunc(items, func(item client.Item) bool { return item.Value == nil }))
+	}
+	return env.Would(fmt.Sprintf("delete %s in keyspace %q", output.Quantity(found, "record"), ks.Name()))
 }
 
 // deleteKeys deletes some keys concurrently, and reports on them in their order. If existing is set, a key that does not

@@ -36,7 +36,14 @@ lock's name and keyspace in LOCUS_LOCK_NAME and LOCUS_LOCK_KEYSPACE. Its standar
 are passed through.
 
 If the lock may be lost, the command and its descendants get SIGTERM, and SIGKILL after --kill-after; the exit status is
-then 1. This also happens if locus is killed or suspended. If the lock is still held after --wait, the exit status is 4.`,
+then 1. This also happens if locus is killed or suspended. If the lock is still held after --wait, the exit status is 4.
+
+A longer --kill-after can let the processes overlap with the next holder. Those of other users cannot be stopped, and orphans are
+found only on Linux. SIGKILL to the whole process group spares those that have left it. If the command finishes by itself, its
+background processes continue without the lock. To interrupt the command, signal locus or its process group, but not also the
+process lock-watchdog, as "kill $(pidof locus)" does: the signal is then not forwarded.
+
+To list locks, or to acquire and release one in separate steps, use "locus locks".`,
 		Example: "  locus lock migrations -- ./migrate.sh\n  locus lock nightly --wait 0 --ttl 1m -- make report",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 2 || cmd.ArgsLenAtDash() != 1 || args[0] == "" {

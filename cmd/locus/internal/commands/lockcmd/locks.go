@@ -17,7 +17,7 @@ import (
 
 // LocksCommand returns "locus locks". Its verbs can't belong to "locus lock", for which any word is the name of a lock.
 func LocksCommand(env *cli.Env) *cobra.Command {
-	return cli.CommandGroup("locks", "List, acquire, renew and release distributed locks",
+	return cli.CommandGroup("locks", "List, acquire, renew and release locks (to run a command under one, see lock)",
 		"  locus locks list\n  token=$(locus locks acquire nightly --ttl 10m)\n  locus locks release nightly \"$token\"",
 		listCommand(env), acquireCommand(env), renewCommand(env), releaseCommand(env))
 }

@@ -19,8 +19,8 @@ func KeyspaceDescribe(env *cli.Env) *cobra.Command {
 		Long: `Print what a keyspace contains: the parts of its keys, the fields of its values, how many records have each, their types,
 their minimum and maximum, and examples. Names are printed as the expressions of "locus query" expect them.
 
-The nodes examine about 10,000 records, at places that are spread over all ranges. If there are more, the output says so:
-counts are then fractions of the sample, and a rare field may be missing.`,
+The nodes examine about 10,000 records or 64 MB, at places that are spread over all ranges. If there are more, the output says so:
+counts are then fractions of the sample, and a rare field or an extreme value may be missing.`,
 		Example: "  locus keyspace describe flights\n  locus keyspace describe flights -o json", Args: cli.ExactArgs(1),
 	}
 	cli.WithCSV(c)

@@ -73,7 +73,11 @@ ordered first. Standard output has only the result; notes about it go to standar
 
 --join matches each record with the records of another keyspace, whose fields are a.city and a.key. With --map the records are the outputs
 of a function. --into writes the rows into a keyspace, each exactly once, as a job that continues if the command is interrupted. The nodes
-spill to disk when a sort does not fit in memory. See docs/guide/dataflow.md.`,
+spill to disk when a sort does not fit in memory. See docs/guide/dataflow.md.
+
+Cached columns may take half of a node's --scan-cache-bytes, and results a quarter. The result of a chunk is not cached if the chunk
+lies only partly within the span, if a function writes to its log, or if the result exceeds both 4 KiB and a sixteenth of the
+records' size. Joins and queries with more than 64 fields are slower, because they process one record at a time.`,
 		Example: "  locus query -k flights --key origin/date/seq --group origin --agg 'count(), mean(delay), p95(delay)' --top 10\n" +
 			"  locus query -k flights --where 'delay > 15 and destination in [\"JFK\", \"LAX\"]' --group destination --top 10 --by 'count()'\n" +
 			"  locus query -k flights --group origin --agg 'max(delay) - min(delay) as spread' --having 'count() > 100' --top 10 --offset 10\n" +

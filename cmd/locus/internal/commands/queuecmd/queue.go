@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -172,11 +173,15 @@ func removeCommand(env *cli.Env, verb, short string, remove func(*queue.Queue, c
 		Example: fmt.Sprintf("  locus queue %s mail --all", verb),
 	}
 	all := c.Flags().Bool("all", false, "all dead letters of the queue, instead of IDs")
+	dry := cli.DryRunFlag(c)
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		if *all == (len(args) > 1) {
 			return nil, errors.New("give either the IDs of dead letters or --all")
 		}
 		return onQueue(env, args[0], queue.Options{}, func(ctx context.Context, _ *client.DB, q *queue.Queue) error {
+			if *dry {
+				return previewLetters(ctx, env, q, verb, args[1:])
+			}
 			for _, id := range args[1:] {
 				if err := remove(q, ctx, id); err != nil {
 					return fmt.Errorf("%.64q: %w", id, err)
@@ -197,4 +202,17 @@ func removeCommand(env *cli.Env, verb, short string, remove func(*queue.Queue, c
 		})
 	})
 	return c
+}
+
+// previewLetters counts the dead letters that have one of the IDs, or all if there are no IDs.
+func previewLetters(ctx context.Context, env *cli.Env, q *queue.Queue, verb string, ids []string) error {
+	found := 0
+	for l, err := range q.DeadLetters(ctx) {
+		if err != nil {
+			return err
+		} else if len(ids) == 0 || slices.Contains(ids, l.ID) {
+			found++
+		}
+	}
+	return env.Would(verb + " " + output.Quantity(found, "dead letter"))
 }

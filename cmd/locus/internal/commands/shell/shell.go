@@ -29,10 +29,14 @@ func Command(env *cli.Env, newRoot func(*cli.Env) *cobra.Command) *cobra.Command
 		Use: "shell", Short: "Run commands at a prompt, with history, completion and help",
 		Long: `Run the commands of locus at a prompt, without "locus" in front, over one connection. The prompt shows the current keyspace:
 "use NAME" chooses another one, and "set" changes the defaults of --output, --timeout and the other shared flags.
+"set timing on" shows how long commands take. Commands cannot read standard input, so pass a file instead of "-".
 
 Words are quoted as in a POSIX shell, but nothing in them is expanded. "scan | less" sends the output to another program. A "#"
-begins a comment. Other operators of shells, such as ";" and ">", are errors unless they are quoted, and so are O'Brien and {"a":1}.
-Tab completes, Ctrl-R searches the history, Ctrl-C ends a command, Ctrl-D ends the shell. Lines that begin with a space are not kept.
+begins a comment. Other operators of shells, such as ";" and ">", are errors unless they are quoted, and so are O'Brien, {"a":1}, C:\new,
+invisible characters, and typographic quotes or dashes. A quoted value can span 1,000 lines, none of which may look like a command.
+
+Tab completes, Ctrl-R searches the history, Ctrl-C ends a command, Ctrl-D ends the shell. The history omits lines that begin with a space
+or contain a token. It is in $XDG_STATE_HOME/locus (~/.local/state/locus), or on macOS in ~/Library/Application Support/locus.
 
 At a terminal, deleting or expiring a span and dropping a keyspace show a preview and ask for confirmation.
 

@@ -60,12 +60,25 @@ func checkCommand(env *cli.Env, verb, short string, survey func(*tables.Table, c
 	}
 }
 
+func repairCommand(env *cli.Env) *cobra.Command {
+	c := checkCommand(env, "repair", "Correct the indexes, and quarantine bad records", (*tables.Table).Repair)
+	dry, repair := c.Flags().Bool("dry-run", false, `run "table check" instead; change nothing`), c.RunE
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if *dry {
+			return checkCommand(env, "check", "", (*tables.Table).Check).RunE(c, args)
+		}
+		return repair(c, args)
+	}
+	return c
+}
+
 func quarantineCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "quarantine TABLE", Short: "Print the records that a repair has moved out of a table", Args: cli.ExactArgs(1),
 		Example: "  locus table quarantine people\n  locus table quarantine people --discard > removed.jsonl",
 	}
 	discard := c.Flags().Bool("discard", false, "delete each record for good after printing it")
+	dry := cli.DryRunFlag(c)
 	c.RunE = env.WithoutDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, _ []string) error {
 		run := tableclient.Runner(db)
 		return run.View(ctx, func(r txn.Reader) error {
@@ -76,7 +89,7 @@ func quarantineCommand(env *cli.Env) *cobra.Command {
 						output.Value
 					}{tables.FormatKey(record.Key), output.NewValue(record.Value)})
 				}
-				if err == nil && *discard {
+				if err == nil && *discard && !*dry {
 					err = run.Transact(ctx, func(tx txn.Tx) error { return t.Discard(tx, record) })
 				}
 				if err != nil {

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
+	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
 	"github.com/locuskv/locus/internal/admin/tableclient"
 	"github.com/locuskv/locus/internal/structures/tables"
@@ -192,12 +194,28 @@ func changeCommand(env *cli.Env, use, short, example string, change action) *cob
 }
 
 func dropIndexCommand(env *cli.Env) *cobra.Command {
-	return changeCommand(env, "drop-index TABLE INDEX", "Remove an index", "drop-index people by-city",
-		func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
-			run, done := counting(env, db, "deleting entries")
-			defer done()
-			return t.DropIndex(ctx, run, args[0])
-		})
+	c := &cobra.Command{
+		Use: "drop-index TABLE INDEX", Short: "Remove an index", Example: "  locus table drop-index people by-city", Args: cli.ExactArgs(2),
+	}
+	dry := cli.DryRunFlag(c)
+	c.RunE = env.WithoutDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
+		if *dry {
+			s, err := tableclient.Describe(ctx, db, t)
+			if err != nil {
+				return err
+			} else if !slices.ContainsFunc(s.Indexes, func(x tables.Index) bool { return x.Name == args[0] }) {
+				return env.Would()
+			}
+			return env.Would(fmt.Sprintf("drop index %q of table %q", args[0], t.Name()))
+		}
+		run, done := counting(env, db, "deleting entries")
+		err := t.DropIndex(ctx, run, args[0])
+		if done(); err != nil {
+			return err
+		}
+		return show(ctx, env, db, t)
+	}))
+	return c
 }
 
 func protectCommand(env *cli.Env) *cobra.Command {
@@ -232,18 +250,46 @@ func alterCommand(env *cli.Env) *cobra.Command {
 }
 
 func dropCommand(env *cli.Env) *cobra.Command {
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use: "drop TABLE", Short: "Delete a table with its records", Args: cli.ExactArgs(1),
 		Long: "Delete a table with its records. After an error, run the command again to continue. A partitioned table is deleted\n" +
 			"record by record. The name box:* stands for all tables of box, which are deleted at once with their keyspaces.",
-		Example: "  locus table drop people\n  locus table drop 'box:*'",
-		RunE: env.WithoutDeadline(cli.Named(func(ctx context.Context, db *client.DB, name string) error {
-			if err := confirm(ctx, env, "would drop "+text(name)+" with all its records"); err != nil {
-				return err
-			}
-			return tableclient.DropNamed(ctx, db, name)
-		})),
+		Example: "  locus table drop people --dry-run\n  locus table drop 'box:*'",
 	}
+	dry := cli.DryRunFlag(c)
+	c.RunE = env.WithoutDeadline(cli.Named(func(ctx context.Context, db *client.DB, name string) error {
+		if *dry {
+			return tableclient.View(ctx, db, 0, func(r txn.Reader) error { return previewDrop(env, r, name) })
+		}
+		if err := confirm(ctx, env, "would drop "+text(name)+" with all its records"); err != nil {
+			return err
+		}
+		return tableclient.DropNamed(ctx, db, name)
+	}))
+	return c
+}
+
+// previewDrop prints the tables that a name stands for, with their numbers of records.
+func previewDrop(env *cli.Env, r txn.Reader, name string) error {
+	t, err := tables.Open(name)
+	listed, steps := []tables.Listed{{Table: t}}, []string{}
+	if keyspace, all := strings.CutSuffix(name, ":*"); all {
+		if listed, err = tables.PartitionedTables(r, keyspace); err == nil && len(listed) == 0 {
+			err = fmt.Errorf("keyspace %q has no partitioned tables", keyspace)
+		}
+		steps = append(steps, fmt.Sprintf("drop keyspace %q with its indexes", keyspace))
+	}
+	if err != nil {
+		return err
+	}
+	for _, t := range listed {
+		n, err := t.Count(r, tables.Query{})
+		if err != nil {
+			return tableclient.Explain(t.Table, err)
+		}
+		steps = append(steps, fmt.Sprintf("drop table %q with %s", t.Name(), output.Quantity(n, "record")))
+	}
+	return env.Would(steps...)
 }
 
 // confirm asks the user of the interactive shell.

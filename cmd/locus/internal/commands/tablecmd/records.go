@@ -235,7 +235,8 @@ func deleteCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "delete TABLE [KEY...]", Short: "Delete a record, or all that a scan or a condition selects", Args: cobra.MinimumNArgs(1),
 		Long: "Delete a record. " + keyHelp + "\nWith --all, delete the records that locus table scan prints for the same values and flags, in many transactions.\n" +
-			"With --where, each transaction checks the condition again. If the command is interrupted, repeat it.",
+			"With --where, each transaction checks the condition again. If the command is interrupted, repeat it. A condition about\n" +
+			"which a query would warn is refused, so write an optional field that perhaps no record has as value.pinned.",
 		Example: "  locus table delete people 1\n  locus table delete box:seats acme --all\n  locus table delete box:seats acme --where 'buyer == $b' --param b=ann",
 	}
 	query, all := queryFlags(c), c.Flags().Bool("all", false, "delete all records that the values and the other flags select")
@@ -250,7 +251,7 @@ func deleteCommand(env *cli.Env) *cobra.Command {
 	}
 	byCondition := env.Guard(c, describe, env.WithChosenDeadline, func(args []string) (_ cli.Action, err error) {
 		if len(args) > 2 || slices.Contains(args, "") || *all || changed(scanFlags...) || !changed("where") {
-			return nil, errors.New("--dry-run and parameters need --where, which takes a partition but no key, --all, --index or bounds")
+			return nil, errors.New("parameters need --where, which takes a partition but no key, --all, --index or bounds")
 		}
 		d.Table, err = tables.Open(args[0])
 		scope, unknown := env.Scope(args[0], strings.Join(args[1:], ""))
@@ -261,11 +262,13 @@ func deleteCommand(env *cli.Env) *cobra.Command {
 		}, cmp.Or(err, unknown)
 	})
 	byKey := env.WithChosenDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
-		if *all {
-			return deleteAll(ctx, env, db, t, query(args))
-		}
-		if len(args) == 0 || changed(scanFlags...) {
+		switch {
+		case !*all && (len(args) == 0 || changed(scanFlags...)):
 			return cli.Usage(errors.New("give the record's key and no other flags, or add --all"))
+		case cli.IsDryRun(c):
+			return tableclient.View(ctx, db, 0, func(r txn.Reader) error { return previewDelete(env, r, t, query(args), *all) })
+		case *all:
+			return deleteAll(ctx, env, db, t, query(args))
 		}
 		found, err := tableclient.WriteKey(ctx, db, txops.Op{Op: "table.delete", Table: t.Name()}, values(args))
 		if err == nil && string(found) != "true" {
@@ -274,12 +277,27 @@ func deleteCommand(env *cli.Env) *cobra.Command {
 		return err
 	}))
 	c.RunE = func(c *cobra.Command, args []string) error {
-		if changed("where", "param", "params", "dry-run") {
+		if changed("where", "param", "params") {
 			return byCondition(c, args)
 		}
 		return byKey(c, args)
 	}
 	return c
+}
+
+// previewDelete prints how many records a query selects. Unless all is set, the query must have a whole primary key.
+func previewDelete(env *cli.Env, r txn.Reader, t *tables.Table, q tables.Query, all bool) error {
+	s, err := t.Describe(r)
+	if err != nil {
+		return err
+	} else if !all && len(q.Equal) != len(s.Key) {
+		return cli.Usage(fmt.Errorf("give a value for each field of the key %s, or add --all", fieldsText(s.Key)))
+	}
+	n, err := t.Count(r, q)
+	if err != nil {
+		return err
+	}
+	return env.Would(fmt.Sprintf("delete %s of table %q", output.Quantity(n, "record"), t.Name()))
 }
 
 func deleteAll(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table, q tables.Query) error {

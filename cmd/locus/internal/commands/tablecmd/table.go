@@ -29,7 +29,7 @@ func Command(env *cli.Env, importCommand *cobra.Command) *cobra.Command {
 		updateCommand(env), deleteCommand(env), getCommand(env), scanCommand(env), countCommand(env), importCommand,
 		addIndexCommand(env), dropIndexCommand(env), protectCommand(env), unprotectCommand(env),
 		checkCommand(env, "check", "Compare the records with the indexes", (*tables.Table).Check),
-		checkCommand(env, "repair", "Correct the indexes, and quarantine bad records", (*tables.Table).Repair), quarantineCommand(env))
+		repairCommand(env), quarantineCommand(env))
 	names := env.CompleteNames(func(ctx context.Context, db *client.DB) (names []string, _ error) {
 		all, err := tableclient.List(ctx, db, cli.CompletionLimit)
 		for _, t := range all {
