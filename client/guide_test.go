@@ -26,10 +26,13 @@ import (
 var goBlock = regexp.MustCompile("(?s)```go\n(.*?)```")
 
 // TestClientGuideShowsTestedCode checks that every Go block of the guides to the client and its libraries appears
-// verbatim in this file.
+// verbatim in this file, or in the main function of examples/square.
 func TestClientGuideShowsTestedCode(t *testing.T) {
 	source, err := os.ReadFile("guide_test.go")
 	require.NoError(t, err)
+	square, err := os.ReadFile("../examples/square/main.go")
+	require.NoError(t, err)
+	source = append(source, strings.ReplaceAll(string(square), "\n\t", "\n")...)
 	for _, page := range []string{"go-client.md", "transactions.md", "tables.md", "locks.md", "queues.md"} {
 		guide, err := os.ReadFile("../docs/guide/" + page)
 		require.NoError(t, err)
@@ -96,8 +99,8 @@ func TestLibraryGuides(t *testing.T) {
 
 		require.NoError(t, publish(ctx, db, []byte("sold out")))
 
-		require.NoError(t, queue.CreateKeyspace(ctx, db, "queues"))
-		mail, err := queue.Open(ctx, db, "queues", "mail", queue.Options{})
+		require.NoError(t, queue.CreateKeyspace(ctx, db, "shop"))
+		mail, err := queue.Open(ctx, db, "shop", "mail", queue.Options{})
 		require.NoError(t, err)
 		defer mail.Close()
 		_, err = mail.Enqueue(ctx, []byte("ann@example.com"))
@@ -239,7 +242,7 @@ func publish(ctx context.Context, db *client.DB, report []byte) error {
 }
 
 func countMail(ctx context.Context, db *client.DB) error {
-	q, err := queue.Open(ctx, db, "queues", "mail", queue.Options{})
+	q, err := queue.Open(ctx, db, "shop", "mail", queue.Options{})
 	if err != nil {
 		return err
 	}

@@ -15,7 +15,6 @@ import (
 )
 
 func TestJobsPage(t *testing.T)     { playPage(t, "guide/jobs.md") }
-func TestTablesPage(t *testing.T)   { playPage(t, "guide/tables.md") }
 func TestDataflowPage(t *testing.T) { playPage(t, "guide/dataflow.md") }
 func TestImportPage(t *testing.T)   { playPage(t, "guide/import.md") }
 

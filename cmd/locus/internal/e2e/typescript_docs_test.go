@@ -16,8 +16,7 @@ import (
 )
 
 func TestAppsGuide(t *testing.T) {
-	followGuide(t, "apps.md", "npm install zod\n```", "shop", `npm install --prefer-offline --no-audit zod
-		locus table create seats --key id:integer; locus table insert seats '{"id":1,"buyer":"eve"}'`)
+	followGuide(t, "apps.md", "npm install zod\n```", "shop", "npm install --prefer-offline --no-audit zod")
 }
 
 // TestTypeScriptGuide also checks the types of the functions that test the SDK.
@@ -27,6 +26,10 @@ func TestTypeScriptGuide(t *testing.T) {
 
 func TestViewsGuide(t *testing.T) {
 	followGuide(t, "views.md", "named `blog`:", "blog", "npm run check")
+}
+
+func TestTablesGuide(t *testing.T) {
+	followGuide(t, "tables.md", "named `crm`:", "crm", "npm run check")
 }
 
 // followGuide puts a guide's functions and tests into a new project. It runs the commands in prepare and those that follow
