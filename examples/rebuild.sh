@@ -106,7 +106,8 @@ clang_version=""
 if have_clang; then
 	clang_version=$(clang -dumpversion)
 	if ! differing_version clang "$clang_version"; then
-		for source in examples/guests/c/*.c udf/wasm/testdata/*.c bench/functions/guests/*.c bench/salesapp/guest/*.c; do
+		for source in examples/guests/c/*.c udf/wasm/testdata/*.c bench/functions/guests/*.c bench/salesapp/guest/*.c \
+			bench/internal/listapp/guest/*.c; do
 			build_c "$source" "${source%.c}.wasm"
 		done
 		build_adapter cmd/locus/internal/build/jsbuild/adapter

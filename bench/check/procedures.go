@@ -33,35 +33,52 @@ func callProcedure[Out any](ctx context.Context, w *worker, name string, home pl
 	return r, o
 }
 
-// callOnLists runs steps as the named procedure, and records them with the client and call of x. All runs append the same
-// numbers, so a second commit shows as a duplicate.
+// callOnLists runs steps as the named native procedure.
 func (w *worker) callOnLists(ctx context.Context, x history.Transaction, name string, home place, plan []plannedStep) {
-	t := w.load.transactions
+	numbers := w.load.transactions.numbersFor(plan)
 	steps := make([]native.ListStep, len(plan))
 	for i, s := range plan {
-		if steps[i].List = s.list.portable(w.load.scratch); s.appends {
-			steps[i].Append = t.number.Add(1)
-		}
+		steps[i] = native.ListStep{List: s.list.portable(w.load.scratch), Append: numbers[i]}
 	}
 	r, o := callProcedure[[]string](ctx, w, name, home, steps)
+	x.Via = viaNative
+	w.recordCall(x, plan, numbers, r.Value, o, w.load.transactions.record)
+}
+
+// numbersFor returns the number that each step of a procedure appends, or 0. All runs of a call append the same numbers,
+// so a second commit shows as a duplicate.
+func (t *transactions) numbersFor(plan []plannedStep) []uint64 {
+	numbers := make([]uint64, len(plan))
+	for i, s := range plan {
+		if s.appends {
+			numbers[i] = t.number.Add(1)
+		}
+	}
+	return numbers
+}
+
+// recordCall records a call with the client, call and route of x. If it was acknowledged, found has what each step read.
+func (w *worker) recordCall(x history.Transaction, plan []plannedStep, numbers []uint64, found []string, o outcome, record func(history.Transaction)) {
 	switch x.Return = w.load.clock.Now(); {
 	case o == ambiguous:
 		x.Outcome = history.Indeterminate
 	case o == refused:
 		x.Outcome = history.Aborted
-	case len(r.Value) != len(plan):
-		w.load.fail(violates(home.String(), "a procedure of %d steps returned %q", len(plan), r.Value))
+	case len(found) != len(plan):
+		w.load.fail(violates(plan[0].list.String(), "a call of %d steps returned %q", len(plan), found))
 		return
+	default:
+		w.load.transactions.count(func(c *TransactionCounts) { c.Routes.add(x.Via) })
 	}
 	for i, s := range plan {
 		if o == acknowledged {
-			read, err := readStep(s.list, r.Value[i])
+			read, err := readStep(s.list, found[i])
 			w.load.failOnViolation(err)
 			x.Steps = append(x.Steps, read)
 		}
 		if s.appends {
-			x.Steps = append(x.Steps, history.Step{Key: s.list.String(), Append: steps[i].Append})
+			x.Steps = append(x.Steps, history.Step{Key: s.list.String(), Append: numbers[i]})
 		}
 	}
-	t.record(x)
+	record(x)
 }

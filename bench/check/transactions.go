@@ -12,8 +12,11 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/history"
+	"github.com/locuskv/locus/bench/internal/httpclient"
+	"github.com/locuskv/locus/bench/internal/listapp"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/table"
 )
 
 // txnKeyspaces are the keyspaces of the workloads for transactions. Each has accounts (accounts.go) and lists (lists.go).
@@ -23,13 +26,18 @@ var txnKeyspaces = [...]string{"check-txn-0", "check-txn-1"}
 // about five entries, and they must not crowd out the other workloads.
 const leastBetweenTransactions = 5 * time.Millisecond
 
-// place is a key in one of txnKeyspaces.
+// place is a key in one of txnKeyspaces, or a row if its keyspace is inApp.
 type place struct {
 	keyspace int
 	key      string
 }
 
-func (p place) String() string { return txnKeyspaces[p.keyspace] + ":" + p.key }
+func (p place) String() string {
+	if p.keyspace == inApp {
+		return listApp + ":" + p.key
+	}
+	return txnKeyspaces[p.keyspace] + ":" + p.key
+}
 
 func (p place) keyspaceIn(db conn) *client.Keyspace {
 	return db.Keyspace(txnKeyspaces[p.keyspace])
@@ -51,11 +59,14 @@ type transactions struct {
 	atHome     bool       // the nodes have the procedures with native.AtHome
 	queue      *queueLoad // nil if the nodes may lack the function of queues
 	tables     []*memberTable
+	rows       *table.Table[listapp.Row] // the lists of the app; nil: there is no app
+	http       *httpclient.Client        // nil: no list goes through HTTP
 
 	mu struct {
 		sync.Mutex
 		counts  TransactionCounts
 		history []history.Transaction // of the lists
+		views   []history.Transaction // see recordView
 	}
 }
 
@@ -70,6 +81,8 @@ type TransactionCounts struct {
 	Reruns    int64  `json:"reruns"`     // runs of a transaction's function after the first
 	Ambiguous int64  `json:"ambiguous"`  // may or may not have committed
 	Refused   int64  `json:"refused"`    // had no effect, according to the cluster
+	// Routes counts the operations on lists by the way in which they ran.
+	Routes RouteCounts `json:"list_routes"`
 	// Procedures counts acknowledged calls, and LeaseViews the checks of all leases. Both need cluster version 8.
 	Procedures int64 `json:"procedures"`
 	LeaseViews int64 `json:"lease_views"`
@@ -136,6 +149,9 @@ func (l *Load) StartTransactions(ctx context.Context) error {
 			return fmt.Errorf("creating the queue: %w", err)
 		}
 	}
+	if err := t.startRoutes(ctx, version.Number(s.Upgrade.Version)); err != nil {
+		return err
+	}
 	l.transactions = t
 	for i, w := range l.clients {
 		l.run(w.useAccounts, i)
@@ -182,11 +198,16 @@ func (w *worker) transact(ctx context.Context, what string, f func(*client.Tx) e
 		runs++
 		return f(tx)
 	})
+	return at, w.load.transactions.ended(what, runs, err), err
+}
+
+// ended counts a transaction whose function has run a number of times, and returns its outcome.
+func (t *transactions) ended(what string, runs int64, err error) outcome {
 	o, failed := refused, !errors.Is(err, errGiveUp)
 	if failed {
-		o = w.load.outcomeOf(what, err)
+		o = t.load.outcomeOf(what, err)
 	}
-	w.load.transactions.count(func(c *TransactionCounts) {
+	t.count(func(c *TransactionCounts) {
 		c.Reruns += max(0, runs-1)
 		if o == ambiguous {
 			c.Ambiguous++
@@ -194,8 +215,8 @@ func (w *worker) transact(ctx context.Context, what string, f func(*client.Tx) e
 			c.Refused++
 		}
 	})
-	w.load.failOnViolation(err)
-	return at, o, err
+	t.load.failOnViolation(err)
+	return o
 }
 
 // failOnViolation ends the load if err is a violation.
@@ -273,6 +294,9 @@ func (l *Load) judgeTransactions(ctx context.Context) error {
 			there[place{i, r.key}] = r.value
 		}
 	}
+	if err := t.scanRows(ctx, there); err != nil {
+		return err
+	}
 	return t.verify(there, call, l.clock.Now())
 }
 
@@ -288,8 +312,12 @@ func (t *transactions) verify(there map[place]string, call, answer history.Insta
 		delete(there, p)
 	}
 	for g := range t.generation() + 1 {
-		last := history.Transaction{Call: call, Return: answer}
-		for _, p := range listsOf(g) {
+		last := history.Transaction{Call: call, Return: answer, Via: viaFinalScan}
+		lists := listsOf(g)
+		if t.rows != nil {
+			lists = append(lists, rowsOf(g)...)
+		}
+		for _, p := range lists {
 			step, err := readStep(p, there[p])
 			if err != nil {
 				return err
@@ -305,8 +333,10 @@ func (t *transactions) verify(there map[place]string, call, answer history.Insta
 	err := history.CheckAppends(t.recorded())
 	if anomaly := new(history.AppendError); errors.As(err, &anomaly) {
 		return &Violation{Key: anomaly.Key, Reason: err}
+	} else if err != nil {
+		return err
 	}
-	return err
+	return t.checkViews()
 }
 
 // about returns the transactions on the lists of a key's generation. No transaction spans two generations.

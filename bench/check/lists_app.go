@@ -1,0 +1,107 @@
+package check
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+
+	"github.com/locuskv/locus/bench/history"
+	"github.com/locuskv/locus/bench/internal/httpclient"
+	"github.com/locuskv/locus/bench/internal/listapp"
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/table"
+	"github.com/locuskv/locus/tuple"
+)
+
+// The app's table has lists in several partitions, which it calls shards. The last one has a range of its own.
+const (
+	listApp      = "check-lists"
+	inApp        = len(txnKeyspaces) // the keyspace of a place that is a row
+	shards       = 3
+	rowsPerShard = 2
+)
+
+// rowsOf returns the app's lists of a generation.
+func rowsOf(generation int) (out []place) {
+	for i := range shards * rowsPerShard {
+		out = append(out, place{inApp, fmt.Sprintf("%s%d/%06d", listPrefix, i, generation)})
+	}
+	return out
+}
+
+func (p place) shard() int { return int(p.key[len(listPrefix)]-'0') / rowsPerShard }
+
+func (p place) row(numbers string) listapp.Row {
+	return listapp.Row{Name: p.key, Shard: p.shard(), Numbers: numbers}
+}
+
+// numbersOf is valueOf for a row.
+func numbersOf(row listapp.Row, err error) (string, error) {
+	if errors.Is(err, table.ErrNotFound) {
+		return "", nil
+	}
+	return row.Numbers, err
+}
+
+// inApp returns the name under which clients know a table or a function of the app.
+func (t *transactions) inApp(name string) string { return t.load.scratch.name(listApp) + ":" + name }
+
+// callApp calls a procedure or a view of the app, within one shard or across all, from Go or by HTTP.
+func (w *worker) callApp(ctx context.Context, x history.Transaction, rows []place, rng *rand.Rand) {
+	t := w.load.transactions
+	isView, byHTTP, reach := rng.IntN(3) == 0, t.http != nil && rng.IntN(2) == 0, listapp.Across
+	if rng.IntN(2) == 0 {
+		reach, rows = listapp.Within, rows[rng.IntN(shards)*rowsPerShard:][:rowsPerShard]
+	}
+	name, plan, record := listapp.Append+reach, planSteps(rows, rng), t.record
+	if isView {
+		name, plan, record = listapp.Read+reach, nil, t.recordView
+		for _, p := range rows {
+			plan = append(plan, plannedStep{list: p})
+		}
+	}
+	numbers, in := t.numbersFor(plan), listapp.Argument{Shard: rows[rng.IntN(len(rows))].shard()}
+	for i, s := range plan {
+		if in.Steps = append(in.Steps, s.list.row("")); s.appends {
+			in.Steps[i].Numbers = fmt.Sprint(numbers[i], " ")
+		}
+	}
+	var found []string
+	var err error
+	call := func(how httpclient.Repetition) (int, error) {
+		return t.http.Write(ctx, "/v1/call/"+t.inApp(name), in, &found, how)
+	}
+	switch {
+	case byHTTP && isView: // the clients send a key, but a view keeps no response
+		x.Via = viaAppViewByHTTP
+		_, err = call(httpclient.IfNeeded)
+	case byHTTP:
+		x.Via, err = viaAppByHTTP, t.writeByHTTP(plan[0].list, rng, call)
+	default:
+		if x.Via = viaApp; isView {
+			x.Via = viaAppView
+		}
+		found, err = client.NewFunc[listapp.Argument, []string](name).Call(ctx, w.db.App(w.db.name(listApp)), in)
+	}
+	w.recordCall(x, plan, numbers, found, t.ended(x.Via, 1, err), record)
+}
+
+// scanRows adds the app's lists to there. It reads them as plain records, so that it does not rely on the code of tables.
+func (t *transactions) scanRows(ctx context.Context, there map[place]string) error {
+	if t.rows == nil {
+		return nil
+	}
+	records, err := t.load.scanEqualReplicas(ctx, listApp)
+	for _, r := range records {
+		if key, _ := tuple.Unpack([]byte(r.key)); len(key) > 2 && key[1] == listapp.Table {
+			var row listapp.Row
+			if json.Unmarshal([]byte(r.value), &row) != nil {
+				return violates("", "the row %q holds %q", r.key, r.value)
+			}
+			there[place{inApp, row.Name}] += row.Numbers // a row that comes twice shows as a duplicate
+		}
+	}
+	return err
+}

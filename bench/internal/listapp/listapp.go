@@ -1,0 +1,54 @@
+// Package listapp is the app whose rows hold lists for "locus check". Its module is written in C, because a node then
+// compiles it in milliseconds.
+//
+// Each function takes an Argument, and returns the numbers that each step has found, as an array of strings.
+package listapp
+
+import (
+	"bytes"
+	"context"
+	_ "embed"
+
+	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/appclient"
+	"github.com/locuskv/locus/table"
+	"github.com/locuskv/locus/tuple"
+)
+
+// The names of the table and of the functions within the app. Append and Read get one of the suffixes Within and Across.
+const (
+	Table  = "lists"
+	Append = "append"  // a procedure
+	Read   = "read"    // a view
+	Within = "-within" // the function is confined to Argument.Shard, so it can run in that range
+	Across = "-across" // the function may use all shards
+)
+
+//go:embed guest/lists.wasm
+var module []byte
+
+// Row is a row of the table, which is partitioned by Shard. The module relies on the order of the fields.
+type Row struct {
+	Name    string `json:"name"`
+	Shard   int    `json:"shard"`
+	Numbers string `json:"numbers"`
+}
+
+// Argument is that of all functions. Each step reads a row, and then appends the step's Numbers to it, if it has any.
+type Argument struct {
+	Shard int   `json:"shard"` // where the call begins
+	Steps []Row `json:"steps"`
+}
+
+// Deploy deploys the app under a name, lets a range begin with the given shard, and returns the table.
+func Deploy(ctx context.Context, db *client.DB, name string, splitAt int) (*table.Table[Row], error) {
+	_, manifest, _ := bytes.Cut(module, []byte("\napp "))
+	definition, _, _ := bytes.Cut(manifest, []byte("\n"))
+	if _, err := appclient.Deploy(ctx, db, name, appclient.Module{Code: module, Definition: string(definition)}, appclient.Options{}); err != nil {
+		return nil, err
+	}
+	if _, err := db.Keyspace(name).Split(ctx, tuple.MustPack(splitAt)); err != nil {
+		return nil, err
+	}
+	return table.Define[Row](name+":"+Table, []string{"shard", "name"})
+}
