@@ -78,7 +78,8 @@ func (t *transactions) writeByHTTP(list place, rng *rand.Rand, write func(httpcl
 		t.count(func(c *TransactionCounts) { c.Routes.RepeatedKeys++ })
 	}
 	if errors.Is(err, httpclient.ErrCopiesDiffer) {
-		return &client.AmbiguousError{Cause: violates(list.String(), "%v", err)} // the history must not call it aborted
+		t.load.fail(violates(list.String(), "%v", err))
+		return &client.AmbiguousError{Cause: err} // the history must not call it aborted
 	}
 	return err
 }

@@ -46,11 +46,12 @@ type RouteCounts struct {
 }
 
 func (c *RouteCounts) add(via string) {
-	*map[string]*int64{
+	counts := map[string]*int64{
 		viaGo: &c.GoTransactions, viaGet: &c.Gets, viaSnapshot: &c.Snapshots, viaNative: &c.NativeProcedures,
 		viaCallback: &c.HTTPCallbacks, viaHTTPView: &c.HTTPViews, viaApp: &c.AppProcedures, viaAppView: &c.AppViews,
 		viaAppByHTTP: &c.HTTPAppProcedures, viaAppViewByHTTP: &c.HTTPAppViews,
-	}[via]++
+	}
+	*counts[via]++
 }
 
 // startRoutes deploys the app and finds the HTTP endpoints. Every release with apps also has dry runs and /v1/view.
