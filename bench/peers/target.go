@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -19,8 +20,7 @@ import (
 	"github.com/locuskv/locus/internal/base/retry"
 )
 
-// defaultConns is the number of connections to a server. With 256 clients on two cores, 4 and 16 connections were no
-// faster than 1, and usually slower.
+// defaultConns is the number of connections to a server, unless a comparison has found a better one.
 const defaultConns = 1
 
 // target is etcd under load. It uses several clients, each with one connection to each server.
@@ -87,13 +87,16 @@ func (t *target) limited(ctx context.Context) (context.Context, context.CancelFu
 	return context.WithTimeout(ctx, t.timeout)
 }
 
-// Get reads a key. etcd's reads are linearizable by default.
+// Get reads a key, or the version of the counter. etcd's reads are linearizable by default.
 func (t *target) Get(ctx context.Context, key []byte) ([]byte, bool, error) {
 	ctx, cancel := t.limited(ctx)
 	defer cancel()
 	r, err := t.client().Get(ctx, string(key))
 	if err != nil || len(r.Kvs) == 0 {
 		return nil, false, named(err)
+	}
+	if bytes.Equal(key, load.CounterKey) {
+		return strconv.AppendInt(nil, r.Kvs[0].Version, 10), true, nil
 	}
 	return r.Kvs[0].Value, true, nil
 }
@@ -125,14 +128,13 @@ const (
 	lastBackoff  = 2 * time.Second
 )
 
-// Increment reads the key and writes it if it is unchanged, until that succeeds, with a random pause after each
-// failure. Without pauses, 256 clients made 13 increments a second; with them, they make over 150. The reason is that
-// each successful attempt had to wait behind a queue of outdated ones.
+// Increment writes the key, whose version counts its writes. Unlike a compare-and-swap, that cannot conflict.
 func (t *target) Increment(ctx context.Context, key []byte) (int, error) {
-	return t.repeat(ctx, firstBackoff, func(ctx context.Context, c *clientv3.Client) (bool, error) { return swap(ctx, c, string(key)) })
+	return 1, t.Put(ctx, key, nil)
 }
 
-// Transfer exchanges the values of two keys if they are unchanged since it has read them, and repeats that as Increment does.
+// Transfer exchanges the values of two keys if they are unchanged since it has read them, until that succeeds. It pauses after
+// each failure, because a successful attempt would otherwise wait behind a queue of outdated ones.
 func (t *target) Transfer(ctx context.Context, from, to []byte) error {
 	_, err := t.repeat(ctx, firstBackoff, func(ctx context.Context, c *clientv3.Client) (bool, error) {
 		return exchange(ctx, c, string(from), string(to))
@@ -155,25 +157,6 @@ func (t *target) repeat(ctx context.Context, backoff time.Duration, try func(con
 		}
 		backoff = min(2*backoff, lastBackoff)
 	}
-}
-
-// swap makes one attempt. done is false if a concurrent write interfered.
-func swap(ctx context.Context, c *clientv3.Client, key string) (done bool, err error) {
-	r, err := c.Get(ctx, key)
-	if err != nil {
-		return false, err
-	}
-	var revision, old int64
-	if len(r.Kvs) > 0 {
-		revision = r.Kvs[0].ModRevision
-		if old, err = strconv.ParseInt(string(r.Kvs[0].Value), 10, 64); err != nil {
-			return false, err
-		}
-	}
-	txn, err := c.Txn(ctx).
-		If(clientv3.Compare(clientv3.ModRevision(key), "=", revision)).
-		Then(clientv3.OpPut(key, strconv.FormatInt(old+1, 10))).Commit()
-	return err == nil && txn.Succeeded, err
 }
 
 // exchange makes one attempt of a transfer. Both gets are in one request, so it takes two round trips, as on Locus.

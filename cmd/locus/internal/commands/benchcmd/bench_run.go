@@ -29,7 +29,7 @@ func benchRun(env *cli.Env) *cobra.Command {
 		Long: `Put a cluster under load, and measure rates and latencies. "bench load" must have written the keys.
 
 Workloads: put, get and scan (of 20 records; keys are chosen uniformly), mix (95% get, 5% put), counter (all clients
-increment one key: a function on Locus, compare and swap on etcd), transfer (a transaction reads two keys and writes both;
+increment one key: a function on Locus, the key's version on etcd), transfer (a transaction reads two keys and writes both;
 with an even number of ranges the keys are in different ranges), keyed-put (put, on Locus with idempotency keys),
 and YCSB's core workloads ycsb-a to ycsb-f. On Locus, insert-local and insert-global insert records of 512 tenants into a
 table with two indexes: the partitioned KEYSPACE-local:orders, or the plain KEYSPACE-global. They create it with as many
