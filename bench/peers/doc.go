@@ -5,7 +5,7 @@
 //	peers load    write the keys into etcd or, with --postgres, into PostgreSQL
 //	peers run     run a workload (bench/load) on either of them, and print the report as JSON
 //	peers watch   run a workload of watchers (bench/load/feedload) on etcd
-//	peers tpcc    load, run and check the TPC-C benchmark (bench/tpcc) on either of them
+//	peers tpcc    load, measure or check the TPC-C benchmark (bench/tpcc) on either of them
 //	peers tables  start Locus and PostgreSQL, and run the workloads on tables (internal/tableload) on both
 //
 // Users run "locus bench", which builds it and passes the flags on.

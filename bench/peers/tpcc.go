@@ -20,26 +20,27 @@ import (
 	"github.com/locuskv/locus/txn"
 )
 
-// runTPCC runs the TPC-C benchmark and prints the report as JSON.
+// runTPCC runs a step of the TPC-C benchmark, and prints the session as JSON.
 func runTPCC(ctx context.Context, args []string) (err error) {
 	var c peerConnection
 	f := flag.NewFlagSet("peers tpcc", flag.ContinueOnError)
 	c.flags(f)
-	o := tpcc.Defaults()
-	f.Func("options", "tpcc.Options as JSON", func(s string) error { return json.Unmarshal([]byte(s), &o) })
+	var session tpcc.Session
+	f.Func("session", "tpcc.Session as JSON", func(s string) error { return json.Unmarshal([]byte(s), &session) })
+	step := f.String("step", "", "populate, measure or check")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
 	var s tpcc.Store
 	if c.postgres != "" {
-		p, err := openPostgresTPCC(ctx, c.postgres, c.conns)
+		p, err := openPostgresTPCC(ctx, c.postgres, c.conns, tpcc.Step(*step))
 		if err != nil {
 			return err
 		}
 		defer p.pool.Close()
 		s = p
 	} else {
-		c.timeout = max(c.timeout, o.Deadline)
+		c.timeout = max(c.timeout, session.Options.Deadline)
 		var t *target
 		if t, err = c.connection.open(ctx); err != nil {
 			return err
@@ -47,11 +48,10 @@ func runTPCC(ctx context.Context, args []string) (err error) {
 		defer func() { err = errors.Join(err, t.close()) }()
 		s = &tpccStore{target: t}
 	}
-	report, err := tpcc.Run(ctx, s, o)
-	if err != nil {
+	if err := session.Do(ctx, s, tpcc.Step(*step)); err != nil {
 		return err
 	}
-	return json.NewEncoder(os.Stdout).Encode(report)
+	return json.NewEncoder(os.Stdout).Encode(session)
 }
 
 // tpccBackoff bounds the pause after the first conflict. With 32 terminals, etcd commits less with shorter pauses.

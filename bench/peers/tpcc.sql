@@ -6,7 +6,7 @@
 -- They cannot deadlock, because they take their locks in these orders:
 --
 --   new_order  stock by warehouse and item, district
---   payment    customer, district_total, warehouse
+--   payment    customer
 --   delivery   an advisory lock for the warehouse, the orders, customers
 --
 -- The busiest row comes last, because a lock is held until a standby has the commit.
@@ -25,8 +25,9 @@ CREATE TABLE district (
     w int, d int, ytd bigint, next_order int, tax int, name text, street1 text, street2 text, city text, state text, zip text,
     PRIMARY KEY (w, d)
 ) WITH (fillfactor = 10);
--- As in Locus, payments add to a total outside the district's row, so that they do not wait for new orders.
-CREATE TABLE district_total (w int, d int, added bigint, PRIMARY KEY (w, d)) WITH (fillfactor = 10);
+-- As in Locus, payments add to totals outside the rows of the district and the warehouse, and do not wait for each other
+-- there: each connection has rows of its own, and a total is their sum. A warehouse's total has the district 0.
+CREATE TABLE total (w int, d int, connection int, added bigint, PRIMARY KEY (w, d, connection)) WITH (fillfactor = 50);
 CREATE TABLE customer (
     w int, d int, id int, discount int, since bigint, credit_limit bigint, balance bigint, ytd_payment bigint,
     payments int, deliveries int, first text COLLATE "C", middle text, last text COLLATE "C", phone text, credit text,
@@ -112,9 +113,10 @@ BEGIN
     WHERE (w, d, id) = (_cw, _cd, _id) RETURNING * INTO STRICT _customer;
     _customer.data := CASE _customer.credit WHEN 'BC' THEN left(_customer.data, 200) ELSE '' END;
     SELECT * INTO STRICT _district FROM district WHERE (w, d) = (_w, _d);
-    INSERT INTO history SELECT _cw, _cd, _id, _w, _d, _date, _amount, name || '    ' || _district.name FROM warehouse WHERE w = _w;
-    UPDATE district_total SET added = added + _amount WHERE (w, d) = (_w, _d);
-    UPDATE warehouse SET ytd = ytd + _amount WHERE w = _w RETURNING * INTO STRICT _warehouse;
+    SELECT * INTO STRICT _warehouse FROM warehouse WHERE w = _w;
+    INSERT INTO history VALUES (_cw, _cd, _id, _w, _d, _date, _amount, _warehouse.name || '    ' || _district.name);
+    INSERT INTO total VALUES (_w, _d, pg_backend_pid(), _amount), (_w, 0, pg_backend_pid(), _amount)
+    ON CONFLICT (w, d, connection) DO UPDATE SET added = total.added + _amount;
 END $$;
 
 -- Clause 2.6.

@@ -25,15 +25,18 @@ const unknownItemState = "TP100"
 // postgresTPCC implements tpcc.Store with stored functions, whatever the form.
 type postgresTPCC struct{ pool *pgxpool.Pool }
 
-// openPostgresTPCC creates the tables and functions in an empty database. The caller must close the pool.
-func openPostgresTPCC(ctx context.Context, url string, conns int) (postgresTPCC, error) {
-	setup, err := openPool(ctx, url, 1) // only later connections have the settings of the schema
-	if err != nil {
-		return postgresTPCC{}, err
-	}
-	defer setup.Close()
-	if _, err := setup.Exec(ctx, tpccSchema); err != nil {
-		return postgresTPCC{}, err
+// openPostgresTPCC connects for a step. For tpcc.Populate, it first creates the tables and functions in an empty database.
+// The caller must close the pool.
+func openPostgresTPCC(ctx context.Context, url string, conns int, step tpcc.Step) (postgresTPCC, error) {
+	if step == tpcc.Populate {
+		setup, err := openPool(ctx, url, 1) // only later connections have the settings of the schema
+		if err != nil {
+			return postgresTPCC{}, err
+		}
+		defer setup.Close()
+		if _, err := setup.Exec(ctx, tpccSchema); err != nil {
+			return postgresTPCC{}, err
+		}
 	}
 	pool, err := openPool(ctx, url, conns)
 	return postgresTPCC{pool}, err
@@ -44,9 +47,6 @@ func openPostgresTPCC(ctx context.Context, url string, conns int) (postgresTPCC,
 func (s postgresTPCC) Load(ctx context.Context, records iter.Seq2[txn.Key, []byte]) error {
 	return s.pool.AcquireFunc(ctx, func(c *pgxpool.Conn) error {
 		if err := copyRecords(ctx, c.Conn(), records); err != nil {
-			return err
-		}
-		if _, err := c.Exec(ctx, "INSERT INTO district_total SELECT w, d, 0 FROM district ON CONFLICT DO NOTHING"); err != nil {
 			return err
 		}
 		_, err := c.Exec(ctx, "VACUUM (FREEZE, ANALYZE)")

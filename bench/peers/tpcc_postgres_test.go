@@ -20,7 +20,7 @@ import (
 )
 
 func testPostgresTPCC(t *testing.T) (postgresTPCC, tpcc.Options) {
-	s, err := openPostgresTPCC(t.Context(), postgresServers(t).URL, 16)
+	s, err := openPostgresTPCC(t.Context(), postgresServers(t).URL, 16, tpcc.Populate)
 	require.NoError(t, err)
 	t.Cleanup(s.pool.Close)
 	o := tpcc.Defaults()

@@ -125,8 +125,9 @@ type sqlReader struct {
 }
 
 func (r sqlReader) Get(keyspace string, key []byte) (value []byte, found bool, err error) {
-	if district, isTotal := bytes.CutPrefix(key, app.TotalKey(app.Districts).Key); isTotal && keyspace == app.Districts {
-		err = r.tx.QueryRow(r.ctx, "SELECT added::text FROM district_total WHERE "+within(parseIDs(district))).Scan(&value)
+	if owner, isTotal := bytes.CutPrefix(key, app.TotalKey(keyspace).Key); isTotal {
+		ids := append(parseIDs(owner), 0) // a warehouse's total has the district 0
+		err = r.tx.QueryRow(r.ctx, "SELECT coalesce(sum(added), 0)::text FROM total WHERE "+within(ids)).Scan(&value)
 		return value, err == nil, err
 	}
 	if parseIDs(key) != nil {

@@ -12,9 +12,14 @@ type Report struct {
 	Violations []Violation `json:"violations,omitempty"`
 }
 
-// Result is the measurement of a row.
+// Result is the measurement of a row. Of several rounds it describes the one with the median rate, except that Rates, Errors
+// and All.Failed cover them all.
 type Result struct {
 	Row
+	// Rates has the commits per second of each round.
+	Rates []float64 `json:"commits_per_second_rounds"`
+	// Connections is the number of connections of a peer's client.
+	Connections int `json:"connections,omitempty"`
 	// All covers the commits of all five transactions, and Kinds those of each. Latencies include retries.
 	All   load.Operations   `json:"all"`
 	Kinds []load.Operations `json:"kinds"`
@@ -36,4 +41,14 @@ func (r *Report) Rate(row Row) float64 {
 		}
 	}
 	return sum / max(1, n)
+}
+
+// Rates returns the commits per second in all rounds of a row; none if it was not measured.
+func (r *Report) Rates(row Row) (rates []float64) {
+	for _, result := range r.Results {
+		if result.Row == row {
+			rates = append(rates, result.Rates...)
+		}
+	}
+	return rates
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/locuskv/locus/bench/internal/contest"
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/tpcc/app"
 	"github.com/locuskv/locus/internal/base/child"
@@ -36,62 +37,110 @@ func Run(ctx context.Context, s Store, o Options) (*Report, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	before, err := populate(ctx, s, &o)
-	if err != nil {
-		return nil, fmt.Errorf("loading: %w", err)
-	}
-	r := &run{store: s, o: &o}
-	r.mu.acknowledged, r.mu.ambiguous = counts{}, counts{}
-	report := new(Report)
-	for _, row := range o.Rows {
-		result, err := r.measure(ctx, row)
-		if err != nil {
+	session := Session{Options: o}
+	for _, step := range []Step{Populate, Measure, Check} {
+		if err := session.Do(ctx, s, step); err != nil {
 			return nil, err
 		}
-		o.Logf("%s: %.0f commits/s, %.2f retries per commit, %d failed", row, result.All.Rate, result.Retries, result.All.Failed)
-		report.Results = append(report.Results, result)
 	}
-	o.Logf("checking the consistency conditions")
-	found, err := check(ctx, s, o.size())
+	return &session.Report, nil
+}
+
+// Step is a part of Run.
+type Step string
+
+// The steps. Populate comes first and Check last, and Measure may be repeated between them.
+const (
+	Populate Step = "populate"
+	Measure  Step = "measure"
+	Check    Step = "check"
+)
+
+// Session is the state of a run on one store between its steps. It lets several stores take turns, and can be passed to
+// another process as JSON.
+type Session struct {
+	Options Options
+	// Report has the results and violations of the steps so far.
+	Report Report
+	// Initial counts the transactions that the data reflected after Populate. Acknowledged and Ambiguous count those of all
+	// measurements, including their warm-up.
+	Initial, Acknowledged, Ambiguous map[app.Kind]int64
+	// Streams is the number of random streams that terminals have used.
+	Streams uint64
+}
+
+// Do runs a step on the session's store.
+func (s *Session) Do(ctx context.Context, store Store, step Step) (err error) {
+	switch step {
+	case Populate:
+		s.Acknowledged, s.Ambiguous = counts{}, counts{}
+		if s.Initial, err = populate(ctx, store, &s.Options); err != nil {
+			return fmt.Errorf("loading: %w", err)
+		}
+		return nil
+	case Measure:
+		return s.measure(ctx, store)
+	case Check:
+		return s.check(ctx, store)
+	}
+	return fmt.Errorf("tpcc: there is no step %q", step)
+}
+
+func (s *Session) measure(ctx context.Context, store Store) error {
+	for _, row := range s.Options.Rows {
+		r := &run{store: store, o: &s.Options, firstStream: s.Streams + 1}
+		r.mu.acknowledged, r.mu.ambiguous = s.Acknowledged, s.Ambiguous
+		s.Streams += uint64(row.Terminals)
+		result, err := r.measure(ctx, row)
+		if err != nil {
+			return err
+		}
+		s.Options.Logf("%s: %.0f commits/s, %.2f retries per commit, %d failed", row, result.All.Rate, result.Retries, result.All.Failed)
+		s.Report.Results = append(s.Report.Results, result)
+	}
+	return nil
+}
+
+func (s *Session) check(ctx context.Context, store Store) error {
+	s.Options.Logf("checking the consistency conditions")
+	found, err := check(ctx, store, s.Options.size())
 	if err != nil {
-		return nil, fmt.Errorf("checking: %w", err)
+		return fmt.Errorf("checking: %w", err)
 	}
 	for _, kind := range []app.Kind{app.NewOrder, app.Payment} {
-		gained, acknowledged, ambiguous := found.counts[kind]-before[kind], r.mu.acknowledged[kind], r.mu.ambiguous[kind]
+		gained, acknowledged, ambiguous := found.counts[kind]-s.Initial[kind], s.Acknowledged[kind], s.Ambiguous[kind]
 		if gained < acknowledged || gained > acknowledged+ambiguous {
 			found.violated(ExactlyOnce, "%s took effect %d times, but %d were acknowledged and %d ambiguous", kind, gained, acknowledged, ambiguous)
 		}
 	}
-	report.Violations = found.violations
-	return report, nil
+	s.Report.Violations = found.violations
+	return nil
 }
 
-// run is the state of Run.
+// run is the state of one measurement.
 type run struct {
-	store   Store
-	o       *Options
-	streams uint64 // the random streams that terminals have used
+	store       Store
+	o           *Options
+	firstStream uint64 // the random stream of the first terminal
 
 	mu struct {
 		sync.Mutex
-		acknowledged, ambiguous counts // of all rows, including their warm-up
+		acknowledged, ambiguous counts // those of the session
 		tally                   *load.Tally
 		rolledBack              int64
 	}
 }
 
 func (r *run) measure(ctx context.Context, row Row) (Result, error) {
-	r.awaitQuiet(ctx)
+	contest.AwaitQuiet(ctx, r.o.Duration, r.cpu)
 	begin := time.Now().Add(r.o.Warmup)
 	end := begin.Add(r.o.Duration)
-	r.mu.tally, r.mu.rolledBack = load.NewTally(begin, end), 0
-	first := r.streams + 1
-	r.streams += uint64(row.Terminals)
+	r.mu.tally = load.NewTally(begin, end)
 	var terminals sync.WaitGroup
 	defer terminals.Wait()
 	terminals.Go(func() {
 		_ = parallel.Loop(ctx, row.Terminals, func(n int) parallel.Step { // fails only if ctx ends
-			t := newTerminal(r.o.random(first+uint64(n)), row.Form, int64(n))
+			t := newTerminal(r.o.random(r.firstStream+uint64(n)), row.Form, int64(n))
 			return func(ctx context.Context) (bool, error) {
 				r.transact(ctx, t)
 				return time.Now().Before(end), nil
@@ -110,6 +159,7 @@ func (r *run) measure(ctx context.Context, row Row) (Result, error) {
 
 	result := Result{Row: row, RolledBack: r.mu.rolledBack}
 	result.All, result.Kinds, result.Errors = r.mu.tally.Summary()
+	result.Rates = []float64{result.All.Rate}
 	commits := float64(max(1, result.All.Ops))
 	result.Retries, result.CPU = float64(retries)/commits, load.Micros(float64(cpu.Microseconds())/commits)
 	return result, ctx.Err()
@@ -144,15 +194,4 @@ func (r *run) cpu() time.Duration {
 		return 0
 	}
 	return child.FamilyCPU(append([]int{os.Getpid()}, r.o.PIDs...)...)
-}
-
-// awaitQuiet waits for a limited time until background work, such as the compactions after loading, has ended.
-func (r *run) awaitQuiet(ctx context.Context) {
-	const interval, limit = 250 * time.Millisecond, 10 * time.Second
-	for range limit / interval {
-		before := r.cpu()
-		if before == 0 || retry.Sleep(ctx, interval) != nil || r.cpu()-before < interval/3 {
-			return
-		}
-	}
 }

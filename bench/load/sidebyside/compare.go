@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/cluster"
+	"github.com/locuskv/locus/bench/internal/contest"
 	"github.com/locuskv/locus/bench/internal/postgres"
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/children"
@@ -52,7 +53,7 @@ type measurement struct {
 	links       *cluster.Links    // of the peers; the cluster has its own
 	primary     *postgres.Servers // nil if PostgreSQL is left out
 	stores      []*store
-	contestants []*contestant // Locus with each number of ranges, etcd, and PostgreSQL unless it is left out
+	contestants []*contestant // Locus with each number of ranges, and the peers that are not left out
 	turns       map[turn][]*turnResult
 	result      Comparison
 }
@@ -65,9 +66,10 @@ type turn struct {
 
 // turnResult is the measurement of one turn.
 type turnResult struct {
-	report     *load.Report
-	bystanders float64 // CPUs that the idle stores used
-	servers    float64 // CPUs that the measured store used
+	report      *load.Report
+	connections int     // 0: Locus, whose client manages its own
+	bystanders  float64 // CPUs that the idle stores used
+	servers     float64 // CPUs that the measured store used
 }
 
 func (m *measurement) log(format string, args ...any) {
@@ -109,12 +111,15 @@ func (m *measurement) start(ctx context.Context) (err error) {
 		return err
 	}
 	m.enter(newStore("locus", m.cluster.Addrs(), m.cluster.PIDs(), m.cluster.Err, &m.result.Locus), m.o.Locus, m.o.Ranges...)
-	etcd, err := startEtcd(ctx, m.group, helper, m.links)
-	if err != nil {
-		return err
+	m.result.Locus.Version = m.cluster.Version
+	if !m.o.WithoutEtcd {
+		etcd, err := startEtcd(ctx, m.group, helper, m.links)
+		if err != nil {
+			return err
+		}
+		m.enter(newStore("etcd", etcd.Addrs, etcd.pids, etcd.running, &m.result.Etcd), helper, 0)
+		m.result.Etcd.Version = etcd.Version
 	}
-	m.enter(newStore("etcd", etcd.Addrs, etcd.pids, etcd.running, &m.result.Etcd), helper, 0)
-	m.result.Locus.Version, m.result.Etcd.Version = m.cluster.Version, etcd.Version
 	if m.o.Postgres != "" {
 		if err := m.startPostgres(ctx, helper); err != nil {
 			return err
@@ -134,7 +139,7 @@ func (m *measurement) startPostgres(ctx context.Context, helper string) (err err
 		cpu := child.FamilyCPU(m.primary.PIDs...)
 		return child.Usage{CPU: cpu}, cpu > 0
 	}
-	flags := []string{"--postgres=" + m.primary.URL, fmt.Sprint("--conns=", m.o.Connections)}
+	flags := []string{"--postgres=" + m.primary.URL, "--conns=16"} // for loading; a turn gives its own number
 	m.enter(&store{"postgres", flags, usage, m.primary.Running, &p.Store}, helper, 0)
 	return nil
 }
@@ -234,34 +239,52 @@ func (m *measurement) loaded(ctx context.Context) {
 	}
 }
 
-// rounds measures the rows of a phase. Each round begins with another contestant.
+// rounds measures the rows of a phase.
 func (m *measurement) rounds(ctx context.Context, rows []Row) error {
-	for round := range m.o.Rounds {
-		for _, row := range rows {
-			m.log("round %d of %d: %s", round+1, m.o.Rounds, row.Name())
-			for i := range m.contestants {
-				c := m.contestants[(i+round)%len(m.contestants)]
-				p, err := m.turn(ctx, row, c)
-				if err != nil {
-					return err
-				}
-				m.log("  %-20s %s", c.name(), p.line())
-				t := turn{row, c}
-				m.turns[t] = append(m.turns[t], p)
-			}
+	entries := make([][]*contest.Entry, len(rows))
+	for i, row := range rows {
+		for _, c := range m.contestants {
+			entries[i] = append(entries[i], m.entry(row, c))
 		}
 	}
-	return nil
+	return contest.Plan{Rounds: m.o.Rounds, Duration: m.o.Duration, Warmup: m.o.Warmup, Logf: m.log}.Run(ctx, entries...)
+}
+
+// entry returns a contestant's entry in a row, which adds its rounds to m.turns.
+func (m *measurement) entry(row Row, c *contestant) *contest.Entry {
+	e := &contest.Entry{Name: row.Name() + ", " + c.name()}
+	switch c.store.name {
+	case "etcd":
+		e.Candidates = contest.Multiplexed(row.Clients)
+	case "postgres":
+		e.Candidates = postgresPools(row.Clients, m.o.Connections)
+	}
+	e.Measure = func(ctx context.Context, t contest.Turn) (float64, error) {
+		p, err := m.turn(ctx, row, c, t)
+		if err != nil {
+			return 0, err
+		}
+		if !t.Probe {
+			m.turns[turn{row, c}] = append(m.turns[turn{row, c}], p)
+		}
+		return p.report.All.Rate, nil
+	}
+	return e
 }
 
 // turn measures one contestant once.
-func (m *measurement) turn(ctx context.Context, row Row, c *contestant) (*turnResult, error) {
+func (m *measurement) turn(ctx context.Context, row Row, c *contestant, t contest.Turn) (*turnResult, error) {
 	m.awaitQuiet(ctx)
 	o := m.o.load(row)
+	o.Duration, o.Warmup = t.Duration, t.Warmup
+	args := o.Args()
+	if t.Connections > 0 {
+		args = append(args, fmt.Sprint("--conns=", t.Connections))
+	}
 	watched := m.watchCPUs()
-	out, err := m.group.Run(ctx, c.command("run", o.Args()), io.Discard)
+	out, err := m.group.Run(ctx, c.command("run", args), io.Discard)
 	used := watched()
-	p := &turnResult{servers: used[c.store]}
+	p := &turnResult{connections: t.Connections, servers: used[c.store]}
 	for _, s := range m.stores {
 		if err = errors.Join(err, s.running()); s != c.store {
 			p.bystanders += used[s]
@@ -277,15 +300,6 @@ func (m *measurement) turn(ctx context.Context, row Row, c *contestant) (*turnRe
 		return nil, fmt.Errorf("the report of %s: %w", c.name(), err)
 	}
 	return p, nil
-}
-
-func (p *turnResult) line() string {
-	a := p.report.All
-	text := fmt.Sprintf("%8.0f ops/s  p50 %8.2f ms  p99 %8.2f ms", a.Rate, float64(a.P50)/1000, float64(a.P99)/1000)
-	if a.Failed > 0 {
-		text += fmt.Sprintf("  %d errors", a.Failed)
-	}
-	return text
 }
 
 // A turn begins when each store uses less than quiet of a CPU over settleLook, or after settleWithin. An idle store

@@ -21,7 +21,7 @@ type Comparison struct {
 	Keys      int       `json:"keys"`
 	ValueSize int       `json:"value_size"`
 	Locus     Store     `json:"locus"`
-	Etcd      Store     `json:"etcd"`
+	Etcd      Store     `json:"etcd"` // zero if etcd was left out
 	Loads     []Load    `json:"loads"`
 	Leases    []Leases  `json:"leases"`
 	Rows      []Result  `json:"rows"`
@@ -35,7 +35,7 @@ type Comparison struct {
 type Postgres struct {
 	Store
 	Settings    []string  `json:"settings"`
-	Connections int       `json:"connections"`
+	Connections int       `json:"connections"` // 0 if each row has its own number
 	Summary     []Summary `json:"summary"`
 }
 
@@ -78,9 +78,12 @@ type Result struct {
 	Etcd   Side   `json:"etcd"`
 	// Ratio is the ratio of the median rates, Locus to etcd; 0 if etcd's is 0.
 	Ratio float64 `json:"ratio"`
-	// Postgres and PostgresRatio are like Etcd and Ratio. They are zero if PostgreSQL was left out.
+	// Tie says that the difference is within the noise (load.Tie).
+	Tie bool `json:"tie"`
+	// These are like Etcd, Ratio and Tie. They are zero if PostgreSQL was left out.
 	Postgres      Side    `json:"postgres,omitzero"`
 	PostgresRatio float64 `json:"postgres_ratio,omitzero"`
+	PostgresTie   bool    `json:"postgres_tie,omitzero"`
 }
 
 // OfEtcd returns etcd's side of the row, and the ratio to it.
@@ -99,6 +102,8 @@ type Side struct {
 	P99     load.Micros `json:"p99_us"`
 	P999    load.Micros `json:"p99_9_us"`
 	Max     load.Micros `json:"max_us"` // the highest of all rounds
+	// Connections is the number of connections of a peer's client.
+	Connections int `json:"connections,omitempty"`
 	// CPUs is the CPU use of the nodes. Bystanders is the maximum CPU use of the other stores, which were idle.
 	CPUs       float64 `json:"cpus"`
 	Bystanders float64 `json:"bystander_cpus_max"`
@@ -117,14 +122,16 @@ func (m *measurement) rows() []Result {
 	for _, c := range locus {
 		for _, row := range m.o.Rows {
 			r := Result{Row: row, Name: row.Name(), Ranges: c.ranges, Locus: side(m.turns[turn{row, c}])}
-			against := func(peer *contestant) (s Side, ratio float64) {
-				if s = side(m.turns[turn{row, peer}]); s.Rate > 0 {
+			for _, peer := range peers {
+				s, ratio := side(m.turns[turn{row, peer}]), 0.0
+				if s.Rate > 0 {
 					ratio = r.Locus.Rate / s.Rate
 				}
-				return s, ratio
-			}
-			if r.Etcd, r.Ratio = against(peers[0]); len(peers) > 1 {
-				r.Postgres, r.PostgresRatio = against(peers[1])
+				if tie := load.Tie(r.Locus.Rates, s.Rates); peer.store.name == "etcd" {
+					r.Etcd, r.Ratio, r.Tie = s, ratio, tie
+				} else {
+					r.Postgres, r.PostgresRatio, r.PostgresTie = s, ratio, tie
+				}
 			}
 			out = append(out, r)
 		}
@@ -137,7 +144,7 @@ func (m *measurement) rows() []Result {
 
 // side summarizes a contestant's rounds in a row.
 func side(rounds []*turnResult) Side {
-	s := Side{Failed: []load.Failed{}}
+	s := Side{Connections: rounds[0].connections, Failed: []load.Failed{}}
 	of := func(value func(*turnResult) float64) []float64 { return lists.Map(rounds, value) }
 	s.Rates = of(func(p *turnResult) float64 { return p.report.All.Rate })
 	s.Rate, s.RateMin, s.RateMax = load.Median(s.Rates), slices.Min(s.Rates), slices.Max(s.Rates)

@@ -3,10 +3,11 @@
 //
 //	Run ── start      three nodes of each store; loopback, with or without a delay; data in one temporary directory
 //	    ├─ fill       the keys: once into each peer, and into one keyspace of Locus for each number of ranges
+//	    ├─ probes     for each row and peer: short turns that find its best number of connections (bench/internal/contest)
 //	    ├─ rounds     for each round and row: each store, in an order that turns from round to round
 //	    └─ Comparison medians, spreads, latencies, errors; memory and CPU of the nodes
 //
-// The steps fill and rounds are repeated for each size of values.
+// The steps fill, probes and rounds are repeated for each size of values.
 //
 // How it is kept fair:
 //
@@ -17,15 +18,16 @@
 //     nodes are quiet (awaitQuiet), so that one store's compaction does not slow another one down. The result has the
 //     CPU use of the idle stores.
 //   - Each store has its own load generator, which is a new process for each turn, with the same flags.
-//   - etcd runs with its defaults, in particular with fsync. Its client uses the number of connections that was fastest
-//     (bench/peers).
+//   - etcd runs with its defaults, in particular with fsync. Its client asks only the leader (bench/peers).
 //   - PostgreSQL is tuned for the workloads, with the same durability (bench/internal/postgres). Its table has bytea
 //     keys and values and free space in each page, and is vacuumed and analyzed after loading. Each operation is one
 //     prepared statement.
 //   - The same proxies delay the links of all stores (cluster.Links). With a delay, a run fails if a median read takes less
 //     than one round trip, or a median write less than two.
+//   - Each peer keeps a busy counter in the way that suits it: PostgreSQL as a row for each connection, and etcd as the
+//     version of a key.
 //   - A missing key or an inexact counter counts as an error in every store.
 //
-// What it guarantees: however Run ends, none of its processes and files remain (see bench/load/children). No turn is
+// What it guarantees: however Run ends, none of its processes and files remain (see bench/load/children). No round is
 // left out of a result: errors of operations are reported, and a turn that can't be run ends the comparison.
 package sidebyside

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/cluster"
+	"github.com/locuskv/locus/bench/internal/contest"
 	"github.com/locuskv/locus/bench/internal/postgres"
 	"github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/locusload"
@@ -29,9 +30,11 @@ type Options struct {
 	Ranges []int
 	Rows   []Row
 	// Postgres is the directory with PostgreSQL's programs (FindPostgres); empty: PostgreSQL is left out. Connections is the
-	// size of the pool that the clients of PostgreSQL share.
+	// size of the pool that the clients of PostgreSQL share; 0: the best for each row.
 	Postgres    string
 	Connections int
+	// WithoutEtcd leaves etcd out.
+	WithoutEtcd bool
 	// RTT is added to each round trip between the nodes of a store, and between them and its clients.
 	RTT time.Duration
 	// Log, if not nil, is called with lines about the progress, from one goroutine at a time.
@@ -124,13 +127,10 @@ func parseRow(text string) (r Row, ok bool) {
 
 // Validate checks the options. Its errors use the names of the flags.
 func (o *Options) Validate() error {
-	if o.Rounds < 1 || o.Rounds > 1000 {
-		return fmt.Errorf("--rounds %d is not between 1 and 1000", o.Rounds)
-	}
 	if len(o.Ranges) == 0 || len(o.Rows) == 0 {
 		return fmt.Errorf("there is nothing to compare: %d numbers of ranges, %d rows", len(o.Ranges), len(o.Rows))
 	}
-	if err := validateConnections(o.Postgres, o.Connections); err != nil {
+	if err := cmp.Or(validateRounds(o.Rounds), validateConnections(o.Postgres, o.Connections)); err != nil {
 		return err
 	}
 	for _, n := range o.Ranges {
@@ -147,11 +147,23 @@ func (o *Options) Validate() error {
 	return cluster.ValidateRTT(o.RTT)
 }
 
-func validateConnections(programs string, n int) error {
-	if programs != "" && (n < 1 || n > postgres.MaxConnections) {
-		return fmt.Errorf("--postgres-connections %d is not between 1 and %d", n, postgres.MaxConnections)
+func validateRounds(n int) error {
+	if n < 1 || n > 1000 {
+		return fmt.Errorf("--rounds %d is not between 1 and 1000", n)
 	}
 	return nil
+}
+
+func validateConnections(programs string, n int) error {
+	if programs != "" && (n < 0 || n > postgres.MaxConnections) {
+		return fmt.Errorf("--postgres-connections %d is not between 0 and %d", n, postgres.MaxConnections)
+	}
+	return nil
+}
+
+// postgresPools returns the sizes of PostgreSQL's pool that are tried for a number of clients.
+func postgresPools(clients, fixed int) []int {
+	return contest.Pooled(min(clients, postgres.MaxConnections), fixed)
 }
 
 // load returns the options of a turn for the load generator.
@@ -182,9 +194,12 @@ func (o *Options) phases() [][]Row {
 	return out
 }
 
-// Turns returns the total number of turns.
+// Turns returns the total number of turns, without the probes.
 func (o *Options) Turns() int {
-	contestants := len(o.Ranges) + 1
+	contestants := len(o.Ranges)
+	if !o.WithoutEtcd {
+		contestants++
+	}
 	if o.Postgres != "" {
 		contestants++
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/bench/load"
+	"github.com/locuskv/locus/bench/tpcc"
 )
 
 func turnOf(rate float64, p99 load.Micros, bystanders float64) *turnResult {
@@ -58,6 +59,21 @@ func TestRows(t *testing.T) {
 	require.InEpsilon(t, 0.6, rows[1].Ratio, 1e-9)
 	require.Equal(t, "fsync", locus.result.Durability)
 	require.Equal(t, []float64{5, 1.5}, []float64{first.PostgresRatio, rows[1].PostgresRatio})
+	require.Equal(t, []bool{true, false, false, true}, []bool{first.Tie, first.PostgresTie, rows[1].Tie, rows[1].PostgresTie})
+
+	m.contestants = []*contestant{one, twelve, second}
+	withoutEtcd := m.rows()[0]
+	require.Zero(t, withoutEtcd.Etcd)
+	require.Equal(t, first.Postgres, withoutEtcd.Postgres)
+}
+
+func TestCombineKeepsTheFailuresOfAllRounds(t *testing.T) {
+	round := func(rate float64, failed int64) tpcc.Result {
+		return tpcc.Result{All: load.Operations{Rate: rate, Failed: failed}, Errors: make([]load.Failed, failed)}
+	}
+	want := round(20, 3)
+	want.Rates = []float64{30, 10, 20}
+	require.Equal(t, want, combine([]tpcc.Result{round(30, 1), round(10, 2), round(20, 0)}))
 }
 
 func TestOptions(t *testing.T) {
@@ -68,17 +84,17 @@ func TestOptions(t *testing.T) {
 	require.NoError(t, o.Validate())
 	require.Equal(t, 3*11*3, o.Turns())
 	for want, change := range map[string]func(*Options){
-		"--rtt -1ns":               func(o *Options) { o.RTT = -1 },
-		"--postgres-connections 0": func(o *Options) { o.Postgres = "bin" },
-		"--rounds 0":               func(o *Options) { o.Rounds = 0 },
-		"--ranges 0":               func(o *Options) { o.Ranges = []int{1, 0} },
-		"--duration":               func(o *Options) { o.Duration = 0 },
-		"--keys 0":                 func(o *Options) { o.Keys = 0 },
-		"--clients 0":              func(o *Options) { o.Rows = DefaultRows(0) },
-		`--workload "x"`:           func(o *Options) { o.Rows = []Row{{Workload: "x", Clients: 1}} },
-		`--choice "x"`:             func(o *Options) { o.Rows[0].Choice = "x" },
-		"nothing to compare":       func(o *Options) { o.Ranges = nil },
-		"nothing to compare: 2 ":   func(o *Options) { o.Rows = nil },
+		"--rtt -1ns":                func(o *Options) { o.RTT = -1 },
+		"--postgres-connections -1": func(o *Options) { o.Postgres, o.Connections = "bin", -1 },
+		"--rounds 0":                func(o *Options) { o.Rounds = 0 },
+		"--ranges 0":                func(o *Options) { o.Ranges = []int{1, 0} },
+		"--duration":                func(o *Options) { o.Duration = 0 },
+		"--keys 0":                  func(o *Options) { o.Keys = 0 },
+		"--clients 0":               func(o *Options) { o.Rows = DefaultRows(0) },
+		`--workload "x"`:            func(o *Options) { o.Rows = []Row{{Workload: "x", Clients: 1}} },
+		`--choice "x"`:              func(o *Options) { o.Rows[0].Choice = "x" },
+		"nothing to compare":        func(o *Options) { o.Ranges = nil },
+		"nothing to compare: 2 ":    func(o *Options) { o.Rows = nil },
 	} {
 		o := good()
 		change(&o)

@@ -28,50 +28,53 @@ func Run(ctx context.Context, db *client.DB, o tpcc.Options) (*tpcc.Report, erro
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	if err := prepareProcedures(ctx, db, &o); err != nil {
-		return nil, err
+	all := &tpcc.Report{Version: status.Version}
+	for _, o.Rows = range Layouts(o.Rows) {
+		s, err := Open(ctx, db, o)
+		if err != nil {
+			return nil, err
+		}
+		report, err := tpcc.Run(ctx, s, o)
+		if err != nil {
+			return nil, err
+		}
+		all.Results, all.Violations = append(all.Results, report.Results...), append(all.Violations, report.Violations...)
 	}
+	return all, nil
+}
+
+// Layouts divides rows by the data that they use: first a keyspace for each table, then warehouse groups. It leaves out a
+// layout without rows, unless there are no rows at all.
+func Layouts(rows tpcc.Rows) []tpcc.Rows {
 	var inTables, inGroups tpcc.Rows
-	for _, row := range o.Rows {
+	for _, row := range rows {
 		if row.Form.InGroups() {
 			inGroups = append(inGroups, row)
 		} else {
 			inTables = append(inTables, row)
 		}
 	}
-	all := &tpcc.Report{Version: status.Version}
-	run := func(open func(context.Context, *client.DB, *tpcc.Options) (tpcc.Store, error), rows tpcc.Rows) error {
-		o.Rows = rows
-		s, err := open(ctx, db, &o)
-		if err != nil {
-			return err
-		}
-		report, err := tpcc.Run(ctx, s, o)
-		if err == nil {
-			all.Results, all.Violations = append(all.Results, report.Results...), append(all.Violations, report.Violations...)
-		}
-		return err
+	if inTables == nil || inGroups == nil {
+		return []tpcc.Rows{rows}
 	}
-	if inTables != nil || inGroups == nil {
-		err = run(openTables, inTables)
-	}
-	if inGroups != nil && err == nil {
-		err = run(openGroups, inGroups)
-	}
-	if err != nil {
+	return []tpcc.Rows{inTables, inGroups}
+}
+
+// Open creates the missing keyspaces and procedures for the rows of one of the Layouts, and returns their store.
+func Open(ctx context.Context, db *client.DB, o tpcc.Options) (tpcc.Store, error) {
+	if err := prepareProcedures(ctx, db, &o); err != nil {
 		return nil, err
 	}
-	return all, nil
+	if len(o.Rows) > 0 && o.Rows[0].Form.InGroups() {
+		return openGroups(ctx, db, &o)
+	}
+	return open(ctx, db, app.Keyspaces, client.KeyspaceOptions{})
 }
 
 // store implements tpcc.Store with a keyspace for each table.
 type store struct {
 	db     *client.DB
 	tables map[string]*client.Keyspace
-}
-
-func openTables(ctx context.Context, db *client.DB, _ *tpcc.Options) (tpcc.Store, error) {
-	return open(ctx, db, app.Keyspaces, client.KeyspaceOptions{})
 }
 
 // open creates the keyspaces that are missing.

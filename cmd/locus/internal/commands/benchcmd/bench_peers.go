@@ -7,11 +7,13 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/locuskv/locus/bench/cluster"
 	loadgen "github.com/locuskv/locus/bench/load"
 	"github.com/locuskv/locus/bench/load/children"
 	"github.com/locuskv/locus/bench/load/sidebyside"
@@ -23,6 +25,7 @@ func benchPeers(env *cli.Env) *cobra.Command {
 	var (
 		clients int
 		rows    string
+		etcd    bool
 		o       = sidebyside.Options{
 			Rounds: 5, Duration: 6 * time.Second, Warmup: 2 * time.Second, Keys: 1_000_000, ValueSize: 128, Ranges: []int{1, 12, 64},
 		}
@@ -31,14 +34,15 @@ func benchPeers(env *cli.Env) *cobra.Command {
 		Use: "peers", Short: "Compare Locus with etcd and PostgreSQL on this machine",
 		Long: `Compare Locus with etcd and PostgreSQL on this machine. The command starts three nodes of each on loopback with their data
 in one temporary directory, and loads the same keys into all. Then it measures them in turns, each row --rounds times, so
-that changes of the machine's speed affect all. With the defaults this takes about 45 minutes.
+that changes of the machine's speed affect all. With the defaults this takes about 50 minutes.
 
 The standard rows choose keys uniformly and use values of --value-size. Puts and gets are also measured with values of
 1,000 bytes and a zipfian choice of keys. Rows with larger values use proportionally fewer keys. The summary gives each
 workload's ratios to each peer over all of these rows and all --ranges.
 
-Each number is the median of the rounds; rates also have the lowest and the highest. The stores that are not measured keep
-running, idle. Each measurement begins when all nodes are quiet. See docs/internals/benchmarks.md.
+Short probes first find each peer's best number of connections for each row. Each number is the median of the rounds;
+rates also have the lowest and the highest, and a difference within the noise is called a tie. The stores that are not
+measured keep running, idle. Each measurement begins when all nodes are quiet. See docs/internals/benchmarks.md.
 
 PostgreSQL runs as a primary with two standbys, one of which must confirm each commit. It is left out if it is not
 installed. A helper with etcd's server and PostgreSQL's driver is built from the source of Locus, if the working
@@ -59,14 +63,15 @@ directory is in a checkout, or is given with --peers-bin. At the end, all proces
 	f.StringVar(&rows, "rows", "", "rows to measure instead of the defaults: WORKLOAD/CLIENTS[/VALUE_SIZE[/CHOICE]],...")
 	f.StringVar(&o.Parent, "dir", "", "parent of the temporary directory; its disk is measured (default: the system's)")
 	f.StringVar(&o.Helper, "peers-bin", "", "path of the etcd helper binary; default: built from the Locus checkout in the working directory")
-	f.IntVar(&o.Connections, "postgres-connections", 64, "size of the pool of connections that the clients of PostgreSQL share")
+	f.BoolVar(&etcd, "etcd", true, "also measure etcd")
+	connectionsFlag(c, &o.Connections)
 	findPostgres := postgresFlag(env, c)
 	rttFlag(c, &o.RTT)
 	c.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		if o.Postgres, err = findPostgres(); err != nil {
 			return err
 		}
-		o.Rows = sidebyside.DefaultRows(clients)
+		o.Rows, o.WithoutEtcd = sidebyside.DefaultRows(clients), !etcd
 		if rows != "" {
 			if o.Rows, err = sidebyside.ParseRows(rows); err != nil {
 				return err
@@ -83,29 +88,51 @@ directory is in a checkout, or is given with --peers-bin. At the end, all proces
 func benchPeersTables(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "tables", Short: "Compare tables and TypeScript functions with PostgreSQL, by HTTP and from Go",
-		Long: `Measure rows named WORKLOAD/CLIENTS/VIA, with 1 and 64 clients, via postgres, http and go. The workloads sell a seat
-(reserve), do so in one partition (partition), and read a plain key (key), a record (get), ten records by an index (list),
-and 20 records with their authors (page). The command needs npm, and takes about seven minutes.`,
-		Example: "  locus bench peers tables --rows '(key|get)/64'", Args: cli.ExactArgs(0),
+		Long: `Measure rows named WORKLOAD/CLIENTS/VIA, with 64 clients and with one, via postgres, http and go. The workloads are:
+
+  sale, mine      the procedure reserve and the view mine of the README's app
+  sale+worker     sale, while a worker takes the mails
+  tenants         sale, with a partition for each of 12 tenants
+  reserve         sale, with a table and a queue outside an app
+  key, get        a plain key, and a record by its key
+  list, applist   ten records by an index, outside an app and in one
+  page            a view of 20 records with their authors
+
+Short probes find the best number of connections for postgres and http. The rows of a workload then take turns, and a
+difference within the noise is called a tie. The command needs npm, and takes about 15 minutes.`,
+		Example: "  locus bench peers tables --rows '^(sale|mine)/64' --rtt 20ms", Args: cli.ExactArgs(0),
 	}
+	var rtt time.Duration
+	rttFlag(c, &rtt)
+	rounds := c.Flags().Int("rounds", 3, "number of measurements per row")
 	findPostgres := postgresFlag(env, c)
-	duration := c.Flags().Duration("duration", 3*time.Second, "duration of each of a row's three measurements")
+	duration := c.Flags().Duration("duration", 3*time.Second, "duration of each measurement")
 	rows := c.Flags().String("rows", "", "measure only the rows whose names match this regular expression")
 	helper := c.Flags().String("peers-bin", "", "path of the helper binary; default: built from the Locus checkout in the working directory")
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
-		if _, err := regexp.Compile(*rows); err != nil || *duration <= 0 || env.JSON() {
-			return cli.Usage(errors.New("--rows must be a regular expression, --duration positive, and --output text"))
+		if _, err := regexp.Compile(*rows); err != nil || *duration <= 0 || *rounds < 1 || env.JSON() {
+			return cli.Usage(errors.New("--rows must be a regular expression, --duration and --rounds positive, and --output text"))
+		}
+		if err := cluster.ValidateRTT(rtt); err != nil {
+			return err
 		}
 		postgres, missing := findPostgres()
 		locus, err := childBinary(helper)
 		if err = errors.Join(missing, err); err != nil {
 			return err
 		}
-		args := []string{"tables", "--locus", locus, "--postgres", postgres, "--rows", *rows, "--duration", duration.String()}
+		args := []string{
+			"tables", "--locus", locus, "--postgres", postgres, "--rows", *rows,
+			"--duration", duration.String(), "--rounds", fmt.Sprint(*rounds), "--rtt", rtt.String(),
+		}
 		_, err = runHelper(cmd.Context(), children.Spec{Name: "tables", Path: *helper, Args: args}, env.Out)
 		return err
 	}
 	return c
+}
+
+func connectionsFlag(c *cobra.Command, n *int) {
+	c.Flags().IntVar(n, "postgres-connections", 0, "size of the pool of connections that the clients of PostgreSQL share; 0: the best for each row")
 }
 
 func rttFlag(c *cobra.Command, rtt *time.Duration) {
@@ -138,7 +165,7 @@ func comparePeers(ctx context.Context, env *cli.Env, o sidebyside.Options) (err 
 	}
 	run := func(ctx context.Context, report func(string)) (*sidebyside.Comparison, error) {
 		o.Log = report
-		o.Log(fmt.Sprintf("%d measurements of %s with %s of warm-up: about %s, plus loading", o.Turns(), o.Duration, o.Warmup,
+		o.Log(fmt.Sprintf("%d measurements of %s with %s of warm-up: about %s, plus loading and probes", o.Turns(), o.Duration, o.Warmup,
 			(time.Duration(o.Turns()) * (o.Duration + o.Warmup + turnTime)).Round(time.Second)))
 		return sidebyside.Run(ctx, o)
 	}
@@ -157,8 +184,10 @@ type peer struct {
 	summary []sidebyside.Summary
 }
 
-func peersOf(c *sidebyside.Comparison) []peer {
-	peers := []peer{{"etcd", c.Etcd, sidebyside.Result.OfEtcd, c.Summary}}
+func peersOf(c *sidebyside.Comparison) (peers []peer) {
+	if c.Etcd.Version != "" {
+		peers = append(peers, peer{"etcd", c.Etcd, sidebyside.Result.OfEtcd, c.Summary})
+	}
 	if p := c.Postgres; p != nil {
 		peers = append(peers, peer{"postgres", p.Store, sidebyside.Result.OfPostgres, p.Summary})
 	}
@@ -174,8 +203,7 @@ func PrintComparison(env *cli.Env, c *sidebyside.Comparison) error {
 		tables = append(tables, rateTable(c, p), summaryTable(p))
 	}
 	if p := c.Postgres; p != nil {
-		fmt.Fprintf(&b, "postgres has a pool of %s, prepared statements, and %s\n", output.Quantity(p.Connections, "connection"),
-			strings.Join(p.Settings, ", "))
+		fmt.Fprintf(&b, "postgres has prepared statements, and %s\n", strings.Join(p.Settings, ", "))
 	}
 	if c.Delay != nil {
 		fmt.Fprintln(&b, c.Delay)
@@ -185,8 +213,8 @@ func PrintComparison(env *cli.Env, c *sidebyside.Comparison) error {
 	}
 	fmt.Fprintf(&b, "%s, %d CPUs, for three nodes of each and the clients; began %s, took %s\n", c.System, c.CPUs,
 		c.Begun.Format(time.RFC3339), seconds(c.Took))
-	fmt.Fprintf(&b, "%s of %s in turns, each after %s of warm-up; %s keys, values of %s\n\n", output.Quantity(c.Rounds, "round"), seconds(c.Duration),
-		seconds(c.Warmup), output.Count(c.Keys), output.Bytes(c.ValueSize))
+	fmt.Fprintf(&b, "%s of %s in turns, each after %s of warm-up; %s keys, values of %s\n%s\n\n", output.Quantity(c.Rounds, "round"),
+		seconds(c.Duration), seconds(c.Warmup), output.Count(c.Keys), output.Bytes(c.ValueSize), loadgen.TieRule)
 	for _, t := range append(tables, loadTable(c), nodeTable(c)) {
 		b.WriteString(t.Text(""))
 		b.WriteByte('\n')
@@ -204,21 +232,21 @@ func PrintComparison(env *cli.Env, c *sidebyside.Comparison) error {
 }
 
 func rateTable(c *sidebyside.Comparison, p peer) *output.Table {
-	t := output.NewTable("", ">ranges", ">locus ops/s", ">(min–max)", ">"+p.name+" ops/s", ">(min–max)", ">ratio",
+	t := output.NewTable("", ">ranges", ">locus ops/s", ">(min–max)", ">"+p.name+" ops/s", ">(min–max)", ">connections", ">ratio",
 		">p50 locus", ">"+p.name, ">p99 locus", ">"+p.name)
-	count := func(rate float64) string { return output.Count(int64(rate + 0.5)) }
-	spread := func(x sidebyside.Side) string { return fmt.Sprintf("(%s–%s)", count(x.RateMin), count(x.RateMax)) }
 	d := func(m loadgen.Micros) string { return output.Duration(m.Duration()) }
 	for _, r := range c.Rows {
-		other, times := p.of(r)
-		ratio := "-"
-		if times > 0 {
-			ratio = fmt.Sprintf("%.2f", times)
-		}
-		t.Row(r.Name, fmt.Sprint(r.Ranges), count(r.Locus.Rate), spread(r.Locus), count(other.Rate), spread(other), ratio,
+		other, _ := p.of(r)
+		t.Row(r.Name, fmt.Sprint(r.Ranges), figure(r.Locus.Rate, ""), spread(r.Locus.Rates), figure(other.Rate, ""), spread(other.Rates),
+			fmt.Sprint(other.Connections), loadgen.Verdict(r.Locus.Rates, other.Rates),
 			d(r.Locus.P50), d(other.P50), d(r.Locus.P99), d(other.P99))
 	}
 	return t
+}
+
+// spread returns the lowest and the highest rate of the rounds.
+func spread(rates []float64) string {
+	return fmt.Sprintf("(%s–%s)", figure(slices.Min(rates), ""), figure(slices.Max(rates), ""))
 }
 
 func summaryTable(p peer) *output.Table {

@@ -1,6 +1,7 @@
 package benchcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/base/lists"
 )
 
 func benchTPCC(env *cli.Env) *cobra.Command {
@@ -43,20 +45,25 @@ run. The forms native and grouped then need nodes that were started with --bench
 }
 
 func benchPeersTPCC(env *cli.Env) *cobra.Command {
-	o := &sidebyside.TPCC{Options: tpcc.Defaults(), Etcd: true}
+	o := &sidebyside.TPCC{Options: tpcc.Defaults(), Etcd: true, Rounds: 3}
+	o.Warehouses, o.Scale = 16, 0.1 // with few warehouses, their busiest rows limit the peers on any hardware
 	c := tpccCommand(env, o, &cobra.Command{
 		Short: "Compare Locus with PostgreSQL and etcd, with a workload derived from TPC-C",
-		Long: `Run "locus bench tpcc" on three temporary nodes of Locus, and then on three of PostgreSQL, if it is installed, and three
-of etcd. PostgreSQL runs each transaction as one call of a stored function, in rows named native. etcd runs the forms
-plain and split as optimistic transactions, and each row of Locus is compared with the faster of those two.
+		Long: `Run "locus bench tpcc" on three temporary nodes each of Locus, of PostgreSQL, if it is installed, and of etcd. PostgreSQL
+runs each transaction as one call of a stored function, in rows named native. etcd runs the forms plain and split as
+optimistic transactions, and each row of Locus is compared with the faster of those two.
+
+Short probes find each peer's best number of connections. All rows then take turns for --rounds rounds. The report has the
+median round of each row, and calls a difference within the noise a tie.
 
 ` + tpcc.Disclaimer,
-		Example: "  locus bench peers tpcc\n  locus bench peers tpcc --etcd=false --warehouses 8 --rows native/32,grouped/32\n" +
-			"  locus bench peers tpcc --scale 0.1 --duration 3s --output json",
+		Example: "  locus bench peers tpcc\n  locus bench peers tpcc --etcd=false --scale 1 --rows native/32,grouped/32\n" +
+			"  locus bench peers tpcc --rounds 1 --duration 3s --output json",
 	})
 	c.Flags().StringVar(&o.Helper, "peers-bin", "", "path of the helper binary; default: built from the Locus checkout in the working directory")
 	c.Flags().BoolVar(&o.Etcd, "etcd", o.Etcd, "also measure etcd")
-	c.Flags().IntVar(&o.Connections, "postgres-connections", 64, "size of the pool of connections that the terminals of PostgreSQL share")
+	c.Flags().IntVar(&o.Rounds, "rounds", o.Rounds, "number of measurements per row")
+	connectionsFlag(c, &o.Connections)
 	findPostgres := postgresFlag(env, c)
 	c.PreRunE = func(*cobra.Command, []string) (err error) {
 		o.Postgres, err = findPostgres()
@@ -128,14 +135,13 @@ func tpccViolations(r *sidebyside.TPCCResult) (err error) {
 
 func printTPCC(w io.Writer, r *sidebyside.TPCCResult) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s\n%s, %d CPUs; %s at scale %v; %s for each row\n", r.Disclaimer, r.System, r.CPUs,
-		output.Quantity(int(r.Warehouses), "warehouse"), r.Scale, seconds(r.Seconds))
+	fmt.Fprintf(&b, "%s\n%s, %d CPUs; %s at scale %v; %s of %s for each row\n%s\n", r.Disclaimer, r.System, r.CPUs,
+		output.Quantity(int(r.Warehouses), "warehouse"), r.Scale, output.Quantity(r.Rounds, "round"), seconds(r.Seconds), loadgen.TieRule)
 	if r.InMemory {
 		b.WriteString("NB: the data was in memory, where fsync costs nothing; set --dir to a directory on a disk\n")
 	}
 	if p := r.Postgres; p != nil {
-		fmt.Fprintf(&b, "postgres runs stored functions at %s, and has a pool of %s, prepared statements, and %s\n", p.Isolation,
-			output.Quantity(p.Connections, "connection"), strings.Join(p.Settings, ", "))
+		fmt.Fprintf(&b, "postgres runs stored functions at %s, and has prepared statements, and %s\n", p.Isolation, strings.Join(p.Settings, ", "))
 	}
 	if r.Delay != nil {
 		fmt.Fprintln(&b, r.Delay)
@@ -195,7 +201,9 @@ func tpccBases(r *sidebyside.TPCCResult) (bases []tpccBase) {
 
 // tpccRowTable compares each row with the same form on one terminal, and with the form plain and tpccBases on as many.
 func tpccRowTable(r *sidebyside.TPCCResult) *output.Table {
-	head := []string{"", ">commits/s", ">retries/commit", ">failed", ">p50", ">p99", ">CPU/commit", ">× 1 terminal", ">× plain"}
+	head := []string{
+		"", ">commits/s", ">(min–max)", ">connections", ">retries/commit", ">failed", ">p50", ">p99", ">CPU/commit", ">× 1 terminal", ">× plain",
+	}
 	bases := tpccBases(r)
 	for _, base := range bases {
 		head = append(head, ">× "+base.name)
@@ -203,18 +211,17 @@ func tpccRowTable(r *sidebyside.TPCCResult) *output.Table {
 	t := output.NewTable(head...)
 	for _, s := range tpccStores(r) {
 		for _, row := range s.Results {
-			all, plain := row.All, tpcc.Row{Form: tpcc.Plain, Terminals: row.Terminals}
+			all, connections := row.All, "-"
+			if row.Connections > 0 {
+				connections = fmt.Sprint(row.Connections)
+			}
 			cells := []string{
-				s.name + " " + row.Row.String(), figure(all.Rate, ""), fmt.Sprintf("%.2f", row.Retries), output.Count(all.Failed),
-				microsOrDash(all.P50), microsOrDash(all.P99), microsOrDash(row.CPU),
-				ratioOrDash(all.Rate, s.Rate(tpcc.Row{Form: row.Form, Terminals: 1})), ratioOrDash(all.Rate, s.Rate(plain)),
+				s.name + " " + row.Row.String(), figure(loadgen.Median(row.Rates), ""), spread(row.Rates), connections,
+				fmt.Sprintf("%.2f", row.Retries), output.Count(all.Failed), microsOrDash(all.P50), microsOrDash(all.P99), microsOrDash(row.CPU),
+				s.against(row, s.Report, 1, row.Form), s.against(row, s.Report, row.Terminals, tpcc.Plain),
 			}
 			for _, base := range bases {
-				var fastest float64
-				for _, form := range base.forms {
-					fastest = max(fastest, base.report.Rate(tpcc.Row{Form: form, Terminals: row.Terminals}))
-				}
-				cells = append(cells, ratioOrDash(all.Rate, fastest))
+				cells = append(cells, s.against(row, base.report, row.Terminals, base.forms...))
 			}
 			t.Row(cells...)
 		}
@@ -222,16 +229,19 @@ func tpccRowTable(r *sidebyside.TPCCResult) *output.Table {
 	return t
 }
 
+// against compares one of the store's rows with the fastest of some forms in a report, unless that is the row itself.
+func (s tpccStore) against(row tpcc.Result, report *tpcc.Report, terminals int, forms ...tpcc.Form) string {
+	rows := lists.Map(forms, func(f tpcc.Form) tpcc.Row { return tpcc.Row{Form: f, Terminals: terminals} })
+	fastest := slices.MaxFunc(rows, func(a, b tpcc.Row) int { return cmp.Compare(report.Rate(a), report.Rate(b)) })
+	if report == s.Report && fastest == row.Row {
+		return "-"
+	}
+	return loadgen.Verdict(row.Rates, report.Rates(fastest))
+}
+
 func microsOrDash(m loadgen.Micros) string {
 	if m == 0 {
 		return "-"
 	}
 	return output.Duration(m.Duration())
-}
-
-func ratioOrDash(rate, base float64) string {
-	if base == 0 {
-		return "-"
-	}
-	return figure(rate/base, "x")
 }

@@ -13,7 +13,7 @@ import (
 
 func TestPrintTPCC(t *testing.T) {
 	result := func(form tpcc.Form, terminals int, rate float64) tpcc.Result {
-		return tpcc.Result{Row: tpcc.Row{Form: form, Terminals: terminals}, All: loadgen.Operations{Rate: rate}}
+		return tpcc.Result{Row: tpcc.Row{Form: form, Terminals: terminals}, All: loadgen.Operations{Rate: rate}, Rates: []float64{rate}}
 	}
 	r := sidebyside.NewTPCCResult(tpcc.Defaults())
 	r.Locus = &tpcc.Report{Version: "v1", Results: []tpcc.Result{result(tpcc.Plain, 1, 10), result(tpcc.Plain, 8, 20), result(tpcc.Native, 8, 60)}}
@@ -26,7 +26,7 @@ func TestPrintTPCC(t *testing.T) {
 	var b strings.Builder
 	require.NoError(t, printTPCC(&b, r))
 	for _, want := range []string{
-		`not an audited result`, `locus plain/8 +20 .* 2.00 +1.00 +0.50\n`, `locus native/8 +60 .* - +3.00 +1.50\n`,
+		`not an audited result`, `locus plain/8 +20 .* 2.00 +- +0.50\n`, `locus native/8 +60 .* - +3.00 +1.50\n`,
 		`errors of locus, plain/8: 3 × payment: conflict`, `locus v1: all consistency conditions hold\n$`,
 	} {
 		require.Regexp(t, want, b.String())
@@ -37,9 +37,13 @@ func TestPrintTPCC(t *testing.T) {
 	r.Postgres = &sidebyside.TPCCPostgres{Isolation: "READ COMMITTED", Report: &tpcc.Report{
 		Results: []tpcc.Result{result(tpcc.Native, 8, 120)}, Violations: []tpcc.Violation{{Condition: 2, Count: 1}},
 	}}
+	r.Postgres.Results[0].Rates, r.Postgres.Results[0].Connections = []float64{120, 55, 130}, 4
 	b.Reset()
 	require.NoError(t, printTPCC(&b, r))
-	for _, want := range []string{`at READ COMMITTED`, `× locus native +× postgres\n`, `locus grouped/8 +300 .* 5.00 +2.50\n`, `postgres native/8 +120 `} {
+	for _, want := range []string{
+		`at READ COMMITTED`, `× locus native +× postgres\n`, `locus grouped/8 +300 .* 5.00 +2.50\n`,
+		`locus native/8 .* tie \(0.50\)\n`, `postgres native/8 +120 +\(55–130\) +4 `,
+	} {
 		require.Regexp(t, want, b.String())
 	}
 	require.ErrorContains(t, tpccViolations(r), "postgres violates consistency condition 2")
