@@ -1,4 +1,4 @@
-import { FunctionError, procedure, queue, table } from "@locuskv/functions";
+import { FunctionError, procedure, queue, table, view } from "@locuskv/functions";
 
 type Seat = { id: number; price: number; buyer?: string };
 const seats = table<Seat>("seats", { key: ["id:integer"], indexes: { byBuyer: ["buyer:string?"] }, required: ["price"] });
@@ -10,6 +10,7 @@ export const reserve = procedure((tx, order: { id: number; buyer: string }) => {
   mail.enqueue(tx, `To ${order.buyer}: seat ${order.id} is yours.`);
   return seats.update(tx, order.id, { buyer: order.buyer });
 });
+export const mine = view((tx, buyer: string) => [...seats.scan(tx, { index: "byBuyer", equal: [buyer] })]);
 
 table("articles", { key: ["id:integer"], indexes: { "by-author": ["author:integer"] } });
 const hallSeats = table<Seat & { hall: string }>("hallSeats", {

@@ -44,6 +44,8 @@ func FromGo(db *client.DB) Client {
 			got.Records[0], err = sell.Call(ctx, db.Keyspace("seats").Home(tuple.MustPack(r.ID)), order)
 		case "sale":
 			got.Records[0], err = client.NewFunc[Record, Record]("reserve").Call(ctx, db.App("tickets"), order)
+		case "mine":
+			got.Records, err = client.NewFunc[string, []Record](workload).Call(ctx, db.App("tickets"), *r.Buyer)
 		case "tenants":
 			got.Records[0], err = sell.Call(ctx, db.App("tickets"), r)
 		case "get":
@@ -81,7 +83,8 @@ func ByHTTP(conn net.Conn) Client {
 	}
 }
 
-// request returns the HTTP request for r. A sale gets an automatic idempotency key that lasts until the given time.
+// request returns the HTTP request for r. A call with a buyer gets an automatic idempotency key that lasts until the given
+// time. That includes the view mine, because the TypeScript client cannot tell an app's views from its procedures.
 func request(workload string, r Record, until time.Time) []byte {
 	const protocol = " HTTP/1.1\r\nHost: localhost\r\nConnection: keep-alive\r\n"
 	path, body, key, tenant := "/v1/call/"+workload+"?", "null", "", ""
@@ -96,11 +99,16 @@ func request(workload string, r Record, until time.Time) []byte {
 		path += "keyspace=seats&home_base64=" + url.QueryEscape(base64.StdEncoding.EncodeToString(tuple.MustPack(r.ID)))
 	case "sale":
 		path = "/v1/call/tickets:reserve"
+	case "mine":
+		path = "/v1/call/tickets:mine"
 	case "tenants":
 		path, tenant = "/v1/call/tickets:tenants", `"hall":"`+r.Hall+`",`
 	}
 	if r.Buyer != nil {
 		body = fmt.Sprintf(`{%s"id":%d,"buyer":%q}`, tenant, r.ID, *r.Buyer)
+		if workload == "mine" {
+			body = fmt.Sprintf("%q", *r.Buyer)
+		}
 		key = fmt.Sprintf("idempotency-key: locus-until-%d-%08x-0000-4000-8000-%012x\r\n", until.UnixMilli(), rand.Uint32(), rand.Uint64()>>16)
 	}
 	return fmt.Appendf(nil, "POST %s"+protocol+"content-type: application/json\r\n%sContent-Length: %d\r\n\r\n%s", path, key, len(body), body)

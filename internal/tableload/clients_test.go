@@ -12,16 +12,18 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestReserveIsThatOfTheREADME(t *testing.T) {
+// TestAppIsThatOfTheREADME compares the whole file that the README shows, with its table, procedure and view.
+func TestAppIsThatOfTheREADME(t *testing.T) {
 	readme, err := os.ReadFile("../../README.md")
 	require.NoError(t, err)
-	reserve := regexp.MustCompile(`(?s)export const reserve = .*?\n}\);`).Find(readme)
-	require.NotEmpty(t, reserve)
-	require.Contains(t, appSource, string(reserve))
+	app := regexp.MustCompile("(?s)```ts\n(import .*?)```").FindSubmatch(readme)
+	require.NotNil(t, app)
+	require.Regexp(t, `(?s)const reserve = procedure.*const mine = view`, string(app[1]))
+	require.Contains(t, appSource, string(app[1]))
 }
 
 func TestWrongAnswersFail(t *testing.T) {
-	for _, workload := range []string{"key", "get", "list", "page", "reserve", "sale", "tenants"} {
+	for _, workload := range []string{"key", "get", "list", "page", "reserve", "sale", "mine", "tenants"} {
 		answer, other := Size(200).Answer(workload, 1), Size(300).Answer(workload, 2)
 		require.NoError(t, Check(Size(200).Answer(workload, 1), answer, nil))
 		require.Error(t, Check(other, answer, nil), workload)

@@ -35,6 +35,12 @@ var appSource string
 // halls is the number of tenants, each of which has a range.
 const halls = 12
 
+// The seats that the view mine finds are apart from those on sale.
+const (
+	FirstOwnedSeat = 1 << 30
+	SeatsPerOwner  = 4
+)
+
 func hall(seat int) string { return fmt.Sprint("hall ", seat%halls) }
 
 var (
@@ -60,12 +66,20 @@ type Record struct {
 	Name   string  `json:"name,omitempty"` // of the author
 }
 
-// Size is the number of articles, and of seats. It is a multiple of ten, because each author has ten articles.
+// Size is the number of articles, and of owned seats. It is a multiple of 20, because each author has ten articles, and each
+// owner four seats.
 type Size int
 
 func (s Size) article(id int) Record {
 	return Record{ID: id, Author: 1 + id%int(s/10), Title: fmt.Sprint("What every programmer should know about the number ", id)}
 }
+
+func (s Size) owned(n int) Record {
+	return Record{Buyer: new(fmt.Sprint("owner ", n%int(s/SeatsPerOwner))), ID: FirstOwnedSeat + n, Price: 40}
+}
+
+// Sells reports whether each operation of a workload sells the seat with its number.
+func Sells(workload string) bool { return seats[workload] != nil }
 
 // Answer returns the result of operation n of a workload. The request's arguments are in the first record.
 func (s Size) Answer(workload string, n int) (records []Record) {
@@ -73,6 +87,10 @@ func (s Size) Answer(workload string, n int) (records []Record) {
 	switch workload {
 	case "reserve", "sale", "tenants":
 		return []Record{{Buyer: new(fmt.Sprint("buyer ", scattered)), Hall: hall(n), ID: n, Price: 40}}
+	case "mine":
+		for n := scattered % int(s/SeatsPerOwner); n < int(s); n += int(s / SeatsPerOwner) {
+			records = append(records, s.owned(n))
+		}
 	case "get", "key":
 		return []Record{s.article(scattered)}
 	case "list", "applist":
@@ -89,7 +107,7 @@ func (s Size) Answer(workload string, n int) (records []Record) {
 }
 
 // Load builds and registers functions as a user does, with a locus binary and npm in dir. It then creates all data except
-// the seats' records. Each article is also stored under a plain key.
+// the free seats. Each article is also stored under a plain key.
 func (s Size) Load(ctx context.Context, db *client.DB, locus, dir, source string) error {
 	module, err := build(ctx, locus, dir, source)
 	if err != nil {
@@ -102,12 +120,19 @@ func (s Size) Load(ctx context.Context, db *client.DB, locus, dir, source string
 	for _, t := range []*table.Table[Record]{articles, authors, seats["reserve"]} {
 		err = errors.Join(err, tabledb.Create(ctx, db, t))
 	}
-	return errors.Join(err, queue.Create(ctx, db, "queues", "mail"), inBatches(ctx, db, int(s), func(tx txn.Tx, id int) error {
-		a := s.article(id)
-		value, err := json.Marshal(a)
-		author := Record{ID: a.Author, Name: fmt.Sprint("author ", a.Author)}
-		return errors.Join(err, articles.Put(tx, a), inApp.Put(tx, a), authors.Put(tx, author), tx.Put("default", fmt.Append(nil, id), value))
-	}))
+	author := func(n int) Record { return Record{ID: n + 1, Name: fmt.Sprint("author ", n+1)} }
+	return errors.Join(err, queue.Create(ctx, db, "queues", "mail"), s.putKeys(ctx, db),
+		insert(ctx, db, articles, 0, int(s), s.article), insert(ctx, db, inApp, 0, int(s), s.article),
+		insert(ctx, db, authors, 0, int(s/10), author), insert(ctx, db, seats["sale"], 0, int(s), s.owned))
+}
+
+func (s Size) putKeys(ctx context.Context, db *client.DB) (err error) {
+	w := db.Keyspace("default").BulkWriter(ctx, client.BulkOptions{})
+	for id := 0; id < int(s) && err == nil; id++ {
+		value, _ := json.Marshal(s.article(id)) // a Record always has an encoding
+		err = w.Put(fmt.Append(nil, id), value)
+	}
+	return errors.Join(err, w.Close())
 }
 
 func build(ctx context.Context, locus, dir, source string) ([]byte, error) {
@@ -135,19 +160,30 @@ func deploy(ctx context.Context, db *client.DB, locus, dir string) (err error) {
 	return err
 }
 
-// FreeSeats writes all seats of a workload, without buyers.
-func (s Size) FreeSeats(ctx context.Context, db *client.DB, workload string) error {
-	return inBatches(ctx, db, int(s), func(tx txn.Tx, id int) error {
-		return seats[workload].Put(tx, Record{Hall: hall(id), ID: id, Price: 40})
-	})
+// AddSeats creates the free seats [from, to) for a workload that sells them.
+func AddSeats(ctx context.Context, db *client.DB, workload string, from, to int) error {
+	return insert(ctx, db, seats[workload], from, to, func(id int) Record { return Record{Hall: hall(id), ID: id, Price: 40} })
 }
 
-func inBatches(ctx context.Context, db *client.DB, n int, write func(tx txn.Tx, id int) error) error {
+// insert adds the records with the numbers [from, to) to a table. Each batch first reads its keys together, because the inserts
+// would otherwise take a round trip each.
+func insert(ctx context.Context, db *client.DB, t *table.Table[Record], from, to int, record func(n int) Record) error {
 	const batch, atOnce = 100, 16
-	return parallel.Limited(ctx, (n+batch-1)/batch, atOnce, func(ctx context.Context, i int) error {
-		return tabledb.Runner(db).Transact(ctx, func(tx txn.Tx) (err error) {
-			for id := i * batch; id < min(n, (i+1)*batch) && err == nil; id++ {
-				err = write(tx, id)
+	return parallel.Limited(ctx, (to-from+batch-1)/batch, atOnce, func(ctx context.Context, i int) error {
+		var records []Record
+		var keys [][]any
+		for n := from + i*batch; n < min(to, from+(i+1)*batch); n++ {
+			r := record(n)
+			key := []any{r.ID}
+			if t == seats["tenants"] {
+				key = []any{r.Hall, r.ID}
+			}
+			records, keys = append(records, r), append(keys, key)
+		}
+		return tabledb.Runner(db).Transact(ctx, func(tx txn.Tx) error {
+			_, err := t.GetMany(tx, keys...)
+			for i := 0; i < len(records) && err == nil; i++ {
+				err = t.Insert(tx, records[i])
 			}
 			return err
 		})

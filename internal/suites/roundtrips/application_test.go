@@ -121,8 +121,8 @@ func newApplication(t *testing.T, locus string) *world {
 	c := locustest.New(t, locustest.Nodes(3))
 	w := &world{ctx: t.Context(), cluster: c, db: c.DB}
 	require.NoError(t, size.Load(w.ctx, w.db, locus, t.TempDir(), tableload.Source+widePage))
-	require.NoError(t, size.FreeSeats(w.ctx, w.db, "reserve"))
-	require.NoError(t, size.FreeSeats(w.ctx, w.db, "sale"))
+	require.NoError(t, tableload.AddSeats(w.ctx, w.db, "reserve", 0, int(size)))
+	require.NoError(t, tableload.AddSeats(w.ctx, w.db, "sale", 0, int(size)))
 
 	// The page's posts are in two ranges, and their titles and authors in three each.
 	type record = tableload.Record

@@ -1,0 +1,182 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/locuskv/locus/bench/internal/contest"
+	"github.com/locuskv/locus/internal/base/child"
+	"github.com/locuskv/locus/internal/base/parallel"
+	"github.com/locuskv/locus/internal/tableload"
+	"github.com/locuskv/locus/queue"
+)
+
+// tableRow is a workload on tables, with a number of clients that use one protocol.
+type tableRow struct {
+	contest.Entry
+	run           *tableRun
+	workload, via string
+	clients       int
+	drains        bool // a worker takes the mails
+	stock         *stock
+	cpu           []float64 // of the servers in each round, in microseconds per operation
+}
+
+// stock numbers the operations on a table. A sale takes the seat with its number, so no seat is sold twice.
+type stock struct {
+	issued atomic.Int64
+	seats  int     // the number of seats that were created
+	rate   float64 // the sales per second for which a turn gets seats
+}
+
+// errSoldOut ends a turn that has too few seats.
+var errSoldOut = errors.New("the seats are sold out")
+
+func (r *tableRun) newRow(workload string, clients int, via string) *tableRow {
+	row := &tableRow{run: r, via: via, clients: clients, stock: new(stock)}
+	row.Name, row.Measure = fmt.Sprintf("%s/%d/%s", workload, clients, via), row.measure
+	row.workload, row.drains = strings.CutSuffix(workload, "+worker")
+	if via != "go" {
+		row.Candidates = contest.Pooled(clients, 0)
+	}
+	if table := row.workload; tableload.Sells(row.workload) {
+		if via == "postgres" {
+			table = via
+		}
+		row.stock = cmp.Or(r.stocks[table], &stock{rate: 1000})
+		r.stocks[table] = row.stock
+	}
+	return row
+}
+
+func (row *tableRow) connections() string {
+	if row.Connections == 0 {
+		return "-"
+	}
+	return fmt.Sprint(row.Connections)
+}
+
+// measure runs a turn. If the seats do not last for its whole duration, it repeats the turn with more.
+func (row *tableRow) measure(ctx context.Context, t contest.Turn) (float64, error) {
+	rate, err := row.turn(ctx, t)
+	for errors.Is(err, errSoldOut) {
+		row.stock.rate *= 2
+		rate, err = row.turn(ctx, t)
+	}
+	row.stock.rate = max(row.stock.rate, 1.5*rate)
+	return rate, err
+}
+
+func (row *tableRow) turn(ctx context.Context, t contest.Turn) (float64, error) {
+	if err := row.restock(ctx, t.Warmup+t.Duration); err != nil {
+		return 0, err
+	}
+	pool, closeAll, err := row.connect(cmp.Or(t.Connections, row.clients))
+	defer closeAll()
+	if err != nil {
+		return 0, err
+	}
+	servers := row.run.locus.PIDs()
+	if row.via == "postgres" {
+		servers = row.run.postgres.PIDs
+	}
+	if !t.Probe {
+		contest.AwaitQuiet(ctx, t.Duration, func() time.Duration { return child.FamilyCPU(append(servers, os.Getpid())...) })
+	}
+	if _, err := row.work(ctx, pool, t.Warmup); err != nil {
+		return 0, err
+	}
+	before, begun := child.FamilyCPU(servers...), time.Now()
+	ops, err := row.work(ctx, pool, t.Duration)
+	rate := float64(ops) / time.Since(begun).Seconds()
+	if err == nil && !t.Probe {
+		row.cpu = append(row.cpu, float64((child.FamilyCPU(servers...)-before).Microseconds())/float64(ops))
+	}
+	return rate, err
+}
+
+// restock creates the seats for a turn that sells them, and gives a worker an empty queue.
+func (row *tableRow) restock(ctx context.Context, length time.Duration) (err error) {
+	if !tableload.Sells(row.workload) {
+		return nil
+	}
+	r, s := row.run, row.stock
+	from := s.seats
+	s.seats = max(from, int(s.issued.Load())+int(s.rate*length.Seconds())+4*row.clients)
+	if row.via == "postgres" {
+		sql := fmt.Sprintf("INSERT INTO seats SELECT i, 'hall ' || mod(i, 12), 40 FROM generate_series(%d, %d) i", from, s.seats-1)
+		if row.drains {
+			sql += "; TRUNCATE mail"
+		}
+		return r.maintain(ctx, sql, "seats, mail")
+	}
+	if row.drains {
+		err = queue.Purge(ctx, r.locus.DB, "tickets", "mail")
+	}
+	return cmp.Or(err, tableload.AddSeats(ctx, r.locus.DB, row.workload, from, s.seats))
+}
+
+// connect returns a pool of n connections, which the clients take in turn. HTTP connections are spread over the nodes, as
+// those of many TypeScript clients are, so a single client has one to each node. The caller must call closeAll in any case.
+func (row *tableRow) connect(n int) (pool chan tableload.Client, closeAll func(), err error) {
+	var conns []net.Conn
+	closeAll = func() {
+		for _, conn := range conns {
+			_ = conn.Close()
+		}
+	}
+	r := row.run
+	pool = make(chan tableload.Client, max(n, len(r.doors)))
+	for i := range cap(pool) {
+		switch row.via {
+		case "postgres":
+			pool <- r.query // the driver reuses its most recent connections, so the others stay idle
+		case "go":
+			pool <- tableload.FromGo(r.locus.DB)
+		default:
+			conn, err := net.Dial("tcp", r.doors[i%len(r.doors)])
+			if err != nil {
+				return nil, closeAll, err
+			}
+			conns = append(conns, conn)
+			pool <- tableload.ByHTTP(conn)
+		}
+	}
+	return pool, closeAll, nil
+}
+
+// work runs the clients for a time, waits for the worker, and returns the number of operations.
+func (row *tableRow) work(ctx context.Context, pool chan tableload.Client, duration time.Duration) (ops int, err error) {
+	s, sells := row.stock, tableload.Sells(row.workload)
+	first, end := int(s.issued.Load()), time.Now().Add(duration)
+	sold, drained := make(chan int, 1), make(chan error, 1)
+	if row.drains {
+		go func() { drained <- row.run.drain(ctx, row.via, sold) }()
+	}
+	soldOut := func() bool { return sells && int(s.issued.Load())+row.clients > s.seats } // each client may take one more
+	err = parallel.Each(ctx, row.clients, func(ctx context.Context, _ int) error {
+		for !soldOut() {
+			do := <-pool
+			err := cmp.Or(ctx.Err(), do(ctx, row.workload, tableSize.Answer(row.workload, int(s.issued.Add(1))-1)))
+			if pool <- do; err != nil || time.Now().After(end) {
+				return err
+			}
+		}
+		return nil
+	})
+	ops = int(s.issued.Load()) - first
+	if sold <- ops; row.drains && err == nil {
+		err = <-drained
+	}
+	if err == nil && soldOut() {
+		err = errSoldOut
+	}
+	return ops, err
+}
