@@ -38,6 +38,9 @@ type Options struct {
 	Name string
 	// Detached lets the nodes keep running if this process ends without calling Close.
 	Detached bool
+	// ClockOffset sets the wall clock of one node in three ahead by so much, and that of another behind. Each start of a
+	// node gives it the next of these offsets, so clocks also jump. Released binaries do not support it.
+	ClockOffset time.Duration
 }
 
 // NoSplits returns args followed by the flags that turn automatic splits off, for measurements with a fixed number of ranges.
@@ -102,6 +105,7 @@ func (c *Cluster) Add() (*Node, error) {
 	if err := c.place(n, len(c.mu.nodes)); err != nil {
 		return nil, err
 	}
+	n.starts.Store(int64(len(c.mu.nodes)))
 	for _, other := range c.mu.nodes {
 		n.join = append(n.join, other.Addr())
 	}

@@ -59,3 +59,13 @@ func TestMetricsAreParsed(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, map[string]float64{"a": 1, "c": 3500}, m)
 }
+
+func TestClocksDiffer(t *testing.T) {
+	c, err := Make(Options{In: t.TempDir(), ClockOffset: 200 * time.Millisecond})
+	require.NoError(t, err)
+	for _, want := range []string{"200ms", "0s", "-200ms", "200ms"} {
+		n, err := c.Add()
+		require.NoError(t, err)
+		require.Contains(t, n.Args(), "--clock-offset="+want)
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/locuskv/locus/internal/base/child"
@@ -33,6 +34,7 @@ type Node struct {
 	listen, gossip, http string
 	advertise, from      string // with links: the address that others use, and the IP address that it dials from
 	join                 []string
+	starts               atomic.Int64 // counts from the node's index, and chooses the offset of its clock
 
 	mu struct {
 		sync.Mutex
@@ -112,6 +114,9 @@ func (n *Node) Args() []string {
 	if len(n.join) > 0 {
 		args = append(args, "--join", strings.Join(n.join, ","))
 	}
+	if offset := n.cluster.o.ClockOffset; offset != 0 {
+		args = append(args, "--clock-offset="+(offset*time.Duration(1-n.starts.Load()%3)).String())
+	}
 	return append(args, n.cluster.args()...)
 }
 
@@ -159,6 +164,7 @@ func (n *Node) launch() (*process, error) {
 	}
 	p := &process{Process: started, ended: make(chan struct{})}
 	n.mu.proc = p
+	n.starts.Add(1)
 	go n.reap(p)
 	return p, nil
 }

@@ -104,7 +104,7 @@ func Start(o Options) (*Gossip, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.Network != nil && o.Network != machine.Real {
+	if o.Network != nil && !machine.IsReal(o.Network) {
 		config.MemberlistConfig.Transport, err = newTransport(o.Network, o.Listen)
 	}
 	if err == nil {

@@ -68,9 +68,18 @@ func From(ctx context.Context) Machine {
 // Real is the machine on which this process runs.
 var Real Machine = system{}
 
-type system struct{}
+// Skewed returns [Real] with a wall clock that is ahead by offset.
+func Skewed(offset time.Duration) Machine { return system{offset} }
 
-func (system) Now() time.Time           { return time.Now() }
+// IsReal reports whether n is the network of the operating system.
+func IsReal(n Network) bool {
+	_, ok := n.(system)
+	return ok
+}
+
+type system struct{ offset time.Duration }
+
+func (s system) Now() time.Time         { return time.Now().Add(s.offset) }
 func (system) Monotonic() time.Duration { return boottime.Now() }
 func (system) Crashed() bool            { return false }
 

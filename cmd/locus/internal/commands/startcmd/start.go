@@ -26,6 +26,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/commands/startcmd/otlp"
 	"github.com/locuskv/locus/cmd/locus/internal/commands/startcmd/readiness"
 	"github.com/locuskv/locus/examples/functions"
+	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/server"
 	"github.com/locuskv/locus/udf"
 )
@@ -37,6 +38,7 @@ func StartCommand(env *cli.Env) *cobra.Command {
 		level, format string
 		collector     string
 		bench         bool
+		clockOffset   time.Duration
 	)
 	c := &cobra.Command{
 		Use: "start", Short: "Run a node",
@@ -83,6 +85,8 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 	f.DurationVar(&o.MergeAfter, "merge-after", server.DefaultMergeAfter, "time without writes after which small ranges merge; they always wait for at least 10 minutes")
 	f.DurationVar(&o.Retention, "retention", 0, "how long overwritten versions stay readable")
 	_ = f.MarkHidden("retention") // for tests that can't wait ten minutes for a merge
+	f.DurationVar(&clockOffset, "clock-offset", 0, "add this to the wall clock")
+	_ = f.MarkHidden("clock-offset") // for "locus check", whose nodes share a machine
 	f.BoolVar(&o.SmallFiles, "small-files", false, "preallocate little disk space, for tests and trials; the node may not recover from a full disk")
 	f.Uint64Var(&o.MinFreeBytes, "min-free-bytes", 0, "free disk space in bytes below which ranges with a replica here reject puts (default: 5%, at least 1 GiB and at most 4 GiB; on small disks 20%, or up to half if a compaction needs it)")
 	f.Var((*cli.SizeFlag)(&o.Memory), "memory", "memory budget that sizes all caches and queues, such as 4GiB; the page cache comes on top (default: half of the container's limit, or a quarter of the machine; at least 768MiB)")
@@ -131,6 +135,9 @@ the next start. A second signal ends it at once. Acknowledged writes are safe in
 		}
 		if format == string(nodelog.JSON) {
 			env.Output = "json" // containers put what is on both streams into one log
+		}
+		if clockOffset != 0 {
+			ctx = machine.With(ctx, machine.Skewed(clockOffset))
 		}
 		return runNode(ctx, env, o)
 	}
