@@ -60,12 +60,20 @@ func digest(records []record) string {
 // copies is the number of replicas of a range.
 const copies = 3
 
+// rounds returns how often scanReplica must be called for a keyspace.
+func (l *Load) rounds() int {
+	if l.existing() {
+		return 1
+	}
+	return copies
+}
+
 // digestEachReplica reads all data three times, each time from another replica of each range. A leader transfers its
 // lease only to a replica that has its whole log, and each read returns the new leaseholder's own data. The newest
 // snapshots are read again from each replica too.
 func (l *Load) digestEachReplica(ctx context.Context) ([]string, error) {
 	var out []string
-	for i := range copies {
+	for i := range l.rounds() {
 		records, err := l.scanReplica(ctx, keyspace, i)
 		if err != nil {
 			return nil, err
@@ -79,7 +87,7 @@ func (l *Load) digestEachReplica(ctx context.Context) ([]string, error) {
 // scanEqualReplicas reads a whole keyspace from each replica. It returns a violation if they differ.
 func (l *Load) scanEqualReplicas(ctx context.Context, name string) ([]record, error) {
 	var first []record
-	for round := range copies {
+	for round := range l.rounds() {
 		records, err := l.scanReplica(ctx, name, round)
 		if err != nil {
 			return nil, err
@@ -93,8 +101,15 @@ func (l *Load) scanEqualReplicas(ctx context.Context, name string) ([]record, er
 	return first, nil
 }
 
-// scanReplica reads a whole keyspace, in each round from another replica of each range.
+// scanReplica reads a whole keyspace, in each round from another replica of each range. In an existing cluster, the nodes
+// compare the replicas instead.
 func (l *Load) scanReplica(ctx context.Context, name string, round int) (records []record, err error) {
+	if l.existing() {
+		if err := l.compareReplicas(ctx, name); err != nil {
+			return nil, err
+		}
+		return scan(ctx, l.admin, name)
+	}
 	// The placement driver may move a lease or a replica during the read. Then the read is repeated.
 	err = Poll(ctx, time.Minute, func() (ok bool, err error) {
 		if err := lead(ctx, l.admin, name, round); err != nil {

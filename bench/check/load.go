@@ -65,6 +65,9 @@ type Load struct {
 	backups   *backups      // nil: there is no continuous backup
 	merges    *merges       // nil: there is no workload for merges
 	retention time.Duration // the nodes' retention window
+
+	hasCounter bool         // the nodes have the function of addTo, which programs that embed them may lack
+	uncompared atomic.Int64 // as in Summary
 }
 
 // worker is one client.
@@ -106,7 +109,9 @@ func startLoad(ctx context.Context, t target, clients int, every, retention time
 			l.run(w.write, writersOfEach(clients)*i+j)
 		}
 		l.run(w.read, i)
-		l.run(w.count, i)
+		if l.hasCounter {
+			l.run(w.count, i)
+		}
 		l.run(w.work, i)
 		l.run(w.snapshot, i)
 	}
@@ -129,6 +134,11 @@ func (l *Load) connect(ctx context.Context, clients int) error {
 	l.retention = cmp.Or(status.Retention, l.retention)
 	l.hasApps = version.Number(status.Upgrade.Version) >= version.Apps
 	l.register.versioned = version.Number(status.Upgrade.Version) >= version.Expiry
+	functions, err := l.admin.Functions(ctx)
+	if err != nil {
+		return err
+	}
+	l.hasCounter = slices.ContainsFunc(functions, func(f client.FunctionInfo) bool { return f.Name == counterFunction && f.Runtime == "native" })
 	for i := range l.counters {
 		l.counters[i] = &counterLog{}
 	}
@@ -136,7 +146,7 @@ func (l *Load) connect(ctx context.Context, clients int) error {
 		l.writers = append(l.writers, &ledger{})
 	}
 	for i := range clients {
-		db, err := l.open(ctx, time.Duration(i%2)*(shortAttempt+3*l.cluster.RTT())) // a commit takes up to three round trips
+		db, err := l.open(ctx, time.Duration(i%2)*(shortAttempt+3*l.rtt)) // a commit takes up to three round trips
 		if err != nil {
 			return err
 		}
@@ -187,7 +197,8 @@ func (l *Load) run(step func(ctx context.Context, id, n int, rng *rand.Rand), id
 	})
 }
 
-// watch ends the load if a node ends unexpectedly.
+// watch ends the load if a node ends unexpectedly, or if the user lacks a permission. A workload whose requests are all
+// refused would check nothing.
 func (l *Load) watch() {
 	tick := time.NewTicker(5 * pollEvery)
 	defer tick.Stop()
@@ -198,6 +209,12 @@ func (l *Load) watch() {
 		case <-l.ctx.Done():
 			return
 		case <-tick.C:
+		}
+		if err := l.errors.denial(); err != nil {
+			l.fail(err)
+		}
+		if l.existing() {
+			continue
 		}
 		if found := l.cluster.Crashes(); len(found) > 0 {
 			l.fail(fmt.Errorf("a node ended by itself: %s", found[0]))
@@ -236,6 +253,9 @@ func (l *Load) AwaitWrites(ctx context.Context, since time.Time, within time.Dur
 
 // saveGoroutines saves the stacks of each node that answers next to its log, to explain a stall.
 func (l *Load) saveGoroutines(ctx context.Context) {
+	if l.existing() {
+		return
+	}
 	for _, n := range l.cluster.Nodes() {
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		if stacks, err := n.Goroutines(ctx); err == nil {
@@ -361,7 +381,9 @@ type counterLog struct {
 	unknown []int64
 }
 
-var addTo = client.NewFunc[int64, int64]("counter")
+const counterFunction = "counter"
+
+var addTo = client.NewFunc[int64, int64](counterFunction)
 
 // optimistic is the share of calls in optimistic mode, which run outside of the range's sequencer: one in four. The
 // other calls use the same keys, so that optimistic calls often have to run again.
@@ -395,6 +417,7 @@ func (w *worker) count(ctx context.Context, _, _ int, rng *rand.Rand) {
 type errorCounts struct {
 	mu     sync.Mutex
 	counts map[string]int
+	denied error // the first refusal for lack of a permission or of valid credentials
 }
 
 func (e *errorCounts) add(what string, err error) {
@@ -403,9 +426,18 @@ func (e *errorCounts) add(what string, err error) {
 	if e.counts == nil {
 		e.counts = make(map[string]int)
 	}
-	if len(e.counts) < 100 { // a bound, because texts differ in details; 100 show what happens
-		e.counts[fmt.Sprintf("%s: %T: %v", what, err, err)]++
+	if text := fmt.Sprintf("%s: %T: %v", what, err, err); len(e.counts) < 100 || e.counts[text] > 0 {
+		e.counts[text]++ // texts differ in details, and 100 of them show what happens
 	}
+	if e.denied == nil && errors.Is(err, client.ErrPermission) {
+		e.denied = fmt.Errorf("%s: %w", what, err)
+	}
+}
+
+func (e *errorCounts) denial() error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.denied
 }
 
 func (e *errorCounts) String() string {

@@ -2,7 +2,6 @@ package check
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"github.com/locuskv/locus/bench/cluster"
@@ -16,11 +15,12 @@ type target struct {
 	cluster *cluster.Cluster
 	options client.Options // of the clients of an existing cluster
 	http    []string       // Options.HTTP
+	rtt     time.Duration  // Options.RTT
 	scratch scratch
 	dir     string // for the files that describe a violation
 }
 
-func ownTarget(c *cluster.Cluster) target { return target{cluster: c, dir: c.Dir()} }
+func ownTarget(c *cluster.Cluster) target { return target{cluster: c, rtt: c.RTT(), dir: c.Dir()} }
 
 // existing says whether the cluster belongs to the user.
 func (t target) existing() bool { return t.cluster == nil }
@@ -40,19 +40,6 @@ func (t target) open(ctx context.Context, attempt time.Duration) (conn, error) {
 	o.Timeout, o.Retry.Attempt = opTimeout, attempt
 	db, err := client.Open(ctx, o)
 	return conn{db, t.scratch}, err
-}
-
-// scratch is the beginning of all names that a run uses in an existing cluster, such as "check-1a2b3c4d". It is empty
-// in a cluster of the check's own.
-type scratch string
-
-// name returns the name that a keyspace, table or app of the workloads has in the cluster: "check-queue" becomes
-// "check-1a2b3c4d-queue". A name that is translated already stays as it is.
-func (s scratch) name(n string) string {
-	if strings.HasPrefix(n, string(s)) {
-		return n
-	}
-	return string(s) + strings.TrimPrefix(n, keyspace)
 }
 
 // conn is a client that translates the names of keyspaces. Code that passes DB on must translate names itself.

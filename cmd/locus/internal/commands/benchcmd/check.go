@@ -1,11 +1,9 @@
 package benchcmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -15,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/locuskv/locus/bench/check"
+	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
@@ -24,26 +23,29 @@ import (
 // checkFlags holds the flags of "locus check".
 type checkFlags struct {
 	check.Options
-	nemesis []string
-	verbose bool
+	nemesis   []string
+	verbose   bool
+	nodeFlags string
+	existing  bool
 }
 
 // CheckCommand returns "locus check".
 func CheckCommand(env *cli.Env) *cobra.Command {
 	var o checkFlags
 	c := &cobra.Command{
-		Use: "check", Short: "Inject faults into a cluster of real processes under load, and check its guarantees",
+		Use: "check", Short: "Test the guarantees under load and faults (for health, see status)",
 		Long: `Start nodes as processes on this machine, with clients that write, read, compare and swap, call functions and run
 transactions. Meanwhile, inject faults: kill nodes (SIGKILL), pause them (SIGSTOP), cut, delay or lose their messages to each
-other while clients still reach all of them, transfer leases, and split and merge ranges. Then end all faults, and check
-that
+other while clients still reach all of them, transfer leases, and split and merge ranges. The nodes' clocks differ, and
+jump at each restart. Then end all faults, and check that
 
 - registers are linearizable, counters are exact (also with calls in optimistic mode), and no acknowledged key is missing
 - snapshots of all ranges have exactly the writes at or below their timestamp, are fresh, and never change
 - a timestamp names one version of a key; timestamps agree with real time on each key, and with each client's order
 - watchers that stop and resume get each change once and in order, and a trigger and its messages count each change once
 - a schedule never runs twice for one second, and the results of a window job match what the watchers saw
-- transfers between accounts keep their sum, and transactions that append to lists are strictly serializable
+- transfers between accounts keep their sum, and transactions that append to lists are strictly serializable, whether
+  they run in Go, as HTTP callbacks with idempotency keys, or as an app's procedures and views
 - the indexes of a table match its records, also while one is added or dropped, and unique values stay unique
 - no fenced write of a former lock holder succeeds, and no job of a work queue is lost or takes effect twice
 - each sale of an app has all its effects once, and its views are fresh, while it is deployed again and again
@@ -52,14 +54,19 @@ that
 - every range accepts writes again after each fault
 
 The exit status is 0 if all of this is true. Otherwise it is 1, and the history of the violation is written to a file next to
-the nodes' logs and data. --seed repeats the choice of faults, but not the timing of the processes.
+the nodes' logs and data. --seed repeats the choice of faults, but not the timing of the processes. --history writes the whole
+history in the format of Elle, and a page that shows latencies, faults and any cycle.
+
+With --existing-cluster, the check runs on the cluster of --addr, and you inject the faults. It loads that cluster fully, in
+scratch keyspaces and apps that it removes at the end, and changes no setting. It leaves out watchers, schedules, windows,
+merges and backups. Without that flag, the check never connects to --addr or LOCUS_ADDR.
 
 Ranges merge only after a retention window without writes, so with merges the nodes get a window of 30 to 90 seconds. A run of
 five minutes or more fails if no ranges have merged.
 
 Partitions need every address of 127.0.0.0/8 to belong to this machine, as on Linux. On other systems, leave them out of
 --nemesis.`,
-		Example: "  locus check\n  locus check --rtt 20ms\n  locus check --time 10m --nemesis partition,kill --verbose\n  locus check --nodes 5 --clients 16 --seed 42 --output json",
+		Example: "  locus check\n  locus check --rtt 20ms --node-flags '--reads index' --history run1\n  locus check --existing-cluster --addr 10.0.0.4:7400 --time 10m --history run2\n  locus check --time 10m --nemesis partition,kill --verbose\n  locus check --nodes 5 --clients 16 --seed 42 --output json",
 		Args:    cli.ExactArgs(0),
 	}
 	all := lists.Map(check.Faults(), func(f check.Fault) string { return string(f) })
@@ -74,20 +81,65 @@ Partitions need every address of 127.0.0.0/8 to belong to this machine, as on Li
 	f.BoolVar(&o.NoEvents, "no-events", false, "leave out watchers, triggers, schedules, windows, the webhook and the app")
 	f.BoolVar(&o.NoTransactions, "no-transactions", false, "leave out the transactions on accounts and lists, and the app")
 	f.BoolVar(&o.NoBackups, "no-backups", false, "leave out the continuous backup and its restores")
-	f.BoolVar(&o.Keep, "keep", false, "keep logs and data, and print their directory, even without a violation")
-	f.BoolVar(&o.verbose, "verbose", false, "print each fault when it is over")
+	f.BoolVar(&o.Keep, "keep", false, "keep logs and data, and print their directory, even without a violation; with --existing-cluster, keep the scratch keyspaces")
+	f.BoolVar(&o.verbose, "verbose", false, "print each fault when it is over, and at the end the errors that clients got")
+	f.StringVar(&o.nodeFlags, "node-flags", "", "additional flags for each node, separated by spaces")
+	f.DurationVar(&o.ClockOffset, "clock-offset", check.MaxClockOffset, "how far the wall clock of a node is ahead or behind; at most 200ms")
+	f.StringVar(&o.History, "history", "", "write the whole history and an HTML page to this `DIRECTORY`")
+	f.BoolVar(&o.existing, "existing-cluster", false, "run on the cluster of --addr, in scratch keyspaces and without injecting faults")
+	f.StringSliceVar(&o.HTTP, "http", nil, "with --existing-cluster, the `URLs` of the HTTP API (default: the addresses that the nodes report)")
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := o.complete(); err != nil {
+		if err := errors.Join(o.chooseCluster(env, cmd), o.complete()); err != nil {
 			return cli.Usage(err)
 		}
 		return cli.CancelOnSignal(cmd.Context(), func(ctx context.Context) error { return runCheck(ctx, env, o) })
 	}
+	c.AddCommand(checkHistoryCommand(env), checkRemoveCommand(env))
 	return c
+}
+
+func checkRemoveCommand(env *cli.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "remove NAME", Short: "Drop the scratch keyspaces and apps that a check has left in your cluster",
+		Example: "  locus check remove check-1a2b3c4d",
+		Args:    cli.ExactArgs(1),
+		RunE: env.WithoutDeadline(cli.Named(func(ctx context.Context, db *client.DB, name string) error {
+			found, err := check.Remove(ctx, db, name)
+			if err != nil {
+				return err
+			}
+			if found == 0 {
+				return fmt.Errorf("the cluster has no keyspaces of %s", name)
+			}
+			return env.PrintResult(map[string]any{"name": name, "keyspaces": found}, "removed %d keyspaces of %s\n", found, name)
+		})),
+	}
+}
+
+// chooseCluster sets the options for an existing cluster if the flag asks for one.
+func (o *checkFlags) chooseCluster(env *cli.Env, cmd *cobra.Command) error {
+	if !o.existing {
+		if len(o.HTTP) > 0 {
+			return errors.New("--http needs --existing-cluster")
+		}
+		if cmd.Flags().Changed("addr") || env.Getenv("LOCUS_ADDR") != "" {
+			fmt.Fprintln(env.Err, "The check starts a cluster of its own. To check yours, add --existing-cluster.")
+		}
+		return nil
+	}
+	for _, name := range []string{"nemesis", "nodes", "node-flags", "clock-offset", "rtt", "seed"} {
+		if cmd.Flags().Changed(name) {
+			return fmt.Errorf("--%s cannot be combined with --existing-cluster, which starts no nodes and injects no faults", name)
+		}
+	}
+	options, err := env.ClientOptions()
+	o.Existing, o.Note = &options, func(text string) { fmt.Fprintln(env.Err, text) }
+	return err
 }
 
 // complete fills in the options that follow from the flags, and validates them.
 func (o *checkFlags) complete() (err error) {
-	o.Faults = []check.Fault{}
+	o.Args, o.Faults = strings.Fields(o.nodeFlags), []check.Fault{}
 	for _, f := range o.nemesis {
 		if f != "none" && !slices.Contains(o.Faults, check.Fault(f)) {
 			o.Faults = append(o.Faults, check.Fault(f))
@@ -98,7 +150,7 @@ func (o *checkFlags) complete() (err error) {
 			return fmt.Errorf("--%s must not be 0", name)
 		}
 	}
-	if o.Seed == 0 {
+	if o.Seed == 0 && !o.existing {
 		o.Seed = 1 + rand.Uint64N(1<<32) // short enough to type
 	}
 	if o.Binary, err = os.Executable(); err != nil {
@@ -108,12 +160,17 @@ func (o *checkFlags) complete() (err error) {
 }
 
 func runCheck(ctx context.Context, env *cli.Env, o checkFlags) error {
+	if o.existing {
+		if err := env.Reach(ctx); err != nil {
+			return err
+		}
+	}
 	var step *progress.Step
 	if o.verbose {
 		fmt.Fprintln(env.Err, check.Heading)
 		o.Log = func(line string) { fmt.Fprintln(env.Err, line) }
 	} else {
-		step = env.Progress().Step("seconds of faults", int64(o.Time/time.Second), progress.Things)
+		step = env.Progress().Step("seconds of load", int64(o.Time/time.Second), progress.Things)
 		defer step.Done()
 		ticking, stop := context.WithCancel(ctx)
 		defer stop()
@@ -122,6 +179,9 @@ func runCheck(ctx context.Context, env *cli.Env, o checkFlags) error {
 	sum, err := check.Run(ctx, o.Options)
 	if step != nil {
 		step.Done()
+	}
+	if o.verbose && sum.Errors != "" {
+		fmt.Fprintf(env.Err, "errors that clients got:%s\n", sum.Errors)
 	}
 	var v *check.Violation
 	wrong := errors.As(err, &v)
@@ -169,85 +229,4 @@ type CheckJSON struct {
 	Violation bool     `json:"violation"`
 	Error     string   `json:"error,omitempty"`
 	History   []string `json:"history,omitempty"`
-}
-
-// printCheck prints the summary as text.
-func printCheck(w io.Writer, s check.Summary, ok bool) {
-	o := s.Operations
-	var faults []string
-	for _, f := range check.Faults() {
-		if n, ok := s.Faults[f]; ok {
-			faults = append(faults, fmt.Sprintf("%d %s", n, f))
-		}
-	}
-	fmt.Fprintf(w, "%d nodes, %d clients, %s, seed %d\n", s.Nodes, s.Clients, s.Took.Round(100*time.Millisecond), s.Seed)
-	if s.RTTMS > 0 {
-		fmt.Fprintf(w, "links          delayed by %.3g ms per round trip; measured: %.3g ms\n", s.RTTMS, s.MeasuredRTTMS)
-	}
-	fmt.Fprintf(w, "acknowledged   %s unique keys, %s counter calls (%s optimistic), %s writes of registers, %s reads\n",
-		output.Count(int64(o.Keys)), output.Count(int64(o.Calls)), output.Count(int64(o.Optimistic)), output.Count(int64(o.Writes)), output.Count(o.Reads))
-	fmt.Fprintf(w, "snapshots      %s fresh ones of all ranges, and %s read again\n", output.Count(int64(o.Snapshots)), output.Count(int64(o.Again)))
-	fmt.Fprintf(w, "otherwise      %s comparisons did not hold, %s outcomes unknown, %s refused\n",
-		output.Count(int64(o.Conflicts)), output.Count(int64(o.Ambiguous)), output.Count(int64(o.Refused)))
-	fmt.Fprintf(w, "faults         %s\n", cmp.Or(strings.Join(faults, ", "), "none"))
-	fmt.Fprintf(w, "longest pause  %s without a write to one of the ranges\n", s.LongestPause.Round(time.Millisecond))
-	printTransactions(w, s.Transactions)
-	if s.Dir != "" {
-		fmt.Fprintf(w, "logs and data  %s\n", s.Dir)
-	}
-	if ok {
-		printEvents(w, s.Verdict.Events)
-		fmt.Fprintf(w, "app            %s sales, %d deploys, %d merges\n", output.Count(s.App.Sales), s.App.Deploys, s.App.Merges)
-		printBackups(w, s.Backups)
-		fmt.Fprintf(w, "nothing wrong: %s operations on %s registers, %s timestamps in order, equal replicas\n",
-			output.Count(int64(s.Verdict.Operations)), output.Count(int64(s.Verdict.Registers)), output.Count(int64(s.Verdict.Timestamps)))
-	}
-}
-
-// printTransactions prints what the workloads for transactions did.
-func printTransactions(w io.Writer, c check.TransactionCounts) {
-	if c.Skipped != "" {
-		fmt.Fprintf(w, "transactions   skipped: %s\n", c.Skipped)
-		return
-	}
-	fmt.Fprintf(w, "accounts       %s transfers, %s sums checked\n", output.Count(c.Transfers), output.Count(c.Sums))
-	fmt.Fprintf(w, "lists          %s transactions that appended, %s reads\n", output.Count(c.Appends), output.Count(c.ListReads))
-	fmt.Fprintf(w, "procedures     %s calls, %s of them on keys beside their home\n", output.Count(c.Procedures), output.Count(c.HomeProcedures))
-	fmt.Fprintf(w, "locks          %s fenced writes, %s of former holders rejected\n", output.Count(c.FencedWrites), output.Count(c.FencedOff))
-	fmt.Fprintf(w, "queue          %s jobs enqueued, %s completed\n", output.Count(c.Jobs), output.Count(c.JobsDone))
-	fmt.Fprintf(w, "table          %s writes, %s duplicates and %s outdated writers refused, %s indexes built, %s snapshots checked\n",
-		output.Count(c.TableWrites), output.Count(c.Duplicates), output.Count(c.OldWriters), output.Count(c.IndexBuilds), output.Count(c.TableViews))
-	fmt.Fprintf(w, "table writers  %s writes to partitions, %s as JSON, %s as an earlier release; %s plain puts refused\n",
-		output.Count(c.PartitionWrites), output.Count(c.JSONWrites), output.Count(c.ReleasedWrites), output.Count(c.Bypasses))
-	fmt.Fprintf(w, "transactions   %s runs repeated, %s outcomes unknown, %s refused\n",
-		output.Count(c.Reruns), output.Count(c.Ambiguous), output.Count(c.Refused))
-	if c.Kills > 0 {
-		fmt.Fprintf(w, "after a kill   at most %s until all accounts were available (kills of one node: %d)\n",
-			c.Unavailable.Round(time.Millisecond), c.Kills)
-	}
-}
-
-// printEvents prints how much was checked of events.
-func printEvents(w io.Writer, v check.EventsVerdict) {
-	if v.Skipped != "" {
-		fmt.Fprintf(w, "events         skipped: %s\n", v.Skipped)
-		return
-	}
-	fmt.Fprintf(w, "watchers       %d got %s changes and %s marks of %d ranges, and resumed %s times\n",
-		v.Watchers, output.Count(v.Deliveries), output.Count(v.Marks), v.Ranges, output.Count(v.Resumes))
-	fmt.Fprintf(w, "webhook        one of them, failed %s requests and got %s changes again\n", output.Count(v.Failed), output.Count(v.Repeated))
-	fmt.Fprintf(w, "trigger        counted %s changes of %s acknowledged writes, in their groups and by messages\n",
-		output.Count(v.Changes), output.Count(v.Writes))
-	fmt.Fprintf(w, "other jobs     %s runs of a schedule, %s results of windows\n", output.Count(v.Runs), output.Count(v.Windows))
-}
-
-// printBackups prints how much was checked of the continuous backup, if there was one.
-func printBackups(w io.Writer, c check.BackupCounts) {
-	if c.Restores == 0 {
-		return
-	}
-	fmt.Fprintf(w, "backup         %d processes were killed and %d gave up; %d moments were refused because --keep had deleted them\n",
-		c.Kills, c.Exits, c.Refused)
-	fmt.Fprintf(w, "restores       %d moments with %s records; %s tasks and messages took effect once, %s of them after a restore\n",
-		c.Restores, output.Count(c.Records), output.Count(c.Effects), output.Count(c.Pending))
 }
