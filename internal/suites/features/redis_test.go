@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/bench/salesapp"
 	"github.com/locuskv/locus/server/doors/doorstest"
 )
 
@@ -42,6 +43,13 @@ func TestRedis(t *testing.T) {
 		expect("INCR visits", ":1")
 		expect("FCALL counter 1 visits 5", ":6")
 		expect("DEL visits missing", ":1")
+
+		// An app's procedure has no key, and still writes.
+		require.NoError(t, salesapp.Tickets.Deploy(ctx, c.DB, 0))
+		const sale = ` 0 '{"tenant":0,"seat":1,"buyer":"ann"}'`
+		expect("FCALL_RO tickets:sell-seats"+sale, "-ERR Can not execute a script with write flag using *_ro command.")
+		expect("FCALL_RO tickets:count-seats"+sale, ":0")
+		expect("FCALL_RO square 0 12", ":144")
 
 		const transfer = "MULTI\r\nDECR ann\r\nINCR zoe\r\nEXEC"
 		const queued = "+OK\r\n+QUEUED\r\n+QUEUED\r\n"

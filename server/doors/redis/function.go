@@ -40,14 +40,14 @@ func (c *conn) callFunction(args [][]byte, a *redis.Answer, readOnly bool) error
 		target = db.Keyspace(c.d.o.Keyspace).Key(args[3])
 	}
 	var opts []client.CallOption
-	if readOnly && n == 1 {
+	if readOnly {
 		opts = append(opts, client.DryRun())
 	}
 	r, err := client.NewFunc[json.RawMessage, json.RawMessage](string(args[1])).Do(ctx, target, argumentOf(args[3+n:]), opts...)
 	switch {
 	case err != nil:
 		return err
-	case len(r.Writes) > 0:
+	case len(r.Writes) > 0 || len(r.Messages) > 0:
 		return redis.Error("ERR Can not execute a script with write flag using *_ro command.")
 	}
 	addJSON(a, r.Value)
