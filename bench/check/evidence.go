@@ -20,7 +20,7 @@ func (l *Load) writeEvidence(dir string, faults []Incident, result error) (files
 		return evidence.Fault{Kind: string(i.Fault), What: i.What, At: i.At, Lasted: i.Lasted}
 	})
 	if l.transactions != nil {
-		run.Transactions = l.transactions.recorded()
+		run.Transactions, run.Views = l.transactions.recorded(), l.transactions.views()
 	}
 	if result != nil {
 		run.Error = result.Error()
@@ -28,7 +28,7 @@ func (l *Load) writeEvidence(dir string, faults []Incident, result error) (files
 	if err := run.Write(dir); err != nil {
 		return nil, fmt.Errorf("writing the history: %w", err)
 	}
-	files = []string{filepath.Join(dir, evidence.ListsFile), filepath.Join(dir, evidence.RegistersFile)}
+	files = []string{filepath.Join(dir, evidence.ListsFile), filepath.Join(dir, evidence.ViewsFile), filepath.Join(dir, evidence.RegistersFile)}
 	page := filepath.Join(dir, evidence.PageFile)
 	if err := run.Draw(page, run.Check()); err != nil {
 		return files, fmt.Errorf("writing the page: %w", err)
@@ -47,7 +47,7 @@ type HistorySummary struct {
 	Page     string `json:"page,omitempty"` // the page that was written
 }
 
-// Recheck checks a saved history without a cluster. path is the directory that a run has written, or one of its two
+// Recheck checks a saved history without a cluster. path is the directory that a run has written, or one of its
 // histories. Unless page is empty, the page is drawn again into that file. If the history violates a guarantee, the
 // error is a *Violation. Any other error means that the check could not be made, or that there was nothing to check.
 func Recheck(path, page string) (s HistorySummary, err error) {

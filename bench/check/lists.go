@@ -58,7 +58,7 @@ func (t *transactions) record(x history.Transaction) {
 }
 
 // recordView records the reads of one snapshot. A snapshot is fresh and serializable, but of two concurrent writes it may
-// have only the later one. So the history gets the reads list by list, and checkViews gets them together.
+// have only the later one. So the history gets the reads list by list, and views returns them together.
 func (t *transactions) recordView(x history.Transaction) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -69,22 +69,15 @@ func (t *transactions) recordView(x history.Transaction) {
 	}
 }
 
-// checkViews checks that the views and the writes are serializable, regardless of real time. REQUIRES: the load has stopped.
-func (t *transactions) checkViews() error {
+// views returns the history with whole snapshots, as evidence.Run.Views has it. REQUIRES: the load has stopped.
+func (t *transactions) views() []history.Transaction {
 	all := slices.Clone(t.mu.views)
 	for _, x := range t.recorded() {
 		if len(appendsOf(x.Steps)) > 0 {
 			all = append(all, x)
 		}
 	}
-	for i := range all {
-		all[i].Call, all[i].Return = 0, 1
-	}
-	err := history.CheckAppends(all)
-	if anomaly, ok := errors.AsType[*history.AppendError](err); ok { // not wrapped, since its indexes are not the history's
-		return violates(anomaly.Key, "the views are not serializable, even without real time: %v", err)
-	}
-	return err
+	return all
 }
 
 // recorded returns the history, which the caller must not modify.

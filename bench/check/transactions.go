@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/history"
+	"github.com/locuskv/locus/bench/internal/evidence"
 	"github.com/locuskv/locus/bench/internal/httpclient"
 	"github.com/locuskv/locus/bench/internal/listapp"
 	"github.com/locuskv/locus/client"
@@ -336,7 +337,11 @@ func (t *transactions) verify(there map[place]string, call, answer history.Insta
 	} else if err != nil {
 		return err
 	}
-	return t.checkViews()
+	err = evidence.CheckViews(t.views())
+	if anomaly, ok := errors.AsType[*history.AppendError](err); ok { // not wrapped, since its indexes are not the history's
+		return violates(anomaly.Key, "the views are not serializable, even without real time: %v", err)
+	}
+	return err
 }
 
 // about returns the transactions on the lists of a key's generation. No transaction spans two generations.

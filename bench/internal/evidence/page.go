@@ -56,19 +56,23 @@ type stepLine struct {
 func (r *Run) Draw(path string, f Findings) error {
 	p := page{Findings: f, Error: r.Error, Timeline: r.timeline()}
 	if errors.As(f.Lists, &p.Anomaly) {
-		p.Nodes, p.Height = r.nodes(p.Anomaly)
+		all := r.Transactions
+		if f.File == ViewsFile {
+			all = r.Views
+		}
+		p.Nodes, p.Height = nodesOf(p.Anomaly, all)
 	}
 	return writeFile(path, func(w io.Writer) error { return pageTemplate().Execute(w, p) })
 }
 
-func (r *Run) nodes(a *history.AppendError) (nodes []node, height int) {
+func nodesOf(a *history.AppendError, all []history.Transaction) (nodes []node, height int) {
 	const lineHeight, gap = 18, 56 // pixels; the template draws the edges into the gaps
 	involved := map[string]bool{a.Key: true}
 	for _, d := range a.Cycle {
 		involved[d.Key] = true
 	}
 	for i, id := range a.Transactions[:min(len(a.Transactions), maxNodes)] {
-		t := r.Transactions[id]
+		t := all[id]
 		n := node{Transaction: t, ID: id, Y: height, From: time.Duration(t.Call), Took: time.Duration(t.Return - t.Call)}
 		n.Omitted = max(0, len(t.Steps)-maxSteps)
 		for j, s := range t.Steps[:len(t.Steps)-n.Omitted] {

@@ -16,15 +16,21 @@ import (
 func Read(path string) (*Run, error) {
 	files := []string{path}
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		files = []string{filepath.Join(path, ListsFile), filepath.Join(path, RegistersFile)}
+		files = []string{filepath.Join(path, ListsFile), filepath.Join(path, ViewsFile), filepath.Join(path, RegistersFile)}
 	}
 	r := &reader{transactions: make(map[int]history.Transaction), operations: make(map[int]history.Operation)}
 	for _, name := range files {
 		if err := r.readFile(name); err != nil {
 			return nil, err
 		}
+		if r.line[":views"] == keyword("true") {
+			r.run.Views = inOrder(r.transactions)
+		} else {
+			r.run.Transactions = append(r.run.Transactions, inOrder(r.transactions)...)
+		}
+		clear(r.transactions)
 	}
-	r.run.Transactions, r.run.Operations = inOrder(r.transactions), inOrder(r.operations)
+	r.run.Operations = inOrder(r.operations)
 	return &r.run, nil
 }
 

@@ -1,6 +1,7 @@
 // Package evidence saves the histories of a run of "locus check", reads them again, and draws them.
 //
 //	Run.Write ─▶ lists.edn      Jepsen's operations for Elle's list-append model ─┬─▶ Read ─▶ Run
+//	          ├▶ views.edn      the same, with whole views, and serializable only ─┤
 //	          └▶ registers.edn  the same for Knossos's cas-register, key by key  ─┘
 //	Run.Check ─▶ Findings ─▶ Run.Draw ─▶ one HTML page without scripts or links
 //
@@ -9,6 +10,7 @@
 package evidence
 
 import (
+	"slices"
 	"time"
 
 	"github.com/locuskv/locus/bench/history"
@@ -18,6 +20,7 @@ import (
 // The names of the files in a directory of evidence.
 const (
 	ListsFile     = "lists.edn"
+	ViewsFile     = "views.edn"
 	RegistersFile = "registers.edn"
 	PageFile      = "report.html"
 )
@@ -27,6 +30,9 @@ type Run struct {
 	Transactions []history.Transaction // on lists
 	Operations   []history.Operation   // on registers
 	Faults       []Fault
+	// Views has the writes of Transactions, and each snapshot as one transaction. Of two concurrent writes, a snapshot may
+	// have only the later one. So Transactions has its reads list by list, and Views is checked regardless of real time.
+	Views []history.Transaction
 	// Versioned says that the cluster promises that a timestamp names one version of a register.
 	Versioned bool
 	// Error is what the run ended with, which may concern a workload whose history is not saved. It is empty if the run passed.
@@ -44,16 +50,36 @@ type Findings struct {
 	Lists, Registers error
 	// Transactions counts those that committed, and Operations those that were answered. The others prove nothing alone.
 	Transactions, Operations int
+	// File is that of the transactions to which Lists refers.
+	File string
 }
 
 // Check checks the lists and the registers.
 func (r *Run) Check() Findings {
-	return Findings{
+	f := Findings{
+		File:         ListsFile,
 		Lists:        history.CheckAppends(r.Transactions),
 		Registers:    r.checkRegisters(),
-		Transactions: lists.Count(r.Transactions, func(t history.Transaction) bool { return t.Outcome == history.Committed }),
+		Transactions: lists.Count(r.Transactions, committed),
 		Operations:   lists.Count(r.Operations, func(o history.Operation) bool { return !o.Output.Unknown }),
 	}
+	if f.Lists == nil {
+		f.Lists, f.File = CheckViews(r.Views), ViewsFile
+	}
+	if len(r.Transactions) == 0 { // only ViewsFile was read
+		f.Transactions = lists.Count(r.Views, committed)
+	}
+	return f
+}
+
+func committed(t history.Transaction) bool { return t.Outcome == history.Committed }
+
+// CheckViews checks that Run.Views is serializable.
+func CheckViews(views []history.Transaction) error {
+	return history.CheckAppends(lists.Map(views, func(t history.Transaction) history.Transaction {
+		t.Call, t.Return = 0, 1
+		return t
+	}))
 }
 
 func (r *Run) checkRegisters() error {
@@ -72,7 +98,7 @@ func (r *Run) checkRegisters() error {
 
 // end returns the last instant of the run.
 func (r *Run) end() (end history.Instant) {
-	for _, t := range r.Transactions {
+	for _, t := range slices.Concat(r.Transactions, r.Views) {
 		end = max(end, t.Call, t.Return%history.Never) // Never counts as 0
 	}
 	for _, o := range r.Operations {

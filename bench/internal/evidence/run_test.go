@@ -17,8 +17,6 @@ import (
 	"github.com/locuskv/locus/bench/history"
 )
 
-type transactions = []history.Transaction
-
 func appendTo(key string, n uint64) history.Step     { return history.Step{Key: key, Append: n} }
 func readOf(key string, list ...uint64) history.Step { return history.Step{Key: key, List: list} }
 
@@ -86,6 +84,7 @@ func requireRoundTrip(t *testing.T, run *Run) {
 	require.Equal(t, fmt.Sprintf("%#v", run.Faults), fmt.Sprintf("%#v", read.Faults))
 	require.True(t, slices.Equal(run.Operations, read.Operations), "%v\n%v", run.Operations, read.Operations)
 	require.ElementsMatch(t, run.Transactions, read.Transactions)
+	require.ElementsMatch(t, run.Views, read.Views)
 	require.Equal(t, run.Error, read.Error)
 	require.Equal(t, run.Versioned, read.Versioned)
 }
@@ -100,7 +99,7 @@ func draw(t *testing.T, run *Run) string {
 // at the same time, an empty list is not nil, only :ok has results in :value, and no process continues after :info.
 func TestFormat(t *testing.T) {
 	run := sample()
-	require.Equal(t, Findings{Transactions: 2, Operations: 5}, run.Check())
+	require.Equal(t, Findings{Transactions: 2, Operations: 5, File: ViewsFile}, run.Check())
 	requireRoundTrip(t, run)
 	dir := save(t, run)
 	for _, name := range []string{ListsFile, RegistersFile} {
@@ -175,6 +174,20 @@ func TestAnomalies(t *testing.T) {
 			require.Equal(t, c.edges, edges)
 		})
 	}
+}
+
+// A view may ignore real time, but must have all or nothing of a transaction.
+func TestViews(t *testing.T) {
+	run := &Run{Views: transactions{during(0, 1, appendTo("x", 1), appendTo("y", 2)), during(2, 3, readOf("x"), readOf("y"))}}
+	require.NoError(t, run.Check().Lists)
+
+	run.Views[1].Steps[1] = readOf("y", 2)
+	require.ErrorContains(t, run.Check().Lists, "read skew")
+	requireRoundTrip(t, run)
+	require.Regexp(t, `(?s)in views\.edn.*>rw</tspan> x<`, draw(t, run))
+	alone, err := Read(filepath.Join(save(t, run), ViewsFile))
+	require.NoError(t, err)
+	require.Equal(t, run.Check(), alone.Check())
 }
 
 func TestWrongRegisters(t *testing.T) {

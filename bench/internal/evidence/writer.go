@@ -28,10 +28,10 @@ type event struct {
 
 const nemesis = -1
 
-// Write writes ListsFile and RegistersFile to dir, even if they have no operations. Each has all faults.
+// Write writes ListsFile, ViewsFile and RegistersFile to dir, even if they have no operations. Each has all faults.
 func (r *Run) Write(dir string) error {
 	end := r.end()
-	var faults, onLists, onRegisters []event
+	var faults, onLists, onViews, onRegisters []event
 	add := func(to *[]event, id, client int, call, answer history.Instant, o history.Outcome) {
 		*to = append(*to, event{call, 0, id, client, o}, event{max(call, min(answer, end)), 1, id, client, o})
 	}
@@ -40,6 +40,9 @@ func (r *Run) Write(dir string) error {
 	}
 	for i, t := range r.Transactions {
 		add(&onLists, i, t.Client, t.Call, t.Return, t.Outcome)
+	}
+	for i, t := range r.Views {
+		add(&onViews, i, t.Client, t.Call, t.Return, t.Outcome)
 	}
 	for i, o := range r.Operations {
 		outcome := history.Committed
@@ -50,7 +53,8 @@ func (r *Run) Write(dir string) error {
 		}
 		add(&onRegisters, i, o.Client, o.Call, o.Return, outcome)
 	}
-	return errors.Join(r.writeEvents(filepath.Join(dir, ListsFile), append(onLists, faults...), r.transactionFields),
+	return errors.Join(r.writeEvents(filepath.Join(dir, ListsFile), append(onLists, faults...), transactions(r.Transactions).fields),
+		r.writeEvents(filepath.Join(dir, ViewsFile), append(onViews, faults...), transactions(r.Views).fields),
 		r.writeEvents(filepath.Join(dir, RegistersFile), append(onRegisters, faults...), r.registerFields))
 }
 
@@ -86,16 +90,18 @@ func (r *Run) writeEvents(path string, events []event, fields func(event) string
 				delete(running, e.id)
 			}
 		}
-		result := fmt.Sprintf(":f :end, :value %s, :versioned %t", quote(r.Error), r.Versioned)
+		result := fmt.Sprintf(":f :end, :value %s, :versioned %t, :views %t", quote(r.Error), r.Versioned, filepath.Base(path) == ViewsFile)
 		_, err := fmt.Fprintf(w, line, len(events), r.end(), ":info", ":nemesis", result) // also returns any earlier error of w
 		return err
 	})
 }
 
-// transactionFields formats a transaction. Elle believes every read in :value, but the reads of a transaction of unknown
+type transactions []history.Transaction
+
+// fields formats a transaction. Elle believes every read in :value, but the reads of a transaction of unknown
 // outcome count only if it turns out to have committed. So :value has results only in :ok, and :observed has the others.
-func (r *Run) transactionFields(e event) string {
-	t := r.Transactions[e.id]
+func (ts transactions) fields(e event) string {
+	t := ts[e.id]
 	switch {
 	case e.completes == 0:
 		return fmt.Sprintf(":f :txn, :value %v", lists.Map(t.Steps, requested))

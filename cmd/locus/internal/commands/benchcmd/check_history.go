@@ -18,7 +18,7 @@ func checkHistoryCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "history PATH", Short: "Check a saved history again, without a cluster",
 		Long: `Check what "locus check --history DIR" has saved: that the transactions on lists are strictly serializable, and that the
-registers are linearizable and their timestamps in order. PATH is the directory, or its lists.edn or registers.edn. The other
+registers are linearizable and their timestamps in order. PATH is the directory, or one of its .edn files. The other
 workloads are checked only during the run.
 
 The exit status is 0 if the history is correct. It is 1 if the history is wrong, is incomplete or has nothing to check.`,
