@@ -23,11 +23,13 @@ func TestMain(m *testing.M) { os.Exit(clustertest.Main(m)) }
 func TestOptions(t *testing.T) {
 	require.NoError(t, Options{}.Validate())
 	for want, o := range map[string]Options{
-		"--time":    {Time: -1},
-		"--clients": {Clients: MaxClients + 1},
-		"--rtt":     {RTT: time.Second},
-		"--nodes":   {Nodes: 2},
-		"--nemesis": {Faults: []Fault{"flood"}},
+		"--time":         {Time: -1},
+		"--clients":      {Clients: MaxClients + 1},
+		"--rtt":          {RTT: time.Second},
+		"--nodes":        {Nodes: 2},
+		"--clock-offset": {ClockOffset: time.Second},
+		"--join":         {Args: []string{"--join", "127.0.0.1:7400"}},
+		"--nemesis":      {Faults: []Fault{"flood"}},
 	} {
 		require.ErrorContains(t, o.Validate(), want)
 	}

@@ -22,7 +22,8 @@
 //   - A trigger, and the calls that it sends to another keyspace, handle each change once and in order for each key.
 //   - A schedule never runs twice for one second, and the results of a window job are those of what the watchers saw.
 //   - Transfers between accounts keep their sum in every snapshot, scan and read-only transaction (accounts.go).
-//   - Transactions that append to lists are strictly serializable, together with gets and snapshots (lists.go).
+//   - Transactions that append to lists are strictly serializable, together with gets and snapshots (lists.go). That
+//     includes HTTP callbacks, writes that are repeated with an idempotency key, and an app's functions (routes.go).
 //   - No lease is acquired while it is held, and every view shows exactly the unexpired ones (leases.go).
 //   - A queue loses and invents no job, and effects that commit with an acknowledgement happen exactly once.
 //   - No write that is fenced by a lock commits after one with a greater token.
@@ -34,6 +35,8 @@
 //   - The cluster recovers: a range that accepts no write for Pace.Patience after a fault is over is an error too.
 //
 // NB: operations have longer timeouts than any fault lasts, so that few outcomes stay unknown.
+//
+// On an existing cluster, the load runs in scratch keyspaces (scratch.go), and the Nemesis only observes (existing.go).
 //
 // Start with Run.
 package check

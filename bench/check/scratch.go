@@ -48,7 +48,7 @@ func scratches(ctx context.Context, db *client.DB) (names []string, _ error) {
 	return names, err
 }
 
-// removalPatience outlasts an election, and the lease of a deploy that was interrupted.
+// removalPatience is how long Remove repeats after errors. It outlasts an election, and the lease of an interrupted deploy.
 const removalPatience = 30 * time.Second
 
 // Remove drops the apps and keyspaces of a run on an existing cluster, whose Summary.Scratch is name. It returns the
@@ -57,18 +57,15 @@ func Remove(ctx context.Context, db *client.DB, name string) (found int, err err
 	if name == "" || scratchOf(name) != name {
 		return 0, fmt.Errorf("%q is not the name of a check, such as check-1a2b3c4d", name)
 	}
-	var last error
-	err = Poll(ctx, removalPatience, func() (bool, error) {
-		var n int
-		n, last = dropScratch(ctx, db, name)
-		found = max(found, n)
-		return last == nil && n == 0 || errors.Is(last, client.ErrPermission), last
-	})
-	if err == nil {
-		err = last
-	}
-	if err != nil {
-		return found, fmt.Errorf("removing %s: %w", name, err)
+	// An interrupted run may still have the creation of a keyspace under way, so the last pass must find nothing.
+	for n := 1; n > 0; found = max(found, n) {
+		_ = Poll(ctx, removalPatience, func() (bool, error) {
+			n, err = dropScratch(ctx, db, name)
+			return err == nil || errors.Is(err, client.ErrPermission), err
+		})
+		if err != nil {
+			return found, fmt.Errorf("removing %s: %w", name, err)
+		}
 	}
 	return found, nil
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/base/tlsfiles"
 )
 
@@ -21,6 +22,9 @@ const probeTimeout = 5 * time.Second
 // travel in clear text. The client uses no proxy, and follows no redirect.
 func New(o client.Options, urls []string) (*Client, error) {
 	transport := &http.Transport{TLSClientConfig: o.TLS, MaxIdleConnsPerHost: 64, IdleConnTimeout: time.Minute}
+	transport.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) {
+		return machine.From(ctx).Dial(ctx, nil, address)
+	}
 	if o.TLSFiles != (client.TLSFiles{}) {
 		files, err := tlsfiles.Open(tlsfiles.Paths(o.TLSFiles), tlsfiles.Options{})
 		if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/appclient"
+	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/table"
 	"github.com/locuskv/locus/tuple"
 )
@@ -42,12 +43,17 @@ type Argument struct {
 
 // Deploy deploys the app under a name, lets a range begin with the given shard, and returns the table.
 func Deploy(ctx context.Context, db *client.DB, name string, splitAt int) (*table.Table[Row], error) {
+	// The keyspaces are created here, because a later split would need admin on the whole cluster.
+	if err := db.CreateKeyspace(ctx, name+tables.IndexSuffix, client.KeyspaceOptions{Protected: true}); err != nil {
+		return nil, err
+	}
+	o := client.KeyspaceOptions{Protected: true, Group: client.GroupRule{Elements: 1}, SplitAt: [][]byte{tuple.MustPack(splitAt)}}
+	if err := db.CreateKeyspace(ctx, name, o); err != nil {
+		return nil, err
+	}
 	_, manifest, _ := bytes.Cut(module, []byte("\napp "))
 	definition, _, _ := bytes.Cut(manifest, []byte("\n"))
 	if _, err := appclient.Deploy(ctx, db, name, appclient.Module{Code: module, Definition: string(definition)}, appclient.Options{}); err != nil {
-		return nil, err
-	}
-	if _, err := db.Keyspace(name).Split(ctx, tuple.MustPack(splitAt)); err != nil {
 		return nil, err
 	}
 	return table.Define[Row](name+":"+Table, []string{"shard", "name"})

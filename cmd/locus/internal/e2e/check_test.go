@@ -9,10 +9,13 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/commands/benchcmd"
+	"github.com/locuskv/locus/internal/testutil/testflag"
 )
 
 // TestCheck injects random faults into a cluster for a few seconds, and checks that no process and no file is left.
@@ -24,7 +27,9 @@ func TestCheck(t *testing.T) {
 		nemesis = "kill,pause,transfer,split,merge"
 	}
 	tmp := t.TempDir()
-	p := spawn(t, []string{"TMPDIR=" + tmp}, "check", "--time", "8s", "--clients", "4", "--nemesis", nemesis, "--output", "json", "--verbose")
+	saved := t.TempDir()
+	p := spawn(t, []string{"TMPDIR=" + tmp, "LOCUS_ADDR=" + testflag.ReservePort(t)}, // where no node runs
+		"check", "--time", "8s", "--clients", "4", "--nemesis", nemesis, "--history", saved, "--output", "json", "--verbose")
 	out, err := io.ReadAll(p.out)
 	require.NoError(t, err)
 	require.NoError(t, p.Wait(), "%s%s", out, p.err.String())
@@ -43,9 +48,36 @@ func TestCheck(t *testing.T) {
 	require.Positive(t, s.App.Sales)
 	x := s.Transactions
 	require.Positive(t, min(x.Transfers, x.Sums, x.Appends, x.ListReads, x.Procedures), "%+v", x)
+	r := x.Routes
+	require.Positive(t, min(r.HTTPCallbacks, r.RepeatedKeys, r.AppProcedures+r.HTTPAppProcedures, r.AppViews+r.HTTPAppViews), "%+v", r)
+	require.Contains(t, locus(t, nil, "check", "history", saved).out, "nothing wrong")
+	require.Contains(t, p.err.String(), "To check yours, add --existing-cluster")
 	require.Positive(t, min(s.Backups.Restores, s.Backups.Records, s.Backups.Effects), "%+v", s.Backups)
 	require.Equal(t, 1, strings.Count(p.err.String(), " lasted "), p.err.String())
 	left, err := os.ReadDir(tmp)
 	require.NoError(t, err)
 	require.Empty(t, left)
+}
+
+func TestCheckFlags(t *testing.T) {
+	t.Parallel()
+	locus(t, nil, "check", "--existing-cluster", "--nemesis", "kill").fails(t, "injects no faults")
+	locus(t, nil, "check", "--http", "http://127.0.0.1:1").fails(t, "needs --existing-cluster")
+	locus(t, nil, "check", "--node-flags", "--data=mine").fails(t, "must not have --data")
+
+	p := spawn(t, []string{"TMPDIR=" + t.TempDir()}, "check", "--nemesis", "none", "--node-flags", "--reads sometimes")
+	require.Equal(t, 1, p.ends(t))
+	require.Contains(t, p.err.String(), `"sometimes"`, "the nodes must get the flag")
+}
+
+// TestClockOffset checks that the flag with which "locus check" starts its nodes moves their timestamps.
+func TestClockOffset(t *testing.T) {
+	t.Parallel()
+	b := spawn(t, nil, "start", "--insecure", "--data", t.TempDir(), "--listen", "127.0.0.1:0", "--output", "json", "--clock-offset", "24h").serves(t)
+	db, err := client.Open(t.Context(), client.Options{Addrs: []string{b.Address}, Timeout: time.Minute})
+	require.NoError(t, err)
+	defer db.Close()
+	at, err := db.Keyspace("default").Put(t.Context(), []byte("k"), []byte("v"))
+	require.NoError(t, err)
+	require.WithinDuration(t, time.Now().Add(24*time.Hour), at.Time(), time.Hour)
 }
