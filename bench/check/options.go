@@ -17,8 +17,9 @@ const (
 	MaxNodes   = 9
 	MaxClients = 64
 	MaxTime    = time.Hour
-	// MaxClockOffset keeps two clocks closer than the 500 ms that nodes tolerate.
-	MaxClockOffset = 200 * time.Millisecond
+	// MaxClockOffset keeps any two clocks within 180 ms. After a start, a node leads no range unless its clock is within
+	// 187 ms of the median, and both other nodes may have the opposite offset.
+	MaxClockOffset = 90 * time.Millisecond
 )
 
 // maxOperations is the approximate maximum of operations in a run. Everything that clients were told is kept in memory
@@ -71,7 +72,7 @@ type Options struct {
 	Existing *client.Options
 	// HTTP has URLs of the HTTP API of the existing cluster. Default: the addresses that its nodes report.
 	HTTP []string
-	// Note, if not nil, receives sentences about the scratch keyspaces in the existing cluster.
+	// Note, if not nil, receives sentences for the operator of the existing cluster.
 	Note func(string)
 }
 

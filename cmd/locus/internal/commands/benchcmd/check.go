@@ -84,7 +84,7 @@ Partitions need every address of 127.0.0.0/8 to belong to this machine, as on Li
 	f.BoolVar(&o.Keep, "keep", false, "keep logs and data, and print their directory, even without a violation; with --existing-cluster, keep the scratch keyspaces")
 	f.BoolVar(&o.verbose, "verbose", false, "print each fault when it is over, and at the end the errors that clients got")
 	f.StringVar(&o.nodeFlags, "node-flags", "", "additional flags for each node, separated by spaces")
-	f.DurationVar(&o.ClockOffset, "clock-offset", check.MaxClockOffset, "how far the wall clock of a node is ahead or behind; at most 200ms")
+	f.DurationVar(&o.ClockOffset, "clock-offset", check.MaxClockOffset, "how far the wall clock of a node is ahead or behind; at most 90ms")
 	f.StringVar(&o.History, "history", "", "write the whole history and an HTML page to this `DIRECTORY`")
 	f.BoolVar(&o.existing, "existing-cluster", false, "run on the cluster of --addr, in scratch keyspaces and without injecting faults")
 	f.StringSliceVar(&o.HTTP, "http", nil, "with --existing-cluster, the `URLs` of the HTTP API (default: the addresses that the nodes report)")
