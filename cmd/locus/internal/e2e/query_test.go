@@ -71,6 +71,7 @@ func TestTableDeleteWhere(t *testing.T) {
 		env := node(t)
 		require.Zero(t, locus(t, env, "table", "create", "box:t", "--key", "p:string,id:string").code)
 		require.Zero(t, locus(t, env, "table", "put", "box:t", `{"p":"a","id":"007"} {"p":"a","id":"7"} {"p":"b","id":"007"}`).code)
+		locus(t, env, "delete", "-k", "box", `("a", "t", "7")`, "--dry-run").fails(t, "is protected")
 		command := []string{"table", "delete", "box:t"}
 		for _, args := range [][]string{
 			{"--where", ""}, {"--where", "idd == null"}, {"--where", "idd == null", "--dry-run"}, {"", "--where", "true"},

@@ -262,6 +262,9 @@ func DeleteCommand(env *cli.Env) *cobra.Command {
 
 // previewKeys prints how many of the keys exist.
 func previewKeys(ctx context.Context, env *cli.Env, ks *client.Keyspace, args []string) error {
+	if info, err := ks.Info(ctx); err == nil && info.Protected { // the reads below report any error
+		return fmt.Errorf("the delete would be refused, because keyspace %q is protected; use \"locus table delete\"", ks.Name())
+	}
 	found := 0
 	for list, err := range env.KeyLists(ctx, args) {
 		if err != nil {
