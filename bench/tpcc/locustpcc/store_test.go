@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/bench/tpcc"
 	"github.com/locuskv/locus/bench/tpcc/app"
+	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/testutil/testflag"
 	"github.com/locuskv/locus/locustest"
 	"github.com/locuskv/locus/udf/guestcache"
@@ -33,14 +34,14 @@ func TestAllForms(t *testing.T) {
 			require.Empty(t, r.Errors, r.Form)
 		}
 
-		inTables, err := openTables(t.Context(), c.DB, &o)
+		inTables, err := open(t.Context(), c.DB, app.Keyspaces, client.KeyspaceOptions{})
 		require.NoError(t, err)
 		inGroups, err := openGroups(t.Context(), c.DB, &o)
 		require.NoError(t, err)
 
 		// A short run need not reach every kind of transaction.
 		for _, form := range tpcc.Forms {
-			s := inTables
+			var s tpcc.Store = inTables
 			if form.InGroups() {
 				s = inGroups
 			}
