@@ -145,7 +145,7 @@ func run(ctx context.Context, t target, o Options, s *Summary) (err error) {
 	defer func() {
 		var unwritten error
 		closed := l.Close()
-		if o.History != "" && !interrupted(ctx) {
+		if o.History != "" {
 			s.Evidence, unwritten = l.writeEvidence(o.History, n.incidents, err)
 		}
 		s.Errors, s.Uncompared = l.errors.String(), l.uncompared.Load()
@@ -159,6 +159,7 @@ func run(ctx context.Context, t target, o Options, s *Summary) (err error) {
 	}
 	begun := time.Now()
 	if l.existing() {
+		o.Note(fmt.Sprintf("All workloads are running. Inject your faults within the next %s.", o.Time))
 		err = n.observe(l.Context(), begun.Add(o.Time))
 	} else {
 		err = n.Run(l.Context(), o.Faults, begun.Add(o.Time))

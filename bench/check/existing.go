@@ -107,7 +107,7 @@ func (l *Load) silentNodes(ctx context.Context) (silent map[string]time.Duration
 		switch {
 		case n.State == "left":
 		case n.State != "up" || n.SinceHeartbeat > silentAfter:
-			silent[n.Address] = max(0, asked-n.SinceHeartbeat)
+			silent[fmt.Sprintf("store %d", n.Store)] = max(0, asked-n.SinceHeartbeat)
 		case n.Unheard:
 			complete = false
 		}

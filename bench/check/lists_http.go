@@ -23,6 +23,9 @@ func (t *transactions) connectHTTP(ctx context.Context) error {
 	switch {
 	case err != nil && len(l.http) > 0:
 		return fmt.Errorf("--http: %w", err)
+	case len(urls) == 0 && errors.Is(err, client.ErrPermission):
+		t.count(func(c *TransactionCounts) { c.Routes.NoHTTP = fmt.Sprintf("%v; give a token with --token-file", err) })
+		return nil
 	case len(urls) == 0:
 		err = cmp.Or(err, errors.New("the nodes serve it only on their own loopback"))
 		t.count(func(c *TransactionCounts) {

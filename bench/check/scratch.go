@@ -85,6 +85,15 @@ func dropScratch(ctx context.Context, db *client.DB, name string) (found int, _ 
 			return len(all), err
 		}
 	}
+	jobs, err := db.ListJobs(ctx, client.JobFilter{Brief: true}) // the apps' triggers, which are canceled by now
+	for _, j := range jobs {
+		if err == nil && scratchOf(j.ID) == name {
+			err = db.Job(j.ID).Delete(ctx)
+		}
+	}
+	if err != nil {
+		return len(all), err
+	}
 	for _, k := range all {
 		if err := dropKeyspace(ctx, db, k); err != nil && !errors.As(err, new(*client.KeyspaceNotFoundError)) {
 			return len(all), err

@@ -30,7 +30,7 @@ func checkedCluster(t *testing.T, options ...locustest.Option) (_ context.Contex
 		require.NoError(t, err)
 		functions, err := c.DB.Functions(ctx)
 		require.NoError(t, err)
-		jobs, err := c.DB.ListJobs(ctx, client.JobFilter{Unfinished: true})
+		jobs, err := c.DB.ListJobs(ctx, client.JobFilter{})
 		require.NoError(t, err)
 		require.Empty(t, jobs)
 		return append(lists.Map(keyspaces, func(k client.KeyspaceInfo) string { return k.Name }),
