@@ -92,6 +92,9 @@ Partitions need every address of 127.0.0.0/8 to belong to this machine, as on Li
 		if err := errors.Join(o.chooseCluster(env, cmd), o.complete()); err != nil {
 			return cli.Usage(err)
 		}
+		if !o.existing && (cmd.Flags().Changed("addr") || env.Getenv("LOCUS_ADDR") != "") {
+			fmt.Fprintln(env.Err, "The check starts a cluster of its own. To check yours, add --existing-cluster.")
+		}
 		return cli.CancelOnSignal(cmd.Context(), func(ctx context.Context) error { return runCheck(ctx, env, o) })
 	}
 	c.AddCommand(checkHistoryCommand(env), checkRemoveCommand(env))
@@ -121,9 +124,6 @@ func (o *checkFlags) chooseCluster(env *cli.Env, cmd *cobra.Command) error {
 	if !o.existing {
 		if len(o.HTTP) > 0 {
 			return errors.New("--http needs --existing-cluster")
-		}
-		if cmd.Flags().Changed("addr") || env.Getenv("LOCUS_ADDR") != "" {
-			fmt.Fprintln(env.Err, "The check starts a cluster of its own. To check yours, add --existing-cluster.")
 		}
 		return nil
 	}
