@@ -18,6 +18,10 @@ import (
 	"github.com/locuskv/locus/server"
 )
 
+// settled matches a status in which no range moves. A move for balance may still wait: each range of a new keyspace keeps
+// one of its first replicas for 11 minutes (rule C9), and the order of the other moves decides on which node that one is.
+const settled = `moves: (0 ranges moving, \d+ waiting(\n.* for balance: no other replica can be read as far back.*)+)?$`
+
 // statusSays waits until the text of the status matches all patterns at once, and returns that status.
 func statusSays(t *testing.T, c *locustest.Cluster, patterns ...string) (s client.Status) {
 	t.Helper()
@@ -69,7 +73,7 @@ func TestThreeZonesInEachRegion(t *testing.T) {
 			_, err := ks.Put(t.Context(), []byte(key), []byte("before"))
 			must(t, err)
 		}
-		statusSays(t, c, "missing: \n", "the loss of any zone\nthe loss of any region", "moves: $")
+		statusSays(t, c, "missing: \n", "the loss of any zone\nthe loss of any region", settled)
 		spread := replicaRegions(t, c, ks)
 		require.Len(t, spread, 24)
 		for _, count := range spread {
@@ -103,7 +107,7 @@ func TestANodeOfTheOnlyAllowedRegionDies(t *testing.T) {
 		must(t, c.DB.CreateKeyspace(t.Context(), "loose", client.KeyspaceOptions{}))
 		must(t, c.DB.AlterKeyspace(t.Context(), "loose", client.KeyspaceChange{Zones: []string{"a"}}))
 		bound, loose, inEU := c.DB.Keyspace("bound"), c.DB.Keyspace("loose"), []map[string]int{{"eu": 3}}
-		statusSays(t, c, "missing: \n", "no loss of region eu.*bound, loose; .* 2 of them", "moves: $")
+		statusSays(t, c, "missing: \n", "no loss of region eu.*bound, loose; .* 2 of them", settled)
 		require.Equal(t, inEU, replicaRegions(t, c, loose))
 
 		c.Nodes[2].Crash()
@@ -116,7 +120,7 @@ func TestANodeOfTheOnlyAllowedRegionDies(t *testing.T) {
 
 		_, err = c.AddNode(t.Context(), eu)
 		must(t, err)
-		require.Empty(t, statusSays(t, c, "missing: \n", "moves: $").Strict)
+		require.Empty(t, statusSays(t, c, "missing: \n", settled).Strict)
 		require.Equal(t, inEU, replicaRegions(t, c, bound))
 		require.Equal(t, inEU, replicaRegions(t, c, loose))
 	})
