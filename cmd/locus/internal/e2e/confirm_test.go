@@ -27,7 +27,7 @@ func TestDryRun(t *testing.T) {
 		for line, want := range map[string]string{
 			"delete --prefix a":          "would delete 2 records in keyspace \"users\"\n  a1\n  a2\n",
 			"delete --where n==2":        "would delete 1 record in keyspace \"users\"\n  a2\n",
-			"delete a1 b z":              "would delete 2 records in keyspace \"users\"\n",
+			"delete a1 b z b":            "would delete 2 records in keyspace \"users\"\n",
 			"delete --prefix z":          "would delete 0 records in keyspace \"users\"\n",
 			"delete --hex --prefix 63":   "would delete 1 record in keyspace \"users\"\n  631bff\n",
 			"expire --start d --ttl 1ms": "would expire 1 record in keyspace \"users\"\n  d\n",

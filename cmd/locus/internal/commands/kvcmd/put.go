@@ -260,12 +260,12 @@ func DeleteCommand(env *cli.Env) *cobra.Command {
 	return c
 }
 
-// previewKeys prints how many of the keys exist.
+// previewKeys prints how many of the keys exist. A repeated key counts once.
 func previewKeys(ctx context.Context, env *cli.Env, ks *client.Keyspace, args []string) error {
 	if info, err := ks.Info(ctx); err == nil && info.Protected { // the reads below report any error
 		return fmt.Errorf("the delete would be refused, because keyspace %q is protected; use \"locus table delete\"", ks.Name())
 	}
-	found := 0
+	found := map[string]bool{}
 	for list, err := range env.KeyLists(ctx, args) {
 		if err != nil {
 			return err
@@ -274,9 +274,13 @@ func previewKeys(ctx context.Context, env *cli.Env, ks *client.Keyspace, args []
 		if err != nil {
 			return err
 		}
-		found += len(slices.DeleteFunc(items, func(item client.Item) bool { return item.Value == nil }))
+		for i, item := range items {
+			if item.Value != nil {
+				found[string(list[i])] = true
+			}
+		}
 	}
-	return env.Would(fmt.Sprintf("delete %s in keyspace %q", output.Quantity(found, "record"), ks.Name()))
+	return env.Would(fmt.Sprintf("delete %s in keyspace %q", output.Quantity(len(found), "record"), ks.Name()))
 }
 
 // deleteKeys deletes some keys concurrently, and reports on them in their order. If existing is set, a key that does not
