@@ -37,14 +37,19 @@ func TestCheckAsRestrictedUser(t *testing.T) {
 
 		o = with(client.Grant{Permission: client.PermissionExecute, Function: "counter", Keyspace: "check-*"})
 		interrupted, interrupt := context.WithCancel(ctx)
-		o.Started = interrupt
+		o.Started, o.History = interrupt, t.TempDir()
 		_, err = check.Run(interrupted, o)
 		require.ErrorIs(t, err, context.Canceled)
 		require.Equal(t, before, contents())
+		saved, err := check.Recheck(o.History, "")
+		require.NoError(t, err, "an interrupted run must save its history")
+		require.Contains(t, saved.RunError, "canceled")
 
-		o.Started = c.Nodes[2].Crash
+		var notes []string
+		o.Started, o.History, o.Note = c.Nodes[2].Crash, "", func(text string) { notes = append(notes, text) }
 		s, err := check.Run(ctx, o)
 		require.NoError(t, err, s.Errors)
+		require.Contains(t, notes, "All workloads are running. Inject your faults within the next 6s.")
 		x := s.Transactions
 		require.Positive(t, min(int64(s.Operations.Calls), x.Transfers, x.Appends, x.TableWrites, x.Jobs, s.App.Sales), "%+v", s)
 		require.Positive(t, s.Faults[check.Down])
