@@ -293,6 +293,8 @@ func TestLatencies(t *testing.T) {
 		Kind: "Lists: reads", Counts: [3]int{100, 1, 1}, Median: "M0 120h6", P99: "M0 72h6", Max: "M0 24h6",
 		Aborted: "M607 10l4 4m0-4l-4 4", Unknown: "M606 1h6l-3 7z",
 	}}, got.Charts)
+	require.Len(t, got.Seconds, 10)
+	require.Equal(t, tick{99, 10 * time.Second}, got.Seconds[1])
 	require.Contains(t, got.Decades, tick{120, time.Millisecond})
 	require.Equal(t, []shade{{run.Faults[0], 449, 451, true}}, got.Shades)
 }

@@ -18,6 +18,7 @@ const (
 	decade      = 24 // the height of a factor of ten
 	decades     = 6  // from 100 s at the top to 100 µs
 	labelWidth  = 12
+	maxTicks    = 10 // on the axis of time
 )
 
 // maxCharts bounds the kinds of operations that get a chart of their own.
@@ -90,7 +91,11 @@ func (r *Run) timeline() (t timeline) {
 	for _, kind := range slices.Sorted(maps.Keys(kinds)) {
 		t.Charts = append(t.Charts, kinds[kind].chart(kind))
 	}
-	step := time.Duration(math.Pow(10, math.Ceil(math.Log10(max(end/15, 1)))))
+	unit := time.Second
+	if end > float64(5*time.Minute) {
+		unit = time.Minute
+	}
+	step := unit * time.Duration(math.Ceil(end/float64(maxTicks*unit)))
 	for at := time.Duration(0); float64(at) < end; at += step {
 		t.Seconds = append(t.Seconds, tick{x(at), at})
 	}
