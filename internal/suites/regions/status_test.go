@@ -107,7 +107,7 @@ func TestANodeOfTheOnlyAllowedRegionDies(t *testing.T) {
 		must(t, c.DB.CreateKeyspace(t.Context(), "loose", client.KeyspaceOptions{}))
 		must(t, c.DB.AlterKeyspace(t.Context(), "loose", client.KeyspaceChange{Zones: []string{"a"}}))
 		bound, loose, inEU := c.DB.Keyspace("bound"), c.DB.Keyspace("loose"), []map[string]int{{"eu": 3}}
-		statusSays(t, c, "missing: \n", "no loss of region eu.*bound, loose; .* 2 of them", settled)
+		statusSays(t, c, "missing: \n", "no loss of region eu.*bound, loose; .* 2 of them", "moves: $")
 		require.Equal(t, inEU, replicaRegions(t, c, loose))
 
 		c.Nodes[2].Crash()
@@ -120,7 +120,7 @@ func TestANodeOfTheOnlyAllowedRegionDies(t *testing.T) {
 
 		_, err = c.AddNode(t.Context(), eu)
 		must(t, err)
-		require.Empty(t, statusSays(t, c, "missing: \n", settled).Strict)
+		require.Empty(t, statusSays(t, c, "missing: \n", "moves: $").Strict)
 		require.Equal(t, inEU, replicaRegions(t, c, bound))
 		require.Equal(t, inEU, replicaRegions(t, c, loose))
 	})
