@@ -5,7 +5,7 @@ import (
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/timeline"
 	"github.com/locuskv/locus/internal/hlc"
-	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/raftstore/internal/jobeval"
 	"github.com/locuskv/locus/raftstore/internal/storefmt"
@@ -141,10 +141,8 @@ func causeOfCommit(req *locuspb.Request, rider *Rider) jobeval.Cause {
 	if rider != nil {
 		return rider.by
 	}
-	for _, m := range req.GetTransact().GetMutations() {
-		if m.Delete && m.ByTable && string(m.Key[min(len(m.Key), keys.Layout{}.HeaderLen()):]) == appfmt.MoveKey {
-			return jobeval.Cause{Job: appfmt.MoveCause}
-		}
+	if message.IsMove(req.GetTransact()) {
+		return jobeval.Cause{Job: appfmt.MoveCause}
 	}
 	return jobeval.Cause{}
 }

@@ -17,13 +17,14 @@ import (
 // A batch deletes the highest records in the reserved partition, puts them into their partitions, and lowers the boundary
 // in the definition, all in one transaction. The old indexes serve until the last record has moved, and are deleted then.
 // The changes of a batch have a cause of their own. Triggers and window jobs skip them, and a watch ends before them.
+// Only an administrator of the table's keyspaces can commit such a transaction.
 //
 // Without it: a query, which knows a table's records only by their keys, counts some of them twice. Or a trigger takes
 // the move for the deletion of all records.
 //
 // Also enforced in raftstore/txn_rider.go (causeOfCommit), server/events/follower.go (Read) and client/watch.go (take).
 //
-// Tests: in internal/suites/tables, TestT61….
+// Tests: in internal/suites/tables and internal/suites/permissions, TestT61….
 func (t *Table) Partition(ctx context.Context, run Runner) error {
 	var pace Pace
 	for colocated := true; colocated; {

@@ -312,6 +312,19 @@ func (s *scope) transact(t *locuspb.TransactRequest) {
 	if t.GetCall() != nil {
 		s.call(t.Call)
 	}
+	if message.IsMove(t) {
+		s.move(t.Mutations)
+	}
+}
+
+// move requires admin wherever a move writes, because triggers do not see its changes (rule T61). The keyspace of the mark
+// alone would not do: the user could set the mark in a keyspace of its own.
+func (s *scope) move(mutations []*locuspb.Mutation) {
+	for _, m := range mutations {
+		if k, ok := s.keyspace(m.Key); ok && !s.user.AllowsKeyspace(api.PermissionAdmin, k.Name) {
+			s.deny(api.Grant{}, "only an administrator of the keyspace "+k.Name+" can move records into partitions")
+		}
+	}
 }
 
 func (s *scope) add(key []byte) {
