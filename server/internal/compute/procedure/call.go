@@ -2,6 +2,7 @@ package procedure
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -56,6 +57,8 @@ type call struct {
 	last   *host.Procedure
 	usage  functions.Usage
 	result *locuspb.CallResponse
+	// failure is the error with which that run has ended the call, before it was redacted for the caller.
+	failure error
 	// readAt is a timestamp at which the reads of a successful run were valid.
 	readAt client.Timestamp
 	// answer is the response for the caller, once a commit has determined it.
@@ -88,8 +91,7 @@ func (c *call) execute(ctx context.Context) *locuspb.Response {
 	case err == nil:
 		c.answer = c.submit(ctx, &locuspb.TransactRequest{Outcome: &locuspb.Outcome{Result: c.result}})
 	case IsOutcome(err):
-		_, failure := redact.Outcome(c.req.GetProcedure(), nil, api.ToProto(err))
-		c.answer = c.submit(ctx, &locuspb.TransactRequest{Outcome: &locuspb.Outcome{Error: failure}})
+		c.answer = c.submit(ctx, &locuspb.TransactRequest{Outcome: &locuspb.Outcome{Error: c.fail(err)}})
 	case api.CodeOf(err) == api.CodeOverloaded:
 		c.answer = kvclient.ErrorResponse(err)
 	default:
@@ -108,10 +110,17 @@ func DeadlineOf(req *locuspb.Request) time.Time {
 	return time.Now().Add(timeout - min(timeout/4, answerTime))
 }
 
+// fail keeps the error of the last run for the function's log, and returns what the caller may see of it.
+func (c *call) fail(err error) *locuspb.Error {
+	c.failure = err
+	_, redacted := redact.Outcome(c.req.GetProcedure(), nil, api.ToProto(err))
+	return redacted
+}
+
 // conclude accounts for the last run, which counts as the call if the caller gets its outcome.
 func (c *call) conclude(answer *locuspb.Response) {
 	if c.committed(answer) || isRejection(answer) {
-		c.usage.Discarded, c.usage.Err = false, api.FromProto(answer.Error)
+		c.usage.Discarded, c.usage.Err = false, cmp.Or(c.failure, api.FromProto(answer.Error))
 	}
 	c.account()
 }
@@ -181,6 +190,8 @@ func (c *call) run(ctx context.Context, tx *client.Tx, home []byte) error {
 // modify them.
 func (c *call) prepare(home []byte, now udf.Timestamp) {
 	c.account()
+	c.failure = nil
+
 	q := c.req.GetProcedure()
 	info := udf.Info{Key: bytes.Clone(home), Timestamp: now, Caller: c.caller.Name}
 	copy(info.ID[:16], c.req.Session.Id)

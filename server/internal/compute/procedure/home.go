@@ -15,7 +15,6 @@ import (
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/raftstore"
-	"github.com/locuskv/locus/server/internal/auth/redact"
 	"github.com/locuskv/locus/server/internal/compute/functions"
 	"github.com/locuskv/locus/server/internal/compute/hometx"
 	"github.com/locuskv/locus/server/internal/peers/kvclient"
@@ -97,8 +96,7 @@ func (p *atHome) Run(home *raftstore.Home) (*locuspb.CallResponse, error) {
 		return nil, raftstore.ErrLeftHome
 	}
 	if p.habit.Note(Stayed); err != nil {
-		_, failure := redact.Outcome(q, nil, api.ToProto(functions.WithLog(err, &p.last.Log)))
-		return nil, api.FromProto(failure)
+		return nil, api.FromProto(p.fail(functions.WithLog(err, &p.last.Log)))
 	}
 	return p.result, nil
 }
