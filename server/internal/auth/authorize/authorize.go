@@ -10,12 +10,14 @@ package authorize
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/internal/auth"
 	"github.com/locuskv/locus/server/internal/auth/policy"
@@ -120,15 +122,27 @@ func (s *scope) key(p api.Permission, key []byte, reason string) {
 		if p == api.PermissionWrite && k.RecordsDeploy(key) {
 			s.administer(k.Name, reason)
 		}
-		s.deny(api.Grant{Permission: p, Keyspace: k.Name, Prefix: policy.PrefixOf(k, keys.KeySpan(key))}, reason)
+		s.lacks(p, k, keys.KeySpan(key), reason)
 	}
 }
 
 // span requires a permission on a span of global keys.
 func (s *scope) span(p api.Permission, span keys.Span, reason string) {
 	if k, ok := s.keyspace(span.Start); ok && !s.user.AllowsSpan(p, k, span) {
-		s.deny(api.Grant{Permission: p, Keyspace: k.Name, Prefix: policy.PrefixOf(k, span)}, reason)
+		s.lacks(p, k, span, reason)
 	}
+}
+
+// lacks refuses the request, and suggests the narrowest grant that would allow it. It suggests none on the whole reserved
+// partition, because nobody could tell from that command how much it opens.
+func (s *scope) lacks(p api.Permission, k policy.Keyspace, span keys.Span, reason string) {
+	needs := api.Grant{Permission: p, Keyspace: k.Name, Prefix: policy.PrefixOf(k, span)}
+	if k.Group.Elements == 1 && string(needs.Prefix) == appfmt.Reserved {
+		needs = api.Grant{}
+		reason = fmt.Sprintf("user %q lacks the permission %s on the reserved partition of %q, "+
+			"which has the queues and counters of all tenants", s.user.Name, p, k.Name)
+	}
+	s.deny(needs, reason)
 }
 
 // named requires a permission on all keys of the keyspace with a name.

@@ -11,6 +11,7 @@ import (
 	"github.com/locuskv/locus/internal/protocol/namepattern"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/tuple"
 	"github.com/locuskv/locus/udf"
 )
 
@@ -260,16 +261,38 @@ func covers(prefix []byte, k Keyspace, span keys.Span) bool {
 func userKey(k Keyspace, global []byte) []byte { return global[min(len(global), k.HeaderLen()):] }
 
 // PrefixOf returns the longest prefix whose grant would cover a span of global keys. The user of a partition needs
-// all of it, because its records, entries and definitions belong together.
+// all of it, because its records, entries and definitions belong together. The members of the reserved partition do
+// not, so there the prefix is that of one table, its indexes, a queue or a counter. It is appfmt.Reserved if the span
+// has several of those.
 func PrefixOf(k Keyspace, span keys.Span) []byte {
 	prefix := userKey(k, span.Prefix())
 	if end := bytes.IndexByte(prefix, '/'); end > 0 && k.Group.Elements == 1 && bytes.HasPrefix(prefix, []byte(appfmt.Queues)) {
 		return prefix[:end+1] // one queue of an app
 	}
+	if k.Group.Elements == 1 && bytes.HasPrefix(prefix, []byte(appfmt.Reserved)) {
+		return reservedMember(prefix)
+	}
 	if k.Group.Elements > 0 {
 		return k.Group.Of(prefix)
 	}
 	return prefix
+}
+
+// reservedMember is PrefixOf in the reserved partition. There the name of a member follows the partition, or the number
+// of an area. A counter keeps the rest of its key, which often names a tenant.
+func reservedMember(prefix []byte) []byte {
+	if rest, ok := bytes.CutPrefix(prefix, []byte(appfmt.Counters)); ok && len(rest) > 0 {
+		return prefix
+	}
+	for _, elements := range []int{2, 3} {
+		member, _, _ := tuple.Cut(prefix, elements)
+		if unpacked, _ := tuple.Unpack(member); len(unpacked) == elements {
+			if _, named := unpacked[elements-1].(string); named {
+				return member
+			}
+		}
+	}
+	return []byte(appfmt.Reserved)
 }
 
 // prefixes is a set of key prefixes.
