@@ -152,6 +152,8 @@ func TestC10ExpiryEvents(t *testing.T) {
 		page := n.readChanges(testRange, req).page()
 		require.True(t, page.Expiries)
 		require.Len(t, page.Changes, 6)
+		require.Equal(t, "old l", string(page.Changes[3].Previous), "rule W9")
+		require.Equal(t, page.Changes[2].Expires, page.Changes[3].PreviousExpired)
 		for i, gone := range page.Changes[4:] {
 			written := page.Changes[i]
 			require.True(t, gone.Deleted)
@@ -165,6 +167,9 @@ func TestC10ExpiryEvents(t *testing.T) {
 		filtered := n.sendChanges(testRange, req, onlyK)
 		c.settle()
 		require.Equal(t, []*locuspb.Change{page.Changes[1], page.Changes[5]}, filtered.page().GetChanges())
+
+		req.Expiries = false
+		require.Nil(t, n.readChanges(testRange, req).page().Changes[3].Previous)
 	})
 }
 

@@ -95,7 +95,7 @@ type ChangesRequest struct {
 	Previous   bool          `protobuf:"varint,9,opt,name=previous,proto3" json:"previous,omitempty"`                        // send the values that the changes have replaced
 	AnyReplica bool          `protobuf:"varint,10,opt,name=any_replica,json=anyReplica,proto3" json:"any_replica,omitempty"` // a follower may answer, because the leaseholder's history does not reach back to `from`
 	Causes     bool          `protobuf:"varint,11,opt,name=causes,proto3" json:"causes,omitempty"`                           // say which trigger or message has written a change (rule Y6)
-	Expiries   bool          `protobuf:"varint,12,opt,name=expiries,proto3" json:"expiries,omitempty"`                       // also send the deletes of expired records (rule C10)
+	Expiries   bool          `protobuf:"varint,12,opt,name=expiries,proto3" json:"expiries,omitempty"`                       // also send the deletes of expired records (rule C10), which exist until then (rule W9)
 	Watch      uint64        `protobuf:"fixed64,13,opt,name=watch,proto3" json:"watch,omitempty"`                            // random, and the same in all requests of a watch, so that it can be listed and ended; 0: not known
 	Cursor     *RecordCursor `protobuf:"bytes,14,opt,name=cursor,proto3" json:"cursor,omitempty"`                            // RECORDS: the `next` of the previous page
 	// EXISTING: only the records that expire up to this timestamp, also those that have expired and are not removed yet. It needs
@@ -413,17 +413,18 @@ func (x *ChangesResponse) GetTypes() map[string]string {
 }
 
 type Change struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // global key
-	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	Deleted       bool                   `protobuf:"varint,3,opt,name=deleted,proto3" json:"deleted,omitempty"`
-	Timestamp     uint64                 `protobuf:"varint,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
-	Expires       uint64                 `protobuf:"varint,5,opt,name=expires,proto3" json:"expires,omitempty"`        // a delete has it only if it removes an expired record
-	Previous      []byte                 `protobuf:"bytes,6,opt,name=previous,proto3,oneof" json:"previous,omitempty"` // unset: there was no record, or the request has not asked
-	Job           []byte                 `protobuf:"bytes,7,opt,name=job,proto3" json:"job,omitempty"`                 // the trigger whose function has written it
-	Depth         uint32                 `protobuf:"varint,8,opt,name=depth,proto3" json:"depth,omitempty"`            // number of calls that led to it, by triggers and messages
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Key             []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // global key
+	Value           []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	Deleted         bool                   `protobuf:"varint,3,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	Timestamp       uint64                 `protobuf:"varint,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	Expires         uint64                 `protobuf:"varint,5,opt,name=expires,proto3" json:"expires,omitempty"`                                        // a delete has it only if it removes an expired record
+	Previous        []byte                 `protobuf:"bytes,6,opt,name=previous,proto3,oneof" json:"previous,omitempty"`                                 // unset: there was no record, or the request has not asked
+	Job             []byte                 `protobuf:"bytes,7,opt,name=job,proto3" json:"job,omitempty"`                                                 // the trigger whose function has written it
+	Depth           uint32                 `protobuf:"varint,8,opt,name=depth,proto3" json:"depth,omitempty"`                                            // number of calls that led to it, by triggers and messages
+	PreviousExpired uint64                 `protobuf:"varint,9,opt,name=previous_expired,json=previousExpired,proto3" json:"previous_expired,omitempty"` // when `previous` expired, if this write has replaced it before its removal (rule W9)
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Change) Reset() {
@@ -508,6 +509,13 @@ func (x *Change) GetJob() []byte {
 func (x *Change) GetDepth() uint32 {
 	if x != nil {
 		return x.Depth
+	}
+	return 0
+}
+
+func (x *Change) GetPreviousExpired() uint64 {
+	if x != nil {
+		return x.PreviousExpired
 	}
 	return 0
 }
@@ -670,7 +678,7 @@ const file_locus_v1_changes_proto_rawDesc = "" +
 	"\n" +
 	"TypesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd8\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x83\x02\n" +
 	"\x06Change\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
@@ -679,7 +687,8 @@ const file_locus_v1_changes_proto_rawDesc = "" +
 	"\aexpires\x18\x05 \x01(\x04R\aexpires\x12\x1f\n" +
 	"\bprevious\x18\x06 \x01(\fH\x00R\bprevious\x88\x01\x01\x12\x10\n" +
 	"\x03job\x18\a \x01(\fR\x03job\x12\x14\n" +
-	"\x05depth\x18\b \x01(\rR\x05depthB\v\n" +
+	"\x05depth\x18\b \x01(\rR\x05depth\x12)\n" +
+	"\x10previous_expired\x18\t \x01(\x04R\x0fpreviousExpiredB\v\n" +
 	"\t_previous\"1\n" +
 	"\x06Causes\x12'\n" +
 	"\x06causes\x18\x01 \x03(\v2\x0f.locus.v1.CauseR\x06causes\"C\n" +

@@ -389,6 +389,11 @@ func (m *Change) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.PreviousExpired != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.PreviousExpired))
+		i--
+		dAtA[i] = 0x48
+	}
 	if m.Depth != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Depth))
 		i--
@@ -608,6 +613,9 @@ func (m *Change) SizeVT() (n int) {
 	}
 	if m.Depth != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Depth))
+	}
+	if m.PreviousExpired != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.PreviousExpired))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1843,6 +1851,25 @@ func (m *Change) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Depth |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field PreviousExpired", wireType)
+			}
+			m.PreviousExpired = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.PreviousExpired |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -29,7 +29,7 @@ const (
 )
 
 // watcher follows a span through the Feed of the client library. Its process stops at any change, and another one resumes
-// at the encoded position. It must get exactly the versions between its first position and its last (rules W1 to W8).
+// at the encoded position. It must get exactly the versions between its first position and its last (rules W1 to W9).
 type watcher struct {
 	r    *run
 	id   int
@@ -440,7 +440,9 @@ func (x *watcher) due(key string, from, to frontier.Piece) (out []change) {
 	}
 	shown := func(v version, at hlc.Timestamp) bool {
 		matches, _ := selected([]byte(key), []byte(v.value))
-		return v.aliveAt(at) && (matches || !x.filtered)
+		removed := v.deleted || v.swept != 0 && v.swept <= at
+		exists := v.aliveAt(at) || x.o.Expiries && !removed // rule W9
+		return exists && (matches || !x.filtered)
 	}
 	list := x.r.c.versions[key]
 	i, _ := findVersion(list, from.Done+1)

@@ -126,6 +126,7 @@ func RetriedChange(c *locuspb.Change, truncated bool) []byte {
 func argumentOf(c *locuspb.Change, change udf.Change) []byte {
 	change.Value, change.Deleted, change.Previous = c.Value, c.Deleted, c.Previous
 	change.Timestamp, change.Expires = udf.Timestamp(c.Timestamp), udf.Timestamp(c.Expires)
+	change.PreviousExpired = udf.Timestamp(c.PreviousExpired)
 	if !c.Deleted && c.Value == nil {
 		change.Value = []byte{}
 	}

@@ -55,6 +55,13 @@ func (f *Function) CallProcedure(ctx context.Context, tx txn.Tx, info udf.Info, 
 	if err := udf.CheckCall(f, shape.TransactionKind(f.Kind()), codec); err != nil {
 		return udf.Outcome{}, err
 	}
+	if f.app != nil && f.app.Trigger != "" {
+		return f.callTrigger(ctx, tx, info, arg)
+	}
+	return f.runProcedure(ctx, tx, info, arg)
+}
+
+func (f *Function) runProcedure(ctx context.Context, tx txn.Tx, info udf.Info, arg []byte) (udf.Outcome, error) {
 	i, err := f.pool.get(ctx)
 	if err != nil {
 		return udf.Outcome{}, f.noInstanceError(ctx, err)

@@ -58,7 +58,10 @@ func Build(ctx context.Context, tempDir string, fill func(add func(Entry) error)
 		if e.Previous == nil {
 			value[8] = 1
 		}
-		rest := locuspb.Change{Value: e.Value, Deleted: e.Deleted, Expires: e.Expires, Previous: e.Previous, Job: e.Job, Depth: e.Depth}
+		rest := locuspb.Change{
+			Value: e.Value, Deleted: e.Deleted, Expires: e.Expires, Job: e.Job, Depth: e.Depth,
+			Previous: e.Previous, PreviousExpired: e.PreviousExpired,
+		}
 		value = appendMessage(value, &rest)
 		return x.explain(sorter.Add(key, value))
 	})

@@ -134,13 +134,16 @@ func (r *replay) apply(ctx context.Context, c *locuspb.Change) (err error) {
 	var before *locuspb.Change
 	switch {
 	case at <= r.Base && c.Previous != nil: // a full backup has no earlier version, so its timestamp is not known
-		before = &locuspb.Change{Value: c.Previous, Timestamp: uint64(r.piece.Done)}
-		if c.Deleted {
+		before = &locuspb.Change{Value: c.Previous, Timestamp: uint64(r.piece.Done), Expires: c.PreviousExpired, Job: c.Job}
+		if isExpiry(c) {
 			before.Expires = c.Expires
 		}
 	case at > r.Base && at > r.piece.Done && (r.existing || r.filter != nil || r.trigger.GetPrevious() || r.trigger.GetExpiries()):
 		if before, err = r.current(); err != nil {
 			return err
+		}
+		if !isExpiry(c) {
+			before = r.unlessRemoved(before)
 		}
 	}
 	switch {
@@ -167,9 +170,11 @@ func (r *replay) end(ctx context.Context) error {
 		return nil
 	}
 	last, err := r.current()
-	if err == nil {
-		err = r.putExisting(ctx, last)
+	if err != nil {
+		return err
 	}
+	last = r.unlessRemoved(last)
+	err = r.putExisting(ctx, last)
 	if err != nil || !r.trigger.GetExpiries() || !expired(last, r.Beginning.Add(expiryMargin)) {
 		return err
 	}
@@ -207,16 +212,32 @@ func expired(record *locuspb.Change, at hlc.Timestamp) bool {
 	return record.GetExpires() != 0 && hlc.Timestamp(record.Expires) <= at
 }
 
+func isExpiry(c *locuspb.Change) bool { return c.Deleted && c.Expires != 0 }
+
+// unlessRemoved returns a record, or nil if it was removed before the job began. A continuous backup has the removals of
+// expired records only from the moment that a job asks for them.
+func (r *replay) unlessRemoved(record *locuspb.Change) *locuspb.Change {
+	if expired(record, r.Created) && string(record.Job) != unremoved {
+		return nil
+	}
+	return record
+}
+
+// exists reports whether a stored record, which may be nil, exists for the job at a timestamp (rule W9).
+func (r *replay) exists(record *locuspb.Change, at hlc.Timestamp) bool {
+	return record != nil && (r.trigger.GetExpiries() || !expired(record, at))
+}
+
 // putExisting writes the record that the key had at the frontier, if the job has yet to get it.
 func (r *replay) putExisting(ctx context.Context, record *locuspb.Change) error {
-	wanted := r.existing && record != nil && !expired(record, r.piece.Done)
+	wanted := r.existing && r.exists(record, r.piece.Done)
 	if r.existing = false; !wanted {
 		return nil
 	}
 	return r.put(ctx, &locuspb.Change{Key: r.key, Value: record.Value, Timestamp: record.Timestamp, Expires: record.Expires}, nil)
 }
 
-// put writes a change as the feed would have shown it to the job (rules W8 and Y6). before is the record that it has replaced.
+// put writes a change as the feed would have shown it to the job (rules W8, W9 and Y6). before is the record that it has replaced.
 func (r *replay) put(ctx context.Context, c, before *locuspb.Change) error {
 	seen := &locuspb.Change{Key: keys.Rekey(c.Key, r.On), Deleted: c.Deleted, Timestamp: c.Timestamp, Depth: c.Depth}
 	if c.Deleted || r.selects(c.Value) {
@@ -224,8 +245,8 @@ func (r *replay) put(ctx context.Context, c, before *locuspb.Change) error {
 	} else {
 		seen.Deleted = true
 	}
-	expiry := c.Deleted && c.Expires != 0
-	replaces := before != nil && (expiry || !expired(before, hlc.Timestamp(c.Timestamp))) && r.selects(before.Value)
+	expiry, at := isExpiry(c), hlc.Timestamp(c.Timestamp)
+	replaces := r.exists(before, at) && r.selects(before.Value)
 	switch {
 	case !r.trigger.GetRecursive() && slices.Contains(r.Names, string(c.Job)),
 		string(c.Job) == appfmt.MoveCause,
@@ -235,6 +256,9 @@ func (r *replay) put(ctx context.Context, c, before *locuspb.Change) error {
 		return nil
 	case replaces && r.trigger.GetPrevious():
 		seen.Previous = valueOf(before)
+		if !expiry && expired(before, at) {
+			seen.PreviousExpired = before.Expires
+		}
 	}
 	r.changes++
 	for _, rec := range backlog.Records([]byte(r.name), seen) {

@@ -25,9 +25,10 @@ import (
 
 // Job is a job of a backup, with the places that its state comes from and goes to.
 type Job struct {
-	// Names, Work and Complete are those of the client.JobDefinition that was saved. There is at least one name.
+	// Names, Work, Created and Complete are those of the client.JobDefinition that was saved. There is at least one name.
 	Names    []string
 	Work     []byte
+	Created  hlc.Timestamp
 	Complete hlc.Timestamp
 	// Known is the timestamp above which Index has all changes of its span; 0 if Unread.Save has returned its name.
 	Known hlc.Timestamp

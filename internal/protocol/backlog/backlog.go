@@ -21,7 +21,10 @@ func Records(job []byte, c *locuspb.Change) []*keyrecord.Record {
 		encoded, _ := body.MarshalVT() // it fails for no Change
 		return &keyrecord.Record{Kind: keyrecord.Backlog, Key: c.Key, ID: id, Revision: 1, Body: encoded}
 	}
-	body := &locuspb.Change{Value: c.Value, Deleted: c.Deleted, Timestamp: c.Timestamp, Expires: c.Expires, Depth: c.Depth}
+	body := &locuspb.Change{
+		Value: c.Value, Deleted: c.Deleted, Timestamp: c.Timestamp, Expires: c.Expires, Depth: c.Depth,
+		PreviousExpired: c.PreviousExpired,
+	}
 	if len(c.Value)+len(c.Previous) > keys.MaxValueLen {
 		return []*keyrecord.Record{record(id, body), record(append(slices.Clip(id), 'p'), &locuspb.Change{Previous: c.Previous})}
 	}

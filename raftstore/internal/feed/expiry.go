@@ -23,6 +23,22 @@ func (q *request) awaitExpiries() {
 	}
 }
 
+// hides reports whether a stored record does not exist for the request at a timestamp.
+//
+// Rule W9: For a reader of expiries, a record exists until it is removed.
+// An expired record that no sweep has deleted yet is among the existing records, and is the previous value of a write that
+// replaces it. Each record that the reader has seen therefore ends in exactly one change, and no other record does.
+//
+// Without it: a key is written between its expiry and the sweep, so a trigger that counts records counts it twice. Or a
+// trigger begins in that time, and subtracts a record that it has never counted.
+//
+// Also enforced for restored jobs, in backup/internal/jobstate/backlog.go.
+//
+// Tests: TestDerived in internal/suites/tablemodel; the simulation (watchers.go).
+func (p *page) hides(v engine.Value, at hlc.Timestamp) bool {
+	return v.Expired(at) && !p.q.op.Expiries
+}
+
 // addExpiry adds a delete that the sweep with the given sequence has made, if the request asks for it and the filter selects
 // the expired value. A delete that is left out still counts for the page's size, which bounds the work.
 func (p *page) addExpiry(key []byte, at hlc.Timestamp, seq ids.Seq) error {

@@ -167,7 +167,7 @@ func (p *page) add(key []byte, v engine.Value, deleted bool, seq ids.Seq) (added
 		}
 		deleted = !matches
 	}
-	var previous []byte
+	var previous *engine.Value
 	if seq != 0 && (q.op.Previous || q.Match != nil && deleted) {
 		if previous, err = p.before(key, seq, v.Timestamp); err != nil {
 			return nil, err
@@ -181,8 +181,11 @@ func (p *page) add(key []byte, v engine.Value, deleted bool, seq ids.Seq) (added
 	if !deleted {
 		c.Value, c.Expires = v.Data, uint64(v.Expires)
 	}
-	if q.op.Previous {
-		c.Previous = previous
+	if q.op.Previous && previous != nil {
+		c.Previous = previous.Data
+		if previous.Expired(v.Timestamp) {
+			c.PreviousExpired = uint64(previous.Expires)
+		}
 	}
 	return c, nil
 }
@@ -198,13 +201,13 @@ func (p *page) next() *locuspb.Change {
 }
 
 // before returns the value that an entry has replaced; nil if there was none, or if the filter does not select it.
-func (p *page) before(key []byte, seq ids.Seq, at hlc.Timestamp) ([]byte, error) {
+func (p *page) before(key []byte, seq ids.Seq, at hlc.Timestamp) (*engine.Value, error) {
 	stored, _, found, err := p.o.Engine.Get(storefmt.DataKey(key), seq-1)
 	if err != nil || !found {
 		return nil, p.damaged(err)
 	}
 	v, err := engine.ParseValue(stored)
-	if err != nil || v.Expired(at) {
+	if err != nil || p.hides(v, at) {
 		return nil, p.damaged(err)
 	}
 	p.bytes += len(v.Data)
@@ -213,7 +216,7 @@ func (p *page) before(key []byte, seq ids.Seq, at hlc.Timestamp) ([]byte, error)
 			return nil, err
 		}
 	}
-	return v.Data, nil
+	return &v, nil
 }
 
 // damaged stops the store after an error of the engine, and returns the error.
@@ -384,7 +387,7 @@ func (p *page) addRecords(span keys.Span, seq ids.Seq) error {
 		if err != nil {
 			return p.damaged(err)
 		}
-		skipped := v.Expired(p.to)
+		skipped := p.hides(v, p.to)
 		if by := hlc.Timestamp(p.q.op.ExpiringBy); by != 0 {
 			skipped = !v.Expired(by)
 		}

@@ -141,7 +141,8 @@ func (e Eval) deadLetter(calls *Calls, c *locuspb.Change, by Cause, failure erro
 		Created: uint64(e.TS), State: locuspb.Task_DEAD, Attempts: TriggerAttempts, Error: ShortError(failure),
 		Procedure: calls.Procedure, Caller: calls.Caller,
 		Change: &locuspb.Change{
-			Key: c.Key[calls.Strip:], Value: c.Value, Deleted: c.Deleted, Timestamp: c.Timestamp, Expires: c.Expires, Previous: c.Previous,
+			Key: c.Key[calls.Strip:], Value: c.Value, Deleted: c.Deleted, Timestamp: c.Timestamp, Expires: c.Expires,
+			Previous: c.Previous, PreviousExpired: c.PreviousExpired,
 		},
 	}
 	if len(c.Value)+len(c.Previous) > keys.MaxValueLen {
