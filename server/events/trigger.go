@@ -28,6 +28,8 @@ type trigger struct {
 	// trigger that had to be repeated.
 	failures, conflicts int
 	unspent             int
+	// reserved is the prefix of the reserved partition while rule Y9 applies, and nil otherwise.
+	reserved []byte
 }
 
 // RunTrigger calls a trigger's function for the changes of a range until ctx ends, or until there is an error. l is the layout
@@ -45,6 +47,7 @@ func RunTrigger(ctx context.Context, r Range, job *locuspb.Job, l keys.Layout, r
 		Check:    check,
 	}}
 	t.calls.Call.Optimistic = job.Work.Options.Trigger.Optimistic
+	t.reserved = formerPlace(job, l)
 	for err == nil {
 		var page *locuspb.ChangesResponse
 		if page, err = t.read(ctx, t.idleWait()); err != nil {
@@ -79,6 +82,11 @@ func conditionCheck(where string, l keys.Layout) (func(*locuspb.Change) error, e
 func (t *trigger) handle(ctx context.Context, page *locuspb.ChangesResponse) error {
 	for taken := 0; taken < len(page.Changes); {
 		t.Behind(max(hlc.Timestamp(page.Changes[taken].Timestamp), t.done.Oldest()))
+		if taken == 0 {
+			if err := t.awaitReserved(ctx, page); err != nil {
+				return err
+			}
+		}
 		most, err := t.Admit(ctx, t.unspent)
 		if err != nil {
 			return err

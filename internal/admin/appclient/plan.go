@@ -103,8 +103,8 @@ func (d *deploy) planTable(declared appdef.Table) error {
 		return err
 	}
 	partition := func(phase int) {
-		// Calls that write the table would fail meanwhile. Its own triggers go on, so that they handle a record's changes in
-		// the old range before those in the new one.
+		// Calls that write the table would fail meanwhile. Its own triggers go on, because their changes in the new ranges
+		// wait for those in the old one (rule Y9).
 		for i, j := range d.Jobs {
 			if !strings.HasPrefix(j.Where, t.Condition()) {
 				d.planPause(phase, &d.Jobs[i])

@@ -20,6 +20,7 @@ func Expiring(ctx context.Context, db *client.DB, r Request, by hlc.Timestamp, e
 	for rest := r.Span; !rest.Empty(); {
 		page, err := r.page(ctx, db, &locuspb.ChangesRequest{
 			Kind: locuspb.ChangesRequest_EXISTING, Span: api.SpanToProto(rest), From: uint64(r.To), ExpiringBy: uint64(by),
+			Expiries: r.Expiries,
 		})
 		if err != nil {
 			return err

@@ -64,24 +64,6 @@ func Require(ctx context.Context, db *client.DB, t *tables.Table, fields []strin
 	return Explain(t, t.Require(ctx, Runner(db), fields))
 }
 
-// Partition is tables.Table.Partition. It does not begin during a job that would visit the moved records twice or never.
-func Partition(ctx context.Context, db *client.DB, t *tables.Table) error {
-	s, err := stored(ctx, db, t)
-	var jobs []client.JobStatus
-	if s.Colocated && !s.Moving {
-		jobs, err = db.ListJobs(ctx, client.JobFilter{Unfinished: true, Brief: true})
-	}
-	if err != nil {
-		return err
-	}
-	for _, j := range jobs {
-		if j.Kind == client.JobOnKeys && j.Keyspace == t.Keyspaces()[0] {
-			return t.Errorf(tables.ErrInvalid, "it cannot get partitions during the job %s; wait for that, or cancel it", j.ID)
-		}
-	}
-	return Explain(t, t.WithView(nil).Partition(ctx, Runner(db)))
-}
-
 // setProtected looks first, so that a user who is no administrator succeeds if nothing has to change.
 func setProtected(ctx context.Context, db *client.DB, keyspaces []string, protected bool) error {
 	for _, name := range keyspaces {

@@ -26,6 +26,22 @@ import (
 //
 // Tests: in internal/suites/tables and internal/suites/permissions, TestT61….
 func (t *Table) Partition(ctx context.Context, run Runner) error {
+	if err := t.MoveRecords(ctx, run); err != nil {
+		return err
+	}
+	moved := func(d *definition) bool { return d.Moving && !d.Colocated }
+	return t.erase(ctx, run, moved, []area{t.reserved(entryTag, t.member)}, func(tx txn.Tx, d *definition) error {
+		next := d.edit()
+		next.Moving = false
+		return t.store(tx, next)
+	})
+}
+
+// ReservedPrefix returns the prefix of the keys that the records have while the table is colocated.
+func (t *Table) ReservedPrefix() []byte { return t.reserved(t.member).mark }
+
+// MoveRecords is the first part of Partition, after which the table is still read-only. It does not move expired records.
+func (t *Table) MoveRecords(ctx context.Context, run Runner) error {
 	var pace Pace
 	for colocated := true; colocated; {
 		_, err := pace.Run(ctx, run, func(b Batch) (int, error) {
@@ -43,12 +59,7 @@ func (t *Table) Partition(ctx context.Context, run Runner) error {
 			return err
 		}
 	}
-	moved := func(d *definition) bool { return d.Moving && !d.Colocated }
-	return t.erase(ctx, run, moved, []area{t.reserved(entryTag, t.member)}, func(tx txn.Tx, d *definition) error {
-		next := d.edit()
-		next.Moving = false
-		return t.store(tx, next)
-	})
+	return nil
 }
 
 // ErrMoving is the kind of ErrMismatch that ends when Partition does.

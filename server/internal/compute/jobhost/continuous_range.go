@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
@@ -115,6 +117,13 @@ func (s *continuousRange) Admit(ctx context.Context, unspent int) (int, error) {
 		}
 	}
 	return 0, ctx.Err()
+}
+
+func (s *continuousRange) Frontier(ctx context.Context, end []byte) (hlc.Timestamp, error) {
+	part := proto.CloneOf(s.run.job)
+	part.Work.Span.End = end
+	sum, err := s.w.countNow(ctx, part)
+	return sum.Frontier, err
 }
 
 func (s *continuousRange) Pause(d time.Duration, why error) { s.run.pause(s.desc.ID, d, why) }

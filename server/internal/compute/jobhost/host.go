@@ -169,7 +169,7 @@ func New(life context.Context, c Config) *Host {
 	h.catalog = jobcatalog.New(c.KV)
 	h.survey = consumerSurvey{sinks: map[string]hlc.Timestamp{}, positions: map[string]sinkPosition{}, failed: map[string]failedJob{}}
 	h.coordinators = jobs.NewHost(h.Cluster(), c.Clock.MaxOffset(), c.Log)
-	h.worker = &jobWorker{Config: c, life: life, records: h.Records, skipped: h.countSkipped}
+	h.worker = &jobWorker{Config: c, life: life, records: h.Records, countNow: h.countNow}
 	c.Pipelines.host = h
 	return h
 }
@@ -190,11 +190,11 @@ func (h *Host) Counts() jobs.Counts {
 // Lag returns the age of the oldest change that a trigger or window job is handling on this node.
 func (h *Host) Lag() time.Duration { return h.worker.lags.longest(h.Clock.Wall()) }
 
-func (h *Host) countSkipped(ctx context.Context, j *locuspb.Job) (skipped uint64, nodes int, err error) {
+func (h *Host) countNow(ctx context.Context, j *locuspb.Job) (jobs.Total, error) {
 	ctx, cancel := context.WithTimeout(ctx, progressWait)
 	defer cancel()
 	sum, _, err := h.CountJob(ctx, j, h.Clock.Now())
-	return sum.Skipped, len(h.Map.Nodes()), err
+	return sum, err
 }
 
 // Run looks for changes of records, leases and nodes until ctx ends. Then it waits for the coordinators and for the steps

@@ -52,11 +52,11 @@ type jobWorker struct {
 	records Records
 	// lags has the lag of the triggers and window jobs, for the metrics.
 	lags lags
-	// skipped counts the keys that a job has skipped by now in the whole cluster, and the nodes.
-	skipped func(ctx context.Context, j *locuspb.Job) (skipped uint64, nodes int, err error)
-	life    context.Context // of the node
-	wg      sync.WaitGroup
-	runs    runIndex
+	// countNow counts what a job has done by now in the whole cluster.
+	countNow func(ctx context.Context, j *locuspb.Job) (jobs.Total, error)
+	life     context.Context // of the node
+	wg       sync.WaitGroup
+	runs     runIndex
 
 	mu struct {
 		sync.Mutex
@@ -394,7 +394,10 @@ func newJobRun(w *jobWorker, g *jobLease, j *locuspb.Job) *jobRun {
 	r := &jobRun{w: w, g: g, job: j, name: []byte(api.JobName(j)), span: api.SpanFromProto(j.Work.Span), ended: make(chan struct{}), limiter: rate.NewLimiter(rate.Inf, 0)}
 	r.ctx, r.cancel = context.WithCancel(w.life)
 	r.skips.most = j.Work.Options.GetMaxErrors()
-	r.skips.count = func(ctx context.Context) (uint64, int, error) { return w.skipped(ctx, j) }
+	r.skips.count = func(ctx context.Context) (uint64, int, error) {
+		sum, err := w.countNow(ctx, j)
+		return sum.Skipped, len(w.Map.Nodes()), err
+	}
 	r.mu.news, r.mu.active, r.mu.working = make(chan struct{}), make(map[ids.RangeID]bool), true
 	r.mu.waitsFor = make(map[ids.RangeID]string)
 	return r

@@ -1,0 +1,67 @@
+package events
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/hlc"
+	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/structures/appfmt"
+)
+
+// reservedPause is the pause between two requests for a trigger's frontier in the reserved partition.
+const reservedPause = 250 * time.Millisecond
+
+var errReservedBehind = errors.New("the trigger first handles the table's earlier changes in the reserved partition")
+
+// formerPlace returns the prefix of the reserved partition if a trigger follows a table that may have been there.
+func formerPlace(job *locuspb.Job, l keys.Layout) []byte {
+	reserved := l.Encode([]byte(appfmt.Reserved))
+	onTable := l.Group.Elements == 1 && strings.Contains(job.Work.Options.Where, "in_table(")
+	if !onTable || !api.SpanFromProto(job.Work.Span).Contains(reserved) {
+		return nil
+	}
+	return reserved
+}
+
+// awaitReserved waits until the trigger may handle a page that has changes.
+//
+// Rule Y9: The changes of a row stay in order when its table gets partitions.
+// The move gives each row another key, often in another range (rule T61). So a range without the reserved partition
+// handles a page only after the trigger's frontier in that partition has passed the page's changes. One page that ends with
+// a write is enough: the table is written in its partitions only after the move, which leaves no row behind. The range
+// with the reserved partition need not wait, because it reads its lowest keys first.
+//
+// Without it: a row is put as "new" while the trigger lags. It is moved, and put as "paid". The range of its partition has
+// no backlog, so the trigger gets "paid" first, and its copy ends as "new".
+//
+// Tests: TestDerived in internal/suites/tablemodel.
+func (t *trigger) awaitReserved(ctx context.Context, page *locuspb.ChangesResponse) error {
+	if t.reserved == nil || t.done.Span().Contains(t.reserved) {
+		return nil
+	}
+
+	last := page.Changes[len(page.Changes)-1]
+	for ctx.Err() == nil {
+		reached, err := t.Frontier(ctx, keys.PrefixSpan(t.reserved).End)
+		if err != nil {
+			t.Pause(reservedPause, fmt.Errorf("%w: %w", errReservedBehind, err))
+			continue
+		}
+		if reached >= hlc.Timestamp(last.Timestamp) {
+			break
+		}
+		t.Pause(reservedPause, errReservedBehind)
+	}
+
+	// Existing rows and expiries can come from the time of the move.
+	if !page.Existing && !last.Deleted {
+		t.reserved = nil
+	}
+	return ctx.Err()
+}
