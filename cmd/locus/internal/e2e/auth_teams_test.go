@@ -23,7 +23,10 @@ func denied(t *testing.T, env map[string]string, line, want string) {
 
 func (s secured) testPatterns(t *testing.T) {
 	team := s.withToken(s.Token(t, "team"))
-	for _, line := range []string{"grant admin -k team-* --to team", "grant execute count* -k team-* --to team", "grant monitor count* --to team"} {
+	for _, line := range []string{"grant admin -k team-* --to team", "grant execute count* -k team-* --to team"} {
+		require.Contains(t, succeeds(t, s.root, line).err, `includes the keyspace "team-indexes"`)
+	}
+	for _, line := range []string{"grant read -k team_* --to team", "grant monitor count* --to team"} {
 		require.Empty(t, succeeds(t, s.root, line).err)
 	}
 	for _, line := range []string{

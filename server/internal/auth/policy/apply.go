@@ -243,7 +243,7 @@ func checkGrant(g api.Grant) error {
 	if g.Keyspace != api.AllKeyspaces {
 		name, _ := namepattern.Cut(pattern) // so no pattern matches a keyspace of the cluster's own
 		if err := keys.CheckName(name); err != nil {
-			return invalid(`%v; a pattern ends with "*", as in "shop-*", and %q stands for all keyspaces`, err, api.AllKeyspaces)
+			return invalid(`%v; a pattern ends with "*", as in "shop_*", and %q stands for all keyspaces`, err, api.AllKeyspaces)
 		}
 	}
 	switch {

@@ -39,7 +39,7 @@ func GrantCommand(env *cli.Env) *cobra.Command {
   monitor  see the cluster's statistics and activity, but no data; or FUNCTION's statistics, and its log for readable records
 
 -k is required except for monitor, and '*' stands for all keyspaces. LOCUS_KEYSPACE and the shell's keyspace are ignored.
-A keyspace or FUNCTION can be a pattern such as 'shop-*'. "admin" alone, without -k, is the permission to do everything
+A keyspace or FUNCTION can be a pattern such as 'shop_*'. "admin" alone, without -k, is the permission to do everything
 in the cluster.
 
 With --app in place of -k, admin allows everything for that app, including deploys. execute then needs no FUNCTION, and
@@ -49,7 +49,7 @@ allows all but the internal ones; with --partition, only the calls that are conf
 			"  locus grant read,write -k orders --prefix eu/ --to shop\n" +
 			"  locus grant read,write -k box --partition acme --to ann\n  locus grant read --table orders --to shop\n" +
 			"  locus grant execute mean-salary -k staff --exact --arg '{\"min_group\":5}' --to ann\n" +
-			"  locus grant admin -k 'shop-*' --to shop\n  locus grant monitor 'shop-*' --to shop\n  locus grant admin --to ops",
+			"  locus grant admin -k 'shop_*' --to shop\n  locus grant monitor 'shop_*' --to shop\n  locus grant admin --to ops",
 	}
 	f := newGrantFlags(env, c, "to", "the user who gets the permissions")
 	c.RunE = env.WithDeadline(func(args []string) (cli.Action, error) {
@@ -140,7 +140,7 @@ func newGrantFlags(env *cli.Env, c *cobra.Command, flag, usage string) *grantFla
 	f := &grantFlags{env: env, cmd: c, userFlag: flag}
 	userFlag(env, c, &f.user, flag, usage)
 	// This hides the global -k, whose default would make a grant apply to a keyspace that nobody has named.
-	c.Flags().StringVarP(&f.keyspace, "keyspace", "k", "", "the keyspace, a pattern such as 'shop-*', or '*' for all; required except for monitor, and admin on the cluster")
+	c.Flags().StringVarP(&f.keyspace, "keyspace", "k", "", "the keyspace, a pattern such as 'shop_*', or '*' for all; required except for monitor, and admin on the cluster")
 	c.Flags().StringVar(&f.prefix, "prefix", "", "only the keys that begin with this")
 	c.Flags().StringVar(&f.partition, "partition", "", "only the partition with this value, with all its tables and local indexes")
 	c.Flags().StringVar(&f.table, "table", "", "instead of -k: a table, or a keyspace of partitioned tables, with its keyspace of indexes")
@@ -255,7 +255,12 @@ func (f *grantFlags) keys() ([]byte, error) {
 // warnOfGrants names what may be a mistake in the grants of one command. They have been given, so a failed lookup only
 // costs its warning.
 func warnOfGrants(ctx context.Context, env *cli.Env, db *client.DB, user string, grants []client.Grant) {
-	if name, _ := grants[0].App(); !strings.HasSuffix(name, "*") {
+	name, onApp := grants[0].App()
+	if owner, ok := strings.CutSuffix(name, "-*"); ok && !onApp && len(grants[0].Prefix) == 0 {
+		warn(env, "%q includes the keyspace %q, with the indexed values of any table or app named %q; "+
+			"a pattern such as '%[3]s_*' does not", name, owner+tables.IndexSuffix, owner)
+	}
+	if !strings.HasSuffix(name, "*") {
 		spaces, err := db.Keyspaces(ctx)
 		i := slices.IndexFunc(spaces, func(k client.KeyspaceInfo) bool { return k.Name == name })
 		if err == nil && i < 0 {
