@@ -62,6 +62,13 @@ func TestAppInGo(t *testing.T) {
 		buy {"id":"1"} -> error: the field "tenant"
 		buy {"tenant":"a","id":"1","to":"b"} -> error: confined
 		buy {"tenant":"a","id":"1"}
+		own {"tenant":"acme"} -> "acme"
+		own {"TENANT":"acme"} -> "acme"
+		own {"tenant":"Acme"} -> error: (400): invalid argument: tenant: its decoding or validation has changed the partition
+		own {"tenant":"acme\t"} -> error: has changed the partition
+		wide {"tenant":"Acme"} -> "acme"
+		org {"org":{"id":1}} -> ""
+		org {"org":{"id":0}} -> error: has changed the partition
 		.advance 29d
 		count "nights" -> 29
 		.rows orders -> [{"tenant":"a","id":"1"}]

@@ -2,8 +2,13 @@ package wasm
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"time"
 
+	wasm "github.com/tetratelabs/wazero/api"
+
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/udf/internal/appbind"
 	"github.com/locuskv/locus/udf/internal/shape"
@@ -28,6 +33,27 @@ func (f *Function) Definition() string { return f.entry.App }
 
 // App returns what binds the function to its app, or nil unless it was compiled under a name such as "tickets:reserve".
 func (f *Function) App() *appbind.Binding { return f.app }
+
+// checkArgument refuses an argument in which the guest would not find the partition that the node has checked, for example
+// {"Tenant":"acme"} for the field "tenant". The guest could then use what it shares for a default tenant, or for all.
+// Functions that share nothing are confined whatever they find, and Go ignores case as the node does.
+func (f *Function) checkArgument(argument []byte) error {
+	if f.app == nil || len(f.app.Shared) == 0 || !f.app.Partition.Misspelled(argument) || f.isGo() {
+		return nil
+	}
+	return &api.FunctionError{
+		Function: f.name, Code: 400, // as from a validator, so that a tenant may see the message
+		Message: fmt.Sprintf("invalid argument: the partition's field must be spelled %q", f.app.Partition.Name),
+	}
+}
+
+// isGo recognizes Go's runtime by an import that the other SDKs do not have.
+func (f *Function) isGo() bool {
+	return slices.ContainsFunc(f.compiled.ImportedFunctions(), func(d wasm.FunctionDefinition) bool {
+		_, name, _ := d.Import()
+		return name == "sched_yield"
+	})
+}
 
 // bind binds the function to the app in its name.
 func (f *Function) bind(entries []shape.Entry) (err error) {

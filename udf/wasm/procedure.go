@@ -1,6 +1,7 @@
 package wasm
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -52,7 +53,7 @@ func (f *Function) IsInline() bool { return true }
 // CallProcedure implements udf.ProcedureCaller. The run occupies an instance throughout, but a worker only while the guest
 // computes.
 func (f *Function) CallProcedure(ctx context.Context, tx txn.Tx, info udf.Info, codec udf.Codec, arg []byte) (udf.Outcome, error) {
-	if err := udf.CheckCall(f, shape.TransactionKind(f.Kind()), codec); err != nil {
+	if err := cmp.Or(udf.CheckCall(f, shape.TransactionKind(f.Kind()), codec), f.checkArgument(arg)); err != nil {
 		return udf.Outcome{}, err
 	}
 	if f.app != nil && f.app.Trigger != "" {

@@ -23,6 +23,7 @@ type found struct {
 	null      bool   // the field is null
 	orphan    bool   // an enclosing object is missing or null
 	ambiguous bool   // several members on the way have the same name, if case is ignored
+	folded    bool   // the name of a member on the way differs in case from that of the field
 }
 
 // lookup finds a field in a valid JSON object. It prefers a member with the exact name to one that differs in case.
@@ -44,6 +45,7 @@ func lookup(object []byte, name string) (f found, _ error) {
 				}
 			}
 		}
+		f.folded = f.folded || value != nil && !exact
 		if f.raw, f.null = value, string(value) == "null"; f.null {
 			f.raw = nil
 		}
@@ -111,6 +113,16 @@ func (f Field) Given(object []byte) (any, error) {
 	default:
 		return f.decode(f.withoutFraction(at.raw))
 	}
+}
+
+// Misspelled reports whether Given takes the field from a member whose name differs in case. Among the parsers of guests,
+// only Go's finds that member.
+func (f Field) Misspelled(object []byte) bool {
+	if !json.Valid(object) {
+		return false
+	}
+	at, _ := lookup(bytes.TrimSpace(object), f.Name) // Given reports the error
+	return at.folded
 }
 
 var zeros = map[string]any{

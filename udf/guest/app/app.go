@@ -70,7 +70,8 @@ func init() {
 }
 
 // Procedure is guest.Procedure for a transaction over the app. If In has a method "Validate() error", its error fails the
-// call before f runs, with CodeInvalid unless it has a code of its own.
+// call before f runs, with CodeInvalid unless it has a code of its own. The call of a confined function also fails if
+// Validate or the decoding of In changes the partition.
 func Procedure[In, Out any](name string, o Options, f func(context.Context, txn.Tx, In) (Out, error), limits ...guest.Option) {
 	guest.Procedure(name, declare(name, o, f), limits...)
 }
@@ -83,8 +84,12 @@ func View[In, Out any](name string, o Options, f func(context.Context, txn.Reade
 // declare adds a function to the definition, and returns it with the check of its argument.
 func declare[T, In, Out any](name string, o Options, f func(context.Context, T, In) (Out, error)) func(context.Context, T, In) (Out, error) {
 	functions[name] = function{Options: o}
+	partition := partitionOf(reflect.TypeFor[In](), o)
 	return func(ctx context.Context, tx T, in In) (out Out, err error) {
 		if err = coder.Validate(&in); err == nil {
+			err = partition.check(ctx, in)
+		}
+		if err == nil {
 			return f(ctx, tx, in)
 		} else if errors.As(err, new(*shape.Error)) {
 			return out, err

@@ -23,7 +23,8 @@ function define<K extends Kind>(kind: K, o: ProcedureOptions & AppOptions & { ar
   const tx = (transacts ? procedureTx : writeTx) as never;
   const start = (argument: never): unknown => body(tx, orDefault(argument, body, 1));
   const ofApps = ["partition", "confined", "shared", "internal"];
-  const defined = new Defined(kind, o, "args" in o ? validated(o.args!, start) : start, transacts ? ["args", ...ofApps] : []);
+  const checked = "args" in o ? validated(o.args!, start, o.confined === false ? undefined : o.partition) : start;
+  const defined = new Defined(kind, o, checked, transacts ? ["args", ...ofApps] : []);
   if (transacts && !defined.hasKeyspaces) {
     defined.inApp = { partition: o.partition, unconfined: o.confined === false, shared: o.shared?.map(nameOf), internal: o.internal };
   } else if (ofApps.some((name) => name in o)) {

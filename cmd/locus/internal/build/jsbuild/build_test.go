@@ -140,7 +140,16 @@ func TestValidatedArguments(t *testing.T) {
 		const line = z.object({n: z.int().min(1), get parts() { return z.array(line).optional() }});
 		export const order = sdk.procedure({args}, (tx, o) => [o.at, o.note]);
 		export const slow = sdk.view({args: z.string().refine(async (s) => s === "a", "not a").optional()}, (tx, s) => s);
-		export const large = sdk.view(() => { throw new sdk.FunctionError(7, "no", "x".repeat(17000)) })`)
+		export const large = sdk.view(() => { throw new sdk.FunctionError(7, "no", "x".repeat(17000)) });
+
+		const echo = (args, partition) => sdk.view({args, partition}, (tx, value) => value);
+		export const days = echo(z.coerce.number().default(30)), nullable = echo(z.number().nullable().default(30));
+		export const onlyNull = echo(z.null().transform(() => "all")), needed = echo(z.number());
+		export const nested = echo(z.object({org: z.object({id: z.coerce.number()})}), "org.id:string");
+		export const uuid = echo(z.object({p: z.string().toLowerCase().overwrite((s) => s.replace("b", "c"))}), "p:uuid");
+		export const time = echo(z.object({p: z.coerce.date()}), "p:time"), dropped = echo(z.object({}), "p:string");
+		export const big = echo(z.object({p: z.coerce.bigint()}), "p:integer");
+		export const rounded = echo(z.object({p: z.coerce.number()}), "p:integer")`)
 	require.NoError(t, err)
 	assert.NotContains(t, log, "warning")
 	app, err := local.OpenApp(t.Context(), module, cacheDir())
@@ -159,6 +168,20 @@ func TestValidatedArguments(t *testing.T) {
 	assert.Equal(t, "null", outcome(call("slow", "null")))
 	assert.Contains(t, outcome(call("slow", `"b"`)), "invalid argument: not a")
 	assert.Contains(t, outcome(call("large", "null")), "(7): no (its data is left out")
+
+	const changed, uuid = "the validator has changed the partition", "0000000-0000-0000-0000-000000000000"
+	for _, c := range [][3]string{
+		// A missing argument arrives as null, which a validator would coerce to 0.
+		{"days", "null", "30"}, {"days", `"7"`, "7"},
+		{"nullable", "null", "null"}, {"onlyNull", "null", `"all"`}, {"needed", "null", "received undefined"},
+		// A validator may convert the partition, as long as the value names the same one.
+		{"nested", `{"org":{"id":"7"}}`, `{"org":{"id":7}}`}, {"nested", `{"org":{"id":"007"}}`, changed},
+		{"uuid", `{"p":"A` + uuid + `"}`, `{"p":"a`}, {"uuid", `{"p":"B` + uuid + `"}`, changed},
+		{"big", `{"p":7}`, `{"p":7}`}, {"rounded", `{"p":9007199254740993}`, changed},
+		{"time", `{"p":"2030-01-01T01:00:00+01:00"}`, `{"p":"2030-01-01T00:00:00.000Z"}`}, {"dropped", `{"p":"a"}`, "{}"},
+	} {
+		assert.Contains(t, outcome(call(c[0], c[1])), c[2], "%s %s", c[0], c[1])
+	}
 }
 
 func TestLinkerChecksTypes(t *testing.T) {

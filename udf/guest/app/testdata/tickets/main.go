@@ -4,6 +4,7 @@ package main
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/locuskv/locus/txn"
@@ -28,6 +29,35 @@ type Order struct {
 	Tenant string `json:"tenant"`
 	ID     string `json:"id"`
 	To     string `json:"to,omitempty"`
+}
+
+// Account is an argument whose decoding and validation can change its partition.
+type Account struct {
+	Tenant Trimmed
+	Org    *struct{ ID uint16 }
+}
+
+type Trimmed string
+
+func (t *Trimmed) UnmarshalText(text []byte) error {
+	*t = Trimmed(strings.TrimSpace(string(text)))
+	return nil
+}
+
+func (a *Account) Validate() error {
+	a.Tenant = Trimmed(strings.ToLower(string(a.Tenant)))
+	if a.Org != nil {
+		a.Org.ID = max(a.Org.ID, 1)
+	}
+	return nil
+}
+
+func tenantOf(_ context.Context, _ txn.Reader, a Account) (Trimmed, error) { return a.Tenant, nil }
+
+func init() {
+	app.View("own", app.Options{Partition: "tenant", Shared: []string{"counts"}}, tenantOf)
+	app.View("wide", app.Options{Partition: "tenant", Unconfined: true}, tenantOf)
+	app.View("org", app.Options{Partition: "org.id:integer"}, tenantOf)
 }
 
 var (
