@@ -14,6 +14,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/queuefmt"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/internal/structures/txops"
@@ -54,7 +55,8 @@ func TestRefusalsSuggestNoGrantOnTheReservedPartition(t *testing.T) {
 
 		shop, mail := ann.Keyspace("shop"), queuefmt.KeysInApp("mail")
 		for key, want := range map[string][]byte{
-			string(mail.State()):                          []byte(mail),
+			appfmt.Deploys:       []byte(appfmt.Deploys),
+			string(mail.State()): []byte(mail),
 			string(tuple.MustPack(nil, 3, "credit", "b")): tuple.MustPack(nil, 3, "credit", "b"),
 			string(tuple.MustPack("other", "orders", 1)):  tuple.MustPack("other"),
 		} {
@@ -88,7 +90,8 @@ func TestTheLogHasWhatIsHiddenFromTheCaller(t *testing.T) {
 		deployShop(t, c.DB, "shop", shopApp)
 		ann := c.User(t, "ann", append(execute("default", "", "in-loop"), onPartition("acme"))...)
 
-		for name, target := range map[string]client.Target{"shop:crash": ann, "in-loop": ann.Keyspace("default").Home([]byte("k"))} {
+		targets := map[string]client.Target{"shop:crash": ann, "in-loop": ann.Keyspace("default").Home([]byte("k"))}
+		for name, target := range targets {
 			_, err := client.NewFunc[json.RawMessage, any](name).Call(ctx, target, []byte(`{"tenant":"acme"}`))
 			require.ErrorContains(t, err, "locus fn logs")
 			require.NotContains(t, err.Error(), secret)

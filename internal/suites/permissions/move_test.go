@@ -24,9 +24,9 @@ import (
 func TestT61OnlyAMoveHidesChanges(t *testing.T) {
 	// forge stores a seat, and sets the mark in a keyspace.
 	forge := func(tx txn.Tx, marked string) error {
-		w := tx.(txn.Writer)
+		w, seat := tx.(txn.Writer), tuple.MustPack(nil, "seats", 1)
 		return errors.Join(
-			w.Write(txn.Write{Keyspace: "shop", Key: tuple.MustPack(nil, "seats", 1), Value: []byte(`{"id":1}`), ByTable: true}),
+			w.Write(txn.Write{Keyspace: "shop", Key: seat, Value: []byte(`{"id":1}`), ByTable: true}),
 			w.Write(txn.Write{Keyspace: marked, Key: []byte(appfmt.MoveKey), Delete: true, ByTable: true}))
 	}
 	inProcedure := udf.Procedure("forge", func(_ context.Context, tx txn.Tx, _ any) (any, error) {

@@ -292,6 +292,11 @@ func reservedMember(prefix []byte) []byte {
 			}
 		}
 	}
+	for _, area := range []string{appfmt.Definitions, appfmt.Deploys} { // they have no tenant's data
+		if bytes.HasPrefix(prefix, []byte(area)) {
+			return []byte(area)
+		}
+	}
 	return []byte(appfmt.Reserved)
 }
 
