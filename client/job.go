@@ -16,6 +16,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/nullparam"
 )
 
 // Job is a handle to a background job: an operation that visits every key of a span exactly once, a trigger, a
@@ -55,7 +56,7 @@ func (o *jobOptions) addTo(w *locuspb.JobWork) error {
 	case proto.Size(wire) > 0:
 		api.SetJobOptions(w, wire)
 	}
-	return nil
+	return nullparam.Check(where)
 }
 
 // JobID names a job. If a job with the same id and definition exists, it is returned instead of a new one, which makes

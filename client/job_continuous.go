@@ -13,6 +13,7 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/nullparam"
 )
 
 // Trigger calls a function for each change of a span: exactly once, and in order for each key.
@@ -49,7 +50,7 @@ type Trigger struct {
 // each start. If it has another definition, the error is *JobExistsError: cancel it first. After an *AmbiguousError, repeat the
 // call. One owner can have 68 triggers, schedules, window jobs and sinks in a keyspace. They need a cluster at version 3.
 func (db *DB) CreateTrigger(ctx context.Context, name string, t Trigger) (*Job, error) {
-	if err := cmp.Or(db.owns(t.On), checkFunction(t.Run), checkTexts(t.Where)); err != nil {
+	if err := cmp.Or(db.owns(t.On), checkFunction(t.Run), checkTexts(t.Where), nullparam.Check(t.Where)); err != nil {
 		return nil, err
 	}
 	w := &locuspb.JobWork{Function: t.Run, Version: t.Version, Codec: uint32(locuspb.Codec_JSON)}
@@ -119,6 +120,7 @@ const defaultLateness = time.Hour
 // are as for CreateTrigger. Once it is canceled, the windows that have not ended get no result.
 func (db *DB) CreateWindow(ctx context.Context, name string, w Window) (*Job, error) {
 	q, err := w.Query.bound()
+	err = cmp.Or(err, nullparam.Check(q.Where))
 	switch {
 	case err != nil:
 		return nil, err

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/locuskv/locus/internal/protocol/nullparam"
 	"github.com/locuskv/locus/internal/text/exactjson"
 	"github.com/locuskv/locus/tuple"
 )
@@ -21,6 +22,9 @@ import (
 // that its JSON would be in a record, so integers and times are exact, and with nil, x == $name tests for null. A slice is
 // a list for "x in $name", and may be empty. Values count toward the limits of an expression, and appear in the name of a
 // column unless "as" gives it another one. A missing or unused parameter is an *InvalidArgumentError.
+//
+// A delete, a job or a trigger refuses a null parameter in its condition, with which "id != $keep" would select all
+// records. It accepts "x == $name", and a condition that provides for null, as with "$name == null" or "$name ?? 0".
 //
 // With nil Params, $name is a field. Otherwise such a field is written value.$name.
 type Params map[string]any
@@ -41,8 +45,10 @@ func (p *Params) UnmarshalJSON(object []byte) error {
 // maxLiteralBytes bounds the literals of a query, in which a large value could be repeated many times.
 const maxLiteralBytes = 128 << 10
 
-// expressionToken matches what can contain a $: strings, comments, and words with any dot that makes them a field.
-var expressionToken = regexp.MustCompile(`(?s)"(?:\\.|[^"])*"?|'(?:\\.|[^'])*'?|\x60[^\x60]*\x60?|//[^\n]*|/\*.*?(?:\*/|$)|(?:\.\s*)?[\pL\p{Nd}_$]+`)
+// expressionToken matches what can contain a $: strings, comments, and words with any dot that makes them a field. It
+// also matches the operators and parentheses that nullparam.Mark needs.
+var expressionToken = regexp.MustCompile(`(?s)"(?:\\.|[^"])*"?|'(?:\\.|[^'])*'?|\x60[^\x60]*\x60?|` +
+	`//[^\n]*|/\*.*?(?:\*/|$)|(?:\.\s*)?[\pL\p{Nd}_$]+|[()]|[<>=!?&|]+`)
 
 // bound returns the query with a literal for each parameter, so that nodes of every release can run it.
 //
@@ -57,6 +63,7 @@ func (q Query) bound() (_ Query, err error) {
 		return q, nil
 	}
 	unused, size := maps.Clone(q.Params), 0
+	nulls := map[string]bool{}
 	replace := func(word string) string {
 		if strings.HasPrefix(word, "//") || word[0] == '/' && strings.HasSuffix(word[2:], "*/") {
 			return "/**/" // nodes split lists at commas, and would take a quote in a comment for the start of a string
@@ -73,10 +80,12 @@ func (q Query) bound() (_ Query, err error) {
 			err = &InvalidArgumentError{Reason: fmt.Sprintf("the parameter %s: %v", word, cmp.Or(invalid, errors.New("it is too large")))}
 		}
 		delete(unused, word[1:])
+		nulls[word] = text == "null"
 		return text
 	}
 	bind := func(expression string) string { return expressionToken.ReplaceAllStringFunc(expression, replace) }
-	q.Where, q.Having, q.By, q.Joins = bind(q.Where), bind(q.Having), bind(q.By), slices.Clone(q.Joins)
+	q.Where = bind(q.Where) + nullparam.Mark(expressionToken.FindAllString(q.Where, -1), nulls)
+	q.Having, q.By, q.Joins = bind(q.Having), bind(q.By), slices.Clone(q.Joins)
 	for i, j := range q.Joins {
 		q.Joins[i].On, q.Joins[i].Where = bind(j.On), bind(j.Where)
 	}

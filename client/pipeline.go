@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/message"
+	"github.com/locuskv/locus/internal/protocol/nullparam"
 )
 
 // Join pairs each record of a query with every matching record (partner) of another span. The query takes only the
@@ -92,7 +93,7 @@ func (db *DB) QueryInto(ctx context.Context, span Span, q Query, into *Keyspace,
 		return nil, &InvalidArgumentError{Reason: "the job of a query takes only the options JobID and JobRate; its condition is Query.Where"}
 	}
 	def, _, err := db.pipeline(ctx, span, q, nil)
-	if err = cmp.Or(err, checkTexts(key)); err != nil {
+	if err = cmp.Or(err, checkTexts(key), nullparam.Check(def.GetSource().GetWhere())); err != nil {
 		return nil, err
 	}
 	work := &locuspb.JobWork{}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/protocol/nullparam"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/txn"
 )
@@ -39,12 +40,13 @@ func (d Deletion) Check(ctx context.Context) (span client.Span, where string, er
 	if d.Params == nil { // so that a forgotten parameter is refused
 		d.Params = client.Params{}
 	}
-	if where, err = d.Params.Bind(d.Where); strings.TrimSpace(d.Where) == "" {
-		err = d.Table.Errorf(tables.ErrInvalid, "the condition is empty; write true to delete all records")
+	if strings.TrimSpace(d.Where) == "" {
+		return span, "", d.Table.Errorf(tables.ErrInvalid, "the condition is empty; write true to delete all records")
 	}
+	where, err = d.Params.Bind(d.Where)
 	spec, absent := Describe(ctx, d.DB, d.Table)
-	if err != nil || absent != nil {
-		return span, "", cmp.Or(err, absent)
+	if err := cmp.Or(err, nullparam.Check(where), absent); err != nil {
+		return span, "", err
 	}
 	if spec.Colocated && d.Prefix != nil {
 		return span, "", d.Table.Errorf(tables.ErrInvalid, "it has no partitions; select the records by the condition alone")

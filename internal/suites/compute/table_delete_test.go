@@ -65,6 +65,32 @@ func TestADeletionEndsBesideAWriter(t *testing.T) {
 	})
 }
 
+// A nil pointer makes "id != $keep" true of every record, which these operations would change.
+func TestChangesRefuseANilParameter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, db := t.Context(), locustest.New(t).DB
+		drafts := create(t, db, "drafts", `{"key":["id:integer"]}`)
+		put(t, db, drafts, `{"id":1}`)
+		ks := db.Keyspace("default")
+		query := client.Query{Where: "id != $keep", Params: client.Params{"keep": (*int)(nil)}}
+		where, err := query.Params.Bind(query.Where)
+		require.NoError(t, err)
+		refused := func(_ *client.Job, err error) {
+			t.Helper()
+			require.ErrorAs(t, err, new(*client.InvalidArgumentError))
+			require.ErrorContains(t, err, "$keep is null")
+		}
+
+		deletion := tableclient.Deletion{DB: db, Table: drafts, Where: query.Where, Params: query.Params}
+		refused(nil, deletion.Run(ctx, func(int64) { t.Error("records were deleted") }))
+		refused(db.DeleteSpan(ctx, ks.All(), client.Where(where)))
+		refused(db.ExpireSpan(ctx, ks.All(), time.Hour, client.Where(where)))
+		refused(db.CreateTrigger(ctx, "t", client.Trigger{On: ks.All(), Run: "f", Where: where}))
+		refused(db.CreateWindow(ctx, "w", client.Window{On: ks.All(), Into: ks, Size: time.Minute, Query: query}))
+		refused(db.QueryInto(ctx, ks.All(), query, ks, "x{key}"))
+	})
+}
+
 func TestADeletionRefusesDoubtfulConditions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := locustest.New(t).DB

@@ -20,6 +20,7 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/progress"
 	"github.com/locuskv/locus/internal/base/retry"
+	"github.com/locuskv/locus/internal/protocol/nullparam"
 )
 
 // Flags are the flags of commands that begin a job.
@@ -73,7 +74,12 @@ func registerWhere(c *cobra.Command, where *whereFlag) {
 		f.Value = &onceValue{Value: f.Value}
 	}
 	bind := where.registerParams(c)
-	c.PreRunE = func(c *cobra.Command, args []string) error { return cmp.Or(refuseEmptyFlags(c), bind(c, args)) }
+	c.PreRunE = func(c *cobra.Command, args []string) error {
+		if err := cmp.Or(refuseEmptyFlags(c, args), bind(c, args)); err != nil {
+			return err
+		}
+		return cli.Usage(nullparam.Check(where.expression)) // before a dry run or a confirmation counts the records
+	}
 }
 
 // onceValue is the value of a flag that must not be repeated. Usually the last one counts, but a job that ignored the others
@@ -91,12 +97,12 @@ func (v *onceValue) Set(text string) error {
 	return v.Value.Set(text)
 }
 
-// refuseEmptyFlags refuses a bound or an id of a job that was given and is empty, as with a variable that is not set. The job
-// would change more records than were meant, or change them twice.
-func refuseEmptyFlags(c *cobra.Command) error {
+// refuseEmptyFlags refuses a bound or an id of a job that was given and is empty, as with a variable that is not set.
+// The command would change more records or tasks than were meant, or change them twice.
+func refuseEmptyFlags(c *cobra.Command, _ []string) error {
 	for _, name := range []string{"prefix", "start", "end", "job"} {
 		if f := c.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
-			return cli.Usage(fmt.Errorf("--%s is empty: omit it if the job does not need it", name))
+			return cli.Usage(fmt.Errorf("--%s is empty: omit it if you do not need it", name))
 		}
 	}
 	return nil

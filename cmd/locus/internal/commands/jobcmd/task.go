@@ -117,6 +117,7 @@ func taskChange(env *cli.Env, verb, short string, state client.TaskState, change
 	var keys cli.SpanFlags
 	keys.Register(c)
 	dry := cli.DryRunFlag(c)
+	c.PreRunE = refuseEmptyFlags
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		span, err := keys.SpanToChange(env)
 		if !all && (*dry || slices.ContainsFunc([]string{"prefix", "start", "end"}, c.Flags().Changed)) {
