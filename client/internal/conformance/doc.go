@@ -40,7 +40,7 @@
 //	        table.insert   table, record (table.put has the same)
 //	        table.get      table, key (an array), [index]                                 the record or null
 //	        table.get_many table, keys, [index]                                           [the record or null]
-//	        table.update   table, key, set                                                the new record
+//	        table.update   table, key, set (table.replace_fields has the same)            the new record
 //	        table.delete   table, key
 //	        table.list     table, [index, equal, from, after, through, before, reverse,   the records of all pages
 //	                       limit, offset]; table.count counts them

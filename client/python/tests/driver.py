@@ -79,7 +79,9 @@ async def perform(request_id: int, op: str, name: str, args: dict[str, Any]) -> 
             return await call(method, *positional, **args)
         case "table.list" | "table.scan":
             limit = args.pop("limit", None)
-            scan = on.table(args.pop("table")).scan(start=args.pop("from", None), **args)
+            if "from" in args:
+                args["start"] = args.pop("from")
+            scan = on.table(args.pop("table")).scan(**args)
             return scan if op == "table.scan" else (await collect(scan))[:limit]
         case "call" | "subscribe" if "app" in args:
             function = getattr(on.app(args.pop("app")), args.pop("function"))

@@ -1,6 +1,7 @@
 import { isUtf8 } from "node:buffer";
 import { inspect } from "node:util";
 import { parseJSON } from "./json.js";
+import type { Received } from "./roundtrip.js";
 import { textOf } from "./text.js";
 import { type Element, unpack } from "./tuple.js";
 import { dataOf, type Fields, type Timestamp } from "./wire.js";
@@ -24,7 +25,7 @@ export class Content {
   }
 
   /** Parses the content with parseJSON, which rounds no number. The type T is not checked. */
-  json<T = unknown>(): T {
+  json<T = unknown>(): Received<T> {
     return parseJSON(this.value);
   }
 

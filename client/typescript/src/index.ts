@@ -16,6 +16,7 @@ export type { Lease, LockOptions } from "./lock.js";
 export type { PartitionView } from "./partition.js";
 export type { Join, Query, QueryResult } from "./query.js";
 export type { DeadLetter, DeliveryOptions, Job, Payload, Queue, QueueCounts } from "./queue.js";
+export type { Received, Sent } from "./roundtrip.js";
 export type { SubscribeOptions, Subscription } from "./subscription.js";
 export type { FieldValue, Page, Patch, ReadRecords, Records, Selection, Table, TableDefinition, TableKey } from "./table.js";
 export type { ReadKeyspace, Transaction, TransactionKeyspace } from "./transaction.js";

@@ -4,6 +4,7 @@ import { ignore } from "./errors.js";
 import { stringifyJSON } from "./json.js";
 import { PartitionView } from "./partition.js";
 import { type Query, query, type QueryResult } from "./query.js";
+import type { Received } from "./roundtrip.js";
 import { textOf, wellFormed } from "./text.js";
 import type { Stream, Transport } from "./transport.js";
 import { Watch, type WatchOptions } from "./watch.js";
@@ -77,7 +78,7 @@ export class Keyspace {
   }
 
   /** Returns a value as parseJSON reads it, or undefined if the key does not exist. */
-  async getJSON<T = unknown>(key: Key, options?: ReadOptions): Promise<T | undefined> {
+  async getJSON<T = unknown>(key: Key, options?: ReadOptions): Promise<Received<T> | undefined> {
     return (await this.getEntry(key, options))?.json<T>();
   }
 

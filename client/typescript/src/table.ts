@@ -2,6 +2,7 @@ import { warn } from "./errors.js";
 import { parseJSON, stringifyJSON } from "./json.js";
 import { PartitionView } from "./partition.js";
 import { type Query, query, type QueryResult } from "./query.js";
+import type { Received, Sent } from "./roundtrip.js";
 import type { Transport } from "./transport.js";
 import { Watch, type WatchOptions } from "./watch.js";
 import { type Fields, fields, parameters, type Partition, type RequestOptions, segment, type WriteOptions } from "./wire.js";
@@ -29,16 +30,18 @@ export interface TableDefinition {
   protected?: boolean;
 }
 
+type Bound = NonNullable<FieldValue> | undefined;
+
 /** A selection fixes the first fields of an index with `equal`, and can bound the next one. */
 export interface Selection {
   /** The default is the primary key. */
   index?: string | undefined;
   equal?: readonly FieldValue[] | undefined;
-  /** `from` and `through` are inclusive bounds, and `after` and `before` are exclusive. */
-  from?: FieldValue | undefined;
-  through?: FieldValue | undefined;
-  after?: FieldValue | undefined;
-  before?: FieldValue | undefined;
+  /** `from` and `through` are inclusive bounds, and `after` and `before` are exclusive. Null is refused. */
+  from?: Bound;
+  through?: Bound;
+  after?: Bound;
+  before?: Bound;
   reverse?: boolean | undefined;
   /** The maximum number of records. A page has 100 by default, and at most 5,000. */
   limit?: number | undefined;
@@ -75,13 +78,13 @@ export class ReadRecords<T, Read = unknown> {
   }
 
   /** Returns the record with a primary key, or with these values in a unique `index`, or else undefined. */
-  async get(key: TableKey, options?: Read & { index?: string }): Promise<T | undefined> {
-    return (await this.run<T | null>("get", [{ key: valuesOf(key) }], options)) ?? undefined;
+  async get(key: TableKey, options?: Read & { index?: string }): Promise<Received<T> | undefined> {
+    return (await this.run<Received<T> | null>("get", [{ key: valuesOf(key) }], options)) ?? undefined;
   }
 
   /** Like `get` for several keys at one timestamp, with one request. The result has an element for each key. */
-  async getMany(keys: readonly TableKey[], options?: Read & { index?: string }): Promise<(T | undefined)[]> {
-    const records = await this.run<(T | null)[]>("get_many", [{ keys: keys.map(valuesOf) }], options);
+  async getMany(keys: readonly TableKey[], options?: Read & { index?: string }): Promise<(Received<T> | undefined)[]> {
+    const records = await this.run<(Received<T> | null)[]>("get_many", [{ keys: keys.map(valuesOf) }], options);
     return records.map((record) => record ?? undefined);
   }
 
@@ -91,19 +94,19 @@ export class ReadRecords<T, Read = unknown> {
   }
 
   /** Returns one page of records, in the order of the index. */
-  async list(options?: Read & Selection): Promise<Page<T>> {
-    return this.#select("list", options);
+  async list(options?: Read & Selection): Promise<Page<Received<T>>> {
+    return options?.limit === 0 ? { records: [] } : this.#select("list", options);
   }
 
   /** Yields the records of all pages. In a transaction, it sees the writes before its loop, and none of those in it. */
-  async *scan(options?: Read & Selection): AsyncGenerator<T, void, undefined> {
+  async *scan(options?: Read & Selection): AsyncGenerator<Received<T>, void, undefined> {
     const pinned = new ReadRecords<T>(this.name, this.#pin());
     // 60 records of the largest size fit into the 32 MiB that a transaction may read.
-    yield* pages(options ?? {}, 60, (page) => pinned.list({ ...options, ...page }));
+    yield* pages(withoutNull(options ?? {}), 60, (page) => pinned.list({ ...options, ...page }));
   }
 
   #select<Result>(verb: string, options: Selection | undefined): Promise<Result> {
-    const { equal, from, through, after, before, ...rest }: Selection = options ?? {};
+    const { equal, from, through, after, before, ...rest } = withoutNull(options ?? {});
     return this.run(verb, [{ equal: equal && valuesOf(equal), from, through, after, before }], rest);
   }
 
@@ -118,17 +121,22 @@ export class ReadRecords<T, Read = unknown> {
 /** The records of a table, inside or outside a transaction. Read and Write are the additional options of calls. */
 export class Records<T, Read = unknown, Write = unknown> extends ReadRecords<T, Read> {
   /** Adds a record. It throws a DuplicateError if the primary key or a unique value is taken. */
-  async insert(record: T, options?: Write & Expiry): Promise<void> {
+  async insert(record: Sent<T>, options?: Write & Expiry): Promise<void> {
     await this.run("insert", [{ record }], options);
   }
 
   /** Adds or replaces a record. It throws a DuplicateError if another record has one of its unique values. */
-  async put(record: T, options?: Write & Expiry): Promise<void> {
+  async put(record: Sent<T>, options?: Write & Expiry): Promise<void> {
     await this.run("put", [{ record }], options);
   }
 
-  /** Changes some fields, and returns the new record. It fails with "record_not_found" if there is none. */
-  async update(key: TableKey, set: Patch<T>, options?: Write & Expiry): Promise<T> {
+  /** Gives some fields exactly these values, and returns the new record, or fails with "record_not_found". */
+  async replaceFields(key: TableKey, set: Sent<Partial<T>>, options?: Write & Expiry): Promise<Received<T>> {
+    return this.run("replace_fields", [{ key: valuesOf(key), set }], options);
+  }
+
+  /** Like `replaceFields`, but merges objects and maps with the stored ones, and null removes a field. */
+  async update(key: TableKey, set: Patch<T> | Patch<Sent<T>>, options?: Write & Expiry): Promise<Received<T>> {
     return this.run("update", [{ key: valuesOf(key), set }], options);
   }
 
@@ -149,9 +157,17 @@ async function* pages<T>(selection: Selection, size: number, list: (page: Select
   }
 }
 
+/** Returns its argument, and refuses a null that would select other records than were meant. */
+function withoutNull(selection: Selection): Selection {
+  for (const name of ["index", "equal", "from", "after", "through", "before", "limit"] as const) {
+    if (selection[name] === null) throw new TypeError(`${name} cannot be null; to leave it out, pass undefined`);
+  }
+  return selection;
+}
+
 /** Returns a parameter of a URL whose value is written as it is in JSON, but without quotes. */
 function parameter(name: string, value: unknown): string {
-  if (value === undefined || value === null) return "";
+  if (value === undefined) return "";
   return `&${name}=${encodeURIComponent(String(parseJSON(stringifyJSON(value))))}`;
 }
 
@@ -179,18 +195,18 @@ export class Table<T = Fields> extends Records<T, RequestOptions, WriteOptions> 
   }
 
   /** Returns one page of records, as of one timestamp. Writers cannot starve it. */
-  override async list(options: RequestOptions & Selection = {}): Promise<Page<T>> {
-    return this.#pager(options, {})({ cursor: options.cursor || undefined, limit: options.limit || undefined });
+  override async list(options: RequestOptions & Selection = {}): Promise<Page<Received<T>>> {
+    return options.limit === 0 ? { records: [] } : this.#pager(options, {})({ cursor: options.cursor || undefined });
   }
 
   /** Yields the records of all pages, as of one timestamp. */
-  override scan(options: RequestOptions & Selection = {}): AsyncGenerator<T, void, undefined> {
+  override scan(options: RequestOptions & Selection = {}): AsyncGenerator<Received<T>, void, undefined> {
     return pages(options, 500, this.#pager(options, { snapshot: true }));
   }
 
   /** Returns a function that reads pages. `time` has the parameters that choose the timestamp of the first. */
-  #pager(options: RequestOptions & Selection, time: Fields): (page: Selection) => Promise<Page<T>> {
-    const { equal = [], from, through, after, before, ...rest } = options;
+  #pager(options: RequestOptions & Selection, time: Fields): (page: Selection) => Promise<Page<Received<T>>> {
+    const { equal = [], from, through, after, before, ...rest } = withoutNull(options);
     const fixed = valuesOf(equal).includes(null) // The parameter equal cannot tell null from "null".
       ? [parameter("equal_json", stringifyJSON(valuesOf(equal)))]
       : valuesOf(equal).map((value) => parameter("equal", value));
@@ -200,17 +216,17 @@ export class Table<T = Fields> extends Records<T, RequestOptions, WriteOptions> 
       const { body, attempt } = await this.#transport.send({ method: "GET", path }, options);
       if (attempt.headers["locus-warning"]) warn(String(attempt.headers["locus-warning"]));
       time = { at: time.at ?? attempt.headers["locus-timestamp"] };
-      return parseJSON<Page<T>>(body.toString());
+      return parseJSON(body.toString());
     };
   }
 
   /** Inserts up to 1,000 records, either all or none. */
-  async insertMany(records: readonly T[], options?: WriteOptions & Expiry): Promise<void> {
+  async insertMany(records: readonly Sent<T>[], options?: WriteOptions & Expiry): Promise<void> {
     await this.run("insert", records.map((record) => ({ record })), options);
   }
 
   /** Puts up to 1,000 records, either all or none. */
-  async putMany(records: readonly T[], options?: WriteOptions & Expiry): Promise<void> {
+  async putMany(records: readonly Sent<T>[], options?: WriteOptions & Expiry): Promise<void> {
     await this.run("put", records.map((record) => ({ record })), options);
   }
 

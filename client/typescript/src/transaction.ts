@@ -4,6 +4,7 @@ import { stringifyJSON } from "./json.js";
 import type { Lease } from "./lock.js";
 import { Log } from "./log.js";
 import { type Job, type Payload, payloadOf, type Queue } from "./queue.js";
+import type { Received } from "./roundtrip.js";
 import { Records, type Table } from "./table.js";
 import type { Transport } from "./transport.js";
 import { Turn } from "./turn.js";
@@ -67,7 +68,7 @@ export class ReadKeyspace {
     return (await this.getEntry(key))?.bytes;
   }
 
-  async getJSON<T = unknown>(key: Key): Promise<T | undefined> {
+  async getJSON<T = unknown>(key: Key): Promise<Received<T> | undefined> {
     return (await this.getEntry(key))?.json<T>();
   }
 
@@ -82,7 +83,7 @@ export class ReadKeyspace {
 
   /** Reads a span with one request. A transaction conflicts with every write to the part that `limit` covers. */
   async *scan(options: Span & { limit?: number; reverse?: boolean } = {}): AsyncGenerator<Entry, void, undefined> {
-    const limit = options.limit ?? 2 ** 31 - 1; // The node bounds the size of what a transaction reads.
+    const { limit = 2 ** 31 - 1 } = options; // The node bounds the size of what a transaction reads.
     const [result] = await this.#read([this.operation("scan", { ...options, limit })]);
     for (const record of (result as { records: Fields[] }).records) yield new Entry(record);
   }

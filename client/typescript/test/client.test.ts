@@ -35,6 +35,29 @@ test("deleteWhere does not take an undefined partition for all", async (t) => {
   ]);
 });
 
+test("null in a selection does not select all records", async (t) => {
+  const sent: string[] = [];
+  const db = new Locus(await serve(t, (_, body) => sent.push(body) && '{"results":[{"records":[]}],"records":[]}'));
+  for (const table of [db.table("t"), await db.view((view) => view.table("t"))]) {
+    for (const name of ["index", "equal", "from", "after", "through", "before", "limit"]) {
+      const [options, refusal] = [{ [name]: null }, new RegExp(`${name} cannot be null`)];
+      await assert.rejects(table.count(options), refusal);
+      await assert.rejects(table.list(options), refusal);
+      await assert.rejects(async () => table.scan(options).next(), refusal);
+    }
+  }
+  assert.deepEqual(sent, []);
+  await db.table("t").list({ before: undefined, equal: [null], cursor: null as never });
+  await db.view((view) => view.keyspace().scan({ limit: null as never }).next());
+  assert.match(sent[1]!, /"limit":null/, "which a node refuses");
+});
+
+test("a page with a limit of 0 is empty, and not of the default size", async (t) => {
+  const db = new Locus(await serve(t, () => '{"results":[{"records":[1]}],"records":[1]}'));
+  assert.deepEqual(await db.table("t").list({ limit: 0 }), { records: [] });
+  assert.deepEqual(await db.view((view) => view.table("t").list({ limit: 0 })), { records: [] });
+});
+
 test("an aborted write is unknown only if it was sent, and frees its slot", async (t) => {
   const abort = new AbortController();
   const url = await serve(t, (_, body) => (body ? abort.abort("enough") : "value"));

@@ -33,6 +33,7 @@ const operations: Record<string, (target: never, args: Arguments, request: { id:
   "table.get_many": (s: Transaction, { table, keys, index }) => s.table(table).getMany(keys, { index }),
   "table.count": (s: Transaction, { table, ...rest }) => s.table(table).count(rest),
   "table.update": (s: Transaction, a) => s.table(a.table).update(a.key, a.set),
+  "table.replace_fields": (s: Transaction, a) => s.table(a.table).replaceFields(a.key, a.set),
   "table.delete": (s: Transaction, a) => s.table(a.table).delete(a.key),
   "table.list": (s: Transaction, { table, ...rest }) => all(s.table(table).scan(rest)),
   "table.scan": (s: Transaction, { table, ...rest }) => s.table(table).scan(rest),

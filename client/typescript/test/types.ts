@@ -86,3 +86,28 @@ export async function apps(db: Locus): Promise<void> {
   // @ts-expect-error Only a view has subscriptions.
   app.reserve.subscribe({ id: 1 });
 }
+
+/** These fail if a type promises a Date, a Set, a Map, bytes or a bigint where JSON delivers something else. */
+export async function roundTrips(db: Locus): Promise<void> {
+  type Hold = { until: Date; tags: Set<string>; roles: Map<string, Date>; photo: Uint8Array; total: bigint };
+  type Stored = { until: string; tags: string[]; roles: Record<string, string>; photo: string; total: number | bigint };
+  const holds = db.table<Hold>("holds");
+  const stored = (await holds.get(1))!;
+  typeOf(stored).is<Stored>(true);
+  typeOf((await holds.getMany([1]))[0]!).is<Stored>(true);
+  typeOf((await holds.list()).records).is<Stored[]>(true);
+  for await (const hold of holds.scan()) typeOf(hold).is<Stored>(true);
+  typeOf((await db.view((view) => view.table(holds).list())).records).is<Stored[]>(true);
+  typeOf(await holds.update(1, { until: new Date(), tags: stored.tags })).is<Stored>(true);
+  typeOf(await holds.replaceFields(1, { roles: new Map() })).is<Stored>(true);
+  typeOf((await db.queue("q").claim())!.json<Hold>()).is<Stored>(true);
+  typeOf((await db.keyspace().getJSON<Hold>("k"))!).is<Stored>(true);
+  typeOf((await db.transact((tx) => tx.keyspace().getJSON<Hold>("k")))!).is<Stored>(true);
+  await holds.putMany([stored, { ...stored, until: new Date() }]);
+  // @ts-expect-error A number is no form of a Date.
+  await holds.put({ ...stored, until: 5 });
+  // @ts-expect-error The field is replaced, so it must be complete.
+  await db.table<Seat>("seats").replaceFields(1, { buyer: { city: "Oslo" } });
+  // @ts-expect-error Null is no bound.
+  await holds.count({ before: null });
+}

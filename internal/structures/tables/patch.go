@@ -24,6 +24,20 @@ func (t *Table) Patch(tx txn.Tx, key []any, patch *Row) (*Row, error) {
 	})
 }
 
+// ReplaceFields is Update that gives some fields of a record exactly their values in another. Unlike Patch, it does not
+// merge objects, and stores null. It matches names as Patch does.
+func (t *Table) ReplaceFields(tx txn.Tx, key []any, fields *Row) (*Row, error) {
+	return t.Update(tx, key, func(old *Row) (*Row, error) {
+		changes, members := object{}, object{}
+		changes.read(fields.JSON)
+		members.read(old.JSON)
+		for name, value := range changes {
+			members[old.spec.spelling(nil, name, members, changes)] = value
+		}
+		return t.NewRow(members.appendTo(nil))
+	})
+}
+
 // maxPatchDepth bounds the work of mergePatch, which decodes a nested object again at each level.
 const maxPatchDepth = 32
 
@@ -41,9 +55,7 @@ func (s *Spec) mergePatch(target, patch json.RawMessage, path []string) (json.Ra
 	changes.read(patch)
 	members.read(target) // the patch replaces what is not an object
 	for name, change := range changes {
-		if members[name] == nil && (len(members) > 32 || members.hasFolded(name)) { // longer searches would take quadratic time
-			name = s.spelling(path, name, members, changes)
-		}
+		name = s.spelling(path, name, members, changes)
 		merged, err := s.mergePatch(members[name], change, append(path, name))
 		if err != nil {
 			return nil, err
@@ -92,6 +104,13 @@ func (o object) appendTo(b []byte) []byte {
 // spelling returns the member that a name in a patch stands for. That is the name itself, unless it matches one declared
 // field, which the record spells in another case that the patch does not use.
 func (s *Spec) spelling(path []string, name string, members, changes object) string {
+	if members[name] != nil {
+		return name
+	}
+	if len(members) <= 32 && !members.hasFolded(name) { // longer searches would take quadratic time
+		return name
+	}
+
 	var declared []string
 	for _, f := range s.Fields() {
 		parts := strings.Split(f.Name, ".")

@@ -54,7 +54,11 @@ func update(tx txn.Tx, t *tables.Table, o *Op) (json.RawMessage, error) {
 	if err != nil {
 		return nil, err
 	}
-	row, err := t.Patch(tx, values(o.Key), patch)
+	change := t.Patch
+	if o.Op == ReplaceFields {
+		change = t.ReplaceFields
+	}
+	row, err := change(tx, values(o.Key), patch)
 	if err != nil {
 		return nil, err
 	}

@@ -16,6 +16,8 @@
 //	queue.ack      keyspace, queue, receipt                         null
 //	lock.require   keyspace, lock, token                            null
 //
+// table.replace_fields is like table.update, but gives each field exactly its value in set.
+//
 // A key is an array with a value for each field. A payload that is not a string is stored as its JSON.
 package txops
 
@@ -32,6 +34,10 @@ import (
 
 // Procedure is the name of the built-in procedure that runs DoAll.
 const Procedure = "locus.do"
+
+// ReplaceFields is the name of the update that does not merge. It is an operation of its own, so that a node without it
+// refuses it (rule R3).
+const ReplaceFields = "table.replace_fields"
 
 // MaxOps bounds the operations of DoAll.
 const MaxOps = 1000
@@ -82,6 +88,7 @@ var kinds = map[string]kind{
 	"table.insert":   {[]string{"table", "record"}, []string{"ttl"}, true, onTable(insert)},
 	"table.put":      {[]string{"table", "record"}, []string{"ttl"}, true, onTable(put)},
 	"table.update":   {[]string{"table", "key", "set"}, []string{"ttl"}, true, onTable(update)},
+	ReplaceFields:    {[]string{"table", "key", "set"}, []string{"ttl"}, true, onTable(update)},
 	"table.delete":   {[]string{"table", "key"}, nil, true, onTable(remove)},
 	"table.get":      {[]string{"table", "key"}, []string{"index"}, false, onTable(get)},
 	"table.list":     {[]string{"table"}, strings.Fields("index equal from after through before reverse limit offset cursor"), false, onTable(list)},

@@ -50,6 +50,9 @@ func testTables(t *testing.T, node *testNode, path string) {
 	has(200, "GET"+path+"/record?index=by-code&key=a%26b&key=%3Cx%3E", "", first)
 
 	has(200, "PATCH"+path+"/record?key=c&key=2", `{"price":5}`, `{"hall":"c","n":2,"price":5}`)
+	has(200, "PATCH"+path+"/record?key=c&key=1", `{"roles":{"a":1}}`, `"roles":{"a":1}`)
+	has(200, "PATCH"+path+"/record?key=c&key=1&replace=true", `{"roles":{"c":1}}`, `"roles":{"c":1}`)
+	has(204, "PUT"+path+"/records", `{"hall":"c","n":1}`, "")
 	has(200, "PUT"+path+"/indexes/by-price", `{"fields":["price:float64?"]}`, `"state":"ready"}]`)
 	has(200, "GET"+path+"/records?index=by-price&before=6", "", `{"records":[{"hall":"c","n":2,"price":5}]}`)
 	var page struct{ Next string }
@@ -68,6 +71,16 @@ func testTables(t *testing.T, node *testNode, path string) {
 	for _, body := range []string{"", "{}", `{"where":"prise == null"}`, `{"where":"n != $n"}`, `{"where":"true","partition":""}`, `{"where":"true","params":[]}`} {
 		node.expect(t, 400, "POST"+path+"/delete", body)
 	}
+	// Null must not select all records, nor a limit of 0 the default number.
+	has(400, "POST"+path+"/delete", `{"where":"n != $n","params":{"n":null}}`, "$n is null")
+	table := strings.TrimPrefix(path, " /v1/tables/")
+	for _, name := range []string{"index", "equal", "from", "after", "through", "before", "limit"} {
+		op := `[{"op":"table.count","table":"` + table + `","` + name + `":null}]}`
+		has(400, "POST /v1/txn", `{"then":`+op, "then[0]."+name+" must be")
+		has(400, "POST /v1/view", `{"reads":`+op, "reads[0]."+name+" must be")
+	}
+	has(400, "POST /v1/txn", `{"then":[{"op":"table.list","table":"`+table+`","limit":0}]}`, "limit must be")
+
 	// The repeated request has the first one's outcome, and spares the new record.
 	for range 2 {
 		has(204, "POST"+path+"/records", `{"hall":"d","n":2}`, "")

@@ -88,6 +88,21 @@ func TestUpdateIsAMergePatch(t *testing.T) {
 	})
 }
 
+func TestReplaceFields(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := locustest.New(t).DB
+		createFromSpec(t, db, "users", `{"key":["id:integer"],"indexes":[{"name":"mail","fields":["mail:string"]}]}`)
+		putRecord(t, db, "users", `{"id":1,"Mail":"a","big":9007199254740993,"phone":"1","roles":{"a":1}}`)
+		const replace = `{"op":"table.replace_fields","table":"users","key":[%d],"set":%s}`
+
+		require.Equal(t, `{"Mail":"b","big":9007199254740993,"id":1,"phone":null,"roles":{"c":1,"d":null}}`,
+			do(t, db, replace, 1, `{"mail":"b","phone":null,"roles":{"c":1,"d":null}}`))
+		require.Equal(t, []string{`(0, "definition")`, `(1, "b", 1)`}, keys(t, db, "users-indexes"))
+		require.Contains(t, do(t, db, replace, 1, `{"id":2}`), "cannot change the primary key")
+		require.Contains(t, do(t, db, replace, 2, `{}`), "record_not_found")
+	})
+}
+
 func TestEntriesExpireWithTheirRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := locustest.New(t).DB

@@ -307,11 +307,15 @@ func writeRecords(op string) tableOperation {
 func updateRecord(p *parameters) func(context.Context, tableRequest) (any, error) {
 	key := p.all("key")
 	ttl, _ := p.text("ttl")
+	op := "table.update"
+	if p.flag("replace") {
+		op = txops.ReplaceFields
+	}
 	return func(ctx context.Context, r tableRequest) (any, error) {
 		if !json.Valid(r.body) {
 			return nil, invalid("the body must be a JSON object with the new fields")
 		}
-		return tableclient.WriteKey(ctx, r.db, txops.Op{Op: "table.update", Table: r.table.Name(), Set: r.body, TTL: ttl}, key)
+		return tableclient.WriteKey(ctx, r.db, txops.Op{Op: op, Table: r.table.Name(), Set: r.body, TTL: ttl}, key)
 	}
 }
 

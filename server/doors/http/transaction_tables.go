@@ -37,6 +37,7 @@ func (e *refusedOp) Unwrap() error { return e.Refusal }
 
 // typedOpOf takes the remaining fields of an object, as the arguments of op.
 func typedOpOf(o *object, op txops.Op) *typedOp {
+	refuseAbsentValues(o)
 	t := &typedOp{op, o.path}
 	text, _ := txops.Marshal(o.fields) // they are valid JSON
 	clear(o.fields)
@@ -48,6 +49,19 @@ func typedOpOf(o *object, op txops.Op) *typedOp {
 	}
 	o.refuse(t.locate(err))
 	return t
+}
+
+// refuseAbsentValues refuses the values that txops takes for a missing field, with which an operation would select
+// other records than were meant. txops itself must accept them, because the modules of Go apps send every field.
+func refuseAbsentValues(o *object) {
+	for _, name := range strings.Fields("index equal from after through before limit") {
+		if string(o.fields[name]) == "null" {
+			o.must(name, "left out, or a value other than null")
+		}
+	}
+	if string(o.fields["limit"]) == "0" {
+		o.must("limit", "at least 1")
+	}
 }
 
 // locate adds the operation's path to a refusal.

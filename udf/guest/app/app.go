@@ -209,7 +209,12 @@ func (t Table[T]) Put(tx txn.Tx, record T) error {
 	return exec(operation{"op": "table.put", "table": t.name, "record": json.RawMessage(text), "ttl": t.ttl})
 }
 
-// Update applies a JSON merge patch, in which nil removes a field. It returns the new record, or a *Refusal if there is none.
+// ReplaceFields gives some fields exactly these values. It returns the new record, or a *Refusal if there is none.
+func (t Table[T]) ReplaceFields(tx txn.Tx, fields map[string]any, key ...any) (T, error) {
+	return do[T](operation{"op": "table.replace_fields", "table": t.name, "key": key, "set": fields, "ttl": t.ttl})
+}
+
+// Update is like ReplaceFields, but applies a JSON merge patch: maps and structs are merged, and nil removes a field.
 func (t Table[T]) Update(tx txn.Tx, set map[string]any, key ...any) (T, error) {
 	return do[T](operation{"op": "table.update", "table": t.name, "key": key, "set": set, "ttl": t.ttl})
 }

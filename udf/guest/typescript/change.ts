@@ -1,4 +1,5 @@
 import { Format, fromBase64, host } from "./host.js";
+import type { Received } from "./json.js";
 
 /** The argument of a trigger's function, as the ABI has it. */
 export interface EncodedChange {
@@ -20,7 +21,7 @@ interface Values<T> {
 }
 
 /** A change of one key. Its values are JSON; `text` and `bytes` have them in other forms. */
-export interface Change<T = unknown> extends Values<T> {
+export interface Change<T = unknown> extends Values<Received<T>> {
   readonly key: string;
   readonly deleted: boolean;
   readonly timestamp: bigint;

@@ -1,7 +1,7 @@
 // What a module exports for each function, and its lines in the manifest.
 
-import type { Decimal } from "./decimal.js";
 import { checkOptions } from "./errors.js";
+import type { Received } from "./json.js";
 import { bytesOf, type Key } from "./tuple.js";
 
 export type Kind = "pure" | "read-only" | "read-write" | "procedure" | "view" | "range" | "map";
@@ -11,15 +11,6 @@ export interface Definition<K extends Kind, Argument, Result> {
   readonly kind: K;
   readonly types?: { argument: Argument; result: Received<Result extends undefined ? null : Result> };
 }
-
-/** The type that a value has after it was sent as JSON. */
-type Received<T> = T extends Date | Uint8Array ? string
-  : T extends Decimal ? number
-  : T extends bigint ? number | bigint
-  : T extends ReadonlyMap<unknown, infer V> ? Record<string, Received<V>>
-  : T extends ReadonlySet<infer V> ? Received<V>[]
-  : T extends object ? { [Name in keyof T]: Received<T[Name]> }
-  : T;
 
 /** These restrict what a function's kind allows. An empty list allows nothing. */
 export interface Options {

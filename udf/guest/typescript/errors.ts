@@ -38,6 +38,15 @@ export function checkOptions(options: object, known: readonly string[]): void {
   }
 }
 
+/** Refuses null in the options of a selection, where it would select other records than were meant. */
+export function refuseNull(options: object): void {
+  for (const name in options) {
+    if (options[name as never] === null && !["cursor", "offset", "reverse"].includes(name)) {
+      throw new TypeError(`${name} cannot be null; to leave it out, pass undefined`);
+    }
+  }
+}
+
 /** Returns a duration in whole milliseconds. */
 export function duration(name: string, milliseconds: number): number {
   if (typeof milliseconds === "number" && milliseconds > 0 && milliseconds < 2 ** 43) return Math.ceil(milliseconds);

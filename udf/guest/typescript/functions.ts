@@ -4,12 +4,15 @@ import { changeOf, type Change, type EncodedChange } from "./change.js";
 import { Defined, split } from "./definition.js";
 import type { AppOptions, Definition, Kind, Options, ProcedureOptions, ViewOptions } from "./definition.js";
 import { checkOptions } from "./errors.js";
+import type { Arriving } from "./json.js";
 import { writeTx, type ReadTx, type WriteTx } from "./keys.js";
 import { procedureTx, type Tx, type ViewTx } from "./procedure.js";
 import { validated, type Schema } from "./schema.js";
 import type { Table } from "./table.js";
 
 type Body<T, A, R> = (tx: T, argument: A) => R | Promise<R>;
+/** Without a validator, the argument is what the caller's JSON has. */
+type JsonBody<T, A, R> = Body<T, Arriving<A>, R>;
 type AnyBody = Body<never, never, unknown>;
 
 /** A caller without an argument sends null. If the parameter at a position has a default value, that value applies. */
@@ -49,21 +52,27 @@ function defineAutomatic(inApp: object, options: Options, body: AnyBody): Define
 }
 
 /** Defines a function that only computes. It has no keys and no clock, and runs on any node. */
-export function pure<A = void, R = void>(body: (argument: A) => R | Promise<R>): Definition<"pure", A, R> {
+export function pure<A = void, R = void>(body: (argument: Arriving<A>) => R | Promise<R>): Definition<"pure", A, R> {
   if (typeof body !== "function") throw new TypeError("pure takes only a function");
   return new Defined("pure", {}, (argument) => body(orDefault(argument, body, 0)));
 }
 
 /** Defines a function that reads the key, the group or the keys that it is called on. */
-export function readOnly<A = void, R = void>(body: Body<ReadTx, A, R>): Definition<"read-only", A, R>;
-export function readOnly<A = void, R = void>(options: Options, body: Body<ReadTx, A, R>): Definition<"read-only", A, R>;
+export function readOnly<A = void, R = void>(body: JsonBody<ReadTx, A, R>): Definition<"read-only", A, R>;
+export function readOnly<A = void, R = void>(
+  options: Options,
+  body: JsonBody<ReadTx, A, R>,
+): Definition<"read-only", A, R>;
 export function readOnly(first: object, second?: AnyBody): object {
   return define("read-only", ...split(first, second));
 }
 
 /** Defines a function that reads and writes the key, the group or the keys that it is called on, exactly once. */
-export function readWrite<A = void, R = void>(body: Body<WriteTx, A, R>): Definition<"read-write", A, R>;
-export function readWrite<A = void, R = void>(options: Options, body: Body<WriteTx, A, R>): Definition<"read-write", A, R>;
+export function readWrite<A = void, R = void>(body: JsonBody<WriteTx, A, R>): Definition<"read-write", A, R>;
+export function readWrite<A = void, R = void>(
+  options: Options,
+  body: JsonBody<WriteTx, A, R>,
+): Definition<"read-write", A, R>;
 export function readWrite(first: object, second?: AnyBody): object {
   return define("read-write", ...split(first, second));
 }
@@ -72,12 +81,15 @@ export function readWrite(first: object, second?: AnyBody): object {
 type Internal = { readonly internal: true };
 
 interface Definer<K extends Kind, T, O> {
-  <A = void, R = void>(body: Body<T, A, R>): Definition<K, A, R>;
+  <A = void, R = void>(body: JsonBody<T, A, R>): Definition<K, A, R>;
   <In, A, R = void>(options: O & Internal & { args: Schema<In, A> }, body: Body<T, NoInfer<A>, R>): Definition<K, In, R> & Internal;
-  <A = void, R = void>(options: O & Internal & { args?: undefined }, body: Body<T, A, R>): Definition<K, A, R> & Internal;
+  <A = void, R = void>(
+    options: O & Internal & { args?: undefined },
+    body: JsonBody<T, A, R>,
+  ): Definition<K, A, R> & Internal;
   /** An argument that `args` refuses fails the call with the code 400, and with `{ issues: [{ path, message }] }` as data. */
   <In, A, R = void>(options: O & { args: Schema<In, A> }, body: Body<T, NoInfer<A>, R>): Definition<K, In, R>;
-  <A = void, R = void>(options: O & { args?: undefined }, body: Body<T, A, R>): Definition<K, A, R>;
+  <A = void, R = void>(options: O & { args?: undefined }, body: JsonBody<T, A, R>): Definition<K, A, R>;
 }
 
 /** Defines a transaction over its app, or over the tables and keyspaces in its options. */

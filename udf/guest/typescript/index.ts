@@ -6,6 +6,7 @@ export { FunctionError, Refusal } from "./errors.js";
 export { procedure, pure, readOnly, readWrite, schedule, trigger, view } from "./functions.js";
 export type { Change } from "./change.js";
 export type { AppOptions, Definition, Options, ProcedureOptions, ViewOptions } from "./definition.js";
+export type { Arriving, Received, Sent } from "./json.js";
 export type { Entry, Keys, PutOptions, ReadKeys, ReadTx, Span, WriteTx } from "./keys.js";
 export type { Keyspace, Queue, ReadKeyspace, Tx, ViewTx } from "./procedure.js";
 export { map, range } from "./span.js";

@@ -1,7 +1,8 @@
 // What a call on a key can do, and the parts of it that procedures share.
 
-import { checkOptions, duration } from "./errors.js";
+import { checkOptions, duration, refuseNull } from "./errors.js";
 import { Format, host, toHex } from "./host.js";
+import type { Received } from "./json.js";
 import { bytesOf, type Key } from "./tuple.js";
 
 export interface Entry<T> {
@@ -22,13 +23,16 @@ export interface PutOptions {
   ttl?: number | "keep";
 }
 
+/** What a read of a T returns. Text and bytes have their own type V, and other values are JSON. */
+export type Read<V, T> = unknown extends V ? Received<T> : T;
+
 /** Reads values of type V. Reads see the call's own writes. */
 export interface ReadKeys<V = unknown> {
   /** Returns undefined if the key does not exist. */
-  get<T extends V = V>(key: Key): T | undefined;
+  get<T extends V = V>(key: Key): Read<V, T> | undefined;
   /** Reads up to 1,024 keys. */
-  getMany<T extends V = V>(keys: readonly Key[]): (T | undefined)[];
-  scan<T extends V = V>(span?: Span): Generator<Entry<T>, void>;
+  getMany<T extends V = V>(keys: readonly Key[]): (Read<V, T> | undefined)[];
+  scan<T extends V = V>(span?: Span): Generator<Entry<Read<V, T>>, void>;
 }
 
 export interface Keys<V = unknown> extends ReadKeys<V> {
@@ -99,6 +103,7 @@ function boundsOf(span: Span): [Uint8Array, Uint8Array] | undefined {
 }
 
 export function* scan<T>(format: Format, span: Span, open: (start: Key, end: Key) => number): Generator<Entry<T>, void> {
+  refuseNull(span);
   const bounds = boundsOf(span);
   let left = span.limit ?? Infinity;
   if (!bounds || left <= 0) return;

@@ -3,7 +3,8 @@
 import type { Definition } from "./definition.js";
 import { checkOptions, duration } from "./errors.js";
 import { Format, host, toBase64 } from "./host.js";
-import { keepTTL, scan, ttlOf, withCall, type Call, type Entry, type Keys, type PutOptions, type Span } from "./keys.js";
+import { keepTTL, scan, ttlOf, withCall } from "./keys.js";
+import type { Call, Entry, Keys, PutOptions, Read, Span } from "./keys.js";
 import type { Key } from "./tuple.js";
 
 /** A view's snapshot. Code that takes one also accepts the transaction of a procedure. */
@@ -60,20 +61,20 @@ export class Keyspace<V = unknown> implements Keys<V> {
     return new Keyspace(this.name, Format.bytes);
   }
 
-  get<T extends V = V>(key: Key): T | undefined {
+  get<T extends V = V>(key: Key): Read<V, T> | undefined {
     return host.txGet(this.format, this.name, key, 0);
   }
 
   /** Reads a key that the procedure is going to write, so that other such transactions wait instead of conflicting. */
-  getForUpdate<T extends V = V>(key: Key): T | undefined {
+  getForUpdate<T extends V = V>(key: Key): Read<V, T> | undefined {
     return host.txGet(this.format, this.name, key, 1);
   }
 
-  getMany<T extends V = V>(keys: readonly Key[]): (T | undefined)[] {
+  getMany<T extends V = V>(keys: readonly Key[]): (Read<V, T> | undefined)[] {
     return host.txGetMany(this.format, keys.flatMap((key) => [this.name, key]));
   }
 
-  scan<T extends V = V>(span: Span & { reverse?: boolean } = {}): Generator<Entry<T>, void> {
+  scan<T extends V = V>(span: Span & { reverse?: boolean } = {}): Generator<Entry<Read<V, T>>, void> {
     checkOptions(span, ["prefix", "start", "end", "limit", "reverse"]);
     const limit = Math.min(span.limit ?? 0, 2 ** 31 - 1);
     return scan(this.format, span, (start, end) => host.txScanOpen(this.name, start, end, limit, span.reverse ? 1 : 0));

@@ -3,6 +3,7 @@
 import { Defined, escape, split, type Definition, type Options } from "./definition.js";
 import { checkOptions } from "./errors.js";
 import { Format, host } from "./host.js";
+import type { Arriving } from "./json.js";
 import { recordAt } from "./keys.js";
 
 interface ColumnTypes {
@@ -34,7 +35,7 @@ type ByValues = SpanOptions & { format?: "json" | "text" | "bytes" };
  */
 export interface Reducer<A, S, Item extends unknown[], R> {
   /** Returns an empty accumulator. It is called for each part of the span. */
-  init: (argument: A) => S;
+  init: (argument: Arriving<A>) => S;
   /** Returns the accumulator with one more record. It may change the one that it gets. */
   add: (accumulator: NoInfer<S>, ...record: Item) => NoInfer<S>;
   merge: (accumulator: NoInfer<S>, other: NoInfer<S>) => NoInfer<S>;
@@ -85,15 +86,15 @@ function define(kind: "range" | "map", all: AnyOptions, start: (argument: never,
 
 /** Defines a function that reduces the records of a span to one result. */
 export function range<S, T, A = void, R = S>(
-  reducer: Reducer<A, S, [value: T, key: string, argument: A], R>,
+  reducer: Reducer<A, S, [value: Arriving<T>, key: string, argument: Arriving<A>], R>,
 ): Definition<"range", A, R>;
 export function range<const C extends Columns, S, A = void, R = S>(
   options: ByColumns<C>,
-  reducer: Reducer<A, S, [row: Row<C>, argument: A], R>,
+  reducer: Reducer<A, S, [row: Row<C>, argument: Arriving<A>], R>,
 ): Definition<"range", A, R>;
 export function range<S, T, A = void, R = S>(
   options: ByValues,
-  reducer: Reducer<A, S, [value: T, key: string, argument: A], R>,
+  reducer: Reducer<A, S, [value: T, key: string, argument: Arriving<A>], R>,
 ): Definition<"range", A, R>;
 export function range(first: object, second?: object): object {
   const [options, reducer] = split(first, second as AnyReducer | undefined);
@@ -120,14 +121,16 @@ export function range(first: object, second?: object): object {
 type Outputs<O> = (Iterable<O> & object) | undefined;
 
 /** Defines a function that makes any number of outputs from each record of a span. */
-export function map<T, O, A = void>(body: (value: T, key: string, argument: A) => Outputs<O>): Definition<"map", A, O>;
+export function map<T, O, A = void>(
+  body: (value: Arriving<T>, key: string, argument: Arriving<A>) => Outputs<O>,
+): Definition<"map", A, O>;
 export function map<const C extends Columns, O, A = void>(
   options: ByColumns<C>,
-  body: (row: Row<C>, argument: A) => Outputs<O>,
+  body: (row: Row<C>, argument: Arriving<A>) => Outputs<O>,
 ): Definition<"map", A, O>;
 export function map<T, O, A = void>(
   options: ByValues,
-  body: (value: T, key: string, argument: A) => Outputs<O>,
+  body: (value: T, key: string, argument: Arriving<A>) => Outputs<O>,
 ): Definition<"map", A, O>;
 export function map(first: object, second?: Visit): object {
   const [options, body] = split(first, second);

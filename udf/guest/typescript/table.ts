@@ -1,7 +1,10 @@
-import { checkOptions, duration } from "./errors.js";
+import { checkOptions, duration, refuseNull } from "./errors.js";
+import type { Received, Sent } from "./json.js";
 import { operate, type Tx, type ViewTx } from "./procedure.js";
 
 type Field = string | number | bigint | boolean | Date | null;
+
+type Bound = NonNullable<Field> | undefined;
 
 /** The values of a key's fields. A single value needs no array. */
 type Fields = Field | readonly Field[];
@@ -18,10 +21,10 @@ interface WriteOptions {
 export interface ListOptions {
   index?: string;
   equal?: readonly Field[];
-  from?: Field;
-  after?: Field;
-  through?: Field;
-  before?: Field;
+  from?: Bound;
+  after?: Bound;
+  through?: Bound;
+  before?: Bound;
   reverse?: boolean;
   limit?: number;
   /** The number of records to skip before the first page. */
@@ -44,7 +47,10 @@ function ttl(options: WriteOptions | undefined): string | undefined {
   return options.ttl === undefined ? undefined : `${duration("ttl", options.ttl)}ms`;
 }
 
-/** A table with records of type T. Its writes also update its indexes, and throw a Refusal for a duplicate. */
+/**
+ * A table with records of type T. They are stored as JSON, so reads return a Date, for example, as a string. Its
+ * writes also update its indexes, and throw a Refusal for a duplicate.
+ */
 export class Table<T> {
   readonly name: string;
 
@@ -53,36 +59,48 @@ export class Table<T> {
   }
 
   /** Returns the record with a primary key or, with `index`, with these values in a unique index. */
-  get(tx: ViewTx, key: Fields, options?: { index?: string }): T | undefined {
+  get(tx: ViewTx, key: Fields, options?: { index?: string }): Received<T> | undefined {
     if (options !== undefined) checkOptions(options, ["index"]);
-    return operate(tx)<T | null>("op", "table.get", "table", this.name, "key", fields(key), "index", options?.index) ?? undefined;
+    return operate(tx)<Received<T> | null>(
+      "op", "table.get", "table", this.name, "key", fields(key), "index", options?.index,
+    ) ?? undefined;
   }
 
   /** Returns what `get` does for each key. Primary keys are read together. */
-  getMany(tx: ViewTx, keys: readonly Fields[], options: { index?: string } = {}): (T | undefined)[] {
+  getMany(tx: ViewTx, keys: readonly Fields[], options: { index?: string } = {}): (Received<T> | undefined)[] {
     checkOptions(options, ["index"]);
-    const records = tx.run<(T | null)[]>({ op: "table.get_many", table: this.name, keys: keys.map(fields), index: options.index });
+    const records = tx.run<(Received<T> | null)[]>({
+      op: "table.get_many", table: this.name, keys: keys.map(fields), index: options.index,
+    });
     return records.map((record) => record ?? undefined);
   }
 
   /** Returns the number of records that `scan` would yield. */
   count(tx: ViewTx, options: Omit<ListOptions, "reverse" | "offset" | "cursor"> = {}): number {
+    refuseNull(options);
     if (options.limit === 0) return 0;
     return tx.run({ ...options, op: "table.count", table: this.name, equal: fields(options.equal ?? []) });
   }
 
   /** Adds a record whose primary key is not taken. */
-  insert(tx: Tx, record: T, options?: WriteOptions): void {
+  insert(tx: Tx, record: Sent<T>, options?: WriteOptions): void {
     operate(tx)("op", "table.insert", "table", this.name, "record", record, "ttl", ttl(options));
   }
 
   /** Adds or replaces a record. */
-  put(tx: Tx, record: T, options?: WriteOptions): void {
+  put(tx: Tx, record: Sent<T>, options?: WriteOptions): void {
     operate(tx)("op", "table.put", "table", this.name, "record", record, "ttl", ttl(options));
   }
 
-  /** Changes some fields, and returns the new record. It throws a Refusal if there is none. */
-  update(tx: Tx, key: Fields, set: Patch<T>, options?: WriteOptions): T {
+  /** Gives some fields exactly these values, and returns the new record. It throws a Refusal if there is none. */
+  replaceFields(tx: Tx, key: Fields, set: Sent<Partial<T>>, options?: WriteOptions): Received<T> {
+    return operate(tx)(
+      "op", "table.replace_fields", "table", this.name, "key", fields(key), "set", set, "ttl", ttl(options),
+    );
+  }
+
+  /** Like `replaceFields`, but merges objects and maps with the stored ones, and null removes a field. */
+  update(tx: Tx, key: Fields, set: Patch<T> | Patch<Sent<T>>, options?: WriteOptions): Received<T> {
     return operate(tx)("op", "table.update", "table", this.name, "key", fields(key), "set", set, "ttl", ttl(options));
   }
 
@@ -92,12 +110,15 @@ export class Table<T> {
   }
 
   /** Returns one page. `next` is set if more records may follow. */
-  list(tx: ViewTx, options: ListOptions = {}): { records: T[]; next?: string } {
+  list(tx: ViewTx, options: ListOptions = {}): { records: Received<T>[]; next?: string } {
+    refuseNull(options);
+    if (options.limit === 0) return { records: [] };
     return tx.run({ ...options, op: "table.list", table: this.name, equal: fields(options.equal ?? []) });
   }
 
   /** Returns the records of all pages, up to `limit`. */
-  *scan(tx: ViewTx, options: ListOptions = {}): Generator<T, void> {
+  *scan(tx: ViewTx, options: ListOptions = {}): Generator<Received<T>, void> {
+    refuseNull(options);
     for (let left = options.limit ?? Infinity, cursor = options.cursor; left > 0; ) {
       const page = this.list(tx, { ...options, cursor, limit: Math.min(left, 100) });
       yield* page.records;

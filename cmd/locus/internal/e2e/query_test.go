@@ -2,8 +2,10 @@ package e2e
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/cmd/locus/internal/commands/querycmd"
@@ -104,5 +106,56 @@ func TestQueryAtATimestamp(t *testing.T) {
 		}
 		require.Contains(t, locus(t, env, "query", "--at", "yesterday").err, "expected a timestamp")
 		require.Contains(t, locus(t, env, "query", "--at", first.Timestamp, "--into", "x", "--into-key", "{key}").err, "--at and --into cannot be used together")
+	})
+}
+
+// A parameter that is null by accident makes "id != $keep" true of every record, which these commands would change.
+func TestNullParameterChangesNothing(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		env := node(t)
+		require.Zero(t, locus(t, env, "table", "create", "drafts", "--key", "id:integer").code)
+		require.Zero(t, locus(t, env, "table", "put", "drafts", `{"id":1,"owner":"ann"} {"id":2}`).code)
+		require.Zero(t, locus(t, env, "put", "a", `{"id":1}`).code)
+		run := func(command, where string) answer {
+			return locus(t, env, append(strings.Fields(command), "--where", where, "--params", `{"keep":null}`)...)
+		}
+
+		for _, command := range []string{
+			"table delete drafts", "table delete drafts --dry-run", "delete", "delete --dry-run", "expire --ttl 1s",
+			"fn apply f", "trigger create t f", "query --into default --into-key x{key}",
+		} {
+			result := run(command, "id != $keep")
+			assert.NotZero(t, result.code, command)
+			assert.Contains(t, result.err, "$keep is null", command)
+		}
+
+		// Reads and tests for null keep their meaning.
+		require.Equal(t, "a\n", run("query --select key", "id != $keep").out)
+		require.Contains(t, run("watch --existing --limit 1", "id != $keep").out, `"key":"a"`)
+		require.Equal(t, "deleted 1 record\n", run("table delete drafts", "owner == $keep").out)
+	})
+}
+
+// An empty bound, as from a variable that is not set, would select all tasks.
+func TestTasksAreNotChangedWithAnEmptyBound(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		env := node(t)
+		for _, verb := range []string{"cancel", "retry", "discard"} {
+			locus(t, env, "task", verb, "--all", "--prefix", "").fails(t, "--prefix is empty")
+		}
+	})
+}
+
+func TestTableUpdateReplacesFields(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		env := node(t)
+		require.Zero(t, locus(t, env, "table", "create", "box:users", "--key", "id:integer").code)
+		require.Zero(t, locus(t, env, "table", "put", "box:users", `{"id":1,"roles":{"a":1}}`).code)
+		update := func(flags ...string) answer {
+			return locus(t, env, append([]string{"table", "update", "box:users", "1"}, flags...)...)
+		}
+
+		update("--set", `{"roles":{"b":1}}`).is(t, `{"id":1,"roles":{"a":1,"b":1}}`+"\n")
+		update("--set", `{"roles":{"c":1}}`, "--replace").is(t, `{"id":1,"roles":{"c":1}}`+"\n")
 	})
 }

@@ -53,6 +53,8 @@ class AsyncReadRecords(ABC, Generic[R]):
 
     async def page(self, *, limit: int = 100, cursor: str | None = None, **selection: Unpack[Selection]) -> Page[R]:
         """Returns one page of what `scan` yields. Pass its `next` as the cursor of the following page."""
+        if limit == 0:
+            return Page([], None)
         page = await self._list(_fields_of(selection) | {"limit": limit, "cursor": cursor})
         return Page(page["records"], page.get("next"))
 
@@ -102,10 +104,17 @@ class AsyncRecords(AsyncReadRecords[R]):
         """Like `insert`, but replaces the records with the same primary keys."""
         await self._run("put", idempotency_key, [wire.present(record=r, ttl=wire.duration(ttl)) for r in records])
 
+    async def replace_fields(
+        self, key: Values, fields: Mapping[str, Any], *, ttl: Duration | None = None, idempotency_key: str | None = None
+    ) -> R:
+        """Gives some fields of a record exactly these values and returns the result, or raises NotFoundError."""
+        row = await self._one("replace_fields", idempotency_key, key=_values(key), set=fields, ttl=wire.duration(ttl))
+        return cast(R, row)
+
     async def update(
         self, key: Values, patch: Mapping[str, Any], *, ttl: Duration | None = None, idempotency_key: str | None = None
     ) -> R:
-        """Merges fields into a record and returns the result, or raises NotFoundError. None removes a field."""
+        """Like `replace_fields`, but merges dicts with the stored ones, and None removes a field."""
         return cast(R, await self._one("update", idempotency_key, key=_values(key), set=patch, ttl=wire.duration(ttl)))
 
     async def delete(self, key: Values, *, idempotency_key: str | None = None) -> bool:
@@ -170,7 +179,10 @@ def _fields_of(selection: Bounds) -> Fields:
     if unknown := selection.keys() - Selection.__optional_keys__:
         raise TypeError(f"unexpected keyword argument {unknown.pop()!r}")
     for bound in ("start", "after", "through", "before"):
-        if (given := selection.get(bound)) is not None and is_null(given):  # As null, it would select everything.
+        given = selection.get(bound, "")
+        if given is None:  # Released programs pass on their optional arguments, so this cannot be an error.
+            warnings.warn(f"{bound}=None does not limit the records; leave the argument out for that", stacklevel=3)
+        elif is_null(given):  # As null, it would select everything.
             raise ValueError(f"{bound} cannot be {given}")
     fields = {"from" if name == "start" else name: given for name, given in selection.items()}
     return fields | {"equal": _values(selection.get("equal", ()))}

@@ -44,6 +44,11 @@ func TestKeys(t *testing.T) {
 		{`tx.send("default", "to", "f", {n: 1n})`, `null f({"n":1}) to default:to`},
 		{`return [tx.key, tx.id.length, Number(tx.timestamp >> 16n) === Date.now(), new Date().getHours()]`, `["g/",48,true,12]`},
 		{`return [...ks.scan({prefix: "g/"})]`, `error: key "g/c": the value is not JSON`},
+		// A null bound or limit must not stand for all keys.
+		{`return [...ks.text.scan({prefix: "g/", start: null})]`, `error: start cannot be null`},
+		{`return [...ks.text.scan({prefix: "g/", end: null})]`, `error: end cannot be null`},
+		{`return [...ks.text.scan({prefix: "g/", limit: null})]`, `error: limit cannot be null`},
+		{`return [...ks.text.scan({prefix: null})]`, `error: prefix cannot be null`},
 		{`ks.put("g/a", 1, {tll: 5})`, `error: the option "tll" is none of ttl`},
 		{`ks.put("g/a", 1, {ttl: "1m"})`, `error: ttl must be a positive number of milliseconds`},
 		{`ks.put("g/a")`, `error: the value is undefined`},
@@ -74,6 +79,7 @@ func TestProcedures(t *testing.T) {
 		{`try { people.insert(tx, {id: 999, email: "p1"}) } catch (e) { return [e instanceof Refusal, e.code, e.index] }`, `[true,"duplicate","email"]`},
 		{`return [[...people.scan(tx)].length, [...people.scan(tx, {limit: 101})].length, people.list(tx, {after: 248}).records.length]`, `[250,101,1]`},
 		{`people.insert(tx, {id: 999, email: "x"}, {ttl: 2000})`, `{"id":999,"email":"x"} for 2s`},
+		{`people.update(tx, 7, {roles: {a: 1}}); return [people.replaceFields(tx, 7, {roles: {c: 1}}).roles]`, `[{"c":1}]`},
 		{`people.update(tx, 999, {})`, `failed (0): main.ts:26: Refusal: `},
 		{`people.get(tx, [undefined])`, `field 1 of the key is undefined`},
 		{`tx.queue("mail").enqueue({to: tx.caller}, {delay: 1000})`, `{"to":"ann"}`},
@@ -105,6 +111,13 @@ func TestViews(t *testing.T) {
 		{`return [people.getMany(tx, []), people.getMany(tx, ["p3"], {index: "email"})[0].id]`, `[[],3]`},
 		{`return [people.count(tx), people.count(tx, {after: 239}), people.count(tx, {limit: 5}), people.count(tx, {limit: 0})]`, `[250,10,5,0]`},
 		{`const all = [...people.scan(tx, {offset: 30})]; return [all.length, all[0].id]`, `[220,30]`},
+		// Null must not stand for all records, nor a limit of 0 for the default.
+		{`return people.count(tx, {before: null})`, `error: before cannot be null`},
+		{`return people.count(tx, {equal: null})`, `error: equal cannot be null`},
+		{`return people.list(tx, {from: null}).next`, `error: from cannot be null`},
+		{`return [...people.scan(tx, {limit: null})].length`, `error: limit cannot be null`},
+		{`return [people.count(tx, {before: undefined}), people.list(tx, {cursor: null}).records.length]`, `[250,100]`},
+		{`return people.list(tx, {limit: 0})`, `{"records":[]}`},
 		{`people.delete(tx, 7)`, `error: may not`},
 		{`try { tx.keyspace("default").put("a", 1) } catch {}`, `error: may not`},
 	} {

@@ -81,13 +81,20 @@ func writeCommand(env *cli.Env, verb, short string) *cobra.Command {
 func updateCommand(env *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "update TABLE KEY...", Short: "Change fields of a record, and print it", Args: cobra.MinimumNArgs(2),
-		Long:    "Change fields of a record, and print it. " + keyHelp,
-		Example: "  locus table update people 1 --set '{\"address\":{\"city\":\"Oslo\"},\"phone\":null}'",
+		Long: "Change fields of a record, and print it. " + keyHelp,
+		Example: "  locus table update people 1 --replace --set '{\"roles\":{\"editor\":true}}'\n" +
+			"  locus table update people 1 --set '{\"address\":{\"city\":\"Oslo\"},\"phone\":null}'",
 	}
-	set, ttl := c.Flags().String("set", "", "a JSON object with the new fields; null removes one"), ttlFlag(c)
+	ttl := ttlFlag(c)
+	set := c.Flags().String("set", "", "a JSON object that is merged into the record; null removes a field")
+	replace := c.Flags().Bool("replace", false, "give each field exactly its value in --set, without merging")
 	c.MarkFlagsOneRequired("set")
 	c.RunE = env.WithDeadline(onTable(func(ctx context.Context, db *client.DB, t *tables.Table, args []string) error {
-		record, err := tableclient.WriteKey(ctx, db, txops.Op{Op: "table.update", Table: t.Name(), Set: []byte(*set), TTL: *ttl}, values(args))
+		op := txops.Op{Op: "table.update", Table: t.Name(), Set: []byte(*set), TTL: *ttl}
+		if *replace {
+			op.Op = txops.ReplaceFields
+		}
+		record, err := tableclient.WriteKey(ctx, db, op, values(args))
 		if err != nil {
 			return err
 		}

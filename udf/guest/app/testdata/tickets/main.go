@@ -26,6 +26,8 @@ func (s *Seat) Validate() error {
 }
 
 type Order struct {
+	Items map[string]int `json:"items,omitempty"`
+
 	Tenant string `json:"tenant"`
 	ID     string `json:"id"`
 	To     string `json:"to,omitempty"`
@@ -118,6 +120,12 @@ func tour(_ context.Context, tx txn.Tx, _ any) ([]any, error) {
 	refusal, _ := errors.AsType[*app.Refusal](orders.Insert(tx, Order{Tenant: "t", ID: "1"}))
 	many, err2 := orders.GetMany(tx, []any{"t", "1"}, []any{"t", "2"})
 	n, err3 := orders.Count(tx, app.Query{Equal: []any{"t"}})
+	for _, item := range []string{"tea", "cake"} {
+		order, err := orders.ReplaceFields(tx, map[string]any{"items": map[string]int{item: 1}}, "t", "1")
+		if err != nil || len(order.Items) != 1 || order.Items[item] != 1 {
+			return nil, errors.Join(err, errors.New("the items were not replaced"))
+		}
+	}
 	deleted, err4 := orders.Delete(tx, "t", "1")
 	return []any{refusal.Code, many, n, deleted}, errors.Join(err1, err2, err3, err4)
 }
