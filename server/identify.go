@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,7 +40,7 @@ const (
 
 // openDirectory locks the directory and opens the log and the engine.
 func (n *node) openDirectory(context.Context) error {
-	err := n.checkMemory()
+	err := cmp.Or(engine.CheckDependencies(), n.checkMemory())
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -24,7 +25,7 @@ const badgerFormat = 8
 //
 // The discard sequence begins at 0, and nothing is dropped until SetDiscard is called.
 func OpenBadger(o BadgerOptions) (*Badger, error) {
-	if err := o.Validate(); err != nil {
+	if err := cmp.Or(o.Validate(), CheckDependencies()); err != nil {
 		return nil, err
 	}
 	o = o.withDefaults()
