@@ -133,6 +133,9 @@ func (s *sweeper) sift(sieve *lsm.Sieve) (err error) {
 	if !dead {
 		return nil
 	}
+	if err := s.stopOn(s.damage.report(s.synced.forget(s.tree.MaxVersion()))); err != nil {
+		return err
+	}
 	return s.stopOn(s.tree.Replace(sieve.Level, sieve.Table, copies))
 }
 

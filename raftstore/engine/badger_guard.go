@@ -93,7 +93,7 @@ func (g *compactionGuard) onCompacted(compactor int) {
 func (g *compactionGuard) hold(err error) {
 	if err != nil {
 		if g.damage.err() == nil { // damage has stopped the engine already
-			g.damage.log.fail(&BackgroundError{Err: fmt.Errorf("verify the inputs of a compaction: %w", err)})
+			g.damage.log.fail(&BackgroundError{Err: fmt.Errorf("prepare the commit of a compaction: %w", err)})
 		}
 		select {}
 	}

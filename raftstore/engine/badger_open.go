@@ -89,6 +89,9 @@ func (b *Badger) open(o BadgerOptions) error {
 	}
 	b.log.onTablesBegun = func() {
 		guard.hold(guard.onTablesBegun())
+		if tree := guard.tree.Load(); tree != nil { // while Badger opens, it has no discard sequence and drops nothing
+			guard.hold(b.damage.report(b.synced.forget(tree.MaxVersion())))
+		}
 		b.tables.onTablesBegun()
 	}
 	b.log.onCompacted = func(compactor int) {

@@ -39,7 +39,7 @@ func (b *Badger) purge(ctx context.Context, seq ids.Seq, progress func(left int6
 	s := &sweeper{Badger: b, tree: b.tables.pacer.tree, seq: uint64(seq), progress: progress, clean: map[uint64]bool{}}
 	hasRoom := b.hasRoomForFillers()
 	if hasRoom && seq >= markerSeq {
-		// Crash: Sync forgets the flushed logs. If their last writes were dropped first, the next open could report them as lost.
+		// Crash: Sync makes the removal of the flushed logs durable, before the tombstones that hide their records go.
 		if err = b.flush(ctx); err == nil {
 			err = b.Sync()
 		}

@@ -28,13 +28,15 @@ const syncedFile = "SYNCED"
 // Also enforced in badger_load.go and badger_synced_manifest.go.
 //
 // Tests: TestOpenNamesADamagedMemtableLog, TestOpenNamesTheDamagedLogOfAFullMemtable, TestOpenNamesADamagedFlush,
-// TestStaleMarksRaiseNoAlarm, TestOpenNamesAManifestThatLostItsEnd in raftstore/engine.
+// TestStaleMarksRaiseNoAlarm, TestDroppedTombstonesRaiseNoAlarm, TestOpenNamesAManifestThatLostItsEnd in
+// raftstore/engine.
 type syncedLogs struct {
 	dir    string
 	zeroed int // empty records that a crash had left in the MANIFEST before it was opened
 
 	syncing sync.Mutex    // held during sync, so that older marks never replace newer ones; taken before mu
 	stored  []memlog.Mark // guarded by syncing
+	flushed uint64        // guarded by syncing; logs that end at or below this sequence get no mark
 
 	mu struct {
 		sync.Mutex
@@ -112,6 +114,39 @@ func (s *syncedLogs) sync(syncFiles func() error) error {
 	if err := syncFiles(); err != nil || slices.Equal(marks, s.stored) {
 		return err
 	}
+	return s.store(marks)
+}
+
+// forget removes the marks of the logs that end at or below flushed, which is the highest sequence in the tables. It
+// must be called before tables are replaced by others that may lack that sequence, as when they lose their tombstones.
+// The next open would otherwise find a mark above all tables, and report its deleted log as lost.
+//
+// No check is lost with these marks. Memtables are flushed in order, so their logs are in tables, and the MANIFEST has
+// the records of those tables. The MANIFEST's mark is renewed in the same write, so the loss of such a record is noticed.
+// The other marks stay as they are, because their logs are not synced here.
+//
+// Crash: until the marks are written the tables still have the sequence, so the open passes over the old marks.
+func (s *syncedLogs) forget(flushed uint64) error {
+	s.syncing.Lock()
+	defer s.syncing.Unlock()
+	s.flushed = max(s.flushed, flushed)
+	obsolete := func(m memlog.Mark) bool { return m.Log != manifestLog && m.Seq <= s.flushed }
+	if !slices.ContainsFunc(s.stored, obsolete) {
+		return nil
+	}
+
+	manifest, err := s.markManifest()
+	if err != nil {
+		return err
+	}
+	kept := slices.DeleteFunc(slices.Clone(s.stored), func(m memlog.Mark) bool {
+		return m.Log == manifestLog || obsolete(m)
+	})
+	return s.store(append(kept, manifest))
+}
+
+// store replaces the marks durably. REQUIRES: s.syncing.
+func (s *syncedLogs) store(marks []memlog.Mark) error {
 	if err := memlog.WriteMarks(filepath.Join(s.dir, syncedFile), marks); err != nil {
 		return err
 	}
@@ -119,7 +154,8 @@ func (s *syncedLogs) sync(syncFiles func() error) error {
 	return nil
 }
 
-// marks describes the logs that exist, oldest first, and then the MANIFEST, which has the tables of those that are gone.
+// marks describes the logs that exist and are not forgotten, oldest first, and then the MANIFEST, which has the tables
+// of the others. REQUIRES: s.syncing.
 func (s *syncedLogs) marks() (marks []memlog.Mark, err error) {
 	s.mu.Lock()
 	last := maps.Clone(s.mu.last)
@@ -139,7 +175,9 @@ func (s *syncedLogs) marks() (marks []memlog.Mark, err error) {
 		if err := errors.Join(err, f.Close()); err != nil {
 			return nil, err
 		}
-		marks = append(marks, memlog.Mark{Log: uint32(id), Nonce: nonce, Seq: last[id]})
+		if last[id] > s.flushed { // an iterator can keep a log long after its flush
+			marks = append(marks, memlog.Mark{Log: uint32(id), Nonce: nonce, Seq: last[id]})
+		}
 	}
 	manifest, err := s.markManifest()
 	return append(marks, manifest), err

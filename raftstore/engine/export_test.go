@@ -131,3 +131,6 @@ func (b *Badger) LargestUncompressedTable() (size int64) {
 	}
 	return size
 }
+
+// CompactLevel0 runs Badger's compaction of the tables in level 0.
+func (b *Badger) CompactLevel0(t testing.TB) { require.NoError(t, b.compactLevel0(t.Context())) }

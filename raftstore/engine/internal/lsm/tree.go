@@ -145,6 +145,15 @@ func (t *Tree) TableSizes() map[uint64]int64 {
 	return sizes
 }
 
+// MaxVersion returns the highest version in the tables. A compaction moves versions down, and so does this walk, so it
+// misses none that stays in the tree.
+func (t *Tree) MaxVersion() (version uint64) {
+	for _, l := range t.levels {
+		l.each(func(tb *table.Table) { version = max(version, tb.MaxVersion()) })
+	}
+	return version
+}
+
 // SampleVersions returns versions by key, one for every step uncompressed bytes of the keys that fill whole blocks. It covers
 // level 0, and other tables that have more than large bytes or unusually much uncompressed data.
 func (t *Tree) SampleVersions(step, large int64) map[string][]uint64 {
