@@ -5,12 +5,10 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"net"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/base/boottime"
-	"github.com/locuskv/locus/internal/base/machine"
 	"github.com/locuskv/locus/internal/hlc"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/keys"
@@ -62,8 +60,7 @@ func (n *node) assemble(context.Context) error {
 	n.clock = hlc.NewSteadyClock(n.o.machine.Now, n.o.machine.Monotonic, n.o.MaxClockOffset)
 	n.guard = &rpc.Guard{Cluster: n.ident.ClusterID, TLS: !n.o.Insecure, NodeName: n.o.TLSNodeName, AmbiguousCertificate: n.warnAmbiguousCertificate}
 	n.dial = append(n.o.dialOptions(n.creds), rpc.Identify(n.ident.ClusterID)...)
-	direct := machine.Dialer(n.o.machine, net.ParseIP(n.o.DialFrom))
-	n.pool = rpc.NewDetouringPool(rpc.DetourOptions{Dial: direct, Members: n.livingPeers, Log: n.log}, n.dial...)
+	n.pool = rpc.NewDetouringPool(rpc.DetourOptions{Dial: n.o.dialer(), Members: n.livingPeers, Log: n.log}, n.dial...)
 	n.peers = &kvclient.Peers{
 		Self: n.ident.StoreID, Clock: n.clock, Pool: n.pool, Map: n.cmap, Hint: n.gossipAddressOf,
 		Watchdog: n.pool.Watchdog(),

@@ -516,7 +516,12 @@ func (o Options) host() string {
 
 // dialOptions are those of connections to other nodes.
 func (o Options) dialOptions(creds peerCredentials) []grpc.DialOption {
-	return append(rpc.DialOptions(creds.client), grpc.WithContextDialer(machine.Dialer(o.machine, net.ParseIP(o.DialFrom))))
+	return append(rpc.DialOptions(creds.client), grpc.WithContextDialer(o.dialer()))
+}
+
+// dialer makes direct connections to other nodes.
+func (o Options) dialer() rpc.DialFunc {
+	return rpc.LimitDial(machine.Dialer(o.machine, net.ParseIP(o.DialFrom)))
 }
 
 // splitAddress parses host:port with a numeric port.

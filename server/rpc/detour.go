@@ -23,6 +23,8 @@ const (
 	// probeTimeout is how long a ping may take before its path is checked. On a new connection it takes four round trips with
 	// TLS, and nine through a tunnel.
 	probeTimeout = time.Second
+	// handshakeTime is the time that a ping gets for a new connection, when it tries to end a detour.
+	handshakeTime = 2 * time.Second
 	// relayTimeout bounds the search for a relay. A relay gives its own attempt 1.5 s.
 	relayTimeout = 2 * time.Second
 	// checkPause is the least time between two checks of the path to a peer.
@@ -175,7 +177,7 @@ func (p *Pool) check(ctx context.Context, address string, way *path) {
 		// The pings on both paths get time for a handshake. Otherwise a distant peer would fail each one on a new
 		// connection, so its detour would never end, and would change its relay with each check.
 		p.watchdog.Doubt(address)
-		if store, _ := p.members(address); store == 0 || p.answersDirectly(ctx, address, connectTimeout) {
+		if store, _ := p.members(address); store == 0 || p.answersDirectly(ctx, address, handshakeTime) {
 			way = p.take(address, way, &path{})
 		} else if way.unanswered.Load() {
 			way = p.take(address, way, p.findRelay(ctx, address))
@@ -226,6 +228,13 @@ func (p *Pool) answersDirectly(ctx context.Context, address string, handshake ti
 	}
 	defer fresh.Close()
 	return race(ctx, handshake+probeTimeout, []*grpc.ClientConn{pooled, fresh}, func(ctx context.Context, cc *grpc.ClientConn) error {
+		// An established connection gets no time for a handshake. If its late answer ended a detour, the next late ping would
+		// begin another, and each change breaks the calls in progress.
+		if cc.GetState() == connectivity.Ready {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, probeTimeout)
+			defer cancel()
+		}
 		return ping(ctx, cc, grpc.WaitForReady(handshake > 0))
 	}) != nil
 }

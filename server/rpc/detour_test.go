@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
@@ -78,12 +79,12 @@ func (w *detourWorld) dial(ctx context.Context, from *simnet.Host, address strin
 	return from.Dial(ctx, nil, address)
 }
 
-func newDetourWorld(t *testing.T) *detourWorld {
+func newDetourWorld(t *testing.T, creds credentials.TransportCredentials) *detourWorld {
 	w := &detourWorld{t: t, net: simnet.Of(t), self: simnet.Of(t).Host("self")}
 	var members []*testMember
 	for i := range 4 {
 		m := &testMember{host: w.net.Host(fmt.Sprint(i))}
-		m.server = grpc.NewServer(append(ServerOptions(insecure.NewCredentials()), grpc.UnknownServiceHandler(m.unknown))...)
+		m.server = grpc.NewServer(append(ServerOptions(creds), grpc.UnknownServiceHandler(m.unknown))...)
 		listener, err := m.host.Listen("127.0.0.1:0")
 		require.NoError(t, err)
 		m.address = listener.Addr().String()
@@ -108,8 +109,8 @@ func newDetourWorld(t *testing.T) *detourWorld {
 		}
 		return addresses
 	}
-	dial := func(ctx context.Context, address string) (net.Conn, error) { return w.dial(ctx, w.self, address) }
-	options := append(DialOptions(insecure.NewCredentials()), grpc.WithContextDialer(dial))
+	dial := LimitDial(func(ctx context.Context, address string) (net.Conn, error) { return w.dial(ctx, w.self, address) })
+	options := append(DialOptions(creds), grpc.WithContextDialer(dial))
 	w.pool = NewDetouringPool(DetourOptions{Dial: dial, Members: living, Log: slog.New(slog.DiscardHandler)}, options...)
 	t.Cleanup(w.pool.Close)
 	return w
@@ -262,7 +263,7 @@ func TestDetours(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { story(t, newDetourWorld(t)) })
+			synctest.Test(t, func(t *testing.T) { story(t, newDetourWorld(t, insecure.NewCredentials())) })
 		})
 	}
 }

@@ -37,8 +37,13 @@ const (
 	pingAfter   = 10 * time.Second // gRPC's own minimum for clients
 	pingTimeout = 5 * time.Second
 
-	// connectTimeout bounds one attempt to connect, with its handshakes.
-	connectTimeout = 2 * time.Second
+	// connectTimeout bounds one attempt to connect, at both ends. With TLS that takes three round trips, and a link can
+	// work with round trips of up to 2 s (rule L32). No caller relies on this limit to leave a peer that hangs, because an
+	// established connection can hang for even longer. Callers have timeouts of their own, or use the watchdog.
+	connectTimeout = 10 * time.Second
+	// dialTimeout bounds the first of those round trips. TCP repeats an unanswered SYN after ever longer pauses, so a new
+	// attempt finds sooner that a cut link is back.
+	dialTimeout = 2500 * time.Millisecond
 )
 
 // ServerOptions are those of a node's gRPC server.
@@ -56,7 +61,7 @@ func ServerOptions(creds credentials.TransportCredentials) []grpc.ServerOption {
 		grpc.NumStreamWorkers(uint32(runtime.GOMAXPROCS(0))),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingAfter, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingAfter / 2, PermitWithoutStream: true}),
-		grpc.ConnectionTimeout(10*time.Second),
+		grpc.ConnectionTimeout(connectTimeout),
 	)
 }
 
@@ -75,6 +80,18 @@ func DialOptions(creds credentials.TransportCredentials) []grpc.DialOption {
 		// Addresses come from the cluster map alone: no proxy and no service config from DNS may change them.
 		grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(),
+	}
+}
+
+// DialFunc makes a direct connection.
+type DialFunc = func(ctx context.Context, address string) (net.Conn, error)
+
+// LimitDial returns a dialer that gives up on a silent address before the attempt to connect does.
+func LimitDial(dial DialFunc) DialFunc {
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+		defer cancel()
+		return dial(ctx, address)
 	}
 }
 
