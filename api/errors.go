@@ -84,6 +84,18 @@ var (
 	ErrKeyExpired = errors.New("locus: the automatic idempotency key has expired: it is not known whether an earlier request with it took effect")
 )
 
+// KeyExpiredError says for how long an automatic idempotency key has been refused. errors.Is(err, ErrKeyExpired) holds.
+type KeyExpiredError struct {
+	// For is the least time for which the clocks of all nodes have been past the key's deadline. No request with the key
+	// that was sent within this time has taken effect.
+	For time.Duration
+}
+
+func (e *KeyExpiredError) Error() string { return ErrKeyExpired.Error() }
+
+// Is makes the error match ErrKeyExpired.
+func (e *KeyExpiredError) Is(target error) bool { return target == ErrKeyExpired }
+
 // NotOneGroupError says which key is not in the group of the write or call. errors.Is(err, ErrNotOneGroup) holds.
 type NotOneGroupError struct {
 	Key   []byte // user key, cut at MaxErrorBytes

@@ -144,6 +144,8 @@ func dataError(err error) *locuspb.Error {
 			Code: uint32(CodeFuelExhausted), What: e.Function, Limit: int64(e.Bound), Got: int64(e.Limit), Message: e.Step, Value: []byte(e.Log),
 			Exists: e.OnKey,
 		}
+	case *KeyExpiredError:
+		return &locuspb.Error{Code: uint32(CodeKeyExpired), Got: int64(e.For)}
 	case *NotOneGroupError:
 		return &locuspb.Error{Code: uint32(CodeNotOneGroup), Key: e.Key, Value: e.Group, Message: e.Rule}
 	case *PermissionError:
@@ -276,6 +278,9 @@ func fromProto(m *locuspb.Error, causes int) error {
 	}
 	if Code(m.Code) == CodeFuelExhausted && m.What != "" {
 		return &FuelError{Function: m.What, Limit: uint64(m.Got), Bound: time.Duration(m.Limit), Step: m.Message, Log: Text(string(m.Value)), OnKey: m.Exists}
+	}
+	if Code(m.Code) == CodeKeyExpired && m.Got > 0 {
+		return &KeyExpiredError{For: time.Duration(m.Got)}
 	}
 	if Code(m.Code) == CodeNotOneGroup && len(m.Key) > 0 {
 		return &NotOneGroupError{Key: m.Key, Group: m.Value, Rule: m.Message}

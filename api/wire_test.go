@@ -112,6 +112,7 @@ var wire = []struct {
 	{34, &UserNotFoundError{Name: "alice"}, codes.NotFound},
 	{35, ErrKeyReused, codes.FailedPrecondition},
 	{36, ErrKeyExpired, codes.FailedPrecondition},
+	{36, &KeyExpiredError{For: time.Minute}, codes.FailedPrecondition},
 }
 
 // cross marshals a message and unmarshals it, as sender and receiver do.

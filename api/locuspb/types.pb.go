@@ -1728,7 +1728,8 @@ type Error struct {
 	What string `protobuf:"bytes,9,opt,name=what,proto3" json:"what,omitempty"`
 	// Limit; DiskFull: the bytes that must stay free; ClockOffset, FuelExhausted: the maximum in nanoseconds
 	Limit int64 `protobuf:"varint,10,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Limit; DiskFull: the bytes that are free; FuelExhausted: the maximum in instructions
+	// Limit; DiskFull: the bytes that are free; FuelExhausted: the maximum in instructions;
+	// KeyExpired: the nanoseconds for which the key has been refused
 	Got          int64  `protobuf:"varint,11,opt,name=got,proto3" json:"got,omitempty"`
 	Value        []byte `protobuf:"bytes,12,opt,name=value,proto3" json:"value,omitempty"`                                    // ConditionFailed: current value; Function, FuelExhausted, Limit, Permission: log lines
 	Exists       bool   `protobuf:"varint,13,opt,name=exists,proto3" json:"exists,omitempty"`                                 // ConditionFailed: whether the key exists; FunctionNotFound: whether it has versions, of which none is active; FuelExhausted: whether it was a call on a key

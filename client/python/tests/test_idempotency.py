@@ -3,7 +3,7 @@
 import re
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 from conftest import PATIENCE, Node
@@ -21,7 +21,7 @@ def expect(node: Node, action: Callable[[], object], *attempts: tuple[int | None
         for deadline, code in attempts:
             call = node.receive("/v1/")
             match = re.fullmatch(r"locus-until-(\d+)-.{36}", call.handler.headers["Idempotency-Key"])
-            call.answer(None if code == "ok" else {"code": code, "message": ""}, STATUSES[code])
+            call.answer(None if code == "ok" else {"code": code, "message": "", "expired_ms": 5000}, STATUSES[code])
             assert (match and int(match[1]) / 1000) == deadline
         done.result(PATIENCE)
 
@@ -53,6 +53,25 @@ def test_expired_key_is_replaced_only_if_nothing_took_effect(node: Node, db: Loc
     with pytest.raises(OutcomeUnknownError):
         expect(node, lambda: write(db, "locus-until-5000-" + 36 * "x"), (5, EXPIRED))
     expect(node, lambda: write(db), (90, EXPIRED), (None, "ok"))
+    expect(node, lambda: write(db), (None, "ok"))
+
+
+@pytest.mark.parametrize(
+    ("clock", "details"),
+    [("locuskv._retry.now", {"expired_ms": 5000}), ("time.time", {"expired_ms": 5000}), ("time.time", {})],
+)
+def test_key_that_may_have_expired_during_its_attempt_is_not_replaced(
+    node: Node, db: Locus, monkeypatch: pytest.MonkeyPatch, clock: str, details: dict[str, int]
+) -> None:
+    """A proxy may have sent the write once before the deadline, where it took effect, and once after it."""
+    with ThreadPoolExecutor() as threads:
+        done = threads.submit(write, db)
+        call = node.receive("/v1/")
+        monkeypatch.setattr(clock, lambda: 1e9 + 6)
+        call.answer({"code": EXPIRED, "message": "", **details}, STATUSES[EXPIRED])
+        if not wait([done], PATIENCE).done:  # Otherwise the repeated write would wait for ever.
+            node.receive("/v1/").answer(None, 200)
+    assert isinstance(done.exception(), OutcomeUnknownError)
     expect(node, lambda: write(db), (None, "ok"))
 
 

@@ -28,6 +28,8 @@ export class Attempt {
   uncertain = false;
   /** How many milliseconds the node has asked the client to wait. */
   retryAfter = 0;
+  /** For how many milliseconds the nodes have been refusing the idempotency key, if the response says so. */
+  expiredFor = 0;
   readonly #outgoing: http.ClientRequest;
   readonly #response: Promise<http.IncomingMessage>;
   readonly #unlisten: () => void;
@@ -71,7 +73,9 @@ export class Attempt {
     const status = this.#incoming?.statusCode ?? 0;
     this.#emitWarnings();
     if (status < 300) return body;
-    const error = errorOf({ ...errorBodyOf(body.toString(), this.node, status), status });
+    const fields = errorBodyOf(body.toString(), this.node, status);
+    const error = errorOf({ ...fields, status });
+    this.expiredFor = fields.expired_ms ?? 0;
     this.uncertain = status >= 500 && ["outcome_unknown", "internal", "bad_response"].includes(error.code);
     this.retryAfter = 1000 * Number(this.headers["retry-after"]) || 0;
     throw error;

@@ -14,6 +14,7 @@ export interface ErrorBody {
   function_code?: number | bigint;
   data?: unknown;
   log?: string;
+  expired_ms?: number;
 }
 
 /** A failure of a request. An argument that cannot be sent at all is a TypeError or a RangeError instead. */

@@ -3,6 +3,20 @@ import type { Attempt } from "./attempt.js";
 
 const minute = 60_000;
 
+/** One moment by both local clocks. */
+interface Moment {
+  monotonic: number;
+  wall: number;
+}
+
+/**
+ * Returns the most milliseconds that may have passed since a moment. The monotonic clock may stand still while the
+ * machine is suspended, and the wall clock may jump.
+ */
+export function since({ monotonic, wall }: Moment): number {
+  return Math.max(performance.now() - monotonic, Math.abs(Date.now() - wall));
+}
+
 /**
  * Makes the automatic idempotency keys. A key names the time until which the nodes keep its outcome, and after which they
  * refuse it. That time is by their clock, so the local clocks only measure the age of the last Date header.
@@ -13,9 +27,8 @@ export class AutomaticKeys {
 
   /** Returns the key of a call that may last so many milliseconds. In doubt it names no time, and is kept for an hour. */
   next(duration: number): string {
-    const { date, monotonic, wall } = this.#seen;
-    // The monotonic clock may stand still while the machine is suspended, and the wall clock may jump.
-    const age = Math.max(performance.now() - monotonic, Math.abs(Date.now() - wall));
+    const { date } = this.#seen;
+    const age = since(this.#seen);
     if (Number.isNaN(date) || age > minute || duration > 45 * minute) return randomUUID();
     return `locus-until-${Math.ceil(date + age + duration + minute)}-${randomUUID()}`;
   }

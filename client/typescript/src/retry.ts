@@ -1,6 +1,6 @@
 import type { Attempt } from "./attempt.js";
 import { errorOf, LocusError, UnavailableError } from "./errors.js";
-import type { AutomaticKeys } from "./idempotency.js";
+import { type AutomaticKeys, since } from "./idempotency.js";
 import { type Signals, sleep } from "./waiting.js";
 
 /** The errors that a node keeps under an idempotency key. Only they prove that no copy of a write takes effect. */
@@ -29,6 +29,7 @@ interface Policy {
 /** The state of one call across its attempts. It decides whether to try again, and what is known of the outcome. */
 export class Retry {
   readonly signals: Signals;
+  readonly #began = { monotonic: performance.now(), wall: Date.now() };
   #deadline = 0;
   #failures = 0;
   #timeouts = 0;
@@ -84,8 +85,10 @@ export class Retry {
     if (error.code === "replaced") return;
     const { keys, idempotencyKey } = this.policy;
     if (error.code === "request_id_expired" && keys && idempotencyKey?.startsWith("locus-until-") && !this.#uncertain) {
-      // No attempt can have taken effect, so the write begins again, under a key that names no time.
       keys.distrust();
+      // A proxy may have sent this attempt twice, and the first copy may have taken effect before the key expired.
+      if (attempt.expiredFor <= since(this.#began)) throw this.conclude(error);
+      // The key had expired before the call began, so the nodes refuse every copy. The write can begin again.
       this.policy.idempotencyKey = keys.next(Infinity);
       return this.check(errorOf({ code: "timeout", message: "the write did not reach a node in time" }));
     }

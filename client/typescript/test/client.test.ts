@@ -359,21 +359,25 @@ test("subscriptions take no slots, and end with close, their signal or their cli
 
 const onKey = { keyspace: "default", key: "k" };
 
-/** Returns a client that has learned the time of a node in 1970, the deadlines of its keys, and the node's next errors. */
+/**
+ * Returns a client that has learned the time of a node in 1970, the deadlines of its keys, and the node's next errors.
+ * `details` has the further fields of those errors.
+ */
 async function datedClient(t: TestContext) {
   for (const clock of [performance, Date]) t.mock.method(clock, "now", () => 1e12);
   const deadlines: (number | "none")[] = [];
   const errors: string[] = [];
+  const details: { expired_ms?: number } = { expired_ms: 5000 };
   const url = await serve(t, (_, __, response) => {
     deadlines.push(Number(/^locus-until-(\d+)-.{36}$/.exec(String(response.req.headers["idempotency-key"]))?.[1]) || "none");
     const code = errors.shift();
     response.writeHead(code ? (code === "internal" ? 500 : 410) : 200, { date: new Date(0).toUTCString() });
-    return code ? JSON.stringify({ code, message: "" }) : grant(600_000);
+    return code ? JSON.stringify({ code, message: "", ...details }) : grant(600_000);
   });
   const db = new Locus(url);
   await db.call("f", 1, onKey);
   assert.deepEqual(deadlines.splice(0), ["none"]);
-  return { db, deadlines, errors };
+  return { db, deadlines, errors, details };
 }
 
 test("an automatic key names the end of its call by the node's clock, unless that is in doubt", async (t) => {
@@ -397,6 +401,24 @@ test("an expired key is replaced only if no attempt can have taken effect", asyn
   await db.call("f", 1, onKey);
   assert.deepEqual(deadlines, [90_000, 90_000, 5, 90_000, "none", "none"]);
 });
+
+// A proxy may have sent the write once before the deadline, where it took effect, and once after it.
+for (const [name, clock, expiredMs] of [
+  ["the deadline has passed during the attempt", performance, 5000],
+  ["the deadline has passed while the machine was suspended", Date, 5000],
+  ["the node does not say when the key has expired", performance, undefined],
+] as const) {
+  test(`an expired key is not replaced if ${name}`, async (t) => {
+    const { db, deadlines, errors, details } = await datedClient(t);
+    if (expiredMs) details.expired_ms = expiredMs;
+    else delete details.expired_ms;
+    errors.push("request_id_expired");
+    clock.now = () => 1e12 + 6000 * deadlines.length;
+    await assert.rejects(db.call("f", 1, onKey), { code: "request_id_expired", outcome: "unknown" });
+    await db.call("f", 1, onKey);
+    assert.deepEqual(deadlines, [90_000, "none"]);
+  });
+}
 
 test("a call without a keyspace cannot write, so its outcome is never unknown", async (t) => {
   const { db, errors } = await datedClient(t);

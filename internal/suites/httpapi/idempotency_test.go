@@ -135,7 +135,11 @@ func TestB9AutomaticKeys(t *testing.T) {
 		require.Equal(t, `200 "114"`, node.keyed(t, automatic, read, ""))
 		time.Sleep(90 * time.Second)
 		for i, w := range writes {
-			require.Contains(t, node.keyed(t, fmt.Sprint(automatic, i), w[0], w[1]), `409 {"code":"request_id_expired"`, w)
+			refusal := node.keyed(t, fmt.Sprint(automatic, i), w[0], w[1])
+			require.Contains(t, refusal, `409 {"code":"request_id_expired"`, w)
+			// The deadline was a minute ago, and the clocks may differ by a second. A client that began the write 90 s ago
+			// must not get a longer time, or it would repeat the write under a new key.
+			require.Regexp(t, `"expired_ms":59\d{3}\b`, refusal, w)
 		}
 		require.Equal(t, `200 ""`, node.keyed(t, "own", read, ""))
 		require.Equal(t, "114", valueOf(t, ks, "stock"))

@@ -130,6 +130,8 @@ type failure struct {
 	User    string `json:"user,omitempty"`
 	Needs   string `json:"needs,omitempty"`
 	Command string `json:"command,omitempty"`
+	// ExpiredMs is for how long an automatic idempotency key has been refused (rule B9).
+	ExpiredMs int64 `json:"expired_ms,omitempty"`
 }
 
 func failureOf(err error) failure {
@@ -140,6 +142,9 @@ func failureOf(err error) failure {
 	}
 	if refusal, ok := errors.AsType[*txops.Refusal](err); ok {
 		body.Index = refusal.Index
+	}
+	if expired, ok := errors.AsType[*api.KeyExpiredError](err); ok {
+		body.ExpiredMs = expired.For.Milliseconds()
 	}
 	if f := (*client.FunctionError)(nil); errors.As(err, &f) {
 		if body.FunctionCode = f.Code; json.Valid([]byte(f.Data)) {

@@ -34,6 +34,12 @@ def now() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic()
 
 
+def _since(monotonic: float, wall: float) -> float:
+    """Returns the most seconds that may have passed since a moment, which is given by both local clocks."""
+    # The monotonic clock may stand still while the machine is suspended, and the wall clock may jump.
+    return max(now() - monotonic, abs(time.time() - wall))
+
+
 def backoff(failures: int) -> float:
     """Returns a random pause, whose limit doubles with each failure from 20 ms to about a second."""
     return random.uniform(0, 0.01 * 2 ** min(failures, 7))
@@ -78,8 +84,7 @@ class AutomaticKeys:
     def next(self, duration: float) -> str:
         """Returns the key of a call that may last so many seconds. In doubt it names no time, and lasts an hour."""
         date, monotonic, wall = self._seen
-        # The monotonic clock may stand still while the machine is suspended, and the wall clock may jump.
-        age = max(now() - monotonic, abs(time.time() - wall))
+        age = _since(monotonic, wall)
         if age > _MINUTE or duration > 45 * _MINUTE:
             return str(uuid4())
         return f"locus-until-{math.ceil(1000 * (date + age + duration + _MINUTE))}-{uuid4()}"
@@ -166,6 +171,7 @@ class Attempts:
 
     def __init__(self, request: Request, nodes: Nodes, timeouts: Timeouts) -> None:
         self.deadline = now() + timeouts.total
+        self._created = now(), time.time()
         self._began = now()  # of the last attempt
         self._wait_left = request.wait
         self._request = request
@@ -195,8 +201,12 @@ class Attempts:
         error = failure.error
         expires = self._request.needs_key and self._request.headers["Idempotency-Key"].startswith("locus-until-")
         if error.code == "request_id_expired" and expires and not self._uncertain:
-            # No attempt can have taken effect, so the write begins again, under a key that names no time.
             self._nodes.keys.distrust()
+            # A proxy may have sent this attempt twice, and the first copy may have taken effect before the key expired.
+            if error.details.get("expired_ms", 0) <= 1000 * _since(*self._created):
+                self._uncertain = True
+                self.give_up(error)
+            # The key had expired before the call began, so the nodes refuse every copy. The write can begin again.
             self._request.headers["Idempotency-Key"] = str(uuid4())
             if now() >= self.deadline:
                 self.give_up(UnavailableError("the write did not reach a node in time", "timeout"))
