@@ -22,5 +22,6 @@ func TestOpensReleased(t *testing.T) {
 		"format7/killed", "format8/killed", "format9/killed", "format10/killed", "format11/killed", "format11/4295ca58",
 		"format12/killed", "format13/killed", "format14/killed", "format15/killed", "format14/dd860307", "format15/dd860307",
 		"format16/killed", "format17/killed", "format18/killed", "format19/killed", "format20/killed",
+		"format16/fd907e0f", "format17/fd907e0f", "format18/fd907e0f", "format19/fd907e0f", "format20/fd907e0f",
 	)
 }

@@ -33,7 +33,7 @@ import (
 // TestOpensOldAndRecentData is the short form of TestOpensReleased.
 func TestOpensOldAndRecentData(t *testing.T) {
 	t.Parallel()
-	testOpens(t, "released/killed", "format15/dd860307")
+	testOpens(t, "released/killed", "format18/fd907e0f")
 }
 
 // testOpens opens data directories from testdata, checks their contents, and upgrades them.
@@ -135,7 +135,11 @@ func testOpens(t *testing.T, directories ...string) {
 				_, err = db.Keyspace("carts").Put(ctx, []byte("ann/3"), []byte("fig"))
 				require.NoError(t, err)
 				want := listing(t, db)
-				if !strings.HasPrefix(how, fmt.Sprintf("format%d/", version.Supported)) {
+				latest := strings.HasPrefix(how, fmt.Sprintf("format%d/", version.Supported))
+				if strings.HasSuffix(how, "fd907e0f") { // it began all its clusters at version 20
+					latest = version.Supported == version.Erasure
+				}
+				if !latest {
 					require.Error(t, n.gate.Refuse(version.Supported), "a new program alone does not raise the version")
 				}
 				eventually(t, "the upgrade begins", func() bool { return db.FinishUpgrade(ctx) == nil })

@@ -37,7 +37,7 @@ func run(t *testing.T, dir string, command ...string) string {
 }
 
 // compile builds files of a release's suite against the packages of this tree, as if they were in a directory of it. The
-// internal packages that support the suites come from the release too, because their paths are not stable.
+// internal packages that support the suites come from the release too, if this tree has them under other paths.
 func compile(t *testing.T, into, sources, suite string, patterns ...string) (executable string) {
 	added := map[string]string{}
 	add := func(into, pattern string) {
@@ -66,6 +66,7 @@ func TestReleasedClients(t *testing.T) {
 	testflag.Program(t, "micromamba")
 	eachRelease(t, func(t *testing.T, _ clustertest.Release, sources string) {
 		run(t, sources, "git", "init") // the script asks Git for the clients' files
+		run(t, sources, "git", "add", "package.json", "client")
 		clients, suite := filepath.Join(t.TempDir(), "clients"), filepath.Join(sources, "client/internal/conformance")
 		run(t, sources, ".ci/clients", clients)
 		tests := compile(t, "./testdata/clients", sources, suite, "*.go")
@@ -90,7 +91,10 @@ func TestReleasedGoRustAndC(t *testing.T) {
 func TestReleasedTypeScript(t *testing.T) {
 	testflag.Program(t, "npm")
 	eachRelease(t, func(t *testing.T, r clustertest.Release, sources string) {
-		suite := filepath.Join(sources, "cmd/locus/internal/jsbuild")
+		suite := filepath.Join(sources, "cmd/locus/internal/build/jsbuild")
+		if r.Commit == "dd860307" {
+			suite = filepath.Join(sources, "cmd/locus/internal/jsbuild")
+		}
 		tests := compile(t, "./testdata/typescript", sources, suite, "engine.go", "adapter.wasm", "main_test.go", "sdk_test.go")
 		require.Contains(t, run(t, suite, tests, "-test.v", "-builder", r.Binary(t)), "--- PASS: TestProcedures ")
 	})

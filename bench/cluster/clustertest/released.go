@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// Release is a release whose nodes and clients must work together with those of this tree.
+// Release is a release whose nodes and clients must work together with those of this tree. Building one takes minutes, so
+// its methods skip the test unless it is the newest release, or LOCUS_ALL_RELEASES is 1.
 type Release struct {
 	Commit  string
 	Version uint32 // the highest cluster version that it supports
@@ -16,7 +17,7 @@ type Release struct {
 
 // Releases returns all releases, oldest first. Each also has a heading in the changelog.
 func Releases() []Release {
-	return []Release{{"7b1e193", 1}, {"8f724f84", 6}, {"4295ca58", 11}, {"dd860307", 15}}
+	return []Release{{"7b1e193", 1}, {"8f724f84", 6}, {"4295ca58", 11}, {"dd860307", 15}, {"fd907e0f", 20}}
 }
 
 // Released returns the path of the locus binary of the first release.
@@ -49,6 +50,7 @@ func RoomyDir(t testing.TB) string {
 // the user's cache directory. If the history is missing, as in a shallow clone, the test is skipped.
 func (r Release) Binary(t testing.TB) (path string) {
 	t.Helper()
+	r.skipIfOld(t)
 	err := withCached("locus-"+r.Commit, func(cached string) {
 		path = cached
 		if _, err := os.Stat(path); err == nil {
@@ -76,6 +78,7 @@ func (r Release) Program(t testing.TB, command string) string {
 // Unpack returns a temporary directory with the sources of the release.
 func (r Release) Unpack(t testing.TB) string {
 	t.Helper()
+	r.skipIfOld(t)
 	sources := t.TempDir()
 	archive := filepath.Join(sources, "sources.tar")
 	if out, err := exec.Command("git", "-C", moduleRoot(t), "archive", "-o", archive, r.Commit).CombinedOutput(); err != nil {
@@ -85,6 +88,14 @@ func (r Release) Unpack(t testing.TB) string {
 		t.Fatalf("unpacking the released sources: %v\n%s", err, out)
 	}
 	return sources
+}
+
+func (r Release) skipIfOld(t testing.TB) {
+	t.Helper()
+	all := Releases()
+	if r != all[len(all)-1] && os.Getenv("LOCUS_ALL_RELEASES") != "1" {
+		t.Skipf("%s is not the newest release; set LOCUS_ALL_RELEASES=1 to test it", r.Commit)
+	}
 }
 
 // buildReleased compiles a release's own packages without inlining, which takes 60% of the time. Its dependencies keep

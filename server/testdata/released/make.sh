@@ -22,7 +22,8 @@
 # table's field as a time. make.sh BINARY ../format17 has instead a view, and a table with an index on an array.
 # make.sh BINARY ../format18 has instead an app with two sales. make.sh BINARY ../format19 has instead a table that is
 # strictly bound to a region, and rules for the system range. make.sh BINARY ../format20 has instead compressed tables, an
-# audited keyspace, a completed erasure and a running one.
+# audited keyspace, a completed erasure and a running one. format16/fd907e0f to format20/fd907e0f are the killed directories
+# of these five runs with the binary of that release, so all are at version 20.
 set -euo pipefail
 binary=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"

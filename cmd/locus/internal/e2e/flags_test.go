@@ -31,7 +31,7 @@ func TestReleasedCommands(t *testing.T) {
 	}
 	paths, err := filepath.Glob("testdata/commands-*.txt")
 	require.NoError(t, err)
-	require.GreaterOrEqual(t, len(paths), 4)
+	require.GreaterOrEqual(t, len(paths), 5)
 	for _, path := range paths {
 		released, err := os.ReadFile(path)
 		require.NoError(t, err)

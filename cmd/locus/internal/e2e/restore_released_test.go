@@ -10,12 +10,13 @@ import (
 
 // TestReleasedBackup restores backups that the binaries of releases have made, with and without encryption. They have a
 // keyspace with groups and two ranges, and a hash-partitioned one with two records that expire. One of them has expired.
-// From 4295ca58 on, they also have a schedule and a user. Those of dd860307 are continuous, and have a protected table
-// whose second row is only in a segment of changes.
+// From 4295ca58 on, they also have a schedule and a user. From dd860307 on, they are continuous, and have a protected
+// table whose second row is only in a segment of changes. Those of fd907e0f also have an app with two sales.
 func TestReleasedBackup(t *testing.T) {
 	t.Parallel()
 	for commit, expires := range map[string]string{
 		"8f724f84": "2126-12-03T11:32:", "4295ca58": "2126-12-06T05:12:", "dd860307": "2126-12-08T16:",
+		"fd907e0f": "2126-12-11T04:17:",
 	} {
 		dir := "testdata/backup-" + commit + "/"
 		for _, repo := range [][]string{{dir + "plain"}, {dir + "encrypted", "--key-file", dir + "key"}} {
@@ -37,9 +38,13 @@ func TestReleasedBackup(t *testing.T) {
 					require.Regexp(t, `cron +0 0 29 2 \*\nstate +paused`, locus(t, env, "job", "show", "daily").out)
 					require.Contains(t, locus(t, env, "user", "show", "ann").out, `read on prefix "ann/" of keyspace "orders"`)
 				}
-				if commit == "dd860307" {
+				if commit == "dd860307" || commit == "fd907e0f" {
 					require.Regexp(t, `(?s)"ann".*"bob"`, locus(t, env, "table", "scan", "users", "--index", "by-name", "-o", "json").out)
 					require.Contains(t, locus(t, env, "put", "-k", "users", "k", "v").err, "protected table")
+				}
+				if commit == "fd907e0f" { // the app's code is restored too, and finds its rows
+					locus(t, env, "fn", "call", "tickets:sell-seats", `{"tenant":0,"seat":2,"buyer":"eve"}`).is(t, "false\n")
+					locus(t, env, "fn", "call", "tickets:sell-seats", `{"tenant":0,"seat":3,"buyer":"eve"}`).is(t, "true\n")
 				}
 			})
 		}
