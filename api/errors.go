@@ -86,8 +86,8 @@ var (
 
 // KeyExpiredError says for how long an automatic idempotency key has been refused. errors.Is(err, ErrKeyExpired) holds.
 type KeyExpiredError struct {
-	// For is the least time for which the clocks of all nodes have been past the key's deadline. No request with the key
-	// that was sent within this time has taken effect.
+	// For is the least time for which the clocks of all nodes have been past the key's deadline. No request with the
+	// key that was sent within this time has taken effect.
 	For time.Duration
 }
 

@@ -40,10 +40,10 @@ const outcomeKept = time.Hour
 // because the next leaseholder might not know deadlines.
 //
 // A refusal does not show that no copy has taken effect, even to a client that has sent only one, because a proxy may
-// have sent the request twice. So it says for how long all clocks have been past the deadline. A client gives the write a
-// new key only if it made the old one within that time. Every copy was then evaluated after the deadline, and the copies
-// that are still under way will be too, so all are refused. The client compares two durations, and needs no right clock.
-// A node of an earlier release gives no time, and the client then reports an unknown outcome.
+// have sent the request twice. So it says for how long all clocks have been past the deadline. A client gives the write
+// a new key only if it made the old one within that time. Every copy was then evaluated after the deadline, and the
+// copies that are still under way will be too, so all are refused. The client compares two durations, and needs no
+// right clock. A node of an earlier release gives no time, and the client then reports an unknown outcome.
 //
 // Without it: a copy of a write waits in a proxy until its outcome has been deleted, and then takes effect again, or
 // its refusal makes the client repeat the write under a new key.
@@ -71,7 +71,8 @@ func (b *batch) answerKeyed(c *command) bool {
 	if rec == nil {
 		left := timeLeft(k, b.entry.TS)
 		if left <= 0 {
-			// This clock may be ahead by the maximum offset, and that of an earlier copy's leaseholder behind by as much.
+			// This clock may be ahead by the maximum offset, and that of an earlier copy's leaseholder behind by as
+			// much.
 			expired := &api.KeyExpiredError{For: -left - 2*b.q.r.store.clock.MaxOffset()}
 			b.addAnswer(c, &locuspb.Response{Error: api.ToProto(expired)})
 		}

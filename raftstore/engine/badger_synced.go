@@ -122,8 +122,8 @@ func (s *syncedLogs) sync(syncFiles func() error) error {
 // The next open would otherwise find a mark above all tables, and report its deleted log as lost.
 //
 // No check is lost with these marks. Memtables are flushed in order, so their logs are in tables, and the MANIFEST has
-// the records of those tables. The MANIFEST's mark is renewed in the same write, so the loss of such a record is noticed.
-// The other marks stay as they are, because their logs are not synced here.
+// the records of those tables. The MANIFEST's mark is renewed in the same write, so the loss of such a record is
+// noticed. The other marks stay as they are, because their logs are not synced here.
 //
 // Crash: until the marks are written the tables still have the sequence, so the open passes over the old marks.
 func (s *syncedLogs) forget(flushed uint64) error {

@@ -13,8 +13,9 @@ import (
 	"github.com/locuskv/locus/raftstore/engine"
 )
 
-// A memtable that ends in tombstones is flushed, and a compaction drops them. No table then has the sequence up to which
-// the log was synced. If the mark of that log remains, the next open takes the log for lost and refuses the directory.
+// A memtable that ends in tombstones is flushed, and a compaction drops them. No table then has the sequence up to
+// which the log was synced. If the mark of that log remains, the next open takes the log for lost and refuses the
+// directory.
 func TestDroppedTombstonesRaiseNoAlarm(t *testing.T) {
 	const last = 60
 	for name, story := range map[string]struct {

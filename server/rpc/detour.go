@@ -228,8 +228,8 @@ func (p *Pool) answersDirectly(ctx context.Context, address string, handshake ti
 	}
 	defer fresh.Close()
 	return race(ctx, handshake+probeTimeout, []*grpc.ClientConn{pooled, fresh}, func(ctx context.Context, cc *grpc.ClientConn) error {
-		// An established connection gets no time for a handshake. If its late answer ended a detour, the next late ping would
-		// begin another, and each change breaks the calls in progress.
+		// An established connection gets no time for a handshake. If its late answer ended a detour, the next late ping
+		// would begin another, and each change breaks the calls in progress.
 		if cc.GetState() == connectivity.Ready {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(ctx, probeTimeout)

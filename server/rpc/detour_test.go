@@ -109,7 +109,9 @@ func newDetourWorld(t *testing.T, creds credentials.TransportCredentials) *detou
 		}
 		return addresses
 	}
-	dial := LimitDial(func(ctx context.Context, address string) (net.Conn, error) { return w.dial(ctx, w.self, address) })
+	dial := LimitDial(func(ctx context.Context, address string) (net.Conn, error) {
+		return w.dial(ctx, w.self, address)
+	})
 	options := append(DialOptions(creds), grpc.WithContextDialer(dial))
 	w.pool = NewDetouringPool(DetourOptions{Dial: dial, Members: living, Log: slog.New(slog.DiscardHandler)}, options...)
 	t.Cleanup(w.pool.Close)

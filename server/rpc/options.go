@@ -38,11 +38,11 @@ const (
 	pingTimeout = 5 * time.Second
 
 	// connectTimeout bounds one attempt to connect, at both ends. With TLS that takes three round trips, and a link can
-	// work with round trips of up to 2 s (rule L32). No caller relies on this limit to leave a peer that hangs, because an
-	// established connection can hang for even longer. Callers have timeouts of their own, or use the watchdog.
+	// work with round trips of up to 2 s (rule L32). No caller relies on this limit to leave a peer that hangs, because
+	// an established connection can hang for even longer. Callers have timeouts of their own, or use the watchdog.
 	connectTimeout = 10 * time.Second
-	// dialTimeout bounds the first of those round trips. TCP repeats an unanswered SYN after ever longer pauses, so a new
-	// attempt finds sooner that a cut link is back.
+	// dialTimeout bounds the first of those round trips. TCP repeats an unanswered SYN after ever longer pauses, so a
+	// new attempt finds sooner that a cut link is back.
 	dialTimeout = 2500 * time.Millisecond
 )
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// Release is a release whose nodes and clients must work together with those of this tree. Building one takes minutes, so
-// its methods skip the test unless it is the newest release, or LOCUS_ALL_RELEASES is 1.
+// Release is a release whose nodes and clients must work together with those of this tree. Building one takes minutes,
+// so its methods skip the test unless it is the newest release, or LOCUS_ALL_RELEASES is 1.
 type Release struct {
 	Commit  string
 	Version uint32 // the highest cluster version that it supports

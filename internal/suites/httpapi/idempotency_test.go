@@ -137,8 +137,8 @@ func TestB9AutomaticKeys(t *testing.T) {
 		for i, w := range writes {
 			refusal := node.keyed(t, fmt.Sprint(automatic, i), w[0], w[1])
 			require.Contains(t, refusal, `409 {"code":"request_id_expired"`, w)
-			// The deadline was a minute ago, and the clocks may differ by a second. A client that began the write 90 s ago
-			// must not get a longer time, or it would repeat the write under a new key.
+			// The deadline was a minute ago, and the clocks may differ by a second. A client that began the write 90 s
+			// ago must not get a longer time, or it would repeat the write under a new key.
 			require.Regexp(t, `"expired_ms":59\d{3}\b`, refusal, w)
 		}
 		require.Equal(t, `200 ""`, node.keyed(t, "own", read, ""))

@@ -43,8 +43,9 @@ func TestReleasedBackup(t *testing.T) {
 					require.Contains(t, locus(t, env, "put", "-k", "users", "k", "v").err, "protected table")
 				}
 				if commit == "fd907e0f" { // the app's code is restored too, and finds its rows
-					locus(t, env, "fn", "call", "tickets:sell-seats", `{"tenant":0,"seat":2,"buyer":"eve"}`).is(t, "false\n")
-					locus(t, env, "fn", "call", "tickets:sell-seats", `{"tenant":0,"seat":3,"buyer":"eve"}`).is(t, "true\n")
+					const sell = "tickets:sell-seats"
+					locus(t, env, "fn", "call", sell, `{"tenant":0,"seat":2,"buyer":"eve"}`).is(t, "false\n")
+					locus(t, env, "fn", "call", sell, `{"tenant":0,"seat":3,"buyer":"eve"}`).is(t, "true\n")
 				}
 			})
 		}
