@@ -152,7 +152,7 @@ func TestC10ExpiryEvents(t *testing.T) {
 		page := n.readChanges(testRange, req).page()
 		require.True(t, page.Expiries)
 		require.Len(t, page.Changes, 6)
-		require.Equal(t, "old l", string(page.Changes[3].Previous), "rule W9")
+		require.Equal(t, "old l", string(page.Changes[3].Previous), "rule W12")
 		require.Equal(t, page.Changes[2].Expires, page.Changes[3].PreviousExpired)
 		for i, gone := range page.Changes[4:] {
 			written := page.Changes[i]

@@ -95,7 +95,7 @@ type ChangesRequest struct {
 	Previous   bool          `protobuf:"varint,9,opt,name=previous,proto3" json:"previous,omitempty"`                        // send the values that the changes have replaced
 	AnyReplica bool          `protobuf:"varint,10,opt,name=any_replica,json=anyReplica,proto3" json:"any_replica,omitempty"` // a follower may answer, because the leaseholder's history does not reach back to `from`
 	Causes     bool          `protobuf:"varint,11,opt,name=causes,proto3" json:"causes,omitempty"`                           // say which trigger or message has written a change (rule Y6)
-	Expiries   bool          `protobuf:"varint,12,opt,name=expiries,proto3" json:"expiries,omitempty"`                       // also send the deletes of expired records (rule C10), which exist until then (rule W9)
+	Expiries   bool          `protobuf:"varint,12,opt,name=expiries,proto3" json:"expiries,omitempty"`                       // also send the deletes of expired records (rule C10), which exist until then (rule W12)
 	Watch      uint64        `protobuf:"fixed64,13,opt,name=watch,proto3" json:"watch,omitempty"`                            // random, and the same in all requests of a watch, so that it can be listed and ended; 0: not known
 	Cursor     *RecordCursor `protobuf:"bytes,14,opt,name=cursor,proto3" json:"cursor,omitempty"`                            // RECORDS: the `next` of the previous page
 	// EXISTING: only the records that expire up to this timestamp, also those that have expired and are not removed yet. It needs
@@ -422,7 +422,7 @@ type Change struct {
 	Previous        []byte                 `protobuf:"bytes,6,opt,name=previous,proto3,oneof" json:"previous,omitempty"`                                 // unset: there was no record, or the request has not asked
 	Job             []byte                 `protobuf:"bytes,7,opt,name=job,proto3" json:"job,omitempty"`                                                 // the trigger whose function has written it
 	Depth           uint32                 `protobuf:"varint,8,opt,name=depth,proto3" json:"depth,omitempty"`                                            // number of calls that led to it, by triggers and messages
-	PreviousExpired uint64                 `protobuf:"varint,9,opt,name=previous_expired,json=previousExpired,proto3" json:"previous_expired,omitempty"` // when `previous` expired, if this write has replaced it before its removal (rule W9)
+	PreviousExpired uint64                 `protobuf:"varint,9,opt,name=previous_expired,json=previousExpired,proto3" json:"previous_expired,omitempty"` // when `previous` expired, if this write has replaced it before its removal (rule W12)
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }

@@ -29,7 +29,7 @@ const (
 )
 
 // watcher follows a span through the Feed of the client library. Its process stops at any change, and another one resumes
-// at the encoded position. It must get exactly the versions between its first position and its last (rules W1 to W9).
+// at the encoded position. It must get exactly the versions between its first position and its last (rules W1 to W8, and W12).
 type watcher struct {
 	r    *run
 	id   int
@@ -441,7 +441,7 @@ func (x *watcher) due(key string, from, to frontier.Piece) (out []change) {
 	shown := func(v version, at hlc.Timestamp) bool {
 		matches, _ := selected([]byte(key), []byte(v.value))
 		removed := v.deleted || v.swept != 0 && v.swept <= at
-		exists := v.aliveAt(at) || x.o.Expiries && !removed // rule W9
+		exists := v.aliveAt(at) || x.o.Expiries && !removed // rule W12
 		return exists && (matches || !x.filtered)
 	}
 	list := x.r.c.versions[key]

@@ -223,7 +223,7 @@ func (r *replay) unlessRemoved(record *locuspb.Change) *locuspb.Change {
 	return record
 }
 
-// exists reports whether a stored record, which may be nil, exists for the job at a timestamp (rule W9).
+// exists reports whether a stored record, which may be nil, exists for the job at a timestamp (rule W12).
 func (r *replay) exists(record *locuspb.Change, at hlc.Timestamp) bool {
 	return record != nil && (r.trigger.GetExpiries() || !expired(record, at))
 }
@@ -237,7 +237,7 @@ func (r *replay) putExisting(ctx context.Context, record *locuspb.Change) error 
 	return r.put(ctx, &locuspb.Change{Key: r.key, Value: record.Value, Timestamp: record.Timestamp, Expires: record.Expires}, nil)
 }
 
-// put writes a change as the feed would have shown it to the job (rules W8, W9 and Y6). before is the record that it has replaced.
+// put writes a change as the feed would have shown it to the job (rules W8, W12 and Y6). before is the record that it has replaced.
 func (r *replay) put(ctx context.Context, c, before *locuspb.Change) error {
 	seen := &locuspb.Change{Key: keys.Rekey(c.Key, r.On), Deleted: c.Deleted, Timestamp: c.Timestamp, Depth: c.Depth}
 	if c.Deleted || r.selects(c.Value) {

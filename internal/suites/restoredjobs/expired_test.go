@@ -24,9 +24,9 @@ func rewriteExpired(w *world, ks *client.Keyspace, group string, keys int) {
 	}
 }
 
-// TestW9ABacklogHasReplacedExpiredRecords: a write over an expired record has it as its previous value exactly if the trigger
+// TestW12ABacklogHasReplacedExpiredRecords: a write over an expired record has it as its previous value exactly if the trigger
 // gets expiries. Some of the writes are in the full backup, and the others in the log.
-func TestW9ABacklogHasReplacedExpiredRecords(t *testing.T) {
+func TestW12ABacklogHasReplacedExpiredRecords(t *testing.T) {
 	inFakeTime(t, func(w *world, _ *rand.Rand) {
 		names := []string{"with", "without"}
 		for _, name := range names {
@@ -60,9 +60,9 @@ func TestW9ABacklogHasReplacedExpiredRecords(t *testing.T) {
 	})
 }
 
-// TestW9NoExpiryFromBeforeTheTrigger: the log lacks the removals from before a trigger asked for them. Without a check, the
+// TestW12NoExpiryFromBeforeTheTrigger: the log lacks the removals from before a trigger asked for them. Without a check, the
 // restore makes expiry events of those records, which the trigger has never counted.
-func TestW9NoExpiryFromBeforeTheTrigger(t *testing.T) {
+func TestW12NoExpiryFromBeforeTheTrigger(t *testing.T) {
 	inFakeTime(t, func(w *world, _ *rand.Rand) {
 		ks := w.keyspace("sessions")
 		stop := w.follow()

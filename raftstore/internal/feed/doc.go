@@ -18,7 +18,7 @@
 // A page ends at the applied timestamp (rule W1), is complete (rule W3), and gives deletes their timestamps (rule W4),
 // also for a hot key (rule W7) and with a filter (rule W8); these rules are in page.go. A watch misses no write after its
 // beginning (rule W2, request.go). A parked request misses no entry and meets no dead end (rules W5 and W6, wait.go).
-// For a reader of expiries, a record exists until it is removed (rule W9, expiry.go).
+// For a reader of expiries, a record exists until it is removed (rule W12, expiry.go).
 //
 // The tests need whole stores, and are in package raftstore. The simulation compares what watchers receive with the
 // versions that were applied.

@@ -25,7 +25,7 @@ func (q *request) awaitExpiries() {
 
 // hides reports whether a stored record does not exist for the request at a timestamp.
 //
-// Rule W9: For a reader of expiries, a record exists until it is removed.
+// Rule W12: For a reader of expiries, a record exists until it is removed.
 // An expired record that no sweep has deleted yet is among the existing records, and is the previous value of a write that
 // replaces it. Each record that the reader has seen therefore ends in exactly one change, and no other record does.
 //
