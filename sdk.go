@@ -9,7 +9,7 @@ import (
 
 //go:embed lock/*.go queue/*.go table/*.go tuple/*.go
 //go:embed internal/record/columns/*.go internal/text/duration/*.go internal/text/exactjson/*.go internal/hlc/*.go internal/base/invariant/*.go
-//go:embed internal/text/rawjson/*.go
+//go:embed internal/text/rawjson/*.go internal/text/datetime/*.go
 //go:embed internal/structures/lockqueue/*.go internal/record/packed/*.go internal/structures/queuefmt/*.go internal/structures/tables/*.go
 //go:embed internal/structures/undolog/*.go internal/base/wire/*.go internal/structures/appfmt/*.go internal/structures/fulltx/*.go
 var sources embed.FS

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/locuskv/locus/internal/text/datetime"
 	"github.com/locuskv/locus/internal/text/rawjson"
 	"github.com/locuskv/locus/tuple"
 )
@@ -111,39 +112,10 @@ func (f Field) fromText(text string) []byte {
 			return strconv.AppendBool(nil, b)
 		}
 	case "time":
-		if t, ok := parseTime(text); ok {
+		if t, ok := new(datetime.Parser).Parse(text); ok {
 			raw, _ := t.MarshalJSON()
 			return raw
 		}
 	}
 	return []byte(text)
-}
-
-// The layouts of databases, spreadsheets and mail. Seconds can have a fraction. Spellings whose meaning depends on the
-// country, such as 03/04/2026 and the zone CST, are left out.
-var (
-	dateLayouts  = []string{"2006-1-2", "2006/1/2", "2006.1.2", "2 Jan 2006", "2-Jan-2006", "Jan 2, 2006", "Mon, 2 Jan 2006", "20060102T150405Z0700"}
-	clockLayouts = []string{"15:04:05", "15:04:05Z07:00", "15:04:05Z07", "15:04:05Z0700", "15:04", "15:04Z07:00", "15:04Z0700", "3:04:05PM", "3:04PM"}
-)
-
-// parseTime reads a date with an optional time of day. Without a zone, it is in UTC.
-func parseTime(text string) (time.Time, bool) {
-	text = strings.TrimSuffix(strings.TrimSuffix(strings.ToUpper(strings.TrimSpace(text)), " UTC"), " GMT")
-	throughHour, _, hasClock := strings.Cut(text, ":")
-	end := strings.LastIndexAny(throughHour, "T ")
-	if !hasClock || end < 0 {
-		return parseAny(dateLayouts, text)
-	}
-	d, isDate := parseAny(dateLayouts, text[:end])
-	c, isClock := parseAny(clockLayouts, strings.ReplaceAll(text[end+1:], " ", ""))
-	return time.Date(d.Year(), d.Month(), d.Day(), c.Hour(), c.Minute(), c.Second(), c.Nanosecond(), c.Location()), isDate && isClock
-}
-
-func parseAny(layouts []string, text string) (time.Time, bool) {
-	for _, layout := range layouts {
-		if t, err := time.ParseInLocation(layout, text, time.UTC); err == nil {
-			return t, true
-		}
-	}
-	return time.Time{}, false
 }
