@@ -76,6 +76,7 @@ type definition struct {
 	stored
 	raw        []byte
 	spec       Spec
+	names      []string // of spec
 	rows       area
 	defaultTTL time.Duration
 	indexes    []*index // in the order of stored.Indexes
@@ -155,6 +156,7 @@ func (t *Table) parseAnew(raw []byte) *definition {
 			d.live = append(d.live, x)
 		}
 	}
+	d.names = d.spec.Names()
 	return d
 }
 

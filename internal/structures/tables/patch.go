@@ -112,8 +112,8 @@ func (s *Spec) spelling(path []string, name string, members, changes object) str
 	}
 
 	var declared []string
-	for _, f := range s.Fields() {
-		parts := strings.Split(f.Name, ".")
+	for _, field := range s.Names() {
+		parts := strings.Split(field, ".")
 		if len(parts) > len(path) && slices.EqualFunc(parts[:len(path)+1], append(path, name), strings.EqualFold) {
 			declared = append(declared, parts[len(path)])
 		}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/locuskv/locus/internal/text/datetime"
 	"github.com/locuskv/locus/internal/text/rawjson"
 	"github.com/locuskv/locus/tuple"
 )
@@ -23,7 +24,8 @@ type found struct {
 	null      bool   // the field is null
 	orphan    bool   // an enclosing object is missing or null
 	ambiguous bool   // several members on the way have the same name, if case is ignored
-	folded    bool   // the name of a member on the way differs in case from that of the field
+	// miscased is the last member on the way whose name has another case than the field's, or nil.
+	miscased *miscased
 }
 
 // lookup finds a field in a valid JSON object. It prefers a member with the exact name to one that differs in case.
@@ -36,16 +38,18 @@ func lookup(object []byte, name string) (f found, _ error) {
 		if f.raw[0] != '{' {
 			return f, fmt.Errorf("the field %q is inside %s, which is not an object", name, clip(f.raw))
 		}
-		var value []byte
+		var written, value []byte
 		exact := false
 		for member, v := range rawjson.Members(f.raw) {
 			if same := string(member) == part; same || bytes.EqualFold(member, []byte(part)) {
 				if f.ambiguous = f.ambiguous || value != nil; same || !exact {
-					value, exact = v, same
+					written, value, exact = member, v, same
 				}
 			}
 		}
-		f.folded = f.folded || value != nil && !exact
+		if value != nil && !exact {
+			f.miscased = &miscased{string(written), part, value}
+		}
 		if f.raw, f.null = value, string(value) == "null"; f.null {
 			f.raw = nil
 		}
@@ -122,7 +126,7 @@ func (f Field) Misspelled(object []byte) bool {
 		return false
 	}
 	at, _ := lookup(bytes.TrimSpace(object), f.Name) // Given reports the error
-	return at.folded
+	return at.miscased != nil
 }
 
 var zeros = map[string]any{
@@ -198,10 +202,9 @@ func clip(raw []byte) string {
 	return string(raw)
 }
 
-const quotedDate = `"` + time.DateOnly + `"`
-
 // convert returns the tuple element for a value of a lookup, which is anything that encodes as suitable JSON. A number or
-// a bool can also be a string, as it is in a URL or on a command line. A date stands for its midnight in UTC.
+// a bool can also be a string, as it is in a URL or on a command line. A time can have any spelling that
+// package datetime reads.
 func (f Field) convert(value any) (_ any, err error) {
 	raw, _ := value.(json.RawMessage)
 	if raw = bytes.TrimSpace(raw); len(raw) == 0 || !json.Valid(raw) {
@@ -212,9 +215,9 @@ func (f Field) convert(value any) (_ any, err error) {
 			raw = text
 		}
 	}
-	if f.Type == "time" && len(raw) == len(quotedDate) {
-		if day, err := time.Parse(quotedDate, string(raw)); err == nil {
-			return day, nil
+	if f.Type == "time" && err == nil && raw[0] == '"' {
+		if t, ok := new(datetime.Parser).Parse(string(rawjson.Unquote(raw))); ok {
+			return t, nil
 		}
 	}
 	switch {

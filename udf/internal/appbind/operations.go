@@ -75,6 +75,9 @@ func (t *confinedTx) UndoLog() *undolog.Log                   { return t.undo }
 func (t *confinedTx) Before(a *fulltx.Access) error           { return a.Each(t.admit) }
 func (t *confinedTx) After(_ *fulltx.Access, err error) error { return err }
 
+// OfApp tells package tables that the table belongs to an app.
+func (t *confinedTx) OfApp() {}
+
 func (t *confinedTx) admit(a *fulltx.Access) error {
 	if maintains := t.writes && a.Keyspace == t.run.b.indexes; !maintains && !t.run.mayTouch(a) {
 		t.denial = denied(`it is confined to the partition in its argument's field %q, but uses the table %q beyond it; `+

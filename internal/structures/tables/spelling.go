@@ -1,0 +1,89 @@
+package tables
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/locuskv/locus/internal/structures/appfmt"
+	"github.com/locuskv/locus/internal/text/rawjson"
+)
+
+// Keys, indexes and requirements take a member whose name has another case for a declared field, as encoding/json does.
+// The code of an app in JavaScript does not, so the tables of an app store such a member under the declared name. Other
+// tables keep the written name, because their programs may read it.
+
+// miscased is a member of a record whose name has another case than in the definition.
+type miscased struct {
+	written, declared string
+	value             []byte // part of the record
+}
+
+// Names returns the names of all fields that the definition mentions. It may repeat some.
+func (s Spec) Names() []string {
+	names := slices.Clone(s.Required)
+	for _, f := range s.Fields() {
+		names = append(names, f.Name)
+	}
+	return names
+}
+
+// Respell returns a valid JSON object in which fields have the given names exactly, and the written names that it has
+// replaced, by their declared ones. It leaves a field that the record has in several cases. It does not modify record.
+func Respell(record []byte, names []string) (_ []byte, changed map[string]string) {
+	for _, name := range names {
+		for { // each pass corrects one part of a name such as address.city
+			at, _ := lookup(record, name)
+			if at.miscased == nil || at.ambiguous {
+				break
+			}
+			record = at.miscased.rename(record)
+			if changed == nil {
+				changed = map[string]string{}
+			}
+			changed[at.miscased.declared] = at.miscased.written
+		}
+	}
+	return record, changed
+}
+
+// rename returns a copy of the record in which the member has its declared name.
+func (m *miscased) rename(record []byte) []byte {
+	closing := bytes.LastIndexByte(record[:cap(record)-cap(m.value)], '"')
+	opening := bytes.LastIndexByte(record[:closing], '"')
+	for record[opening-1] == '\\' { // the quote is part of the name
+		opening = bytes.LastIndexByte(record[:opening], '"')
+	}
+	return slices.Concat(record[:opening], rawjson.AppendQuoted(nil, m.declared), record[closing+1:])
+}
+
+// appTx is the transaction of an app's function that may not read the record of the app's deploys.
+type appTx interface{ OfApp() }
+
+// respell gives a row the declared names if the table belongs to an app.
+func (w *writer) respell(r *Row) error {
+	if !w.Partitioned() {
+		return nil
+	}
+	respelled, changed := Respell(r.JSON, w.names)
+	if changed == nil {
+		return nil
+	}
+
+	// A definition with partitions does not say whether it is an app's. Only records with other names pay for the read.
+	_, ofApp := w.tx.(appTx)
+	if !ofApp && !w.Colocated {
+		_, deployed, err := w.tx.Get(w.keyspace, []byte(appfmt.Deploys))
+		if err != nil {
+			declared := slices.Sorted(maps.Keys(changed))
+			return fmt.Errorf("write the fields %q as the table declares them: %w", declared, err)
+		}
+		if !deployed {
+			return nil
+		}
+	}
+
+	r.JSON = respelled
+	return nil
+}

@@ -1,0 +1,32 @@
+package appbind
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/locuskv/locus/internal/structures/fulltx"
+	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/internal/structures/txops"
+	"github.com/locuskv/locus/tuple"
+)
+
+// A confined function may not read the record of the deploys, by which other writers recognize an app's table.
+func TestAConfinedFunctionWritesTheDeclaredNames(t *testing.T) {
+	r, tx := begin(t, "confined", tuple.MustPack("acme"))
+	orders, err := tables.Open("shop:orders")
+	require.NoError(t, err)
+	require.NoError(t, orders.Create(tx, r.b.definition.Table("orders").Spec()))
+
+	whole := fulltx.Wrap(tx, noHooks{})
+	_, err = r.Do(&whole, &txops.Op{Op: "table.put", Table: ":orders", Record: []byte(`{"Tenant":"acme"}`)})
+	require.NoError(t, err)
+	stored, _, err := tx.Get("shop", tuple.MustPack("acme", "orders"))
+	require.NoError(t, err)
+	require.Equal(t, `{"tenant":"acme"}`, string(stored))
+}
+
+type noHooks struct{}
+
+func (noHooks) Before(*fulltx.Access) error             { return nil }
+func (noHooks) After(_ *fulltx.Access, err error) error { return err }
