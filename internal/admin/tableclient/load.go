@@ -4,15 +4,18 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/txn"
@@ -28,6 +31,9 @@ const (
 	assumeAfter = 4
 	// batchRecords is the most records that a transaction deletes, and the fewest small ones that get another writer.
 	batchRecords = 128
+	// maxGiven bounds the records that a resumed import remembers, in about 20 bytes each. If one of the others is
+	// stored, a later record with its key counts as differing, and does not replace it.
+	maxGiven = 10_000_000
 )
 
 // Record is a record for a Loader.
@@ -37,6 +43,8 @@ type Record struct {
 	TTL    time.Duration // 0: the table's
 	// Replaced is set for done if a record with the same primary key existed.
 	Replaced bool
+	// Differs is set for done if Resume has left another record with the same primary key in place.
+	Differs bool
 
 	row     *tables.Row
 	key     []byte
@@ -51,13 +59,16 @@ type Record struct {
 // It works in rounds, each with the records that were added during the previous one. A round is sorted by key and cut into
 // batches, so that each of these touches few ranges and partitions.
 type Loader struct {
-	// Resume counts a record as written if the table has that record already, with any expiry. Set it before the first Add.
+	// Resume leaves stored records and their expiry alone, and counts an equal one as written. A record still replaces
+	// an earlier one of the same input. Set it before the first Add.
 	Resume bool
 
 	db     *client.DB
 	table  *tables.Table
 	spec   tables.Spec
-	unique bool // the table has a unique index
+	names  []string // of spec
+	ofApp  bool     // the table belongs to an app, so its records get the declared names
+	unique bool     // the table has a unique index
 	write  func(*tables.Table, txn.Tx, *tables.Row) error
 	queue  chan *Record
 	room   *semaphore.Weighted     // for the bytes in queue
@@ -65,6 +76,9 @@ type Loader struct {
 	rounds *errgroup.Group
 	pace   tables.Pace
 	fresh  atomic.Int64 // how many batches in a row have replaced nothing
+
+	spellings map[string]string // for a declared name, another case in which a record has had it
+	given     map[uint64]bool   // with Resume, the hashes of the records so far; it changes only between rounds
 
 	mu    sync.Mutex // serializes the calls of done, and guards unset
 	done  func(Record, error)
@@ -79,6 +93,12 @@ func NewLoader(ctx context.Context, db *client.DB, t *tables.Table, write func(*
 		return nil, err
 	}
 	l := &Loader{db: db, table: t, spec: spec, write: write, done: done, unset: spec.Fields()}
+	l.names = spec.Names()
+	l.spellings = map[string]string{}
+	l.given = map[uint64]bool{}
+	if l.ofApp, err = belongsToApp(ctx, db, t, spec); err != nil {
+		return nil, err
+	}
 	l.unique = slices.ContainsFunc(spec.Indexes, func(x tables.Index) bool { return x.Unique })
 	l.queue, l.room = make(chan *Record, loadRecords), semaphore.NewWeighted(loadBytes)
 	l.rounds, ctx = errgroup.WithContext(ctx)
@@ -86,6 +106,25 @@ func NewLoader(ctx context.Context, db *client.DB, t *tables.Table, write func(*
 	l.rounds.Go(func() error { return l.drain(ctx) })
 	return l, nil
 }
+
+// belongsToApp reports whether a table is an app's. It assumes so for a user who may read only some partitions.
+func belongsToApp(ctx context.Context, db *client.DB, t *tables.Table, spec tables.Spec) (bool, error) {
+	if !t.Partitioned() || spec.Colocated {
+		return spec.Colocated, nil
+	}
+
+	_, err := db.Keyspace(t.Keyspaces()[0]).Get(ctx, []byte(appfmt.Deploys))
+	if errors.Is(err, client.ErrNotFound) {
+		return false, nil
+	}
+	if errors.As(err, new(*client.DeniedError)) {
+		return true, nil
+	}
+	return true, err
+}
+
+// Spellings maps declared names to another case in which records have had them, and says if that was corrected.
+func (l *Loader) Spellings() (_ map[string]string, corrected bool) { return l.spellings, l.ofApp }
 
 // Spec returns the definition that the table had when the loader started.
 func (l *Loader) Spec() tables.Spec { return l.spec }
@@ -98,7 +137,7 @@ func (l *Loader) Unset() []tables.Field { return l.unset }
 func (l *Loader) Add(r Record) bool {
 	var err error
 	if r.row, err = l.table.NewRow(r.JSON); err == nil {
-		r.row.JSON = l.spec.Adapt(r.row.JSON)
+		r.row.JSON = l.spec.Adapt(l.respell(r.row.JSON))
 		r.key, err = l.table.KeyOfRow(l.spec, r.row)
 	}
 	if err == nil && len(r.row.JSON) > client.MaxValueLen {
@@ -115,6 +154,17 @@ func (l *Loader) Add(r Record) bool {
 	r.place = r.key
 	l.queue <- &r
 	return true
+}
+
+// respell notes the names that a record has in another case, and corrects them as the write would. Resume can then
+// compare the record with the stored one.
+func (l *Loader) respell(record []byte) []byte {
+	respelled, changed := tables.Respell(record, l.names)
+	maps.Copy(l.spellings, changed)
+	if l.ofApp {
+		return respelled
+	}
+	return record
 }
 
 // weight is the room that a record takes. Its minimum keeps the queue from blocking.
@@ -170,7 +220,7 @@ func (l *Loader) writeRound(ctx context.Context, round []*Record, weight int64) 
 // A record claims its primary key, its unique values, and those of the stored record, which it frees by replacing that.
 func (l *Loader) compare(ctx context.Context, round []*Record) error {
 	var claims [][]string
-	seen := map[string]bool{}
+	pending := map[string]bool{} // the keys that an earlier record of the round is going to write
 	for chunk := range slices.Chunk(round, tables.BatchRecords) {
 		keys := make([][]byte, len(chunk))
 		for i, r := range chunk {
@@ -182,8 +232,15 @@ func (l *Loader) compare(ctx context.Context, round []*Record) error {
 		}
 		for i, r := range chunk {
 			key := string(r.key)
-			r.settled = l.Resume && !seen[key] && bytes.Equal(before[i].Value, r.row.JSON)
-			seen[key] = true
+			if l.Resume {
+				equal := !pending[key] && bytes.Equal(before[i].Value, r.row.JSON)
+				r.Differs = !equal && l.keeps(before[i].Value)
+				r.settled = equal || r.Differs
+				pending[key] = !r.settled
+				if len(l.given) < maxGiven {
+					l.given[xxhash.Sum64(r.row.JSON)] = true
+				}
+			}
 			claims = append(claims, slices.Concat([]string{key}, l.table.UniqueValues(l.spec, r.row.JSON), l.table.UniqueValues(l.spec, before[i].Value)))
 		}
 	}
@@ -191,6 +248,11 @@ func (l *Loader) compare(ctx context.Context, round []*Record) error {
 		round[i].place = round[last].key
 	}
 	return nil
+}
+
+// keeps reports whether Resume must not replace a stored value, because it is none of the records that were added.
+func (l *Loader) keeps(stored []byte) bool {
+	return l.Resume && stored != nil && !l.given[xxhash.Sum64(stored)]
 }
 
 // components returns, for each set, the index of the last set that a chain of intersections connects it to (union-find).
@@ -250,7 +312,15 @@ func (l *Loader) writeBatch(b tables.Batch, records []*Record) (n int, err error
 	}
 	for ; err == nil && n < len(records) && !b.Full(); n++ {
 		r := records[n]
-		_, r.Replaced, _ = tx.Get(keyspace, r.key) // after an error, the write fails too
+		stored, _, _ := tx.Get(keyspace, r.key) // after an error, the write fails too
+		r.Replaced = stored != nil
+
+		// Another writer may have stored the key since compare has read it.
+		if r.Differs = l.keeps(stored); r.Differs {
+			r.refusal = nil // an earlier run of the transaction may have set it
+			continue
+		}
+
 		r.refusal = txops.Refuse(l.write(l.table.WithTTL(r.TTL), tx, r.row))
 		if refusal, ok := r.refusal.(*txops.Refusal); !ok || refusal.Code != txops.CodeInvalid && refusal.Code != txops.CodeDuplicate {
 			err = r.refusal

@@ -195,7 +195,8 @@ func TestT50APrefetchedDuplicateIsChecked(t *testing.T) {
 }
 
 // TestAnImportIsSequential compares imports with a model. Their records repeat keys, and take and free each other's values
-// in a unique index on an array. The second one resumes with records of which some are stored.
+// in a unique index on an array. The second one resumes with records of which some are stored, and so
+// replaces only what it has had as input.
 func TestAnImportIsSequential(t *testing.T) {
 	for _, name := range []string{"t", "box:t"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -209,6 +210,7 @@ func TestAnImportIsSequential(t *testing.T) {
 					refused[r.Number] = refusal != nil
 				}))
 				l.Resume = resume
+				given := map[string]bool{}
 				for i := range want {
 					id := 1 + random.IntN(400)
 					a := []int{id/4*12 + random.IntN(12), id/4*12 + random.IntN(12)}
@@ -216,6 +218,11 @@ func TestAnImportIsSequential(t *testing.T) {
 						a = values[id]
 					}
 					l.Add(tableclient.Record{Number: int64(i), JSON: []byte(row(id, a))})
+					kept := resume && values[id] != nil && !given[row(id, values[id])]
+					given[row(id, a)] = true
+					if kept {
+						continue
+					}
 					if want[i] = slices.ContainsFunc(a, func(v int) bool { return owners[v] != 0 && owners[v] != id }); !want[i] {
 						for _, v := range values[id] {
 							delete(owners, v)

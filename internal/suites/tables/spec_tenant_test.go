@@ -79,3 +79,22 @@ func TestWriteAfterTheKeyHasChanged(t *testing.T) {
 		}
 	})
 }
+
+// A tenant may not read whether a partitioned table is an app's. It must not store a spelling that an app misses.
+func TestATenantStoresNoMiscasedName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := locustest.New(t, locustest.Permissions())
+		seats := createFromSpec(t, c.DB, "box:seats", seatsSpec)
+		db := tenant(t, c)
+		record := []byte(`{"tenant":"acme","id":1,"Code":"A"}`)
+
+		err := tableclient.WriteRecords(ctx, db, txops.Op{Op: "table.insert", Table: "box:seats"}, record)
+		require.ErrorContains(t, err, `write "code" instead of "Code"`)
+
+		loader := must(tableclient.NewLoader(ctx, db, seats, (*tables.Table).Put, func(tableclient.Record, error) {}))
+		require.True(t, loader.Add(tableclient.Record{JSON: record}))
+		require.NoError(t, loader.Close())
+		stored := must(tableclient.GetAt(ctx, db, 0, seats, tables.Primary, []any{"acme", 1}))
+		require.Equal(t, `{"tenant":"acme","id":1,"code":"A"}`, string(stored))
+	})
+}

@@ -76,7 +76,7 @@ func TestTableImportConverts(t *testing.T) {
 			{"qty:float64", "id,qty\n1,1.125\n", "--text", `"qty":1.125}`, ""},
 			{"at:time", mongo, "", plain, ""},
 			{"at:time", mongo, "--format mongoexport", plain, ""},
-			{"mail:string", `{"id":1} {"id":2,"Mail":"a"}`, "", `"a"`, ""},
+			{"mail:string", `{"id":1} {"id":2,"Mail":"a"}`, "", `"a"`, `warning: the table declares "mail"`},
 			{"mail:string", `{"id":1,"email":"a"}`, "", `"a"`, `warning: no imported record has a value for the indexed field "mail"`},
 			{"n:integer", "id,n\na,1\nb,2\nTotal,3\n\nend\n", "--text", `"Total"`, "seems to be a row of totals"},
 		} {

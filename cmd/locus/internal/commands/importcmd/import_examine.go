@@ -87,6 +87,9 @@ func (f *examined) examine(ctx context.Context, env *cli.Env, l *load) error {
 	}
 	file := f.file // f.close forgets it, perhaps while this is called
 	defer context.AfterFunc(ctx, func() { file.Interrupt(ctx.Err()) })()
+	if l.exported && l.reading.Converts() {
+		return errors.New("--null, --types and --text do not apply to an export, whose values are restored unchanged")
+	}
 	if l.isParquet(f) {
 		return f.examineParquet(l)
 	}

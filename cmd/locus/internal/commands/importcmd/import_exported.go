@@ -2,6 +2,7 @@ package importcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -11,8 +12,11 @@ import (
 	"github.com/locuskv/locus/internal/admin/expiry"
 )
 
+// errNotExported says that a file for a table has ordinary records.
+var errNotExported = errors.New("the file is not an export")
+
 // findExported opens the files of an import without --key, which must all be exported: their records have keys. For
-// other files the error proposes a key.
+// other files the error proposes a key, or is errNotExported if the records are for a table.
 func findExported(env *cli.Env, l *load) error {
 	for i, name := range l.files {
 		f := &examined{name: name, watch: watch{reporter: l.progress}}
@@ -23,6 +27,8 @@ func findExported(env *cli.Env, l *load) error {
 		head, err := f.file.Head()
 		if l.isParquet(f) {
 			err = f.checkExportedParquet(l)
+		} else if err == nil && l.keyless && !l.mayBeExported(head) {
+			err = errNotExported
 		} else if err == nil && !l.mayBeExported(head) {
 			err = detectDump(head).explain(proposeKey(env, f.file, name, l.reading))
 			if i > 0 {
@@ -30,7 +36,7 @@ func findExported(env *cli.Env, l *load) error {
 			}
 		}
 		f.watch.done()
-		if err != nil || !f.file.IsStream() {
+		if failed := err != nil && !errors.Is(err, errNotExported); failed || !f.file.IsStream() {
 			f.close()
 		} else {
 			l.opened = append(l.opened, f) // a stream can be read only once

@@ -50,7 +50,8 @@ func (o *importOptions) flags(f *pflag.FlagSet) {
 	f.StringSliceVar(&o.header, "header", nil, "names of the columns, for a table without a header: NAME,NAME,...")
 	f.StringSliceVar(&o.null, "null", nil, "strings to treat as null, like an empty field, for example NA,-")
 	f.BoolVar(&o.empty, "empty-strings", false, `keep the empty strings of a table that writes null differently: "" in CSV, or any empty field with --escapes or --null`)
-	f.StringSliceVar(&o.types, "types", nil, "types of columns, FIELD=text,FIELD=number or, for 1.234,5, FIELD=comma; default: inferred from all of their values")
+	f.StringSliceVar(&o.types, "types", nil, "types of columns, FIELD=text,FIELD=number,FIELD=bool or, for 1.234,5, "+
+		"FIELD=comma; default: inferred from all of their values")
 	f.BoolVar(&o.text, "text", false, "keep every value as a string, exactly as in the file")
 	f.StringVar(&o.table, "table", "", "the table to import from a dump of PostgreSQL, as TABLE or SCHEMA.TABLE; default: the only one")
 	f.BoolVar(&o.partial, "partial", false, "import a dump even if it is truncated or otherwise incomplete")
@@ -69,7 +70,7 @@ func (o *importOptions) reading() (importer.Options, error) {
 	for _, named := range o.types {
 		i := strings.LastIndexByte(named, '=')
 		if i < 1 {
-			return out, fmt.Errorf("--types %q: write FIELD=text, FIELD=number or FIELD=comma", named)
+			return out, fmt.Errorf("--types %q: write FIELD=text, FIELD=number, FIELD=bool or FIELD=comma", named)
 		}
 		if out.Types == nil {
 			out.Types = make(map[string]importer.Type)

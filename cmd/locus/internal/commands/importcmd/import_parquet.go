@@ -59,8 +59,8 @@ func (f *examined) openParquet(l *load) (*parquetfile.Reader, error) {
 	}
 	o := parquetfile.Options{Partition: l.partitions[f.name]}
 	for name, t := range l.reading.Types {
-		if t != importer.Text || l.options.key == "" {
-			return nil, errors.New("for a Parquet file, --types takes only COLUMN=text, and needs --key")
+		if t != importer.Text {
+			return nil, errors.New("for a Parquet file, --types takes only COLUMN=text")
 		}
 		o.Text = append(o.Text, name)
 	}
@@ -97,6 +97,9 @@ func (f *examined) checkExportedParquet(l *load) error {
 	file.Close()
 	if file.Exported() {
 		return nil
+	}
+	if l.keyless {
+		return errNotExported
 	}
 	in, err := f.parquetPlan(l).Open(f.file)
 	if err != nil {

@@ -28,12 +28,13 @@ func TableCommand(env *cli.Env) *cobra.Command {
 		Long: `Load files in the formats of "locus import"; "-" reads standard input. The table derives the keys and index entries.
 Their fields are converted to the table's types where that loses nothing; a time without a zone counts as UTC.
 A record replaces one with the same primary key. A record that the table refuses is reported and left out, and the exit
-status is 1. Records are written in many transactions: after a failure, repeat the command with --resume to write the rest.`,
+status is 1. Records are written in many transactions: after a failure, repeat the command with --resume to write the rest.
+In an app's table, a name that differs only in case from that of a key, indexed or required field is stored as declared.`,
 		Example: "  locus table import box:seats seats.csv\n  locus table scan orders | locus table import archive -",
 		Args:    cobra.MinimumNArgs(2),
 	}
 	o.flags(c.Flags())
-	c.Flags().BoolVar(&resume, "resume", false, "count a record as imported if the table has exactly that record, and write it only to set its expiry")
+	c.Flags().BoolVar(&resume, "resume", false, "leave stored records alone, and count those that differ from the input")
 	c.RunE = env.WithoutDeadline(func(args []string) (cli.Action, error) {
 		t, err := tables.Open(args[0])
 		if err != nil {
@@ -44,9 +45,6 @@ status is 1. Records are written in many transactions: after a failure, repeat t
 			return nil, err
 		}
 		l.keyless, l.dump.Keys = true, dump.NoKeys
-		if l.dump.Format == "" && !slices.ContainsFunc(l.files, func(name string) bool { return name == "-" || !isRegular(env, name) }) {
-			_ = findExported(env, l) // its error says that the files have other records, or comes again when they are read
-		}
 		return func(ctx context.Context, db *client.DB) error { return loadTable(ctx, env, db, t, l, resume) }, nil
 	})
 	return c
@@ -58,12 +56,20 @@ type tableImported struct {
 	Replaced int64 `json:"replaced"` // of Records: those whose key existed, perhaps from the same import
 	Refused  int64 `json:"refused"`
 	Expired  int64 `json:"expired,omitempty"`
+	// Differing counts the records that --resume has not written, because the table has others with their keys.
+	Differing int64 `json:"differing,omitempty"`
 }
 
 func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table, l *load, resume bool) error {
 	if env.Getenv("GOGC") == "" { // the loader bounds the live heap, but makes much garbage
 		defer debug.SetGCPercent(debug.SetGCPercent(300))
 	}
+	if l.dump.Format == "" {
+		if err := findExported(env, l); err != nil && !errors.Is(err, errNotExported) {
+			return err
+		}
+	}
+
 	var sum tableImported
 	var firstReplaced int64
 	begun, write := time.Now(), (*tables.Table).Put
@@ -71,7 +77,12 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 		write = (*tables.Table).Insert
 	}
 	w, err := tableclient.NewLoader(ctx, db, t, write, func(r tableclient.Record, refusal error) {
-		if refusal == nil {
+		if r.Differs && l.options.noReplace {
+			refusal = errors.New("the table has another record with its primary key")
+		}
+		if r.Differs && refusal == nil {
+			sum.Differing++
+		} else if refusal == nil {
 			if sum.Records++; r.Replaced {
 				sum.Replaced, firstReplaced = sum.Replaced+1, min(cmp.Or(firstReplaced, r.Number), r.Number)
 			}
@@ -87,10 +98,13 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 	if err != nil {
 		return err
 	}
-	w.Resume = resume && (l.options.noReplace || w.Spec().TTL == "") // replacing an equal record changes its expiry
+	w.Resume = resume
 	for _, f := range w.Spec().Fields() {
 		if !f.Array && (f.Type == "integer" || f.Type == "float64" || f.Type == "float32") {
 			l.reading.Numeric = append(l.reading.Numeric, f.Name)
+		}
+		if f.Type == "string" {
+			l.reading.Strings = append(l.reading.Strings, f.Name)
 		}
 	}
 	if err := errors.Join(copyToTable(ctx, env, l, w), w.Close()); err != nil {
@@ -101,13 +115,17 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 	}
 	sum.Refused, sum.Expired = sum.Refused+l.counts.unfit, l.counts.expired
 	dropped := ImportedJSON{Expired: sum.Expired, Lost: l.counts.lost}
-	for _, line := range append(l.columns.Mixed(), dropped.notes()...) {
+	for _, line := range slices.Concat(l.columns.Mixed(), dropped.notes(), spellingNotes(w.Spellings())) {
 		l.progress.Note(line)
 	}
 	if sum.Records > 0 {
 		for _, f := range w.Unset() {
 			l.progress.Note(fmt.Sprintf("warning: no imported record has a value for the indexed field %q", f.Name))
 		}
+	}
+	if sum.Differing > 0 {
+		l.progress.Note(output.Quantity(sum.Differing, "record") +
+			" not written, because the stored record with the same key differs; without --resume, it is replaced")
 	}
 	if sum.Replaced > 0 {
 		l.progress.Note(fmt.Sprintf("%s replaced others with the same key, first %s", output.Quantity(sum.Replaced, "record"), l.counts.name(uint64(firstReplaced))))
@@ -121,6 +139,24 @@ func loadTable(ctx context.Context, env *cli.Env, db *client.DB, t *tables.Table
 		return fmt.Errorf("%s left out; up to %d are listed", output.Quantity(sum.Refused, "record"), listedUnfit)
 	}
 	return err
+}
+
+// spellingNotes describes the names that records have had in another case than the table declares.
+func spellingNotes(spellings map[string]string, corrected bool) (notes []string) {
+	format := "warning: the table declares %[2]q, but the records have %[1]q, which is another field to most programs"
+	if corrected {
+		format = "%q is stored as %q, which the app declares"
+	}
+	for declared, written := range spellings {
+		notes = append(notes, fmt.Sprintf(format, written, declared))
+	}
+	slices.Sort(notes)
+
+	// Locus does not know the names that only an app's types have.
+	if corrected && notes != nil {
+		notes = append(notes, "warning: other fields keep their spelling, which must be that of the app's code")
+	}
+	return notes
 }
 
 // copyToTable returns nil also if the loader has failed.

@@ -78,16 +78,21 @@ func (c *Columns) compare(col *column, file string) {
 		return
 	}
 	if before.kind != col.kind {
-		note := fmt.Sprintf("column %s is %s in %s and %s in %s: --types %s gives it one type in all files",
+		c.warn("column %s is %s in %s and %s in %s: --types %s gives it one type in all files",
 			printable(col.name), typeName(before.kind), before.file, typeName(col.kind), file, shellWord(col.name)+"=text")
-		if !slices.Contains(c.mixed, note) {
-			c.mixed = append(c.mixed, note)
-		}
+	}
+}
+
+// warn adds a line to Mixed, unless it has that line. It does nothing if c is nil.
+func (c *Columns) warn(format string, args ...any) {
+	if note := fmt.Sprintf(format, args...); c != nil && !slices.Contains(c.mixed, note) {
+		c.mixed = append(c.mixed, note)
 	}
 }
 
 // Waiting says whether a table was examined that is not read yet.
 func (c *Columns) Waiting() bool { return len(c.waiting) > 0 }
 
-// Mixed describes the columns that have different types in the files that were read, with the cure.
+// Mixed describes the columns that have different types in the files that were read, with the cure, and the
+// options that had no effect on a file.
 func (c *Columns) Mixed() []string { return c.mixed }

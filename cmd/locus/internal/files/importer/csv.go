@@ -189,7 +189,11 @@ func (t *table) open(s Source, o Options) (recordReader, error) {
 	}
 	for i := range t.columns {
 		c := &t.columns[i]
-		c.ambiguous = slices.ContainsFunc(o.Numeric, func(name string) bool { return strings.EqualFold(name, c.name) }) && t.doubtsPoint(c)
+		isColumn := func(name string) bool { return strings.EqualFold(name, c.name) }
+		c.ambiguous = slices.ContainsFunc(o.Numeric, isColumn) && t.doubtsPoint(c)
+		if !c.typed && slices.ContainsFunc(o.Strings, isColumn) {
+			c.kind, c.why = Text, ""
+		}
 	}
 	t.rows.strict = !t.previewed && !t.quotesNamed && t.dialect.separator == '\t'
 	t.in = in
@@ -407,9 +411,6 @@ func (t *table) takeTypes(types map[string]Type) error {
 		i, err := t.find(name)
 		if err != nil {
 			return fmt.Errorf("type of a field: %w", err)
-		}
-		if kind != Text && kind != Number && kind != Comma {
-			return fmt.Errorf("type of field %q: %q is neither %q, %q nor %q", name, kind, Text, Number, Comma)
 		}
 		t.columns[i].kind, t.columns[i].typed = kind, true
 	}

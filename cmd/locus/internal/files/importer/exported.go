@@ -12,6 +12,7 @@ import (
 
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
 	"github.com/locuskv/locus/internal/keys"
+	"github.com/locuskv/locus/internal/text/datetime"
 )
 
 // Exported is the format of "locus export", "locus scan --output json" and scans by HTTP: each record has its key and
@@ -109,8 +110,8 @@ type exportedReader struct {
 	value []byte // memory of the last record's value
 }
 
-func openExported(s Source) (recordReader, error) {
-	in, err := openJSON(s, 0)
+func openExported(s Source, lines int64) (recordReader, error) {
+	in, err := openJSON(s, lines)
 	if err != nil {
 		return nil, err
 	}
@@ -162,18 +163,12 @@ func (r *exportedReader) decode(fields map[string]json.RawMessage, out *Record) 
 	return err
 }
 
-var expiryLayouts = []string{
-	time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07", "2006-01-02T15:04:05", "2006-01-02T15:04Z07:00", "2006-01-02T15:04", time.DateOnly,
-}
-
 // decodeExpiry reads a time as exports write it, or as other programs write it anew. Without a zone it is in UTC. The zero time
 // of Go stands for none.
 func decodeExpiry(field json.RawMessage) (time.Time, error) {
 	text, _ := appendString(nil, field)
-	for _, layout := range expiryLayouts {
-		if at, err := time.Parse(layout, strings.Replace(string(text), " ", "T", 1)); err == nil {
-			return at, nil
-		}
+	if at, ok := new(datetime.Parser).Parse(string(text)); ok {
+		return at, nil
 	}
 	return time.Time{}, fmt.Errorf("field %q is not a time such as 2026-01-01T00:00:00Z: %.40s", exportedExpires, field)
 }

@@ -103,7 +103,7 @@ func (f Found) columns() string {
 	}
 	if len(f.Columns) > narrow {
 		var kinds []string
-		for _, t := range []Type{Text, Number, Comma, ""} {
+		for _, t := range []Type{Text, Number, Comma, Bool, ""} {
 			if n := count[t]; n > 0 {
 				kinds = append(kinds, fmt.Sprintf("%d %s", n, typeName(t)))
 			}

@@ -1,6 +1,9 @@
 package importer
 
-import "io"
+import (
+	"fmt"
+	"io"
+)
 
 // Options overrule what is detected about a file. With the zero value everything is detected.
 type Options struct {
@@ -27,7 +30,10 @@ type Options struct {
 	Types map[string]Type
 	// Numeric names the columns, in any case, whose values the caller converts to numbers even if they are text.
 	Numeric []string
-	// Text keeps every value of a table as text.
+	// Strings names the columns, in any case, whose values the caller converts to strings. They are text unless Types
+	// has them, because a number does not keep a spelling such as 21,75.
+	Strings []string
+	// Text keeps every value of a table as text, and makes text of the numbers and booleans in other formats.
 	Text bool
 	// Columns, if not nil, is shared by the files of one import, so that a column has one type in all of them.
 	Columns *Columns
@@ -51,7 +57,19 @@ type Type string
 const (
 	Text   Type = "text"
 	Number Type = "number"
+	Bool   Type = "bool"
 )
+
+// check refuses an unknown type for a field.
+func (t Type) check(field string) error {
+	if t != Text && t != Number && t != Comma && t != Bool {
+		return fmt.Errorf("type of field %q: %q is neither %q, %q, %q nor %q", field, t, Text, Number, Comma, Bool)
+	}
+	return nil
+}
+
+// Converts reports whether the options change values.
+func (o Options) Converts() bool { return len(o.Null) > 0 || len(o.Types) > 0 || o.Text }
 
 // Source is the text of a file, in UTF-8 and decompressed. Every pass starts at the beginning, and ends before the next
 // one starts. If the text is not valid UTF-8, reading it fails with an error that says where.

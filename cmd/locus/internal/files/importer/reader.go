@@ -59,6 +59,11 @@ func Examine(s Source, o Options) (*Plan, error) {
 	if err := o.parseQuotes(); err != nil {
 		return nil, err
 	}
+	for name, kind := range o.Types {
+		if err := kind.check(name); err != nil {
+			return nil, err
+		}
+	}
 	o.parseEscapes()
 	if f == Auto {
 		if f, err = findFormat(s, o); err != nil {
@@ -70,6 +75,9 @@ func Examine(s Source, o Options) (*Plan, error) {
 	}
 	if f != CSV && len(o.Header) > 0 {
 		return nil, fmt.Errorf("the header is for tables, and the file is read as %s; --format csv says that it is a table", f)
+	}
+	if f != CSV && (o.Delimiter != "" || o.Quotes != "" || o.EmptyStrings) { // Escapes has set Quotes
+		o.Columns.warn("--delimiter, --quotes, --escapes and --empty-strings are for tables, and do not apply to %s", f)
 	}
 	p := &Plan{format: f, options: o}
 	if f == CSV && strings.EqualFold(o.Delimiter, alignedName) {
@@ -111,12 +119,15 @@ func (p *Plan) Open(s Source) (*Reader, error) {
 	case Lines:
 		in, err = openLines(s, p.options)
 	case Exported:
-		in, err = openExported(s)
+		in, err = openExported(s, int64(p.options.HeaderLine)-1)
 	default:
 		in, err = p.table.open(s, p.options)
 	}
 	if err != nil {
 		return nil, err
+	}
+	if p.table == nil && p.options.Converts() {
+		in = newConverter(in, p.options)
 	}
 	return &Reader{in: in, source: s, rows: p.options.Rows}, nil
 }

@@ -303,6 +303,8 @@ func findTypes(columns []column, separator byte) {
 		case c.why != "":
 		case c.kind == Text && !c.typed && c.seen.null.line > 0:
 			c.why = fmt.Sprintf("%s may stand for no value: --null %s", c.seen.null, shellWord(c.seen.null.text))
+		case c.kind == Text && !c.typed && slices.Contains([]string{"true", "false"}, strings.ToLower(c.seen.odd.text)):
+			c.why = fmt.Sprintf("%s is a string: --types %s", c.seen.odd, shellWord(c.name+"=bool"))
 		case c.kind == Text && c.seen.spaced.line > 0:
 			c.why = fmt.Sprintf("%s keeps its spaces", c.seen.spaced)
 		case c.seen.cut.line > 0:
@@ -337,6 +339,12 @@ func (c *column) appendValue(dst, text []byte) ([]byte, error) {
 			c.name, text, shellWord(c.name+"=number"), bytes.ReplaceAll(text, []byte("."), nil), shellWord(c.name+"=comma"))
 	case c.kind == Text:
 		return output.AppendText(dst, text), nil
+	case c.kind == Bool:
+		b, err := strconv.ParseBool(string(bytes.TrimSpace(text)))
+		if err != nil {
+			return dst, fmt.Errorf("field %q: %q is neither true nor false", c.name, newSample(text, 0).text)
+		}
+		return strconv.AppendBool(dst, b), nil
 	case c.asWritten:
 		if text[0] == ' ' || text[len(text)-1] == ' ' {
 			text = bytes.Trim(text, " ")
