@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/keys"
@@ -162,7 +163,12 @@ func (l changeLog) store(ctx context.Context, db *client.DB, d *definitions, at 
 func within(before, end *definitions, at client.Timestamp) *definitions {
 	d := *end
 	d.Keyspaces = end.keyspacesAt(at)
-	d.Functions = asOf(before.Functions, end.Functions, at, func(f function) (string, client.Timestamp) { return f.Name, f.Registered })
+	d.Functions = asOf(before.Functions, end.Functions, at, func(f function) (string, client.Timestamp) {
+		if strings.Contains(f.Name, ":") { // the app's restored record chooses among its modules
+			return f.Name + f.Hash, f.Registered
+		}
+		return f.Name, f.Registered
+	})
 	if before.Jobs != nil && end.Jobs != nil {
 		jobs := *end.Jobs
 		jobs.Definitions = asOf(before.Jobs.Definitions, jobs.Definitions, at, func(j job) (string, client.Timestamp) {

@@ -28,6 +28,7 @@ type Interval struct {
 	Selected []string // as in Info
 	Excluded []string
 	From, To client.Timestamp
+	Omitted  []Omission // what the backup's user was not allowed to see at To
 }
 
 // String returns the two ends, rounded inwards to the milliseconds that a time can name.
@@ -153,7 +154,9 @@ func (l changeLog) intervals(ctx context.Context, places []place) (all []Interva
 	}
 	lossy, err := l.lossy(ctx, segments)
 	reach := make(map[link]client.Timestamp) // of each segment: the end of the oldest that its chain has
+	ends := make(map[client.Timestamp]segmentName)
 	for _, n := range segments {
+		ends[n.end.at] = n
 		oldest, ok := reach[n.after]
 		if !ok {
 			oldest = n.end.at
@@ -173,7 +176,23 @@ func (l changeLog) intervals(ctx context.Context, places []place) (all []Interva
 			all = append(all, Interval{Cluster: l.cluster, Selected: of.Selected, Excluded: of.Excluded, From: from, To: n.end.at})
 		}
 	}
+	for i := range all {
+		all[i].Omitted = l.omitted(ctx, ends[all[i].To])
+	}
 	return all, err
+}
+
+// omitted returns what a segment has left out, or nothing if it cannot be read, which Verify reports.
+func (l changeLog) omitted(ctx context.Context, n segmentName) []Omission {
+	s, _, err := l.read(ctx, n)
+	if err != nil {
+		return nil
+	}
+	d, err := l.definitions(ctx, s)
+	if err != nil {
+		return nil
+	}
+	return d.Omitted
 }
 
 // doubtfulForm matches a file of definitions unless its name says that its first segment has saved all dropped keyspaces.

@@ -110,6 +110,7 @@ type Info struct {
 	// Jobs are the ids of the triggers, schedules and window jobs whose definitions it has.
 	Jobs []string
 	// Omitted are the sinks, other jobs and tasks that its keyspaces had, and what its user was not allowed to see.
+	// Repository.Verify adds what the segments have left out.
 	Omitted []Omission
 	// Users says that it has the users, with their grants and limits.
 	Users bool

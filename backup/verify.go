@@ -148,35 +148,45 @@ func (r *Repository) Verify(ctx context.Context, id string, o VerifyOptions) (In
 			return info, err
 		}
 	}
-	info.Segments, err = log.verify(ctx, from, o.Segments)
+	err = log.verify(ctx, from, o.Segments, &info)
 	return info, err
 }
 
 func ignore(changelog.Entry) error { return nil }
 
-// verify reads the segments that moments from a timestamp on need, with their definitions and modules, and returns their number.
-func (l changeLog) verify(ctx context.Context, from client.Timestamp, progress Progress) (int, error) {
+// verify reads the segments that moments from a timestamp on need, with their definitions and modules. It adds their
+// number and what they have left out to info.
+func (l changeLog) verify(ctx context.Context, from client.Timestamp, progress Progress, info *Info) error {
 	all, err := l.segments(ctx, from, Newest)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	exists, needed := make(map[link]bool), make(map[link]bool)
 	for _, n := range all {
 		if exists[n.end] = true; n.end.at > from && !exists[n.after] {
-			return 0, l.missing(n)
+			return l.missing(n)
 		} else if n.end.at > from {
 			needed[n.end], needed[n.after] = true, true
 		}
 	}
 	all = slices.DeleteFunc(all, func(n segmentName) bool { return !needed[n.end] })
 	done, checked := newCounter(progress, int64(len(all))), make(map[string]bool)
-	return len(all), l.each(ctx, all, func(s *segment) error {
+	info.Segments = len(all)
+	return l.each(ctx, all, func(s *segment) error {
 		done.advance(1)
 		if checked[s.Definitions.Name] {
 			return nil
 		}
 		checked[s.Definitions.Name] = true
 		d, err := l.definitions(ctx, s)
+		if err != nil {
+			return err
+		}
+		for _, o := range d.Omitted {
+			if !slices.Contains(info.Omitted, o) {
+				info.Omitted = append(info.Omitted, o)
+			}
+		}
 		for i := 0; err == nil && i < len(d.Functions); i++ {
 			if f := d.Functions[i]; !checked[f.File] {
 				checked[f.File] = true

@@ -54,6 +54,13 @@ func backupList(env *cli.Env) *cobra.Command {
 }
 
 func printBackups(env *cli.Env, all []backup.Info, intervals []backup.Interval) error {
+	for _, i := range all {
+		printMissingCode(env, "backup "+i.ID, i.Omitted)
+	}
+	for _, in := range intervals {
+		printMissingCode(env, "the continuous backup", in.Omitted)
+	}
+
 	if env.JSON() {
 		out := make([]BackupJSON, 0, len(all))
 		for _, i := range all {
@@ -101,6 +108,19 @@ func printBackups(env *cli.Env, all []backup.Info, intervals []backup.Interval) 
 	return err
 }
 
+// printMissingCode names the functions and apps whose code a backup lacks.
+func printMissingCode(env *cli.Env, what string, omitted []backup.Omission) {
+	var names []string
+	for _, o := range omitted {
+		if o.Kind == "function" {
+			names = append(names, output.Printable([]byte(o.Name+o.Keyspace))) // it has one of the two
+		}
+	}
+	if len(names) > 0 {
+		fmt.Fprintf(env.Err, "%s lacks the code of %s; back up as an administrator\n", what, strings.Join(names, ", "))
+	}
+}
+
 func backupVerify(env *cli.Env) *cobra.Command {
 	var flags repositoryFlags
 	c := &cobra.Command{
@@ -127,6 +147,7 @@ The segments of a continuous backup are checked too: all of them, or with an ID 
 			return err
 		}
 		took := time.Since(begun)
+		printMissingCode(env, "the backup", info.Omitted)
 		if len(info.Selected) > 0 && strings.Join(args, "") == "" && len(chosen()) == 0 {
 			fmt.Fprintf(env.Err, "the newest backup has %s only, so a restore of all keyspaces does not use it; -k or an ID chooses another\n",
 				strings.Join(info.Keyspaces, ", "))
