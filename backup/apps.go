@@ -41,7 +41,8 @@ func appModules(ctx context.Context, db *client.DB, app string, all []client.Fun
 }
 
 // prepareApp registers the code of a filled keyspace, if that is an app, and pauses the queues of a copy. Restored tasks run
-// from the rename on, so the code is activated now, unless a live app has the name.
+// from the rename on, so the code is activated now, unless a live app has the name. Calls and tasks then wait for
+// activateApps.
 func (s *restorer) prepareApp(ctx context.Context, t *target) error {
 	if t.Elements != 1 {
 		return nil
@@ -57,7 +58,8 @@ func (s *restorer) prepareApp(ctx context.Context, t *target) error {
 	byAge := func(a, b function) int { return cmp.Compare(a.Registered, b.Registered) }
 	for _, f := range slices.SortedFunc(slices.Values(s.manifest.Functions), byAge) {
 		switch {
-		case f.Name != appfmt.Name(t.Name, f.Hash):
+		case !strings.HasPrefix(f.Name, appfmt.Name(t.Name, "")):
+			// An app's modules have the names APP:HASH. A release that knows no apps saves them as APP:FUNCTION.
 		case f.Hash == record.Hash:
 			t.code = &f
 		case f.Registered != 0 && f.Registered <= s.at: // it has functions that the code has lost, but tasks may need
@@ -69,6 +71,9 @@ func (s *restorer) prepareApp(ctx context.Context, t *target) error {
 			Reason: "the backup lacks the code that the app had at that time: run locus deploy --app " + t.name})
 	} else if err == nil {
 		err = s.registerApp(ctx, t, *t.code, t.replaces == 0)
+	}
+	if waits := t.code != nil && t.replaces != 0; err == nil && waits != record.Restoring {
+		err = appclient.SetRestoring(ctx, s.db, t.filling, waits)
 	}
 	if err != nil || !t.isAppCopy() {
 		return err
@@ -104,7 +109,11 @@ func (s *restorer) activateApps(ctx context.Context) (failed error) {
 		if t.code == nil || t.replaces == 0 || !slices.Contains(s.done.Keyspaces, t.result) {
 			continue
 		}
-		if err := s.registerApp(ctx, t, *t.code, true); err != nil {
+		err := s.registerApp(ctx, t, *t.code, true)
+		if err == nil {
+			err = appclient.SetRestoring(ctx, s.db, t.name, false)
+		}
+		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("app %s has its restored data, but not that code; restore or deploy it again: %w", t.name, err))
 		}
 	}

@@ -308,6 +308,11 @@ func (k *Keyspace) Tasks(ctx context.Context, onlyDead bool) iter.Seq2[TaskInfo,
 
 // TasksIn is Tasks for the keys of a span.
 func (k *Keyspace) TasksIn(ctx context.Context, in Span, onlyDead bool) iter.Seq2[TaskInfo, error] {
+	return k.tasksIn(ctx, in, onlyDead, nil)
+}
+
+// tasksIn is TasksIn. Unless hold is nil, the leaseholders hold back the tasks of its function.
+func (k *Keyspace) tasksIn(ctx context.Context, in Span, onlyDead bool, hold *locuspb.Task) iter.Seq2[TaskInfo, error] {
 	return func(yield func(TaskInfo, error) bool) {
 		begun, stopped := false, false
 		var failed error
@@ -317,7 +322,8 @@ func (k *Keyspace) TasksIn(ctx context.Context, in Span, onlyDead bool) iter.Seq
 				return err
 			}
 			w := readahead.Open(ctx, span, readahead.Options[*locuspb.TaskResponse]{
-				PageBytes: defaultPage, Width: readahead.Wide, Pool: &k.db.ahead, Range: k.db.driver.FirstRange, Fetch: k.taskPages(onlyDead),
+				PageBytes: defaultPage, Width: readahead.Wide, Pool: &k.db.ahead, Range: k.db.driver.FirstRange,
+				Fetch: k.taskPages(onlyDead, hold),
 			})
 			defer w.Close()
 			for w.More() {
@@ -349,12 +355,14 @@ func (k *Keyspace) TasksIn(ctx context.Context, in Span, onlyDead bool) iter.Seq
 type taskPage = readahead.Page[*locuspb.TaskResponse]
 
 // taskPages returns the function that requests a page of tasks.
-func (k *Keyspace) taskPages(onlyDead bool) func(context.Context, readahead.Request[*locuspb.TaskResponse]) (taskPage, error) {
+func (k *Keyspace) taskPages(
+	onlyDead bool, hold *locuspb.Task,
+) func(context.Context, readahead.Request[*locuspb.TaskResponse]) (taskPage, error) {
 	const taskBytes = 1 << 10 // an estimate: nodes take the size of a page in tasks
 	return func(ctx context.Context, r readahead.Request[*locuspb.TaskResponse]) (taskPage, error) {
 		resp, err := k.db.run(ctx, k, taskRequest(&locuspb.TaskRequest{
 			Action: locuspb.TaskRequest_LIST, Key: r.Span.Start, Id: r.Before.GetNextId(), Span: api.SpanToProto(r.Span),
-			Dead: onlyDead, Limit: uint64(r.Bytes / taskBytes),
+			Dead: onlyDead, Limit: uint64(r.Bytes / taskBytes), Task: hold,
 		}), nil)
 		answer := resp.GetTask()
 		return taskPage{Data: answer, Bytes: answer.SizeVT(), Next: answer.GetNextKey(), SameKey: len(answer.GetNextId()) > 0}, err

@@ -48,6 +48,9 @@ const (
 	// maxStarted bounds the records of a lane that are acted on at a time, and maxStartedProcedures the tasks of procedures.
 	maxStarted           = 64
 	maxStartedProcedures = 16
+	// A lane has a backlog if it has backlogTasks, and the first of them has been due for backlogAge.
+	backlogTasks = 1000
+	backlogAge   = 5 * time.Second
 	// recordsPerScan is the number of records that one step reads.
 	recordsPerScan = 10_000
 	// dueOverhead is what a record takes in memory besides its key.
@@ -61,6 +64,7 @@ type dueRecord struct {
 	revision uint64
 	due      hlc.Timestamp
 	lane     laneID
+	function string // of a task in the lane of a procedure
 }
 
 // laneID has the depth of a lane's tasks and messages, and the hash of their procedure or 0.
@@ -76,6 +80,7 @@ func dueRecordOf(rec *keyrecord.Record) dueRecord {
 		t, _ := jobeval.DecodeTask(rec)
 		if d.lane.depth = uint8(t.GetDepth()); t.GetProcedure() && t.State == locuspb.Task_WAITING {
 			d.lane.procedure = 1 + uint8(crc32.ChecksumIEEE([]byte(t.Function+"\x00"+t.Caller))%math.MaxUint8)
+			d.function = t.Function
 		}
 	}
 	return d
@@ -376,6 +381,11 @@ func (a *dueQueue) start() {
 		}
 		n := ordered.AsMap(&l.waiting).Len()
 		waiting, a.mu.unread = waiting+n, a.mu.unread || n == 0 && l.beyond != ""
+		if n >= backlogTasks && l.id.procedure != 0 && s.opts.OnBacklog != nil {
+			if first, _ := l.next(); first.due.Add(backlogAge) < now {
+				s.opts.OnBacklog(first.function, n)
+			}
+		}
 	}
 	invariant.Check(waiting == len(a.mu.dueAt), "the two indexes of a due queue differ")
 	a.mu.lanes = slices.DeleteFunc(a.mu.lanes, func(l *dueLane) bool {

@@ -83,6 +83,9 @@ type Options struct {
 	// OnFull is called when a range refuses a task or a message, with the bytes that it holds and their limit (rule Q4). It is
 	// called on any worker, and must not wait.
 	OnFull func(id ids.RangeID, used, limit int64)
+	// OnBacklog, if set, is called while a range is far behind with the tasks of a procedure, with the number of them
+	// that it has in memory. It is called on any worker, and must not wait.
+	OnBacklog func(function string, waiting int)
 	// OnRoundTrip, if set, is called with the time that each clock probe took to another store and back. It must not wait.
 	OnRoundTrip func(peer ids.StoreID, took time.Duration)
 	// NameKey describes a global key in an error. It must not wait. Default: the key is quoted.

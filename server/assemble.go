@@ -90,6 +90,7 @@ func (n *node) assemble(context.Context) error {
 		FS: n.dir.FS, Dir: n.dir.File(datadir.ModuleDir), Audit: audit.Access{Log: n.auditLog, Map: n.cmap},
 		Gate: &n.gate, List: n.fnService.VersionsOf, Clock: boottime.Now, Refresh: n.refreshMap,
 		Fetch: func(ctx context.Context, hash string) ([]byte, error) { return n.catalog.Module(ctx, hash) },
+		Scan:  func(ctx context.Context, span keys.Span) ([]placement.Record, error) { return n.system.Scan(ctx, span) },
 		Exempt: func(ctx context.Context, req *locuspb.KeepVersionRequest) error {
 			_, err := n.fnService.KeepVersion(ctx, req)
 			return err
@@ -150,6 +151,7 @@ func (n *node) storeOptions() raftstore.Options {
 		NameKey:       func(key []byte) string { return views.NameKey(n.cmap, key) },
 		RunProcedure:  func(t raftstore.ProcedureTask, done func(error)) { n.procedures.StartTask(t, done) }, // only after AdmitCall
 		RetriedChange: events.RetriedChange, Windows: events.NewResults(n.surveyWindows), OnFull: n.alerts.RangeFull,
+		OnBacklog: n.alerts.Backlog,
 	}
 }
 
@@ -252,7 +254,7 @@ func (n *node) connectStore(s *raftstore.Store) {
 func assembleServices(n *node) {
 	n.fnService = fnservice.Service{
 		Ident: n.ident, Functions: n.functions, Catalog: n.catalog, Map: n.cmap, Gate: &n.gate, Guard: n.guard,
-		KV: n.system, Peers: n.peers, DriverHost: n.driverHost, Reporter: n.reporter, Log: n.log,
+		Peers: n.peers, DriverHost: n.driverHost, Reporter: n.reporter, Log: n.log,
 	}
 	n.catalog.Admit = n.fnService.AdmitDeployed
 	n.views = views.Service{

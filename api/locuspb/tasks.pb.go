@@ -75,7 +75,7 @@ type TaskRequest_Action int32
 const (
 	TaskRequest_LATER   TaskRequest_Action = 0 // creates `task`, which is due after `delay_ms`. The answer has its id.
 	TaskRequest_GET     TaskRequest_Action = 1 // shows the task `id` of `key`
-	TaskRequest_LIST    TaskRequest_Action = 2 // shows the tasks of `span` in the range of `key`, from the task `id` of `key` on
+	TaskRequest_LIST    TaskRequest_Action = 2 // shows the tasks of `span` in the range of `key`, from the task `id` of `key` on; briefly holds back those of the function in `task`
 	TaskRequest_CANCEL  TaskRequest_Action = 3 // deletes the task if it waits
 	TaskRequest_RETRY   TaskRequest_Action = 4 // lets a dead task run again
 	TaskRequest_DISCARD TaskRequest_Action = 5 // deletes a dead task

@@ -185,6 +185,9 @@ func question(ctx context.Context, db Cluster, last *sides) (*view, error) {
 		jobs, err := shownJobs(side, db)
 		keep(&in.jobs)(jobs, err)
 		in.failed = health.Failed("the list of jobs", err)
+		if reader, ok := db.(*client.DB); ok && err == nil {
+			in.failed, in.ofApps = health.Apps(side, reader)
+		}
 	})
 	wg.Wait()
 	*last = in.sides

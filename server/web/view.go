@@ -15,6 +15,7 @@ type facts struct {
 	nodes  []client.NodeInfo
 	ranges []client.RangeInfo
 	failed string // the checks that have failed
+	ofApps []health.Warning
 	sides
 }
 
@@ -106,8 +107,10 @@ func newView(in *facts) *view {
 	s := &in.status
 	v := &view{
 		Cluster: s.ClusterID, Version: s.Version, Missing: cmp.Or(health.Missing(*s, in.nodes), in.failed), Driver: s.DriverAddress,
-		Warnings: append([]health.Warning{}, slices.Concat(health.Warnings(*s, in.ranges, in.nodes), health.Jobs(*s, in.jobs, in.keyspaces))...),
-		Ranges:   len(in.ranges), Nodes: nodesOf(in.nodes), Functions: functionsOf(in),
+		Warnings: append([]health.Warning{}, slices.Concat(
+			health.Warnings(*s, in.ranges, in.nodes), in.ofApps, health.Jobs(*s, in.jobs, in.keyspaces),
+		)...),
+		Ranges: len(in.ranges), Nodes: nodesOf(in.nodes), Functions: functionsOf(in),
 		Jobs: jobsOf(in.jobs), Silent: []uint64{}, Survives: health.Survival(health.Doubt(*s, in.nodes), in.nodes), Moves: health.Moves(s.Movement),
 	}
 	if s.LocalView != nil {

@@ -40,7 +40,7 @@ func hostTxDo(e *env, m memory, stack []uint64) {
 			panic(exhausted{})
 		}
 		if refusal, ok := err.(*txops.Refusal); ok && refusal.Moving { // it must not use up a task's attempts (rule Q1)
-			err = &api.UnavailableError{Reason: refusal.Message}
+			err = &txops.MovingError{Table: hooks.op.Table, Retry: &api.UnavailableError{Reason: refusal.Message}}
 		} else if ok && e.failed == nil {
 			stack[0] = uint64(p.refuse(refusal))
 			return

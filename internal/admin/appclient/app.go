@@ -10,10 +10,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/inventory"
 	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/base/parallel"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/tables"
 )
@@ -29,6 +31,9 @@ type Record struct {
 	Definition string `json:"definition"`
 	// Unfinished says that a deploy is under way or has stopped early. The module is stored, but may not be active.
 	Unfinished bool `json:"unfinished,omitempty"`
+	// Restoring says that a restore has replaced the app, and may not have activated this module yet. Nodes let the
+	// functions of other modules wait meanwhile.
+	Restoring bool `json:"restoring,omitempty"`
 	// Held has the triggers and schedules that deploys have paused. A deploy resumes no others.
 	Held     []string `json:"held,omitempty"`
 	Counters []string `json:"counters,omitempty"` // those that were declared, and have not been pruned
@@ -49,16 +54,25 @@ func missing(err error) bool { return errors.As(err, new(*client.KeyspaceNotFoun
 
 // List returns the records of the apps that the user may read, by name.
 func List(ctx context.Context, db *client.DB) (map[string]Record, error) {
-	apps := make(map[string]Record)
+	const atOnce = 32
 	keyspaces, err := db.Keyspaces(ctx)
-	for _, k := range slices.DeleteFunc(keyspaces, func(k client.KeyspaceInfo) bool { return k.Group != groups }) {
-		if r, err := Read(ctx, db, k.Name); err == nil {
-			apps[k.Name] = r
-		} else if !errors.Is(err, ErrNoApp) && !errors.As(err, new(*client.DeniedError)) {
-			return nil, err
-		}
+	if err != nil {
+		return nil, err
 	}
-	return apps, err
+	keyspaces = slices.DeleteFunc(keyspaces, func(k client.KeyspaceInfo) bool { return k.Group != groups })
+
+	var mu sync.Mutex
+	apps := make(map[string]Record)
+	return apps, parallel.Limited(ctx, len(keyspaces), atOnce, func(ctx context.Context, i int) error {
+		r, err := Read(ctx, db, keyspaces[i].Name)
+		if errors.Is(err, ErrNoApp) || errors.As(err, new(*client.DeniedError)) {
+			return nil
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		apps[keyspaces[i].Name] = r
+		return err
+	})
 }
 
 // App is what a cluster has of an app, including what its code does not declare.

@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/internal/structures/appdef"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/txn"
 )
 
 // Module is the WebAssembly of an app, with the definition in its manifest.
@@ -193,9 +194,11 @@ func (d *deploy) apply(ctx context.Context) error {
 }
 
 // save writes the record, and so also checks the lease.
-func (d *deploy) save(ctx context.Context) error {
+func (d *deploy) save(ctx context.Context) error { return d.run.Transact(ctx, d.store) }
+
+func (d *deploy) store(tx txn.Tx) error {
 	value, _ := json.Marshal(d.Record) // strings always have an encoding
-	return d.run.Transact(ctx, d.set(value, appfmt.Deploys))
+	return d.set(value, appfmt.Deploys)(tx)
 }
 
 func (d *deploy) register(ctx context.Context, opts ...client.RegisterOption) error {
@@ -211,5 +214,6 @@ func (d *deploy) activate(ctx context.Context) error {
 	if err := d.save(ctx); err != nil {
 		return err
 	}
+	d.Restoring = false // the next save follows the activation
 	return d.register(ctx)
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/tableclient"
 	"github.com/locuskv/locus/internal/base/retry"
 	"github.com/locuskv/locus/internal/structures/appfmt"
@@ -63,6 +64,19 @@ func (d *deploy) exclusively(ctx context.Context, f func(context.Context) error)
 	defer cancel()
 	_ = d.run.Transact(ctx, d.set(nil, holderKey, heartbeatKey)) // otherwise the next deploy takes the lease over
 	return err
+}
+
+// Deploying reports whether a deploy of an app is under way. One that was killed counts until it has missed enough
+// heartbeats.
+func Deploying(ctx context.Context, db *client.DB, app string) (bool, error) {
+	beat, err := db.Keyspace(app).Get(ctx, []byte(heartbeatKey))
+	if errors.Is(err, client.ErrNotFound) {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	now, err := db.Now(ctx)
+	return err == nil && now.Time().Sub(beat.Timestamp.Time()) < missedBeats*heartbeat, err
 }
 
 // acquire takes the lease if it is free, or once its holder has missed enough heartbeats.

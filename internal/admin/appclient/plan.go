@@ -40,7 +40,7 @@ func (d *deploy) plan(ctx context.Context) (err error) {
 		}
 	}
 	inactive := func(f appdef.Function) bool { return !d.versionOf(f).Active }
-	if d.Unfinished || d.Hash != d.hash || slices.ContainsFunc(d.code.Functions, inactive) {
+	if d.Unfinished || d.Restoring || d.Hash != d.hash || slices.ContainsFunc(d.code.Functions, inactive) {
 		d.add(activating, "activate the functions", d.activate)
 	}
 	for _, f := range d.code.Functions {
@@ -135,6 +135,7 @@ func (d *deploy) planTable(declared appdef.Table) error {
 		d.add(altering, "set the ttl of "+name+" to "+ttl, func(ctx context.Context) error {
 			return t.Alter(ctx, d.run, func(s *tables.Spec) { s.TTL = ttl })
 		})
+		d.Warnings = append(d.Warnings, "the existing rows of "+name+" "+expiriesAfter(has.TTL, ttl))
 	}
 	require := func(fields []string) func(context.Context) error {
 		return func(ctx context.Context) error { return t.Require(ctx, d.run, fields) }
@@ -151,6 +152,17 @@ func (d *deploy) planTable(declared appdef.Table) error {
 		d.add(enforcing, fmt.Sprintf("require %v in %s", added, name), require(want.Required))
 	}
 	return d.planIndexes(t, has, want, define)
+}
+
+// expiriesAfter says what becomes of a table's rows when its TTL changes.
+func expiriesAfter(old, ttl string) string {
+	switch {
+	case old == "":
+		return "do not expire until they are written again with a ttl"
+	case ttl == tables.PerRecord:
+		return "keep their expiry times, also in an update, and then vanish; to keep a row, put it again"
+	}
+	return "keep their expiry times until they are written again"
 }
 
 func (d *deploy) planIndexes(t *tables.Table, has, want tables.Spec, define func(context.Context) error) error {

@@ -16,7 +16,7 @@ import (
 
 // Warning is something that an operator should know about a cluster, healthy or not.
 type Warning struct {
-	About string   `json:"about"` // one word: majority, damage, stalls, slow, writes, locks, disks, limits, clocks, certs, sessions, stores, risk, strict, zones, backup, holds, upgrade, jobs
+	About string   `json:"about"` // one word: majority, damage, stalls, slow, writes, locks, disks, limits, clocks, certs, sessions, stores, risk, strict, zones, backup, holds, upgrade, jobs, apps
 	Lines []string `json:"lines"` // at least one
 }
 

@@ -141,6 +141,10 @@ type Usage struct {
 // HeldBytes is the Name of the limit on a range's tasks and messages. It is reported only while the range refuses some.
 const HeldBytes = "bytes of tasks and messages"
 
+// Backlog is the Name under which a node reports that it is far behind with the tasks of a procedure. That is no limit,
+// so Max equals Used.
+const Backlog = "waiting tasks"
+
 // ReservedBytes is the Name of the limit on an app's reserved partition. It is reported from half of it.
 const ReservedBytes = "bytes of a reserved partition"
 

@@ -56,6 +56,16 @@ func (r *Refusal) Final() bool {
 // Unwrap returns the sentinel of the refusal's code, such as tables.ErrNotFound.
 func (r *Refusal) Unwrap() error { return sentinels[r.Code] }
 
+// MovingError ends a run that has written to a table while that gets its partitions. It wraps an error that asks for a
+// retry.
+type MovingError struct {
+	Table string
+	Retry error
+}
+
+func (e *MovingError) Error() string { return e.Retry.Error() }
+func (e *MovingError) Unwrap() error { return e.Retry }
+
 // Refuse turns an error of a table, queue or lock into a *Refusal. It returns other errors unchanged.
 func Refuse(err error) error {
 	if _, ok := err.(*Refusal); ok || err == nil {

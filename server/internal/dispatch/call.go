@@ -57,6 +57,10 @@ func (d *Dispatcher) admitCall(ctx context.Context, req *locuspb.Request, call *
 			return f, false, err
 		}
 	}
+	if ready, err = d.c.Functions.CheckRestored(ctx, f, wait); !ready {
+		f.Release()
+		return functions.Function{}, false, err
+	}
 	kind := udf.KindReadWrite
 	if req.GetProcedure() != nil {
 		if kind = f.Runnable.Kind(); kind != udf.KindView {
@@ -98,6 +102,9 @@ func (d *Dispatcher) AdmitOwnCall(req *locuspb.Request, done func(release func()
 		done(nil, api.FromProto(resp.Error))
 	}, func(ctx context.Context, wait bool) (ready bool, err error) {
 		d.c.Functions.Localize(req.GetCall())
+		if d.holdsBack(req.GetCall()) {
+			return false, &api.UnavailableError{Reason: "the tasks of the function are being canceled"}
+		}
 		held, ready, err = d.admitBackground(ctx, req, req.GetCall(), wait)
 		return ready, err
 	}, func() {

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -74,6 +75,8 @@ type Dispatcher struct {
 	shares *shares
 	// pure bounds how many pure calls run at a time.
 	pure chan struct{}
+	// held has the latest heldTasks of each keyspace, by its ID.
+	held sync.Map
 	// latencies are the durations of requests, by sampling.
 	latencies latencies
 	// underWay counts requests that are not answered yet.

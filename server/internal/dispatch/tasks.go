@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
@@ -30,6 +31,9 @@ func (d *Dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.
 		if t.Action == locuspb.TaskRequest_LIST {
 			if !keys.KeyspaceSpan(l.ID).ContainsSpan(api.SpanFromProto(t.Span)) {
 				return false, &api.InvalidArgumentError{Reason: "the span of a list of tasks is not inside the keyspace"}
+			}
+			if t.Task != nil {
+				d.held.Store(l.ID, heldTasks{t.Task.Function, time.Now().Add(holdTime)})
 			}
 			return true, nil
 		}
@@ -73,4 +77,22 @@ func (d *Dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.
 		}
 	}
 	d.admit(ctx, tl, finish, check, func() { d.c.Store.DoWith(req, raftstore.RequestOptions{Timeline: tl}, finish) })
+}
+
+// holdTime is how long a list holds back the tasks of a function. It outlasts a round of client.Keyspace.CancelTasks.
+const holdTime = 5 * time.Second
+
+// heldTasks says that the tasks of a function do not begin for a while, so that they cannot multiply while they are
+// canceled.
+type heldTasks struct {
+	function string
+	until    time.Time
+}
+
+// holdsBack reports whether the call of a task has to wait.
+func (d *Dispatcher) holdsBack(call *locuspb.CallRequest) bool {
+	id, _ := keys.KeyspaceOf(call.Key)
+	found, _ := d.held.Load(id)
+	held, _ := found.(heldTasks)
+	return held.function == call.Function && time.Now().Before(held.until)
 }

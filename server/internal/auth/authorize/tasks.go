@@ -3,6 +3,7 @@ package authorize
 import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/share"
 )
 
@@ -23,6 +24,10 @@ func (s *scope) task(t *locuspb.TaskRequest) {
 		span := api.SpanFromProto(t.Span)
 		span.Start = t.Key // the range begins there
 		s.span(api.PermissionRead, span, "a list of tasks shows their keys")
+		if t.Task != nil {
+			id, _ := keys.KeyspaceOf(t.Key)
+			s.span(api.PermissionAdmin, keys.KeyspaceSpan(id), "it holds back the tasks of all users")
+		}
 	case locuspb.TaskRequest_GET, locuspb.TaskRequest_CANCEL, locuspb.TaskRequest_RETRY, locuspb.TaskRequest_DISCARD:
 		s.keyspace(t.GetKey())
 	default:

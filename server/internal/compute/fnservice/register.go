@@ -2,7 +2,6 @@ package fnservice
 
 import (
 	"context"
-	"encoding/json"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -12,7 +11,6 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/ids"
-	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/version"
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/placement"
@@ -116,20 +114,16 @@ func (s *Service) AdmitDeployed(ctx context.Context, req *locuspb.AddVersionsReq
 	}
 	app, _, _ := appfmt.Split(req.Versions[0].Info.Name)
 	k, _ := s.Map.Keyspace(app)
-	layout, exists := s.Map.Layout(ids.KeyspaceID(k.GetId()))
-	if k == nil || !exists {
+	if k == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, functionStateTimeout) // other registrations wait meanwhile
 	defer cancel()
-	var record struct{ Hash string }
-	found, err := s.KV.Scan(ctx, keys.KeySpan(layout.Encode([]byte(appfmt.Deploys))))
-	if err != nil {
-		return &api.UnavailableError{Reason: "the record of the app cannot be read: " + err.Error()}
-	} else if len(found) > 0 && json.Unmarshal(found[0].Value, &record) == nil && record.Hash != req.Versions[0].Info.Hash {
+	record, err := s.Functions.Deployed(ctx, ids.KeyspaceID(k.Id))
+	if record.Hash != "" && record.Hash != req.Versions[0].Info.Hash {
 		return &api.InvalidArgumentError{Reason: "the app " + app + ` was deployed with another module: use "locus deploy"`}
 	}
-	return nil
+	return err
 }
 
 // forwardVersions sends versions to the driver's node. Every release can add a single one. The records are the same for

@@ -35,7 +35,6 @@ type Service struct {
 	Map        *clustermap.Map
 	Gate       *version.Gate
 	Guard      *rpc.Guard
-	KV         *kvclient.Client
 	Peers      *kvclient.Peers
 	DriverHost *heartbeat.DriverHost
 	Reporter   *heartbeat.Reporter

@@ -18,7 +18,9 @@ import (
 	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/vfs"
 	"github.com/locuskv/locus/internal/ids"
+	"github.com/locuskv/locus/internal/keys"
 	"github.com/locuskv/locus/internal/protocol/version"
+	"github.com/locuskv/locus/placement"
 	"github.com/locuskv/locus/server/clustermap"
 	"github.com/locuskv/locus/server/internal/auth/audit"
 	"github.com/locuskv/locus/udf"
@@ -41,6 +43,8 @@ type Config struct {
 	List   func(ctx context.Context, name string) ([]*locuspb.FunctionInfo, error)
 	Exempt func(context.Context, *locuspb.KeepVersionRequest) error
 	Fetch  func(ctx context.Context, hash string) ([]byte, error)
+	// Scan reads the records of a span in any keyspace.
+	Scan func(context.Context, keys.Span) ([]placement.Record, error)
 	// Gate refuses modules and messages that older programs in the cluster would not understand.
 	Gate  *version.Gate
 	Limit int // of compiled modules; 0: maxCompiled
@@ -73,6 +77,7 @@ type Manager struct {
 
 	uses     atomic.Uint64            // a counter: the function used last has the highest number
 	measured atomic.Pointer[measured] // see Usage
+	unmarked sync.Map                 // by app: the ID of a keyspace that has passed CheckRestored
 
 	// life ends with close, and ends all fetches and compilations, whose callers may have gone; nil: it never ends.
 	life    context.Context

@@ -13,11 +13,14 @@ import (
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/admin/appclient"
 	"github.com/locuskv/locus/internal/base/timeline"
 	"github.com/locuskv/locus/internal/ids"
 	"github.com/locuskv/locus/internal/protocol/message"
 	"github.com/locuskv/locus/internal/protocol/rawclient"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/fulltx"
+	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/server/internal/auth/authorize"
 	"github.com/locuskv/locus/server/internal/auth/redact"
 	"github.com/locuskv/locus/server/internal/compute/fuel"
@@ -94,6 +97,10 @@ func (c *call) execute(ctx context.Context) *locuspb.Response {
 		c.answer = c.submit(ctx, &locuspb.TransactRequest{Outcome: &locuspb.Outcome{Error: c.fail(err)}})
 	case api.CodeOf(err) == api.CodeOverloaded:
 		c.answer = kvclient.ErrorResponse(err)
+	case c.awaitsNobody(ctx, err):
+		// The home does not keep this answer, so the same request id succeeds after the next deploy.
+		reason := strings.TrimPrefix(err.Error(), "locus: unavailable: ")
+		c.answer = kvclient.ErrorResponse(&api.InvalidArgumentError{Reason: reason})
 	default:
 		// This request has written nothing. The error of a read must not be mistaken for one of the home range.
 		c.answer = kvclient.ErrorResponse(&api.UnavailableError{
@@ -102,6 +109,21 @@ func (c *call) execute(ctx context.Context) *locuspb.Response {
 	}
 	c.conclude(c.answer)
 	return c.answer
+}
+
+// awaitsNobody reports whether a run has met a table that is getting its partitions, and no deploy continues that.
+func (c *call) awaitsNobody(ctx context.Context, err error) bool {
+	moving, ok := errors.AsType[*txops.MovingError](err)
+	if !ok {
+		return false
+	}
+	db, err := c.r.Client.DB(ctx)
+	if err != nil {
+		return false
+	}
+	app, _, _ := appfmt.Split(moving.Table)
+	deploying, err := appclient.Deploying(ctx, db, app)
+	return err == nil && !deploying
 }
 
 // DeadlineOf returns the time by which a request that has just arrived must have its outcome.

@@ -101,6 +101,9 @@ func (r *Runner) serve(ctx context.Context, req *locuspb.Request, f functions.Fu
 	if err := cmp.Or(r.c.Gate.Refuse(version.Views), udf.CheckCall(f.Runnable, udf.KindView, udf.Codec(q.Codec)), c.decodeHome(ctx)); err != nil {
 		return kvclient.ErrorResponse(err)
 	}
+	if _, err := r.c.Functions.CheckRestored(ctx, f, true); err != nil { // for subscriptions and calls without a key
+		return kvclient.ErrorResponse(err)
+	}
 	ctx, end, err := r.Begin(ctx, share.Claimant{Owner: q.Caller}, q.Argument)
 	if err != nil {
 		return kvclient.ErrorResponse(err)

@@ -36,15 +36,30 @@ type Board struct {
 	sources []func() []share.Usage
 	cutOff  map[uint64]time.Time // since when each store cannot be reached
 	logged  map[string]time.Time // by the name of the limit
-	full    share.Usage          // of the range that last refused a task or a message
-	fullAt  time.Time
+	full    sighting             // of the range that last refused a task or a message
+	backlog sighting             // of the procedure whose tasks were last far behind
+}
+
+// sighting is a Usage that is reported for fullFor after it was seen.
+type sighting struct {
+	share.Usage
+	at time.Time
+}
+
+// Backlog implements raftstore.Options.OnBacklog.
+func (b *Board) Backlog(function string, waiting int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	n := int64(waiting)
+	b.backlog = sighting{share.Usage{Name: share.Backlog, Object: function, Used: n, Max: n}, time.Now()}
 }
 
 // RangeFull implements raftstore.Options.OnFull.
 func (b *Board) RangeFull(id ids.RangeID, used, limit int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.full, b.fullAt = share.Usage{Name: share.HeldBytes, Object: fmt.Sprintf("range %d", id), Used: used, Max: limit}, time.Now()
+	object := fmt.Sprintf("range %d", id)
+	b.full = sighting{share.Usage{Name: share.HeldBytes, Object: object, Used: used, Max: limit}, time.Now()}
 }
 
 // Watch adds a source of limits. It is called about once a second, so it must be quick.
@@ -58,8 +73,10 @@ func (b *Board) Watch(source func() []share.Usage) {
 func (b *Board) Limits() (all []share.Usage) {
 	b.mu.Lock()
 	sources := b.sources
-	if time.Since(b.fullAt) < fullFor {
-		all = append(all, b.full)
+	for _, s := range []sighting{b.full, b.backlog} {
+		if time.Since(s.at) < fullFor {
+			all = append(all, s.Usage)
+		}
 	}
 	b.mu.Unlock()
 	for _, source := range sources {

@@ -165,6 +165,7 @@ func StatusCommand(env *cli.Env) *cobra.Command {
 		failed := health.Failed("the list of nodes", err)
 		var jobs []client.JobStatus
 		var keyspaces []client.KeyspaceInfo
+		var ofApps []health.Warning
 		if st.Unavailable == 0 && st.LocalView == nil {
 			// Only the slower list, with progress, tells which jobs keep space from being freed.
 			filter := client.JobFilter{Unfinished: true, Failed: true, Brief: true, Progress: len(st.NearlyFull) > 0}
@@ -173,11 +174,16 @@ func StatusCommand(env *cli.Env) *cobra.Command {
 			if jobs, err = db.ListJobs(limited, filter); len(jobs) > 0 {
 				keyspaces, _ = db.Keyspaces(limited)
 			}
-			failed = health.Join(failed, health.Failed("the list of jobs", err))
+			var down string
+			if err == nil { // otherwise the time may be used up, and the cluster is not healthy anyway
+				down, ofApps = health.Apps(limited, db)
+			}
+			failed = health.Join(failed, health.Failed("the list of jobs", err), down)
 		}
 		doubted := health.Doubt(st, nodes)
 		missing := health.Join(health.Missing(doubted, nodes), failed)
-		err = printStatus(env, doubted, nodes, missing, slices.Concat(health.Warnings(st, ranges, nodes), health.Jobs(st, jobs, keyspaces), ownCertificate(env)))
+		warnings := slices.Concat(health.Warnings(st, ranges, nodes), ofApps, health.Jobs(st, jobs, keyspaces))
+		err = printStatus(env, doubted, nodes, missing, append(warnings, ownCertificate(env)...))
 		if err == nil && st.LocalView != nil { // scripts take success to mean that the cluster answers
 			return cli.Printed(&client.UnavailableError{Reason: "no placement driver answers"})
 		}

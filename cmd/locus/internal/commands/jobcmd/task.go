@@ -1,6 +1,7 @@
 package jobcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/cmd/locus/internal/terminal/output"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 )
 
 // TaskCommand returns "locus task".
@@ -82,9 +84,13 @@ func toTaskJSON(t client.TaskInfo, keys output.Keys) TaskJSON {
 }
 
 func taskCancel(env *cli.Env) *cobra.Command {
-	return taskChange(env, "cancel", "Delete a waiting task", client.TaskWaiting, func(db *client.DB, ctx context.Context, id string) (bool, error) {
+	cancel := func(db *client.DB, ctx context.Context, id string) (bool, error) {
 		return client.NewFunc[any, any]("").Ticket(db, id).Cancel(ctx) // the id alone names the task
-	})
+	}
+	c := taskChange(env, "cancel", "Delete a waiting task", client.TaskWaiting, cancel)
+	c.Flags().String("function", "", "all waiting tasks of this function, even while they create more")
+	c.Example += "\n  locus task cancel --function shop:release"
+	return c
 }
 
 func taskRetry(env *cli.Env) *cobra.Command {
@@ -105,6 +111,7 @@ func taskChange(env *cli.Env, verb, short string, state client.TaskState, change
 		Use: verb + " ID...", Short: short,
 		Example: "  locus task " + verb + " ID   # as locus task list prints it\n  locus task " + verb + " --all -k images",
 		Args: func(c *cobra.Command, args []string) error {
+			all = all || c.Flags().Changed("function")
 			if all && len(args) > 0 {
 				return errors.New("give either ids or --all")
 			} else if all {
@@ -123,9 +130,18 @@ func taskChange(env *cli.Env, verb, short string, state client.TaskState, change
 		if !all && (*dry || slices.ContainsFunc([]string{"prefix", "start", "end"}, c.Flags().Changed)) {
 			err = errors.New("--dry-run, --prefix, --start and --end require --all")
 		}
+		function, _ := c.Flags().GetString("function") // only "cancel" has the flag
+		if function == "" && c.Flags().Changed("function") {
+			err = errors.New("--function needs the name of a function")
+		}
+		app, _, _ := appfmt.Split(function)
 		return func(ctx context.Context, db *client.DB) error {
+			ks := db.Keyspace(cmp.Or(app, env.Keyspace))
+			if function != "" && !*dry {
+				return cancelTasksOf(ctx, env, ks, span(ks), function)
+			}
 			if all {
-				ids, err := taskIDs(ctx, db.Keyspace(env.Keyspace), span, state)
+				ids, err := taskIDs(ctx, ks, span(ks), state, function)
 				if err != nil {
 					return err
 				} else if *dry {
@@ -148,13 +164,24 @@ func taskChange(env *cli.Env, verb, short string, state client.TaskState, change
 	return c
 }
 
-// taskIDs lists the tasks of a span that have a state.
-func taskIDs(ctx context.Context, ks *client.Keyspace, span func(*client.Keyspace) client.Span, state client.TaskState) (ids []string, _ error) {
-	for t, err := range ks.TasksIn(ctx, span(ks), state == client.TaskDead) {
+func cancelTasksOf(ctx context.Context, env *cli.Env, ks *client.Keyspace, span client.Span, function string) error {
+	n, err := ks.CancelTasks(ctx, span, function)
+	if err != nil {
+		return fmt.Errorf("after %d tasks: %w", n, err)
+	}
+	count := output.Quantity(n, "task")
+	return env.PrintResult(map[string]int{"tasks": n}, "%s of %s in %s\n", count, function, ks.Name())
+}
+
+// taskIDs lists the tasks of a span that have a state, and a function unless that is empty.
+func taskIDs(
+	ctx context.Context, ks *client.Keyspace, span client.Span, state client.TaskState, function string,
+) (ids []string, _ error) {
+	for t, err := range ks.TasksIn(ctx, span, state == client.TaskDead) {
 		if err != nil {
 			return nil, err
 		}
-		if t.State == state {
+		if t.State == state && t.Function == cmp.Or(function, t.Function) {
 			ids = append(ids, t.ID)
 		}
 	}
