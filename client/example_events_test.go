@@ -285,6 +285,14 @@ func ExampleKeyspace_TasksIn() {
 	// Output: eu/1 <nil>
 }
 
+// The tasks of one function are canceled together, even if they keep creating more.
+func ExampleKeyspace_CancelTasks() {
+	_, ks := newKeyspace("cancel-tasks", client.KeyspaceOptions{})
+	must(client.NewFunc[int64, int64]("counter").Later(ctx, ks.Key([]byte("visits")), 1, client.Delay(time.Hour)))
+	fmt.Println(ks.CancelTasks(ctx, ks.All(), "counter"))
+	// Output: 1 <nil>
+}
+
 // A watch delivers each change once. Another one goes on from its position, also in another process.
 func ExampleKeyspace_Watch() {
 	_, users := newKeyspace("watched", client.KeyspaceOptions{})
