@@ -198,7 +198,7 @@ func (d *deploy) save(ctx context.Context) error { return d.run.Transact(ctx, d.
 
 func (d *deploy) store(tx txn.Tx) error {
 	value, _ := json.Marshal(d.Record) // strings always have an encoding
-	return d.set(value, appfmt.Deploys)(tx)
+	return cmp.Or(d.set(value, appfmt.Deploys)(tx), d.set([]byte{}, appfmt.Mark)(tx))
 }
 
 func (d *deploy) register(ctx context.Context, opts ...client.RegisterOption) error {

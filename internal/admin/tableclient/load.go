@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/locuskv/locus/client"
-	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/txn"
@@ -96,7 +95,7 @@ func NewLoader(ctx context.Context, db *client.DB, t *tables.Table, write func(*
 	l.names = spec.Names()
 	l.spellings = map[string]string{}
 	l.given = map[uint64]bool{}
-	if l.ofApp, err = belongsToApp(ctx, db, t, spec); err != nil {
+	if l.ofApp, err = t.BelongsToApp(Reader(ctx, db), spec); err != nil {
 		return nil, err
 	}
 	l.unique = slices.ContainsFunc(spec.Indexes, func(x tables.Index) bool { return x.Unique })
@@ -105,22 +104,6 @@ func NewLoader(ctx context.Context, db *client.DB, t *tables.Table, write func(*
 	l.admit = func(bytes int64) error { return l.room.Acquire(ctx, bytes) }
 	l.rounds.Go(func() error { return l.drain(ctx) })
 	return l, nil
-}
-
-// belongsToApp reports whether a table is an app's. It assumes so for a user who may read only some partitions.
-func belongsToApp(ctx context.Context, db *client.DB, t *tables.Table, spec tables.Spec) (bool, error) {
-	if !t.Partitioned() || spec.Colocated {
-		return spec.Colocated, nil
-	}
-
-	_, err := db.Keyspace(t.Keyspaces()[0]).Get(ctx, []byte(appfmt.Deploys))
-	if errors.Is(err, client.ErrNotFound) {
-		return false, nil
-	}
-	if errors.As(err, new(*client.DeniedError)) {
-		return true, nil
-	}
-	return true, err
 }
 
 // Spellings maps declared names to another case in which records have had them, and says if that was corrected.

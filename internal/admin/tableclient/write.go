@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/protocol/idempotency"
@@ -43,22 +42,7 @@ func Write(ctx context.Context, db *client.DB, ops ...txops.Op) (results []json.
 			}
 		}
 	}
-	return results, txops.Refuse(Explain(t, explainSpelling(t, ops[0], err)))
-}
-
-// explainSpelling names the likely cause of a denial. A record with a miscased name makes its write read whether the
-// table is an app's, which the user of a partition may not do.
-func explainSpelling(t *tables.Table, op txops.Op, err error) error {
-	if !t.Partitioned() || !errors.As(err, new(*client.DeniedError)) {
-		return err
-	}
-
-	spec, _ := t.Guess()
-	_, changed := tables.Respell(slices.Concat(op.Record, op.Set), spec.Names()) // an operation has one of the two
-	for declared, written := range changed {
-		err = fmt.Errorf("write %q instead of %q, as the table declares: %w", declared, written, err)
-	}
-	return err
+	return results, txops.Refuse(Explain(t, err))
 }
 
 // near moves a home to the record of a table that is probably colocated, unless the write has an outcome to keep there.

@@ -3,6 +3,7 @@
 // An app is a protected keyspace of partitioned tables, as package tables describes it. The partition null is reserved.
 // It is one group, so no split can separate what it holds, and it is the home of functions without a partition:
 //
+//	(null, 0)                            the mark of an app
 //	(null, 0, "seats")                   the definition of a table
 //	(null, "seats", primary key...)      a record of a colocated table, which is one without partitions
 //	(null, 1, "seats", index ID, ...)    an index entry of such a table
@@ -24,6 +25,10 @@ const (
 	Counters    = Reserved + "\x19\x03"
 	Deploys     = Reserved + "\x19\x04"
 )
+
+// Mark is a key that every deploy writes. It tells an app's keyspace from others with partitioned tables, also for the user
+// of a partition, who may read only the definitions.
+const Mark = Definitions
 
 // A transaction that moves records into their partitions also deletes MoveKey, which is no tuple and never has a value.
 // Its changes then name MoveCause in place of a trigger (rule T61).

@@ -2,12 +2,11 @@ package tables
 
 import (
 	"bytes"
-	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/text/rawjson"
+	"github.com/locuskv/locus/txn"
 )
 
 // Keys, indexes and requirements take a member whose name has another case for a declared field, as encoding/json does.
@@ -58,12 +57,25 @@ func (m *miscased) rename(record []byte) []byte {
 	return slices.Concat(record[:opening], rawjson.AppendQuoted(nil, m.declared), record[closing+1:])
 }
 
-// appTx is the transaction of an app's function that may not read the record of the app's deploys.
-type appTx interface{ OfApp() }
+// Verbatim returns a handle that stores names as they are written. An app's own code uses it: if that code spells a field
+// otherwise than its definition does, it also reads it so.
+func (t Table) Verbatim() *Table {
+	t.verbatim = true
+	return &t
+}
+
+// BelongsToApp reports whether the table with a definition is an app's.
+func (t *Table) BelongsToApp(r txn.Reader, s Spec) (bool, error) {
+	if !t.Partitioned() || s.Colocated {
+		return s.Colocated, nil
+	}
+	_, marked, err := r.Get(t.keyspace, []byte(appfmt.Mark))
+	return marked, err
+}
 
 // respell gives a row the declared names if the table belongs to an app.
 func (w *writer) respell(r *Row) error {
-	if !w.Partitioned() {
+	if !w.Partitioned() || w.verbatim {
 		return nil
 	}
 	respelled, changed := Respell(r.JSON, w.names)
@@ -71,19 +83,9 @@ func (w *writer) respell(r *Row) error {
 		return nil
 	}
 
-	// A definition with partitions does not say whether it is an app's. Only records with other names pay for the read.
-	_, ofApp := w.tx.(appTx)
-	if !ofApp && !w.Colocated {
-		_, deployed, err := w.tx.Get(w.keyspace, []byte(appfmt.Deploys))
-		if err != nil {
-			declared := slices.Sorted(maps.Keys(changed))
-			return fmt.Errorf("write the fields %q as the table declares them: %w", declared, err)
-		}
-		if !deployed {
-			return nil
-		}
+	ofApp, err := w.BelongsToApp(w.tx, w.spec)
+	if ofApp {
+		r.JSON = respelled
 	}
-
-	r.JSON = respelled
-	return nil
+	return err
 }

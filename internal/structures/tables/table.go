@@ -24,6 +24,7 @@ type Table struct {
 	member   string // the part of the name after the colon; empty in a plain table
 	view     *View  // nil: records are only JSON
 	ttl      time.Duration
+	verbatim bool
 	indexed  func(records int64) // may be nil
 }
 

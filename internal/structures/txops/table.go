@@ -19,6 +19,9 @@ func onTable(f func(txn.Tx, *tables.Table, *Op) (json.RawMessage, error)) func(t
 		if err != nil {
 			return nil, err
 		}
+		if o.Verbatim {
+			t = t.Verbatim()
+		}
 		if o.TTL == "" {
 			return f(tx, t, o)
 		}

@@ -75,6 +75,9 @@ type Op struct {
 	// These belong to call.later, which only the functions of apps have. Package appbind runs it.
 	Function string          `json:"function,omitempty"`
 	Argument json.RawMessage `json:"argument,omitempty"`
+
+	// Verbatim runs the operation on tables.Table.Verbatim.
+	Verbatim bool `json:"-"`
 }
 
 // kind describes the operations with one name.
@@ -105,11 +108,13 @@ func Known(name string) bool { return kinds[name].run != nil }
 // Writes reports whether the operation can write.
 func (o *Op) Writes() bool { return kinds[o.Op].writes }
 
-// arguments has the JSON name of each field of Op.
+// arguments has the JSON names of the fields of Op. The fields without one come last.
 var arguments = func() (names []string) {
 	for f := range reflect.TypeFor[Op]().Fields() {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		names = append(names, name)
+		if name != "-" {
+			names = append(names, name)
+		}
 	}
 	return names
 }()

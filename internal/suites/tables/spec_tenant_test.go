@@ -10,6 +10,7 @@ import (
 
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/internal/structures/txops"
 	"github.com/locuskv/locus/locustest"
@@ -80,21 +81,22 @@ func TestWriteAfterTheKeyHasChanged(t *testing.T) {
 	})
 }
 
-// A tenant may not read whether a partitioned table is an app's. It must not store a spelling that an app misses.
-func TestATenantStoresNoMiscasedName(t *testing.T) {
+// A tenant can read little besides its partition. Its records still get the declared names exactly if the table is an app's.
+func TestATenantWritesAMiscasedName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := locustest.New(t, locustest.Permissions())
 		seats := createFromSpec(t, c.DB, "box:seats", seatsSpec)
 		db := tenant(t, c)
-		record := []byte(`{"tenant":"acme","id":1,"Code":"A"}`)
+		put := func() string {
+			op := txops.Op{Op: "table.put", Table: "box:seats"}
+			require.NoError(t, tableclient.WriteRecords(ctx, db, op, []byte(`{"tenant":"acme","id":1,"Code":"A"}`)))
+			return string(must(tableclient.GetAt(ctx, db, 0, seats, tables.Primary, []any{"acme", 1})))
+		}
+		require.Equal(t, `{"tenant":"acme","id":1,"Code":"A"}`, put())
 
-		err := tableclient.WriteRecords(ctx, db, txops.Op{Op: "table.insert", Table: "box:seats"}, record)
-		require.ErrorContains(t, err, `write "code" instead of "Code"`)
-
-		loader := must(tableclient.NewLoader(ctx, db, seats, (*tables.Table).Put, func(tableclient.Record, error) {}))
-		require.True(t, loader.Add(tableclient.Record{JSON: record}))
-		require.NoError(t, loader.Close())
-		stored := must(tableclient.GetAt(ctx, db, 0, seats, tables.Primary, []any{"acme", 1}))
-		require.Equal(t, `{"tenant":"acme","id":1,"code":"A"}`, string(stored))
+		check(tableclient.Runner(c.DB).Transact(ctx, func(tx txn.Tx) error {
+			return tx.(txn.Writer).Write(txn.Write{Keyspace: "box", Key: []byte(appfmt.Mark), Value: []byte{}, ByTable: true})
+		}))
+		require.Equal(t, `{"tenant":"acme","id":1,"code":"A"}`, put())
 	})
 }

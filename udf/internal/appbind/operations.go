@@ -43,6 +43,7 @@ func (t *queueTx) AppQueues() (app string, queues []string, reserved bool) {
 
 func (r *Run) onTable(tx txn.Tx, op *txops.Op) (json.RawMessage, error) {
 	op.Table = appfmt.Resolve(r.b.app, op.Table)
+	op.Verbatim = true
 	app, name, _ := appfmt.Split(op.Table)
 	if app != r.b.app {
 		return nil, denied("the table %.130q is not in its app; give the table a definition in the app's code", op.Table)
@@ -74,9 +75,6 @@ type confinedTx struct {
 func (t *confinedTx) UndoLog() *undolog.Log                   { return t.undo }
 func (t *confinedTx) Before(a *fulltx.Access) error           { return a.Each(t.admit) }
 func (t *confinedTx) After(_ *fulltx.Access, err error) error { return err }
-
-// OfApp tells package tables that the table belongs to an app.
-func (t *confinedTx) OfApp() {}
 
 func (t *confinedTx) admit(a *fulltx.Access) error {
 	if maintains := t.writes && a.Keyspace == t.run.b.indexes; !maintains && !t.run.mayTouch(a) {

@@ -130,7 +130,7 @@ func TestTablesOfAnAppGetTheDeclaredNames(t *testing.T) {
 			require.NoError(t, tableclient.Create(ctx, db, seats, s))
 		}
 		require.NoError(t, tableclient.Runner(db).Transact(ctx, func(tx txn.Tx) error {
-			deployed := txn.Write{Keyspace: "shop", Key: []byte(appfmt.Deploys), Value: []byte("{}"), ByTable: true}
+			deployed := txn.Write{Keyspace: "shop", Key: []byte(appfmt.Mark), Value: []byte{}, ByTable: true}
 			return tx.(txn.Writer).Write(deployed)
 		}))
 
