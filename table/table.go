@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/internal/structures/tables"
+	"github.com/locuskv/locus/internal/text/exactjson"
 	"github.com/locuskv/locus/internal/text/rawjson"
 )
 
@@ -64,7 +65,9 @@ func Define[T any](name string, key []string, indexes ...Index) (*Table[T], erro
 	if err := t.Validate(spec); err != nil {
 		return nil, err
 	}
-	view := &tables.View{Spec: spec, Decode: decode[T], Codec: codecsOf(record), KeepUnknown: rawjson.KeepUnknown[T]}
+	view := &tables.View{
+		Spec: spec, Decode: decoderOf[T](), Codec: codecsOf(record), KeepUnknown: rawjson.KeepUnknown[T],
+	}
 	return &Table[T]{tables.NewHandle(t.WithView(view))}, nil
 }
 
@@ -116,7 +119,14 @@ func codecsOf(record reflect.Type) func(tables.Field) tables.Codec {
 	}
 }
 
-func decode[T any](value []byte) (any, error) {
-	record := new(T)
-	return record, json.Unmarshal(value, record)
+// decoderOf returns the tables.View.Decode of a record type.
+func decoderOf[T any]() func([]byte) (any, error) {
+	unmarshal := json.Unmarshal
+	if exactjson.HoldsAny[T]() { // other types need not pay for its checks
+		unmarshal = exactjson.Unmarshal
+	}
+	return func(value []byte) (any, error) {
+		record := new(T)
+		return record, unmarshal(value, record)
+	}
 }

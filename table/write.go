@@ -1,8 +1,6 @@
 package table
 
 import (
-	"encoding/json"
-
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/txn"
 )
@@ -36,14 +34,14 @@ func (t *Table[T]) Put(tx txn.Tx, record T) error {
 // record's expiry, unless the table or WithTTL gives it a new one.
 func (t *Table[T]) Update(tx txn.Tx, change func(*T) error, key ...any) error {
 	_, err := tables.Of(t).Update(tx, key, func(old *tables.Row) (*tables.Row, error) {
-		var record T // a deep copy, because the old entries are derived from old
-		if err := json.Unmarshal(old.JSON, &record); err != nil {
+		record, err := tables.Of(t).Decode(old.JSON) // a deep copy, because the old entries are derived from old
+		if err != nil {
 			return nil, err
 		}
-		if err := change(&record); err != nil {
+		if err := change(record.(*T)); err != nil {
 			return nil, err
 		}
-		return tables.Of(t).Encode(&record)
+		return tables.Of(t).Encode(record)
 	})
 	return err
 }

@@ -5,9 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log"
 	"slices"
 	"unicode/utf8"
 
+	"github.com/locuskv/locus/internal/text/exactjson"
 	"github.com/locuskv/locus/tuple"
 )
 
@@ -177,9 +179,19 @@ func (t *Table) decodeJSON(value []byte) (r *Row, err error) {
 	return r, nil
 }
 
+// Decode returns a new Row.Record for the JSON of a row.
+func (t *Table) Decode(value []byte) (any, error) { return t.view.Decode(value) }
+
 // Encode returns the row that a Go program's record is stored as. record has the type of Row.Record.
 func (t *Table) Encode(record any) (*Row, error) {
-	b, err := json.Marshal(record)
+	b, err := exactjson.Marshal(record)
+	if _, changed := err.(*exactjson.TextError); changed {
+		// A refusal would stop a program that merely cuts a string in the middle of a character.
+		t.view.warned.Do(func() {
+			log.Printf("locus: table %q: a string is not UTF-8, so JSON replaces bytes of it; use a []byte", t.name)
+		})
+		b, err = json.Marshal(record)
+	}
 	if err != nil {
 		return nil, t.Errorf(ErrInvalid, "%w", err)
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -37,6 +38,8 @@ type View struct {
 	Codec func(Field) Codec
 	// KeepUnknown returns updated, with the fields of stored that the program does not know.
 	KeepUnknown func(stored []byte, decoded any, updated []byte) []byte
+
+	warned sync.Once // about a string that is not UTF-8
 }
 
 // Codec reads one field as a Go program does.

@@ -161,6 +161,9 @@ func holdsNoText(t reflect.Type) bool {
 	return t.Kind() < reflect.Array && !t.Implements(textMarshaler)
 }
 
+// HoldsAny reports whether a value of type T can have a number in an any, which json.Unmarshal may change.
+func HoldsAny[T any]() bool { return holdsAny(reflect.TypeFor[T](), nil) }
+
 var unmarshaler = reflect.TypeFor[json.Unmarshaler]()
 
 // holdsAny reports whether encoding/json chooses the type of a number somewhere in a value of type t, which is part of the

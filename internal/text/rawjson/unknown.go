@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+
+	"github.com/locuskv/locus/internal/text/exactjson"
 )
 
 // KeepUnknown returns an updated record, with the fields of the stored one that T does not have. Otherwise an
@@ -19,7 +21,7 @@ func KeepUnknown[T any](stored []byte, decoded any, updated []byte) []byte {
 		return merged
 	}
 	// An UnmarshalJSON method may read fields that are never written, such as former names. They must not undo the update.
-	if record := new(T); json.Unmarshal(merged, record) == nil {
+	if record := new(T); exactjson.Unmarshal(merged, record) == nil {
 		if again, err := json.Marshal(record); err == nil && bytes.Equal(again, updated) {
 			return merged
 		}
@@ -29,18 +31,20 @@ func KeepUnknown[T any](stored []byte, decoded any, updated []byte) []byte {
 
 type object = map[string]json.RawMessage
 
-// mergeJSON applies the difference between known and updated to stored, of which known is the part that a program sees.
+// mergeJSON returns updated, with what a program does not see of stored. known is what it does see.
 func mergeJSON(stored, known, updated []byte) []byte {
 	if bytes.Equal(stored, known) {
 		return updated
 	}
-	if bytes.Equal(known, updated) {
-		return stored
-	}
 	s, k, u := ObjectOf(stored), ObjectOf(known), ObjectOf(updated)
 	if s == nil || k == nil || u == nil {
-		return updated
+		// The program reads null as its zero value, which it then writes.
+		if string(stored) == "null" || !bytes.Equal(known, updated) {
+			return updated
+		}
+		return mergeUnchanged(stored, known)
 	}
+
 	names := make(map[string]bool) // in lower case, because package json ignores case when it matches fields
 	for _, o := range []object{k, u} {
 		for name := range o {
@@ -66,6 +70,20 @@ func mergeJSON(stored, known, updated []byte) []byte {
 		first, _ := json.Marshal(variants)
 		return slices.Concat(first[:len(first)-1], []byte(","), merged[1:])
 	}
+	return merged
+}
+
+// mergeUnchanged is mergeJSON for a value other than an object that the program has not changed. It keeps a number or a
+// string as it is stored, because the program's type may lack some of its precision.
+func mergeUnchanged(stored, known []byte) []byte {
+	var s, k []json.RawMessage
+	if json.Unmarshal(stored, &s) != nil || json.Unmarshal(known, &k) != nil {
+		return stored
+	}
+	for i := range min(len(s), len(k)) {
+		s[i] = mergeJSON(s[i], k[i], k[i])
+	}
+	merged, _ := json.Marshal(s) // all elements are valid JSON
 	return merged
 }
 
