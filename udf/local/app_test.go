@@ -4,6 +4,7 @@ package local
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -41,9 +42,13 @@ func play(t *testing.T, module []byte, story string) {
 }
 
 func TestAppInGo(t *testing.T) {
+	chores := ""
+	for id := 1; id <= 250; id++ {
+		chores += fmt.Sprintf(` {"id":%d}`, id)
+	}
 	play(t, goguest.Module(t, "udf/guest/app/testdata/tickets"), `
 		.put seats {"id":6,"price":1} {"id":7} -> error: price
-		.put stools {} -> error: the tables are ["orders" "seats"]
+		.put stools {} -> error: the tables are ["chores" "orders" "seats"]
 		.rows seats -> []
 		.put seats {"id":7,"price":30,"unknown":1}
 		reserve {"id":0} -> error: (400): invalid argument: id: it must be positive {"issues":[
@@ -75,6 +80,12 @@ func TestAppInGo(t *testing.T) {
 		.advance 1d
 		.rows orders -> []
 		tour null -> ["duplicate",[{"tenant":"t","id":"1"},null],1,true]
+		.put chores {"id":1}
+		reopen 1 -> 1
+		.put chores`+chores+`
+		scan {} -> [250,250]
+		scan {"Offset":10,"Limit":150} -> [150,160]
+		scan {"Index":"missing"} -> error: missing
 		.reset
 		count "nights" -> 0`)
 }

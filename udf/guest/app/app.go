@@ -13,6 +13,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"iter"
+	"math"
 	"reflect"
 	"slices"
 	"strconv"
@@ -247,17 +249,47 @@ type Page[T any] struct {
 	Next    string `json:"next,omitempty"` // is set if more records may follow
 }
 
-// List returns one page.
+// List returns one page, by default of up to 100 records. Scan returns those of all pages.
 func (t Table[T]) List(tx txn.Reader, q Query) (Page[T], error) {
 	return do[Page[T]](q.operation("table.list", t.name))
 }
+
+// Scan yields the records that a query selects, up to its Limit if that is not 0. An error ends the sequence.
+func (t Table[T]) Scan(tx txn.Reader, q Query) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		next := q // a copy, so that the sequence can be used again
+		for left := cmp.Or(q.Limit, math.MaxInt); left != 0; {
+			next.Limit = min(left, scanPage)
+			page, err := t.List(tx, next)
+			if err != nil {
+				yield(*new(T), err)
+				return
+			}
+
+			for _, record := range page.Records {
+				if !yield(record, nil) {
+					return
+				}
+			}
+			if page.Next == "" {
+				return
+			}
+			next.Cursor = page.Next
+			left -= len(page.Records)
+		}
+	}
+}
+
+// scanPage is the number of records that Scan reads at once.
+const scanPage = 100
 
 // Count returns the number of records that a query selects.
 func (t Table[T]) Count(tx txn.Reader, q Query) (int, error) {
 	return do[int](q.operation("table.count", t.name))
 }
 
-// Queue is a queue with payloads of type T. A payload that is not a string or a []byte is stored as JSON.
+// Queue is a queue with payloads of type T. A []byte is stored as it is, and any other payload as JSON. If that is a
+// string, as for a time.Time, the job has the string itself, without quotes.
 type Queue[T any] struct{ name string }
 
 // NewQueue declares a queue.

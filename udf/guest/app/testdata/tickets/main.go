@@ -62,11 +62,19 @@ func init() {
 	app.View("org", app.Options{Partition: "org.id:integer"}, tenantOf)
 }
 
+type Chore struct {
+	ID   int  `json:"id"`
+	Done bool `json:"done"`
+}
+
 var (
 	seats = app.NewTable[Seat]("seats", app.Definition{
 		Key: []string{"id:integer"}, Indexes: []app.Index{{Name: "byBuyer", Fields: []string{"buyer:string?"}}}, Required: []string{"price"},
 	})
 	orders = app.NewTable[Order]("orders", app.Definition{Key: []string{"tenant:string", "id:string"}, Partition: "tenant", TTL: "30d"})
+	chores = app.NewTable[Chore]("chores", app.Definition{
+		Key: []string{"id:integer"}, Indexes: []app.Index{{Name: "byDone", Fields: []string{"done:bool?"}}},
+	})
 	mail   = app.NewQueue[string]("mail")
 	counts = app.NewCounter("counts")
 )
@@ -88,14 +96,23 @@ func init() {
 		}
 		return nil, orders.Insert(tx, o)
 	})
+	app.Procedure("reopen", app.Options{}, func(_ context.Context, tx txn.Tx, id int) (int, error) {
+		if err := chores.Put(tx, Chore{ID: id}); err != nil {
+			return 0, err
+		}
+		return chores.Count(tx, app.Query{Index: "byDone", Equal: []any{false}})
+	})
 	app.Procedure("tour", app.Options{}, tour)
 	app.View("mine", app.Options{}, func(ctx context.Context, tx txn.Reader, _ any) (ids []int, err error) {
-		page, err := seats.List(tx, app.Query{Index: "byBuyer", Equal: []any{guest.CallInfo(ctx).Caller}})
-		for _, seat := range page.Records {
+		for seat, err := range seats.Scan(tx, app.Query{Index: "byBuyer", Equal: []any{guest.CallInfo(ctx).Caller}}) {
+			if err != nil {
+				return nil, err
+			}
 			ids = append(ids, seat.ID)
 		}
-		return ids, err
+		return ids, nil
 	})
+	app.View("scan", app.Options{}, scan)
 	app.View("count", app.Options{}, func(_ context.Context, tx txn.Reader, name string) (int64, error) { return counts.Get(tx, name) })
 	app.Trigger("tally", seats, app.Options{}, func(_ context.Context, tx txn.Tx, c app.Change[Seat]) error {
 		return counts.Add(tx, sold(c.Value)-sold(c.Previous), "sold")
@@ -112,6 +129,17 @@ func reserve(_ context.Context, tx txn.Tx, order Seat) (*Seat, error) {
 	}
 	seat.Buyer = order.Buyer
 	return seat, errors.Join(seats.Put(tx, *seat), mail.Enqueue(tx, "To "+order.Buyer, 0), app.Later(tx, "release", order.ID, 10*time.Minute))
+}
+
+// scan returns the number of chores that a query selects, and the ID of the last.
+func scan(_ context.Context, tx txn.Reader, q app.Query) (found [2]int, _ error) {
+	for chore, err := range chores.Scan(tx, q) {
+		if err != nil {
+			return found, err
+		}
+		found = [2]int{found[0] + 1, chore.ID}
+	}
+	return found, nil
 }
 
 // tour uses the operations that the other functions do not.
