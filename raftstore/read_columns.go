@@ -214,7 +214,9 @@ func (k *Chunk) Batch(from, to int) Batch {
 	if !k.HasColumns() {
 		return b
 	}
-	b.Block = &columns.Block{Len: b.Records, Columns: k.columns, Records: b.Packed, Sample: k.outline.Sample}
+	b.Block = &columns.Block{
+		Len: b.Records, Columns: k.columns, Records: b.Packed, Start: start.Key, Sample: k.outline.Sample,
+	}
 	b.Block.Load = func() (records []byte, err error) {
 		err = k.cells.view.blocks(keys.Span{Start: start.Key, End: end.Key}, k.cells.strip, func(b block) bool {
 			records = append(records, b.Batch...)

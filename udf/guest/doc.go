@@ -102,8 +102,8 @@
 // caller gets the error, with its code if Error made it. A panic fails only the call.
 //
 // What it never does: it gives a function no files, no network, no environment, and no clock but Info.Timestamp. Random
-// numbers come from Tx.Rand or crypto/rand: those of math/rand begin with the same ones in every instance. Range
-// and map functions get the same numbers in every batch from all of these. A scan
+// numbers come from Tx.Rand or crypto/rand: those of math/rand begin with the same ones in every instance. In range
+// and map functions they follow from the argument and the batch, so another run may repeat them. A scan
 // returns the keys of the call's group alone, whatever span it names. The package keeps no state between calls. Global
 // variables live as long as the instance, which serves many calls: don't keep data in them.
 //

@@ -9,7 +9,7 @@
 // What it guarantees:
 //   - A guest can access only its arguments, and what its kind allows of the view or transaction of the call: no files,
 //     no network, no environment. Its clock is the call's timestamp, and its random numbers are derived from the call's
-//     ID.
+//     ID or, in a range or map function, from its argument and its batch.
 //   - Data that the guest's manifest does not let it read never enters its memory (I13, udf.Guard and CheckBatch).
 //   - Every pointer and length from a guest is checked against the size of its memory. An invalid one ends the call.
 //   - Memory, tables, results, written bytes, open scans and log lines are bounded (Options, limits.go).

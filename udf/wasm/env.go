@@ -29,6 +29,8 @@ type env struct {
 	guard    udf.Guard                   // wraps view and tx; every access goes through it
 	maxMany  int                         // maximum size of the answer to one get_many, in bytes
 	step     step
+	// run is the run of a range or map function that the entry belongs to, or nil.
+	run *accumulator
 	// mapping says that the entry maps a batch, so the guest may emit outputs.
 	mapping bool
 	// procedure takes the place of view and tx in a procedure.
@@ -274,13 +276,22 @@ func (e *env) checkClock() {
 	}
 }
 
+// random returns the source of the entry's random bytes.
 func (e *env) random() *rand.ChaCha8 {
-	if e.chacha == nil {
-		if e.fresh {
-			_, _ = crand.Read(e.info.ID[:]) // never fails
-		}
-		e.chacha = shape.RandSource(e.info.ID)
+	if e.chacha != nil {
+		return e.chacha
 	}
+
+	seed := e.info.ID
+	if e.fresh {
+		_, _ = crand.Read(seed[:]) // never fails
+	} else if e.run != nil {
+		copy(seed[:], e.run.seed())
+	}
+	if e.step.export == &exportInit {
+		e.log.Warn(warning.Random, 0, nil)
+	}
+	e.chacha = shape.RandSource(seed)
 	return e.chacha
 }
 

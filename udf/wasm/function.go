@@ -11,6 +11,7 @@ import (
 	"github.com/tetratelabs/wazero"
 
 	"github.com/locuskv/locus/api"
+	"github.com/locuskv/locus/internal/protocol/idempotency"
 	"github.com/locuskv/locus/internal/record/columns"
 	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/udf/internal/appbind"
@@ -61,8 +62,8 @@ func (f *Function) Sends() bool {
 // HasColumns reports whether any function of the module declares columns. Older nodes refuse such a module.
 func (f *Function) HasColumns() bool { return f.hasColumns }
 
-// Deterministic reports that equal records and arguments give equal accumulators: guests have no clock and no random
-// numbers of their own, and may keep nothing from one run to the next.
+// Deterministic reports that equal records and arguments give equal accumulators: guests have no clock, draw random
+// numbers that follow from their input, and may keep nothing from one run to the next.
 func (f *Function) Deterministic() bool { return true }
 
 // Close discards the function's instances and its compiled code. Calls and accumulators in progress finish first;
@@ -164,7 +165,7 @@ func (f *Function) begin(ctx context.Context, as udf.Kind, codec udf.Codec, arg 
 	if err != nil {
 		return nil, f.noInstanceError(ctx, err)
 	}
-	a := &accumulator{instance: i, schema: f.schema}
+	a := &accumulator{instance: i, schema: f.schema, arg: arg}
 	if _, err := a.feed(ctx, &exportInit, arg, uint64(f.index)); err != nil {
 		a.Close()
 		return nil, err
@@ -198,6 +199,7 @@ func (f *Function) reduce(ctx context.Context, codec udf.Codec, arg []byte, accs
 	}
 	defer a.Close()
 	for _, encoded := range accs {
+		a.origin = encoded
 		if _, err := a.feed(ctx, &exportMerge, encoded); err != nil {
 			return udf.Outcome{}, err
 		}
@@ -218,9 +220,26 @@ type accumulator struct {
 	// failed is the first error. After it the guest's accumulator is incomplete, so all further steps return the same
 	// error.
 	failed error
+
+	// These seed the random numbers of an entry. origin identifies the present input, and is valid only while the guest
+	// works on that. entries tells apart the entries that have the same origin.
+	arg     []byte
+	origin  []byte
+	entries uint64
+}
+
+// startInput notes that the guest gets a batch, or the block that begins at a key. Its random numbers then depend on
+// nothing that it has got before, so they are the same if it is computed again in another page.
+func (a *accumulator) startInput(origin []byte) { a.origin, a.entries = origin, 0 }
+
+// seed returns the seed of the present entry. A run has no ID that could serve as one, because nodes cache the
+// accumulators of one run for the next, and recompute the outputs that a pipeline has lost.
+func (a *accumulator) seed() []byte {
+	return idempotency.Sum([]byte(a.instance.f.name), a.arg, a.origin, binary.AppendUvarint(nil, a.entries))
 }
 
 func (a *accumulator) Add(ctx context.Context, batch []byte) error {
+	a.startInput(batch)
 	if err := a.check(batch); err != nil {
 		return err
 	}
@@ -232,6 +251,7 @@ var _ columns.Accumulator = (*accumulator)(nil)
 func (a *accumulator) Needs() (columns.Needs, bool) { return a.schema.Needs() }
 
 func (a *accumulator) AddBlock(ctx context.Context, b *columns.Block) error {
+	a.startInput(b.Start)
 	if err := a.check(a.schema.Denied(b)); err != nil {
 		return err
 	}
@@ -268,6 +288,7 @@ func (a *accumulator) check(batch []byte) error {
 }
 
 func (a *accumulator) Encode(ctx context.Context) ([]byte, error) {
+	a.origin = nil // the memory of the last batch may have been reused
 	return a.fetch(ctx, &exportEncode, "accumulator")
 }
 
@@ -314,6 +335,8 @@ func (a *accumulator) enter(ctx context.Context, e env, use func(context.Context
 	if a.instance == nil {
 		return fmt.Errorf("wasm: the accumulator is closed")
 	}
+	e.run = a
+	a.entries++
 	fuel, err := a.instance.enter(ctx, e, a.instance.f.bounds(ctx, udf.KindRange), use)
 	a.fuel += fuel
 	a.failed = err

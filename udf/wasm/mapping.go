@@ -18,6 +18,7 @@ type mapping struct{ *accumulator }
 var _ columns.Mapping = (*mapping)(nil)
 
 func (m *mapping) Map(ctx context.Context, batch []byte) (list [][]byte, err error) {
+	m.startInput(batch)
 	if err := m.check(batch); err != nil {
 		return nil, err
 	}
@@ -29,6 +30,7 @@ func (m *mapping) Map(ctx context.Context, batch []byte) (list [][]byte, err err
 }
 
 func (m *mapping) MapBlock(ctx context.Context, b *columns.Block) (list [][]byte, err error) {
+	m.startInput(b.Start)
 	if err := m.check(m.schema.Denied(b)); err != nil {
 		return nil, err
 	}

@@ -7,6 +7,8 @@ import "slices"
 // These warnings reveal nothing about the records.
 const (
 	Clock  = "it reads the clock, which is always 0 (the year 1970) in pure, range and map functions; pass the time in the argument"
+	Random = "it draws random values before it has records, and gets the same ones in each part of the span; " +
+		"draw them for each record"
 	Tables = "the span also holds the index entries and definitions of its tables; " +
 		"select one table, as with --table or RangeFunc.InTable"
 )
@@ -26,5 +28,5 @@ func Merge(list []string, more ...string) []string {
 
 // Public returns the warnings for a caller who may not read the records.
 func Public(list []string) []string {
-	return slices.DeleteFunc(slices.Clone(list), func(w string) bool { return w != Clock && w != Tables })
+	return slices.DeleteFunc(slices.Clone(list), func(w string) bool { return w != Clock && w != Random && w != Tables })
 }

@@ -18,6 +18,9 @@ type Block struct {
 	Columns []*Column // one for each of Needs.Fields, in that order
 	// Records is the packed batch of all records, with user keys. It may be nil unless Needs.Records is set.
 	Records []byte
+	// Start tells the block from the others of its run, also if they have equal columns. It is the position in the key
+	// space at which the block begins, and seeds the random numbers of a function.
+	Start []byte
 
 	// Sample and Load serve diagnostics, such as the key of a value with the wrong type. They are required if Records
 	// is nil. Sample is the result of SampleOf, and Load reads what Records would be.

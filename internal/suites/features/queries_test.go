@@ -1,6 +1,7 @@
 package features
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"testing"
@@ -9,7 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/record/columns"
 	"github.com/locuskv/locus/locustest"
+	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/table"
 	"github.com/locuskv/locus/table/tabledb"
 	"github.com/locuskv/locus/txn"
@@ -79,5 +82,43 @@ func TestQueriesUseCachedResultsAndColumnsUntilAWrite(t *testing.T) {
 		require.EqualValues(t, records, query("max(n)", 1).FromColumns)
 		put(0, 2)
 		require.Positive(t, query("sum(n)", records+1).Decoded)
+	})
+}
+
+// blockStarts is a range function that notes where its blocks of columns begin.
+type blockStarts struct{ seen chan<- string }
+
+func (b blockStarts) Needs() (columns.Needs, bool) {
+	return columns.Needs{Fields: []columns.Field{columns.Path("n")}}, true
+}
+
+func (b blockStarts) AddBlock(_ context.Context, block *columns.Block) error {
+	b.seen <- string(block.Start)
+	return nil
+}
+
+func (blockStarts) Add(context.Context, []byte) error { return nil }
+func (blockStarts) Merge([]byte) error                { return nil }
+func (blockStarts) Encode() ([]byte, error)           { return nil, nil }
+func (blockStarts) Result() ([]byte, error)           { return []byte("null"), nil }
+
+// TestBlocksHaveDifferentStarts: the start of a block seeds the random numbers of a WebAssembly function, which would
+// otherwise be the same in all blocks.
+func TestBlocksHaveDifferentStarts(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const records = 50
+		seen := make(chan string, records)
+		starts := udf.RangeOf("starts", func([]byte) (udf.Fold, error) { return blockStarts{seen}, nil })
+		ks := locustest.New(t, locustest.Functions(starts)).Keyspace(t)
+		for key := range records {
+			_, err := ks.Put(t.Context(), fmt.Append(nil, key), fmt.Appendf(nil, `{"n":1,"padding":"%8000s"}`, ""))
+			require.NoError(t, err)
+		}
+
+		_, err := client.NewRangeFunc[any, any]("starts").Run(t.Context(), ks.All(), nil)
+		require.NoError(t, err)
+		require.Greater(t, len(seen), 1)
+		require.NotEqual(t, <-seen, <-seen)
 	})
 }

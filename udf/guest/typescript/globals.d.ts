@@ -3,7 +3,10 @@
 /** `locus fn test` and `locus fn logs` show the lines. */
 declare const console: Record<"log" | "info" | "debug" | "warn" | "error", (...values: unknown[]) => void>;
 
-/** The random bytes follow from the call's ID, so that a retry gets the same ones. Do not make secrets from them. */
+/**
+ * The random bytes follow from the call's ID, so that a retry gets the same ones. In a range or map function, they
+ * follow from the argument and the records. Do not make secrets from them.
+ */
 declare const crypto: {
   getRandomValues<T extends ArrayBufferView>(array: T): T;
   randomUUID(): string;

@@ -81,6 +81,34 @@ func TestNewProjectsPassTheirTests(t *testing.T) {
 	}
 }
 
+// TestGoAppTemplateReturnsAllRows: a view that returns only the first page of a list loses all but 100 rows.
+func TestGoAppTemplateReturnsAllRows(t *testing.T) {
+	t.Parallel()
+	var seats []string
+	for id := range 250 {
+		seats = append(seats, fmt.Sprintf(`{"id":%d,"buyer":"cy"}`, 10+id))
+	}
+	dir := newProject(t, "go-app")
+	steps, err := os.ReadFile(filepath.Join(dir, "tests.txt"))
+	require.NoError(t, err)
+	const more = "%s\n$ .put seats '%s'\n$ mine '\"cy\"'\nresult [%s]\n$ mine '\"dee\"'\nresult []\n"
+	save(t, dir, "tests.txt", fmt.Sprintf(more, steps, strings.Join(seats, "' '"), strings.Join(seats, ",")))
+	a := locus(t, nil, "fn", "test", dir)
+	require.Regexp(t, `^passed `, a.out, a.err)
+}
+
+// TestFnBuildWarnsOfMathRand: every instance of a Go module gets the same numbers from the functions of math/rand.
+func TestFnBuildWarnsOfMathRand(t *testing.T) {
+	t.Parallel()
+	for _, path := range []string{"math/rand", "math/rand/v2"} {
+		dir := t.TempDir()
+		save(t, dir, "go.mod", "module dice\ngo 1.26\n")
+		const source = "package main\nimport %q\nfunc init() { println(rand.Int()) }\nfunc main() {}"
+		save(t, dir, "main.go", fmt.Sprintf(source, path))
+		require.Contains(t, locus(t, nil, "fn", "build", dir).err, "warning: the functions of math/rand repeat", path)
+	}
+}
+
 func TestFnBuild(t *testing.T) {
 	to := filepath.Join(t.TempDir(), "square.wasm")
 	a := locus(t, nil, "fn", "build", guestModules+"go/square", "--to", to)
