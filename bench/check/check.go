@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/locuskv/locus/bench/cluster"
+	"github.com/locuskv/locus/bench/history"
 )
 
 // Summary describes a run.
@@ -158,6 +159,7 @@ func run(ctx context.Context, t target, o Options, s *Summary) (err error) {
 		o.Started()
 	}
 	begun := time.Now()
+	cue := l.clock.Now()
 	if l.existing() {
 		o.Note(fmt.Sprintf("All workloads are running. Inject your faults within the next %s.", o.Time))
 		err = n.observe(l.Context(), begun.Add(o.Time))
@@ -193,6 +195,9 @@ func run(ctx context.Context, t target, o Options, s *Summary) (err error) {
 	}
 	if s.Backups, err = l.backups.judge(ctx); err != nil {
 		return err
+	}
+	if l.existing() {
+		return l.narrow(&s.Verdict, cue, cue+history.Instant(o.Time))
 	}
 	return s.checkMerged()
 }

@@ -10,7 +10,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/locuskv/locus/bench/history"
 	"github.com/locuskv/locus/client"
+	"github.com/locuskv/locus/internal/base/lists"
 	"github.com/locuskv/locus/internal/base/parallel"
 )
 
@@ -21,6 +23,9 @@ const (
 	observeEvery = 500 * time.Millisecond
 	// silentAfter is the silence after which a node counts as down. Nodes send a heartbeat every second.
 	silentAfter = 2500 * time.Millisecond
+	// minAfterCue is the number of operations on registers that a verdict needs. One client makes about as many in three
+	// seconds if a round trip takes 50 ms.
+	minAfterCue = 50
 )
 
 // runExisting is Run on the cluster of o.Existing.
@@ -90,6 +95,31 @@ func (n *Nemesis) observe(ctx context.Context, until time.Time) error {
 		return context.Cause(ctx)
 	}
 	return n.AwaitWrites(ctx, time.Now())
+}
+
+// narrow makes a verdict count only the operations that began while the operator was asked to inject faults, and were
+// answered. All others were checked too, but say nothing about those faults. It returns an error if too few remain.
+func (l *Load) narrow(v *Verdict, cue, end history.Instant) error {
+	counts := func(call history.Instant) bool { return cue <= call && call < end }
+
+	v.Operations, v.Timestamps = 0, 0
+	used := make(map[string]bool)
+	for _, o := range l.clock.Operations() {
+		if counts(o.Call) && !o.Output.Unknown {
+			v.Operations++
+			used[o.Input.Key] = true
+		}
+	}
+	v.Registers = len(used)
+	for _, w := range l.clients {
+		v.Timestamps += lists.Count(w.session.events, func(e history.Event) bool { return counts(e.Call) })
+	}
+
+	if v.Operations < minAfterCue {
+		return fmt.Errorf("only %d operations on registers began after the cue to inject faults and were answered, "+
+			"which is too few for a verdict; raise --time or --clients", v.Operations)
+	}
+	return nil
 }
 
 // silentNodes returns the nodes that do not report, with the times of their last reports on the load's clock. complete

@@ -241,7 +241,8 @@ func verifyWriter(id int, w *ledger, there map[string]record) error {
 	return nil
 }
 
-// Verdict counts what was checked and found correct.
+// Verdict counts what was checked and found correct. On an existing cluster, Operations, Registers and Timestamps cover
+// only the time in which the operator was asked to inject faults.
 type Verdict struct {
 	Digest     string `json:"digest"` // digest of all data, which is the same on each replica
 	Operations int    `json:"register_operations"`

@@ -44,7 +44,9 @@ func TestCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, c, contents := checkedCluster(t, locustest.Nodes(3))
 		before := contents()
-		o := check.Options{Existing: &client.Options{Addrs: c.Addrs()}, Time: time.Second, Clients: 1, NoTransactions: true, Keep: true}
+		o := check.Options{
+			Existing: &client.Options{Addrs: c.Addrs()}, Time: 4 * time.Second, Clients: 1, NoTransactions: true, Keep: true,
+		}
 		s, err := check.Run(ctx, o)
 		require.NoError(t, err, s.Errors)
 		require.Positive(t, min(s.Operations.Keys, s.Verdict.Operations))
@@ -57,5 +59,21 @@ func TestCheck(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, 1, found)
 		require.Equal(t, before, contents())
+	})
+}
+
+// TestCheckCountsFromTheCue delays the cue to inject faults, as a slow set-up does. The operations before the cue met
+// no faults, so a verdict that rests on them says nothing.
+func TestCheckCountsFromTheCue(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, c, _ := checkedCluster(t, locustest.Nodes(3))
+		s, err := check.Run(ctx, check.Options{
+			Existing: &client.Options{Addrs: c.Addrs()}, Time: 300 * time.Millisecond, Clients: 1, NoTransactions: true,
+			Started: func() { time.Sleep(4 * time.Second) },
+		})
+		require.ErrorContains(t, err, "too few for a verdict")
+		require.NotErrorAs(t, err, new(*check.Violation))
+		require.LessOrEqual(t, s.Verdict.Operations, 7, "each takes a round trip of 50 ms")
 	})
 }
