@@ -157,6 +157,15 @@ func (e *AmbiguousError) Error() string {
 }
 func (e *AmbiguousError) Unwrap() error { return e.Cause }
 
+// WithoutEffect returns the error of a command that cannot have had an effect. That is the cause of an *AmbiguousError,
+// and any other error as it is.
+func WithoutEffect(err error) error {
+	if unknown, ok := err.(*AmbiguousError); ok {
+		return unknown.Cause
+	}
+	return err
+}
+
 // ConditionError says that the condition of a write did not hold, and what the key has instead.
 type ConditionError struct {
 	Key       []byte // user key in client errors, global key between nodes

@@ -86,6 +86,7 @@ func (db *DB) lookUpHomeRule(ctx context.Context, f appFunction) (rule homeRule,
 	}
 	for _, i := range m.Functions {
 		if i.Name == f.name && (i.Version == f.version || f.version == 0 && i.Active) {
+			db.noteReadOnly(f, i.Kind == "view")
 			rule.pure, err = i.Kind == "pure", rule.partition.UnmarshalText([]byte(i.Partition))
 			return rule, err
 		}

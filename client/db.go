@@ -40,6 +40,7 @@ type DB struct {
 	ahead      readahead.Pool // of scans and lists of tasks
 	hints      txHints
 	homeRules  sync.Map // from appFunction to homeRule, only for functions that have existed
+	readOnly   sync.Map // has the appFunction of each function that is known not to write, in or outside an app
 	contention struct { // see Stats
 		conflicts, waits atomic.Uint64
 		waited           atomic.Int64

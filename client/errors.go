@@ -39,7 +39,7 @@ var (
 // Typed errors, for errors.As. The indented lines of each comment are the fields of the type.
 type (
 	// AmbiguousError says that a write or call may or may not have taken effect. It wraps the cause, for example the
-	// context's error.
+	// context's error. A dry run never ends with it, nor does a call that is known to be read-only; see ReadOnly.
 	//
 	//	Cause error
 	AmbiguousError = api.AmbiguousError

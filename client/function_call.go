@@ -102,7 +102,8 @@ func NewFunc[In, Out any](name string, opts ...FuncOption) Func[In, Out] {
 	return Func[In, Out]{name, funcOptionsOf(opts)}
 }
 
-// CallOption is an option of Func.Call and Func.Do: DryRun, Optimistic, WithRequestID or OnWarning. Func.Later also takes Delay.
+// CallOption is an option of Func.Call and Func.Do: DryRun, ReadOnly, Optimistic, WithRequestID or OnWarning.
+// Func.Later also takes Delay.
 type CallOption interface{ applyCall(*callOptions) }
 
 type callOptionFunc func(*callOptions)
@@ -111,6 +112,7 @@ func (f callOptionFunc) applyCall(o *callOptions) { f(o) }
 
 type callOptions struct {
 	dryRun, optimistic bool
+	readOnly           bool
 	id                 *RequestID
 	delay              time.Duration
 	warn               OnWarning
@@ -147,6 +149,8 @@ type Result[Out any] struct {
 	Writes    []Write // only for a dry run: the last write to each key, sorted by key
 	// Messages are those that the dry run of a procedure would send, in their order.
 	Messages []txn.Message
+	// ReadOnly says that the function is pure, read-only or a view. Nodes of earlier releases never set it.
+	ReadOnly bool
 }
 
 // Write is a write that a function would make; see DryRun.
@@ -209,6 +213,7 @@ func (f Func[In, Out]) Do(ctx context.Context, t Target, in In, opts ...CallOpti
 		callOptionsOf(opts).warn.report("function "+f.name, warnings...)
 	}
 	r := Result[Out]{Timestamp: Timestamp(resp.Timestamp), Fuel: c.GetFuel(), Version: c.GetVersion(), Writes: writes}
+	r.ReadOnly = c.GetReadOnly()
 	r.addEffects(c.GetEffects())
 	r.Value, err = decode[Out](f.o.codec, c.GetResult())
 	return r, err
@@ -255,7 +260,7 @@ func doCall(ctx context.Context, t Target, req *locuspb.CallRequest, opts []Call
 	if noTarget(t) {
 		return nil, nil, &InvalidArgumentError{Reason: "the call has no target: pass a *DB, a Key or a Group"}
 	}
-	db, ks, key := t.target()
+	db, ks, _ := t.target()
 	if db == nil {
 		return nil, nil, &InvalidArgumentError{Reason: "the call's target is the zero value: make it with Open, Keyspace.Key or Keyspace.Group"}
 	}
@@ -263,9 +268,30 @@ func doCall(ctx context.Context, t Target, req *locuspb.CallRequest, opts []Call
 		resp, err = db.run(ctx, nil, &locuspb.Request{Op: &locuspb.Request_Call{Call: req}}, o.id)
 		return resp, nil, err
 	}
+
+	f := appFunction{req.Function, req.Version}
+	_, known := db.readOnly.Load(f)
+	req.ReadOnly = known || o.readOnly
+	resp, writes, err = callOnKey(ctx, t, req, &o)
+	if known && !o.readOnly && refusedAsWrite(err) { // another version has become active
+		db.noteReadOnly(f, false)
+		req.ReadOnly = false
+		return callOnKey(ctx, t, req, &o)
+	}
+	if err == nil && resp.GetCall().GetReadOnly() != known {
+		db.noteReadOnly(f, !known)
+	}
+	return resp, writes, err
+}
+
+// callOnKey is doCall for a target in a keyspace.
+func callOnKey(
+	ctx context.Context, t Target, req *locuspb.CallRequest, o *callOptions,
+) (resp *locuspb.Response, writes []Write, err error) {
+	_, ks, key := t.target()
 	all, several := severalKeys(t)
 	if err = checkKey(key); several {
-		err = checkKeys(all, &o)
+		err = checkKeys(all, o)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -277,7 +303,7 @@ func doCall(ctx context.Context, t Target, req *locuspb.CallRequest, opts []Call
 	err = ks.withLayout(ctx, func(l *keys.Layout) (err error) {
 		c := &locuspb.CallRequest{
 			Key: l.Encode(key), Function: req.Function, Version: req.Version, Argument: req.Argument,
-			Codec: req.Codec, DryRun: req.DryRun, Optimistic: req.Optimistic,
+			Codec: req.Codec, DryRun: req.DryRun, Optimistic: req.Optimistic, ReadOnly: req.ReadOnly,
 		}
 		request := &locuspb.Request{Op: &locuspb.Request_Call{Call: c}}
 		if several {
@@ -286,7 +312,7 @@ func doCall(ctx context.Context, t Target, req *locuspb.CallRequest, opts []Call
 			}
 			request.Op = &locuspb.Request_Transact{Transact: &locuspb.TransactRequest{Call: c}}
 		}
-		if resp, err = db.run(ctx, ks, request, o.id); err == nil {
+		if resp, err = ks.db.run(ctx, ks, request, o.id); err == nil {
 			writes, err = writesOf(resp.GetCall(), l)
 		}
 		return err

@@ -52,6 +52,10 @@ func sumOf(req *locuspb.Request) []byte {
 	if t := req.GetTransact(); t != nil && t.Call == nil {
 		return idempotency.Sum() // its reads and writes depend on the data
 	}
+	if c := callOf(req); c.GetReadOnly() { // the client may set this by itself, in only some of the repetitions
+		c.ReadOnly = false
+		defer func() { c.ReadOnly = true }()
+	}
 	parts := [][]byte{}
 	if w := req.GetWrite(); w != nil {
 		req = &locuspb.Request{Op: &locuspb.Request_Write{Write: &locuspb.WriteRequest{Conditions: w.Conditions}}}

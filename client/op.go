@@ -34,6 +34,7 @@ func (db *DB) runUntraced(ctx context.Context, ks *Keyspace, req *locuspb.Reques
 	if err := cmp.Or(transport.CheckRequest(req), addIdempotency(ctx, req, nil)); err != nil {
 		return nil, err
 	}
+	effectless := hasNoEffect(req) // the driver owns the request from here on
 	op := clientcore.Op{Request: req, Deadline: budget(ctx, min(db.o.Timeout, unlimited)+message.Wait(req)), Token: tokenOf(ctx), Identity: id.identity()}
 	done := db.driver.Do(ctx, op)
 	if done.Err == nil && done.Response == nil {
@@ -44,7 +45,9 @@ func (db *DB) runUntraced(ctx context.Context, ks *Keyspace, req *locuspb.Reques
 			ks.invalidateLayout(done.Err)
 		}
 		err := public(done.Err, ks)
-		if id != nil && undecided(err) {
+		if effectless {
+			err = api.WithoutEffect(err)
+		} else if id != nil && undecided(err) {
 			err = &AmbiguousError{Cause: err}
 		}
 		return nil, err

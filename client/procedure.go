@@ -49,7 +49,8 @@ func (h Home) call(ctx context.Context, req *locuspb.CallRequest, id *RequestID)
 	)
 	err := h.ks.withLayout(ctx, func(l *keys.Layout) error {
 		resp, outcome = db.run(ctx, nil, &locuspb.Request{Op: &locuspb.Request_Procedure{Procedure: &locuspb.CallRequest{
-			Key: l.Encode(h.key), Function: req.Function, Version: req.Version, Argument: req.Argument, Codec: req.Codec, DryRun: req.DryRun,
+			Key: l.Encode(h.key), Function: req.Function, Version: req.Version, Argument: req.Argument, Codec: req.Codec,
+			DryRun: req.DryRun, ReadOnly: req.ReadOnly,
 		}}}, id)
 		h.ks.invalidateLayout(outcome)
 		// Any other missing keyspace is one that the procedure has used, and no reason to look up the home again.

@@ -78,6 +78,8 @@ func later(ctx context.Context, t Target, task *locuspb.Task, opts []CallOption)
 	switch {
 	case o.dryRun:
 		return nil, "", &InvalidArgumentError{Reason: "a task can't be a dry run"}
+	case o.readOnly:
+		return nil, "", &InvalidArgumentError{Reason: "a task does not take ReadOnly"}
 	case o.delay < 0:
 		return nil, "", &InvalidArgumentError{Reason: "the delay of a task must not be negative"}
 	}

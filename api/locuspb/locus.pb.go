@@ -2064,9 +2064,11 @@ type CallRequest struct {
 	DryRun   bool                   `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// optimistic: the call runs on a snapshot, concurrently with other commands, and commits if nothing that it has
 	// read has changed. Otherwise it runs again.
-	Optimistic bool     `protobuf:"varint,7,opt,name=optimistic,proto3" json:"optimistic,omitempty"`
-	ReadOnly   bool     `protobuf:"varint,8,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"` // set by the node, from the function's kind: the call is a read
-	Keys       [][]byte `protobuf:"bytes,9,rep,name=keys,proto3" json:"keys,omitempty"`                          // in a TransactRequest only: the global keys that the function may access; the first is `key`
+	Optimistic bool `protobuf:"varint,7,opt,name=optimistic,proto3" json:"optimistic,omitempty"`
+	// read_only: the node refuses a function that may write, although nodes of earlier releases do not. The node then
+	// sets the field from the function's kind, to say that the call is a read.
+	ReadOnly bool     `protobuf:"varint,8,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	Keys     [][]byte `protobuf:"bytes,9,rep,name=keys,proto3" json:"keys,omitempty"` // in a TransactRequest only: the global keys that the function may access; the first is `key`
 	// restricted is set by the node if the caller may not read all that the function can. The outcome then has no details.
 	Restricted    bool   `protobuf:"varint,10,opt,name=restricted,proto3" json:"restricted,omitempty"`
 	Caller        string `protobuf:"bytes,20,opt,name=caller,proto3" json:"caller,omitempty"` // set by the node: for whom a procedure runs, in the form of a job's owner
@@ -2186,10 +2188,11 @@ type CallResponse struct {
 	Result        []byte                 `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
 	Fuel          uint64                 `protobuf:"varint,2,opt,name=fuel,proto3" json:"fuel,omitempty"`
 	Version       uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
-	Writes        []*Mutation            `protobuf:"bytes,4,rep,name=writes,proto3" json:"writes,omitempty"`        // dry_run: what the call would write: the last write to each key, sorted by key
-	Conflicts     uint32                 `protobuf:"varint,5,opt,name=conflicts,proto3" json:"conflicts,omitempty"` // of a procedure: the number of runs that were repeated
-	Effects       []*Effect              `protobuf:"bytes,20,rep,name=effects,proto3" json:"effects,omitempty"`     // dry_run of a procedure: its writes, sorted by keyspace and key, and then its messages
-	Warnings      []string               `protobuf:"bytes,21,rep,name=warnings,proto3" json:"warnings,omitempty"`   // reasons to doubt the result
+	Writes        []*Mutation            `protobuf:"bytes,4,rep,name=writes,proto3" json:"writes,omitempty"`                       // dry_run: what the call would write: the last write to each key, sorted by key
+	Conflicts     uint32                 `protobuf:"varint,5,opt,name=conflicts,proto3" json:"conflicts,omitempty"`                // of a procedure: the number of runs that were repeated
+	Effects       []*Effect              `protobuf:"bytes,20,rep,name=effects,proto3" json:"effects,omitempty"`                    // dry_run of a procedure: its writes, sorted by keyspace and key, and then its messages
+	Warnings      []string               `protobuf:"bytes,21,rep,name=warnings,proto3" json:"warnings,omitempty"`                  // reasons to doubt the result
+	ReadOnly      bool                   `protobuf:"varint,22,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"` // the function cannot write, and the node checks CallRequest.read_only
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2271,6 +2274,13 @@ func (x *CallResponse) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *CallResponse) GetReadOnly() bool {
+	if x != nil {
+		return x.ReadOnly
+	}
+	return false
 }
 
 // Effect is a write or a message of a procedure. Its key is a user key.
@@ -8000,7 +8010,7 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"restricted\x18\n" +
 	" \x01(\bR\n" +
 	"restricted\x12\x16\n" +
-	"\x06caller\x18\x14 \x01(\tR\x06caller\"\xe6\x01\n" +
+	"\x06caller\x18\x14 \x01(\tR\x06caller\"\x83\x02\n" +
 	"\fCallResponse\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\fR\x06result\x12\x12\n" +
 	"\x04fuel\x18\x02 \x01(\x04R\x04fuel\x12\x18\n" +
@@ -8008,7 +8018,8 @@ const file_locus_v1_locus_proto_rawDesc = "" +
 	"\x06writes\x18\x04 \x03(\v2\x12.locus.v1.MutationR\x06writes\x12\x1c\n" +
 	"\tconflicts\x18\x05 \x01(\rR\tconflicts\x12*\n" +
 	"\aeffects\x18\x14 \x03(\v2\x10.locus.v1.EffectR\aeffects\x12\x1a\n" +
-	"\bwarnings\x18\x15 \x03(\tR\bwarnings\"{\n" +
+	"\bwarnings\x18\x15 \x03(\tR\bwarnings\x12\x1b\n" +
+	"\tread_only\x18\x16 \x01(\bR\breadOnly\"{\n" +
 	"\x06Effect\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12(\n" +
 	"\x05write\x18\x02 \x01(\v2\x12.locus.v1.MutationR\x05write\x12+\n" +

@@ -23,9 +23,9 @@ class Call:
     def json(self) -> Any:
         return json.loads(self.body)
 
-    def answer(self, value: object = None, status: int = 200) -> None:
+    def answer(self, value: object = None, status: int = 200, header: str = 'ETag: "1"') -> None:
         body = json.dumps(value)
-        headers = f'ETag: "1"\r\nDate: Thu, 01 Jan 1970 00:00:00 GMT\r\nContent-Length: {len(body)}'
+        headers = f"{header}\r\nDate: Thu, 01 Jan 1970 00:00:00 GMT\r\nContent-Length: {len(body)}"
         self.handler.wfile.write(f"HTTP/1.1 {status} X\r\n{headers}\r\n\r\n{body}".encode())
         self.done.set_result(None)
 

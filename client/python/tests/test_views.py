@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from conftest import PATIENCE, Node
 
-from locuskv import AsyncLocus, Locus
+from locuskv import AsyncLocus, Locus, LocusError
 
 
 def state(n: int) -> str:
@@ -68,3 +68,28 @@ def test_leaving_the_loop_disconnects(node: Node, cancel: bool) -> None:
             assert await to_thread(call.handler.rfile.read) == b""
 
     asyncio.run(main())
+
+
+def test_a_known_view_is_called_as_a_read(node: Node) -> None:
+    """Otherwise a view that fails on its way has an unknown outcome, like a write."""
+    with Locus(node.url) as db, ThreadPoolExecutor() as threads:
+        mine = db.app("shop").mine
+        result = threads.submit(mine)
+        node.receive("/call/").answer(1, header="Locus-Read-Only: true")
+        assert result.result(PATIENCE) == 1
+
+        result = threads.submit(mine)
+        node.receive("read_only=true").answer({"code": "internal", "message": ""}, 500)
+        node.receive("read_only=true").answer({"code": "permission_denied", "message": ""}, 403)
+        with pytest.raises(LocusError) as failure:
+            result.result(PATIENCE)
+        assert failure.value.outcome == "not_applied"
+
+        # The function has become a procedure.
+        result = threads.submit(mine)
+        node.receive("read_only=true").answer({"code": "invalid", "message": ""}, 400)
+        call = node.receive("/call/")
+        call.answer(2)
+        assert "read_only" not in call.handler.path
+        assert "Idempotency-Key" in call.handler.headers
+        assert result.result(PATIENCE) == 2

@@ -1,4 +1,5 @@
 import type { LocusOptions } from "./config.js";
+import { hasCode } from "./errors.js";
 import { type App, type CallOptions, type Functions, functionsOf, type RunOptions } from "./functions.js";
 import { Keyspace } from "./keyspace.js";
 import { Lease, type LockOptions } from "./lock.js";
@@ -6,7 +7,7 @@ import { Queue } from "./queue.js";
 import { type SubscribeOptions, Subscription } from "./subscription.js";
 import { Table } from "./table.js";
 import { type Callback, transact } from "./transaction.js";
-import { jsonBody, jsonLines, Transport } from "./transport.js";
+import { jsonBody, jsonLines, jsonOf, Transport } from "./transport.js";
 import { View } from "./view.js";
 import { type Fields, parameters, type ReadOptions, type RequestOptions, segment, type Value, valueBytes } from "./wire.js";
 
@@ -20,6 +21,8 @@ import { type Fields, parameters, type ReadOptions, type RequestOptions, segment
  */
 export class Locus implements AsyncDisposable {
   readonly #transport: Transport;
+  /** The functions of which a node has said that they cannot write. */
+  readonly #readOnly = new Set<string>();
 
   /** Takes options, or only the URLs of the nodes. */
   constructor(options: LocusOptions | string | string[] = {}) {
@@ -86,14 +89,32 @@ export class Locus implements AsyncDisposable {
 
   /** Calls a function, a procedure or a view whose argument and result are JSON. */
   async call<Result = unknown>(name: string, argument?: unknown, options: CallOptions = {}): Promise<Result> {
-    return this.#transport.json({ path: pathOf("call", name, options), write: mayWrite(name, options) }, argument, options);
+    return jsonOf(await this.#call(name, jsonBody(argument), options));
   }
 
   /** Calls a function or a procedure that takes and returns raw bytes. */
   async callRaw(name: string, argument: Value, options: CallOptions = {}): Promise<Uint8Array> {
     const content = { headers: { "content-type": "application/octet-stream" }, body: valueBytes(argument) };
-    const path = pathOf("call", name, options);
-    return (await this.#transport.send({ method: "POST", path, write: mayWrite(name, options), ...content }, options)).body;
+    return this.#call(name, content, options);
+  }
+
+  /** Calls a function that is known not to write as a read, so that a timeout does not leave the outcome unknown. */
+  async #call(name: string, content: ReturnType<typeof jsonBody>, options: CallOptions): Promise<Buffer> {
+    const send = (path: string, write: boolean) =>
+      this.#transport.send({ method: "POST", path, write, ...content }, options);
+    if (this.#readOnly.has(name) && !options.idempotencyKey) {
+      try {
+        return (await send(pathOf("call", name, { ...options, read_only: true }), false)).body;
+      } catch (error) {
+        // The active version may write, or the node is of a release that lacks the parameter.
+        if (!hasCode(error, "invalid")) throw error;
+        this.#readOnly.delete(name);
+      }
+    }
+
+    const { body, attempt } = await send(pathOf("call", name, options), mayWrite(name, options));
+    if (attempt.headers["locus-read-only"]) this.#readOnly.add(name);
+    return body;
   }
 
   /** Yields the result of a view function, and again whenever it changes. A slow loop skips to the latest result. */

@@ -79,7 +79,7 @@ export class Transport {
   /** Sends JSON, by default with POST, and returns the JSON of the response, or undefined if that is empty. */
   async json<T>(request: Partial<Request> & { path: string }, value: unknown, options?: WriteOptions): Promise<T> {
     const { body } = await this.send({ method: "POST", ...request, ...jsonBody(value) }, options);
-    return body.length > 0 ? parseJSON(body.toString()) : (undefined as T);
+    return jsonOf(body);
   }
 
   /** Yields the results of a stream, and continues on another node after a failure. */
@@ -151,6 +151,11 @@ export class Transport {
 
 export function jsonBody(value: unknown): Pick<Request, "body" | "headers"> {
   return value === undefined ? {} : { body: stringifyJSON(value), headers: { "content-type": "application/json" } };
+}
+
+/** Returns the JSON of a response, or undefined if that is empty. */
+export function jsonOf<T>(body: Buffer): T {
+  return body.length > 0 ? parseJSON(body.toString()) : (undefined as T);
 }
 
 /** Returns the stream of a response in JSON Lines that has no position to resume from. */

@@ -71,6 +71,26 @@ test("an aborted write is unknown only if it was sent, and frees its slot", asyn
   assert.equal(await keys.get("k"), "value");
 });
 
+test("a known view is called as a read, until it becomes a procedure", async (t) => {
+  const abort = new AbortController();
+  const sent: string[] = [];
+  const url = await serve(t, (path, body, response) => {
+    const readOnly = path.includes("read_only=true");
+    sent.push(`${body} ${readOnly ? "read" : ""}${response.req.headers["idempotency-key"] ? "write" : ""}`);
+    if (body === "1") response.setHeader("locus-read-only", "true");
+    if (body === "2") return abort.abort();
+    if (!readOnly) return body;
+    response.statusCode = 400;
+    return '{"code":"invalid","message":"the function may write"}';
+  });
+  const db = new Locus(url);
+  assert.equal(await db.call("shop:mine", 1), 1);
+  await assert.rejects(db.call("shop:mine", 2, { signal: abort.signal }), { outcome: "not_applied" });
+  assert.equal(await db.call("shop:mine", 3), 3);
+  assert.equal(await db.call("shop:mine", 4), 4);
+  assert.deepEqual(sent, ["1 write", "2 read", "3 read", "3 write", "4 write"]);
+});
+
 test("many calls share a few connections", async (t) => {
   const sockets = new Set();
   const url = await serve(t, (_, __, response) => sockets.add(response.socket) && "value");

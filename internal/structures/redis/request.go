@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/locuskv/locus/internal/base/wire"
 	"github.com/locuskv/locus/internal/keys"
@@ -43,6 +44,17 @@ func (r *Request) Keys() (all [][]byte) {
 		all = append(all, w.Key)
 	}
 	return all
+}
+
+// MayWrite reports whether one of the commands writes, or is not known.
+func (r *Request) MayWrite() bool {
+	return slices.ContainsFunc(r.Commands, func(args [][]byte) bool {
+		if len(args) == 0 {
+			return true
+		}
+		c := Lookup(args[0])
+		return c == nil || c.Writes
+	})
 }
 
 // Encode encodes the request: the flags, then lists and byte strings, each after its length.

@@ -26,8 +26,8 @@ type httpAPI struct {
 	transport http.RoundTripper
 }
 
-// open sends a request such as "GET /kv/default", with headers such as "Name: value", and checks the response's status.
-func (a httpAPI) open(status int, request, body string, headers ...string) io.ReadCloser {
+// send sends a request such as "GET /kv/default", with headers such as "Name: value".
+func (a httpAPI) send(request, body string, headers ...string) *http.Response {
 	a.t.Helper()
 	method, path, _ := strings.Cut(request, " ")
 	ctx, cancel := context.WithTimeout(a.t.Context(), time.Minute)
@@ -40,6 +40,13 @@ func (a httpAPI) open(status int, request, body string, headers ...string) io.Re
 	}
 	resp, err := a.transport.RoundTrip(r)
 	require.NoError(a.t, err)
+	return resp
+}
+
+// open is like send, but checks the response's status, and returns its body.
+func (a httpAPI) open(status int, request, body string, headers ...string) io.ReadCloser {
+	a.t.Helper()
+	resp := a.send(request, body, headers...)
 	require.Equal(a.t, status, resp.StatusCode, request)
 	return resp.Body
 }

@@ -23,13 +23,17 @@ func isRaw(h http.Header) bool {
 }
 
 // callOf calls a function in the encoding of the request.
-func callOf(r *http.Request, version client.FuncOption, target client.Target, argument []byte, opts []client.CallOption) ([]byte, error) {
+func callOf(
+	r *http.Request, version client.FuncOption, target client.Target, argument []byte, opts []client.CallOption,
+) (result []byte, readOnly bool, _ error) {
 	name := r.PathValue("function")
 	if isRaw(r.Header) {
-		return client.NewFunc[[]byte, []byte](name, version, client.Raw).Call(r.Context(), target, argument, opts...)
+		out, err := client.NewFunc[[]byte, []byte](name, version, client.Raw).Do(r.Context(), target, argument, opts...)
+		return out.Value, out.ReadOnly, err
 	}
-	result, err := client.NewFunc[json.RawMessage, json.RawMessage](name, version).Call(r.Context(), target, argument, opts...)
-	return result, hintRaw(err)
+	f := client.NewFunc[json.RawMessage, json.RawMessage](name, version)
+	out, err := f.Do(r.Context(), target, argument, opts...)
+	return out.Value, out.ReadOnly, hintRaw(err)
 }
 
 // runOf runs a range function in the encoding of the request.
@@ -115,6 +119,10 @@ func (d *Door) call(db *client.DB, w http.ResponseWriter, r *http.Request) (err 
 	p := parametersOf(r)
 	target, name, key, err := targetOf(r.Context(), db, p)
 	version := p.version()
+	opts := []client.CallOption{warnInHeader(w)}
+	if p.flag("read_only") {
+		opts = append(opts, client.ReadOnly())
+	}
 	if err := cmp.Or(err, p.end()); err != nil {
 		return err
 	}
@@ -123,7 +131,6 @@ func (d *Door) call(db *client.DB, w http.ResponseWriter, r *http.Request) (err 
 	if err := cmp.Or(err, d.checkWanted(r)); err != nil {
 		return err
 	}
-	opts := []client.CallOption{warnInHeader(w)}
 	ctx, id := requestIDOf(r.Context())
 	if id != nil {
 		done, reused := d.used.claim(*id, d.userOf(r), [][]byte{[]byte(r.Method), []byte(r.PathValue("function")), []byte(name), key, argument, fmt.Append(nil, version)})
@@ -133,9 +140,12 @@ func (d *Door) call(db *client.DB, w http.ResponseWriter, r *http.Request) (err 
 		defer func() { done(err) }()
 		opts = append(opts, client.WithRequestID(*id))
 	}
-	result, err := callOf(r.WithContext(ctx), client.Version(version), target, argument, opts)
+	result, readOnly, err := callOf(r.WithContext(ctx), client.Version(version), target, argument, opts)
 	if empty := (*json.SyntaxError)(nil); id != nil && errors.As(err, &empty) && empty.Offset == 0 {
 		return errReused // a PUT or a DELETE was made under this id through another node: its result has no text
+	}
+	if readOnly {
+		w.Header().Set("Locus-Read-Only", "true")
 	}
 	if err == nil {
 		writeResult(w, r, result)

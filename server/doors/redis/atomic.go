@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/structures/redis"
 )
@@ -33,6 +34,9 @@ func (c *conn) atomically(ctx context.Context, db *client.DB, r *redis.Request) 
 // call runs commands on the leaseholder of a key's group. ok is false if a watched key has changed.
 func call(ctx context.Context, ks *client.Keyspace, r *redis.Request, key []byte) (answers [][]byte, ok bool, err error) {
 	result, err := function.Call(ctx, ks.Group(key), r.Encode())
+	if err != nil && !r.MayWrite() {
+		err = api.WithoutEffect(err)
+	}
 	if err != nil {
 		return nil, false, err
 	}

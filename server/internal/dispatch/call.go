@@ -70,6 +70,9 @@ func (d *Dispatcher) admitCall(ctx context.Context, req *locuspb.Request, call *
 	if err := udf.CheckCall(f.Runnable, kind, udf.Codec(call.Codec)); err != nil {
 		return f, false, err
 	}
+	if call.ReadOnly && (f.Runnable.Kind() == udf.KindReadWrite || f.IsProcedure()) {
+		return f, false, &api.InvalidArgumentError{Reason: api.MayWrite}
+	}
 	if !call.DryRun && f.Runnable.Kind() == udf.KindReadWrite && req.Session == nil {
 		return f, false, errNoSession
 	}
@@ -154,7 +157,7 @@ func (d *Dispatcher) callPure(ctx context.Context, req *locuspb.Request, call *l
 	finish(&locuspb.Response{
 		Timestamp: uint64(d.c.Clock.Now()),
 		Result: &locuspb.Response_Call{Call: &locuspb.CallResponse{
-			Result: out.Result, Fuel: out.Fuel, Version: f.Version, Warnings: log.Warnings(),
+			Result: out.Result, Fuel: out.Fuel, Version: f.Version, Warnings: log.Warnings(), ReadOnly: true,
 		}},
 	})
 }

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -128,20 +127,15 @@ func (f *FunctionFlags) SuggestUse(ctx context.Context, env *Env, db *client.DB,
 	if !errors.As(err, &refused) {
 		return err
 	}
-	ctx, cancel := env.WithHintTimeout(ctx, suggestTime)
-	defer cancel()
-	functions, _ := db.Functions(ctx)
-	i := slices.IndexFunc(functions, func(i client.FunctionInfo) bool {
-		return i.Name == name && (i.Version == f.Version || f.Version == 0 && i.Active)
-	})
-	if i < 0 {
+	function := f.Lookup(ctx, env, db, name)
+	if function.Name == "" {
 		return err
 	}
 	var hints []string
-	if hint := kindHint(functions[i].Kind); hint != "" {
+	if hint := kindHint(function.Kind); hint != "" {
 		hints = append(hints, hint)
 	}
-	switch codec := functions[i].Codec; {
+	switch codec := function.Codec; {
 	case codec == udf.CodecRaw.String() && !f.Raw:
 		hints = append(hints, "add --raw")
 	case codec == udf.CodecJSON.String() && f.Raw:
@@ -151,6 +145,19 @@ func (f *FunctionFlags) SuggestUse(ctx context.Context, env *Env, db *client.DB,
 		return err
 	}
 	return fmt.Errorf("%w; %s", err, strings.Join(hints, " and "))
+}
+
+// Lookup returns the version of a function that the flags select, or the zero value if no answer comes soon.
+func (f *FunctionFlags) Lookup(ctx context.Context, env *Env, db *client.DB, name string) client.FunctionInfo {
+	ctx, cancel := env.WithHintTimeout(ctx, suggestTime)
+	defer cancel()
+	functions, _ := db.Functions(ctx)
+	for _, i := range functions {
+		if i.Name == name && (i.Version == f.Version || f.Version == 0 && i.Active) {
+			return i
+		}
+	}
+	return client.FunctionInfo{}
 }
 
 // SpanFlags holds the flags that select a part of a keyspace.

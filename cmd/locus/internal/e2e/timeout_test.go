@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +13,8 @@ import (
 	"github.com/locuskv/locus/cmd/locus/internal/cli"
 	"github.com/locuskv/locus/internal/testutil/simnet"
 	"github.com/locuskv/locus/locustest"
+	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/udf"
 )
 
 // TestTimeoutsSayWhatToDo: a node accepts connections and never answers. Each command's error says what has ended,
@@ -54,5 +57,20 @@ func TestTimeoutOfRuns(t *testing.T) {
 			require.Less(t, time.Since(began), 15*time.Second, line)
 			require.NotContains(t, a.err, `\x00`)
 		}
+	})
+}
+
+// TestTimeoutOfAView: the command is the first call of its process, so it must ask for the function's kind. Otherwise
+// it says that the view may have taken effect.
+func TestTimeoutOfAView(t *testing.T) {
+	slow := udf.View("slow", func(context.Context, txn.Reader, any) (int, error) {
+		time.Sleep(3 * time.Second)
+		return 0, nil
+	}, udf.Keyspaces("default"))
+	inFakeTime(t, func(t *testing.T) {
+		addr := locustest.New(t, locustest.Functions(slow)).Addrs()[0]
+		a := locus(t, nil, "fn", "call", "slow", "--home", "a", "--timeout", "1s", "--addr", addr)
+		require.Equal(t, cli.StatusUnavailable, a.code, a.err)
+		require.NotContains(t, a.err, "may have taken effect")
 	})
 }

@@ -48,13 +48,7 @@ func redisWrites(in invocation) bool {
 		return true
 	}
 	r, err := redis.DecodeRequest(*in.argument)
-	return err != nil || slices.ContainsFunc(r.Commands, func(args [][]byte) bool {
-		if len(args) == 0 {
-			return true
-		}
-		c := redis.Lookup(args[0])
-		return c == nil || c.Writes
-	})
+	return err != nil || r.MayWrite()
 }
 
 // execute requires what an invocation needs on the span that the function can access.

@@ -20,7 +20,10 @@ func Outcome(call *locuspb.CallRequest, result *locuspb.CallResponse, err *locus
 		return result, err
 	}
 	if result != nil {
-		result = &locuspb.CallResponse{Result: result.Result, Version: result.Version, Warnings: warning.Public(result.Warnings)}
+		result = &locuspb.CallResponse{
+			Result: result.Result, Version: result.Version, Warnings: warning.Public(result.Warnings),
+			ReadOnly: result.ReadOnly,
+		}
 	}
 	if err = ForCaller(err, call.Function); api.Code(err.GetCode()) == api.CodeConflict {
 		err.Key = call.Key

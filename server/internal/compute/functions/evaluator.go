@@ -111,7 +111,10 @@ func (e *evaluator) evaluate(call *locuspb.CallRequest, tx raftstore.Tx) (*locus
 	if err != nil {
 		return nil, WithLog(err, &c.Log)
 	}
-	return &locuspb.CallResponse{Result: out.Result, Fuel: out.Fuel, Version: f.Version, Warnings: c.Log.Warnings()}, nil
+	return &locuspb.CallResponse{
+		Result: out.Result, Fuel: out.Fuel, Version: f.Version, Warnings: c.Log.Warnings(),
+		ReadOnly: f.Runnable.Kind() != udf.KindReadWrite,
+	}, nil
 }
 
 // groupsOf returns a span that has the groups of all keys of a call.

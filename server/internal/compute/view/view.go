@@ -257,7 +257,9 @@ func (c *call) run(ctx context.Context, from txn.Reader, in ids.RangeID) (*locus
 	usage.Discarded = err != nil && !procedure.IsOutcome(err)
 	fuel.Charge(ctx, out.Fuel)
 	c.r.c.Functions.AccountProcedure(c.q, p, usage)
-	return &locuspb.CallResponse{Result: out.Result, Fuel: out.Fuel, Version: c.q.Version, Warnings: p.Log.Warnings()}, functions.WithLog(err, &p.Log)
+	return &locuspb.CallResponse{
+		Result: out.Result, Fuel: out.Fuel, Version: c.q.Version, Warnings: p.Log.Warnings(), ReadOnly: true,
+	}, functions.WithLog(err, &p.Log)
 }
 
 // respond returns the response to a run. Errors of the cluster get a code which tells clients that they can simply retry.

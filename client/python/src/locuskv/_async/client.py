@@ -4,6 +4,7 @@ import copy
 import warnings
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import closing
+from dataclasses import replace
 from typing import Any, Self, TypeVar, overload
 
 from .. import _config as config
@@ -21,7 +22,7 @@ from .pool import AsyncPool
 from .queue import AsyncQueue
 from .table import AsyncTable, R
 from .transaction import AsyncTransaction, transact
-from .transport import AsyncStream, AsyncTransport
+from .transport import AsyncStream, AsyncTransport, Reply
 from .view import AsyncView
 from .watch import AsyncSubscription
 
@@ -66,6 +67,7 @@ class AsyncLocus:
         timeouts = Timeouts(wire.seconds(timeout), wire.seconds(attempt_timeout), wire.seconds(watch_idle_timeout))
         self._transport = AsyncTransport(pool, timeouts)
         self._lines = Lines()
+        self._read_only: set[str] = set()  # the functions of which a node has said that they cannot write
 
     async def __aenter__(self) -> Self:
         return self
@@ -160,8 +162,25 @@ class AsyncLocus:
         request = _request(
             "call", function, argument, keyspace=keyspace, partition=partition, version=version, **target
         )
-        reply = await self._transport.send(request.once(idempotency_key) if keyspace or ":" in function else request)
+        reply = None if idempotency_key else await self._call_as_read(function, request)
+        if reply is None:
+            may_write = keyspace or ":" in function
+            reply = await self._transport.send(request.once(idempotency_key) if may_write else request)
+            if "Locus-Read-Only" in reply.headers:
+                self._read_only.add(function)
         return reply.body if isinstance(argument, bytes) else reply.json()
+
+    async def _call_as_read(self, function: str, request: Request) -> Reply | None:
+        """Calls a function if it is known not to write, so that a timeout does not leave the outcome unknown."""
+        if function in self._read_only:
+            try:
+                return await self._transport.send(replace(request, params={**request.params, "read_only": "true"}))
+            except LocusError as error:
+                # The active version may write, or the node is of a release that lacks the parameter.
+                if error.code != "invalid":
+                    raise
+                self._read_only.discard(function)
+        return None
 
     def subscribe(
         self,

@@ -5,6 +5,7 @@ import copy
 import warnings
 from collections.abc import Iterator, Callable, Sequence
 from contextlib import closing
+from dataclasses import replace
 from typing import Any, Self, TypeVar, overload
 
 from .. import _config as config
@@ -22,7 +23,7 @@ from .pool import Pool
 from .queue import Queue
 from .table import Table, R
 from .transaction import Transaction, transact
-from .transport import Stream, Transport
+from .transport import Stream, Transport, Reply
 from .view import View
 from .watch import Subscription
 
@@ -67,6 +68,7 @@ class Locus:
         timeouts = Timeouts(wire.seconds(timeout), wire.seconds(attempt_timeout), wire.seconds(watch_idle_timeout))
         self._transport = Transport(pool, timeouts)
         self._lines = Lines()
+        self._read_only: set[str] = set()  # the functions of which a node has said that they cannot write
 
     def __enter__(self) -> Self:
         return self
@@ -161,8 +163,25 @@ class Locus:
         request = _request(
             "call", function, argument, keyspace=keyspace, partition=partition, version=version, **target
         )
-        reply = self._transport.send(request.once(idempotency_key) if keyspace or ":" in function else request)
+        reply = None if idempotency_key else self._call_as_read(function, request)
+        if reply is None:
+            may_write = keyspace or ":" in function
+            reply = self._transport.send(request.once(idempotency_key) if may_write else request)
+            if "Locus-Read-Only" in reply.headers:
+                self._read_only.add(function)
         return reply.body if isinstance(argument, bytes) else reply.json()
+
+    def _call_as_read(self, function: str, request: Request) -> Reply | None:
+        """Calls a function if it is known not to write, so that a timeout does not leave the outcome unknown."""
+        if function in self._read_only:
+            try:
+                return self._transport.send(replace(request, params={**request.params, "read_only": "true"}))
+            except LocusError as error:
+                # The active version may write, or the node is of a release that lacks the parameter.
+                if error.code != "invalid":
+                    raise
+                self._read_only.discard(function)
+        return None
 
     def subscribe(
         self,

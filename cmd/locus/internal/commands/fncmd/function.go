@@ -86,6 +86,12 @@ func functionCall(env *cli.Env) *cobra.Command {
 			case len(list) > 1:
 				target = ks.Keys(list...)
 			}
+			if target != db { // otherwise the client knows whether the call can have an effect
+				switch f.Lookup(ctx, env, db, name).Kind {
+				case "pure", "read-only", "view":
+					opts = append(opts, client.ReadOnly())
+				}
+			}
 			r, err := call(ctx, &f, name, target, argument, opts)
 			if err != nil {
 				return f.SuggestUse(ctx, env, db, name, withLog(env, err), func(kind string) string { return callHint(name, kind, home, on) })
