@@ -12,10 +12,10 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/record/columns"
 	"github.com/locuskv/locus/locustest"
-	"github.com/locuskv/locus/udf"
 	"github.com/locuskv/locus/table"
 	"github.com/locuskv/locus/table/tabledb"
 	"github.com/locuskv/locus/txn"
+	"github.com/locuskv/locus/udf"
 )
 
 func TestAQueryUsesAnIndex(t *testing.T) {
