@@ -60,6 +60,15 @@ func ExampleOptimistic() {
 	// Output: 5
 }
 
+// A read-only call has no effect, so it is safe to repeat after any error.
+func ExampleReadOnly() {
+	_, db := startNode()
+	counter := client.NewFunc[int64, int64]("counter")
+	_, err := counter.Call(ctx, db.Keyspace("default").Key([]byte("untouched")), 1, client.ReadOnly())
+	fmt.Println(errors.As(err, new(*client.InvalidArgumentError)))
+	// Output: true
+}
+
 func ExampleFunc_Do() {
 	_, db := startNode()
 	ks := db.Keyspace("default")
