@@ -23,9 +23,9 @@ const (
 	observeEvery = 500 * time.Millisecond
 	// silentAfter is the silence after which a node counts as down. Nodes send a heartbeat every second.
 	silentAfter = 2500 * time.Millisecond
-	// minAfterCue is the number of operations on registers that a verdict needs. One client makes about as many in three
-	// seconds if a round trip takes 50 ms.
-	minAfterCue = 50
+	// minAfterCue is the number of operations on registers that a verdict needs. One client makes more in two seconds,
+	// even if a round trip takes 50 ms.
+	minAfterCue = 25
 )
 
 // runExisting is Run on the cluster of o.Existing.

@@ -50,7 +50,6 @@ func TestCheckAsRestrictedUser(t *testing.T) {
 		s, err := check.Run(ctx, o)
 		require.NoError(t, err, s.Errors)
 		require.Contains(t, notes, "All workloads are running. Inject your faults within the next 6s.")
-		t.Logf("%d operations on registers began after the cue", s.Verdict.Operations)
 		x := s.Transactions
 		require.Positive(t, min(int64(s.Operations.Calls), x.Transfers, x.Appends, x.TableWrites, x.Jobs, s.App.Sales), "%+v", s)
 		require.Positive(t, s.Faults[check.Down])

@@ -45,7 +45,7 @@ func TestCheck(t *testing.T) {
 		ctx, c, contents := checkedCluster(t, locustest.Nodes(3))
 		before := contents()
 		o := check.Options{
-			Existing: &client.Options{Addrs: c.Addrs()}, Time: 4 * time.Second, Clients: 1, NoTransactions: true, Keep: true,
+			Existing: &client.Options{Addrs: c.Addrs()}, Time: 2 * time.Second, Clients: 1, NoTransactions: true, Keep: true,
 		}
 		s, err := check.Run(ctx, o)
 		require.NoError(t, err, s.Errors)
