@@ -113,6 +113,7 @@ var wire = []struct {
 	{35, ErrKeyReused, codes.FailedPrecondition},
 	{36, ErrKeyExpired, codes.FailedPrecondition},
 	{36, &KeyExpiredError{For: time.Minute}, codes.FailedPrecondition},
+	{36, &KeyExpiredError{For: time.Minute}, codes.FailedPrecondition},
 }
 
 // cross marshals a message and unmarshals it, as sender and receiver do.
@@ -206,7 +207,8 @@ func TestEveryErrorIsInTheTable(t *testing.T) {
 		}
 	}
 	require.Equal(t, len(sentinels), vars, "every sentinel has a code")
-	require.Equal(t, consts, types+vars-6, "every code has an error; those of fuel, groups and overload have two, and that of permission has four")
+	require.Equal(t, consts, types+vars-7,
+		"every code has an error; those of fuel, groups, overload and expired keys have two, and that of permission has four")
 	require.Len(t, numbers, consts, "every code has a row")
 	require.Len(t, grpcCodes, consts, "every code has a gRPC code")
 	for code := range grpcCodes {

@@ -14,9 +14,6 @@ type Change struct {
 	Deleted bool   `json:"deleted,omitempty"`
 	// Previous is the value before the change, if the trigger asks for it. It is nil if there was no record.
 	Previous []byte `json:"previous"`
-	// PreviousExpired is when Previous expired, if this write has replaced it before its removal. Only a trigger that asks
-	// for expiries gets such a previous value, in place of the expiry event.
-	PreviousExpired Timestamp `json:"previousExpired,omitempty"`
 	// Timestamp is when the change was written.
 	Timestamp Timestamp `json:"timestamp"`
 	// Expires is when the value expires; 0 means never. A delete has it only if it removes an expired record.
@@ -38,9 +35,6 @@ func (c *Change) AppendJSON(dst []byte) []byte {
 		dst = append(dst, `,"deleted":true`...)
 	}
 	dst = appendBase64(append(dst, `,"previous":`...), c.Previous)
-	if c.PreviousExpired != 0 {
-		dst = strconv.AppendUint(append(dst, `,"previousExpired":`...), uint64(c.PreviousExpired), 10)
-	}
 	dst = strconv.AppendUint(append(dst, `,"timestamp":`...), uint64(c.Timestamp), 10)
 	if c.Expires != 0 {
 		dst = strconv.AppendUint(append(dst, `,"expires":`...), uint64(c.Expires), 10)

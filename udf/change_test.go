@@ -22,7 +22,6 @@ func FuzzChangeJSON(f *testing.F) {
 		c := udf.Change{
 			Key: key, Value: value, Previous: previous, Timestamp: udf.Timestamp(timestamp), Expires: udf.Timestamp(expires),
 			Deleted: shape&8 != 0, Retried: shape&16 != 0, Truncated: shape&32 != 0,
-			PreviousExpired: udf.Timestamp(expires / 2),
 		}
 		for i, field := range []*[]byte{&c.Key, &c.Value, &c.Previous} {
 			if shape>>i&1 != 0 {

@@ -134,10 +134,14 @@ func RetriedChange(c *locuspb.Change, truncated bool) []byte {
 func argumentOf(c *locuspb.Change, change udf.Change) []byte {
 	change.Value, change.Deleted, change.Previous = c.Value, c.Deleted, c.Previous
 	change.Timestamp, change.Expires = udf.Timestamp(c.Timestamp), udf.Timestamp(c.Expires)
-	change.PreviousExpired = udf.Timestamp(c.PreviousExpired)
 	if !c.Deleted && c.Value == nil {
 		change.Value = []byte{}
 	}
 	const rest = 128 // the names and the numbers
-	return change.AppendJSON(make([]byte, 0, (len(c.Key)+len(c.Value)+len(c.Previous))*4/3+rest))
+	argument := change.AppendJSON(make([]byte, 0, (len(c.Key)+len(c.Value)+len(c.Previous))*4/3+rest))
+	if c.PreviousExpired == 0 {
+		return argument
+	}
+	// udf.Change lacks this member, because programs convert that type to the ones of the guest SDKs.
+	return fmt.Appendf(argument[:len(argument)-1], `,"previousExpired":%d}`, c.PreviousExpired)
 }

@@ -13,7 +13,10 @@ import (
 // runs for the expiry and then for an insert, as if the removal had come first. Both runs share the transaction, because a
 // trigger's position cannot lie within a change.
 func (f *Function) callTrigger(ctx context.Context, tx txn.Tx, info udf.Info, arg []byte) (udf.Outcome, error) {
-	var write udf.Change
+	var write struct {
+		udf.Change
+		PreviousExpired udf.Timestamp
+	}
 	replacesExpired := bytes.Contains(arg, []byte(`"previousExpired"`)) && json.Unmarshal(arg, &write) == nil
 	if !replacesExpired {
 		return f.runProcedure(ctx, tx, info, arg)
