@@ -14,8 +14,9 @@ import (
 	"github.com/locuskv/locus/internal/structures/appfmt"
 )
 
-// reservedPause is the pause between two requests for a trigger's frontier in the reserved partition.
-const reservedPause = 250 * time.Millisecond
+// FrontierAge is the pause between two requests for a trigger's frontier, and so the time for which Range.Frontier may
+// repeat its answer.
+const FrontierAge = 250 * time.Millisecond
 
 var errReservedBehind = errors.New("the trigger first handles the table's earlier changes in the reserved partition")
 
@@ -40,7 +41,7 @@ func formerPlace(job *locuspb.Job, l keys.Layout) []byte {
 // Without it: a row is put as "new" while the trigger lags. It is moved, and put as "paid". The range of its partition has
 // no backlog, so the trigger gets "paid" first, and its copy ends as "new".
 //
-// Tests: TestDerived in internal/suites/tablemodel.
+// Tests: TestDerived and TestY9OtherTrafficDelaysNoTrigger in internal/suites/tablemodel.
 func (t *trigger) awaitReserved(ctx context.Context, page *locuspb.ChangesResponse) error {
 	if t.reserved == nil || t.done.Span().Contains(t.reserved) {
 		return nil
@@ -50,17 +51,18 @@ func (t *trigger) awaitReserved(ctx context.Context, page *locuspb.ChangesRespon
 	for ctx.Err() == nil {
 		reached, err := t.Frontier(ctx, keys.PrefixSpan(t.reserved).End)
 		if err != nil {
-			t.Pause(reservedPause, fmt.Errorf("%w: %w", errReservedBehind, err))
+			t.Pause(FrontierAge, fmt.Errorf("%w: %w", errReservedBehind, err))
 			continue
 		}
 		if reached >= hlc.Timestamp(last.Timestamp) {
 			break
 		}
-		t.Pause(reservedPause, errReservedBehind)
+		t.Pause(FrontierAge, errReservedBehind)
 	}
 
 	// Existing rows and expiries can come from the time of the move.
-	if !page.Existing && !last.Deleted {
+	expiry := last.Deleted && last.Expires != 0
+	if !page.Existing && !expiry {
 		t.reserved = nil
 	}
 	return ctx.Err()

@@ -58,6 +58,7 @@ func RunTrigger(ctx context.Context, r Range, job *locuspb.Job, l keys.Layout, r
 			continue
 		}
 		t.done = t.done.After(page, 0)
+		t.Passed(t.done)
 		err = t.idle()
 	}
 	return err

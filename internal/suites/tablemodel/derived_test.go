@@ -19,6 +19,7 @@ import (
 	"github.com/locuskv/locus/client"
 	"github.com/locuskv/locus/internal/admin/appclient"
 	"github.com/locuskv/locus/internal/admin/tableclient"
+	"github.com/locuskv/locus/internal/structures/appfmt"
 	"github.com/locuskv/locus/internal/structures/tables"
 	"github.com/locuskv/locus/internal/testutil/appguest"
 	"github.com/locuskv/locus/locustest"
@@ -35,7 +36,7 @@ func TestDerived(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := newShop(t, seed)
+				s := newShop(t, seed, "")
 				const steps = 80
 				partitionAt, lateAt := s.rand.IntN(steps), s.rand.IntN(steps)
 				for i := range steps {
@@ -51,6 +52,24 @@ func TestDerived(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A range waits for its trigger's frontier in the reserved partition. The saved one stays behind for minutes if no change
+// there concerns the trigger, and those changes can be too many to read again.
+func TestY9OtherTrafficDelaysNoTrigger(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShop(t, 1, "tenant")
+		time.Sleep(3 * time.Second)
+		for i := range 128 {
+			key := append([]byte(appfmt.Counters), tuple.MustPack("other", i)...)
+			_, err := s.db.Keyspace("shop").Put(t.Context(), key, make([]byte, 64<<10))
+			require.NoError(t, err)
+		}
+
+		s.put(order{Tenant: "b"}, 0)
+		time.Sleep(time.Second)
+		require.Equal(t, 1, s.native("early").Count)
+	})
 }
 
 const (
@@ -90,11 +109,11 @@ type shop struct {
 	inserted  int // the writes that have found no row
 }
 
-func newShop(t *testing.T, seed uint64) *shop {
+func newShop(t *testing.T, seed uint64, partition string) *shop {
 	c := locustest.New(t, locustest.Functions(deriveInto("early"), deriveInto("late")))
 	orders, err := tables.Open("shop:orders")
 	require.NoError(t, err)
-	s := &shop{t: t, db: c.DB, rand: rand.New(rand.NewPCG(seed, 0)), orders: orders}
+	s := &shop{t: t, db: c.DB, rand: rand.New(rand.NewPCG(seed, 0)), orders: orders, partition: partition}
 
 	s.addTrigger("early")
 	for _, tenant := range []string{"b", "a"}[:seed%3] {

@@ -47,7 +47,10 @@ type request struct {
 	// from begins as that of the request, and rises while the span has no change.
 	from hlc.Timestamp
 	// until is when the request stops waiting, on the store's monotonic clock; 0: it does not wait, or not any more.
-	until    time.Duration
+	until time.Duration
+	// skipped is the size of the changes that the request has read and left out. It does not wait beyond a page of them, so
+	// that its reader's position stays close to the range's newest entry.
+	skipped  int
 	answered bool
 }
 
@@ -172,7 +175,9 @@ func (q *request) serve() {
 		q.awaitLocks(p)
 		return
 	}
-	if len(p.changes) > 0 || len(p.held) > 0 || q.until == 0 || !p.span.Equal(q.span) || watched == nil {
+	q.skipped += p.bytes
+	hasProgress := len(p.changes) > 0 || q.skipped >= maxPageBytes
+	if hasProgress || len(p.held) > 0 || q.until == 0 || !p.span.Equal(q.span) || watched == nil {
 		q.answer(p)
 		return
 	}

@@ -7,8 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/locuskv/locus/api"
 	"github.com/locuskv/locus/api/locuspb"
 	"github.com/locuskv/locus/internal/hlc"
@@ -27,6 +25,7 @@ func (r *jobRun) runContinuous(i raftstore.RangeInfo) {
 	id := i.Descriptor.ID
 	s := &continuousRange{rangeReader: rangeReader{w: r.w, desc: i.Descriptor, layout: r.layout}, run: r}
 	defer s.Behind(0)
+	defer r.frontiers.passed.Delete(id)
 	var err error
 	switch o := r.job.Work.Options; {
 	case o.Trigger != nil:
@@ -117,13 +116,6 @@ func (s *continuousRange) Admit(ctx context.Context, unspent int) (int, error) {
 		}
 	}
 	return 0, ctx.Err()
-}
-
-func (s *continuousRange) Frontier(ctx context.Context, end []byte) (hlc.Timestamp, error) {
-	part := proto.CloneOf(s.run.job)
-	part.Work.Span.End = end
-	sum, err := s.w.countNow(ctx, part)
-	return sum.Frontier, err
 }
 
 func (s *continuousRange) Pause(d time.Duration, why error) { s.run.pause(s.desc.ID, d, why) }
@@ -242,7 +234,7 @@ const unreadPages = 4
 // addUnread sets the frontier and the oldest unread change in a partial count. The saved frontier is not enough,
 // because it goes stale while the job is idle.
 func (w *jobWorker) addUnread(ctx context.Context, o *locuspb.JobOrder, i raftstore.RangeInfo, p *raftstore.Progress, part *locuspb.JobPart) {
-	done, at := p.Frontier, hlc.Timestamp(o.Timestamp)
+	done, at := w.withPassed(o.Job, i.Descriptor.ID, p.Frontier), hlc.Timestamp(o.Timestamp)
 	l, err := w.Layout(ctx, p.Span.Start)
 	reader := &rangeReader{w: w, desc: i.Descriptor, layout: l}
 	_, backlog := done.Backlog() // it holds the frontier back until the job has found it empty (rule Y8)

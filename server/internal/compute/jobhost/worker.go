@@ -315,15 +315,20 @@ func (w *jobWorker) count(ctx context.Context, o *locuspb.JobOrder) *locuspb.Job
 	return report
 }
 
-// waitsFor says what the work of this node on a job waits for; "": nothing.
-func (w *jobWorker) waitsFor(j *locuspb.Job) string {
+// runOf returns the latest run of a job on this node, or nil.
+func (w *jobWorker) runOf(j *locuspb.Job) *jobRun {
 	g := w.known(api.JobName(j))
 	if g == nil {
-		return ""
+		return nil
 	}
 	g.mu.Lock()
-	r := g.run
-	g.mu.Unlock()
+	defer g.mu.Unlock()
+	return g.run
+}
+
+// waitsFor says what the work of this node on a job waits for; "": nothing.
+func (w *jobWorker) waitsFor(j *locuspb.Job) string {
+	r := w.runOf(j)
 	if r == nil {
 		return ""
 	}
@@ -364,6 +369,8 @@ type jobRun struct {
 	ended   chan struct{}
 	limiter *rate.Limiter
 	skips   skipBudget
+	// frontiers is used only by triggers.
+	frontiers frontiers
 	// prepare sets these. function is the zero value if the job has none.
 	layout   keys.Layout
 	function functions.Function
