@@ -111,6 +111,9 @@ func (s *restorer) activateApps(ctx context.Context) (failed error) {
 		}
 		err := s.registerApp(ctx, t, *t.code, true)
 		if err == nil {
+			err = s.removeReplacedCode(ctx, t)
+		}
+		if err == nil {
 			err = appclient.SetRestoring(ctx, s.db, t.name, false)
 		}
 		if err != nil {
@@ -118,6 +121,23 @@ func (s *restorer) activateApps(ctx context.Context) (failed error) {
 		}
 	}
 	return failed
+}
+
+// removeReplacedCode removes the functions that only the replaced app had, which would run on the restored rows.
+func (s *restorer) removeReplacedCode(ctx context.Context, t *target) error {
+	all, err := s.db.Functions(ctx)
+	if err != nil {
+		return err
+	}
+	for _, f := range all {
+		replaced := strings.HasPrefix(f.Name, appfmt.Name(t.name, "")) && !slices.Contains(s.done.Functions, f.Name)
+		if replaced && f.Active {
+			if _, err := s.db.RemoveFunction(ctx, f.Name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // isAppCopy reports whether an app is restored under another name. t may be nil.

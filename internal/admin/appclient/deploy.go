@@ -174,7 +174,9 @@ func (d *deploy) apply(ctx context.Context) error {
 		return err
 	}
 	d.Unfinished = true
-	if !slices.ContainsFunc(d.Functions, func(f client.FunctionInfo) bool { return f.Active && f.Hash == d.Hash }) {
+	// After an interrupted restore, the record's module is the only one that may run, so it stays until the activation.
+	active := slices.ContainsFunc(d.Functions, func(f client.FunctionInfo) bool { return f.Active && f.Hash == d.Hash })
+	if !active && !d.Restoring {
 		d.Hash, d.Definition = d.hash, d.module.Definition // the cluster does not keep a module that has never been active
 	}
 	for _, s := range slices.Concat(d.steps[:]...) {

@@ -43,6 +43,7 @@ func TestARestoreOverALiveAppRunsOnlyTheRestoredCode(t *testing.T) {
 		require.NoError(t, err)
 		full, err := backup.Create(ctx, db, repo, backup.CreateOptions{Init: true})
 		require.NoError(t, err)
+		deploy(t, db, "shop", `{"functions": [{"name": "extra"}]}`)
 		deployWriter(t, db, "replaced")
 
 		c.ClientLink(c.Nodes[0]).Delay(20 * time.Millisecond)
@@ -68,6 +69,8 @@ func TestARestoreOverALiveAppRunsOnlyTheRestoredCode(t *testing.T) {
 		record, err := appclient.Read(ctx, db, "shop")
 		require.NoError(t, err)
 		require.False(t, record.Restoring)
+		_, err = call(t, db, "shop:extra", "{}")
+		require.ErrorAs(t, err, new(*client.FunctionNotFoundError), "only the replaced app had this function")
 	})
 }
 
@@ -260,6 +263,24 @@ func TestADeployEndsAKilledRestore(t *testing.T) {
 		time.Sleep(10 * time.Second)
 
 		requireAppHealth(t, db, "shop is unfinished", "calls wait for the restored code")
+
+		// The record names the only module that may run. A deploy must not change that before its activation.
+		restored, err := appclient.Read(ctx, db, "shop")
+		require.NoError(t, err)
+		const next = `{"tables": [{"name": "a", "key": ["n:string"]}, {"name": "b", "key": ["n:string"]}],
+			"functions": [{"name": "do"}]}`
+		deploying, stop := context.WithCancel(ctx)
+		defer stop()
+		_, err = appclient.Deploy(deploying, db, "shop", module(next), appclient.Options{OnStep: func(step string) {
+			if step == "create table b" {
+				stop()
+			}
+		}})
+		require.ErrorContains(t, err, "create table b")
+		record, err := appclient.Read(ctx, db, "shop")
+		require.NoError(t, err)
+		require.Equal(t, restored.Hash, record.Hash)
+
 		_, err = call(t, db, "shop:mark", "{}")
 		require.ErrorContains(t, err, "restore or deploy it again")
 		deployWriter(t, db, "next")
