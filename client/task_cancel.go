@@ -22,7 +22,7 @@ const (
 
 // CancelTasks deletes the waiting tasks of a function in a span, and returns their number. It also ends a function that
 // keeps creating tasks of itself: meanwhile, and for some seconds afterwards, none of the function's tasks in the
-// keyspace begins. It needs the permission admin on the keyspace.
+// span begins. It needs the permission admin on the keyspace.
 //
 // Nodes of earlier releases do not hold the tasks back. If new ones keep appearing, the error says so.
 func (k *Keyspace) CancelTasks(ctx context.Context, in Span, function string) (int, error) {

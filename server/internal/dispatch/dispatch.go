@@ -75,7 +75,7 @@ type Dispatcher struct {
 	shares *shares
 	// pure bounds how many pure calls run at a time.
 	pure chan struct{}
-	// held has the latest heldTasks of each keyspace, by its ID.
+	// held has the heldTasks that must not begin, with the time of their latest hold.
 	held sync.Map
 	// latencies are the durations of requests, by sampling.
 	latencies latencies

@@ -33,7 +33,7 @@ func (d *Dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.
 				return false, &api.InvalidArgumentError{Reason: "the span of a list of tasks is not inside the keyspace"}
 			}
 			if t.Task != nil {
-				d.held.Store(l.ID, heldTasks{t.Task.Function, time.Now().Add(holdTime)})
+				d.holdBack(heldTasks{l.ID, t.Task.Function})
 			}
 			return true, nil
 		}
@@ -82,17 +82,22 @@ func (d *Dispatcher) task(ctx context.Context, req *locuspb.Request, t *locuspb.
 // holdTime is how long a list holds back the tasks of a function. It outlasts a round of client.Keyspace.CancelTasks.
 const holdTime = 5 * time.Second
 
-// heldTasks says that the tasks of a function do not begin for a while, so that they cannot multiply while they are
-// canceled.
+// heldTasks are the tasks of a function in a keyspace.
 type heldTasks struct {
+	keyspace ids.KeyspaceID
 	function string
-	until    time.Time
+}
+
+// holdBack keeps tasks from beginning for a while, so that they cannot multiply while they are canceled.
+func (d *Dispatcher) holdBack(tasks heldTasks) {
+	since := time.Now()
+	d.held.Store(tasks, since)
+	time.AfterFunc(holdTime, func() { d.held.CompareAndDelete(tasks, since) })
 }
 
 // holdsBack reports whether the call of a task has to wait.
 func (d *Dispatcher) holdsBack(call *locuspb.CallRequest) bool {
 	id, _ := keys.KeyspaceOf(call.Key)
-	found, _ := d.held.Load(id)
-	held, _ := found.(heldTasks)
-	return held.function == call.Function && time.Now().Before(held.until)
+	_, held := d.held.Load(heldTasks{id, call.Function})
+	return held
 }
