@@ -85,6 +85,8 @@ func TestAppInGo(t *testing.T) {
 		.put chores`+chores+`
 		scan {} -> [250,250]
 		scan {"Offset":10,"Limit":150} -> [150,160]
+		countBefore 5 -> 4
+		countBefore null -> error: a bound of the query is a nil pointer
 		scan {"Index":"missing"} -> error: missing
 		.reset
 		count "nights" -> 0`)

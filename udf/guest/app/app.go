@@ -227,6 +227,7 @@ func (t Table[T]) Delete(tx txn.Tx, key ...any) (bool, error) {
 }
 
 // Query selects records in the order of the primary key or an index. The bounds apply to the field after those in Equal.
+// A bound that is a nil pointer is an error, because it would select all records.
 type Query struct {
 	Index                        string
 	Equal                        []any
@@ -236,11 +237,17 @@ type Query struct {
 	Cursor                       string // the Next of the previous page
 }
 
-func (q Query) operation(op, table string) operation {
-	return operation{
+// query runs an operation on the records that q selects.
+func query[R any](op, table string, q Query) (result R, _ error) {
+	for _, bound := range []any{q.From, q.After, q.Through, q.Before} {
+		if bound != nil && !reflect.Indirect(reflect.ValueOf(bound)).IsValid() {
+			return result, errors.New("a bound of the query is a nil pointer; to leave a bound out, do not set it")
+		}
+	}
+	return do[R](operation{
 		"op": op, "table": table, "index": q.Index, "equal": q.Equal, "from": q.From, "after": q.After, "through": q.Through,
 		"before": q.Before, "reverse": q.Reverse, "limit": q.Limit, "offset": q.Offset, "cursor": q.Cursor,
-	}
+	})
 }
 
 // Page is a part of the records that a query selects.
@@ -251,7 +258,7 @@ type Page[T any] struct {
 
 // List returns one page, by default of up to 100 records. Scan returns those of all pages.
 func (t Table[T]) List(tx txn.Reader, q Query) (Page[T], error) {
-	return do[Page[T]](q.operation("table.list", t.name))
+	return query[Page[T]]("table.list", t.name, q)
 }
 
 // Scan yields the records that a query selects, up to its Limit if that is not 0. An error ends the sequence.
@@ -285,7 +292,7 @@ const scanPage = 100
 
 // Count returns the number of records that a query selects.
 func (t Table[T]) Count(tx txn.Reader, q Query) (int, error) {
-	return do[int](q.operation("table.count", t.name))
+	return query[int]("table.count", t.name, q)
 }
 
 // Queue is a queue with payloads of type T. A []byte is stored as it is, and any other payload as JSON. If that is a

@@ -142,6 +142,13 @@ func scan(_ context.Context, tx txn.Reader, q app.Query) (found [2]int, _ error)
 	return found, nil
 }
 
+// countBefore passes on a bound that its caller may have left empty.
+func countBefore(_ context.Context, tx txn.Reader, id *int) (int, error) {
+	return chores.Count(tx, app.Query{Before: id})
+}
+
+func init() { app.View("countBefore", app.Options{}, countBefore) }
+
 // tour uses the operations that the other functions do not.
 func tour(_ context.Context, tx txn.Tx, _ any) ([]any, error) {
 	err1 := orders.WithTTL(1500*time.Microsecond).Insert(tx, Order{Tenant: "t", ID: "1"})
