@@ -49,13 +49,48 @@ function fieldAt(value: unknown, path: readonly string[]): unknown {
   return value;
 }
 
-/** Reports whether a field that a validator has converted names another partition than that of the call. */
-function leavesHome(value: unknown): boolean {
+/** Returns the strings in a value, down to a depth. */
+function stringsIn(value: unknown, depth: number): string[] {
+  if (typeof value === "string") return [value];
+  if (typeof value !== "object" || value === null || depth === 0) return [];
+  return Object.values(value).flatMap((part) => stringsIn(part, depth - 1));
+}
+
+/** Reports whether a value has a name only in another case or without its spaces. */
+function respells(value: unknown, name: string): boolean {
+  const plain = (text: string) => text.trim().toLowerCase();
+  const strings = stringsIn(value, 3);
+  return !strings.includes(name) && strings.some((text) => plain(text) === plain(name));
+}
+
+/** Reports whether a validator's output names another partition than that of the call, by its field for that. */
+function leavesHome(output: unknown, field: unknown): boolean {
   const [home] = unpack(procedureTx.key);
-  if (home instanceof Date) return +home !== +new Date(value as string);
-  if (typeof value === "object") return false; // such as an instance of the program's own class, which is no key
+  // The validator has renamed or dropped the field, or has wrapped it in an instance of the program's own class.
+  const moved = field === undefined || (typeof field === "object" && !(home instanceof Date));
+  if (moved) return typeof home === "string" && respells(field ?? output, home);
+
+  if (home instanceof Date) return +home !== +new Date(field as string);
   const uuid = (home as { uuid?: string } | undefined)?.uuid;
-  return uuid ? uuid !== `${value}`.toLowerCase() : `${home}` !== `${value}`;
+  return uuid ? uuid !== `${field}`.toLowerCase() : `${home}` !== `${field}`;
+}
+
+/** The definition of a schema in zod 3 or 4. */
+interface ZodDefinition {
+  type?: unknown;
+  typeName?: string;
+  coerce?: boolean;
+  innerType?: object;
+  in?: object;
+  schema?: object;
+}
+
+/** Reports whether a schema of zod converts null like any other value, as z.coerce.number() makes 0 of it. */
+function coercesNull(schema: { _zod?: { def: ZodDefinition }; _def?: ZodDefinition }): boolean {
+  const definition = schema._zod?.def ?? schema._def;
+  if (!definition || definition.type === "nullable" || definition.typeName === "ZodNullable") return false;
+  const first = definition.innerType ?? definition.in ?? definition.schema;
+  return first ? coercesNull(first) : definition.coerce === true;
 }
 
 /**
@@ -67,28 +102,22 @@ export function validated(schema: Schema, f: (argument: never) => unknown, parti
   if (!standard) throw new TypeError(`the option "args" must be a Standard Schema, such as z.object({...}) of zod 3.24 or later`);
   if ("_zod" in schema) parts.add(schema);
   const path = partition ? partition.replace(/:\w+$/, "").split(".") : undefined;
+  const coerces = coercesNull(schema as object);
 
-  function validate(argument: unknown, next: (outcome: Outcome) => unknown): unknown {
-    const outcome = standard.validate(argument);
-    return outcome instanceof Promise ? outcome.then(next) : next(outcome);
+  function proceed(argument: unknown, given: unknown, outcome = standard.validate(argument)): unknown {
+    if (outcome instanceof Promise) return outcome.then((settled) => proceed(argument, given, settled));
+    if (outcome.issues && argument === null) return proceed(undefined, given);
+    if (outcome.issues) throw invalid(outcome.issues);
+
+    const field = path && fieldAt(outcome.value, path);
+    if (field !== given && leavesHome(outcome.value, field)) {
+      throw invalid([{ path, message: "the validator has changed the partition that the caller named" }]);
+    }
+    return f(outcome.value as never);
   }
 
-  return (argument: unknown): unknown => {
-    const given = path && fieldAt(argument, path); // a validator may modify the argument
-    function proceed({ issues, value }: Outcome): unknown {
-      if (issues) throw invalid(issues);
-      const field = path && fieldAt(value, path);
-      if (field !== given && field !== undefined && leavesHome(field)) {
-        throw invalid([{ path, message: "the validator has changed the partition that the caller named" }]);
-      }
-      return f(value as never);
-    }
-    if (argument !== null) return validate(argument, proceed);
-
-    // A caller without an argument sends null. That stays null if the schema allows it, and otherwise gets the default.
-    return validate(null, (asNull) => {
-      if (!asNull.issues && asNull.value === null) return proceed(asNull);
-      return validate(undefined, (asMissing) => proceed(asMissing.issues && !asNull.issues ? asNull : asMissing));
-    });
-  };
+  // A caller without an argument sends null, which counts as missing unless the schema has a meaning for it. The partition
+  // is read first, because a validator may modify the argument.
+  return (argument: unknown): unknown =>
+    proceed(argument === null && coerces ? undefined : argument, path && fieldAt(argument, path));
 }

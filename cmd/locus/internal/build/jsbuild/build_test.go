@@ -145,6 +145,11 @@ func TestValidatedArguments(t *testing.T) {
 		const echo = (args, partition) => sdk.view({args, partition}, (tx, value) => value);
 		export const days = echo(z.coerce.number().default(30)), nullable = echo(z.number().nullable().default(30));
 		export const onlyNull = echo(z.null().transform(() => "all")), needed = echo(z.number());
+		export const limit = echo(z.number().nullable().default(30).transform((n) => n ?? "unlimited"));
+		export const day = echo(z.coerce.date()), optional = echo(z.coerce.number().nullable().default(30));
+		class Tenant { constructor(name) { this.name = name.toLowerCase() } }
+		export const wrapped = echo(z.object({p: z.string().transform((name) => new Tenant(name))}), "p:string");
+		export const renamed = echo(z.object({p: z.string().trim()}).transform(({p}) => ({q: p})), "p:string");
 		export const nested = echo(z.object({org: z.object({id: z.coerce.number()})}), "org.id:string");
 		export const uuid = echo(z.object({p: z.string().toLowerCase().overwrite((s) => s.replace("b", "c"))}), "p:uuid");
 		export const time = echo(z.object({p: z.coerce.date()}), "p:time"), dropped = echo(z.object({}), "p:string");
@@ -174,6 +179,9 @@ func TestValidatedArguments(t *testing.T) {
 		// A missing argument arrives as null, which a validator would coerce to 0.
 		{"days", "null", "30"}, {"days", `"7"`, "7"},
 		{"nullable", "null", "null"}, {"onlyNull", "null", `"all"`}, {"needed", "null", "received undefined"},
+		{"limit", "null", `"unlimited"`}, {"optional", "null", "null"}, {"day", "null", "invalid argument"},
+		{"wrapped", `{"p":"acme"}`, `{"p":{"name":"acme"}}`}, {"wrapped", `{"p":"Acme"}`, changed},
+		{"renamed", `{"p":"acme"}`, `{"q":"acme"}`}, {"renamed", `{"p":"acme "}`, changed},
 		// A validator may convert the partition, as long as the value names the same one.
 		{"nested", `{"org":{"id":"7"}}`, `{"org":{"id":7}}`}, {"nested", `{"org":{"id":"007"}}`, changed},
 		{"uuid", `{"p":"A` + uuid + `"}`, `{"p":"a`}, {"uuid", `{"p":"B` + uuid + `"}`, changed},
