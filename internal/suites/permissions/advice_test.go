@@ -66,7 +66,7 @@ func TestRefusalsSuggestNoGrantOnTheReservedPartition(t *testing.T) {
 			assert.Equal(t, want, denied.Needs.Prefix)
 		}
 
-		for _, prefix := range []tuple.Tuple{{nil}, {nil, 1}, {nil, 2}, {nil, 3}} {
+		for _, prefix := range []tuple.Tuple{{}, {nil}, {nil, 1}, {nil, 2}, {nil, 3}} {
 			err = tableclient.View(ctx, ann, 0, func(r txn.Reader) (err error) {
 				for _, err = range r.Scan("shop", txn.Prefix(tuple.MustPack(prefix...))) {
 				}

@@ -134,13 +134,16 @@ func (s *scope) span(p api.Permission, span keys.Span, reason string) {
 }
 
 // lacks refuses the request, and suggests the narrowest grant that would allow it. It suggests none on the whole reserved
-// partition, because nobody could tell from that command how much it opens.
+// partition, nor on all partitions to the user of some, because nobody could tell from that command how much it opens.
 func (s *scope) lacks(p api.Permission, k policy.Keyspace, span keys.Span, reason string) {
 	needs := api.Grant{Permission: p, Keyspace: k.Name, Prefix: policy.PrefixOf(k, span)}
 	if k.Group.Elements == 1 && string(needs.Prefix) == appfmt.Reserved {
 		needs = api.Grant{}
 		reason = fmt.Sprintf("user %q lacks the permission %s on the reserved partition of %q, "+
 			"which has the queues and counters of all tenants", s.user.Name, p, k.Name)
+	} else if k.Group.Elements == 1 && len(needs.Prefix) == 0 && s.user.IsTenant(k.Name) {
+		needs = api.Grant{}
+		reason = fmt.Sprintf("user %q lacks the permission %s on all partitions of %q; name one", s.user.Name, p, k.Name)
 	}
 	s.deny(needs, reason)
 }

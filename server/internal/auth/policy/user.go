@@ -176,6 +176,14 @@ func (u *User) Executable(function string) (grants []api.Grant) {
 	return grants
 }
 
+// IsTenant reports whether one of the user's grants covers only a part of a keyspace.
+func (u *User) IsTenant(keyspace string) bool {
+	return slices.ContainsFunc(u.Grants, func(g api.Grant) bool {
+		pattern, _ := g.App()
+		return len(g.Prefix) > 0 && namepattern.Match(pattern, keyspace)
+	})
+}
+
 // Keeps reports whether the user still has every permission that it had in an earlier revision.
 func (u *User) Keeps(earlier *User) bool {
 	return u.admin || !slices.ContainsFunc(earlier.Grants, func(g api.Grant) bool { return !slices.ContainsFunc(u.Grants, g.Equal) })
